@@ -1,14 +1,15 @@
-//! The data directory: the checkpoint file and the cuts written since.
+//! The data directory: the checkpoint file and the journal of later flush records.
 //!
-//! * The checkpoint is replaced as a whole: a temporary file, made durable, renamed, the folder made durable.
-//! * A cut is durable before [`DataDir::append_cuts`] returns. The journal keeps it until the saved position of its partition
-//!   lies behind it; what a kill left half written at its end had shaped nothing yet and is taken off.
-//! * A file that is torn, foreign or of a newer version is refused and left as it is.
-//! * A checkpoint of an older version is read, and a copy of it stays as `NAME.checkpoint.vN`.
-//! * One process at a time: the lock goes with the process, however that ends.
-//! * Folders have mode 0700 and files 0600: checkpoints contain unfinished records.
+//! * The checkpoint is replaced atomically: write a temporary file, fsync, rename, fsync the directory.
+//! * A flush record is durable before [`DataDir::append_flushes`] returns, and stays in the journal until its
+//!   partition's saved position has passed it. A torn last entry has had no effect yet and is truncated.
+//! * A corrupt or foreign file, or one of a newer version, is rejected and left unchanged.
+//! * A checkpoint of an older version is read and backed up as `NAME.checkpoint.vN`.
+//! * A file lock admits one process at a time. The OS releases it however the process ends.
+//! * Directories have mode 0700 and files 0600, because checkpoints contain unfinished records.
 //!
-//! Files are called after the pipeline: `NAME.checkpoint`, `NAME.cuts`, `NAME.lock`. [`migrate_v1`] knows where version 1 had them.
+//! Files are named after the pipeline: `NAME.checkpoint`, `NAME.cuts`, `NAME.lock`. [`migrate_v1`] handles the version
+//! 1 layout.
 
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
@@ -25,22 +26,23 @@ use crate::telemetry::failpoint;
 
 pub mod migrate_v1;
 
-/// The version that is written; every older one is read. 1: pipelines that ran alone had no folder of their own.
+/// The checkpoint version written; all older ones are readable. In version 1 a standalone pipeline had no directory of
+/// its own.
 const VERSION: u64 = 2;
 
-/// What the checkpoint file says it is.
+/// Format identifier of the checkpoint file.
 const CHECKPOINT: &str = "mcpp checkpoint";
 
-/// What the journal says it is, in its first line, with its version.
+/// First line of the journal: format identifier and version.
 const JOURNAL: &str = "mcpp cuts 1\n";
 
-/// The newest version of the journal that is known.
+/// The newest supported journal version.
 const JOURNAL_VERSION: u64 = 1;
 
-/// The journal is written anew when so many of its entries are no longer needed.
+/// Number of stale entries that triggers journal compaction.
 const STALE: usize = 1000;
 
-/// How long somebody may have the lock who only asks whether it is taken ([`is_running`]), and how often in a row.
+/// Locking is retried because [`is_running`] holds the lock briefly.
 const LOOK: Duration = Duration::from_millis(10);
 const LOOKS: usize = 5;
 
@@ -52,36 +54,36 @@ pub enum DataDirError {
     Io {
         /// Path.
         path: String,
-        /// Why.
+        /// The I/O error.
         #[source]
         cause: io::Error,
     },
     /// Another process uses it.
     #[error(
-        "{path}: {holder} runs the pipeline of this name with this data directory; give one of them another --data-dir, or another `name` in its file"
+        "{path}: {holder} is already running this pipeline in this data directory; use another --data-dir, or change `name` in the pipeline file"
     )]
     Locked {
-        /// The lock.
+        /// Path of the lock file.
         path: String,
-        /// Who has it, for people.
+        /// Description of the lock holder.
         holder: String,
     },
     /// A newer mcpp wrote it.
-    #[error("{path} has version {found}, and this mcpp knows version {known}; it is left as it is")]
+    #[error("{path} has version {found}, but this mcpp supports up to version {known}; the file is unchanged, upgrade mcpp")]
     Newer {
         /// Path.
         path: String,
         /// Its version.
         found: u64,
-        /// The newest known one.
+        /// The newest supported version.
         known: u64,
     },
-    /// It is no file of mcpp, or broken.
-    #[error("{path} cannot be used: {why}; move it away to begin anew")]
+    /// The file is corrupt or was not written by mcpp.
+    #[error("{path} cannot be used: {why}; move it away to start from scratch")]
     Refused {
         /// Path.
         path: String,
-        /// Why.
+        /// The reason.
         why: String,
     },
 }
@@ -92,9 +94,9 @@ pub struct DataDir {
     checkpoint: PathBuf,
     journal_path: PathBuf,
     journal: File,
-    /// Cuts in the journal that are still needed.
+    /// Journal entries that are still needed.
     cuts: Vec<JournalEntry>,
-    /// Cuts in the journal that are not.
+    /// Number of obsolete journal entries.
     stale: usize,
     lock: File,
 }
@@ -116,9 +118,9 @@ struct CheckpointFile<S> {
 }
 
 impl DataDir {
-    /// Opens it; returns what was saved, the cuts behind the saved positions included (in
-    /// [`SavedPartition::cuts`](super::snapshot::SavedPartition)). A partition that has cuts and no saved position begins at
-    /// its beginning: its position is `null`.
+    /// Opens the directory and loads the checkpoint, with the flush records after the saved positions in
+    /// [`SavedPartition::cuts`](super::snapshot::SavedPartition). A partition with flush records but no saved position
+    /// gets position `null` and starts from the beginning.
     pub fn open(dir: &Path, pipeline: &str) -> Result<(DataDir, Checkpoint), DataDirError> {
         create_folder(dir).map_err(|cause| failed(dir, cause))?;
         let path = |ending: &str| dir.join(format!("{}.{ending}", file_name(pipeline)));
@@ -136,14 +138,14 @@ impl DataDir {
         Ok((store, saved))
     }
 
-    /// Lets the next run have the folder, though threads of this one may still hold the store for a moment.
+    /// Unlocks the directory for the next run, even if threads of this run still hold a reference.
     pub fn release(&self) {
         if let Err(error) = self.lock.unlock() {
-            tracing::debug!(%error, "the lock goes with the process");
+            tracing::debug!(%error, "cannot unlock the data directory; the lock is released at exit");
         }
     }
 
-    /// Replaces the checkpoint durably; cuts that lie before its positions may go.
+    /// Replaces the checkpoint durably and prunes the flush records before its positions.
     pub fn write(&mut self, saved: &Checkpoint) -> Result<(), DataDirError> {
         let document = CheckpointFile { format: CHECKPOINT.to_owned(), version: VERSION, saved };
         let bytes = serde_json::to_vec(&document).map_err(|cause| failed(&self.checkpoint, cause.into()))?;
@@ -157,7 +159,7 @@ impl DataDir {
         Ok(())
     }
 
-    /// Makes cuts of a partition durable at once, before the next checkpoint holds what they led to.
+    /// Durably appends a partition's flush records, without waiting for the next checkpoint.
     pub fn append_cuts(&mut self, partition: &str, cuts: &[FlushRecord]) -> Result<(), DataDirError> {
         let mut lines = Vec::new();
         let first = self.cuts.len();
@@ -171,7 +173,7 @@ impl DataDir {
         appended.map_err(|cause| failed(&self.journal_path, cause))
     }
 
-    /// Takes a partition's cuts out at once: others will have their numbers.
+    /// Removes a partition's flush records immediately, because their numbers will be reused.
     pub fn forget_cuts(&mut self, partition: &str) -> Result<(), DataDirError> {
         let before = self.cuts.len();
         self.cuts.retain(|entry| entry.partition != partition);
@@ -181,7 +183,7 @@ impl DataDir {
         self.shorten().map_err(|cause| failed(&self.journal_path, cause))
     }
 
-    /// Writes the journal anew, with what is needed.
+    /// Rewrites the journal without its stale entries.
     fn shorten(&mut self) -> io::Result<()> {
         let mut bytes = JOURNAL.as_bytes().to_vec();
         for entry in &self.cuts {
@@ -195,11 +197,11 @@ impl DataDir {
     }
 }
 
-/// Creates a folder with mode 0700 if it does not exist. Missing parents get the default mode.
+/// Creates a directory with mode 0700 if it does not exist. Missing parents get the default mode.
 ///
 /// # Errors
 ///
-/// The folder cannot be created.
+/// The directory cannot be created.
 pub fn create_folder(folder: &Path) -> io::Result<()> {
     if let Some(parent) = folder.parent().filter(|parent| !parent.as_os_str().is_empty()) {
         fs::create_dir_all(parent)?;
@@ -210,24 +212,24 @@ pub fn create_folder(folder: &Path) -> io::Result<()> {
     }
 }
 
-/// What is saved of a pipeline, also while it runs: nothing is changed. `None`: there is nothing.
+/// Reads a pipeline's checkpoint, if any, without side effects. Safe while the pipeline runs.
 ///
 /// # Errors
 ///
-/// It cannot be read.
+/// The checkpoint cannot be read.
 pub fn peek(dir: &Path, pipeline: &str) -> Result<Option<Checkpoint>, DataDirError> {
     let path = dir.join(format!("{}.checkpoint", file_name(pipeline)));
     read_document(&path)?.map(|document| parse(&path, &document)).transpose()
 }
 
-/// Whether a process runs a pipeline.
+/// Whether a process is running the pipeline.
 pub fn is_running(dir: &Path, pipeline: &str) -> bool {
-    // Whoever wants the lock in this moment tries again.
+    // A process that tries to lock during this probe retries.
     let lock = File::open(dir.join(format!("{}.lock", file_name(pipeline))));
     lock.is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }
 
-/// Whether the saved position lies before a cut.
+/// Whether the flush record is after the saved position.
 fn is_needed(saved: &Checkpoint, entry: &JournalEntry) -> bool {
     saved.partitions.get(&entry.partition).is_none_or(|partition| entry.cut.number > partition.cut)
 }
@@ -242,7 +244,7 @@ fn append(file: &mut File, lines: &[u8]) -> io::Result<()> {
         file.sync_data()
     });
     if written.is_err() {
-        // A half line would hide the next one.
+        // A partial line would corrupt the next entry.
         file.set_len(length)?;
     }
     written
@@ -260,7 +262,7 @@ fn lock(path: &Path) -> Result<File, DataDirError> {
     }
     match taken {
         Ok(()) => {
-            // Who holds it, for the message of the next one; the lock itself goes with the process.
+            // The pid is only for other processes' error messages. The OS releases the lock at exit.
             let text = format!("{}\n", std::process::id());
             let written = file.set_len(0).and_then(|()| file.write_all(text.as_bytes()));
             written.map_err(|cause| failed(path, cause))?;
@@ -291,7 +293,7 @@ fn parse(path: &Path, document: &CheckpointFile<Box<RawValue>>) -> Result<Checkp
     serde_json::from_str(document.saved.get()).map_err(|error| refused(path, error.to_string()))
 }
 
-/// A checkpoint file of a version that is known; `None`: there is none.
+/// Reads the checkpoint file, if any, and validates its format and version.
 fn read_document(path: &Path) -> Result<Option<CheckpointFile<Box<RawValue>>>, DataDirError> {
     let bytes = match fs::read(path) {
         Ok(bytes) => bytes,
@@ -301,7 +303,7 @@ fn read_document(path: &Path) -> Result<Option<CheckpointFile<Box<RawValue>>>, D
     let document: CheckpointFile<Box<RawValue>> =
         serde_json::from_slice(&bytes).map_err(|error| refused(path, error.to_string()))?;
     if document.format != CHECKPOINT {
-        return Err(refused(path, "it is no checkpoint of mcpp".to_owned()));
+        return Err(refused(path, "not an mcpp checkpoint".to_owned()));
     }
     if document.version > VERSION {
         return Err(newer(path, document.version, VERSION));
@@ -309,21 +311,21 @@ fn read_document(path: &Path) -> Result<Option<CheckpointFile<Box<RawValue>>>, D
     Ok(Some(document))
 }
 
-/// Keeps a copy of a checkpoint of an older version.
+/// Backs up a checkpoint of an older version.
 fn keep(path: &Path, version: u64) -> Result<(), DataDirError> {
     let copy = PathBuf::from(format!("{}.v{version}", path.display()));
     let kept = fs::read(path).and_then(|bytes| replace(&copy, &bytes));
     kept.map_err(|cause| failed(&copy, cause))
 }
 
-/// The version that a file names behind what it says it is.
+/// Parses the version number that follows `prefix` at the start of a file.
 pub fn version_behind(file: &[u8], what: &str) -> Option<u64> {
     let rest = file.strip_prefix(what.as_bytes())?;
     let digits = rest.iter().take_while(|b| b.is_ascii_digit()).count();
     std::str::from_utf8(&rest[..digits]).ok()?.parse().ok()
 }
 
-/// Opens the journal and takes off what is half written at its end.
+/// Opens the journal and truncates a torn last line.
 fn open_journal(path: &Path) -> Result<(File, Vec<JournalEntry>), DataDirError> {
     let io = |cause| failed(path, cause);
     let mut file = File::options().read(true).append(true).create(true).mode(0o600).open(path).map_err(io)?;
@@ -344,14 +346,14 @@ fn open_journal(path: &Path) -> Result<(File, Vec<JournalEntry>), DataDirError> 
         return Ok((file, Vec::new()));
     }
     let Some(lines) = bytes.strip_prefix(JOURNAL.as_bytes()) else {
-        return Err(refused(path, "it is no journal of mcpp".to_owned()));
+        return Err(refused(path, "not an mcpp journal".to_owned()));
     };
     let lines = lines.split(|b| *b == b'\n').filter(|line| !line.is_empty());
     let entries = lines.map(serde_json::from_slice).collect::<Result<_, _>>();
     Ok((file, entries.map_err(|error| refused(path, error.to_string()))?))
 }
 
-/// Replaces a file as a whole, durably.
+/// Replaces a file atomically and durably.
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut part = path.as_os_str().to_owned();
     part.push(".part");
@@ -372,7 +374,7 @@ fn sync_folder(path: &Path) -> io::Result<()> {
     File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
 }
 
-/// A pipeline's name as a file's: everything but letters, digits, `-`, `_` and inner dots as `%XX`.
+/// Encodes a pipeline name as a file name: all but letters, digits, `-`, `_` and non-leading dots become `%XX`.
 fn file_name(pipeline: &str) -> String {
     let mut name = String::new();
     for (at, byte) in pipeline.bytes().enumerate() {

@@ -1,8 +1,8 @@
-//! Which machine this is: part of the ids of lines read from files.
+//! The machine id, an input to the ids of events read from files.
 
 use std::fs;
 
-/// The machine's id: what the system keeps for this purpose, else the host's name.
+/// The system's machine id, falling back to the host name.
 pub fn machine_id() -> String {
     for path in ["/etc/machine-id", "/var/lib/dbus/machine-id"] {
         if let Ok(id) = fs::read_to_string(path) {
@@ -18,7 +18,7 @@ pub fn machine_id() -> String {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_machine_has_one_id() {
+    fn machine_id_is_stable() {
         assert_eq!(super::machine_id(), super::machine_id());
         assert!(!super::machine_id().is_empty());
     }

@@ -1,4 +1,4 @@
-//! What is safe: receipts, ledgers, marks and the checkpoint.
+//! Ack tracking, resume points and the checkpoint.
 
 pub mod data_dir;
 pub mod machine_id;

@@ -1,14 +1,14 @@
-//! Somebody waits to hear what became of what he sent: a sender that is answered once all of it is safe.
+//! End-to-end acks, for sources that respond to a sender once all its data is durable.
 //!
-//! * The answer comes when the last part is gone: `true` only if every part was settled.
-//! * A part that is dropped is lost, as a receipt is.
+//! * The result is sent when the last handle is dropped. It is `true` only if every handle was acked.
+//! * As with receipts, dropping a handle without an ack counts as a failure.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::oneshot;
 
-/// One part of what is asked about.
+/// A handle for one part of a request.
 #[derive(Debug)]
 #[must_use]
 pub struct AckNotifier {
@@ -23,19 +23,19 @@ struct PendingAcks {
 }
 
 impl AckNotifier {
-    /// The first part, and where the answer comes.
+    /// Creates the first handle and the receiver of the result.
     pub fn new() -> (AckNotifier, oneshot::Receiver<bool>) {
         let (tell, told) = oneshot::channel();
         let asking = Arc::new(PendingAcks { lost: AtomicBool::new(false), tell: Some(tell) });
         (AckNotifier { asking, settled: false }, told)
     }
 
-    /// Another part of the same.
+    /// Creates another handle for the same request.
     pub fn part(&self) -> AckNotifier {
         AckNotifier { asking: self.asking.clone(), settled: false }
     }
 
-    /// This part is safe.
+    /// Acknowledges this part.
     pub fn settled(mut self) {
         self.settled = true;
     }
@@ -52,7 +52,7 @@ impl Drop for AckNotifier {
 impl Drop for PendingAcks {
     fn drop(&mut self) {
         if let Some(tell) = self.tell.take() {
-            // Nobody may wait any more.
+            // The receiver may have been dropped.
             let _ = tell.send(!*self.lost.get_mut());
         }
     }
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_answer_waits_for_the_last_part() {
+    fn result_waits_for_the_last_handle() {
         let (first, mut told) = AckNotifier::new();
         let second = first.part();
         first.settled();
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn one_lost_part_is_enough() {
+    fn one_dropped_handle_fails_the_request() {
         let (first, mut told) = AckNotifier::new();
         drop(first.part());
         first.settled();

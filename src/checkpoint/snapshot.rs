@@ -1,4 +1,4 @@
-//! The saved state of a pipeline: where each branch stands in each partition.
+//! A pipeline's saved state: each branch's position in each partition.
 
 use std::collections::HashMap;
 
@@ -7,87 +7,88 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use super::FlushRecord;
 
-/// A partition as it was saved.
+/// The saved state of a partition.
 #[derive(Debug, Clone, Default, serde::Serialize, serde::Deserialize, PartialEq)]
 pub struct SavedPartition {
-    /// Where the least branch stands: the source resumes here.
+    /// Position of the slowest branch; the source resumes here.
     pub position: Value,
     /// Records before that position.
     pub seq: u64,
-    /// Where another branch stands while the least one has had nothing: it knows what the partition began with.
+    /// Another branch's position while the slowest has acked nothing. It identifies the input that the partition
+    /// started with.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     pub furthest: Value,
-    /// Memory of the decoder and the stages there, by key.
+    /// Decoder and stage state at the position, by key.
     pub memory: Vec<(String, Value)>,
-    /// Per branch, by name: its own seq and the keys owed to it.
+    /// Seq and pending keys of each branch, by name.
     pub branches: HashMap<String, SavedBranch>,
-    /// Position and seq to resume at if the state cannot be used: before everything that it holds.
+    /// Position and seq to resume at if the state is unusable. Precedes all records buffered in the state.
     pub fallback: Option<(Value, u64)>,
-    /// Number of the last cut before that position.
+    /// Number of the last flush record before the position.
     pub cut: u64,
-    /// Which numbering of the partition's records this is: drawn when nothing was saved of it, so that numbers of one epoch
-    /// always mean the same records. 0: to be drawn.
+    /// Epoch of the sequence numbers: within one epoch a number always means the same record. Generated when the
+    /// partition has no saved state; 0 means not yet assigned.
     #[serde(default)]
     pub epoch: u64,
-    /// Cuts behind that position, to be repeated. Kept in the journal, not in the checkpoint.
+    /// Flush records after the position, to be replayed. Stored in the journal, not in the checkpoint.
     #[serde(skip)]
     pub cuts: Vec<FlushRecord>,
 }
 
 impl SavedPartition {
-    /// Whether the partition begins at its beginning: nothing lies before, and nothing is remembered.
+    /// Whether the partition is at its start, with no records read and no state.
     pub fn is_beginning(&self) -> bool {
         self.seq == 0 && self.memory.is_empty()
     }
 }
 
-/// A branch's position in a partition: it skips a key whose `seq` is not above and that is not owed.
+/// A branch's position in a partition. The branch skips keys up to `seq` unless they are pending.
 #[derive(Debug, Clone, Default, serde::Serialize, serde::Deserialize, PartialEq)]
 pub struct SavedBranch {
-    /// The mark's seq.
+    /// The resume point's seq.
     pub seq: u64,
-    /// Keys that Memory had begun and not yet let out at the mark.
+    /// Keys pending in stage state at the resume point.
     pub owed: Vec<(u64, u32)>,
 }
 
-/// Everything saved of one pipeline.
+/// The saved state of one pipeline.
 #[derive(Debug, Clone, Default, serde::Serialize, serde::Deserialize, PartialEq)]
 pub struct Checkpoint {
     /// Partitions by their key.
     pub partitions: HashMap<String, SavedPartition>,
-    /// What sinks keep for themselves, by name (the file sink: the length it has made durable).
+    /// Sink state by name (for the file sink, its durable length).
     pub sinks: HashMap<String, Value>,
-    /// What stages have counted up to those positions, by the name of the sink that they stand before.
+    /// Aggregator totals up to those positions, by sink name.
     #[serde(default)]
     pub folds: HashMap<String, SavedAggregate>,
-    /// Events that such stages have made and that are not delivered yet, by the same name.
+    /// Undelivered events emitted by aggregators, by sink name.
     #[serde(default)]
     pub made: HashMap<String, SavedQueue>,
 }
 
-/// Events that wait for their sink.
+/// Events queued for a sink.
 #[derive(Debug, Clone, Default, serde::Serialize, serde::Deserialize, PartialEq, Eq)]
 pub struct SavedQueue {
-    /// Which numbering this is.
+    /// Epoch of the event numbers.
     pub epoch: u64,
-    /// Number of the first.
+    /// Number of the first event.
     pub first: u64,
-    /// The events, in order, as their source reads them.
+    /// The events in order, in the queue source's line format.
     pub lines: Vec<String>,
 }
 
-/// What a stage has counted. It may be large, and between two runs nobody looks into it: it stays text.
+/// An aggregator's saved total. Kept as raw JSON because it may be large and is only parsed on restore.
 #[derive(Debug, Clone, serde::Serialize, serde::Deserialize)]
 #[serde(transparent)]
 pub struct SavedAggregate(Box<RawValue>);
 
 impl SavedAggregate {
-    /// Of what the stage says.
+    /// Serialises an aggregator's state.
     pub fn new(value: &Value) -> SavedAggregate {
         SavedAggregate(to_raw_value(value).expect("a value is JSON"))
     }
 
-    /// What the stage said.
+    /// Parses the saved state.
     pub fn get(&self) -> Value {
         serde_json::from_str(self.0.get()).unwrap_or_default()
     }

@@ -1,11 +1,11 @@
-//! The positions it is safe to resume from.
+//! Tracks acks to find the positions that are safe to resume from.
 //!
-//! * A batch is safe for a branch when it and every batch before it are settled there, without a gap.
-//! * A receipt that is dropped is lost, not delivered: the branch never moves past its batch again.
-//! * Marks wait in order; the newest one that a branch has passed is that branch's position.
-//! * At most [`WAITING`] marks wait; beyond that a middle one is dropped, which is always safe.
+//! * A batch is committed for a branch once the branch has acked it and all earlier batches.
+//! * A receipt dropped without an ack is lost: the branch never advances past its batch.
+//! * Resume points are queued in order. A branch's position is the newest one it has passed.
+//! * At most [`MAX_PENDING_POINTS`] are queued. Beyond that a middle one is dropped, which is always safe.
 //!
-//! One ledger belongs to one partition. It writes nothing; [`checkpoint`](super::snapshot) does.
+//! Each partition has one tracker. It does no I/O; the [`checkpoint`](super::snapshot) persists its results.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -14,51 +14,51 @@ use serde_json::Value;
 
 use super::AckNotifier;
 
-/// Marks of a partition that may wait for their batches.
+/// Maximum resume points per partition that wait for acks.
 pub const WAITING: usize = 4;
 
-/// A place where a partition can be resumed exactly: position and Memory, taken together after a batch.
+/// Position and stage state captured together after a batch, from which a partition can resume exactly.
 #[derive(Debug, Clone)]
 pub struct ResumePoint {
-    /// Number of the last batch before it; the ledger fills it in.
+    /// Number of the preceding batch; set by the tracker.
     pub batch: u64,
-    /// Order of the partition's marks; the ledger fills it in. Two marks may have one `seq`.
+    /// Orders the partition's resume points, which may share a `seq`; set by the tracker.
     pub serial: u64,
-    /// What the source needs to resume there.
+    /// The source's position.
     pub position: Value,
     /// Records read so far in the partition.
     pub seq: u64,
-    /// Memory of the decoder and of every stage, by its key, as it is saved.
+    /// Serialised decoder and stage state, by key.
     pub memory: Vec<(String, Value)>,
-    /// Per branch: keys that the state on its path had begun and not yet let out, as `(seq, index)`.
+    /// Per branch: the keys pending in the stages on its path, as `(seq, index)`.
     pub owed: Vec<Vec<(u64, u32)>>,
-    /// Position and seq of the newest mark before everything that this Memory still holds: where to resume if the
-    /// Memory cannot be used. `None`: the partition's beginning.
+    /// Where to resume if the state is unusable: position and seq of the newest resume point before all buffered
+    /// records. `None` means the start of the partition.
     pub fallback: Option<(Value, u64)>,
-    /// Number of the last cut before it: what that led to is in the state, later ones are to be repeated.
+    /// Number of the last flush record reflected in the state. Later ones must be replayed.
     pub cut: u64,
-    /// Which numbering of the partition's records this is.
+    /// Epoch of the sequence numbers.
     pub epoch: u64,
-    /// Number of the newest look at the sinks' own states before it was taken.
+    /// Number of the last sink state poll before this point.
     pub look: u64,
 }
 
-/// A release that no bytes decided: behind which record, and with what the stages were told.
+/// Records a flush that the input bytes did not trigger: its position, time and reason.
 ///
-/// What it let out has been seen by sinks; a replay that grouped the records otherwise would make other events.
+/// Sinks may have seen the flushed events, so a replay must repeat the flush to produce the same events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct FlushRecord {
-    /// Number among the cuts of its partition, from 1.
+    /// Number within the partition, from 1.
     pub number: u64,
     /// Records read before it.
     pub seq: u64,
-    /// The time that the stages were told, in ns since the epoch.
+    /// The time passed to the stages, in ns since the Unix epoch.
     pub now: i64,
-    /// What ended: 0 only time passed, 1 a life, 2 the input, 3 a text of its own.
+    /// The reason: 0 idle, 1 container exit, 2 end of input, 3 end of text, 4 live pause.
     pub end: u8,
 }
 
-/// The ledger of one partition.
+/// The ack tracker of one partition.
 #[derive(Debug)]
 pub struct AckTracker {
     state: Mutex<TrackerState>,
@@ -68,21 +68,21 @@ pub struct AckTracker {
 struct TrackerState {
     /// Number of the oldest batch in `open`.
     first: u64,
-    /// Branches that have settled each batch, as bits.
+    /// Per batch: bitmask of the branches that have acked it.
     open: VecDeque<u64>,
-    /// Per branch: every batch below this number is settled.
+    /// Per branch: every batch below this number is acked.
     safe: Vec<u64>,
     /// Per branch: a receipt was lost.
     lost: Vec<bool>,
     marks: VecDeque<Arc<ResumePoint>>,
     serial: u64,
-    /// Per branch: the newest mark it has passed.
+    /// Per branch: the newest resume point it has passed.
     passed: Vec<Option<Arc<ResumePoint>>>,
     in_flight: u64,
 }
 
 impl AckTracker {
-    /// A ledger for a partition whose events go to `branches` branches (at most 64).
+    /// Creates a tracker for `branches` branches (at most 64).
     pub fn new(branches: usize) -> Arc<AckTracker> {
         Arc::new(AckTracker {
             state: Mutex::new(TrackerState {
@@ -107,7 +107,7 @@ impl AckTracker {
         self.open_for(None)
     }
 
-    /// Opens the next batch for somebody who waits until every branch has settled it.
+    /// Opens the next batch. `notifier` is acked once every branch has acked the batch.
     pub fn open_for(self: &Arc<Self>, ask: Option<AckNotifier>) -> Vec<AckReceipt> {
         let mut state = self.lock();
         let batch = state.first + state.open.len() as u64;
@@ -121,13 +121,13 @@ impl AckTracker {
         };
         let receipts = (0..branches).map(receipt).collect();
         if let Some(ask) = ask {
-            // The receipts are its parts from here on.
+            // Each receipt holds its own handle.
             ask.settled();
         }
         receipts
     }
 
-    /// Adds a mark behind the batch opened last; returns its serial.
+    /// Adds a resume point after the last opened batch and returns its serial.
     pub fn mark(&self, mut mark: ResumePoint) -> u64 {
         let mut state = self.lock();
         mark.batch = (state.first + state.open.len() as u64).saturating_sub(1);
@@ -141,13 +141,13 @@ impl AckTracker {
         state.serial
     }
 
-    /// The newest mark that each branch has passed.
+    /// The newest resume point that each branch has passed.
     pub fn passed(&self) -> Vec<Option<Arc<ResumePoint>>> {
         self.lock().passed.clone()
     }
 
-    /// Per branch: number of the newest look at its sink before everything that a replay would send again;
-    /// `u64::MAX` where it would send nothing.
+    /// Per branch: number of the newest sink state poll that precedes all events a replay would resend; `u64::MAX` if
+    /// it would resend none.
     pub fn looks(&self) -> Vec<u64> {
         let state = self.lock();
         let opened = state.first + state.open.len() as u64;
@@ -164,7 +164,7 @@ impl AckTracker {
         self.lock().lost[branch]
     }
 
-    /// Whether every branch has passed the newest mark and no receipt is out.
+    /// Whether every branch has passed the newest resume point and no receipt is outstanding.
     pub fn is_settled(&self) -> bool {
         let state = self.lock();
         let passed =
@@ -172,7 +172,7 @@ impl AckTracker {
         state.in_flight == 0 && state.passed.iter().all(passed)
     }
 
-    /// Receipts that are out.
+    /// Number of outstanding receipts.
     pub fn in_flight(&self) -> u64 {
         self.lock().in_flight
     }
@@ -206,7 +206,7 @@ impl TrackerState {
         while self.first < least && self.open.pop_front().is_some() {
             self.first += 1;
         }
-        // A mark that every branch has passed will not be looked at again.
+        // Keep only the newest of the resume points that every branch has passed.
         while let [first, second, ..] = self.marks.make_contiguous()
             && first.batch < least
             && second.batch < least
@@ -216,9 +216,9 @@ impl TrackerState {
     }
 }
 
-/// Says what became of one batch in one branch.
+/// Acknowledges one batch for one branch.
 ///
-/// Dropped without [`delivered`](AckReceipt::delivered) it counts as lost: after a restart the batch is read again.
+/// If it is dropped without [`ack`](AckReceipt::ack), the batch counts as lost and is read again after a restart.
 #[derive(Debug)]
 #[must_use]
 pub struct AckReceipt {
@@ -230,7 +230,7 @@ pub struct AckReceipt {
 }
 
 impl AckReceipt {
-    /// The destination has everything of this batch, durably (or there was nothing to have).
+    /// Acknowledges that the destination has durably stored the whole batch, or that there was nothing to send.
     pub fn delivered(mut self) {
         self.settled = true;
         let mut state = self.ledger.lock();
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_batch_stops_the_ledger() {
+    fn lost_batch_blocks_the_position() {
         let ledger = AckTracker::new(1);
         let mut receipts: Vec<_> = (0..3)
             .map(|n| {
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_branch_does_not_hold_another() {
+    fn slow_branch_does_not_block_another() {
         let ledger = AckTracker::new(2);
         let mut first = ledger.open();
         ledger.mark(mark(1));
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_replay_sends_again_came_after_the_look_before_the_mark() {
+    fn sink_poll_precedes_all_replayed_batches() {
         let ledger = AckTracker::new(1);
         assert_eq!(ledger.looks(), [0], "nobody knows how far an earlier run came");
         let first = ledger.open().remove(0);
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_mark_behind_the_same_batch_is_taken() {
+    fn newer_resume_point_after_the_same_batch_wins() {
         let ledger = AckTracker::new(1);
         ledger.open().remove(0).delivered();
         ledger.mark(mark(7));
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn open_batches_without_marks_are_forgotten_once_settled() {
+    fn acked_batches_without_resume_points_are_pruned() {
         let ledger = AckTracker::new(1);
         for _ in 0..1000 {
             ledger.open().remove(0).delivered();
@@ -340,7 +340,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_branch_is_ever_past_a_batch_that_is_not_settled(
+        fn no_branch_passes_an_unacked_batch(
             schedule in proptest::collection::vec((0usize..3, any::<prop::sample::Index>(), any::<bool>()), 1..80)
         ) {
             let ledger = AckTracker::new(2);

@@ -15,7 +15,7 @@ fn numbers(saved: &Checkpoint, partition: &str) -> Vec<u64> {
 }
 
 #[test]
-fn cuts_live_until_the_saved_position_lies_behind_them() {
+fn flush_records_are_kept_until_the_saved_position_passes_them() {
     let dir = tempfile::tempdir().unwrap();
     let (mut store, first) = DataDir::open(dir.path(), "x").unwrap();
     assert_eq!(first, Checkpoint::default());
@@ -38,7 +38,7 @@ fn cuts_live_until_the_saved_position_lies_behind_them() {
 }
 
 #[test]
-fn cuts_of_a_forgotten_partition_are_gone() {
+fn flush_records_of_a_partition_can_be_removed() {
     let dir = tempfile::tempdir().unwrap();
     let (mut store, _) = DataDir::open(dir.path(), "x").unwrap();
     store.append_cuts("p", &[cut(1), cut(2)]).unwrap();
@@ -51,7 +51,7 @@ fn cuts_of_a_forgotten_partition_are_gone() {
 }
 
 #[test]
-fn a_half_written_cut_is_taken_off() {
+fn torn_journal_entry_is_truncated() {
     let dir = tempfile::tempdir().unwrap();
     let (mut store, _) = DataDir::open(dir.path(), "x").unwrap();
     store.append_cuts("p", &[cut(1)]).unwrap();
@@ -65,14 +65,14 @@ fn a_half_written_cut_is_taken_off() {
 }
 
 #[test]
-fn what_is_not_ours_is_refused_and_left_as_it_is() {
+fn foreign_files_are_rejected_and_unchanged() {
     for (name, text, part) in [
         ("x.checkpoint", "{\"format\":\"mcpp checkpoint\",\"version\":1,\"sav", "EOF"),
         ("x.checkpoint", "", "EOF"),
-        ("x.checkpoint", "{\"format\":\"a diary\",\"version\":1,\"saved\":{}}", "no checkpoint"),
+        ("x.checkpoint", "{\"format\":\"a diary\",\"version\":1,\"saved\":{}}", "not an mcpp checkpoint"),
         ("x.checkpoint", "{\"format\":\"mcpp checkpoint\",\"version\":9,\"saved\":{}}", "version 9"),
-        ("x.cuts", "dear diary\n", "no journal"),
-        ("x.cuts", "mcpp cuts 9\nsomething n", "version 9, and this mcpp knows version 1"),
+        ("x.cuts", "dear diary\n", "not an mcpp journal"),
+        ("x.cuts", "mcpp cuts 9\nsomething n", "version 9, but this mcpp supports up to version 1"),
         ("x.cuts", "mcpp cuts 1\nbroken\n{}\n", "expected value"),
     ] {
         let dir = tempfile::tempdir().unwrap();
@@ -84,7 +84,7 @@ fn what_is_not_ours_is_refused_and_left_as_it_is() {
 }
 
 #[test]
-fn a_pipeline_runs_once_in_a_data_directory() {
+fn pipeline_lock_is_exclusive() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = DataDir::open(dir.path(), "x").unwrap();
     assert!(matches!(DataDir::open(dir.path(), "x").unwrap_err(), DataDirError::Locked { .. }));
@@ -94,7 +94,7 @@ fn a_pipeline_runs_once_in_a_data_directory() {
 }
 
 #[test]
-fn who_looks_at_a_running_pipeline_is_in_nobodys_way() {
+fn inspecting_a_running_pipeline_does_not_block_it() {
     let dir = tempfile::tempdir().unwrap();
     assert!(!is_running(dir.path(), "x") && peek(dir.path(), "x").unwrap().is_none());
     let (mut store, _) = DataDir::open(dir.path(), "x").unwrap();
@@ -114,7 +114,7 @@ fn who_looks_at_a_running_pipeline_is_in_nobodys_way() {
 }
 
 #[test]
-fn names_become_file_names_without_meeting() {
+fn file_names_do_not_collide() {
     assert_eq!(file_name("a.b-c_1"), "a.b-c_1");
     assert_eq!(file_name("../a b"), "%2E.%2Fa%20b");
 }
