@@ -1,7 +1,8 @@
-//! `mcpp check`: reads pipeline files and reports everything that is wrong with them.
+//! `mcpp check`: validates pipeline files and reports all errors and warnings.
 //!
-//! * It sends and reads no event. It looks whether files exist, and asks the container engine of this machine what runs.
-//! * Servers elsewhere are contacted only with `--connect`.
+//! * It neither reads nor sends events. It checks that input files exist and lists the local container engine's
+//!   containers.
+//! * Remote servers are contacted only with `--connect`.
 
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
@@ -30,32 +31,33 @@ Examples:
 #[derive(Clone, Debug, Default, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct CheckArgs {
-    /// Pipeline files, each a pipeline of its own; `-` reads standard input. Default: ./mcpp.yaml, else /etc/mcpp/*.yaml.
+    /// Pipeline files, one pipeline each; `-` reads standard input. Default: ./mcpp.yaml, else /etc/mcpp/*.yaml.
     #[arg(value_name = "FILE")]
     pub files: Vec<PathBuf>,
-    /// Also show the plan: the fields behind each stage, and what is searched before parsing and why not more.
+    /// Also show the plan: the fields after each stage, and which filters are pushed down before parsing and why others
+    /// are not.
     #[arg(long)]
     pub explain: bool,
-    /// Also try address and credentials of every sink behind a network, and container engines elsewhere; sends no event.
+    /// Also test the address and credentials of every network sink and remote container engine; sends no events.
     #[arg(long)]
     pub connect: bool,
-    /// How findings are written.
+    /// Output format.
     #[arg(long, value_enum, default_value = "text")]
     pub format: CheckFormat,
 }
 
-/// How findings are written.
+/// Output format of `mcpp check`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum CheckFormat {
-    /// For people: findings on stderr, the plan on stdout.
+    /// Findings on stderr, the plan on stdout.
     #[default]
     Text,
-    /// For programs: one JSON document on stdout.
+    /// One JSON document on stdout.
     Json,
 }
 
-/// Checks the files; returns the exit code: 0 if all are good, 78 if one is bad, 1 if one cannot be read or
-/// a sink does not answer as it should.
+/// Checks the files and returns the exit code: 0 if all are valid, 78 if one is invalid, 1 if one is unreadable or a
+/// sink probe fails.
 pub fn run(args: &CheckArgs) -> u8 {
     let mut all = match Plan::load(&args.files, &CheckOptions::default()) {
         Ok(all) => all,
@@ -115,7 +117,7 @@ pub fn run(args: &CheckArgs) -> u8 {
     }
 }
 
-/// Shows on stderr what was found.
+/// Prints the findings to stderr.
 pub fn show(report: &Report) {
     let terminal = io::stderr().is_terminal();
     let look = ReportStyle {
@@ -128,13 +130,13 @@ pub fn show(report: &Report) {
     eprint!("{}", report.to_text(look));
 }
 
-/// Why pipeline files cannot be read, and what to do.
+/// Formats a load error with a hint on how to fix it.
 pub(super) fn describe(error: &LoadError) -> String {
     let LoadError::Unreadable { path, cause } = error else {
         return format!("{error}; name one, or see `mcpp run --help`");
     };
     match cause.kind() {
-        io::ErrorKind::IsADirectory => format!("{error}: it is a folder; name a pipeline file in it"),
+        io::ErrorKind::IsADirectory => format!("{error}: is a directory; specify a pipeline file in it"),
         io::ErrorKind::NotFound => match inputs::similar(Path::new(path)) {
             Some(near) => format!("{error}: no such file; did you mean `{near}`?"),
             None => format!("{error}: no such file"),

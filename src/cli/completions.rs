@@ -1,4 +1,4 @@
-//! `mcpp completions` and `mcpp man`: what shells and `man` read.
+//! `mcpp completions` and `mcpp man`: generate shell completions and manual pages.
 
 use std::path::PathBuf;
 
@@ -13,7 +13,7 @@ use super::{DONE, command, fail, print};
     after_help = "Examples:\n  mcpp completions bash > /etc/bash_completion.d/mcpp\n  mcpp completions zsh > ~/.zfunc/_mcpp"
 )]
 pub struct CompletionsArgs {
-    /// Which shell.
+    /// Shell to generate completions for.
     shell: Shell,
 }
 
@@ -21,7 +21,7 @@ pub struct CompletionsArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  mcpp man /usr/local/share/man/man1\n  man mcpp-logs")]
 pub struct ManArgs {
-    /// Folder that the pages are written into: mcpp.1, mcpp-logs.1, …
+    /// Output directory for the pages: mcpp.1, mcpp-logs.1, …
     folder: PathBuf,
 }
 

@@ -1,4 +1,4 @@
-//! `mcpp dlq`: events that no sink took: what they are, why, and their second way.
+//! `mcpp dlq`: lists, shows, replays or purges dead letters.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -38,13 +38,13 @@ pub struct DlqArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum DlqCommand {
-    /// Say for each sink how many letters there are, from when, and why.
+    /// List the number, time range and reasons of each sink's dead letters.
     List(DlqListArgs),
-    /// Show letters as JSON, one a line. URL and headers of their requests are omitted.
+    /// Print dead letters as JSON, one per line, without request URLs and headers.
     Show(DlqShowArgs),
-    /// Send letters to their sink again; what is stored is taken out.
+    /// Resend dead letters to their sink and remove those that are delivered.
     Replay(DlqReplayArgs),
-    /// Remove letters for good.
+    /// Delete dead letters permanently.
     Purge(DlqPurgeArgs),
 }
 
@@ -52,12 +52,12 @@ enum DlqCommand {
 struct DlqListArgs {
     #[command(flatten)]
     whose: LetterOwner,
-    /// How it is written.
+    /// Output format.
     #[arg(long, value_enum, default_value = "table")]
     format: DlqFormat,
 }
 
-/// How a list is written.
+/// Output format of `mcpp dlq list`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum DlqFormat {
     Table,
@@ -66,45 +66,45 @@ enum DlqFormat {
 
 #[derive(Clone, Debug, Args)]
 struct DlqShowArgs {
-    /// Of this sink; without it, of all.
+    /// Sink name. Default: all sinks.
     sink: Option<String>,
     #[command(flatten)]
     whose: LetterOwner,
-    /// Only events for which this expression is true.
+    /// Show only events that match this expression.
     #[arg(long = "where", value_name = "EXPR")]
     condition: Option<String>,
-    /// So many at most.
+    /// Show at most N dead letters.
     #[arg(long, value_name = "N")]
     limit: Option<usize>,
 }
 
 #[derive(Clone, Debug, Args)]
 struct DlqReplayArgs {
-    /// The sink, by its name in the pipeline file.
+    /// Sink name, as in the pipeline file.
     sink: String,
     #[command(flatten)]
     place: LetterLocation,
-    /// The pipeline file that has this sink; without it ./mcpp.yaml, then /etc/mcpp/*.yaml.
+    /// Pipeline file that defines the sink. Default: ./mcpp.yaml, else /etc/mcpp/*.yaml.
     #[arg(long, value_name = "FILE")]
     pipeline: Vec<PathBuf>,
-    /// Only events for which this expression is true.
+    /// Replay only events that match this expression.
     #[arg(long = "where", value_name = "EXPR")]
     condition: Option<String>,
 }
 
 #[derive(Clone, Debug, Args)]
 struct DlqPurgeArgs {
-    /// Of this sink.
+    /// Sink name.
     sink: String,
     #[command(flatten)]
     whose: LetterOwner,
-    /// Only events for which this expression is true.
+    /// Delete only events that match this expression.
     #[arg(long = "where", value_name = "EXPR")]
     condition: Option<String>,
-    /// Only letters that were written so long ago.
+    /// Delete only dead letters older than this.
     #[arg(long, value_name = "TIME")]
     older_than: Option<String>,
-    /// Really remove them; without it, only say how many.
+    /// Confirm the deletion; without this flag, only print the count.
     #[arg(long)]
     yes: bool,
 }
@@ -158,7 +158,7 @@ fn list(args: &DlqListArgs) -> Result<u8, u8> {
             _ => String::new(),
         };
         out += &format!(
-            "{}: {} letters, {} bytes{times} ({})\n",
+            "{}: {} dead letters, {} bytes{times} ({})\n",
             folder.name(sink),
             summary.letters,
             summary.bytes,
@@ -170,10 +170,10 @@ fn list(args: &DlqListArgs) -> Result<u8, u8> {
             out += &format!("  {count:>7}  {}\n", one_line(reason));
         }
         if reasons.len() > 5 {
-            out += &format!("  {:>7}  other reasons; --format json has them\n", reasons.len() - 5);
+            out += &format!("  {:>7}  other reasons; see --format json\n", reasons.len() - 5);
         }
         if summary.unreadable > 0 {
-            out += &format!("  {:>7}  lines that are no letters\n", summary.unreadable);
+            out += &format!("  {:>7}  unreadable lines\n", summary.unreadable);
         }
     }
     Ok(print(&out))
@@ -192,7 +192,7 @@ impl DlqSummary {
         if self.newest.as_ref().is_none_or(|newest| letter.time > *newest) {
             self.newest = Some(letter.time);
         }
-        // Reasons that name each event would be as many as letters.
+        // Strip ids, or every dead letter would have a distinct reason.
         let reason = files::without_ids(&letter.reason);
         let known = self.reasons.len() < 1000 || self.reasons.contains_key(&reason);
         *self.reasons.entry(if known { reason } else { "others".to_owned() }).or_default() += 1;
@@ -266,7 +266,7 @@ fn replay(args: &DlqReplayArgs) -> Result<u8, u8> {
     files::set_apart(&folder, &args.sink).map_err(failed(&folder))?;
     for file in files::files(&folder, &args.sink).map_err(failed(&folder))? {
         let mut chunks = Vec::new();
-        // Which chunk a line became.
+        // The chunk index of each line.
         let mut sent: Vec<Option<usize>> = Vec::new();
         let each = |line: &[u8]| {
             let chunk = match StoredLetter::read(line) {
@@ -282,7 +282,7 @@ fn replay(args: &DlqReplayArgs) -> Result<u8, u8> {
                 Err(why) => {
                     unsendable += 1;
                     sent.push(None);
-                    eprintln!("mcpp: {}: letter {} stays: {why}", file.display(), sent.len());
+                    eprintln!("mcpp: {}: cannot replay dead letter {}: {why}", file.display(), sent.len());
                 }
             }
         };
@@ -315,7 +315,7 @@ fn replay(args: &DlqReplayArgs) -> Result<u8, u8> {
         };
         files::rewrite(&file, keep).map_err(failed(&file))?;
     }
-    let code = print(&format!("{stored_again} delivered, {refused_again} refused again, {left} not sent\n"));
+    let code = print(&format!("{stored_again} delivered, {refused_again} rejected again, {left} not sent\n"));
     Ok(match (left, refused_again + unsendable) {
         (0, 0) => code,
         (0, _) => FAILED,
@@ -329,7 +329,7 @@ fn purge(args: &DlqPurgeArgs) -> Result<u8, u8> {
         None => None,
         Some(text) => {
             let Ok(age) = text.parse::<Interval>() else {
-                fail(&format!("--older-than {text}: write a time such as 12h or 30d"));
+                fail(&format!("--older-than {text}: expected a duration such as 12h or 30d"));
                 return Err(USAGE);
             };
             let age = chrono::Duration::from_std(age.0).unwrap_or(chrono::Duration::MAX);
@@ -349,7 +349,7 @@ fn purge(args: &DlqPurgeArgs) -> Result<u8, u8> {
     if folders.len() > 1 {
         let names: Vec<String> = folders.iter().map(|folder| folder.name(&args.sink)).collect();
         return Err(fail(&format!(
-            "there are letters of {}: name a pipeline with --pipeline",
+            "found dead letters for {}; select a pipeline with --pipeline",
             names.join(" and ")
         )));
     }
@@ -375,17 +375,17 @@ fn purge(args: &DlqPurgeArgs) -> Result<u8, u8> {
         }
     }
     Ok(print(&match args.yes {
-        true => format!("{count} letters removed\n"),
-        false => format!("{count} letters would go for good; say --yes to remove them\n"),
+        true => format!("{count} dead letters removed\n"),
+        false => format!("{count} dead letters would be removed permanently; pass --yes to confirm\n"),
     }))
 }
 
-/// Whether a letter's event fulfils the condition. What is no letter fulfils none.
+/// Whether a dead letter's event passes the filter. An unreadable line fails every filter.
 fn wanted(line: &[u8], sieve: Option<&RecordFilter>) -> bool {
     sieve.is_none_or(|sieve| StoredLetter::read(line).is_ok_and(|letter| sieve.passes(&letter.text())))
 }
 
-/// The condition of `--where`, checked as a pipeline's filter is.
+/// Compiles the `--where` expression like a pipeline's filter.
 fn sieve(condition: Option<&str>) -> Result<Option<RecordFilter>, u8> {
     let Some(condition) = condition else { return Ok(None) };
     let pipeline = json!({
@@ -401,7 +401,7 @@ fn sieve(condition: Option<&str>) -> Result<Option<RecordFilter>, u8> {
     checked.plan.map(|plan| Some(RecordFilter::new(plan))).ok_or(USAGE)
 }
 
-/// Ctrl-C: what is not sent stays.
+/// Cancels the replay on Ctrl-C; unsent dead letters are kept.
 fn give_up_at_a_signal(giving_up: &Arc<AtomicBool>) -> Result<(), u8> {
     let (happens, happened) = std::sync::mpsc::channel();
     signals::report(happens, LEFT).map_err(|error| fail(&format!("cannot listen for signals: {error}")))?;

@@ -1,4 +1,4 @@
-//! `mcpp doctor`: what the logs of deployments show of tool calls, and what would show the rest.
+//! `mcpp doctor`: reports which tool call signals deployments log, and how to enable the missing ones.
 
 use chrono::DateTime;
 use clap::Args;
@@ -23,7 +23,7 @@ mod rules;
 use diagnosis::{Diagnosis, SIGNALS, SignalCoverage};
 use evidence::Evidence;
 
-/// How far back is looked where nobody says it: then further, for those that have printed nothing.
+/// Default lookback periods. The second applies to deployments that logged nothing in the first.
 const LOOKS: [Nanos; 2] = [6 * 3600 * SECOND, 7 * 24 * 3600 * SECOND];
 
 const EXAMPLES: &str = "\
@@ -32,23 +32,24 @@ Examples:
   mcpp doctor filesystem-prod --since 24h
   mcpp doctor --format json | jq -r '.deployments[] | select(.durations.shown | not) | .deployment'
 
-What a log does not show is unknown, and mcpp counts it nowhere as zero. A deployment that was not called in the time
-that was read shows nothing either. Logs are read, never changed.";
+A signal missing from a log is unknown and never counted as zero. A deployment that received no calls in the period
+also shows no signals. Logs are never modified.";
 
 /// Arguments of `mcpp doctor`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct DoctorArgs {
-    /// Deployments: names, ids or their beginnings, templates; without one every MCP deployment.
+    /// Deployment names, ids, their prefixes, or templates. Default: all MCP deployments.
     #[arg(value_name = "DEPLOYMENT")]
     pub names: Vec<String>,
-    /// Read logs from then on: 5m, 24h, 2026-01-27, 2026-01-27T16:47Z; without it 6h, and 7d of those that printed nothing since.
+    /// Read logs since this time: 5m, 24h, 2026-01-27, 2026-01-27T16:47Z. Default: 6h, or 7d for deployments that
+    /// logged nothing in 6h.
     #[arg(long, value_name = "TIME", value_parser = parse_since)]
     pub since: Option<Nanos>,
-    /// How findings are written.
+    /// Output format.
     #[arg(long, value_enum, default_value = "table")]
     pub format: DeploymentFormat,
-    /// Colours: auto looks at the terminal, NO_COLOR and CLICOLOR_FORCE.
+    /// When to use colours; auto checks the terminal, NO_COLOR and CLICOLOR_FORCE.
     #[arg(long, value_enum, default_value = "auto")]
     pub color: ColorFlag,
     #[command(flatten)]
@@ -59,7 +60,7 @@ fn parse_since(text: &str) -> Result<Nanos, String> {
     units::parse_when(text, unix_now(), false)
 }
 
-/// Says what the logs show.
+/// Runs the command and returns the exit code.
 pub fn run(args: &DoctorArgs) -> u8 {
     engine_flags::block_on(show(args))
 }
@@ -68,9 +69,9 @@ async fn show(args: &DoctorArgs) -> Result<u8, u8> {
     let client = args.engine.connect().await?;
     let mut chosen = deployments::choose(&client, &args.names).await?;
     for one in &mut chosen {
-        // One that is gone by now still may have told something.
+        // Not fatal: a container that was just removed may still have logged something.
         if let Err(error) = client.inspect_into(one, false).await {
-            tracing::info!(container = %one.name, %error, "no details");
+            tracing::info!(container = %one.name, %error, "cannot inspect container");
         }
     }
     let reports = look(args, chosen).await?;
@@ -109,7 +110,7 @@ async fn look(args: &DoctorArgs, chosen: Vec<Deployment>) -> Result<Vec<DoctorRe
     Ok(all)
 }
 
-/// What was read of a deployment.
+/// The evidence collected for one deployment.
 struct DoctorReport {
     deployment: Deployment,
     since: Nanos,
@@ -145,7 +146,7 @@ impl DoctorReport {
             text += &format!("  {sign} {name:9}  {}\n", colour.paint(&humanize::clean(&said), colours));
         }
         for fix in fixes {
-            // Some add no signal, and do good all the same.
+            // Some fixes add no signal but are still useful.
             let word = if fix.shows == [false; 3] { "Also" } else { "To do" };
             text += &format!("  {word}, {}: {}\n", fix.place.as_words(), fix.what);
             text.extend(fix.lines.lines().map(|line| format!("      {line}\n")));

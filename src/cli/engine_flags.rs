@@ -1,4 +1,4 @@
-//! Reaching the container engine that the flags name.
+//! Flags for selecting and connecting to a container engine.
 
 use clap::{Args, ValueEnum};
 use serde_json::{Map, Value, json};
@@ -13,10 +13,11 @@ use super::{DONE, INTERRUPTED, USAGE, fail, signals};
 /// Flags of every command that talks to a container engine.
 #[derive(Clone, Debug, Default, Args)]
 pub struct EngineFlags {
-    /// The container engine: unix:///path, tcp://host:port or https://host:port; else DOCKER_HOST, Docker's context, and the usual sockets of Docker and Podman.
+    /// Container engine address: unix:///path, tcp://host:port or https://host:port. Default: DOCKER_HOST, the Docker
+    /// context, then the usual Docker and Podman sockets.
     #[arg(long, value_name = "ADDRESS")]
     pub host: Option<String>,
-    /// Only an engine of this kind.
+    /// Use only this kind of container engine.
     #[arg(long, value_enum)]
     pub backend: Option<EngineBackend>,
 }
@@ -28,13 +29,13 @@ pub enum EngineBackend {
     Docker,
     /// Podman.
     Podman,
-    /// Not read yet; says so.
+    /// Not supported; reports an error.
     #[value(hide = true)]
     Kubernetes,
 }
 
 impl EngineBackend {
-    /// As it is written.
+    /// Returns the flag value.
     pub fn as_str(self) -> &'static str {
         match self {
             EngineBackend::Docker => "docker",
@@ -57,7 +58,7 @@ impl EngineFlags {
         settings
     }
 
-    /// What the flags ask for; the error is a sentence about wrong usage.
+    /// Converts the flags to a container engine choice. The error is a usage message.
     pub fn to_wanted(&self) -> Result<EngineChoice, String> {
         let product = match self.backend {
             None => None,
@@ -72,7 +73,7 @@ impl EngineFlags {
         Ok(EngineChoice { host: self.host.clone(), product })
     }
 
-    /// Reaches it, or says why not and gives the exit code.
+    /// Connects to the container engine. On failure, prints the error and returns the exit code.
     pub async fn connect(&self) -> Result<Client, u8> {
         let wanted = self.to_wanted().map_err(|sentence| {
             fail(&sentence);
@@ -82,7 +83,7 @@ impl EngineFlags {
     }
 }
 
-/// Runs a command until its end or Ctrl-C, and gives its exit code.
+/// Runs a command until it finishes or Ctrl-C is pressed, and returns its exit code.
 pub(super) fn block_on(command: impl Future<Output = Result<u8, u8>>) -> u8 {
     let runtime = match runtime() {
         Ok(runtime) => runtime,
@@ -96,13 +97,13 @@ pub(super) fn block_on(command: impl Future<Output = Result<u8, u8>>) -> u8 {
     runtime.block_on(async {
         tokio::select! {
             ended = command => ended.unwrap_or_else(|code| code),
-            // An error is a listener that is gone, which ends with the process only.
+            // An error means that the listener was dropped, which happens only at process exit.
             _ = stopped.wait_for(|stop| *stop) => if caught.interrupted() { INTERRUPTED } else { DONE },
         }
     })
 }
 
-/// A runtime for talking to an engine, or the exit code.
+/// Builds a runtime for container engine requests. The error is an exit code.
 pub(super) fn runtime() -> Result<Runtime, u8> {
     let made = tokio::runtime::Builder::new_current_thread().enable_all().build();
     made.map_err(|cause| fail(&format!("cannot start: {cause}")))

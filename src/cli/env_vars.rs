@@ -1,9 +1,9 @@
-//! The variables that flags are read from where they are not given.
+//! Environment variable fallbacks for flags.
 //!
-//! * `--since` is `MCPP_SINCE` in every command that has it. `--format` has other words in each command, and so a
-//!   variable in each: `MCPP_LOGS_FORMAT`.
-//! * Yes and no are said as people say them: `1`, `true`, `yes`, `on`.
-//! * Several values stand on a line each: no letter that a path or a header may hold parts them.
+//! * `--since` is `MCPP_SINCE` in every command that has it. The values of `--format` differ by command, so each
+//!   command has its own variable: `MCPP_LOGS_FORMAT`.
+//! * Booleans accept the usual spellings: `1`, `true`, `yes`, `on`.
+//! * Multiple values are separated by newlines, because other separators may occur in paths and headers.
 
 use std::ffi::OsString;
 
@@ -11,7 +11,7 @@ use clap::builder::BoolishValueParser;
 use clap::error::{ContextKind, ContextValue, Error};
 use clap::{Arg, ArgAction, Command};
 
-/// Gives every flag of a command and of those below it its variable.
+/// Binds an environment variable to every flag of a command and its subcommands.
 pub(super) fn with(command: Command, prefix: &str) -> Command {
     let command = command.mut_args(|arg| match arg.get_long() {
         Some(long) if !matches!(long, "help" | "version") => {
@@ -36,7 +36,7 @@ fn shouted(name: &str) -> String {
     name.replace('-', "_").to_uppercase()
 }
 
-/// The variable that a refused value is from, if it was not typed.
+/// Returns the variable that supplied an invalid value, unless the flag was on the command line.
 pub(super) fn behind(error: &Error, args: &[OsString]) -> Option<String> {
     let text = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => Some(text.as_str()),
@@ -52,7 +52,7 @@ pub(super) fn behind(error: &Error, args: &[OsString]) -> Option<String> {
     of(&super::command(), long).into_iter().find(holds)
 }
 
-/// The variables of a flag in a command and in those below it.
+/// Returns the variables bound to a flag in a command and its subcommands.
 fn of(command: &Command, long: &str) -> Vec<String> {
     let own = command.get_arguments().filter(|arg| arg.get_long() == Some(long)).filter_map(Arg::get_env);
     let own = own.map(|variable| variable.to_string_lossy().into_owned());

@@ -1,4 +1,4 @@
-//! `mcpp healthcheck`: asks a running mcpp how it is, for images without curl.
+//! `mcpp healthcheck`: queries the health of a running mcpp, for images without curl.
 
 use crate::telemetry::error_chain;
 use std::time::Duration;
@@ -13,22 +13,22 @@ Examples:
   mcpp healthcheck --ready --api 127.0.0.1:9600
   HEALTHCHECK CMD [\"mcpp\", \"healthcheck\"]      (in a Dockerfile)";
 
-/// How long an answer may take.
+/// Request timeout.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Arguments of `mcpp healthcheck`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct HealthcheckArgs {
-    /// Where it answers: `api: listen:` of its pipeline file.
+    /// Address of the API: `api: listen:` in the pipeline file.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:9600")]
     pub api: String,
-    /// Also fail while a sink has been failing for 30 s.
+    /// Also fail if a sink has been failing for 30 s.
     #[arg(long)]
     pub ready: bool,
 }
 
-/// Asks; 0 if all is well, else 1 and why.
+/// Returns 0 if mcpp is healthy; otherwise prints the reason and returns 1.
 pub fn run(args: &HealthcheckArgs) -> u8 {
     let path = if args.ready { "readyz" } else { "healthz" };
     let url = format!("http://{}/{path}", args.api);
@@ -37,9 +37,9 @@ pub fn run(args: &HealthcheckArgs) -> u8 {
         Err(code) => return code,
     };
     let asked = runtime.block_on(async {
-        // The client wants to know how it would do TLS, though it never does.
+        // The client requires a TLS provider even for plain HTTP.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        // The process beside this one: no proxy of the environment lies in between.
+        // The target is a local process, so ignore proxy variables.
         let client = reqwest::Client::builder().no_proxy().timeout(PATIENCE).build()?;
         let answer = client.get(&url).send().await?;
         let status = answer.status();
@@ -48,7 +48,7 @@ pub fn run(args: &HealthcheckArgs) -> u8 {
     match asked {
         Ok((status, _)) if status.is_success() => DONE,
         Ok((status, body)) => {
-            fail(&format!("{url} says {status}: {}", body.trim()));
+            fail(&format!("{url} returned {status}: {}", body.trim()));
             FAILED
         }
         Err(error) => fail(&format!("{url}: {}", error_chain(&error))),

@@ -1,4 +1,4 @@
-//! `mcpp list` and `mcpp list-deployments`: what is deployed.
+//! `mcpp list` and `mcpp list-deployments`: list the MCP deployments.
 
 use clap::Args;
 use terminal_size::{Width, terminal_size};
@@ -30,13 +30,13 @@ Examples:
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct ListArgs {
-    /// Also how each is doing: health, processors, memory. Takes two seconds, which are measured.
+    /// Also show health, CPU and memory usage. Sampling takes two seconds.
     #[arg(long)]
     pub status: bool,
-    /// How deployments are written.
+    /// Output format.
     #[arg(long, value_enum, default_value = "table")]
     pub format: DeploymentFormat,
-    /// Colours: auto looks at the terminal, NO_COLOR and CLICOLOR_FORCE.
+    /// When to use colours; auto checks the terminal, NO_COLOR and CLICOLOR_FORCE.
     #[arg(long, value_enum, default_value = "auto")]
     pub color: ColorFlag,
     #[command(flatten)]
@@ -47,10 +47,10 @@ pub struct ListArgs {
 #[derive(Clone, Debug, Args)]
 #[command(after_help = FLAT_EXAMPLES)]
 pub struct ListDeploymentsArgs {
-    /// Also those that do not run. They never are left out; scripts written for the platform ask for them.
+    /// No effect, as stopped deployments are always listed. Accepted for scripts written for the platform.
     #[arg(long, hide = true)]
     pub all: bool,
-    /// How deployments are written.
+    /// Output format.
     #[arg(long, value_enum, default_value = "table")]
     pub format: DeploymentFormat,
     #[command(flatten)]
@@ -114,7 +114,7 @@ async fn list_flat(args: &ListDeploymentsArgs) -> Result<u8, u8> {
     Ok(print(&framed(&head, &rows, &[4, 1], terminal_width(), false)))
 }
 
-/// Columns of the terminal that standard output is, if it is one.
+/// Returns the terminal width, if standard output is a terminal.
 pub(super) fn terminal_width() -> Option<usize> {
     use std::io::IsTerminal;
     if !std::io::stdout().is_terminal() {
@@ -134,7 +134,7 @@ fn to_table(all: &[Deployment], colours: bool) -> String {
                 HealthLevel::Unknown => Colour::Faint,
             };
             let doing = one.status.as_deref().unwrap_or_default();
-            // The engine's sentence about what runs is long enough.
+            // Drop the redundant "Up" from the container engine's status text.
             let doing =
                 if one.state == ContainerState::Running { doing.trim_start_matches("Up ") } else { doing };
             vec![

@@ -1,6 +1,6 @@
-//! `mcpp logs`: logs of deployments, files and standard input, readable, filtered, merged in time order.
+//! `mcpp logs`: shows logs from deployments, files or standard input, filtered and merged in time order.
 //!
-//! The flags are written as a pipeline, and that is checked and run like any other: there is no second way.
+//! The flags are translated to a pipeline, which is checked and run like any other.
 
 use std::io::IsTerminal;
 use std::path::PathBuf;
@@ -35,13 +35,13 @@ mod until;
 pub use console::{ColorFlag, LogFormat};
 pub use targets::ReadMode;
 
-/// Records shown on a terminal where nothing says how many.
+/// Default number of records shown on a terminal.
 const SHOWN: usize = 100;
 
-/// How long a new record waits for earlier ones of others while following.
+/// How long a new record waits for earlier records of other partitions while following.
 const REORDER: &str = "300ms";
 
-/// The sink that shows records.
+/// Name of the output sink.
 const OUTPUT: &str = "output";
 
 const EXAMPLES: &str = "\
@@ -60,82 +60,82 @@ Examples:
 #[derive(Clone, Debug, Default, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct LogsArgs {
-    /// Deployments: names, patterns of names, ids, templates (all deployments of it). `-` reads standard input.
+    /// Deployment names, name patterns, ids, or templates (all their deployments). `-` reads standard input.
     #[arg(value_name = "TARGET")]
     pub targets: Vec<String>,
-    /// Every MCP deployment: containers labelled managed-by=mcp-template, template, or mcpp.collect=true.
+    /// Read all MCP deployments: containers labelled managed-by=mcp-template, template, or mcpp.collect=true.
     #[arg(long)]
     pub all: bool,
-    /// Go on with what comes, new deployments included.
+    /// Follow new records, including those of new deployments.
     #[arg(long, short)]
     pub follow: bool,
-    /// Only containers with this label: KEY=VALUE, or KEY with any value. All of them, if given several times.
+    /// Select containers with this label: KEY=VALUE, or KEY for any value. If repeated, all must match.
     #[arg(long, value_name = "KEY=VALUE")]
     pub label: Vec<String>,
-    /// Only containers of this compose project.
+    /// Select containers of this Compose project.
     #[arg(long, value_name = "NAME")]
     pub project: Vec<String>,
-    /// Which container engine.
+    /// Container engine selection.
     #[command(flatten)]
     pub engine: EngineFlags,
-    /// From where the engine's text is read: its log files where they can be read, only those, or only its API.
+    /// Read container logs from files if possible (auto), only from files, or only through the API.
     #[arg(long, value_enum, default_value = "auto", hide_short_help = true)]
     pub read: ReadMode,
-    /// Also starts, exits, restarts and changes of health, as records of their own.
+    /// Also show container starts, exits, restarts and health changes as records.
     #[arg(long)]
     pub events: bool,
-    /// Files to read: text, NDJSON, JSON arrays, container engine logs; `.gz` and `.zst` too; globs in quotes.
+    /// Read these files: text, NDJSON, JSON arrays or container engine logs, also as `.gz` or `.zst`. Quote globs.
     #[arg(long, value_name = "PATH", num_args = 1..)]
     pub file: Vec<String>,
-    /// Only records whose level or message matches this regular expression, such as "ERROR|WARN".
+    /// Show only records whose level or message matches this regular expression, such as "ERROR|WARN".
     #[arg(long, value_name = "REGEX")]
     pub filter: Option<String>,
-    /// Only records for which this expression holds, such as "level >= WARN and tool.duration > 1s".
+    /// Show only records that match this expression, such as "level >= WARN and tool.duration > 1s".
     #[arg(long = "where", value_name = "EXPR")]
     pub where_: Option<String>,
-    /// Only records from then on: 5m, 24h, 2026-01-27, 2026-01-27T16:47Z.
+    /// Show records since this time: 5m, 24h, 2026-01-27, 2026-01-27T16:47Z.
     #[arg(long, value_name = "TIME")]
     pub since: Option<String>,
-    /// Only records up to then. With --follow it ends when they are shown.
+    /// Show records up to this time. With --follow, exit once they have been shown.
     #[arg(long, value_name = "TIME")]
     pub until: Option<String>,
-    /// Only the last N records that pass, with those that -A, -B and -C add to them, or `all`.
+    /// Show only the last N matching records, plus their -A, -B and -C context, or `all`.
     #[arg(long, short = 'n', visible_alias = "lines", value_name = "N", value_parser = TailCount::parse, allow_negative_numbers = true)]
     pub tail: Option<TailCount>,
-    /// Only records of this level or a more severe one.
+    /// Show only records of this level or higher.
     #[arg(long, value_name = "LEVEL")]
     pub level: Option<String>,
-    /// Only records whose message matches this regular expression.
+    /// Show only records whose message matches this regular expression.
     #[arg(long, value_name = "REGEX")]
     pub grep: Option<String>,
-    /// No records whose level or message matches this regular expression.
+    /// Hide records whose level or message matches this regular expression.
     #[arg(long, value_name = "REGEX")]
     pub exclude: Option<String>,
-    /// Only events of this tool.
+    /// Show only events of this tool.
     #[arg(long, value_name = "NAME")]
     pub tool: Option<String>,
-    /// Only tool events.
+    /// Show only tool events.
     #[arg(long)]
     pub tools: bool,
-    /// Also N records after each that passes.
+    /// Show N records after each match.
     #[arg(short = 'A', long = "after-context", value_name = "N")]
     pub after: Option<usize>,
-    /// Also N records before each that passes.
+    /// Show N records before each match.
     #[arg(short = 'B', long = "before-context", value_name = "N")]
     pub before: Option<usize>,
-    /// Also N records before and after each that passes.
+    /// Show N records before and after each match.
     #[arg(short = 'C', long = "context", value_name = "N")]
     pub context: Option<usize>,
-    /// How records are written; auto: plain for people, with colours on a terminal.
+    /// Output format; auto is plain text, with colours on a terminal.
     #[arg(long, value_enum, default_value = "auto")]
     pub format: LogFormat,
-    /// Whole times, with date and nanoseconds; before raw records the engine's.
+    /// Show full timestamps with date and nanoseconds; prefix raw records with the container engine's timestamp.
     #[arg(long, short = 't')]
     pub timestamps: bool,
-    /// Times in UTC instead of local time.
+    /// Show times in UTC instead of local time.
     #[arg(long)]
     pub utc: bool,
-    /// Colours: auto looks at the terminal, NO_COLOR and CLICOLOR_FORCE.
+    /// When to use colours; auto checks the terminal, NO_COLOR and CLICOLOR_FORCE.
     #[arg(long, value_enum, default_value = "auto")]
     pub color: ColorFlag,
     /// The same as --color never.
@@ -147,39 +147,39 @@ pub struct LogsArgs {
     /// Mask API keys, tokens and passwords with `*`, like the stage `redact: {}`. Filters match the masked text.
     #[arg(long)]
     pub redact: bool,
-    /// Send to this HTTP server instead, as NDJSON in batches that are sent again until they are stored:
-    /// https://host/path. Add --redact to mask secrets first.
+    /// Send records to this HTTP server instead, as NDJSON batches with retries: https://host/path. Add --redact to
+    /// mask secrets first.
     #[arg(long, value_name = "URL")]
     pub to: Option<String>,
-    /// A header of what is sent with --to, such as "Authorization: Bearer TOKEN"; {deployment} and other fields stand for
-    /// their values.
+    /// Add a header to --to requests, such as "Authorization: Bearer TOKEN"; {deployment} and other fields are replaced
+    /// by their values.
     #[arg(long, value_name = "NAME: VALUE", requires = "to")]
     pub header: Vec<String>,
-    /// How long a server that does not take what is sent is tried again; while following, for ever.
+    /// Retry a failing server for this long. With --follow, retries never stop.
     #[arg(long, value_name = "DURATION", default_value = forward::RETRY_FOR, hide_short_help = true)]
     pub retry_for: String,
-    /// Name of the deployment that the lines are from, where they do not say it.
+    /// Use this deployment name for lines that have none.
     #[arg(long = "as", value_name = "NAME")]
     pub name: Option<String>,
-    /// Zone of times without one: UTC, +02:00, Europe/Berlin.
+    /// Assume this time zone for timestamps without one: UTC, +02:00, Europe/Berlin.
     #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
     pub timezone: Option<String>,
-    /// While following: how long a new record waits for earlier ones of other deployments.
+    /// With --follow, delay new records this long to order them across deployments.
     #[arg(long, value_name = "DURATION", default_value = REORDER, hide_short_help = true)]
     pub reorder: String,
-    /// Exit with 4 if this expression holds for any record of these targets and times, at once while following. Such
-    /// records are shown beside those that the filters want; without a filter only they are.
+    /// Exit with 4 if any record of the selected targets and period matches this expression; with --follow, exit
+    /// immediately. Matches are shown in addition to the filtered records, or alone if there is no filter.
     #[arg(long, value_name = "EXPR")]
     pub fail_on: Option<String>,
-    /// Exit with 1 if anything cannot be read, not only if nothing can.
+    /// Exit with 1 if any input is unreadable, not only if all are.
     #[arg(long)]
     pub strict: bool,
-    /// Nothing on stderr about who joins and leaves, or how it stands.
+    /// Suppress progress, status and deployment notices on stderr.
     #[arg(long, short)]
     pub quiet: bool,
 }
 
-/// Where records are read from.
+/// The input that records are read from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LogInput {
     Stdin,
@@ -190,9 +190,9 @@ enum LogInput {
 /// How many records are shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TailCount {
-    /// All of them.
+    /// All records.
     All,
-    /// The last ones.
+    /// The last N records.
     Last(usize),
 }
 
@@ -200,22 +200,22 @@ impl TailCount {
     fn parse(text: &str) -> Result<TailCount, String> {
         match text {
             "all" => Ok(TailCount::All),
-            _ => text.parse().map(TailCount::Last).map_err(|_| "write a number, or all".to_owned()),
+            _ => text.parse().map(TailCount::Last).map_err(|_| "expected a number or `all`".to_owned()),
         }
     }
 }
 
-/// What the surroundings say.
+/// Process context that affects how the flags are interpreted.
 #[derive(Clone, Copy, Debug)]
 pub struct LogsEnvironment {
-    /// Now, in ns since the epoch.
+    /// Current time, in nanoseconds since the Unix epoch.
     pub now: i64,
     /// Whether standard output is a terminal.
     pub terminal: bool,
 }
 
 impl LogsEnvironment {
-    /// The surroundings of this process.
+    /// Returns the context of this process.
     pub fn here() -> LogsEnvironment {
         let now = chrono::Utc::now().timestamp_nanos_opt().unwrap_or(0);
         LogsEnvironment { now, terminal: std::io::stdout().is_terminal() }
@@ -223,8 +223,8 @@ impl LogsEnvironment {
 }
 
 impl LogsArgs {
-    /// Whether only the last [`SHOWN`] records are shown, because nothing says how many. Which are the last of a pipe is
-    /// known at its end only, and that may never come.
+    /// Whether the output is limited to the last [`DEFAULT_TAIL`] records because no flag sets a range. Never true for
+    /// standard input, which may not end.
     pub fn is_cut(&self, around: LogsEnvironment) -> bool {
         let says = self.since.is_some() || self.until.is_some() || self.tail.is_some();
         around.terminal && self.shows() && !says && !self.is_piped()
@@ -235,7 +235,7 @@ impl LogsArgs {
         self.output.is_none() && self.to.is_none()
     }
 
-    /// How many of the last records are shown, if not all are.
+    /// Returns the number of trailing records to show, or `None` for all.
     fn last(&self, around: LogsEnvironment) -> Option<usize> {
         match self.tail {
             Some(TailCount::Last(last)) => Some(last),
@@ -249,7 +249,8 @@ impl LogsArgs {
         self.targets.iter().any(|target| target == "-")
     }
 
-    /// The flags as a pipeline, with what was typed in it; or what is wrong with them.
+    /// Translates the flags to a pipeline, along with their original text for diagnostics. The error is a usage
+    /// message.
     pub fn to_pipeline(&self, around: LogsEnvironment) -> Result<(Value, FlagSources), String> {
         let mut typed = FlagSources::default();
         self.add_typed(&mut typed);
@@ -286,7 +287,7 @@ impl LogsArgs {
         Ok((pipeline, typed))
     }
 
-    /// Where the flags say to read from; the error is a sentence about wrong usage.
+    /// Returns the input that the flags select. The error is a usage message.
     fn input(&self) -> Result<LogInput, String> {
         let dash = self.is_piped();
         let engine = self.all
@@ -333,7 +334,7 @@ impl LogsArgs {
     }
 }
 
-/// Runs the flags' pipeline.
+/// Builds the pipeline from the flags and runs it.
 pub fn run(args: &LogsArgs) -> u8 {
     let around = LogsEnvironment::here();
     let mut args = args.clone();
@@ -345,7 +346,7 @@ pub fn run(args: &LogsArgs) -> u8 {
             return Err(format!("--retry-for: {message}"));
         }
         args.engine.to_wanted()?;
-        // Before an engine is asked: what is mistyped needs none.
+        // Report usage errors before contacting a container engine.
         args.to_pipeline(around).map(|_| input)
     });
     let chosen = match prepared {
@@ -378,7 +379,7 @@ fn run_pipeline(args: &LogsArgs, around: LogsEnvironment, pipeline: &Value, type
     let is_cut = args.is_cut(around);
     let tell_of_the_rest = || {
         eprintln!(
-            "mcpp: the last {SHOWN} records; --tail all shows all of them, --tail N or --since TIME others"
+            "mcpp: showing the last {SHOWN} records; use --tail all, --tail N or --since TIME for more"
         );
     };
     if is_cut && args.follow {
@@ -402,7 +403,7 @@ fn run_pipeline(args: &LogsArgs, around: LogsEnvironment, pipeline: &Value, type
     if let Some(end) = args.ends_at(around) {
         until::stop_when_over(end, progress.clone(), stop.clone());
     }
-    // Whether a record is there that must not be is not for a reader to end.
+    // A closed stdout must not cut a `--fail-on` check short.
     if (args.follow || args.is_piped()) && args.shows() && args.fail_on.is_none() {
         stdout_closed::stop_when_closed(stop.clone());
     }
@@ -426,13 +427,13 @@ fn run_pipeline(args: &LogsArgs, around: LogsEnvironment, pipeline: &Value, type
             && args.filter.as_ref().or(args.grep.as_ref()).is_some()
         {
             eprintln!(
-                "mcpp: none of {read} lines matches; upper and lower case differ unless a pattern begins with (?i)"
+                "mcpp: none of {read} lines matches; patterns are case-sensitive unless they start with (?i)"
             );
         }
     }
     match ended {
         Ok(outcome) if caught.interrupted() => {
-            // Who looks at a screen has seen what there was; what was to be delivered is accounted for.
+            // Console output needs no summary, but undelivered `--to` events must be reported.
             if args.to.is_some() {
                 report(&outcome);
             }

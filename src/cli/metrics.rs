@@ -1,7 +1,7 @@
-//! `mcpp metrics`: deployments and their tools as numbers, once or for whoever scrapes them.
+//! `mcpp metrics`: prints deployment and tool metrics once, or serves them for scraping.
 //!
-//! * Containers are measured as `mcpp status` does it; tool calls are counted by the stage `metrics`, as in any pipeline.
-//! * What is not known is not there: no series, no key, `–` in a table.
+//! * Containers are sampled as in `mcpp status`; tool calls are counted by the `metrics` stage, as in any pipeline.
+//! * Unknown values are omitted: no series, no key, `–` in a table.
 
 use std::io::IsTerminal;
 use std::net::SocketAddr;
@@ -39,7 +39,7 @@ mod trends;
 use render::MetricsView;
 use tools::ToolsByDeployment;
 
-/// How long a deployment may take to say which tools it offers.
+/// Timeout for listing a deployment's tools.
 const PROBE: Duration = Duration::from_secs(5);
 
 const EXAMPLES: &str = "\
@@ -50,61 +50,61 @@ Examples:
   mcpp metrics --format csv --duration 24h > usage-trends.csv
   mcpp metrics --serve 0.0.0.0:8000
 
-Tool calls are those that a running `mcpp run` has counted, if one reads the deployment with the stage `metrics: tools` and no
-filter before it: such numbers do not fall when logs rotate. Else they are counted in the logs: in all that there still is of them, or from --since
-on; with --serve always, from its start on, and a status knows of no others. stderr says which. Percentiles are right to five per cent.
+Tool call counts come from a running `mcpp run` if it reads the deployment with the stage `metrics: tools` and no
+filter before it; these counts survive log rotation. Otherwise calls are counted in the retained logs, from --since if given.
+--serve always counts in the logs from its own start, also for health. The source is printed to stderr. Percentiles are accurate to 5%.
 
-With --duration nothing is measured: a running `mcpp run` that follows containers (source `docker`) notes every minute how they
-are, for a week, unless `trends:` in its file says otherwise.";
+--duration shows recorded history: a running `mcpp run` with a `docker` source samples its containers every minute and keeps
+the samples for a week, unless `trends:` in its file overrides that.";
 
 /// Arguments of `mcpp metrics`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct MetricsArgs {
-    /// Deployments: names, patterns of names, ids, templates; without one every MCP deployment.
+    /// Deployment names, name patterns, ids, or templates. Default: all MCP deployments.
     #[arg(value_name = "TARGET")]
     pub targets: Vec<String>,
-    /// Every MCP deployment, beside those that are named.
+    /// Include all MCP deployments in addition to the named ones.
     #[arg(long)]
     pub all: bool,
-    /// Only containers with this label: KEY=VALUE, or KEY with any value. All of them, if given several times.
+    /// Select containers with this label: KEY=VALUE, or KEY for any value. If repeated, all must match.
     #[arg(long, value_name = "KEY=VALUE")]
     pub label: Vec<String>,
-    /// Only containers of this compose project.
+    /// Select containers of this Compose project.
     #[arg(long, value_name = "NAME")]
     pub project: Vec<String>,
-    /// How metrics are written; default: a table on a terminal, else prometheus.
+    /// Output format. Default: table on a terminal, else prometheus.
     #[arg(long, visible_alias = "output", value_enum)]
     pub format: Option<MetricsOutput>,
-    /// The data directory of `mcpp run`, which says what runs there and has counted.
+    /// Data directory of `mcpp run`, used to find running pipelines and their counts.
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
-    /// Only tool calls from then on: 5m, 24h, 2026-01-27, 2026-01-27T16:47Z.
+    /// Count tool calls since this time: 5m, 24h, 2026-01-27, 2026-01-27T16:47Z.
     #[arg(long, value_name = "TIME")]
     pub since: Option<String>,
-    /// What was in the last 1h, 24h or 7d instead of now, minute by minute, as a running `mcpp run` has noted it.
+    /// Show the per-minute history recorded by `mcpp run` instead of current values: 1h, 24h, 7d.
     #[arg(long, value_name = "TIME", value_parser = parse_interval, conflicts_with_all = ["since", "probe", "serve", "label", "project"])]
     pub duration: Option<Duration>,
-    /// Also ask each that runs which tools it offers, as an MCP client does.
+    /// Also request the tool list of each running deployment, like an MCP client.
     #[arg(long, conflicts_with = "serve")]
     pub probe: bool,
-    /// Go on, and show them to Prometheus at http://ADDRESS/metrics: 0.0.0.0:8000, or :8000, is this port of every interface.
+    /// Serve metrics for Prometheus at http://ADDRESS/metrics; 0.0.0.0:8000 or :8000 listens on all interfaces.
     #[arg(long, value_name = "ADDRESS", value_parser = exporter::parse_address)]
     pub serve: Option<SocketAddr>,
     #[command(flatten)]
     engine: EngineFlags,
 }
 
-/// How metrics are written.
+/// Output format for metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum MetricsOutput {
-    /// Prometheus' text.
+    /// Prometheus text format.
     Prometheus,
     /// One JSON object.
     Json,
-    /// A line for each deployment.
+    /// One line per deployment.
     Csv,
-    /// For people.
+    /// Human-readable table.
     Table,
 }
 
@@ -120,7 +120,7 @@ impl MetricsArgs {
         Selection { all: named.all || named.is_empty(), ..named }
     }
 
-    /// Where `--since` begins; or the exit code.
+    /// Parses `--since`. The error is an exit code.
     fn begin(&self) -> Result<Option<Nanos>, u8> {
         let now = chrono::Utc::now().timestamp_nanos_opt().unwrap_or(0);
         let begin = self.since.as_ref().map(|since| units::parse_when(since, now, false)).transpose();
@@ -130,7 +130,7 @@ impl MetricsArgs {
         })
     }
 
-    /// Settings of a source that reads these containers from then on.
+    /// Builds the settings of a source that reads `targets` starting at `since`.
     fn to_source(&self, targets: Vec<String>, since: Option<Nanos>) -> Map<String, Value> {
         let mut source = self.engine.to_settings();
         source.insert("targets".to_owned(), targets.into());
@@ -144,7 +144,7 @@ impl MetricsArgs {
 /// Writes the metrics, or serves them.
 pub fn run(args: &MetricsArgs) -> u8 {
     if args.serve.is_some() && args.format.is_some_and(|format| format != MetricsOutput::Prometheus) {
-        fail("--serve answers Prometheus, in its own formats: leave --format out");
+        fail("--serve supports only the Prometheus formats; remove --format");
         return USAGE;
     }
     if let Some(duration) = args.duration {
@@ -158,10 +158,10 @@ pub fn run(args: &MetricsArgs) -> u8 {
     })
 }
 
-/// Sinks that count: the calls of the last minutes, which are a sign of health, and all of them.
+/// Builds the counting sinks: one for recent calls (a health signal) and one for totals.
 fn sinks(listen: Option<SocketAddr>) -> Value {
     let listen = listen.map_or(json!({}), |listen| json!({ "listen": listen.to_string() }));
-    // While it runs no number falls: a deployment may say nothing for long.
+    // A deployment may be idle for a long time; its series must not expire and reset.
     let metrics = json!({ "metrics": { "idle": "30d" } });
     json!({ "calls": { "blackhole": {} }, "metrics": { "stages": [metrics], "prometheus": listen } })
 }

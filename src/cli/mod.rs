@@ -1,4 +1,4 @@
-//! The command line: one file a command; each is load, call, print.
+//! The command line: one module per command, each of which loads, calls and prints.
 
 pub mod check;
 pub mod completions;
@@ -27,17 +27,17 @@ use clap::{Args, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::telemetry::follow_status::clear_status_line;
 
-/// Done, also when nothing matched.
+/// Success, even if nothing matched.
 pub const DONE: u8 = 0;
 /// Failed.
 pub const FAILED: u8 = 1;
-/// The command line is wrong.
+/// Invalid command line.
 pub const USAGE: u8 = 2;
-/// `run` stopped with something left.
+/// `run` stopped with undelivered events.
 pub const LEFT: u8 = 3;
 /// A record matched `--fail-on`.
 pub const MATCHED: u8 = 4;
-/// The pipeline file is bad.
+/// Invalid pipeline file.
 pub const BAD_FILE: u8 = 78;
 /// Ended by Ctrl-C.
 pub const INTERRUPTED: u8 = 130;
@@ -48,10 +48,10 @@ Examples:
   mcpp status --watch
   mcpp run pipeline.yaml
 
-A flag that is not given is read from its variable: MCPP_SINCE for --since, MCPP_LOGS_FORMAT for --format of `mcpp logs`.
-Yes is 1, true, yes or on; several values stand on a line each.";
+Flags fall back to environment variables: MCPP_SINCE for --since, MCPP_LOGS_FORMAT for --format of `mcpp logs`.
+Enable a switch with 1, true, yes or on; separate multiple values with newlines.";
 
-/// Turns the logs of MCP servers in containers into something useful.
+/// Collect, filter and forward the logs of containerised MCP servers.
 #[derive(Debug, Parser)]
 #[command(name = "mcpp", version, disable_help_subcommand = true, max_term_width = 100, after_help = EXAMPLES)]
 struct Cli {
@@ -61,57 +61,58 @@ struct Cli {
     command: Option<CliCommand>,
 }
 
-/// What every command takes.
+/// Flags shared by all commands.
 #[derive(Clone, Debug, Args)]
 struct GlobalArgs {
-    /// How much mcpp says about itself on stderr: error, warn, info, debug, trace, or a filter such as `mcpp::sources=debug`.
+    /// Set the level of mcpp's own log on stderr: error, warn, info, debug, trace, or a filter such as
+    /// `mcpp::sources=debug`.
     #[arg(long, global = true, value_name = "LEVEL")]
     log: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
 enum CliCommand {
-    /// Show logs: of containers, files and standard input, readable, filtered, merged in time order.
+    /// Show logs from containers, files or standard input, filtered and merged in time order.
     Logs(Box<logs::LogsArgs>),
     /// Run a pipeline file.
     Run(run::RunArgs),
-    /// Say everything that is wrong with a pipeline file, without running it.
+    /// Validate a pipeline file without running it.
     Check(check::CheckArgs),
     /// List the MCP deployments of a container engine.
     List(list::ListArgs),
-    /// List the MCP deployments in the platform's own shape.
+    /// List the MCP deployments in the platform's format.
     ListDeployments(list::ListDeploymentsArgs),
-    /// Show how deployments are doing: health, processors, memory.
+    /// Show the health, CPU and memory usage of deployments.
     Status(Box<status::StatusArgs>),
-    /// Ask a deployment which tools it offers.
+    /// List the tools that a deployment offers.
     Tools(tools::ToolsArgs),
-    /// Write the metrics of deployments and their tools, or serve them to Prometheus.
+    /// Print deployment and tool metrics, or serve them to Prometheus.
     Metrics(Box<metrics::MetricsArgs>),
-    /// Say which tool calls, errors and durations the logs of deployments show, and what would show the rest.
+    /// Check whether deployments log tool calls, errors and durations, and suggest fixes.
     Doctor(doctor::DoctorArgs),
-    /// Events that no sink took: what they are, why, and their second way.
+    /// List, show, replay or purge dead letters.
     Dlq(dlq::DlqArgs),
-    /// What waits on the disk for destinations that did not answer.
+    /// Inspect events spooled to disk.
     Spool(spool::SpoolArgs),
-    /// Ask a running mcpp how it is.
+    /// Check the health of a running mcpp.
     Healthcheck(healthcheck::HealthcheckArgs),
     /// Write a shell's completion script to stdout.
     Completions(completions::CompletionsArgs),
-    /// Write the manual pages into a folder.
+    /// Write the manual pages to a directory.
     Man(completions::ManArgs),
 }
 
-/// What mcpp says about itself where nothing says how much.
+/// Default filter for mcpp's own log.
 const USUAL: &str = "warn";
 
 impl CliCommand {
-    /// The same for a command: one that looks into logs beside its work does not tell of those.
+    /// Returns the command's default log filter. Commands with an internal pipeline suppress its warnings.
     fn says(&self) -> &'static str {
         match self {
             CliCommand::Status(_) | CliCommand::List(_) | CliCommand::Metrics(_) | CliCommand::Doctor(_) => {
                 "warn,mcpp::sources=error,mcpp::engine=error,mcpp::stages=error"
             }
-            // It looks its targets up itself, and lists what runs.
+            // `logs` reports unmatched targets itself.
             CliCommand::Logs(_) => "warn,mcpp::sources::docker::unmatched=off",
             CliCommand::Run(_) => "warn,mcpp::status=info",
             _ => USUAL,
@@ -126,10 +127,10 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> u8 {
         Ok(matches) => matches,
         Err(error) => {
             let code = if error.use_stderr() { USAGE } else { DONE };
-            // A closed pipe behind --help is no failure.
+            // A closed pipe during --help is not an error.
             drop(error.print());
             if let Some(variable) = env_vars::behind(&error, &args) {
-                eprintln!("mcpp: that is the value of the variable {variable}");
+                eprintln!("mcpp: the value comes from the environment variable {variable}");
             }
             return code;
         }
@@ -142,9 +143,9 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> u8 {
         }
     };
     start_log(cli.global.log.as_deref().unwrap_or(cli.command.as_ref().map_or(USUAL, CliCommand::says)));
-    // A reader holds a file for every container; soft limits are made for programs that select().
+    // The reader keeps one file open per container, and soft limits are sized for programs that use select().
     if let Err(cause) = rlimit::increase_nofile_limit(u64::MAX) {
-        tracing::debug!(%cause, "the limit of open files stays as it is");
+        tracing::debug!(%cause, "cannot raise the open file limit");
     }
     match cli.command {
         None => overview::run(),
@@ -165,12 +166,12 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> u8 {
     }
 }
 
-/// The whole command line: as derived, with an `MCPP_` variable for every flag.
+/// Builds the clap command, with an `MCPP_` variable for every flag.
 pub fn command() -> Command {
     env_vars::with(Cli::command(), "MCPP_")
 }
 
-/// mcpp's own log: to stderr, one line an entry.
+/// Initialises mcpp's own log: one line per entry on stderr.
 fn start_log(filter: &str) {
     use tracing_subscriber::EnvFilter;
     let filter = EnvFilter::try_new(filter).unwrap_or_else(|_| EnvFilter::new("warn"));
@@ -181,7 +182,7 @@ fn start_log(filter: &str) {
         .with_ansi(colour)
         .with_target(false)
         .try_init();
-    // Only a second start in one process (a test) fails, and then the first one stands.
+    // Only a second call in one process (in tests) fails; the first subscriber then stays.
     drop(started);
 }
 
@@ -191,7 +192,7 @@ struct LogWriter;
 impl Write for LogWriter {
     fn write(&mut self, entry: &[u8]) -> io::Result<usize> {
         let stderr = io::stderr();
-        // Where the log goes elsewhere, a terminal that is held up must not hold it up.
+        // A blocked terminal must not block a redirected log.
         let _alone = stderr.is_terminal().then(clear_status_line);
         stderr.lock().write_all(entry)?;
         Ok(entry.len())
@@ -202,15 +203,16 @@ impl Write for LogWriter {
     }
 }
 
-/// The data directory of `mcpp run`, for who only reads there: one that is named must exist. `Err` is the exit code.
+/// Resolves the data directory of `mcpp run` for other commands. An explicit directory must exist. `Err` is the exit
+/// code.
 fn kept_in(named: Option<&Path>) -> Result<PathBuf, u8> {
     if let Some(dir) = named.filter(|dir| !dir.is_dir()) {
-        return Err(fail(&format!("--data-dir: there is no folder {}", dir.display())));
+        return Err(fail(&format!("--data-dir: no such directory {}", dir.display())));
     }
     run::data_dir(named).ok_or_else(|| fail("no data directory: HOME is not set; name one with --data-dir"))
 }
 
-/// Writes to stdout; a closed pipe is the end, quietly.
+/// Writes to stdout. A closed pipe counts as success.
 fn print(text: &str) -> u8 {
     match io::stdout().lock().write_all(text.as_bytes()) {
         Ok(()) => DONE,
@@ -219,21 +221,20 @@ fn print(text: &str) -> u8 {
     }
 }
 
-/// Says on stderr what failed.
+/// Prints an error to stderr and returns `FAILED`.
 fn fail(message: &str) -> u8 {
     tell(message);
     FAILED
 }
 
-/// Does work in a thread that ends with the process, at the latest. Without threads the command cannot go on: it ends with a
-/// message.
+/// Runs `work` on a detached thread. Exits with an error if the thread cannot be spawned.
 fn in_background(work: impl FnOnce() + Send + 'static) {
     if let Err(cause) = std::thread::Builder::new().spawn(work) {
-        std::process::exit(i32::from(fail(&format!("the system gives no thread: {cause}"))));
+        std::process::exit(i32::from(fail(&format!("cannot spawn a thread: {cause}"))));
     }
 }
 
-/// Writes a message of mcpp to stderr; on a terminal it takes the place of a status line.
+/// Prints a message to stderr, clearing the status line first.
 fn tell(message: &str) {
     let _alone = clear_status_line();
     eprintln!("mcpp: {message}");

@@ -1,4 +1,4 @@
-//! `mcpp` alone: one screen that says what is here and what to type next.
+//! `mcpp` without arguments: a one-screen overview with suggested commands.
 
 use crate::platform::deployment::ContainerState;
 use crate::platform::discovery::{self, EngineChoice, Environment, FailedCandidate, NotFound};
@@ -7,7 +7,7 @@ use crate::platform::{Client, Deployment};
 
 use super::{engine_flags, print};
 
-/// Prints the screen; exits 0 whether or not an engine is there.
+/// Prints the overview. Exits with 0 even if no container engine is found.
 pub fn run() -> u8 {
     let around = Environment::here();
     let runtime = match engine_flags::runtime() {
@@ -30,25 +30,25 @@ fn to_line(client: &Client) -> String {
     format!("{} Engine {} (API {}) at {}", client.product(), client.version(), client.api(), client.address())
 }
 
-/// What is here, in words.
+/// Descriptions of the container engine and its deployments.
 struct Surroundings {
     engine: String,
     deployments: String,
 }
 
-/// `3 of MCP servers, 2 running, among 7 containers`
+/// Summarises the containers: `3 MCP servers, 2 running, among 7 containers`.
 fn count(all: &[Deployment]) -> String {
     let ours: Vec<&Deployment> = all.iter().filter(|one| is_mcp(one)).collect();
     let running = ours.iter().filter(|one| one.state == ContainerState::Running).count();
     match ours.len() {
-        0 => format!("none of MCP servers among {} containers", all.len()),
-        total => format!("{total} of MCP servers, {running} running, among {} containers", all.len()),
+        0 => format!("no MCP servers among {} containers", all.len()),
+        total => format!("{total} MCP servers, {running} running, among {} containers", all.len()),
     }
 }
 
 fn screen(found: &Result<Surroundings, NotFound>, in_checkout: bool) -> String {
     let mut text =
-        format!("mcpp {}: the logs of MCP servers in containers, made useful\n\n", env!("CARGO_PKG_VERSION"));
+        format!("mcpp {}: a log pipeline for containerised MCP servers\n\n", env!("CARGO_PKG_VERSION"));
     match found {
         Ok(Surroundings { engine, deployments }) => {
             text += &format!("engine        {engine}\ndeployments   {deployments}\n");
@@ -64,7 +64,7 @@ fn screen(found: &Result<Surroundings, NotFound>, in_checkout: bool) -> String {
     let mut lines = Vec::new();
     if found.is_ok() {
         lines.push(("mcpp logs --all --follow --filter 'ERROR|WARN'", "every deployment in one stream"));
-        lines.push(("mcpp status --watch", "health, processors and memory of each"));
+        lines.push(("mcpp status --watch", "health, CPU and memory of each"));
     }
     if in_checkout {
         lines.push((
@@ -76,7 +76,7 @@ fn screen(found: &Result<Surroundings, NotFound>, in_checkout: bool) -> String {
         "mcpp logs --file server.log --filter 'ERROR|WARN'",
         "files, compressed ones too, merged in time order",
     ));
-    lines.push(("mcpp check pipeline.yaml --explain", "what a pipeline does, before it runs"));
+    lines.push(("mcpp check pipeline.yaml --explain", "validate a pipeline and show its plan"));
     lines.push(("mcpp --help", "every command"));
     lines.truncate(3);
     let width = lines.iter().map(|(command, _)| command.len()).max().unwrap_or(0);
@@ -92,7 +92,7 @@ mod tests {
     use crate::platform::discovery::ChosenBy;
 
     #[test]
-    fn one_screen_with_three_commands_engine_or_not() {
+    fn overview_suggests_three_commands_with_or_without_engine() {
         let place = "unix:///var/run/docker.sock".to_owned();
         let tried = FailedCandidate { place, why: "no such socket".into(), advice: None };
         let not_found = NotFound { by: ChosenBy::Usual, tried: vec![tried; 4] };
@@ -110,8 +110,8 @@ mod tests {
             deployment("other", ContainerState::Running),
         ];
         let deployments = count(&all);
-        assert_eq!(deployments, "2 of MCP servers, 1 running, among 3 containers");
-        assert_eq!(count(&all[2..]), "none of MCP servers among 1 containers");
+        assert_eq!(deployments, "2 MCP servers, 1 running, among 3 containers");
+        assert_eq!(count(&all[2..]), "no MCP servers among 1 containers");
         let with = screen(&Ok(Surroundings { engine: line.to_owned(), deployments }), false);
         assert!(with.contains(line) && with.contains("\ndeployments   2 of"), "{with}");
         for text in [without, with] {

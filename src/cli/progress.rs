@@ -1,6 +1,6 @@
-//! One line on a terminal's stderr that says how far long work is.
+//! A progress bar on stderr, if that is a terminal.
 //!
-//! It stands there as long as nothing else does: once a sink shows something the line is gone for good.
+//! The bar disappears permanently once a sink writes to the terminal.
 
 use std::io::IsTerminal;
 use std::sync::Arc;
@@ -14,16 +14,16 @@ use crate::telemetry::Progress;
 use crate::telemetry::follow_status::lock_terminal;
 use crate::telemetry::read_counters::READ;
 
-/// Work shorter than this shows nothing.
+/// Delay before the bar appears.
 const PATIENCE: Duration = Duration::from_millis(700);
 
-/// A running line; gone when dropped.
+/// An active progress bar, removed on drop.
 pub(super) struct ProgressLine {
     done: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
-/// Shows how far all pipelines are while the line lives, if stderr is a terminal.
+/// Shows the combined progress of all pipelines, if stderr is a terminal.
 pub(super) fn show(all: Vec<Arc<Progress>>) -> Option<ProgressLine> {
     if !std::io::stderr().is_terminal() {
         return None;
@@ -36,13 +36,13 @@ pub(super) fn show(all: Vec<Arc<Progress>>) -> Option<ProgressLine> {
         while !stop.load(Ordering::Relaxed) {
             let mut terminal = lock_terminal();
             if terminal.used {
-                // What it would clear are the lines of others.
+                // Clearing the bar would erase other output.
                 bar.set_draw_target(ProgressDrawTarget::hidden());
                 terminal.bar = false;
                 return;
             }
             if terminal.line && !terminal.bar {
-                // Its first drawing replaces the status line.
+                // The first draw replaces the status line.
                 eprint!("\r\x1b[K");
             }
             let known = READ.backlog_unknown.get() == 0;

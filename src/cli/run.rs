@@ -32,34 +32,35 @@ Examples:
   mcpp run pipeline.yaml --dry-run --once
   mcpp run            (reads ./mcpp.yaml, else /etc/mcpp/*.yaml)
 
-SIGTERM and Ctrl-C drain and exit 0, or 3 if something was left; a second one ends at once.
-SIGHUP checks the files again: if they are good, what runs is drained and the new ones start.";
+SIGTERM and Ctrl-C drain and exit 0, or 3 if events remain undelivered; a second signal exits immediately.
+SIGHUP reloads the files: if they are valid, the running pipelines drain and the new ones start.";
 
 /// Arguments of `mcpp run`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct RunArgs {
-    /// Pipeline files; without one ./mcpp.yaml, then /etc/mcpp/*.yaml.
+    /// Pipeline files. Default: ./mcpp.yaml, else /etc/mcpp/*.yaml.
     #[arg(value_name = "FILE")]
     pub files: Vec<PathBuf>,
-    /// Read what is there now, then stop.
+    /// Read the existing input, then exit.
     #[arg(long)]
     pub once: bool,
-    /// Read and show what would be sent; send and save nothing.
+    /// Print the events instead of sending them, and save no state.
     #[arg(long)]
     pub dry_run: bool,
-    /// Folder for positions, spools and dead letters. Without --once it is $XDG_STATE_HOME/mcpp, or /var/lib/mcpp for root.
+    /// Directory for positions, spools and dead letters. Default without --once: $XDG_STATE_HOME/mcpp, or /var/lib/mcpp
+    /// for root.
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
-    /// Where /healthz, /readyz and /metrics are answered, whatever `api:` in the files says.
+    /// Serve /healthz, /readyz and /metrics on this address, overriding `api:` in the files.
     #[arg(long, value_name = "ADDRESS")]
     pub api: Option<SocketAddr>,
-    /// Exit with 1 if the run leaves dead letters.
+    /// Exit with 1 if the run produces dead letters.
     #[arg(long)]
     pub strict: bool,
 }
 
-/// Runs until the sources end or a signal comes.
+/// Runs until the sources end or a signal arrives.
 pub fn run(args: &RunArgs) -> u8 {
     self_metrics::started();
     let (mut documents, plans) = match load(&args.files) {
@@ -71,7 +72,7 @@ pub fn run(args: &RunArgs) -> u8 {
         (None, true) => None,
         (None, false) => match data_dir(None) {
             Some(dir) => Some(dir),
-            None => return fail("no folder for positions: HOME is not set; name one with --data-dir"),
+            None => return fail("no data directory: HOME is not set; name one with --data-dir"),
         },
     };
     if let Some(warning) = data_dir.as_deref().and_then(container_layer::warning) {
@@ -93,11 +94,11 @@ pub fn run(args: &RunArgs) -> u8 {
         Ok(current) => current,
         Err(code) => return code,
     };
-    // What ran before the last SIGHUP: it comes back if that cannot begin which came then.
+    // The configuration before the last SIGHUP, restored if the new one fails to start.
     let mut before: Option<Vec<PipelineText>> = None;
     let mut stopping = false;
     loop {
-        // The channel has a sender here, so it never ends.
+        // This function holds a sender, so the channel never closes.
         let next = match happened.recv() {
             Ok(RunSignal::Stop) => {
                 (before, stopping) = (None, true);
@@ -114,17 +115,17 @@ pub fn run(args: &RunArgs) -> u8 {
                 }
                 Err(finished.code)
             }
-            // Whoever ends everything may say both, in any order.
+            // A shutdown may send both SIGTERM and SIGHUP, in either order.
             Ok(RunSignal::Reload) if stopping => continue,
             Ok(RunSignal::Reload) => {
                 let Ok((mut new, mut plans)) = load(&args.files) else {
-                    tell("SIGHUP: the new file is bad; mcpp goes on with the old one");
+                    tell("SIGHUP: the new file is invalid; keeping the old one");
                     continue;
                 };
-                tell("SIGHUP: the new file is good; draining what runs");
+                tell("SIGHUP: the new file is valid; draining the running pipelines");
                 current.stop();
                 let code = runs.finish(current).code;
-                // What the old ones have said on their way out is not about the new ones.
+                // Drain the channel: `Ended` from the old pipelines must not apply to the new ones.
                 let mut again = false;
                 while let Ok(happening) = happened.try_recv() {
                     match happening {
@@ -136,11 +137,11 @@ pub fn run(args: &RunArgs) -> u8 {
                 if again {
                     match load(&args.files) {
                         Ok(newer) => (new, plans) = newer,
-                        Err(_) => tell("SIGHUP: the newest file is bad; mcpp takes the one before it"),
+                        Err(_) => tell("SIGHUP: the newest file is invalid; using the previous one"),
                     }
                 }
                 if code != DONE {
-                    tell(&format!("SIGHUP: what ran has ended with code {code}; starting the new file"));
+                    tell(&format!("SIGHUP: the old pipelines exited with code {code}; starting the new file"));
                 }
                 before = Some(std::mem::replace(&mut documents, new));
                 runs.start(plans)
@@ -148,7 +149,7 @@ pub fn run(args: &RunArgs) -> u8 {
         };
         let next = next.or_else(|code| {
             let Some(old) = before.take() else { return Err(code) };
-            tell("SIGHUP: the new file cannot be started; mcpp goes on with the old one");
+            tell("SIGHUP: the new file cannot be started; restoring the old one");
             let again = old.iter().map(|document| Plan::build(document, &plan::CheckOptions::default()));
             let plans = all_good(again)?;
             documents = old;
@@ -161,7 +162,7 @@ pub fn run(args: &RunArgs) -> u8 {
     }
 }
 
-/// Reads and checks pipeline files, and shows what is wrong with them.
+/// Reads and checks pipeline files, and prints their diagnostics.
 fn load(files: &[PathBuf]) -> Result<(Vec<PipelineText>, Vec<Plan>), u8> {
     let checked = Plan::load(files, &plan::CheckOptions::default()).map_err(|error| {
         fail(&check::describe(&error));
@@ -183,7 +184,7 @@ fn load(files: &[PathBuf]) -> Result<(Vec<PipelineText>, Vec<Plan>), u8> {
     Ok((documents, plans))
 }
 
-/// Shows what is wrong with pipelines; the plans, if all of them are good.
+/// Prints the diagnostics and returns the plans if all pipelines are valid.
 fn all_good(checked: impl IntoIterator<Item = CheckedPipeline>) -> Result<Vec<Plan>, u8> {
     let (mut plans, mut bad) = (Vec::new(), false);
     for one in checked {
@@ -198,12 +199,12 @@ fn all_good(checked: impl IntoIterator<Item = CheckedPipeline>) -> Result<Vec<Pl
     if bad { Err(BAD_FILE) } else { Ok(plans) }
 }
 
-/// Says how a run without a data directory ended; returns the exit code.
+/// Reports the outcome of a run without a data directory and returns the exit code.
 pub(super) fn report(outcome: &RunOutcome) -> u8 {
     report_with(outcome, None)
 }
 
-/// Says how a run ended, and which command shows its dead letters; returns the exit code.
+/// Reports the outcome of a run, with the command that shows its dead letters, and returns the exit code.
 fn report_with(outcome: &RunOutcome, kept: Option<&LetterStore>) -> u8 {
     for failed in &outcome.failed {
         tell(failed);
@@ -216,18 +217,18 @@ fn report_with(outcome: &RunOutcome, kept: Option<&LetterStore>) -> u8 {
         let refused = counters.refused.get();
         if refused > 0 {
             tell(&format!(
-                "sink {name}: {refused} values that are no numbers, or events of an impossible time, were not counted"
+                "sink {name}: {refused} non-numeric values or events with an implausible time were not counted"
             ));
         }
         let late = counters.late.get();
         if late > 0 {
             tell(&format!(
-                "sink {name}: {late} events came when their window was over; see `late` and `lateness`"
+                "sink {name}: {late} events arrived after their window closed; see `late` and `lateness`"
             ));
         }
     }
     if outcome.cut > 0 {
-        tell(&format!("{} records were too long, and only their beginning was read", outcome.cut));
+        tell(&format!("{} records were too long and were truncated", outcome.cut));
     }
     for line in dead_letters::lines(outcome, kept) {
         tell(&line);
@@ -235,7 +236,7 @@ fn report_with(outcome: &RunOutcome, kept: Option<&LetterStore>) -> u8 {
     if outcome.spooled > 0 {
         tell(&format!("{} events wait in the spool for the next run", outcome.spooled));
     }
-    // What was meant for a reader who has gone is nobody's loss.
+    // Events for a closed pipe do not count as undelivered.
     if outcome.left > 0 && !outcome.closed {
         tell(&format!("stopped with {} events not delivered", outcome.left));
         return LEFT;
@@ -246,14 +247,14 @@ fn report_with(outcome: &RunOutcome, kept: Option<&LetterStore>) -> u8 {
     DONE
 }
 
-/// The data directory: the one that is named, else the default one.
+/// Returns the given data directory, or the default one.
 pub(super) fn data_dir(named: Option<&Path>) -> Option<PathBuf> {
     let default = || default_data_dir(|name| std::env::var_os(name).map(PathBuf::from));
     named.map(Path::to_owned).or_else(default)
 }
 
-/// The folders of single pipelines in a data directory, with their names; the directory itself comes first: older versions
-/// kept things there.
+/// Lists the pipeline directories in a data directory, with their names. The data directory itself comes first, because
+/// older versions stored data there.
 pub(super) fn homes(dir: &Path) -> Vec<(Option<String>, PathBuf)> {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     let mut all: Vec<_> = entries
@@ -265,9 +266,9 @@ pub(super) fn homes(dir: &Path) -> Vec<(Option<String>, PathBuf)> {
     all
 }
 
-/// `/var/lib/mcpp` for root, else below the state folder of the XDG base directories.
+/// Returns `/var/lib/mcpp` for root, else `mcpp` in the XDG state directory.
 fn default_data_dir(env: impl Fn(&str) -> Option<PathBuf>) -> Option<PathBuf> {
-    // Root is who may write there; asking for the user id would need code that this program forbids itself.
+    // Only root can write there. The user id comes from `/proc/self` because `getuid` would need unsafe code.
     let system = Path::new("/var/lib");
     let is_root = std::fs::metadata("/proc/self").is_ok_and(|m| std::os::unix::fs::MetadataExt::uid(&m) == 0);
     if is_root {

@@ -1,4 +1,4 @@
-//! Ctrl-C and SIGTERM: the first drains, the second ends at once.
+//! Handles Ctrl-C and SIGTERM: the first signal drains, the second exits immediately.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -7,7 +7,7 @@ use std::sync::mpsc::Sender;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-/// What ended a command, if a signal did.
+/// The signal that stopped a command, if any.
 #[derive(Clone, Debug, Default)]
 pub(super) struct CaughtSignal(Arc<AtomicU8>);
 
@@ -18,7 +18,7 @@ impl CaughtSignal {
     }
 }
 
-/// What a running pipeline's main thread is told.
+/// A message to the main thread of `mcpp run`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RunSignal {
     /// SIGINT or SIGTERM: drain and end.
@@ -29,7 +29,7 @@ pub(super) enum RunSignal {
     Ended,
 }
 
-/// Reports SIGINT, SIGTERM and SIGHUP; at the second of the first two the process ends with `at_once`.
+/// Forwards SIGINT, SIGTERM and SIGHUP to `sender`. A second SIGINT or SIGTERM exits with `forced_exit_code`.
 pub(super) fn report(happens: Sender<RunSignal>, at_once: u8) -> std::io::Result<()> {
     let (stop, mut stopped) = watch::channel(false);
     listen(stop, at_once)?;
@@ -59,7 +59,7 @@ pub(super) fn report(happens: Sender<RunSignal>, at_once: u8) -> std::io::Result
     is_ready.recv().unwrap_or(Ok(()))
 }
 
-/// Sets `stop` at the first SIGINT or SIGTERM; at the second the process ends with `at_once`.
+/// Sets `stop` at the first SIGINT or SIGTERM; the second exits with `forced_exit_code`.
 pub(super) fn listen(stop: watch::Sender<bool>, at_once: u8) -> std::io::Result<CaughtSignal> {
     let caught = CaughtSignal::default();
     let seen = caught.clone();

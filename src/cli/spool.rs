@@ -1,4 +1,4 @@
-//! `mcpp spool inspect`: what waits on the disk for destinations that did not answer.
+//! `mcpp spool inspect`: reports the events spooled to disk.
 
 use std::path::PathBuf;
 
@@ -27,7 +27,7 @@ pub struct SpoolArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum SpoolSubcommand {
-    /// Say for each sink how many events wait, from when, in which files; changes nothing, also while mcpp runs.
+    /// Show the number, time range and files of each sink's spooled events. Read-only and safe while mcpp runs.
     Inspect(SpoolInspectArgs),
 }
 
@@ -68,7 +68,7 @@ pub fn run(args: &SpoolArgs) -> u8 {
     code.max(printed)
 }
 
-/// `SPOOL/PIPELINE/SINK`, in order.
+/// Lists the `SPOOL/PIPELINE/SINK` directories, sorted.
 fn folders(spool: &std::path::Path) -> Vec<PathBuf> {
     let below = |folder: &std::path::Path| {
         let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
@@ -88,10 +88,10 @@ fn to_text(pipeline: &str, sink: &str, folder: &std::path::Path, found: &SpoolIn
         folder.display()
     );
     if let (Some(oldest), Some(newest)) = (time(found.oldest), time(found.newest)) {
-        out += &format!("  events of {oldest} to {newest}\n");
+        out += &format!("  events from {oldest} to {newest}\n");
     }
     if found.broken > 0 {
-        out += &format!("  {} entries are broken or half written and will be skipped\n", found.broken);
+        out += &format!("  {} entries are corrupt or incomplete and will be skipped\n", found.broken);
     }
     for segment in &found.segments {
         let name = segment.file.file_name().unwrap_or_default().to_string_lossy();

@@ -1,4 +1,4 @@
-//! `mcpp status`: how deployments are doing, once or again and again.
+//! `mcpp status`: shows the health and resource usage of deployments, once or continuously.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -34,42 +34,42 @@ Examples:
   mcpp status --probe
   mcpp status --format json | jq '.deployments[] | select(.status.health == \"critical\")'
 
-Health is that of the worst sign. critical: ended with an error, out of memory, dead, restarted 3 times in 10 minutes,
-or its health check says unhealthy. warning: over 60 % of the processors or 80 % of the memory that it may use for a
-minute, restarted in the last 10 minutes, over 10 % of its tool calls failed in 5 minutes as far as its log shows them,
-or its health check is still starting. healthy: it runs, and none of these.
-unknown: paused, never started, ended without an error, or the engine does not say. Processors and memory are measured
+The worst signal determines health. critical: exited with an error, out of memory, dead, restarted 3 times in 10 minutes,
+or its health check reports unhealthy. warning: over 60 % of its CPU limit or 80 % of its memory limit for a
+minute, restarted in the last 10 minutes, over 10 % of its logged tool calls failed in 5 minutes,
+or its health check is still starting. healthy: running, and none of the above.
+unknown: paused, never started, exited without an error, or not reported by the container engine. CPU and memory are measured
 over a second; with --watch over the last minute.";
 
 /// Arguments of `mcpp status`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct StatusArgs {
-    /// Deployments: names, ids or their beginnings, templates; without one every MCP deployment.
+    /// Deployment names, ids, their prefixes, or templates. Default: all MCP deployments.
     #[arg(value_name = "NAME")]
     pub names: Vec<String>,
-    /// Look again and again, until Ctrl-C.
+    /// Refresh continuously until Ctrl-C.
     #[arg(long, short)]
     pub watch: bool,
-    /// Seconds between two looks.
+    /// Seconds between refreshes.
     #[arg(long, value_name = "N", default_value = "5", value_parser = parse_refresh)]
     pub refresh: Duration,
-    /// Only how each is doing, and why.
+    /// Show only health and its reasons.
     #[arg(long, conflicts_with = "detailed")]
     pub health_only: bool,
-    /// Also network, disk, restarts, times.
+    /// Also show network, disk, restarts and timestamps.
     #[arg(long)]
     pub detailed: bool,
-    /// Also ask each that runs which tools it offers, as an MCP client does.
+    /// Also request the tool list of each running deployment, like an MCP client.
     #[arg(long)]
     pub probe: bool,
-    /// How long each may take to say so.
+    /// Timeout of --probe per deployment.
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse_interval)]
     pub probe_timeout: Duration,
-    /// How deployments are written; with --watch one JSON line, or one YAML document, a look.
+    /// Output format; with --watch, one JSON line or YAML document per refresh.
     #[arg(long, value_enum, default_value = "table")]
     pub format: StatusFormat,
-    /// Colours: auto looks at the terminal, NO_COLOR and CLICOLOR_FORCE.
+    /// When to use colours; auto checks the terminal, NO_COLOR and CLICOLOR_FORCE.
     #[arg(long, value_enum, default_value = "auto")]
     pub color: ColorFlag,
     #[command(flatten)]
@@ -78,29 +78,29 @@ pub struct StatusArgs {
     limits: HealthLimits,
 }
 
-/// From where on a sign is one.
+/// Health thresholds.
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Health")]
 struct HealthLimits {
-    /// Warn above this share of the processors that a deployment may use.
+    /// Warn above this percentage of a deployment's CPU limit.
     #[arg(long, value_name = "PERCENT", default_value = "60")]
     cpu_warning: f64,
-    /// Warn above this share of the memory that a deployment may use.
+    /// Warn above this percentage of a deployment's memory limit.
     #[arg(long, value_name = "PERCENT", default_value = "80")]
     memory_warning: f64,
-    /// How long it must be above.
+    /// Warn only if usage stays above its threshold for this long.
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_interval)]
     sustained: Duration,
-    /// So many restarts are critical; fewer are a warning.
+    /// Treat N or more restarts as critical, and fewer as a warning.
     #[arg(long, value_name = "N", default_value = "3", value_parser = clap::value_parser!(u32).range(1..))]
     restarts_critical: u32,
-    /// Only restarts so long ago count.
+    /// Time window for counting restarts.
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = parse_interval)]
     restart_window: Duration,
-    /// Warn above this share of tool calls that fail, as far as the log shows them.
+    /// Warn if more than this percentage of the logged tool calls fail.
     #[arg(long, value_name = "PERCENT", default_value = "10")]
     tool_errors_warning: f64,
-    /// Only tool calls so long ago count.
+    /// Time window for counting tool calls.
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_interval)]
     tool_window: Duration,
 }
@@ -120,10 +120,10 @@ impl HealthLimits {
     }
 }
 
-/// How deployments are written.
+/// Output format of `mcpp status`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum StatusFormat {
-    /// For people.
+    /// Human-readable table.
     #[default]
     Table,
     /// JSON.
@@ -136,21 +136,21 @@ pub(super) fn parse_interval(text: &str) -> Result<Duration, String> {
     Interval::parse(text).map(|interval| interval.0)
 }
 
-/// Seconds, as a bare number or with a unit; at least one, which measuring takes.
+/// Parses bare seconds or a duration with a unit. The minimum is the sampling time of one second.
 fn parse_refresh(text: &str) -> Result<Duration, String> {
     let time = match text.parse::<f64>() {
         Ok(seconds) => {
-            Duration::try_from_secs_f64(seconds).map_err(|_| "no time that can be waited".to_owned())?
+            Duration::try_from_secs_f64(seconds).map_err(|_| "invalid duration".to_owned())?
         }
         Err(_) => parse_interval(text)?,
     };
     if time < Duration::from_secs(1) {
-        return Err("at least one second, which measuring takes".to_owned());
+        return Err("must be at least one second, the sampling time".to_owned());
     }
     Ok(time)
 }
 
-/// Shows how deployments are doing.
+/// Runs the command and returns the exit code.
 pub fn run(args: &StatusArgs) -> u8 {
     engine_flags::block_on(show(args))
 }
@@ -178,7 +178,7 @@ async fn show(args: &StatusArgs) -> Result<u8, u8> {
         let seen = survey.look(chosen, args.detailed, calls.all()).await;
         return Ok(print(&view.text(&seen, survey.machine())));
     }
-    // Whoever watches wants to know soon that the engine hangs.
+    // Use short timeouts so that a hanging container engine is reported promptly.
     let quick = client.clone().with_patience(PATIENCE);
     let mut calls = CallWatcher::start(&args.engine, &chosen, &args.names, limits.tool_window);
     let mut screen = LiveScreen::new(args.format == StatusFormat::Table && std::io::stdout().is_terminal());
@@ -187,7 +187,7 @@ async fn show(args: &StatusArgs) -> Result<u8, u8> {
         let mut seen = survey.look(chosen, args.detailed, calls.lately()).await;
         let mut text = view.text(&seen, survey.machine());
         if screen.cuts(&text) {
-            // What somebody should look at stays in sight.
+            // Keep unhealthy deployments visible.
             seen.sort_by_key(|one| std::cmp::Reverse(one.health.level));
             text = view.text(&seen, survey.machine());
         }
@@ -208,7 +208,7 @@ async fn show(args: &StatusArgs) -> Result<u8, u8> {
     }
 }
 
-/// The deployments of the next look; an engine that is away is waited for, and said so once.
+/// Lists the deployments for the next refresh. Retries an unreachable container engine and reports it once.
 async fn next(client: &Client, names: &[String], refresh: Duration) -> Vec<Deployment> {
     let mut told = false;
     loop {
@@ -223,7 +223,7 @@ async fn next(client: &Client, names: &[String], refresh: Duration) -> Vec<Deplo
     }
 }
 
-/// Those that are chosen, whether or not all names are there still.
+/// Selects deployments by name, tolerating names without a match.
 fn pick(all: Vec<Deployment>, names: &[String]) -> Vec<Deployment> {
     use crate::platform::select::Selection;
     let selection = Selection { all: names.is_empty(), targets: names.to_vec(), ..Selection::default() };
@@ -231,13 +231,13 @@ fn pick(all: Vec<Deployment>, names: &[String]) -> Vec<Deployment> {
     deployments::pick(all, &choice)
 }
 
-/// How what was seen is written.
+/// Rendering options for deployment statuses.
 struct StatusView<'a> {
     client: &'a Client,
     limits: Thresholds,
     depth: DetailLevel,
     format: StatusFormat,
-    /// One name was asked for.
+    /// Whether exactly one name was given.
     single: bool,
     watch: bool,
     colours: bool,
@@ -280,7 +280,7 @@ fn colour_of(level: HealthLevel) -> Colour {
     }
 }
 
-/// What it uses, or why it uses nothing.
+/// Formats resource usage, or the container's state if there is none.
 fn resources(seen: &DeploymentStatus, limits: &Thresholds) -> String {
     let mut parts = Vec::new();
     if let Some(usage) = &seen.usage {
@@ -304,13 +304,13 @@ fn traffic(first: Option<u64>, second: Option<u64>) -> String {
     }
 }
 
-/// How many tools it offers and how fast it said so.
+/// Formats the probe's tool count and latency.
 fn tools(seen: &DeploymentStatus) -> Option<String> {
     let Some(Ok(Probe { tools, took })) = &seen.probe else { return None };
     Some(format!("{tools} in {} ms", took.as_millis()))
 }
 
-/// A line for each deployment, and below them what is wrong.
+/// Renders one row per deployment, followed by any problems.
 pub(super) fn to_table(
     all: &[DeploymentStatus],
     limits: &Thresholds,
@@ -377,7 +377,7 @@ pub(super) fn to_table(
     text
 }
 
-/// One line about all of them.
+/// Renders the summary line.
 fn to_summary(all: &[DeploymentStatus]) -> String {
     let count = |level: HealthLevel| all.iter().filter(|seen| seen.health.level == level).count();
     let memory: u64 = all.iter().filter_map(|seen| seen.usage.as_ref()?.memory).fold(0, u64::saturating_add);
@@ -392,7 +392,7 @@ fn to_summary(all: &[DeploymentStatus]) -> String {
     )
 }
 
-/// Everything about one deployment.
+/// Renders the detail view of one deployment.
 fn to_page(seen: &DeploymentStatus, machine: Machine, depth: DetailLevel, colours: bool) -> String {
     let one = &seen.deployment;
     let level = seen.health.level;
@@ -420,10 +420,10 @@ fn to_page(seen: &DeploymentStatus, machine: Machine, depth: DetailLevel, colour
     add("Container", Some(one.short_id().to_owned()));
     add("Ports", Some(humanize::ports(&one.ports)));
     let of = |share: Option<f64>| {
-        share.map(|share| format!(" ({} of what it may use)", humanize::percent(share))).unwrap_or_default()
+        share.map(|share| format!(" ({} of its limit)", humanize::percent(share))).unwrap_or_default()
     };
     let (cpu, memory) = seen.sample.map_or((None, None), |sample| (sample.cpu, sample.memory));
-    add("CPU", usage.cpu_percent.map(|share| format!("{share:.2}% of one processor{}", of(cpu))));
+    add("CPU", usage.cpu_percent.map(|share| format!("{share:.2}% of one CPU{}", of(cpu))));
     let limit = memory_limit(one, Some(&usage), machine);
     add(
         "Memory",
@@ -433,7 +433,7 @@ fn to_page(seen: &DeploymentStatus, machine: Machine, depth: DetailLevel, colour
         }),
     );
     if let Some(restarts) = details.and_then(|details| details.restarts) {
-        add("Restarts", Some(format!("{restarts} by the engine, {} lately", seen.restarts_lately)));
+        add("Restarts", Some(format!("{restarts} by the engine, {} recent", seen.restarts_lately)));
     }
     add("Tools", tools(seen).or_else(|| Some(format!("– {}", seen.probe.as_ref()?.as_ref().err()?))));
     add(
@@ -462,7 +462,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refresh_is_seconds_and_at_least_one() {
+    fn refresh_is_in_seconds_and_at_least_one() {
         for (text, expected) in [
             ("5", Some(5_000)),
             ("1.5", Some(1_500)),

@@ -1,4 +1,4 @@
-//! `mcpp tools`: asks a deployment itself which tools it offers.
+//! `mcpp tools`: requests the tool list from a deployment.
 
 use std::time::Duration;
 
@@ -22,33 +22,34 @@ Examples:
   mcpp tools github --format json | jq -r '.tools[].name'
   mcpp tools filesystem-prod --url :8000/api/mcp
 
-It is asked as an MCP client asks (streamable HTTP), at the paths /mcp and /mcp/ of its published ports, else at its own
+mcpp connects as an MCP client (streamable HTTP) to /mcp and /mcp/ on the published ports, else on the container's own
 address. No tool is called.";
 
-/// Longest text of a cell; servers write whole pages about a tool.
+/// Maximum cell width; tool descriptions can be pages long.
 const WIDEST: usize = 80;
 
 /// Arguments of `mcpp tools`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct ToolsArgs {
-    /// The deployment: its name, its id or the beginning of it, or a template, of which one that runs is asked.
+    /// Deployment name, id or id prefix, or a template (one of its running deployments is queried).
     #[arg(value_name = "NAME")]
     pub name: String,
-    /// Where it listens, if not as usual: http://HOST:PORT/PATH, or :PORT/PATH or /PATH of the deployment. Its label mcpp.url says the same for good.
+    /// Use this endpoint: http://HOST:PORT/PATH, or :PORT/PATH or /PATH on the deployment. The container label mcpp.url
+    /// sets it permanently.
     #[arg(long)]
     pub url: Option<String>,
-    /// How long it may take to answer.
+    /// Response timeout.
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse_interval)]
     pub timeout: Duration,
-    /// How tools are written.
+    /// Output format.
     #[arg(long, value_enum, default_value = "table")]
     pub format: DeploymentFormat,
     #[command(flatten)]
     engine: EngineFlags,
 }
 
-/// Asks, and shows what it says.
+/// Requests and prints the tool list.
 pub fn run(args: &ToolsArgs) -> u8 {
     engine_flags::block_on(ask(args))
 }
@@ -61,7 +62,7 @@ async fn ask(args: &ToolsArgs) -> Result<u8, u8> {
     let mut one = first.ok_or_else(|| fail(&format!("'{}' is mcpp itself", args.name)))?;
     let prober = Prober::new(&client, args.timeout).map_err(|error| fail(&error.to_string()))?;
     let mut answer = prober.ask(one, args.url.as_deref()).await;
-    // Of several any will do that can be asked.
+    // If several deployments match, use the first that has a port.
     for other in running.drain(..).skip(1) {
         if !matches!(answer, Err(ProbeError::NoPort)) {
             break;
@@ -78,14 +79,14 @@ async fn ask(args: &ToolsArgs) -> Result<u8, u8> {
             if let Some(advice) = advice(&error) {
                 eprintln!("  {advice}");
             }
-            // A wrong flag is one, a wrong label is not.
+            // An invalid --url is a usage error; an invalid label is not.
             let is_usage = matches!(error, ProbeError::NoPlace) && args.url.is_some();
             Err(if is_usage { USAGE } else { code })
         }
     }
 }
 
-/// What can be done about it.
+/// Returns a hint for resolving the error.
 fn advice(error: &ProbeError) -> Option<String> {
     let elsewhere = || format!("if it listens elsewhere: --url http://HOST:PORT/PATH, or the label {LABEL}");
     let tried = match error {
@@ -98,11 +99,11 @@ fn advice(error: &ProbeError) -> Option<String> {
     };
     let any = |is: fn(&McpError) -> bool| tried.iter().any(|tried| is(&tried.error));
     if any(|error| matches!(error, McpError::Silent)) {
-        Some("--timeout gives it longer".to_owned())
+        Some("increase --timeout to wait longer".to_owned())
     } else if any(
         |error| matches!(error, McpError::Status { status, .. } if matches!(status.as_u16(), 401 | 403)),
     ) {
-        Some("it wants credentials, and mcpp has none for it".to_owned())
+        Some("the server requires credentials, which mcpp does not have".to_owned())
     } else {
         Some(elsewhere())
     }
@@ -151,7 +152,7 @@ fn to_table(name: &str, url: &str, offer: &ServerOffer, width: Option<usize>) ->
     table + &format!("🛠️ {count} tools of {name}{server}, in {took} ms from {url}\n")
 }
 
-/// A text that is no longer than a cell may be.
+/// Truncates text to the maximum cell width.
 fn short(text: &str) -> String {
     match text.char_indices().nth(WIDEST) {
         Some((end, _)) => format!("{}…", &text[..end]),

@@ -1,7 +1,7 @@
-//! Sources that match nothing now: files that do not exist, containers that no engine runs.
+//! Detects sources that currently match no file or container.
 //!
-//! * These are warnings: both may come later, and `mcpp run` waits for them.
-//! * An engine on this machine is asked, one elsewhere only with `--connect`.
+//! * These are only warnings: both may appear later, and `mcpp run` waits for them.
+//! * A local container engine is always queried, a remote one only with `--connect`.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -26,10 +26,10 @@ use crate::sources::KINDS;
 use crate::sources::container_files::ContainerFilesSettings;
 use crate::sources::file::FileSettings;
 
-/// How long patterns are matched: `/**/*.log` may walk a whole disk.
+/// Time limit for matching patterns (`/**/*.log` may walk a whole disk) and for querying a local container engine.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Entries of a folder among which a misspelt name is looked for.
+/// Maximum number of directory entries compared with a misspelt name.
 const COMPARED: usize = 1000;
 
 /// Paths and patterns of a source, one of which must match a file.
@@ -37,11 +37,11 @@ struct InputPatterns {
     source: String,
     range: Range<usize>,
     paths: Vec<PathBuf>,
-    /// The paths as the file has them, if they hold a `${VAR}`: its value is not shown, nor is a part of it.
+    /// The paths as written, if they contain a `${VAR}`. No part of the variable's value may be printed.
     hidden: Option<String>,
 }
 
-/// Warns of sources that match no file or container. `connect`: engines elsewhere are asked, too.
+/// Warns about sources that match no file or container. With `connect`, also queries remote container engines.
 pub(super) fn add_warnings(checked: &mut CheckedPipeline, connect: bool) {
     let Some(plan) = &checked.plan else { return };
     let entries = entries(&checked.report);
@@ -59,17 +59,17 @@ pub(super) fn add_warnings(checked: &mut CheckedPipeline, connect: bool) {
     report.findings.sort_by_key(|finding| finding.range.start);
 }
 
-/// For each source whose files no path leads to: its name, and the first folder that is missing or cannot be read.
+/// For each source whose paths are all inaccessible, returns its name and the first missing or unreadable directory.
 pub(in crate::cli) fn obstacles(checked: &CheckedPipeline) -> Vec<(String, String)> {
     let entries = entries(&checked.report);
     let files = entries.iter().flat_map(|entry| files_of(entry, &checked.report));
     files.filter_map(|files| Some((files.source.clone(), files.obstacle()?))).collect()
 }
 
-/// The sources of a good pipeline file, with their settings and places.
+/// Returns the sources of a valid pipeline file, with their settings and locations.
 fn entries(report: &Report) -> Vec<Component> {
     let Some(file) = report.files.all().first() else { return Vec::new() };
-    // What is wrong with the file has been reported.
+    // The file's diagnostics have already been reported.
     let (mut diags, mut secrets) = (Diags::default(), Secrets::default());
     let Some(mut root) = document::parse(&file.text, file.start, &mut diags) else { return Vec::new() };
     expand(&mut root, &file.folder, CheckOptions::default().variables, &mut secrets, &mut diags);
@@ -95,7 +95,7 @@ fn files_of(entry: &Component, report: &Report) -> Vec<InputPatterns> {
             let range = |at: usize| settings.range_at(&["paths", &at.to_string()]);
             each.map(|(at, path)| files(range(at), range(at), path)).collect()
         }
-        // Its patterns are those of several engines, one of which is here.
+        // The patterns cover several container engines, so one match is enough.
         "container_files" => {
             let Ok(ContainerFilesSettings { paths, .. }) = settings.decode() else { return Vec::new() };
             vec![files(entry.place.clone(), settings.range_at(&["paths"]), &paths)]
@@ -121,13 +121,13 @@ impl InputPatterns {
         })
     }
 
-    /// The paths for people.
+    /// Formats the paths for messages.
     fn written(&self) -> String {
         let all = || self.paths.iter().map(|path| shown(path)).collect::<Vec<_>>().join(", ");
         self.hidden.clone().unwrap_or_else(all)
     }
 
-    /// Why no path can match, if that is because of folders.
+    /// Describes the directory problems, if every path has one.
     fn obstacle(&self) -> Option<String> {
         let all: Option<Vec<PathProblem>> = self.paths.iter().map(|path| obstacle(path)).collect();
         let all: Vec<String> = all?.iter().map(|obstacle| self.describe(obstacle)).collect();
@@ -136,8 +136,8 @@ impl InputPatterns {
 
     fn describe(&self, obstacle: &PathProblem) -> String {
         let folder = |path: &Path| match &self.hidden {
-            Some(written) => format!("a folder of {written}"),
-            None => format!("the folder {}", shown(path)),
+            Some(written) => format!("a directory in {written}"),
+            None => format!("the directory {}", shown(path)),
         };
         match obstacle {
             PathProblem::Missing(path) => format!("{} does not exist", folder(path)),
@@ -149,17 +149,17 @@ impl InputPatterns {
     fn help(&self) -> String {
         if let ([path], None) = (&self.paths[..], &self.hidden) {
             if path.is_dir() {
-                return format!("`{}/*` are the files in that folder", shown(path).trim_end_matches('/'));
+                return format!("use `{}/*` for the files in that directory", shown(path).trim_end_matches('/'));
             }
             if let Some(near) = similar(path) {
                 return format!("did you mean `{near}`?");
             }
         }
-        "`mcpp run` waits for files that come later".to_owned()
+        "`mcpp run` waits for matching files to appear".to_owned()
     }
 }
 
-/// What is wrong with a folder on the way to a file.
+/// A problem with an ancestor directory of an input file.
 #[derive(Debug, PartialEq, Eq)]
 enum PathProblem {
     Missing(PathBuf),
@@ -167,9 +167,9 @@ enum PathProblem {
     NoFolder(PathBuf),
 }
 
-/// Whether a path or pattern leads to a file. What takes too long to match counts as matched.
+/// Whether a path or pattern matches a file. A timeout counts as a match.
 fn matches(path: &Path, until: Instant, unreadable: &mut Option<PathBuf>) -> bool {
-    // A name with a bracket is a name if such a file is there.
+    // A name with glob characters is taken literally if that file exists.
     if path.is_file() {
         return true;
     }
@@ -196,7 +196,7 @@ fn is_pattern(part: &Path) -> bool {
     part.to_string_lossy().contains(['*', '?', '['])
 }
 
-/// The first folder on the way to a path or pattern that is missing or cannot be read. Behind a wildcard none is named.
+/// Finds the first missing or unreadable ancestor directory of a path or pattern. Stops at the first wildcard.
 fn obstacle(path: &Path) -> Option<PathProblem> {
     let mut folder = PathBuf::new();
     for part in path.components() {
@@ -219,7 +219,7 @@ fn obstacle(path: &Path) -> Option<PathProblem> {
     None
 }
 
-/// A file beside a missing one that has nearly its name, as a terminal may show it.
+/// Finds a similarly named sibling of a missing file; the name is sanitised for the terminal.
 pub(super) fn similar(path: &Path) -> Option<String> {
     let name = path.file_name()?.to_str().filter(|name| !is_pattern(Path::new(name)))?;
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -228,12 +228,12 @@ pub(super) fn similar(path: &Path) -> Option<String> {
     suggest::near_miss(name, names.iter().map(String::as_str)).map(|near| shown(Path::new(near)))
 }
 
-/// A path as a terminal may show it.
+/// Sanitises a path for the terminal.
 fn shown(path: &Path) -> String {
     clean(path.to_string_lossy().as_bytes(), true).replace('\n', "␤")
 }
 
-/// The warning for a source of containers that matches none, or whose engine does not answer.
+/// Returns a warning if a container source matches nothing or its container engine is unreachable.
 fn containers_of(planned: &PlannedSource, range: Range<usize>, connect: bool) -> Option<Finding> {
     let (wanted, selection) = planned.source.containers()?;
     let around = Environment::here();
@@ -265,15 +265,15 @@ fn containers_of(planned: &PlannedSource, range: Range<usize>, connect: bool) ->
     match asked {
         Ok(all) => {
             let unmatched = selection.unmatched(&all)?;
-            let help = "`mcpp run` waits for containers that come later";
+            let help = "`mcpp run` waits for matching containers to appear";
             warning(unmatched.to_string(), "matches nothing", Some(help.to_owned()))
         }
-        // A file may be checked where nothing of what it names is.
+        // The file may be checked on a machine other than the one it will run on.
         Err(_) if !connect => None,
         Err(error) => {
             let (message, details) = error.split_once('\n').unwrap_or((&error, ""));
             let details = (!details.is_empty()).then(|| details.trim().to_owned());
-            warning(message.to_owned(), "its engine", details)
+            warning(message.to_owned(), "container engine of this source", details)
         }
     }
 }
@@ -283,7 +283,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_folder_that_is_missing_is_named() {
+    fn reports_the_first_missing_directory() {
         let dir = tempfile::tempdir().unwrap();
         let root = dir.path().canonicalize().unwrap();
         fs::create_dir(root.join("logs")).unwrap();
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn matching_stops_in_time_and_warns_of_nothing() {
+    fn matching_times_out_without_a_warning() {
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir(dir.path().join("a")).unwrap();
         let pattern = dir.path().join("*");

@@ -1,6 +1,6 @@
-//! `mcpp check --connect`: whether sinks behind a network answer, accept the credentials, and take what the sink would send.
+//! `mcpp check --connect`: tests that network sinks are reachable and accept the credentials and the request format.
 //!
-//! No event of the pipeline is sent, and nothing is stored where that can be avoided: `sinks/loki/probe.rs` names the exception.
+//! Probes send no pipeline events and avoid storing anything; see `sinks/loki/probe.rs` for the exception.
 
 use std::time::Duration;
 
@@ -11,14 +11,14 @@ use crate::output::network_sink::NetworkSink;
 use crate::plan::Branch;
 use crate::telemetry::error_chain;
 
-/// How long one sink may take.
+/// Timeout per sink.
 const PATIENCE: Duration = Duration::from_secs(15);
 
-/// What came of asking one sink.
+/// The result of probing one sink.
 pub(super) struct ProbeResult {
     name: String,
     kind: &'static str,
-    /// What answered, or what went wrong.
+    /// A description of the destination, or the error.
     said: Result<String, String>,
 }
 
@@ -27,7 +27,7 @@ impl ProbeResult {
         self.said.is_err()
     }
 
-    /// One line for people.
+    /// Formats the result as one line.
     pub(super) fn to_text(&self) -> String {
         let (name, kind) = (&self.name, self.kind);
         match &self.said {
@@ -49,7 +49,7 @@ impl ProbeResult {
     }
 }
 
-/// Asks every sink behind a network, all at the same time; in the order of the file.
+/// Probes all network sinks concurrently. Results are in file order.
 pub(super) fn probe(branches: &[Branch]) -> std::io::Result<Vec<ProbeResult>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let asked = branches.iter().filter_map(|branch| match &branch.sink {
@@ -66,7 +66,7 @@ async fn ask(remote: &dyn NetworkSink) -> Result<String, String> {
     remote.open().map_err(|error| error_chain(&error))?;
     let answer = tokio::time::timeout(PATIENCE, remote.probe()).await;
     let answer = answer.unwrap_or_else(|_| {
-        let reason = format!("no answer within {PATIENCE:?}");
+        let reason = format!("no response within {PATIENCE:?}");
         Err(crate::output::network_sink::RequestError::Later { reason, after: None })
     });
     let said = answer.map_err(|trouble| trouble.to_string());

@@ -1,10 +1,10 @@
-//! Figures, times and states in a few words.
+//! Human-readable formatting of numbers, durations and states.
 
 use crate::event::{Nanos, SECOND};
 use crate::platform::deployment::Port;
 use crate::platform::health::{HealthLevel, Thresholds, UsageSample};
 
-/// A count with its thousands apart: `12,345`.
+/// Formats a count with thousands separators: `12,345`.
 pub(in crate::cli) fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::new();
@@ -17,7 +17,7 @@ pub(in crate::cli) fn grouped(number: u64) -> String {
     text
 }
 
-/// Bytes with four digits, as Docker's client writes them: `176.5MiB`.
+/// Formats a size with four significant digits, like the Docker CLI: `176.5MiB`.
 pub(in crate::cli) fn bytes(count: u64) -> String {
     const UNITS: [&str; 6] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
     let mut value = count as f64;
@@ -37,12 +37,12 @@ pub(in crate::cli) fn bytes(count: u64) -> String {
     format!("{text}{}", UNITS[unit])
 }
 
-/// A share: `15%`, and below ten with one decimal.
+/// Formats a percentage: `15%`, with one decimal below ten.
 pub(in crate::cli) fn percent(value: f64) -> String {
     if value >= 9.95 || value == 0.0 { format!("{value:.0}%") } else { format!("{value:.1}%") }
 }
 
-/// A span of time with its two greatest units: `3d 4h`.
+/// Formats a duration with its two largest units: `3d 4h`.
 pub(in crate::cli) fn span(time: Nanos) -> String {
     let seconds = time.max(0) / SECOND;
     let (days, hours, minutes) = (seconds / 86_400, seconds / 3_600 % 24, seconds / 60 % 60);
@@ -54,7 +54,7 @@ pub(in crate::cli) fn span(time: Nanos) -> String {
     }
 }
 
-/// A sign for a level, and the word for people.
+/// Returns the icon and name of a health level.
 pub(in crate::cli) fn level(level: HealthLevel) -> &'static str {
     match level {
         HealthLevel::Healthy => "✅ Healthy",
@@ -64,12 +64,12 @@ pub(in crate::cli) fn level(level: HealthLevel) -> &'static str {
     }
 }
 
-/// A sign for how much of what it may use a deployment uses.
+/// Returns a traffic-light icon for a deployment's resource usage.
 pub(in crate::cli) fn light(sample: UsageSample, limits: &Thresholds) -> &'static str {
     let over = |cpu: f64, memory: f64| {
         sample.cpu.is_some_and(|share| share > cpu) || sample.memory.is_some_and(|share| share > memory)
     };
-    // Almost nothing is left.
+    // Nearly exhausted.
     if over(90.0, 90.0) {
         "🔴"
     } else if over(limits.cpu, limits.memory) {
@@ -79,14 +79,14 @@ pub(in crate::cli) fn light(sample: UsageSample, limits: &Thresholds) -> &'stati
     }
 }
 
-/// Ports as `OUTSIDE->INSIDE`, those that are open outside first, each once.
+/// Formats ports as `HOST->CONTAINER`, published ports first, without duplicates.
 pub(in crate::cli) fn ports(ports: &[Port]) -> String {
     let mut texts: Vec<String> = Vec::new();
     let open = ports.iter().filter_map(|port| Some((port, port.outside.as_ref()?.1)));
     let open = open.map(|(port, outside)| format!("{outside}->{}{}", port.inside, protocol(port)));
     let closed = ports.iter().filter(|port| port.outside.is_none());
     for text in open.chain(closed.map(|port| format!("{}{}", port.inside, protocol(port)))) {
-        // IPv4 and IPv6 are two entries of one port.
+        // A port is listed once for IPv4 and once for IPv6.
         if !texts.contains(&text) {
             texts.push(text);
         }
@@ -98,7 +98,7 @@ fn protocol(port: &Port) -> String {
     if port.protocol == "tcp" { String::new() } else { format!("/{}", port.protocol) }
 }
 
-/// Text of an engine without its control characters.
+/// Replaces control characters in text from a container engine with spaces.
 pub(in crate::cli) fn clean(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect()
 }
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_have_few_digits() {
+    fn numbers_are_rounded_to_few_digits() {
         for (count, text) in [
             (0, "0B"),
             (999, "999B"),
@@ -125,13 +125,13 @@ mod tests {
     }
 
     #[test]
-    fn spans_have_two_units() {
+    fn durations_have_two_units() {
         let text = [-5, 0, 59, 61, 3_600, 90_061].map(|seconds| span(seconds * SECOND));
         assert_eq!(text, ["0s", "0s", "59s", "1m 1s", "1h 0m", "1d 1h"]);
     }
 
     #[test]
-    fn a_port_of_both_families_is_one() {
+    fn dual_stack_port_is_listed_once() {
         let port = |inside, outside: Option<(&str, u16)>, protocol: &str| Port {
             inside,
             protocol: protocol.to_owned(),

@@ -17,16 +17,16 @@ use crate::platform::{Client, deployment};
 use super::humanize;
 use super::output_value::{OutputObject, OutputValue};
 
-/// What is written of a deployment.
+/// Selects the fields written for a deployment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::cli) struct DetailLevel {
     /// Health and state only.
     pub(in crate::cli) health_only: bool,
-    /// Network, disk and the rest, too.
+    /// Include network, disk and other details.
     pub(in crate::cli) detailed: bool,
 }
 
-/// The template's name; readers index it without asking whether it is there.
+/// Returns the template name, with a fallback because consumers expect the key to exist.
 fn template(deployment: &Deployment) -> &str {
     deployment.template.as_deref().unwrap_or("unknown")
 }
@@ -39,7 +39,7 @@ fn when(time: Option<Nanos>) -> Option<String> {
     time.map(time::to_rfc3339)
 }
 
-/// One deployment as `status` writes it.
+/// Builds the `status` output for one deployment.
 pub(in crate::cli) fn nested(
     seen: &DeploymentStatus,
     machine: Machine,
@@ -99,7 +99,7 @@ pub(in crate::cli) fn nested(
     object.add("container", container).add("backend_type", client.product().as_str()).into()
 }
 
-/// What a deployment said of its tools, or why nothing is known of them.
+/// Builds the output for a tool probe: its result or its error.
 fn probe(answer: &Result<Probe, ProbeError>) -> OutputObject {
     match answer {
         Ok(Probe { tools, took }) => {
@@ -109,7 +109,7 @@ fn probe(answer: &Result<Probe, ProbeError>) -> OutputObject {
     }
 }
 
-/// All deployments as `status` writes them.
+/// Builds the `status` output for all deployments.
 pub(in crate::cli) fn status(
     all: &[DeploymentStatus],
     machine: Machine,
@@ -136,7 +136,7 @@ pub(in crate::cli) fn status(
         .into()
 }
 
-/// What a list alone says of health: nothing was measured, and nothing is known of the past.
+/// Evaluates health from the container list alone, without usage samples or history.
 pub(in crate::cli) fn listed_health(deployment: &Deployment) -> Health {
     let signs = HealthSigns { deployment, samples: &[], lately: None, tools: None, now: 0 };
     judge(&signs, &Thresholds::default())
@@ -146,7 +146,7 @@ fn flat(one: &Deployment, id: &str, health: HealthLevel, client: &Client) -> Out
     let ports = humanize::ports(&one.ports);
     let outside = one.ports.iter().find_map(|port| port.outside.as_ref().map(|(_, port)| *port));
     let transport = one.details.as_ref().and_then(|details| details.transport.as_deref());
-    // As the platform deploys: a server without ports speaks over standard input.
+    // Platform convention: a server without ports uses the stdio transport.
     let guessed = if one.ports.is_empty() { "stdio" } else { "http" };
     let since = one.status.as_deref().and_then(|status| status.strip_prefix("Up "));
     let since = since.map(|since| since.split(" (").next().unwrap_or(since));
@@ -167,7 +167,7 @@ fn flat(one: &Deployment, id: &str, health: HealthLevel, client: &Client) -> Out
         .add("backend_type", client.product().as_str())
 }
 
-/// `2026-11-22 12:00:01 +0000 UTC`, as the platform writes it.
+/// Formats the creation time like the platform: `2026-11-22 12:00:01 +0000 UTC`.
 fn when_created(one: &Deployment) -> Option<String> {
     let time = chrono::DateTime::from_timestamp(one.created?.div_euclid(SECOND), 0)?;
     Some(time.format("%Y-%m-%d %H:%M:%S +0000 UTC").to_string())
@@ -179,7 +179,7 @@ pub(in crate::cli) fn list(all: &[Deployment], client: &Client) -> OutputValue {
     OutputValue::List(each.collect())
 }
 
-/// `list --status --format json`: the same, with what `status` found.
+/// `list --status --format json`: the `list` fields plus health and usage.
 pub(in crate::cli) fn list_status(
     all: &[DeploymentStatus],
     machine: Machine,

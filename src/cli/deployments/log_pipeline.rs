@@ -1,4 +1,4 @@
-//! Reads the logs of deployments for a command: a pipeline of its own, with the command's sinks, on a thread of its own.
+//! Reads deployment logs for a command, in an internal pipeline with the command's sinks on a background thread.
 
 use serde_json::{Map, Value, json};
 use tokio::sync::{oneshot, watch};
@@ -17,8 +17,8 @@ pub(in crate::cli) struct LogPipeline {
 }
 
 impl LogPipeline {
-    /// Begins to read what the settings of a `docker` source name: all that is there (`once`), or on and on. `sinks` stand as
-    /// in a pipeline file; `replace` puts the command's own in their places, by name.
+    /// Starts a `docker` source with the settings in `source`. Reads the existing logs if `once`, else follows them.
+    /// `sinks` uses pipeline file syntax; `replace` substitutes the command's own sinks by name.
     pub(in crate::cli) fn start(
         command: &str,
         source: Map<String, Value>,
@@ -48,13 +48,13 @@ impl LogPipeline {
         let stopped = stop.clone();
         crate::cli::in_background(move || {
             let options = EngineOptions { once, fail_fast: once, ..EngineOptions::default() };
-            // Nobody may wait for it any more.
+            // The receiver may have been dropped.
             drop(ends.send(engine::run(plan, options, &stopped)));
         });
         Ok(LogPipeline { stop, ended })
     }
 
-    /// Waits until everything is read, or it cannot go on. `None`: it has panicked, which was told.
+    /// Waits until the pipeline finishes or fails. Returns `None` after a panic, which has already been reported.
     pub(in crate::cli) async fn ended(&mut self) -> Option<Result<RunOutcome, StartError>> {
         (&mut self.ended).await.ok()
     }

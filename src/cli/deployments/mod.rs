@@ -1,7 +1,7 @@
-//! Deployments as commands show them: as tables, JSON and YAML.
+//! Renders deployments as tables, JSON and YAML.
 //!
-//! * What is not known is left out: a key is absent, a cell is empty; nothing is ever null.
-//! * What comes from an engine is shown without its control characters.
+//! * Unknown values are omitted: the key is absent or the cell is empty, never null.
+//! * Control characters are removed from text supplied by the container engine.
 
 pub(super) mod humanize;
 pub(super) mod json_output;
@@ -20,10 +20,10 @@ use crate::platform::{Client, Deployment};
 use super::logs::ColorFlag;
 use super::{FAILED, fail};
 
-/// How deployments are written.
+/// Output format for deployments.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum DeploymentFormat {
-    /// For people.
+    /// Human-readable table.
     #[default]
     Table,
     /// JSON.
@@ -41,13 +41,15 @@ pub(super) fn has_colour(color: ColorFlag) -> bool {
     }
 }
 
-/// The deployments that targets name, or every MCP deployment, by name; or the exit code.
+/// Returns the deployments matching `targets` (all MCP deployments if empty), sorted by name. The error is an exit
+/// code.
 pub(super) async fn choose(client: &Client, targets: &[String]) -> Result<Vec<Deployment>, u8> {
     let selection = Selection { all: targets.is_empty(), targets: targets.to_vec(), ..Selection::default() };
     Ok(choose_by(client, &selection).await?.1)
 }
 
-/// The same for all that can be asked for, with what chooses those that come later.
+/// Selects deployments by a full selection. Also returns the resolved selection, for matching containers that appear
+/// later.
 pub(super) async fn choose_by(
     client: &Client,
     selection: &Selection,
@@ -66,21 +68,21 @@ pub(super) async fn choose_by(
     Ok((choice, chosen))
 }
 
-/// Those of a list that are chosen, by name.
+/// Returns the deployments that match the selection, sorted by name.
 pub(super) fn pick(all: Vec<Deployment>, choice: &ResolvedSelection) -> Vec<Deployment> {
     let mut chosen: Vec<Deployment> = all.into_iter().filter(|one| choice.fits(one)).collect();
     chosen.sort_by(|a, b| a.name.cmp(&b.name));
     chosen
 }
 
-/// What to say where there is no MCP deployment.
+/// Returns the hint printed if there are no MCP deployments.
 fn to_hint(all: &[Deployment]) -> String {
     let others: Vec<&str> =
         all.iter().filter(|one| !is_mcp(one)).take(3).map(|one| one.name.as_str()).collect();
-    let Some(first) = others.first() else { return "mcpp: no containers here".to_owned() };
+    let Some(first) = others.first() else { return "mcpp: no containers found".to_owned() };
     format!(
-        "mcpp: no MCP deployments among {} containers ({}{}); any of them by name: mcpp status {first}; \
-         always: give it the label mcpp.collect=true",
+        "mcpp: no MCP deployments among {} containers ({}{}); select one by name: mcpp status {first}; \
+         to always include it, add the label mcpp.collect=true",
         all.len(),
         others.join(", "),
         if all.len() > others.len() { ", …" } else { "" },

@@ -1,9 +1,9 @@
-//! The tool calls of the last minutes, as a sign of health: a pipeline of its own reads them in the deployments' logs.
+//! Counts recent tool calls as a health signal, using an internal pipeline over the deployments' logs.
 //!
-//! * For one look it reads what there is, for a few seconds at most; what it has not ended by then is not known.
-//! * While looks go on, so does a second one, and each look asks what the window holds. The first look knows what one alone
-//!   would.
-//! * Calls are counted by the second that they ended in, so that old ones leave the window.
+//! * A single poll reads the existing logs for at most a few seconds; after a timeout the counts are unknown.
+//! * For repeated polls, a second pipeline follows the logs and each poll queries the window. The first poll gives the
+//!   same result as a single one.
+//! * Calls are bucketed by the second in which they ended, so that old ones expire from the window.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -22,32 +22,32 @@ use crate::platform::health::ToolCalls;
 use super::super::engine_flags::EngineFlags;
 use super::log_pipeline::LogPipeline;
 
-/// How long one look waits for the logs to be read.
+/// How long a poll waits for the logs to be read.
 const ONE_LOOK: Duration = Duration::from_secs(4);
 
 /// Tool calls by container and second.
 #[derive(Debug, Default)]
 pub(in crate::cli) struct RecentCalls {
     window: Nanos,
-    /// Containers whose log was read, by id.
+    /// Per-second buckets by container id.
     seen: Mutex<HashMap<Box<str>, BTreeMap<i64, ToolCalls>>>,
 }
 
-/// What a batch adds.
+/// The calls of one batch: container id, second and counts.
 type BatchCalls = Vec<(Box<str>, i64, ToolCalls)>;
 
 impl RecentCalls {
-    /// Nothing yet; it holds the calls of so many ns.
+    /// Creates an empty counter with a window of `window` nanoseconds.
     pub(in crate::cli) fn new(window: Nanos) -> Arc<RecentCalls> {
         Arc::new(RecentCalls { window, seen: Mutex::default() })
     }
 
-    /// A sink that counts into it.
+    /// Returns a sink that feeds this counter.
     pub(in crate::cli) fn sink(self: &Arc<RecentCalls>) -> AnySink {
         AnySink::Fold(Box::new(CallCounterSink(self.clone())))
     }
 
-    /// What each container's log has shown in the window up to now.
+    /// Returns each container's calls in the current window.
     pub(in crate::cli) fn lately(&self) -> HashMap<String, ToolCalls> {
         self.since(unix_now().saturating_sub(self.window))
     }
@@ -59,14 +59,14 @@ impl RecentCalls {
             let sum = of_it.entry(second).or_default();
             sum.calls += calls.calls;
             sum.errors += calls.errors;
-            // A log with any times whatever holds no more seconds than the window.
+            // Bound the number of buckets, whatever timestamps the log contains.
             while of_it.len() as i64 > self.window / SECOND + 1 {
                 of_it.pop_first();
             }
         }
     }
 
-    /// What each container's log shows from then on.
+    /// Drops buckets before `start` and sums the rest per container.
     fn since(&self, start: Nanos) -> HashMap<String, ToolCalls> {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         let first = start.div_euclid(SECOND);
@@ -84,7 +84,7 @@ impl RecentCalls {
     }
 }
 
-/// The sink that counts.
+/// Sink that counts tool calls.
 struct CallCounterSink(Arc<RecentCalls>);
 
 impl SummarySink for CallCounterSink {
@@ -129,7 +129,7 @@ impl SummarySink for CallCounterSink {
     }
 }
 
-/// When the engine took note of it, else what the line says.
+/// Returns the container engine's time, falling back to the record's own timestamp.
 fn time_of(row: &Row) -> Nanos {
     if row.engine_time == NO_TIME { row.timestamp } else { row.engine_time }
 }
@@ -141,13 +141,13 @@ pub(in crate::cli) struct CallPipeline {
 }
 
 impl CallPipeline {
-    /// Begins to read what there is of these deployments' logs.
+    /// Starts reading the existing logs of these deployments.
     pub(in crate::cli) fn read(engine: &EngineFlags, chosen: &[Deployment], window: Nanos) -> CallPipeline {
         CallPipeline::start(engine, chosen, &[], window, true)
     }
 
-    /// Begins to read the logs of these deployments, and, unless `once`, of those that come and are named `names`, or of
-    /// all that come where nothing is named.
+    /// Starts reading the logs of these deployments. Unless `once`, also follows new deployments that match `names`, or
+    /// all new ones if `names` is empty.
     fn start(
         engine: &EngineFlags,
         chosen: &[Deployment],
@@ -172,35 +172,35 @@ impl CallPipeline {
         CallPipeline { tally, reader: reader.ok() }
     }
 
-    /// Waits until everything is read; `None`: that takes too long, or cannot be.
+    /// Waits for the final counts. Returns `None` on timeout or failure.
     pub(in crate::cli) async fn all(mut self) -> Option<HashMap<String, ToolCalls>> {
         self.wait().await.then(|| self.tally.lately())
     }
 
-    /// Waits until everything is read, if that can be in a look.
+    /// Waits for the pipeline to finish. Returns `false` on timeout or failure.
     async fn wait(&mut self) -> bool {
         let Some(mut reader) = self.reader.take() else { return false };
         match tokio::time::timeout(ONE_LOOK, reader.ended()).await {
             Ok(ended) => matches!(ended, Some(Ok(_))),
             Err(_) => {
-                tracing::info!("the logs are too long to count their tool calls in a look");
+                tracing::info!("counting tool calls timed out: the logs are too long");
                 false
             }
         }
     }
 }
 
-/// Counts tool calls for one look after the other.
+/// Counts tool calls across repeated polls.
 pub(in crate::cli) struct CallWatcher {
-    /// Of what there was at the first look.
+    /// Reads the logs that existed at the first poll.
     first: CallPipeline,
-    /// Of that, too, and of what comes.
+    /// Reads the same logs, then follows them.
     following: CallPipeline,
 }
 
 impl CallWatcher {
-    /// Begins to read the logs of these deployments, and of those that come and are named `names`, or of all that come where
-    /// nothing is named.
+    /// Starts following the logs of these deployments and of new ones that match `names`, or of all new ones if `names`
+    /// is empty.
     pub(in crate::cli) fn start(
         engine: &EngineFlags,
         chosen: &[Deployment],
@@ -213,14 +213,14 @@ impl CallWatcher {
         }
     }
 
-    /// What is known now; `None`: not even what there was could be read.
+    /// Returns the current counts, or `None` if the initial read failed.
     pub(in crate::cli) async fn lately(&mut self) -> Option<HashMap<String, ToolCalls>> {
         if self.first.reader.is_some() && !self.first.wait().await {
             return None;
         }
         let mut all = self.first.tally.lately();
         for (id, calls) in self.following.tally.lately() {
-            // Both have read the same, and neither counts a call that was not there.
+            // Both pipelines read the same records and neither overcounts, so take the maximum.
             let known = all.entry(id).or_default();
             known.calls = known.calls.max(calls.calls);
             known.errors = known.errors.max(calls.errors);

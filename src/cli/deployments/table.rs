@@ -1,21 +1,21 @@
-//! Tables for people.
+//! Text tables for the terminal.
 
 use unicode_width::UnicodeWidthStr;
 
 use super::humanize;
 
-/// A colour.
+/// A text colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::cli) enum Colour {
-    /// As it is.
+    /// The terminal's default.
     None,
-    /// All is well.
+    /// Healthy.
     Green,
-    /// Look here.
+    /// Warning.
     Yellow,
-    /// Something is wrong.
+    /// Error.
     Red,
-    /// Not important.
+    /// Secondary information.
     Faint,
 }
 
@@ -30,7 +30,7 @@ impl Colour {
         }
     }
 
-    /// A text in this colour, if there are colours.
+    /// Wraps `text` in this colour's ANSI codes if `colours` is set.
     pub(in crate::cli) fn paint(self, text: &str, colours: bool) -> String {
         match self {
             Colour::None => text.to_owned(),
@@ -48,23 +48,23 @@ pub(in crate::cli) struct TableCell {
 }
 
 impl TableCell {
-    /// A text that may come from an engine.
+    /// Creates a cell, replacing control characters because the text may come from a container engine.
     pub(in crate::cli) fn new(text: &str) -> TableCell {
         TableCell { text: humanize::clean(text), colour: Colour::None }
     }
 
-    /// The same in a colour.
+    /// Creates a coloured cell.
     pub(in crate::cli) fn coloured(text: &str, colour: Colour) -> TableCell {
         TableCell { colour, ..TableCell::new(text) }
     }
 }
 
-/// A column is not made narrower than this.
+/// Columns never shrink below this width.
 const NARROWEST: usize = 12;
 
-/// A table in a frame. `width` is that of the terminal: cells of the columns `yielding` are cut in their middle to fit, in
-/// that order. All others are whole, numbers above all: columns that find no room stand in a table of their own below,
-/// behind the first column again.
+/// Renders a bordered table for a terminal of `width`. The `shrinkable` columns are truncated in the middle to fit, in
+/// that order. Other columns, notably numbers, stay intact: those that do not fit move to another table below, which
+/// repeats the first column.
 pub(in crate::cli) fn framed(
     head: &[&str],
     rows: &[Vec<TableCell>],
@@ -104,12 +104,12 @@ pub(in crate::cli) fn framed(
     out
 }
 
-/// What the frame of so many columns takes.
+/// Returns the width used by borders and padding.
 fn frame_width(columns: usize) -> usize {
     3 * columns + 1
 }
 
-/// Which columns stand in one table, so that each table fits with its yielding columns at their narrowest.
+/// Splits the columns into tables that each fit with their shrinkable columns at minimum width.
 fn side_by_side(natural: &[usize], yielding: &[usize], width: Option<usize>) -> Vec<Vec<usize>> {
     let least = |at: usize| if yielding.contains(&at) { natural[at].min(NARROWEST) } else { natural[at] };
     let (mut tables, mut columns) = (Vec::new(), vec![0]);
@@ -126,21 +126,21 @@ fn side_by_side(natural: &[usize], yielding: &[usize], width: Option<usize>) -> 
     tables
 }
 
-/// Makes columns narrower until all fit, or none may become narrower.
+/// Shrinks columns until they fit or are all at minimum width.
 fn shrink(widths: &mut [usize], yielding: impl Iterator<Item = usize>, room: usize) {
     for at in yielding {
         let over = widths.iter().sum::<usize>().saturating_sub(room);
         let spare = widths[at].saturating_sub(NARROWEST);
         widths[at] -= over.min(spare);
     }
-    // Two columns that are too wide even alone.
+    // Even a two-column table can be too wide.
     while widths.iter().sum::<usize>() > room {
         let Some(widest) = widths.iter_mut().max().filter(|width| **width > NARROWEST) else { return };
         *widest -= 1;
     }
 }
 
-/// A text without its middle, if it is too wide: the ends tell names apart.
+/// Truncates text in the middle, because names usually differ at their ends.
 fn cut(text: &str, width: usize) -> String {
     if text.width() <= width {
         return text.to_owned();
@@ -161,7 +161,7 @@ fn cut(text: &str, width: usize) -> String {
     format!("{start}…{end}")
 }
 
-/// Names with values below each other.
+/// Renders aligned name-value pairs, one per line.
 pub(in crate::cli) fn pairs(rows: &[(&str, String)]) -> String {
     let width = rows.iter().map(|(name, _)| name.width()).max().unwrap_or(0);
     rows.iter().map(|(name, value)| format!("  {name:width$}  {}\n", humanize::clean(value))).collect()
@@ -197,14 +197,14 @@ mod tests {
         let text = framed(&["Deployment", "Template"], &rows, &[0], Some(40), false);
         assert!(text.lines().all(|line| line.width() == 40), "{text}");
         assert!(text.contains("│ mcp-filesys…01-1a2b3c4d │ filesystem │"), "{text}");
-        // Numbers are whole: what has no room stands below.
+        // Numbers are not truncated; columns that do not fit move below.
         let number = "1,234,567,890,123 B";
         let cells = ["mcp-filesystem-1122-120001-1a2b3c4d", number, "✅ Healthy", number].map(TableCell::new);
         let text = framed(&["Deployment", "In", "Status", "Out"], &[cells.to_vec()], &[0], Some(40), false);
         assert!(text.lines().all(|line| line.width() <= 40), "{text}");
         assert_eq!(text.matches(number).count(), 2, "{text}");
         assert!(text.contains("✅ Healthy"), "{text}");
-        // There is an end to it.
+        // Shrinking terminates even if the table cannot fit.
         assert!(framed(&["a", "b"], &rows, &[1], Some(3), false).contains('…'));
     }
 }

@@ -1,4 +1,4 @@
-//! Where dead letters are kept, and whose they are.
+//! Locates the dead-letter directories of pipelines.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -19,25 +19,25 @@ pub(super) struct LetterLocation {
     pub(super) data_dir: Option<PathBuf>,
 }
 
-/// Whose letters.
+/// Selects the pipelines whose dead letters are used.
 #[derive(Clone, Debug, Args)]
 pub(super) struct LetterOwner {
     #[command(flatten)]
     pub(super) place: LetterLocation,
-    /// Only those of this pipeline: its name, or its file.
+    /// Limit to this pipeline, given by name or file.
     #[arg(long, value_name = "NAME|FILE")]
     pub(super) pipeline: Option<String>,
 }
 
-/// A folder of dead letters.
+/// A dead-letter directory.
 pub(super) struct LetterFolder {
-    /// The pipeline that they are of; older versions did not always keep them apart.
+    /// The owning pipeline; `None` for the shared directory of older versions.
     pub(super) pipeline: Option<String>,
     pub(super) path: PathBuf,
 }
 
 impl LetterFolder {
-    /// A sink in it, for people.
+    /// Returns a sink's display name, prefixed with the pipeline.
     pub(super) fn name(&self, sink: &str) -> String {
         self.pipeline.iter().map(|pipeline| format!("{pipeline}/")).collect::<String>() + sink
     }
@@ -47,13 +47,13 @@ fn directory(place: &LetterLocation) -> Result<PathBuf, u8> {
     kept_in(place.data_dir.as_deref())
 }
 
-/// The folder of one pipeline.
+/// Returns the dead-letter directory of one pipeline.
 pub(super) fn folder_of(place: &LetterLocation, pipeline: String) -> Result<LetterFolder, u8> {
     let home = engine::home(&directory(place)?, &pipeline).map_err(|error| fail(&error_chain(&error)))?;
     Ok(LetterFolder { pipeline: Some(pipeline), path: home.join("dead-letters") })
 }
 
-/// The folders of the pipeline that is named, else of all.
+/// Returns the dead-letter directory of the selected pipeline, or those of all pipelines.
 pub(super) fn folders(whose: &LetterOwner) -> Result<Vec<LetterFolder>, u8> {
     let Some(named) = &whose.pipeline else {
         let all = homes(&directory(&whose.place)?).into_iter();
@@ -67,14 +67,14 @@ pub(super) fn folders(whose: &LetterOwner) -> Result<Vec<LetterFolder>, u8> {
     let folder = folder_of(&whose.place, name)?;
     if !folder.path.parent().is_some_and(Path::is_dir) {
         return Err(fail(&format!(
-            "nothing is kept of a pipeline `{}`",
+            "no saved data for pipeline `{}`",
             folder.pipeline.unwrap_or_default()
         )));
     }
     Ok(vec![folder])
 }
 
-/// The pipelines of these files.
+/// Loads the pipelines in these files.
 pub(super) fn load(files: &[PathBuf]) -> Result<Vec<Plan>, u8> {
     let checked = Plan::load(files, &CheckOptions::default()).map_err(|error| {
         fail(&error_chain(&error));
@@ -91,7 +91,7 @@ pub(super) fn failed(path: &Path) -> impl Fn(std::io::Error) -> u8 {
     move |error| fail(&format!("{}: {error}", path.display()))
 }
 
-/// Says so if there are no letters of a sink: its name may be another one.
+/// Warns if a sink has no dead letters, since its name may be misspelt.
 pub(super) fn tell_of_none(folders: &[LetterFolder], sink: &str) -> Result<(), u8> {
     let mut others = BTreeSet::new();
     for LetterFolder { path, .. } in folders {
@@ -100,11 +100,11 @@ pub(super) fn tell_of_none(folders: &[LetterFolder], sink: &str) -> Result<(), u
     if !others.contains(sink) {
         let others: Vec<String> = others.iter().map(|other| format!("`{other}`")).collect();
         let there = if others.is_empty() {
-            "none at all".to_owned()
+            "no other sink has any".to_owned()
         } else {
-            format!("some of {}", others.join(", "))
+            format!("sinks with dead letters: {}", others.join(", "))
         };
-        eprintln!("mcpp: there are no dead letters of a sink `{sink}`, and {there}");
+        eprintln!("mcpp: no dead letters for sink `{sink}`; {there}");
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! What is wrong with a deployment's output, and what to do: the rules applied to what was read.
+//! Applies the rules to a deployment's evidence to find missing signals and their fixes.
 
 use crate::platform::deployment::{ContainerState, Deployment};
 
@@ -8,35 +8,35 @@ use super::rules::{
     UNBUFFERED, UNKNOWN,
 };
 
-/// The signals, in the order of every list of three.
+/// Signal names, in the order used by all per-signal arrays.
 pub(super) const SIGNALS: [&str; 3] = ["calls", "errors", "durations"];
 
-/// What is known of one signal.
+/// How well a log covers one signal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum SignalCoverage {
-    /// The output shows it.
+    /// The log contains the signal.
     Shown {
-        /// How many.
+        /// Number of occurrences.
         count: u64,
-        /// The notation that they are read from, by its key; `None` where records have the fields of mcpp's own export.
+        /// Key of the log format; `None` if the records carry the fields of mcpp's own export.
         notation: Option<&'static str>,
-        /// How it shows there.
+        /// An example line in that format.
         example: Option<&'static str>,
-        /// What is missing all the same.
+        /// Describes the missing part, if coverage is partial.
         partly: Option<String>,
     },
-    /// It does not, and why.
+    /// The log lacks the signal, for this reason.
     Missing(String),
 }
 
-/// What is known of a deployment's output.
+/// The diagnosis of a deployment's log.
 #[derive(Debug)]
 pub(super) struct Diagnosis {
-    /// What server it is.
+    /// The detected kind of server.
     pub(super) server: Option<&'static ServerKind>,
-    /// By signal.
+    /// Coverage of each signal.
     pub(super) signals: [SignalCoverage; 3],
-    /// What to do.
+    /// Suggested fixes.
     pub(super) fixes: Vec<&'static SuggestedFix>,
 }
 
@@ -51,11 +51,11 @@ pub(super) fn examine(deployment: &Deployment, seen: &Evidence) -> Diagnosis {
     let driver = driver.filter(|driver| seen.is_empty() && !READABLE.contains(driver));
     let signals = if let Some(driver) = driver {
         [0; 3].map(|_| {
-            SignalCoverage::Missing(format!("its log driver is `{driver}`, of which nothing can be read"))
+            SignalCoverage::Missing(format!("its log driver is `{driver}`, which does not support reading"))
         })
     } else if seen.is_empty() {
         let never = deployment.state == ContainerState::Created;
-        let why = if never { "it has never run" } else { "it has printed nothing in this time" };
+        let why = if never { "it has never run" } else { "it logged nothing in this period" };
         [0; 3].map(|_| SignalCoverage::Missing(why.to_owned()))
     } else {
         let speaks = details.and_then(|details| details.transport.as_deref()) == Some("stdio");
@@ -70,7 +70,7 @@ pub(super) fn examine(deployment: &Deployment, seen: &Evidence) -> Diagnosis {
     let is_done =
         |fix: &SuggestedFix| variables.iter().any(|(key, value)| format!("{key}={value}") == fix.lines);
     let mut fixes = choose(server.map_or(&[&LINE], |server| server.fixes), &signals, is_done);
-    // Python holds back what it prints to anything but a terminal.
+    // Python buffers its output unless it writes to a terminal.
     let prints = signals.iter().any(|signal| match signal {
         SignalCoverage::Shown { notation, .. } => *notation == Some("document"),
         SignalCoverage::Missing(_) => true,
@@ -85,10 +85,10 @@ pub(super) fn examine(deployment: &Deployment, seen: &Evidence) -> Diagnosis {
     Diagnosis { server, signals, fixes }
 }
 
-/// What server it is: as it prints, else as its image says.
+/// Detects the kind of server from its log, falling back to its image's environment variables.
 fn server_of(seen: &Evidence, is_set: impl Fn(&str) -> bool) -> Option<&'static ServerKind> {
     let prints = SERVERS.iter().enumerate().find(|(at, _)| seen.servers & (1 << at) != 0);
-    // FastMCP stands before all of Python, and an image says no more than that.
+    // Search backwards: FastMCP precedes generic Python in the list, and an image only reveals the language.
     let made = || SERVERS.iter().rfind(|server| server.variables.iter().any(|name| is_set(name)));
     prints.map(|(_, server)| server).or_else(made)
 }
@@ -112,7 +112,7 @@ fn judge(signal: usize, seen: &Evidence, why: &[&str; 3]) -> SignalCoverage {
     }
 }
 
-/// The first fixes that together show what is missing; none that adds nothing or is done.
+/// Selects the first fixes that together cover the missing signals, skipping redundant and already applied ones.
 fn choose(
     all: &[&'static SuggestedFix],
     signals: &[SignalCoverage; 3],

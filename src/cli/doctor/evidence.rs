@@ -1,4 +1,4 @@
-//! What deployments' logs show, read by a pipeline of its own.
+//! Collects evidence from deployment logs with an internal pipeline.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,22 +16,22 @@ use crate::plan::{self, Plan};
 
 use super::rules::SERVERS;
 
-/// What one deployment's log shows.
+/// Evidence found in one deployment's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Evidence {
     /// Records read.
     pub(super) records: u64,
     /// Calls, errors, durations found.
     pub(super) counts: [u64; 3],
-    /// Calls without a tool's name.
+    /// Calls without a tool name.
     pub(super) nameless: u64,
-    /// Place of the notation that each signal is counted from, 255 for none.
+    /// Rank of the log format that each signal is counted from; 255 for none.
     pub(super) notations: [u8; 3],
-    /// Of which [`SERVERS`] there are signs, a bit each.
+    /// Bit set of the [`SERVERS`] whose markers were found.
     pub(super) servers: u16,
-    /// Records are wrapped as Rich does it.
+    /// Whether records are line-wrapped by Rich.
     pub(super) wrapped: bool,
-    /// There are messages of the protocol.
+    /// Whether the log contains JSON-RPC messages.
     pub(super) protocol: bool,
 }
 
@@ -68,20 +68,20 @@ impl Evidence {
     }
 }
 
-/// Evidence by container's id; by the name of its partition where a line is of no container.
+/// Evidence by container id, or by partition name for records without a container.
 pub(super) type EvidenceByContainer = HashMap<Box<str>, Evidence>;
 
-/// Rich's second line of a record: it is indented to the column of messages.
+/// Start of a Rich continuation line, which is indented to the message column.
 const WRAPPED: &str = "\n                             ";
 
-/// A message of the protocol.
+/// Marker of a JSON-RPC message.
 const PROTOCOL: &str = r#""jsonrpc":"2.0""#;
 
-/// The sink that looks.
+/// Sink that collects evidence.
 struct EvidenceSink {
-    /// The signs of servers, then [`WRAPPED`] and [`PROTOCOL`].
+    /// Matches the server markers, then [`WRAPPED`] and [`PROTOCOL`].
     search: AhoCorasick,
-    /// By sign: the server that it is of.
+    /// The server index of each marker.
     servers: Vec<usize>,
     found: Arc<Mutex<EvidenceByContainer>>,
 }
@@ -92,7 +92,7 @@ impl EvidenceSink {
             SERVERS.iter().enumerate().flat_map(|(at, server)| server.signs.iter().map(move |s| (at, *s)));
         let (servers, mut texts): (Vec<usize>, Vec<&str>) = signs.unzip();
         texts.extend([WRAPPED, PROTOCOL]);
-        let search = AhoCorasick::new(texts).expect("a few short texts make an automaton");
+        let search = AhoCorasick::new(texts).expect("a few short patterns always compile");
         EvidenceSink { search, servers, found }
     }
 
@@ -160,7 +160,7 @@ impl SummarySink for EvidenceSink {
     }
 }
 
-/// Reads what a source has now; `None` if that fails.
+/// Reads a source to its current end. Returns `None` on failure.
 pub(super) fn read(source: &Json) -> Option<EvidenceByContainer> {
     let pipeline = json!({
         "name": "doctor",
@@ -181,7 +181,7 @@ pub(super) fn read(source: &Json) -> Option<EvidenceByContainer> {
     Some(found)
 }
 
-/// The same in a thread of its own, which the end of the program does not wait for.
+/// Runs `read` on a background thread that does not delay process exit.
 pub(super) async fn read_apart(source: Json) -> Option<EvidenceByContainer> {
     let (done, result) = oneshot::channel();
     crate::cli::in_background(move || drop(done.send(read(&source))));

@@ -1,20 +1,21 @@
-//! What `mcpp doctor` knows: which notation shows what, which servers print what, and what makes them show more.
+//! Rules of `mcpp doctor`: the signals of each log format, the markers of each kind of server, and fixes that add
+//! signals.
 //!
-//! * Every line to paste was run; the tests feed what it prints to `extract` and find the signals that it promises.
-//! * A server is told by what it prints, else by the variables of its image; the first that fits is taken.
+//! * Every suggested snippet has been run; tests feed its output to `extract` and check for the promised signals.
+//! * A server is detected from its log, else from its image's environment variables. The first match wins.
 
 use crate::stages::extract::observation::CallFormat;
 
-/// How a notation looks.
+/// The signals that a log format provides.
 #[derive(Debug)]
 pub(super) struct FormatCoverage {
-    /// The notation.
+    /// The log format.
     pub(super) notation: CallFormat,
     /// Its name in JSON.
     pub(super) key: &'static str,
-    /// How it tells of a call, of a failed one and of how long one took; empty where it does not.
+    /// Example lines for a call, an error and a duration; empty if the format lacks that signal.
     pub(super) examples: [&'static str; 3],
-    /// What it leaves out of the errors.
+    /// Describes the errors that the format omits.
     pub(super) partly: Option<&'static str>,
 }
 
@@ -22,10 +23,10 @@ const fn shows(notation: CallFormat, key: &'static str, examples: [&'static str;
     FormatCoverage { notation, key, examples, partly: None }
 }
 
-/// Every notation.
+/// All log formats.
 #[rustfmt::skip]
 pub(super) const NOTATIONS: [FormatCoverage; CallFormat::ALL.len()] = [
-    shows(CallFormat::Rule, "rule", ["a rule of the pipeline's"; 3]),
+    shows(CallFormat::Rule, "rule", ["a pipeline rule"; 3]),
     shows(CallFormat::Rpc, "json_rpc", [
         r#"{"method":"tools/call","params":{"name":"NAME"}}"#,
         r#"{"id":1,"result":{"isError":true}}"#,
@@ -78,36 +79,36 @@ pub(super) const NOTATIONS: [FormatCoverage; CallFormat::ALL.len()] = [
     shows(CallFormat::Bare, "bare", ["Processing request of type CallToolRequest", "", ""]),
 ];
 
-/// Something to do.
+/// A change that improves a server's logging.
 #[derive(Debug)]
 pub(super) struct SuggestedFix {
     /// Its name in JSON.
     pub(super) id: &'static str,
-    /// What it does, and where it belongs.
+    /// Instructions for the user.
     pub(super) what: &'static str,
-    /// To what the lines belong.
+    /// Where to paste the snippet.
     pub(super) place: PasteTarget,
-    /// What to paste.
+    /// The snippet to paste.
     pub(super) lines: &'static str,
-    /// The signals that show then, calls with their tools.
+    /// The signals that the fix enables. Calls include their tool names.
     pub(super) shows: [bool; 3],
 }
 
-/// Where lines are pasted.
+/// The destination of a snippet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PasteTarget {
     /// The container's environment variables.
     Environment,
     /// The server's code.
     Code,
-    /// What the server prints.
+    /// The server's log output.
     Output,
-    /// The command that makes the container.
+    /// The command that creates the container.
     Run,
 }
 
 impl PasteTarget {
-    /// As JSON writes it.
+    /// Returns the JSON value.
     pub(super) fn as_str(self) -> &'static str {
         match self {
             PasteTarget::Environment => "environment",
@@ -117,7 +118,7 @@ impl PasteTarget {
         }
     }
 
-    /// The same for people.
+    /// Returns the phrase used in text output.
     pub(super) fn as_words(self) -> &'static str {
         match self {
             PasteTarget::Environment => "in its environment",
@@ -130,7 +131,7 @@ impl PasteTarget {
 
 const DETAILED_TIMING: SuggestedFix = SuggestedFix {
     id: "fastmcp_detailed_timing",
-    what: "add this middleware of FastMCP 2, 3 and 4 before the server runs (without touching its code \
+    what: "add this middleware (FastMCP 2, 3 and 4) before the server starts (without code changes, \
            FASTMCP_LOG_LEVEL=DEBUG shows calls, but no durations)",
     place: PasteTarget::Code,
     lines: "\
@@ -141,8 +142,8 @@ mcp.add_middleware(DetailedTimingMiddleware())",
 
 const PYTHON_LINE: SuggestedFix = SuggestedFix {
     id: "python_line",
-    what: "have tools print a line for each call: @logged below their @mcp.tool() (a server made with the package \
-           fastmcp has DetailedTimingMiddleware for that)",
+    what: "log one line per call: add @logged below each @mcp.tool() (servers built with the package \
+           fastmcp can use DetailedTimingMiddleware instead)",
     place: PasteTarget::Code,
     lines: r#"import functools, inspect, json, sys, time
 
@@ -164,7 +165,7 @@ def logged(tool):
 
 const NODE_LINE: SuggestedFix = SuggestedFix {
     id: "node_line",
-    what: "have tools print a line for each call: give logged(NAME, HANDLER) where the handler is registered",
+    what: "log one line per call: register each handler as logged(NAME, HANDLER)",
     place: PasteTarget::Code,
     lines: "\
 const logged = (tool, handler) => async (...args) => {
@@ -183,7 +184,7 @@ const logged = (tool, handler) => async (...args) => {
 
 const GO_MIDDLEWARE: SuggestedFix = SuggestedFix {
     id: "go_middleware",
-    what: "add this middleware of the official SDK (mcp-go has an option for it: \
+    what: "add this middleware for the official SDK (mcp-go has an option instead: \
            server.NewMCPServer(NAME, VERSION, server.WithLogger(slog.Default())))",
     place: PasteTarget::Code,
     lines: r#"server.AddReceivingMiddleware(func(next mcp.MethodHandler) mcp.MethodHandler {
@@ -203,7 +204,7 @@ const GO_MIDDLEWARE: SuggestedFix = SuggestedFix {
 
 const RUST_DEBUG: SuggestedFix = SuggestedFix {
     id: "rmcp_debug",
-    what: "have rmcp log requests, where the server's tracing reads RUST_LOG",
+    what: "enable rmcp request logging, if the server's tracing subscriber reads RUST_LOG",
     place: PasteTarget::Environment,
     lines: "RUST_LOG=info,rmcp=debug",
     shows: [true, true, false],
@@ -211,26 +212,26 @@ const RUST_DEBUG: SuggestedFix = SuggestedFix {
 
 const JAVA_DEBUG: SuggestedFix = SuggestedFix {
     id: "java_debug",
-    what: "have the SDK log requests; without Spring Boot set the level of the logger io.modelcontextprotocol",
+    what: "enable SDK request logging; without Spring Boot, set the level of the logger io.modelcontextprotocol",
     place: PasteTarget::Environment,
     lines: "LOGGING_LEVEL_IO_MODELCONTEXTPROTOCOL=DEBUG",
     shows: [true, false, false],
 };
 
-/// What any server can do.
+/// The generic fix for any server.
 pub(super) const LINE: SuggestedFix = SuggestedFix {
     id: "line",
-    what: "have the server print such a line on stderr for each call; if it has lines of its own for calls, \
-           `extract` reads them with a rule",
+    what: "print a line like this to stderr for each call; if the server logs calls in its own format, \
+           add an `extract` rule for it",
     place: PasteTarget::Output,
     lines: r#"{"tool":"NAME","duration_ms":12.3,"isError":false}"#,
     shows: [true; 3],
 };
 
-/// For Python that writes to no terminal.
+/// For Python servers without a terminal.
 pub(super) const UNBUFFERED: SuggestedFix = SuggestedFix {
     id: "python_unbuffered",
-    what: "have print() write at once: it holds lines back, and those are lost if the server is killed",
+    what: "disable print() buffering: buffered lines are lost if the server is killed",
     place: PasteTarget::Environment,
     lines: "PYTHONUNBUFFERED=1",
     shows: [false; 3],
@@ -239,41 +240,41 @@ pub(super) const UNBUFFERED: SuggestedFix = SuggestedFix {
 /// For Rich's output.
 pub(super) const COLUMNS: SuggestedFix = SuggestedFix {
     id: "columns",
-    what: "have lines wrapped later than at 80 columns: mcpp joins them, `docker logs` and grep do not",
+    what: "avoid wrapping at 80 columns: mcpp joins wrapped lines, but `docker logs` and grep do not",
     place: PasteTarget::Environment,
     lines: "COLUMNS=200",
     shows: [false; 3],
 };
 
-/// For drivers that keep nothing on the engine's machine.
+/// For log drivers that store nothing on the container host.
 pub(super) const DRIVER: SuggestedFix = SuggestedFix {
     id: "log_driver",
-    what: "make the container with a log that can be read",
+    what: "recreate the container with a log driver that supports reading",
     place: PasteTarget::Run,
     lines: "--log-driver json-file --log-opt max-size=10m --log-opt max-file=3",
     shows: [true; 3],
 };
 
-/// Drivers whose logs an engine gives out.
+/// Log drivers that support reading through the container engine.
 pub(super) const READABLE: [&str; 4] = ["json-file", "local", "journald", "k8s-file"];
 
 /// A kind of server.
 #[derive(Debug)]
 pub(super) struct ServerKind {
-    /// Its name for people and in JSON.
+    /// Display name, also used in JSON.
     pub(super) name: &'static str,
-    /// Texts that it alone prints.
+    /// Strings that only this kind of server logs.
     pub(super) signs: &'static [&'static str],
-    /// Variables that the images it runs in have.
+    /// Environment variables set by its usual images.
     pub(super) variables: &'static [&'static str],
-    /// Why its output does not show calls, errors, durations.
+    /// Reasons why its log lacks calls, errors and durations.
     pub(super) why: [&'static str; 3],
-    /// What changes that, least effort first.
+    /// Available fixes, easiest first.
     pub(super) fixes: &'static [&'static SuggestedFix],
 }
 
 impl ServerKind {
-    /// Whether its print() is Python's.
+    /// Whether the server is written in Python.
     pub(super) fn is_python(&self) -> bool {
         self.variables == PYTHON
     }
@@ -281,7 +282,7 @@ impl ServerKind {
 
 const PYTHON: &[&str] = &["PYTHON_VERSION"];
 
-/// Every kind of server that is known.
+/// All known kinds of server.
 pub(super) const SERVERS: &[ServerKind] = &[
     ServerKind {
         name: "FastMCP",
@@ -294,8 +295,8 @@ pub(super) const SERVERS: &[ServerKind] = &[
         ],
         variables: PYTHON,
         why: [
-            "FastMCP prints nothing of a call that succeeds, unless it logs at DEBUG",
-            "FastMCP prints some failures by itself, and none was there",
+            "FastMCP logs successful calls only at DEBUG",
+            "FastMCP logs some failures by default, but none were found",
             "FastMCP measures calls only with a middleware",
         ],
         fixes: &[&DETAILED_TIMING],
@@ -311,8 +312,8 @@ pub(super) const SERVERS: &[ServerKind] = &[
         ],
         variables: PYTHON,
         why: [
-            "Python's MCP libraries print nothing of a call that succeeds at their usual level",
-            "Python's MCP libraries print some failures only, and none was there",
+            "Python's MCP libraries do not log successful calls at the default level",
+            "Python's MCP libraries log only some failures, and none were found",
             "Python's MCP libraries do not measure calls",
         ],
         fixes: &[&PYTHON_LINE],
@@ -322,8 +323,8 @@ pub(super) const SERVERS: &[ServerKind] = &[
         signs: &["[FastMCP ", "[mcp-proxy]", "\nNode.js v", "node:internal/", "/node_modules/"],
         variables: &["NODE_VERSION"],
         why: [
-            "Node's MCP libraries print nothing for a call",
-            "Node's MCP libraries print nothing for a call, failed or not",
+            "Node's MCP libraries do not log calls",
+            "Node's MCP libraries do not log calls, even failed ones",
             "Node's MCP libraries do not measure calls",
         ],
         fixes: &[&NODE_LINE],
@@ -334,7 +335,7 @@ pub(super) const SERVERS: &[ServerKind] = &[
         variables: &["RUST_LOG", "RUST_VERSION"],
         why: [
             "rmcp logs requests at debug only",
-            "rmcp says at debug only which request failed",
+            "rmcp identifies failed requests at debug only",
             "rmcp does not measure calls",
         ],
         fixes: &[&RUST_DEBUG, &LINE],
@@ -351,7 +352,7 @@ pub(super) const SERVERS: &[ServerKind] = &[
         variables: &["JAVA_VERSION", "JAVA_HOME"],
         why: [
             "the Java SDK logs requests at DEBUG only",
-            "the Java SDK logs no answers, and so no failures",
+            "the Java SDK logs no responses, and therefore no failures",
             "the Java SDK does not measure calls",
         ],
         fixes: &[&JAVA_DEBUG, &LINE],
@@ -361,24 +362,24 @@ pub(super) const SERVERS: &[ServerKind] = &[
         signs: &["msg=mcp.request", "mark3labs/mcp-go", "modelcontextprotocol/go-sdk", "\ngoroutine "],
         variables: &["GOLANG_VERSION"],
         why: [
-            "Go's MCP libraries print nothing for a call by themselves",
-            "Go's MCP libraries print no failures by themselves",
-            "Go's MCP libraries do not measure calls by themselves",
+            "Go's MCP libraries do not log calls by default",
+            "Go's MCP libraries do not log failures by default",
+            "Go's MCP libraries do not measure calls by default",
         ],
         fixes: &[&GO_MIDDLEWARE],
     },
 ];
 
-/// Why a server of which nothing is known shows nothing.
+/// Reasons for missing signals of an unrecognised server.
 pub(super) const UNKNOWN: [&str; 3] = [
-    "none of its lines tells of a call; requests such as `POST /mcp` may be anything",
-    "none of its lines tells how a call ended",
-    "none of its lines says how long a call took",
+    "none of its lines reports a call; requests such as `POST /mcp` are not necessarily calls",
+    "none of its lines reports a call's outcome",
+    "none of its lines reports a call's duration",
 ];
 
-/// Why one shows nothing that speaks over standard input.
+/// Reasons for missing signals of a server that uses the stdio transport.
 pub(super) const STDIO: [&str; 3] = [
-    "it speaks over standard input: requests, which name the tools, are in no log",
-    "it speaks over standard input, and answers do not say whose they are",
-    "it speaks over standard input, and no log says when a request came",
+    "it uses the stdio transport: requests, which name the tools, are not logged",
+    "it uses the stdio transport: responses do not name the tool",
+    "it uses the stdio transport: request times are not logged",
 ];

@@ -17,13 +17,13 @@ fn read_files(paths: &[PathBuf]) -> EvidenceByContainer {
     read(&json!({ "file": { "paths": paths, "follow": false } })).expect("files can be read")
 }
 
-/// What stands in one file.
+/// Returns the evidence found in one file.
 fn of(found: &EvidenceByContainer, path: &Path) -> Evidence {
     let path = path.to_string_lossy();
     found.iter().find(|(name, _)| path.ends_with(&***name)).map(|(_, seen)| *seen).unwrap_or_default()
 }
 
-/// How many of a signal a case shows, with and without a tool's name; not known is none.
+/// Returns a case's expected count of a signal, with and without tool names. Unknown counts as zero.
 fn stated(case: &Json, signal: &str) -> u64 {
     let sum = |value: &Json| match value {
         Json::Object(tools) => tools.values().filter_map(Json::as_u64).sum(),
@@ -33,15 +33,15 @@ fn stated(case: &Json, signal: &str) -> u64 {
 }
 
 #[test]
-fn every_notation_has_its_line() {
+fn every_log_format_has_a_coverage_entry() {
     for notation in CallFormat::ALL {
         assert!(NOTATIONS.iter().any(|shows| shows.notation == notation), "{notation:?}");
     }
 }
 
 #[test]
-fn what_is_quoted_of_a_signal_shows_it() {
-    // These are no lines, and an answer has its duration from the times around it.
+fn example_lines_produce_their_signal() {
+    // Skip examples that are not log lines, and responses, whose duration is derived from timestamps.
     let is_line = |shows: &FormatCoverage, signal: usize| {
         !matches!(
             (shows.notation, signal),
@@ -57,7 +57,7 @@ fn what_is_quoted_of_a_signal_shows_it() {
         .filter(|(shows, signal)| is_line(shows, *signal))
         .collect();
     for (shows, signal) in &quoted {
-        // An answer belongs to a request.
+        // A response needs its request.
         let text = format!("{}\n{}\n", shows.examples[0], shows.examples[*signal]);
         let text = text
             .replace("{\"method\"", "{\"id\":1,\"method\"")
@@ -76,7 +76,7 @@ fn what_is_quoted_of_a_signal_shows_it() {
 }
 
 #[test]
-fn what_a_recorded_server_does_not_show_has_a_reason_and_a_fix() {
+fn missing_signals_in_samples_have_a_reason_and_a_fix() {
     let cases: Vec<Json> =
         serde_json::from_slice(&std::fs::read(samples().join("cases.json")).unwrap()).unwrap();
     let path = |case: &Json| samples().join(case["file"].as_str().unwrap());
@@ -89,7 +89,7 @@ fn what_a_recorded_server_does_not_show_has_a_reason_and_a_fix() {
             let fixed = diagnosis.fixes.iter().any(|fix| fix.shows[at]);
             let good = match signal {
                 SignalCoverage::Shown { .. } => stated > 0 || stated_elsewhere(case),
-                // An author's own words need a rule, which the advice names.
+                // A custom log format needs a rule, which the fix mentions.
                 SignalCoverage::Missing(why) => {
                     !why.is_empty() && fixed && (stated == 0 || case["custom"] == true)
                 }
@@ -104,13 +104,13 @@ fn what_a_recorded_server_does_not_show_has_a_reason_and_a_fix() {
     assert!(counts.iter().all(|count| *count > 80), "{counts:?}");
 }
 
-/// An output that shows a signal of which there happened to be none.
+/// Whether the log supports a signal that happened not to occur.
 fn stated_elsewhere(case: &Json) -> bool {
     stated(case, "calls") > 0
 }
 
 #[test]
-fn what_is_to_be_pasted_shows_what_it_promises() {
+fn snippets_enable_the_promised_signals() {
     let recorded = |file: &str| std::fs::read_to_string(samples().join(file)).unwrap();
     let proofs: &[(&str, String)] = &[
         ("fastmcp_detailed_timing", recorded("fastmcp2/http-detailed-timing.stderr.log")),
@@ -118,7 +118,7 @@ fn what_is_to_be_pasted_shows_what_it_promises() {
         ("fastmcp_detailed_timing", recorded("fastmcp4/http-detailed-timing.stderr.log")),
         ("rmcp_debug", recorded("rmcp/full-debug.stdout.log")),
         ("java_debug", recorded("spring-ai1/debug.stdout.log")),
-        // What the lines print where they are run.
+        // The output of each snippet when run.
         (
             "python_line",
             r#"{"tool": "read_file", "duration_ms": 0.0510280005983077, "isError": false}
@@ -152,7 +152,7 @@ fn what_is_to_be_pasted_shows_what_it_promises() {
             let diagnosis = examine(&Deployment::default(), &of(&found, &path(at)));
             for (signal, promised) in diagnosis.signals.iter().zip(fix.shows) {
                 let shown = matches!(signal, SignalCoverage::Shown { partly: None, count: 1.., .. });
-                // Nothing failed where one line is the whole output.
+                // The single-line output contains no failure.
                 let shown = shown || fix.id == "line" && matches!(signal, SignalCoverage::Shown { .. });
                 assert!(shown || !promised, "{}: {:?}", fix.id, diagnosis.signals);
             }
@@ -178,13 +178,13 @@ fn with_variables(variables: &[(&str, &str)]) -> Details {
 }
 
 #[test]
-fn the_container_says_what_its_output_does_not() {
+fn container_details_complement_the_log() {
     let printed = Evidence { records: 9, ..Evidence::default() };
     let python = ("PYTHON_VERSION", "3.12");
     let with_driver = |driver: &str| Details { log_driver: Some(driver.to_owned()), ..Details::default() };
     let cases: [(Details, Evidence, &str, &[&str]); 9] = [
         (Details::default(), printed, "none of its lines", &["line"]),
-        (Details::default(), Evidence::default(), "printed nothing", &["line"]),
+        (Details::default(), Evidence::default(), "logged nothing", &["line"]),
         (with_variables(&[python]), printed, "Python's", &["python_line", "python_unbuffered"]),
         (with_variables(&[python, ("PYTHONUNBUFFERED", "1")]), printed, "Python's", &["python_line"]),
         (Details { tty: true, ..with_variables(&[python]) }, printed, "Python's", &["python_line"]),
@@ -192,11 +192,11 @@ fn the_container_says_what_its_output_does_not() {
         (
             Details { transport: Some("stdio".to_owned()), ..Details::default() },
             printed,
-            "standard input",
+            "stdio transport",
             &["line"],
         ),
         (with_driver("syslog"), Evidence::default(), "`syslog`", &["log_driver"]),
-        // Docker keeps a copy of what most drivers send away.
+        // Docker caches a local copy for most remote log drivers.
         (with_driver("syslog"), printed, "none of its lines", &["line"]),
     ];
     for (details, seen, expected, fixes) in cases {
@@ -208,8 +208,8 @@ fn the_container_says_what_its_output_does_not() {
 }
 
 #[test]
-fn findings_are_written_for_people_and_programs() {
-    // FastMCP at its usual level: some errors, nothing else.
+fn report_renders_as_text_and_json() {
+    // FastMCP at its default level logs only some errors.
     let seen = Evidence {
         records: 40,
         counts: [0, 3, 0],
@@ -223,10 +223,10 @@ fn findings_are_written_for_people_and_programs() {
         report.to_text(false),
         "\
 mcp [31m-a : FastMCP, 40 records since 1970-01-01 00:00 UTC
-  ❌ calls      FastMCP prints nothing of a call that succeeds, unless it logs at DEBUG
+  ❌ calls      FastMCP logs successful calls only at DEBUG
   ⚠️ errors     3, as in `Error calling tool 'NAME'`; wrong arguments and unknown tools may be missing
   ❌ durations  FastMCP measures calls only with a middleware
-  To do, in its code: add this middleware of FastMCP 2, 3 and 4 before the server runs (without touching its code \
+  To do, in its code: add this middleware (FastMCP 2, 3 and 4) before the server starts (without code changes, \
 FASTMCP_LOG_LEVEL=DEBUG shows calls, but no durations)
       from fastmcp.server.middleware.timing import DetailedTimingMiddleware
       mcp.add_middleware(DetailedTimingMiddleware())

@@ -1,38 +1,38 @@
-//! The sink that shows records: how they are written, and in which colours.
+//! Settings of the console sink: output format and colours.
 
 use clap::ValueEnum;
 use serde_json::{Value, json};
 
 use super::{LogsArgs, LogsEnvironment};
 
-/// How records are written.
+/// Output format for records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Auto,
-    /// NDJSON: one object a record.
+    /// NDJSON: one object per record.
     Json,
-    /// For people, without colours.
+    /// Human-readable text without colours.
     Plain,
-    /// As it was read.
+    /// The original text.
     Raw,
 }
 
 /// Whether to write colours.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum ColorFlag {
-    /// If the output is a terminal that has them.
+    /// Use colours if the output is a terminal that supports them.
     #[default]
     Auto,
-    /// Yes.
+    /// Always use colours.
     Always,
-    /// No.
+    /// Never use colours.
     Never,
 }
 
 impl LogsArgs {
-    /// The sink of what is shown.
+    /// Builds the console sink's settings.
     pub(super) fn to_sink(&self, around: LogsEnvironment) -> Value {
         let format = match self.format {
             LogFormat::Auto | LogFormat::Plain => "human",

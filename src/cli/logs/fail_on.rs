@@ -1,7 +1,7 @@
-//! `--fail-on`: whether there is a record that must not be.
+//! `--fail-on`: fails the command if any record matches an expression.
 //!
-//! It is judged before the filters, of all records of the chosen targets and times; what it finds is shown beside what
-//! the filters want.
+//! The expression sees all records of the selected targets and period, before the filters. Its matches are shown in
+//! addition to the filtered records.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,34 +15,34 @@ use crate::telemetry::{BranchCounters, Progress};
 
 use super::fail;
 
-/// The sink that counts what was found.
+/// Name of the sink that counts matches.
 pub(super) const SINK: &str = "fail_on";
 
-/// How soon the run ends where it would go on.
+/// How often the match count is polled while following.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// That sink.
+/// Builds the settings of the counting sink.
 pub(super) fn to_sink(expression: &str) -> Value {
     json!({ "stages": [{ "filter": { "where": expression } }], "blackhole": {} })
 }
 
-/// Whether something in the expression is doubtful: a check that can never fail is none. That is said.
+/// Whether the expression caused any diagnostic. Prints an error if so, because a check that cannot fail is useless.
 pub(super) fn is_doubtful(report: &Report) -> bool {
     let is_own =
         |finding: &Finding| report.files.of(finding.range.start).is_some_and(|file| file.name == "--fail-on");
     let found = report.findings.iter().any(is_own);
     if found {
-        fail("--fail-on: this may never be true, and the check would always pass; correct it first");
+        fail("--fail-on: the expression may never match, so the check would always pass; correct it first");
     }
     found
 }
 
-/// Whether anything was found.
+/// Whether any record matched.
 pub(super) fn has_found(branches: &[(String, Arc<BranchCounters>)]) -> bool {
     branches.iter().any(|(name, counters)| name == SINK && counters.delivered.get() > 0)
 }
 
-/// Stops the run once something is found.
+/// Stops the run at the first match.
 pub(super) fn stop_when_found(progress: Arc<Progress>, stop: watch::Sender<bool>) {
     crate::cli::in_background(move || {
         while !has_found(progress.branches.get().map_or(&[], |branches| branches)) {

@@ -1,4 +1,4 @@
-//! Which records the flags want, as stages, and where their words were typed.
+//! Translates the filter flags to stages and records their original text for diagnostics.
 
 use serde_json::{Map, Value, json};
 
@@ -8,16 +8,17 @@ use crate::event::{Level, time};
 
 use super::{LogFormat, LogsArgs, LogsEnvironment};
 
-/// What says something of a tool, whether or not it names it.
+/// Matches tool events, with or without a tool name.
 const TOOL_EVENTS: &str =
     "exists(tool.name) or exists(tool.call) or exists(tool.error) or exists(tool.duration)";
 
-/// What is a line, or says something of the container. Events that stand for calls have no line, and come when their call is
-/// known to be over.
+/// Matches log lines and container events. Excludes emitted tool call events, which have no line and appear only once
+/// the call is known to be over.
 pub(super) const LINES: &str = "not event.kind == \"tool_call\"";
 
 impl LogsArgs {
-    /// Whether somebody reads lines, who asks for nothing about tools. An export is counted again, so it has all.
+    /// Whether to hide emitted tool call events. They are kept if a flag refers to tools, and in exports, which may be
+    /// counted later.
     pub(super) fn wants_lines(&self, around: LogsEnvironment) -> bool {
         let asks = |expression: &Option<String>| {
             expression.as_ref().is_some_and(|text| text.contains("tool.") || text.contains("event.kind"))
@@ -26,7 +27,7 @@ impl LogsArgs {
         !(exports || self.tools || self.tool.is_some() || asks(&self.where_) || asks(&self.fail_on))
     }
 
-    /// `--since` and `--until`; the error says what is wrong with them, also that nothing can be between them.
+    /// Translates `--since` and `--until` to `period` settings. Fails if either is invalid or the range is empty.
     pub(super) fn to_period(&self, around: LogsEnvironment) -> Result<Option<Value>, String> {
         let read = |text: &Option<String>| match text {
             Some(text) => {
@@ -38,12 +39,12 @@ impl LogsArgs {
         if let (Some((from, since)), Some((to, until))) = (&since, &until)
             && from >= to
         {
-            return Err(format!("--since {since} is not before --until {until}: nothing is between them"));
+            return Err(format!("--since {since} is not before --until {until}: the range is empty"));
         }
         if let Some((to, until)) = until.as_ref().filter(|(to, _)| self.follow && *to <= around.now) {
             let to = time::to_rfc3339(*to);
             return Err(format!(
-                "--until {until} is over ({to}): there is nothing to follow; leave --follow out"
+                "--until {until} is in the past ({to}): there is nothing to follow; remove --follow"
             ));
         }
         let mut period = Map::new();
@@ -55,7 +56,7 @@ impl LogsArgs {
         Ok((!period.is_empty()).then_some(Value::Object(period)))
     }
 
-    /// What the other flags want; what they say is added to `typed`.
+    /// Translates the remaining flags to `filter` settings and records their text in `flags`.
     pub(super) fn to_filter(&self, typed: &mut FlagSources) -> Result<Option<Value>, String> {
         let mut filter = Map::new();
         let conditions = self.conditions()?;
@@ -72,7 +73,7 @@ impl LogsArgs {
             filter.insert(key.to_owned(), json!(expression));
         }
         for (key, own) in [("before", self.before), ("after", self.after)] {
-            // Where all records are shown, none stands beside them.
+            // Context is meaningless without a filter.
             if let Some(records) = own.or(self.context).filter(|_| !filter.is_empty()) {
                 filter.insert(key.to_owned(), json!(records));
             }
@@ -85,7 +86,7 @@ impl LogsArgs {
         if let Some(level) = &self.level {
             let known = Level::parse(level.as_bytes());
             let known = known.ok_or_else(|| {
-                format!("unknown level '{level}'; write trace, debug, info, warn, error or fatal")
+                format!("unknown level '{level}'; expected trace, debug, info, warn, error or fatal")
             })?;
             conditions.push(("--level", level, format!("level >= {known}")));
         }
@@ -104,7 +105,7 @@ impl LogsArgs {
         Ok(conditions)
     }
 
-    /// Adds what was typed behind flags and stands in the pipeline as it is.
+    /// Records the flag values that appear verbatim in the pipeline.
     pub(super) fn add_typed(&self, typed: &mut FlagSources) {
         let single = [
             ("--filter", &self.filter),
@@ -136,7 +137,7 @@ impl LogsArgs {
     }
 }
 
-/// Text as an expression writes it.
+/// Quotes text as a string literal for an expression.
 fn quoted(text: &str) -> String {
     json!(text).to_string()
 }

@@ -1,4 +1,4 @@
-//! What a person sees on stderr while following: who joins and leaves, and, where nothing comes, that all is well.
+//! Status output on stderr while following: deployments that appear or disappear, and a status line when idle.
 
 use std::io::IsTerminal;
 use std::sync::Arc;
@@ -12,33 +12,32 @@ use crate::telemetry::follow_status::{FOLLOW, FollowNotice, lock_terminal, take_
 
 use super::LogsArgs;
 
-/// How long the output is quiet before a line says how it stands.
+/// Idle time before the status line appears.
 const QUIET: Duration = Duration::from_secs(3);
 
-/// How often it is looked at.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// Writes until it is dropped.
+/// Prints status output until dropped.
 pub(super) struct FollowScreen {
     done: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl LogsArgs {
-    /// What it waits for once everything that it has read is gone.
+    /// Returns the message shown once no deployment is left to follow.
     pub(super) fn awaited(&self) -> &'static str {
         let is_id = |target: &String| target.starts_with("id:");
         if self.all || self.targets.is_empty() {
-            "waiting for new deployments; Ctrl-C ends"
+            "waiting for new deployments; press Ctrl-C to exit"
         } else if self.targets.iter().all(is_id) {
-            "nothing else has that id; Ctrl-C ends"
+            "no other container can have that id; press Ctrl-C to exit"
         } else {
-            "waiting for a new container of that name; Ctrl-C ends"
+            "waiting for a new container of that name; press Ctrl-C to exit"
         }
     }
 }
 
-/// Begins to write. `sink`: the one whose events are shown; `awaited`: what is said where nothing is left to read.
+/// Starts the status thread. `sink` names the output sink; `waiting` is printed when nothing is left to read.
 pub(super) fn show(progress: Arc<Progress>, sink: &'static str, awaited: &'static str) -> FollowScreen {
     let done = Arc::new(AtomicBool::new(false));
     let stop = done.clone();
@@ -58,14 +57,14 @@ pub(super) fn show(progress: Arc<Progress>, sink: &'static str, awaited: &'stati
             }
         }
         drop(take_terminal());
-        // Nothing is waited for any more.
+        // The run is over, so omit the waiting message.
         write_notes(None);
     };
     let thread = std::thread::Builder::new().name("screen".to_owned()).spawn(body);
     FollowScreen { done, thread: thread.ok() }
 }
 
-/// Writes the notes that wait, a line each.
+/// Prints the pending notices, one per line.
 fn write_notes(awaited: Option<&str>) {
     let notes = FOLLOW.take_notes();
     if notes.is_empty() {
@@ -121,7 +120,7 @@ impl Drop for FollowScreen {
         self.done.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
             thread.thread().unpark();
-            // A panic there has been told already.
+            // A panic in the thread has already been reported.
             drop(thread.join());
         }
     }
@@ -132,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_line_says_how_it_stands() {
+    fn status_line_shows_counts_and_last_activity() {
         let last = Some(("github".to_owned(), Duration::from_secs(12 * 60 + 5)));
         assert_eq!(
             line(4, 1243, 0, last),

@@ -1,4 +1,4 @@
-//! `mcpp logs … --to URL`: what would be shown is sent to an HTTP server.
+//! `mcpp logs … --to URL`: sends the records to an HTTP server instead of printing them.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -12,45 +12,44 @@ use crate::telemetry::Progress;
 use super::{LogFormat, LogsArgs};
 use crate::cli::signals::CaughtSignal;
 
-/// How long a server that takes nothing is tried again where nothing says how long.
+/// Default of `--retry-for`.
 pub(super) const RETRY_FOR: &str = "30s";
 
-/// `shutdown` of a run that has been given up.
+/// The `shutdown` timeout that applies after retries are exhausted.
 pub(super) const LAST_TRY: &str = "2s";
 
-/// How long a run may take to end after Ctrl-C without a word.
+/// Delay between Ctrl-C and the notice that events are still being delivered.
 const SOON: Duration = Duration::from_millis(300);
 
-/// How often it is looked at.
 const LOOK: Duration = Duration::from_millis(50);
 
 impl LogsArgs {
-    /// The sink of `--to`; the error is a sentence about wrong usage.
+    /// Builds the sink settings for `--to`. The error is a usage message.
     pub(super) fn to_http(&self, url: &str) -> Result<Value, String> {
         for (given, flag) in [(self.tail.is_some(), "--tail"), (self.output.is_some(), "--output")] {
             if given {
-                return Err(format!("{flag} is about what is shown, and --to shows nothing; use --since"));
+                return Err(format!("{flag} applies to printed output and cannot be used with --to; use --since"));
             }
         }
         if matches!(self.format, LogFormat::Raw | LogFormat::Plain) {
-            return Err("--to sends JSON: leave --format out".to_owned());
+            return Err("--to sends JSON; remove --format".to_owned());
         }
         let mut headers = Map::new();
         for header in &self.header {
             let Some((name, value)) = header.split_once(':') else {
-                return Err("--header: write 'NAME: VALUE'".to_owned());
+                return Err("--header: expected 'NAME: VALUE'".to_owned());
             };
             headers.insert(name.trim().to_owned(), json!(value.trim()));
         }
         Ok(json!({
             "http": { "url": url, "headers": headers },
-            // Lines that are followed arrive soon, not when there are many.
+            // Cap the backoff so that followed records arrive promptly.
             "delivery": { "retry_most": "5s" },
         }))
     }
 }
 
-/// Stops the run once a sink has failed for so long.
+/// Stops the run once a sink has been failing for `retry_for`.
 pub(super) fn give_up_in_time(retry_for: &str, progress: Arc<Progress>, stop: watch::Sender<bool>) {
     let Ok(Interval(limit)) = Interval::parse(retry_for) else { return };
     crate::cli::in_background(move || {
@@ -66,12 +65,12 @@ pub(super) fn give_up_in_time(retry_for: &str, progress: Arc<Progress>, stop: wa
     });
 }
 
-/// Says after Ctrl-C that there is something left to deliver, unless the run ends soon: that is when what is given is dropped.
+/// Prints a notice if the run is still delivering shortly after Ctrl-C. Drop the returned guard when the run ends.
 #[must_use]
 pub(super) fn tell_of_the_rest(caught: CaughtSignal) -> Arc<()> {
     let runs = Arc::new(());
     let going: Weak<()> = Arc::downgrade(&runs);
-    // It ends with the run.
+    // The thread exits when the guard is dropped.
     crate::cli::in_background(move || {
         while !caught.interrupted() {
             if going.strong_count() == 0 {
@@ -81,7 +80,7 @@ pub(super) fn tell_of_the_rest(caught: CaughtSignal) -> Arc<()> {
         }
         std::thread::sleep(SOON);
         if going.strong_count() > 0 {
-            eprintln!("mcpp: delivering what is left; Ctrl-C again ends now");
+            eprintln!("mcpp: delivering remaining events; press Ctrl-C again to exit immediately");
         }
     });
     runs

@@ -1,4 +1,4 @@
-//! Whoever reads standard output may go away while nothing is written: `mcpp logs --follow … | head -1`.
+//! Detects a closed standard output while nothing is being written: `mcpp logs --follow … | head -1`.
 
 use std::os::fd::AsFd;
 
@@ -6,11 +6,11 @@ use tokio::io::Interest;
 use tokio::net::unix::pipe::Sender;
 use tokio::sync::watch;
 
-/// Stops the run once nobody reads standard output any more.
+/// Stops the run once the reader of standard output closes it.
 pub(super) fn stop_when_closed(stop: watch::Sender<bool>) {
     let wait = async move {
-        // It is only waited for, never written to: that a write would block does not matter. A file has no reader, and is
-        // refused here.
+        // The descriptor is only polled, never written, so blocking mode does not matter. This fails for a regular
+        // file, which has no reader.
         let out = Sender::from_owned_fd_unchecked(std::io::stdout().as_fd().try_clone_to_owned()?)?;
         out.ready(Interest::ERROR).await?;
         stop.send_replace(true);
@@ -18,7 +18,7 @@ pub(super) fn stop_when_closed(stop: watch::Sender<bool>) {
     };
     crate::cli::in_background(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build();
-        // Where it cannot wait, the next write tells.
+        // If polling fails, the next write detects the closed pipe.
         drop(runtime.and_then(|runtime| runtime.block_on(wait)));
     });
 }

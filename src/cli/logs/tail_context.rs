@@ -1,7 +1,7 @@
-//! `--tail` with `--before-context` or `--after-context`: records that pass are counted, and those beside them come with them.
+//! `--tail` with `--before-context` or `--after-context`: only matches count, and each keeps its context.
 //!
-//! * The sink that shows records is told of each whether it passes or stands beside one that does.
-//! * Of more than 512 containers or files, where the last records are found through a temporary file, all are counted.
+//! * Every frame is tagged for the output sink as a match or as context.
+//! * With more than 512 containers or files, the tail is found through a temporary file and context records count too.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -20,17 +20,17 @@ use crate::stages::filter::{Filter, FilterScratch};
 
 use super::{LogsArgs, OUTPUT};
 
-/// A group of frames that do not pass themselves; [`ContextSink::number`] says what they belong to.
+/// Temporary group of context frames; [`ContextSink::assign_roles`] links them to their match.
 const NEIGHBOUR: u32 = 1;
 
 impl LogsArgs {
-    /// Has the sink that shows records count those that pass.
+    /// Wraps the output sink so that `--tail` counts only matches.
     pub(super) fn count_what_passes(&self, plan: &mut Plan) {
         let before = self.before.or(self.context).unwrap_or(0);
         if before + self.after.or(self.context).unwrap_or(0) == 0 {
             return;
         }
-        // What is wrong with it was said when the plan was made.
+        // Errors were reported when the plan was built.
         let Ok(Some(settings)) = self.to_filter(&mut FlagSources::default()) else { return };
         let node = FlagSources::default().to_tree(&settings);
         let given = Settings { node: &node, folder: Path::new("") };
@@ -47,29 +47,30 @@ impl LogsArgs {
     }
 }
 
-/// A sink whose frames say whether they pass.
+/// Sink wrapper that tags frames as matches or context.
 struct ContextSink {
     sink: Box<dyn Sink>,
     filter: Filter,
-    /// Records shown in front of each that passes.
+    /// Number of context records before each match.
     before: usize,
     passed: Mutex<LastMatches>,
 }
 
-/// The number of the last record of each partition that has passed. Those of a partition follow each other.
+/// The number of each partition's last match. Numbers are sequential within a partition.
 type LastMatches = HashMap<usize, u32>;
 
-/// Numbers for each partition; those of more than 512 partitions are not counted here.
+/// Size of each partition's range of match numbers. They are unused with more than 512 partitions.
 const NUMBERS: u32 = 1 << 20;
 
 impl ContextSink {
-    /// The same chunk, with the [`FrameRole`] of each frame.
+    /// Copies the chunk and sets each frame's [`FrameRole`].
     fn number(&self, partition: usize, chunk: &Chunk) -> Chunk {
         let mut frames = chunk.frames.clone();
         let mut passed = self.passed.lock().unwrap_or_else(PoisonError::into_inner);
         let first = passed.len() as u32 * NUMBERS;
         let (last, mut skips) = (passed.entry(partition).or_insert(first), 1);
-        // What was shown last stands in front of the next that passes only if less stands between them.
+        // Frames of the previous chunk are before-context of the next match only if this chunk starts with fewer than
+        // `before` context frames.
         if frames.iter().take_while(|frame| frame.group == NEIGHBOUR).count() >= self.before {
             skips = 2;
         }
@@ -82,7 +83,7 @@ impl ContextSink {
             };
             frame.group = role.to_group();
         }
-        // What stands in front of a record comes with it, or has come behind the one before.
+        // A match's before-context is either in this chunk or was sent as after-context of the previous match.
         let (mut next, mut left) = (None, self.before);
         for frame in frames.iter_mut().rev() {
             match (FrameRole::of(frame.group), next) {

@@ -1,4 +1,4 @@
-//! Which deployments a command line means, and what to say where it means none.
+//! Resolves command-line targets to deployments, and prints a hint if none match.
 
 use std::path::Path;
 use std::time::Duration;
@@ -13,27 +13,27 @@ use crate::platform::{Client, Deployment, mcp_detection, self_container};
 
 use super::LogsArgs;
 
-/// Deployments named in a hint.
+/// Maximum number of deployments listed in a hint.
 const SHOWN: usize = 30;
 
-/// Containers whose last lines are looked at for a hint, and how long that may take.
+/// Maximum number of containers whose last lines are sampled for a hint, and the time limit for that.
 const LOOKED_AT: usize = 20;
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// From where the text of containers is read.
+/// How container logs are read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum ReadMode {
-    /// From log files where that is possible, else by the API.
+    /// From log files if possible, else through the API.
     #[default]
     Auto,
     /// From log files.
     File,
-    /// By the engine's API.
+    /// Through the container engine's API.
     Api,
 }
 
 impl ReadMode {
-    /// As the source's settings write it.
+    /// Returns the value of the source's `read` setting.
     fn as_str(self) -> &'static str {
         match self {
             ReadMode::Auto => "auto",
@@ -44,7 +44,6 @@ impl ReadMode {
 }
 
 impl LogsArgs {
-    /// What the flags choose.
     fn to_selection(&self) -> Selection {
         Selection {
             all: self.all,
@@ -56,7 +55,7 @@ impl LogsArgs {
         }
     }
 
-    /// Settings of the source that reads what the flags choose.
+    /// Builds the `docker` source settings for the selected containers.
     pub(super) fn to_docker(&self) -> Map<String, Value> {
         let mut settings = self.engine.to_settings();
         let mut put = |key: &str, value: Value| drop(settings.insert(key.to_owned(), value));
@@ -70,8 +69,8 @@ impl LogsArgs {
     }
 }
 
-/// Looks up at the engine what the flags choose, and has every target say what it was found to be. `Err` is the exit code of
-/// a command that has nothing to read; why is said.
+/// Resolves the targets against the container engine and replaces them with their resolved form. If there is nothing to
+/// read, prints the reason and returns the exit code as `Err`.
 pub(super) fn choose(args: &mut LogsArgs) -> Result<(), u8> {
     let runtime = engine_flags::runtime()?;
     runtime.block_on(async {
@@ -79,7 +78,7 @@ pub(super) fn choose(args: &mut LogsArgs) -> Result<(), u8> {
         let all = client.containers(false).await.map_err(|error| fail(&error.to_string()))?;
         let selection = args.to_selection();
         if selection.is_empty() {
-            eprintln!("mcpp: no deployment is named");
+            eprintln!("mcpp: no deployment specified");
             eprint!("{}", hint(&client, &all).await);
             return Err(USAGE);
         }
@@ -87,7 +86,7 @@ pub(super) fn choose(args: &mut LogsArgs) -> Result<(), u8> {
             for miss in misses {
                 fail(&match &miss {
                     UnmatchedTarget::Nothing { target, .. } if Path::new(target).is_file() => {
-                        format!("no deployment '{target}'; the file of that name: --file {target}")
+                        format!("no deployment '{target}'; to read the file, use --file {target}")
                     }
                     _ => miss.to_string(),
                 });
@@ -105,14 +104,14 @@ pub(super) fn choose(args: &mut LogsArgs) -> Result<(), u8> {
                 [one] => (format!("{} has", one.name), "it starts"),
                 _ => (format!("all {} have", chosen.len()), "one of them starts"),
             };
-            eprintln!("mcpp: {who} ended; this goes on when {it} again; Ctrl-C ends");
+            eprintln!("mcpp: {who} exited; waiting until {it} again; press Ctrl-C to exit");
         }
         if chosen.is_empty() {
             let then = if args.follow { format!("; {}", args.awaited()) } else { String::new() };
-            eprintln!("mcpp: no container here is one of those{then}");
+            eprintln!("mcpp: no container matches{then}");
             eprint!("{}", hint(&client, &all).await);
             if !args.follow {
-                // A check that has looked at nothing has not passed.
+                // A check that read nothing must not pass.
                 return Err(if args.strict || args.fail_on.is_some() { FAILED } else { DONE });
             }
         }
@@ -120,7 +119,7 @@ pub(super) fn choose(args: &mut LogsArgs) -> Result<(), u8> {
     })
 }
 
-/// What runs, which of it looks like MCP servers, and the command that follows those.
+/// Lists the running containers, marks likely MCP servers and suggests a command to follow them.
 async fn hint(client: &Client, all: &[Deployment]) -> String {
     let mut rows: Vec<(&Deployment, bool)> = Vec::new();
     for deployment in
@@ -129,13 +128,13 @@ async fn hint(client: &Client, all: &[Deployment]) -> String {
         rows.push((deployment, select::is_mcp(deployment) || mcp_detection::of_name(deployment)));
     }
     if rows.is_empty() {
-        return "no container runs\n".to_owned();
+        return "no running containers\n".to_owned();
     }
     let unsure = rows.iter_mut().filter(|(_, alike)| !alike).take(LOOKED_AT);
     let looks = unsure.map(|(deployment, alike)| async move {
         *alike = mcp_detection::of_lines(client, &deployment.id, PATIENCE).await;
     });
-    // One after the other, but all within the time of one: a person waits.
+    // Probe sequentially under one shared timeout, because the user is waiting.
     let _ = tokio::time::timeout(PATIENCE, async {
         for look in looks {
             look.await;

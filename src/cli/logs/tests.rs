@@ -23,7 +23,7 @@ fn flags_become_a_pipeline() {
 }
 
 #[test]
-fn what_cannot_be_read_together_is_refused() {
+fn conflicting_inputs_are_rejected() {
     for (targets, file, part) in [
         (vec!["-"], vec!["a"], "together"),
         (vec!["-", "github"], vec![], "together"),
@@ -69,7 +69,7 @@ fn targets_become_a_source_and_fail_on_a_sink() {
 }
 
 #[test]
-fn a_terminal_gets_the_last_records_unless_told_otherwise() {
+fn terminal_shows_the_last_records_by_default() {
     let terminal = LogsEnvironment { terminal: true, ..AROUND };
     let piped = LogsArgs { targets: vec!["-".into()], ..LogsArgs::default() };
     assert_eq!(piped.to_pipeline(terminal).unwrap().0["sinks"]["output"]["console"]["tail"], Value::Null);
@@ -85,15 +85,15 @@ fn a_terminal_gets_the_last_records_unless_told_otherwise() {
 }
 
 #[test]
-fn times_that_nothing_can_be_of_are_refused() {
+fn empty_time_ranges_are_rejected() {
     let with = |since: Option<&str>, until: &str, follow: bool| {
         let (since, until) = (since.map(str::to_owned), Some(until.to_owned()));
         LogsArgs { file: vec!["a.log".into()], since, until, follow, ..LogsArgs::default() }
             .to_pipeline(AROUND)
     };
     let error = with(Some("1h"), "2h", false).err().unwrap();
-    assert_eq!(error, "--since 1h is not before --until 2h: nothing is between them");
-    assert!(with(None, "1h", true).err().unwrap().starts_with("--until 1h is over (2023-11-14T21:13:20"));
+    assert_eq!(error, "--since 1h is not before --until 2h: the range is empty");
+    assert!(with(None, "1h", true).err().unwrap().starts_with("--until 1h is in the past (2023-11-14T21:13:20"));
     for (since, until, follow) in [(Some("2h"), "1h", false), (None, "1h", false), (None, "2026-01-27", true)]
     {
         assert!(with(since, until, follow).is_ok(), "{since:?} {until} {follow}");

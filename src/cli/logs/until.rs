@@ -1,4 +1,4 @@
-//! `--follow --until`: the run ends once that time is over and what was written up to then is shown.
+//! `--follow --until`: stops the run once that time has passed and all earlier records are shown.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,12 +11,12 @@ use crate::telemetry::Progress;
 
 use super::{LogsArgs, LogsEnvironment};
 
-/// Where no record of the time has come for so long, all have: files that the system tells nothing of are looked at once a
-/// second.
+/// Idle time after which all records in the period are assumed to have arrived. Without notifications, files are polled
+/// once a second.
 const LATE: Duration = Duration::from_millis(1200);
 
 impl LogsArgs {
-    /// When no record is waited for any more that was written in time; `None`: that never comes.
+    /// Returns `--until` plus the reorder window, or `None` if the run has no end time.
     pub(super) fn ends_at(&self, around: LogsEnvironment) -> Option<Nanos> {
         let until = self.until.as_ref().filter(|_| self.follow)?;
         let until = units::parse_when(until, around.now, self.utc).ok()?;
@@ -25,7 +25,7 @@ impl LogsArgs {
     }
 }
 
-/// Stops the run behind `end`, when nothing more comes that a `period` holds and nothing is on its way to a sink.
+/// Stops the run after `end`, once no more records pass the `period` stage and none are in flight.
 pub(super) fn stop_when_over(end: Nanos, progress: Arc<Progress>, stop: watch::Sender<bool>) {
     crate::cli::in_background(move || {
         loop {
@@ -33,7 +33,7 @@ pub(super) fn stop_when_over(end: Nanos, progress: Arc<Progress>, stop: watch::S
             if left <= 0 {
                 break;
             }
-            // The clock may be set meanwhile.
+            // Sleep in steps, because the system clock may change.
             std::thread::sleep(Duration::from_nanos(left.unsigned_abs()).min(LATE));
         }
         loop {

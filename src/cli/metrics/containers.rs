@@ -1,4 +1,4 @@
-//! What an engine says of containers, as metrics. Every format has its columns from here.
+//! Container metrics from the container engine. All output formats take their columns from here.
 
 use crate::metrics::catalog::{MetricInfo, known};
 use crate::metrics::{MetricLabel, MetricValue, MetricsSnapshot, Series};
@@ -6,15 +6,15 @@ use crate::platform::health::{HealthLevel, Machine, memory_limit};
 use crate::platform::probe::Probe;
 use crate::platform::status_collector::DeploymentStatus;
 
-/// A number that each deployment has.
+/// A per-deployment metric.
 pub(super) struct ContainerMetric {
     metric: &'static MetricInfo,
-    /// `None`: nobody knows.
+    /// Extracts the value; `None` if unknown.
     pub(super) value: fn(&DeploymentStatus, Machine) -> Option<f64>,
 }
 
 impl ContainerMetric {
-    /// Its name without what all of them have.
+    /// Returns the name without the common prefix and the `_total` suffix.
     pub(super) fn key(&self) -> &'static str {
         let name = self.metric.name;
         let short = name.strip_prefix("mcp_deployment_").unwrap_or(name);
@@ -26,7 +26,7 @@ const fn column(name: &str, value: fn(&DeploymentStatus, Machine) -> Option<f64>
     ContainerMetric { metric: known(name), value }
 }
 
-/// All of them, in the order in which they are written.
+/// All container metrics, in output order.
 pub(super) const COLUMNS: &[ContainerMetric] = &[
     column("mcp_deployment_status", |seen, _| {
         Some(match seen.health.level {
@@ -65,7 +65,7 @@ fn probe(seen: &DeploymentStatus) -> Option<&Probe> {
     seen.probe.as_ref()?.as_ref().ok()
 }
 
-/// The metrics of deployments that were looked at.
+/// Builds a metrics snapshot from deployment statuses.
 pub(super) fn snapshot(all: &[DeploymentStatus], machine: Machine) -> MetricsSnapshot {
     let families = COLUMNS.iter().map(|column| {
         let series = all.iter().filter_map(|seen| {

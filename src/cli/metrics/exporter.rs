@@ -1,8 +1,9 @@
-//! `mcpp metrics --serve`: an exporter.
+//! `mcpp metrics --serve`: a Prometheus exporter.
 //!
-//! * Containers are looked at every few seconds, whoever scrapes and how often: a look takes longer than some scrapers wait.
-//! * Tool calls are counted from the start on, as every exporter counts: a scraper sees a beginning, not a jump.
-//! * An engine that is away is waited for, and the metrics say so. What was counted stays; of containers nothing is known.
+//! * Containers are polled every few seconds, independently of scrapes, because a poll can exceed a scrape timeout.
+//! * Tool calls are counted from process start, like in any exporter, so a scraper sees a reset rather than a jump.
+//! * An unreachable container engine is retried and reported by `mcpp_engine_up`. Meanwhile call counts remain and
+//!   container metrics are absent.
 
 use std::convert::Infallible;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -29,31 +30,31 @@ use super::super::run::report;
 use super::super::{DONE, FAILED, deployments, fail};
 use super::{LogPipeline, MetricsArgs, RecentCalls, containers, sinks};
 
-/// Between two looks at the containers.
+/// Interval between container polls.
 const EVERY: Duration = Duration::from_secs(5);
 
-/// How long an engine may say nothing before it counts as away.
+/// Timeouts after which the container engine counts as unreachable.
 const PATIENCE: Timeouts = Timeouts { connect: Duration::from_secs(5), silence: Duration::from_secs(10) };
 
-/// Reads where to listen: an address or a host's name with a port, or the port alone.
+/// Parses a listen address: an IP address or host name with a port, or a port alone.
 pub(super) fn parse_address(text: &str) -> Result<SocketAddr, String> {
-    const WRITE: &str = "write 0.0.0.0:8000";
+    const WRITE: &str = "use an address like 0.0.0.0:8000";
     if let Some(address) = units::parse_listen(text) {
         return Ok(address);
     }
     let is_place =
         text.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok());
     if !is_place {
-        return Err(format!("this is no address with a port; {WRITE}"));
+        return Err(format!("expected a host and port; {WRITE}"));
     }
     let all = text.to_socket_addrs().map_err(|cause| format!("{cause}; {WRITE}"))?;
     let all: Vec<SocketAddr> = all.collect();
-    // Who is told a name tries both; others write numbers, and mostly these.
+    // Prefer IPv4: clients that use the name try both families, and literal addresses are mostly IPv4.
     let first = all.iter().find(|address| address.is_ipv4()).or(all.first());
     first.copied().ok_or_else(|| format!("this host has no address; {WRITE}"))
 }
 
-/// Serves until a signal, or until that cannot be.
+/// Serves until a signal arrives or the pipeline fails.
 pub(super) async fn run(args: &MetricsArgs, listen: SocketAddr) -> Result<u8, u8> {
     let now = chrono::Utc::now().timestamp_nanos_opt().unwrap_or(0);
     let since = args.begin()?.unwrap_or(now);
@@ -86,7 +87,7 @@ pub(super) async fn run(args: &MetricsArgs, listen: SocketAddr) -> Result<u8, u8
     }
 }
 
-/// Looks at the containers again and again.
+/// Polls the containers forever.
 async fn look(
     client: &Client,
     choice: &ResolvedSelection,
@@ -116,7 +117,7 @@ async fn look(
     }
 }
 
-/// Containers, and whether there is an engine that knows them.
+/// Adds `mcpp_engine_up` to the container metrics, which are `None` if the container engine is unreachable.
 fn with_engine(seen: Option<MetricsSnapshot>) -> MetricsSnapshot {
     let up = MetricValue::Number(f64::from(u8::from(seen.is_some())));
     let series = vec![Series { labels: Vec::new(), value: up, exemplar: None }];
@@ -125,7 +126,7 @@ fn with_engine(seen: Option<MetricsSnapshot>) -> MetricsSnapshot {
     all
 }
 
-/// The sink `prometheus`, which is shown the containers beside what was counted.
+/// Wraps the `prometheus` sink to publish container metrics along with tool metrics.
 struct ExporterPage {
     sink: Box<dyn MetricSink>,
     listen: SocketAddr,
@@ -134,14 +135,14 @@ struct ExporterPage {
 
 #[derive(Default)]
 struct ExportedState {
-    /// Nothing before the first look: then there are no metrics yet.
+    /// `None` until the first poll; no metrics are published before that.
     containers: Option<MetricsSnapshot>,
     tools: Arc<MetricsSnapshot>,
 }
 
 impl ExporterPage {
     fn change(&self, change: impl FnOnce(&mut ExportedState)) {
-        // Held until it is shown: what comes later is newer.
+        // Keep the lock while publishing, so that an older snapshot cannot replace a newer one.
         let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
         change(&mut shown);
         if let Some(containers) = &shown.containers {
@@ -173,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn where_to_listen_is_an_address_a_name_or_a_port() {
+    fn listen_address_accepts_ip_host_name_or_port() {
         for (text, expected) in [
             ("0.0.0.0:8000", "0.0.0.0:8000"),
             (":8000", "0.0.0.0:8000"),
@@ -184,7 +185,7 @@ mod tests {
             assert_eq!(parse_address(text).unwrap().to_string(), expected, "{text}");
         }
         for text in ["", ":", "localhost", "127.0.0.1", "70000", ":x", "a:70000"] {
-            assert!(parse_address(text).unwrap_err().contains("write 0.0.0.0:8000"), "{text}");
+            assert!(parse_address(text).unwrap_err().contains("like 0.0.0.0:8000"), "{text}");
         }
     }
 }

@@ -12,13 +12,13 @@ use super::containers::COLUMNS;
 use super::tools::{DeploymentToolMetrics, ToolMetrics, ToolsByDeployment};
 use super::trend_sample::{TrendSample, csv_head, now, number, to_csv, to_text};
 
-/// What is not known.
+/// Placeholder for unknown values.
 const UNKNOWN: &str = "–";
 
-/// Shares of calls whose durations are shown.
+/// The duration quantiles to show.
 const SHARES: [(&str, f64); 3] = [("p50_ms", 0.5), ("p95_ms", 0.95), ("p99_ms", 0.99)];
 
-/// Everything that is known.
+/// The container and tool metrics to render.
 pub(super) struct MetricsView<'a> {
     pub(super) seen: &'a [DeploymentStatus],
     pub(super) machine: Machine,
@@ -30,7 +30,7 @@ impl MetricsView<'_> {
         self.tools.get(&seen.deployment.name)
     }
 
-    /// One object; what is not known has no key.
+    /// Renders one JSON object, omitting unknown values.
     pub(super) fn to_json(&self) -> String {
         let each = self.seen.iter().map(|seen| {
             let one = &seen.deployment;
@@ -53,14 +53,14 @@ impl MetricsView<'_> {
             .to_json()
     }
 
-    /// A line for each deployment; what is not known is empty.
+    /// Renders one CSV line per deployment; unknown values are empty.
     pub(super) fn to_csv(&self) -> String {
         let now = now();
         let rows = self.seen.iter().map(|seen| TrendSample::of(now, seen, self.machine, self.of(seen)));
         csv_head() + &rows.map(|row| to_csv(now, Some(&row))).collect::<String>()
     }
 
-    /// Deployments, their tools, and the sums of both.
+    /// Renders tables of deployments and tools, followed by totals.
     pub(super) fn to_table(&self) -> String {
         let width = terminal_width();
         let (mut rows, mut tools) = (Vec::new(), Vec::new());
@@ -122,22 +122,22 @@ impl MetricsView<'_> {
         }
         text += &format!("Tool calls: {}    Errors: {}\n", calls.to_text(), errors.to_text());
         if calls.partly || errors.partly {
-            text += "– is not known, and ≥ lacks what is not: a log that shows no tool calls does not say that there are none; `mcpp doctor` says why\n";
+            text += "– means unknown and ≥ a lower bound: some logs do not record all tool calls; run `mcpp doctor` for details\n";
         }
         text
     }
 }
 
-/// A sum of what is known.
+/// A sum of the known values.
 #[derive(Default)]
 struct MetricsSummary {
     sum: f64,
-    /// Something is not known.
+    /// Whether some values are unknown, making the sum a lower bound.
     partly: bool,
 }
 
 impl MetricsSummary {
-    /// Adds a value and writes it; `whole`: it lacks nothing.
+    /// Adds a value and returns it formatted. Unless `complete`, the value is a lower bound.
     fn add(&mut self, value: Option<f64>, whole: bool) -> Option<String> {
         self.sum += value.unwrap_or(0.0);
         self.partly |= value.is_none() || !whole;

@@ -1,8 +1,9 @@
-//! Tool calls of deployments: as a running pipeline has counted them, else as their logs show them.
+//! Tool call counts of deployments, taken from a running pipeline if possible, else from their logs.
 //!
-//! * What a running pipeline has counted does not fall when logs rotate; what one has left that ended stands still.
-//! * A pipeline counts for a container whose position it has saved: one of the same name at another engine is another one.
-//! * Where `--since` is given the logs are read, and only they.
+//! * A running pipeline's counts survive log rotation. Those of a stopped pipeline are stale and ignored.
+//! * A pipeline's counts apply only to containers whose position it has saved, not to namesakes on another container
+//!   engine.
+//! * With `--since`, only the logs are used.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -25,17 +26,17 @@ use super::super::run::{data_dir, homes, report};
 use super::super::{DONE, FAILED, fail, kept_in};
 use super::{MetricsArgs, sinks};
 
-/// What is known of the tool calls of some deployments.
+/// Tool call counts for a set of deployments.
 pub(super) struct CountedCalls {
-    /// As the stage `metrics` shows it.
+    /// The output of the `metrics` stage.
     pub(super) counted: MetricsSnapshot,
-    /// The calls of the last minutes by container, if all of them are known.
+    /// Recent calls by container; `None` if incomplete.
     pub(super) lately: Option<HashMap<String, ToolCalls>>,
-    /// The exit code: reading logs has failed.
+    /// Exit code; non-zero if reading the logs failed.
     pub(super) code: u8,
 }
 
-/// Counts, and says where.
+/// Counts tool calls and prints the source of the counts to stderr.
 pub(super) async fn count(
     args: &MetricsArgs,
     since: Option<Nanos>,
@@ -61,7 +62,7 @@ pub(super) async fn count(
             chosen.len(),
             pipelines.into_iter().collect::<Vec<_>>().join(", ")
         );
-        // How many failed lately is a sign of health, and not in those numbers.
+        // Health depends on the recent error rate, which the saved totals do not provide.
         all.lately = CallPipeline::read(&args.engine, &kept, window).all().await;
     }
     if !unread.is_empty() {
@@ -73,7 +74,7 @@ pub(super) async fn count(
     Ok(all)
 }
 
-/// Reads logs. `others`: tool calls of other deployments are known already.
+/// Counts tool calls in the logs. `others` is set if a running pipeline covers other deployments.
 async fn read(
     args: &MetricsArgs,
     since: Option<Nanos>,
@@ -92,7 +93,7 @@ async fn read(
     let ended = reader.ended().await;
     let (all, unreadable) = (deployments.len() as u64, READ.failed.get() - failed);
     let code = match ended {
-        // What cannot be read is not known, like all that a log does not show.
+        // An unreadable log makes its counts unknown; that is not a failure.
         Some(Ok(_)) if unreadable >= all => DONE,
         Some(Ok(outcome)) => report(&outcome).min(FAILED),
         Some(Err(error)) => return Err(fail(&error_chain(&error))),
@@ -109,7 +110,7 @@ async fn read(
     Ok(CountedCalls { counted, lately: Some(tally.lately()), code })
 }
 
-/// What is not known because so many of these logs cannot be read.
+/// Builds the message for counts that are unknown because logs are unreadable.
 fn unknown(deployments: &[Deployment], unreadable: u64) -> String {
     match deployments {
         [one] => format!("tool calls of {} are not known: its log cannot be read", one.name),
@@ -120,15 +121,15 @@ fn unknown(deployments: &[Deployment], unreadable: u64) -> String {
     }
 }
 
-/// What was read, in words.
+/// Describes the range of logs that was read.
 fn range(since: Option<Nanos>) -> String {
     match since {
         Some(since) => format!("logs since {}", time::to_rfc3339(since)),
-        None => "all that there is of the logs; --since TIME reads less".to_owned(),
+        None => "all retained logs; use --since TIME to read less".to_owned(),
     }
 }
 
-/// What running pipelines have counted and saved.
+/// Counts from the checkpoints of running pipelines.
 #[derive(Default)]
 struct SavedCounts {
     counted: MetricsSnapshot,
@@ -153,10 +154,10 @@ impl SavedCounts {
     }
 }
 
-/// What a pipeline has saved of the tool calls of those deployments that it reads.
+/// Loads a pipeline's checkpointed tool metrics for those of `deployments` that it reads.
 pub(super) fn saved(home: &Path, pipeline: &str, deployments: &[&Deployment]) -> MetricsSnapshot {
     let saved = data_dir::peek(home, pipeline).unwrap_or_else(|error| {
-        tracing::warn!("what {pipeline} has counted is not known: {}", error_chain(&error));
+        tracing::warn!("cannot read the saved counts of pipeline {pipeline}: {}", error_chain(&error));
         None
     });
     let saved = saved.unwrap_or_default();
@@ -164,7 +165,7 @@ pub(super) fn saved(home: &Path, pipeline: &str, deployments: &[&Deployment]) ->
     let mut left: HashSet<&str> =
         deployments.iter().filter(|one| read.contains(&*one.id)).map(|one| &*one.name).collect();
     let mut all = MetricsSnapshot::default();
-    // Two sinks may count the same.
+    // Two sinks may count the same deployment; use the first.
     for fold in saved.folds.into_iter().collect::<BTreeMap<_, _>>().values() {
         let Some(mut counted) = saved_tools(&fold.get()) else { continue };
         for family in &mut counted.families {
@@ -176,7 +177,7 @@ pub(super) fn saved(home: &Path, pipeline: &str, deployments: &[&Deployment]) ->
     all
 }
 
-/// The deployments that metrics are of.
+/// Returns the deployment names that occur in the metrics.
 fn names(metrics: &MetricsSnapshot) -> BTreeSet<&str> {
     let series = metrics.families.iter().flat_map(|family| &family.series);
     series.filter_map(|series| series.label("deployment")).collect()

@@ -1,4 +1,4 @@
-//! What the stage `metrics` has counted, by deployment and tool.
+//! The output of the `metrics` stage, grouped by deployment and tool.
 
 use std::collections::BTreeMap;
 
@@ -8,16 +8,16 @@ use crate::metrics::{Histogram, MetricValue, MetricsSnapshot};
 #[derive(Debug, Default)]
 pub(super) struct ToolsByDeployment<'a>(BTreeMap<&'a str, DeploymentToolMetrics<'a>>);
 
-/// Those of one deployment.
+/// The tool metrics of one deployment.
 #[derive(Debug, Default)]
 pub(super) struct DeploymentToolMetrics<'a> {
-    /// By name; that of calls whose tool is not named is empty.
+    /// By tool name; the empty name holds calls without one.
     pub(super) tools: BTreeMap<&'a str, ToolMetrics<'a>>,
-    /// Whether its log shows calls, and errors.
+    /// Whether the log covers calls and errors, respectively.
     shows: [bool; 2],
 }
 
-/// What is known of one tool.
+/// The metrics of one tool.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ToolMetrics<'a> {
     pub(super) calls: Option<f64>,
@@ -26,7 +26,7 @@ pub(super) struct ToolMetrics<'a> {
 }
 
 impl<'a> ToolsByDeployment<'a> {
-    /// Sorts what a snapshot has.
+    /// Groups the series of a snapshot.
     pub(super) fn of(snapshot: &'a MetricsSnapshot) -> ToolsByDeployment<'a> {
         let mut all = ToolsByDeployment::default();
         for family in &snapshot.families {
@@ -60,30 +60,30 @@ impl<'a> ToolsByDeployment<'a> {
         all
     }
 
-    /// Those of a deployment; `None`: nothing was read of it.
+    /// Returns a deployment's metrics, or `None` if nothing was read from it.
     pub(super) fn get(&self, deployment: &str) -> Option<&DeploymentToolMetrics<'a>> {
         self.0.get(deployment)
     }
 }
 
 impl DeploymentToolMetrics<'_> {
-    /// Calls of all tools; `None`: its log shows none.
+    /// Total calls of all tools, or `None` if the log does not cover calls.
     pub(super) fn calls(&self) -> Option<f64> {
         self.shows[0].then(|| self.tools.values().filter_map(|tool| tool.calls).sum())
     }
 
-    /// Errors of all tools; `None`: its log shows none, and is not known to show them.
+    /// Total errors of all tools, or `None` if there are none and the log is not known to cover errors.
     pub(super) fn errors(&self) -> Option<f64> {
         let sum = self.tools.values().filter_map(|tool| tool.errors).sum();
         (self.shows[1] || sum > 0.0).then_some(sum)
     }
 
-    /// Whether its log shows the calls of every tool that it names.
+    /// Whether the log covers the calls of every tool that it mentions.
     pub(super) fn shows_calls(&self) -> bool {
         self.shows[0] && self.tools.values().all(|tool| tool.calls.is_some())
     }
 
-    /// Whether its log shows every error.
+    /// Whether the log covers all errors.
     pub(super) fn shows_errors(&self) -> bool {
         self.shows[1]
     }

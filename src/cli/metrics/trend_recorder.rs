@@ -1,7 +1,7 @@
-//! Notes how containers are doing while `mcpp run` follows them, for `mcpp metrics --duration`.
+//! Records samples of the containers that `mcpp run` follows, for `mcpp metrics --duration`.
 //!
-//! * It has a thread of its own and no part in the pipeline: whatever fails here is tried again a minute later.
-//! * Containers are looked at as `mcpp status` does it; tool calls are those that the pipeline has saved.
+//! * The recorder runs on its own thread, outside the pipeline. Any failure is retried a minute later.
+//! * Containers are sampled as in `mcpp status`; tool call counts come from the pipeline's checkpoint.
 
 use std::collections::{HashMap, VecDeque};
 use std::convert::Infallible;
@@ -25,36 +25,36 @@ use super::tools::ToolsByDeployment;
 use super::trend_sample::{TrendSample, now};
 use super::trend_store::{self, STEP};
 
-/// Until the first look: by then containers are found and what there is of their logs is being counted.
+/// Delay before the first sample, so that containers are discovered and counting has started.
 const FIRST: Duration = Duration::from_secs(10);
 
-/// Goes on until it is dropped.
+/// Records samples until dropped.
 pub(in crate::cli) struct TrendRecorder {
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
-/// What is noted, and where.
+/// The containers to sample and the location of the samples.
 pub(in crate::cli) struct RecorderState {
-    /// The folder of the pipeline.
+    /// The pipeline's directory.
     pub(in crate::cli) home: PathBuf,
-    /// Its name.
+    /// The pipeline's name.
     pub(in crate::cli) pipeline: String,
-    /// How long it is kept.
+    /// How long samples are kept.
     pub(in crate::cli) keep: Duration,
     /// The containers that its sources follow.
     pub(in crate::cli) containers: Vec<(EngineChoice, Selection)>,
 }
 
 impl TrendRecorder {
-    /// Begins.
+    /// Starts the recorder thread.
     pub(in crate::cli) fn start(what: RecorderState) -> TrendRecorder {
         let (stop, stopped) = oneshot::channel::<()>();
         let work = move || {
             let Ok(runtime) = runtime() else { return };
             runtime.block_on(async {
                 tokio::select! {
-                    // Either way nobody wants it any more.
+                    // A message and a dropped sender both mean stop.
                     _ = stopped => {}
                     never = what.go_on() => match never {},
                 }
@@ -88,7 +88,7 @@ impl RecorderState {
                 rows.extend(found.into_iter().flatten());
             }
             if answers && let Err(cause) = trend_store::add(&self.home, time, &rows, self.keep) {
-                tracing::warn!(%cause, "cannot note how containers are doing");
+                tracing::warn!(%cause, "cannot record container trends");
             }
             let next = (time + STEP - now()).clamp(1, STEP);
             tokio::time::sleep(Duration::from_secs(next.unsigned_abs())).await;
@@ -96,12 +96,12 @@ impl RecorderState {
     }
 }
 
-/// Containers of one engine.
+/// The selected containers of one container engine.
 struct RecordedContainers {
     wanted: EngineChoice,
     choice: ResolvedSelection,
     engine: Option<(Client, StatusCollector)>,
-    /// All tool calls of each container at the last looks, the oldest first: how many failed lately is a sign of health.
+    /// Per-container call totals of recent polls, oldest first. Health depends on the recent error rate.
     past: VecDeque<HashMap<String, ToolCalls>>,
 }
 
@@ -115,7 +115,7 @@ impl RecordedContainers {
         }
     }
 
-    /// What there is now; `None`: the engine does not answer, which the source that follows it tells.
+    /// Samples the containers. Returns `None` if the container engine is unreachable, which the source already reports.
     async fn look(&mut self, whose: &RecorderState, time: i64) -> Option<Vec<TrendSample>> {
         let limits = Thresholds::default();
         if self.engine.is_none() {
@@ -148,7 +148,7 @@ impl RecordedContainers {
     }
 }
 
-/// What was added from the first look that knows a container to the last one.
+/// Returns each container's increase from its oldest poll to the latest one.
 fn lately(past: &VecDeque<HashMap<String, ToolCalls>>) -> HashMap<String, ToolCalls> {
     let last = past.back().into_iter().flatten();
     let since = last.map(|(id, now)| {

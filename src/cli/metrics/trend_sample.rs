@@ -1,4 +1,4 @@
-//! What is known of a deployment at one time: a line of CSV, and of what `mcpp run` notes.
+//! Deployment samples, used for CSV output and for the trends that `mcpp run` records.
 
 use chrono::{DateTime, SecondsFormat};
 use serde_json::Value;
@@ -10,24 +10,24 @@ use super::super::deployments::output_value::{OutputObject, OutputValue};
 use super::containers::COLUMNS;
 use super::tools::DeploymentToolMetrics;
 
-/// See the module.
+/// The metrics of one deployment at one point in time.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct TrendSample {
     /// In seconds since the epoch.
     pub(super) time: i64,
     pub(super) deployment: String,
     pub(super) template: Option<String>,
-    /// In the order of [`keys`]; `None`: nobody knows.
+    /// In the order of [`keys`]; `None` if unknown.
     values: Vec<Option<f64>>,
 }
 
-/// Names of the numbers.
+/// Returns the names of the values.
 fn keys() -> impl Iterator<Item = &'static str> {
     COLUMNS.iter().map(|column| column.key()).chain(["tool_calls", "tool_errors"])
 }
 
 impl TrendSample {
-    /// Of a deployment that was looked at, and its tools.
+    /// Builds a sample from a deployment's status and tool metrics.
     pub(super) fn of(
         time: i64,
         seen: &DeploymentStatus,
@@ -46,17 +46,17 @@ impl TrendSample {
         }
     }
 
-    /// A number by its name.
+    /// Returns a value by name.
     pub(super) fn get(&self, key: &str) -> Option<f64> {
         self.values[keys().position(|one| one == key)?]
     }
 
-    /// How many numbers are known.
+    /// Returns the number of known values.
     pub(super) fn known(&self) -> usize {
         self.values.iter().flatten().count()
     }
 
-    /// What is not known has no key.
+    /// Serialises the sample, omitting unknown values.
     pub(super) fn to_object(&self) -> OutputObject {
         let object = OutputObject::default()
             .add("time", to_text(self.time))
@@ -65,7 +65,7 @@ impl TrendSample {
         keys().zip(&self.values).fold(object, |object, (key, value)| object.maybe(key, value.map(number)))
     }
 
-    /// What [`TrendSample::to_object`] has written.
+    /// Parses the output of [`TrendSample::to_object`].
     pub(super) fn from_json(saved: &Value) -> Option<TrendSample> {
         Some(TrendSample {
             time: to_seconds(saved["time"].as_str()?)?,
@@ -76,13 +76,13 @@ impl TrendSample {
     }
 }
 
-/// The names of what stands in a line of CSV.
+/// Returns the CSV header line.
 pub(super) fn csv_head() -> String {
     let keys: Vec<&str> = keys().collect();
     format!("time,deployment,template,{}\n", keys.join(","))
 }
 
-/// A line of CSV; what is not known is empty, and without a row that is everything but the time.
+/// Formats a CSV line. Unknown values are empty; without a row, only the time is set.
 pub(super) fn to_csv(time: i64, row: Option<&TrendSample>) -> String {
     let name = |name: Option<&str>| quoted(name.unwrap_or_default());
     let mut text = format!(
@@ -99,27 +99,27 @@ pub(super) fn to_csv(time: i64, row: Option<&TrendSample>) -> String {
     text
 }
 
-/// A number with all of its digits.
+/// Converts a number without rounding.
 pub(super) fn number(value: f64) -> OutputValue {
     OutputValue::Json(value.to_string())
 }
 
-/// A time as people and programs read it.
+/// Formats Unix seconds as RFC 3339.
 pub(super) fn to_text(seconds: i64) -> String {
     DateTime::from_timestamp(seconds, 0).unwrap_or_default().to_rfc3339_opts(SecondsFormat::Secs, true)
 }
 
-/// A time that [`to_text`] has written.
+/// Parses the output of [`format_time`].
 pub(super) fn to_seconds(text: &str) -> Option<i64> {
     Some(DateTime::parse_from_rfc3339(text).ok()?.timestamp())
 }
 
-/// Now, in seconds since the epoch.
+/// Returns the current time in Unix seconds.
 pub(super) fn now() -> i64 {
     chrono::Utc::now().timestamp()
 }
 
-/// A value as CSV takes it.
+/// Quotes a CSV value if necessary.
 fn quoted(text: &str) -> String {
     if text.contains([',', '"', '\n', '\r']) {
         return format!("\"{}\"", text.replace('"', "\"\""));

@@ -1,9 +1,9 @@
-//! What `mcpp run` notes of containers every minute: a file for each hour, in the folder of the pipeline.
+//! Stores the per-minute container samples of `mcpp run`: one file per hour in the pipeline's directory.
 //!
-//! * Lines are only appended, and each is an object of its own: what a kill leaves half written is no line.
-//! * Bounded: what is too old goes, and the oldest where there is more than [`MOST`].
-//! * A look that found no container is noted too: then it is known that there was none.
-//! * Nothing here is worth waiting for a disk.
+//! * Files are append-only NDJSON; a line truncated by a kill is skipped.
+//! * Expired files are deleted, as are the oldest ones beyond [`MAX_BYTES`].
+//! * A poll that found no container is recorded too, to distinguish it from a gap.
+//! * Files are not synced: samples are not worth the wait.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
@@ -15,21 +15,21 @@ use serde_json::Value;
 use super::super::deployments::output_value::{OutputObject, OutputValue};
 use super::trend_sample::{TrendSample, to_seconds, to_text};
 
-/// Seconds from one look to the next. Times of looks are multiples of it.
+/// Sampling interval in seconds. Sample times are multiples of it.
 pub(super) const STEP: i64 = 60;
 
-/// Bytes of all files of a pipeline.
+/// Maximum total size of a pipeline's trend files.
 const MOST: u64 = 64 << 20;
 
 const HOUR: i64 = 3600;
 
-/// The file of an hour.
+/// Returns the path of the file for the hour containing `time`.
 fn file(home: &Path, time: i64) -> PathBuf {
-    // Up to the hour; such names are in the order of time.
+    // The timestamp up to the hour, so that names sort chronologically.
     home.join("trends").join(format!("{}.ndjson", &to_text(time)[..13]))
 }
 
-/// Notes what was found at a time, and lets go of what is older than `keep`.
+/// Appends the samples of one poll and deletes files older than `retention`.
 pub(super) fn add(home: &Path, time: i64, rows: &[TrendSample], keep: Duration) -> io::Result<()> {
     let path = file(home, time);
     let folder = home.join("trends");
@@ -54,7 +54,7 @@ pub(super) fn add(home: &Path, time: i64, rows: &[TrendSample], keep: Duration) 
     tidy(&folder, &self::file(home, time - i64::try_from(keep.as_secs()).unwrap_or(i64::MAX / 2)), MOST)
 }
 
-/// Removes the files before `first`, and the oldest ones of more than so many bytes.
+/// Deletes files that sort before `first`, then the oldest until the rest fit in `max_bytes`.
 fn tidy(folder: &Path, first: &Path, most: u64) -> io::Result<()> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder)? {
@@ -73,10 +73,10 @@ fn tidy(folder: &Path, first: &Path, most: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Every look of a pipeline from one time to another: when, and what it found.
+/// Reads a pipeline's samples in `from..=to`. A poll without containers yields `None`.
 pub(super) fn read(home: &Path, from: i64, to: i64) -> Vec<(i64, Option<TrendSample>)> {
     let hours = (from.div_euclid(HOUR)..=to.div_euclid(HOUR)).map(|hour| file(home, hour * HOUR));
-    // An hour of which nothing was noted has no file.
+    // Hours without samples have no file.
     let texts = hours.filter_map(|path| fs::read(path).ok());
     let mut found = Vec::new();
     for text in texts {
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_noted_is_read_again_but_for_half_a_line() {
+    fn samples_round_trip_and_partial_lines_are_skipped() {
         let home = tempfile::tempdir().unwrap();
         let home = home.path();
         let start = 1_769_500_800 - 2 * STEP;
@@ -110,7 +110,7 @@ mod tests {
         let mut torn = File::options().append(true).open(file(home, start)).unwrap();
         torn.write_all(b"{\"time\":\"2026-01-27T07:59:00Z\",\"deployment\":\"a\",\"tool_ca").unwrap();
         add(home, start + STEP, &[], WEEK).unwrap();
-        // Another hour, another file.
+        // The next hour starts a new file.
         add(home, start + 2 * STEP, &[row(start + 2 * STEP, 3)], WEEK).unwrap();
         assert_eq!(fs::read_dir(home.join("trends")).unwrap().count(), 2);
         let all = [(0, Some(1)), (1, None), (2, Some(3))].map(|(minute, calls)| {
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_old_goes_and_so_does_what_is_too_much() {
+    fn files_are_pruned_by_age_and_size() {
         let home = tempfile::tempdir().unwrap();
         let (home, start) = (home.path(), 1_769_500_800);
         let left = || {

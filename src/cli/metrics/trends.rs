@@ -1,7 +1,7 @@
-//! `mcpp metrics --duration`: what running pipelines have noted of containers, minute by minute.
+//! `mcpp metrics --duration`: shows the per-minute container samples recorded by pipelines.
 //!
-//! * A minute of which nothing was noted has a line with nothing but its time, and stderr says which those are.
-//! * Deployments that are gone are there too: the engine is not asked.
+//! * A minute without samples has a line with only its time; such gaps are listed on stderr.
+//! * Removed deployments are included, since the container engine is not queried.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
@@ -20,31 +20,31 @@ use super::trend_sample::{self, TrendSample, csv_head, to_csv, to_text};
 use super::trend_store::{self, STEP};
 use super::{MetricsArgs, MetricsOutput};
 
-/// Ranges without notes that are named.
+/// Maximum number of gaps listed on stderr.
 const NAMED: usize = 3;
 
-/// The notes of a time.
+/// The samples of a time range.
 struct Trends {
     /// First and last minute, in seconds since the epoch.
     range: (i64, i64),
-    /// Those of which something was noted.
+    /// The minutes that were recorded.
     noted: BTreeSet<i64>,
     /// By time and deployment.
     rows: BTreeMap<(i64, String), TrendSample>,
 }
 
-/// Writes what was noted in the last `duration`.
+/// Prints the samples of the last `duration`.
 pub(super) fn run(args: &MetricsArgs, duration: Duration) -> Result<u8, u8> {
     let usual = if std::io::stdout().is_terminal() { MetricsOutput::Table } else { MetricsOutput::Csv };
     let format = args.format.unwrap_or(usual);
     if format == MetricsOutput::Prometheus {
-        fail("--duration: Prometheus takes numbers of now only; write --output csv, json or table");
+        fail("--duration: the Prometheus format supports only current values; use --output csv, json or table");
         return Err(USAGE);
     }
     let dir = kept_in(args.data_dir.as_deref())?;
     let length = i64::try_from(duration.as_secs()).unwrap_or(i64::MAX);
     let last = trend_sample::now().div_euclid(STEP) * STEP;
-    // This minute may be noted yet.
+    // The current minute may not be recorded yet.
     let range = (last.saturating_sub(length).saturating_add(STEP).max(0), last);
     let mut all = Trends { range, noted: BTreeSet::new(), rows: BTreeMap::new() };
     for (_, home) in homes(&dir) {
@@ -63,7 +63,7 @@ impl Trends {
     fn add(&mut self, time: i64, row: Option<TrendSample>) {
         self.noted.insert(time);
         let Some(row) = row else { return };
-        // Two pipelines may follow one deployment, and one of them counts its calls.
+        // If two pipelines follow one deployment, prefer the fuller sample: only one may count calls.
         let known = |row: &TrendSample| row.known();
         let key = (time, row.deployment.clone());
         if self.rows.get(&key).is_none_or(|other| known(other) <= known(&row)) {
@@ -71,7 +71,7 @@ impl Trends {
         }
     }
 
-    /// Leaves out what is not asked for.
+    /// Keeps only the selected deployments.
     fn choose(&mut self, selection: &Selection) -> Result<(), u8> {
         let of = |row: &TrendSample| Deployment {
             name: row.deployment.clone(),
@@ -86,10 +86,10 @@ impl Trends {
             for miss in misses {
                 fail(&match miss {
                     UnmatchedTarget::Nothing { target, near: Some((near, _)) } => {
-                        format!("nothing was noted of '{target}'; did you mean '{near}'?")
+                        format!("no samples recorded for '{target}'; did you mean '{near}'?")
                     }
                     UnmatchedTarget::Nothing { target, near: None } => {
-                        format!("nothing was noted of '{target}'")
+                        format!("no samples recorded for '{target}'")
                     }
                     UnmatchedTarget::Several { .. } => miss.to_string(),
                 });
@@ -100,14 +100,14 @@ impl Trends {
         Ok(())
     }
 
-    /// The minutes that are asked for; the last one only if it is noted already.
+    /// Iterates over the requested minutes, including the last only if it is already recorded.
     fn minutes(&self) -> impl Iterator<Item = i64> {
         let (first, last) = self.range;
         let last = if self.noted.contains(&last) { last } else { last - STEP };
         (first..=last).step_by(STEP.unsigned_abs() as usize)
     }
 
-    /// The ranges of which nothing was noted: their first and last minute.
+    /// Returns the first and last minute of each unrecorded range.
     fn gaps(&self) -> Vec<(i64, i64)> {
         let mut gaps: Vec<(i64, i64)> = Vec::new();
         for time in self.minutes().filter(|time| !self.noted.contains(time)) {
@@ -119,7 +119,7 @@ impl Trends {
         gaps
     }
 
-    /// Says what is missing, and what notes it.
+    /// Prints the gaps and a hint on how samples are recorded.
     fn tell(&self) {
         let gaps = self.gaps();
         if gaps.is_empty() {
@@ -131,11 +131,11 @@ impl Trends {
             .map(|(first, last)| format!("{} to {}", to_text(*first), to_text(last + STEP)))
             .collect();
         if gaps.len() > NAMED {
-            named.push(format!("{} times more", gaps.len() - NAMED));
+            named.push(format!("and {} more gaps", gaps.len() - NAMED));
         }
         eprintln!(
-            "mcpp: nothing was noted from {}: mcpp run does that every minute while it follows containers with the \
-             source docker; --data-dir names its data directory",
+            "mcpp: no samples recorded from {}: mcpp run records them every minute while it follows containers with the \
+             docker source; use --data-dir to select its data directory",
             named.join(", ")
         );
     }
@@ -155,7 +155,7 @@ impl Trends {
         text
     }
 
-    /// One object, with a line for each row.
+    /// Renders one JSON object, with one sample per line.
     fn to_json(&self) -> String {
         let line = |object: OutputObject| OutputValue::from(object).to_json_line();
         let rows: Vec<String> =
@@ -167,7 +167,7 @@ impl Trends {
         format!("{{\"samples\":[\n{}\n],\"not_noted\":[{}]}}\n", rows.join(",\n"), gaps.join(","))
     }
 
-    /// A line for each deployment.
+    /// Renders one summary row per deployment.
     fn to_table(&self) -> String {
         let mut all: BTreeMap<&str, Vec<&TrendSample>> = BTreeMap::new();
         self.rows.values().for_each(|row| all.entry(&row.deployment).or_default().push(row));
@@ -180,7 +180,7 @@ impl Trends {
                     |key| Some(of(key).sum::<f64>() / of(key).count() as f64).filter(|mean| mean.is_finite());
                 let most = |key| of(key).reduce(f64::max);
                 let bytes = |count: f64| humanize::bytes(count as u64);
-                // Whatever was not there when noting began has begun at zero since.
+                // Counters of a deployment that appeared after the first sample started at zero.
                 let is_new = !self.rows.contains_key(&(first, (*name).to_owned()));
                 let grown = |key| grown(of(key), is_new).map(|count| count.to_string());
                 let cells = [
@@ -203,7 +203,7 @@ impl Trends {
     }
 }
 
-/// How much a counter has grown, over any new beginnings; `None`: it was never known. `is_new`: it has begun at zero.
+/// Returns a counter's increase across resets, or `None` if it has no values. If `is_new`, it started at zero.
 fn grown(mut values: impl Iterator<Item = f64>, is_new: bool) -> Option<f64> {
     let mut last = values.next()?;
     let mut sum = if is_new { last } else { 0.0 };
@@ -219,7 +219,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_counter_grows_over_new_beginnings() {
+    fn counter_increase_handles_resets() {
         let values = [3.0, 5.0, 1.0, 1.0, 4.0];
         assert_eq!(grown(values.into_iter(), false), Some(6.0));
         assert_eq!(grown(values.into_iter(), true), Some(9.0));
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn minutes_without_notes_are_empty_lines_and_the_present_one_is_none() {
+    fn unrecorded_minutes_are_empty_lines_except_the_current_one() {
         let minute = |number: i64| 1_769_500_800 + number * STEP;
         let row = |number, name: &str, calls: Option<u64>| {
             let saved = serde_json::json!({ "time": to_text(minute(number)), "deployment": name, "tool_calls": calls });
@@ -237,7 +237,7 @@ mod tests {
         all.add(minute(0), None);
         all.add(minute(2), row(2, "b", None));
         all.add(minute(2), row(2, "a", Some(7)));
-        // Another pipeline that knows less.
+        // A second pipeline with fewer values.
         all.add(minute(2), row(2, "a", None));
         let csv = all.to_csv();
         let lines: Vec<&str> = csv.lines().skip(1).map(|line| line.trim_end_matches(',')).collect();

@@ -1,7 +1,7 @@
-//! The endpoint of a running mcpp: `/healthz`, `/readyz`, `/metrics`.
+//! The HTTP API of a running mcpp: `/healthz`, `/readyz`, `/metrics`.
 //!
-//! * It answers while everything else is busy: it has a thread of its own.
-//! * `/readyz` says which sink fails, since when and why, once that has lasted for [`PATIENCE`].
+//! * It runs on its own thread, so it responds even under load.
+//! * `/readyz` reports each sink that has been failing for [`UNREADY_AFTER`], with the duration and reason.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -18,17 +18,17 @@ use serde_json::json;
 use crate::metrics::ExpositionFormat;
 use crate::metrics::self_metrics::{self, ObservedPipeline};
 
-/// How long a sink may fail before mcpp is not ready any more.
+/// How long a sink may fail before mcpp reports not ready.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
-/// The pipelines that run now.
+/// The currently running pipelines.
 pub type RunningPipelines = Arc<RwLock<Vec<ObservedPipeline>>>;
 
-/// Answers on an address until the process ends.
+/// Serves the API on `listen` until the process exits.
 ///
 /// # Errors
 ///
-/// The address cannot be listened on.
+/// Fails if the address cannot be bound.
 pub fn serve(listen: SocketAddr, running: RunningPipelines) -> io::Result<SocketAddr> {
     let listener = TcpListener::bind(listen)?;
     listener.set_nonblocking(true)?;
@@ -44,10 +44,10 @@ pub fn serve(listen: SocketAddr, running: RunningPipelines) -> io::Result<Socket
             match tokio::net::TcpListener::from_std(listener) {
                 Ok(listener) => {
                     if let Err(error) = axum::serve(listener, routes).await {
-                        tracing::error!("the endpoint on {address} has ended: {error}");
+                        tracing::error!("the API server on {address} stopped: {error}");
                     }
                 }
-                Err(error) => tracing::error!("cannot answer on {address}: {error}"),
+                Err(error) => tracing::error!("cannot serve the API on {address}: {error}"),
             }
         });
     })?;
@@ -66,7 +66,7 @@ async fn ready(State(running): State<RunningPipelines>) -> Response {
     let mut reasons = Vec::new();
     for one in running.iter() {
         if one.progress.branches.get().is_none() {
-            reasons.push(json!({ "pipeline": one.pipeline, "reason": "it has not begun yet" }));
+            reasons.push(json!({ "pipeline": one.pipeline, "reason": "not started yet" }));
         }
         for (sink, health) in one.progress.sinks.get().into_iter().flatten() {
             let Some(failing) = health.failing() else { continue };

@@ -1,8 +1,8 @@
-//! What there was to read when pipelines began to follow: how much, for how long, and how far that is.
+//! Reports the backlog at the start of a following run: size, estimated time and progress.
 //!
-//! * Nothing is said of what is read within a moment.
-//! * On a terminal a line shows how far it is; elsewhere one is written now and then, each time after twice as long.
-//! * What only a container engine can read is not counted: it does not say how much there is.
+//! * A backlog that is read within moments is not reported.
+//! * A terminal gets a progress bar; otherwise progress is printed at doubling intervals.
+//! * Logs read through a container engine's API are not counted, because their size is unknown.
 
 use std::io::IsTerminal;
 use std::sync::Arc;
@@ -17,27 +17,26 @@ use crate::plan::Plan;
 use crate::telemetry::Progress;
 use crate::telemetry::read_counters::READ;
 
-/// From the first bytes on: long enough to know how fast it goes.
+/// Delay from the first bytes to the report, long enough to estimate throughput.
 const PATIENCE: Duration = Duration::from_millis(1500);
 
-/// Until the first line that says how far it is.
+/// Delay before the first progress message.
 const FIRST: Duration = Duration::from_secs(15);
 
-/// How often it is looked at.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// What is to be told, and of whom.
+/// The inputs of the backlog report.
 pub(super) struct BacklogReport {
     all: Vec<Arc<Progress>>,
-    /// What was counted before: counters are those of the process.
+    /// Counter values at the start, since the counters are process-wide.
     before: (u64, u64, u64),
-    /// What holds it, for people.
+    /// The noun used for an input: "container" or "log".
     holder: &'static str,
-    /// There is no saved position, and everything is asked for.
+    /// Whether there is no saved position and reading starts at the beginning.
     is_first: bool,
 }
 
-/// Tells of it from a thread of its own until this is dropped.
+/// Reports the backlog from a background thread until dropped.
 pub(super) struct BacklogReporter {
     done: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
@@ -48,7 +47,7 @@ fn counted() -> (u64, u64, u64) {
 }
 
 impl BacklogReport {
-    /// Of plans that have not begun.
+    /// Creates the report. Call this before the plans start.
     pub(super) fn new(plans: &[Plan], all: Vec<Arc<Progress>>, is_first: bool) -> BacklogReport {
         let mut sources = plans.iter().flat_map(|plan| &plan.sources);
         let boxed = sources.all(|source| matches!(source.kind, "docker" | "container_files"));
@@ -56,7 +55,7 @@ impl BacklogReport {
         BacklogReport { all, before: counted(), holder: if boxed { "container" } else { "log" }, is_first }
     }
 
-    /// Begins to tell.
+    /// Starts the reporting thread.
     pub(super) fn tell(self) -> BacklogReporter {
         let done = Arc::new(AtomicBool::new(false));
         let ends = done.clone();
@@ -94,7 +93,7 @@ impl BacklogReport {
         let holders = format!("{logs} {}{}", self.holder, if logs == 1 { "" } else { "s" });
         let hint = if self.is_first { "; start: now skips it" } else { "" };
         if unknown > 0 {
-            // Nobody knows how long the text of compressed files is before it is read.
+            // The uncompressed size of a file is unknown until it is read.
             return tell(&format!("backlog {size} and {unknown} compressed files in {holders}{hint}"));
         }
         tell(&format!("backlog {size} in {holders}, about {}{hint}", about(left(read))));
@@ -111,7 +110,7 @@ impl BacklogReport {
             }
         }
         drop(line);
-        tell(&format!("the backlog is read, after {}", about(begun.elapsed())));
+        tell(&format!("backlog read in {}", about(begun.elapsed())));
     }
 }
 
@@ -125,7 +124,7 @@ impl Drop for BacklogReporter {
     }
 }
 
-/// A time as nobody needs it more exactly.
+/// Formats a duration rounded to a single unit.
 fn about(time: Duration) -> String {
     match time.as_secs() {
         seconds @ 0..100 => format!("{} s", seconds.max(1)),
@@ -139,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_told_in_one_unit() {
+    fn durations_are_rounded_to_one_unit() {
         for (seconds, text) in [(0, "1 s"), (99, "99 s"), (100, "2 min"), (5999, "100 min"), (7300, "2 h")] {
             assert_eq!(about(Duration::from_secs(seconds)), text);
         }

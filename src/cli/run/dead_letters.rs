@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use crate::engine::RunOutcome;
 
-/// Where a pipeline keeps its dead letters.
+/// The location of a pipeline's dead letters.
 #[derive(Clone, Debug)]
 pub(super) struct LetterStore {
     /// The data directory.
@@ -15,7 +15,7 @@ pub(super) struct LetterStore {
     pub(super) pipeline: String,
 }
 
-/// A line for each sink with dead letters; none without any.
+/// Returns one summary line per sink that has dead letters.
 pub(super) fn lines(outcome: &RunOutcome, kept: Option<&LetterStore>) -> Vec<String> {
     let total = outcome.dead_letters;
     if total == 0 {
@@ -34,7 +34,7 @@ pub(super) fn lines(outcome: &RunOutcome, kept: Option<&LetterStore>) -> Vec<Str
 }
 
 impl LetterStore {
-    /// The command that shows the dead letters of a sink, for a shell in any folder.
+    /// Builds a shell command that shows a sink's dead letters from any working directory.
     pub(super) fn show(&self, sink: &str) -> String {
         // Names hold letters, digits, `_`, `-` and `.` only. One that begins with a dash would be read as a flag.
         let is_flag = |name: &str| name.starts_with('-');
@@ -52,14 +52,14 @@ impl LetterStore {
     }
 }
 
-/// A word as a shell reads it.
+/// Quotes a word for the shell.
 fn quoted(word: &OsStr) -> String {
     let bytes = word.as_bytes();
     let is_plain = |b: &u8| b.is_ascii_alphanumeric() || b"/._-+:@%,=".contains(b);
     if !bytes.is_empty() && bytes.iter().all(is_plain) {
         return word.to_string_lossy().into_owned();
     }
-    // What a terminal would obey, or cannot show, is written as its bytes.
+    // Control and unprintable characters are written as byte escapes.
     let is_shown = |c: char| c.is_ascii_graphic() || c == ' ' || c.is_alphanumeric();
     match word.to_str().filter(|text| text.chars().all(is_shown)) {
         Some(text) => format!("'{}'", text.replace('\'', r"'\''")),
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shell_reads_a_quoted_word_as_it_was() {
+    fn quoted_words_round_trip_through_a_shell() {
         for (word, written) in [
             (&b"/var/lib/mcpp"[..], "/var/lib/mcpp"),
             (b"", "''"),
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn the_command_names_the_folder_and_the_pipeline() {
+    fn command_includes_data_dir_and_pipeline() {
         let kept = LetterStore { data_dir: "/srv/a b".into(), pipeline: "web".to_owned() };
         assert_eq!(kept.show("out"), "mcpp dlq show out --pipeline web --data-dir '/srv/a b'");
         assert_eq!(kept.show("-x"), "mcpp dlq show --pipeline web --data-dir '/srv/a b' -- -x");

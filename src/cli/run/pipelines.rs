@@ -1,4 +1,4 @@
-//! The pipelines of one reading of the files, from start to end.
+//! Starts and stops the pipelines of one loaded configuration.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::{Path, PathBuf};
@@ -25,13 +25,13 @@ use super::dead_letters::LetterStore;
 use super::status::RunStatus;
 use super::{RunArgs, report_with};
 
-/// What every start of pipelines needs.
+/// State needed to start pipelines, kept across reloads.
 pub(super) struct PipelineStarter<'a> {
     pub(super) args: &'a RunArgs,
     pub(super) data_dir: Option<PathBuf>,
     pub(super) happens: Sender<RunSignal>,
     pub(super) running: RunningPipelines,
-    /// Addresses that are answered on already.
+    /// Addresses on which the API already listens.
     pub(super) served: Vec<std::net::SocketAddr>,
     /// Dead letters of all pipelines that have ended.
     pub(super) dead_letters: u64,
@@ -40,11 +40,11 @@ pub(super) struct PipelineStarter<'a> {
 /// The thread of a pipeline.
 type PipelineThread = JoinHandle<Result<RunOutcome, StartError>>;
 
-/// Pipelines that run.
+/// A set of running pipelines.
 pub(super) struct ActivePipelines {
     stop: watch::Sender<bool>,
     threads: Vec<(Option<LetterStore>, PipelineThread)>,
-    /// Those that have not said that they have ended.
+    /// Number of pipelines that have not reported their end.
     going: usize,
     line: Option<progress::ProgressLine>,
     teller: Option<BacklogReporter>,
@@ -52,19 +52,19 @@ pub(super) struct ActivePipelines {
     recorders: Vec<TrendRecorder>,
 }
 
-/// How pipelines have ended.
+/// The combined outcome of a set of pipelines.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PipelineResults {
     /// The exit code.
     pub(super) code: u8,
-    /// All of them had begun.
+    /// Whether all pipelines started successfully.
     pub(super) began: bool,
     /// Events that became dead letters.
     dead_letters: u64,
 }
 
 impl PipelineStarter<'_> {
-    /// Starts pipelines; or gives the exit code.
+    /// Starts the pipelines. The error is an exit code.
     pub(super) fn start(&mut self, plans: Vec<Plan>) -> Result<ActivePipelines, u8> {
         let observed: Vec<ObservedPipeline> = plans
             .iter()
@@ -84,12 +84,12 @@ impl PipelineStarter<'_> {
                 continue;
             }
             match api::serve(listen, self.running.clone()) {
-                Ok(address) => tracing::info!("answering on http://{address}/metrics"),
+                Ok(address) => tracing::info!("listening on http://{address}/metrics"),
                 Err(cause) => return Err(fail(&format!("api: cannot listen on {listen}: {cause}"))),
             }
             self.served.push(listen);
         }
-        // A dry run saves nothing, and takes nothing over.
+        // A dry run neither saves nor migrates state.
         let dir = self.data_dir.as_ref().filter(|_| !self.args.dry_run);
         let home = |plan: &Plan| dir.map(|dir| engine::claim_home(dir, &plan.name)).transpose();
         let homes: Vec<_> =
@@ -122,7 +122,7 @@ impl PipelineStarter<'_> {
             let lossy = plan.sources.iter().find(|planned| is_lossy(&*planned.source));
             if let (Some(source), Some(_)) = (lossy, &self.data_dir) {
                 let name = &source.name;
-                tell(&format!("source {name} cannot be read again: what is under way at a kill is lost"));
+                tell(&format!("source {name} cannot be read again: in-flight events are lost if mcpp is killed"));
             }
             let options = EngineOptions {
                 once: self.args.once,
@@ -136,10 +136,10 @@ impl PipelineStarter<'_> {
             let run = move || {
                 let ended = catch_unwind(AssertUnwindSafe(|| engine::run(plan, options, &stop)));
                 if !matches!(ended, Ok(Ok(_))) {
-                    // The other pipelines must not go on as if all were well.
+                    // Stop the other pipelines too, so that the failure is noticed.
                     stop.send_replace(true);
                 }
-                // Whoever waits for it is there until the end.
+                // The receiver lives until the process exits.
                 let _ = happens.send(RunSignal::Ended);
                 ended.unwrap_or_else(|panic| resume_unwind(panic))
             };
@@ -149,7 +149,7 @@ impl PipelineStarter<'_> {
                 for (_, thread) in threads.drain(..) {
                     let _: std::thread::Result<_> = std::thread::JoinHandle::join(thread);
                 }
-                fail(&format!("the system gives no thread for a pipeline: {cause}"))
+                fail(&format!("cannot spawn a thread for a pipeline: {cause}"))
             })?;
             threads.push((kept, thread));
         }
@@ -157,20 +157,20 @@ impl PipelineStarter<'_> {
         Ok(ActivePipelines { stop, threads, going, line, teller, status, recorders })
     }
 
-    /// Waits for the end of pipelines.
+    /// Waits for the pipelines to finish.
     pub(super) fn finish(&mut self, current: ActivePipelines) -> PipelineResults {
         let finished = current.finish();
         self.dead_letters += finished.dead_letters;
         finished
     }
 
-    /// The exit code of the process, where its last pipelines ended with `code`.
+    /// Returns the process exit code, given the `code` of its last pipelines.
     pub(super) fn exit_code(&self, code: u8) -> u8 {
         if self.args.strict && self.dead_letters > 0 { code.max(FAILED) } else { code }
     }
 }
 
-/// Notes how the containers are doing that a pipeline follows.
+/// Starts a trend recorder for the containers that a pipeline follows.
 fn recorder(plan: &Plan, home: &Path) -> Option<TrendRecorder> {
     let all = plan.sources.iter().filter_map(|source| source.source.containers());
     let containers: Vec<_> = all.map(|(wanted, selection)| (wanted.clone(), selection.clone())).collect();
@@ -181,20 +181,20 @@ fn recorder(plan: &Plan, home: &Path) -> Option<TrendRecorder> {
 }
 
 impl ActivePipelines {
-    /// Drains them.
+    /// Starts a graceful shutdown.
     pub(super) fn stop(&mut self) {
         self.stop.send_replace(true);
-        // How much there is to read matters no more.
+        // Backlog progress is irrelevant during shutdown.
         self.teller = None;
     }
 
-    /// One of them has ended; whether it was the last.
+    /// Records that one pipeline ended and returns whether it was the last.
     pub(super) fn one_ended(&mut self) -> bool {
         self.going = self.going.saturating_sub(1);
         self.going == 0
     }
 
-    /// Waits for their end.
+    /// Joins the pipelines and reports their outcomes.
     fn finish(self) -> PipelineResults {
         let ended: Vec<_> = self.threads.into_iter().map(|(kept, thread)| (kept, thread.join())).collect();
         drop((self.line, self.teller, self.status, self.recorders));
@@ -202,13 +202,14 @@ impl ActivePipelines {
         for (kept, ended) in ended {
             let code = match ended {
                 Ok(Ok(outcome)) => {
-                    // A source that fails before anything was read (a port that is taken) has not begun either.
+                    // A source that fails before reading anything (a port in use, for example) counts as a failed
+                    // start.
                     let has_read = outcome.branches.iter().any(|(_, counters)| counters.read.get() > 0);
                     finished.began &= has_read || outcome.failed.is_empty();
                     finished.dead_letters += outcome.dead_letters;
                     let code = report_with(&outcome, kept.as_ref());
                     if outcome.dead_letters_lost {
-                        tell("to keep dead letters, name a folder with --data-dir");
+                        tell("to keep dead letters, set a directory with --data-dir");
                     }
                     code
                 }
@@ -216,7 +217,7 @@ impl ActivePipelines {
                     finished.began = false;
                     fail(&error_chain(&error))
                 }
-                Err(_) => fail("a pipeline ended in a panic"),
+                Err(_) => fail("a pipeline panicked"),
             };
             finished.code = finished.code.max(code);
         }

@@ -1,12 +1,12 @@
-//! How a run is doing, on standard error: a status line on a terminal, elsewhere a log line a minute.
+//! Reports a run's status on stderr: a status line on a terminal, otherwise one log line per minute.
 //!
-//! * The status line appears once sinks have printed nothing to the terminal for [`QUIET`], and goes before anything else
-//!   is written there.
-//! * The log line gives totals since the start, so that one line is enough to see how it stands. A minute in which no
-//!   count has changed has no line, as in Elastic's Beats; but at least every [`HEARTBEAT`] there is one, as syslog-ng
-//!   writes its statistics: the log of an idle container shows that mcpp lives.
-//! * The first dead letter of a sink is a warning with the command that shows it: a run may go on for months.
-//! * The log line has the level `info` and the target `mcpp::status`, which `mcpp run` shows unless `--log` says otherwise.
+//! * The status line appears once sinks have printed nothing to the terminal for [`IDLE_DELAY`], and is cleared before
+//!   any other output.
+//! * The log line has totals since the start, so a single line is enough. It is skipped if no count changed, as in
+//!   Elastic Beats, but written at least every [`HEARTBEAT`], like syslog-ng's statistics, to show that an idle mcpp is
+//!   alive.
+//! * A sink's first dead letter triggers a warning with the command that shows it, because a run may last months.
+//! * The log line has level `info` and target `mcpp::status`, which `mcpp run` enables unless `--log` overrides it.
 
 use std::collections::HashSet;
 use std::io::IsTerminal;
@@ -32,7 +32,7 @@ const QUIET: Duration = Duration::from_secs(3);
 /// How often the status line is drawn.
 const DRAW: Duration = Duration::from_millis(500);
 
-/// When the first log line is written: soon enough for a person who has just started a container.
+/// Delay before the first log line; short, for a user who has just started the container.
 const FIRST: Duration = Duration::from_secs(10);
 
 /// How often counts that change are logged.
@@ -41,17 +41,17 @@ const EVERY: Duration = Duration::from_secs(60);
 /// Longest time without a log line.
 const HEARTBEAT: Duration = Duration::from_secs(600);
 
-/// A running pipeline, and where its dead letters are.
+/// A running pipeline and the location of its dead letters.
 pub(super) type Pipeline = (ObservedPipeline, Option<LetterStore>);
 
-/// Shows how a run is doing until it is dropped.
+/// Reports a run's status until dropped.
 pub(super) struct RunStatus {
     done: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl RunStatus {
-    /// Starts to show it. On a terminal `--once` has a progress bar instead.
+    /// Starts the status thread. On a terminal, `--once` has a progress bar instead.
     pub(super) fn show(pipelines: Vec<Pipeline>, once: bool) -> Option<RunStatus> {
         let terminal = std::io::stderr().is_terminal();
         if terminal && once {
@@ -90,7 +90,7 @@ struct SinkEvents {
     aggregated: u64,
     dropped: u64,
     dead_letters: u64,
-    /// The destination takes nothing at the moment; the log says why.
+    /// Whether the destination is currently failing; the reason is logged separately.
     failing: bool,
 }
 
@@ -98,13 +98,13 @@ impl SinkEvents {
     fn new(sink: String, counters: &BranchSnapshot, failing: bool) -> SinkEvents {
         let (output, aggregated) = (counters.delivered, counters.absorbed);
         let (dropped, dead_letters) = (counters.dropped, counters.dead_lettered);
-        // Lines that were joined to others are no events of their own.
+        // Lines joined into another record are not separate events.
         let waiting = counters.in_flight + counters.spooled + counters.held;
         let input = output + waiting + aggregated + dropped + dead_letters;
         SinkEvents { sink, input, output, waiting, aggregated, dropped, dead_letters, failing }
     }
 
-    /// Counts by name; those that are rare only if there are any.
+    /// Formats the counts, omitting the rare ones if they are zero.
     fn to_text(&self, number: impl Fn(u64) -> String) -> String {
         let always = [(self.input, "in"), (self.output, "out"), (self.waiting, "waiting")];
         let rare =
@@ -132,7 +132,7 @@ fn events(pipelines: &[Pipeline]) -> Vec<SinkEvents> {
     all
 }
 
-/// Warns of the first dead letters of each sink. `warned`: the sinks of which that was done.
+/// Warns once per sink that has dead letters. `warned` tracks the sinks already reported.
 fn warn_of_letters(pipelines: &[Pipeline], warned: &mut HashSet<(String, String)>) {
     for (one, kept) in pipelines {
         let Some(kept) = kept else { continue };
@@ -147,12 +147,12 @@ fn warn_of_letters(pipelines: &[Pipeline], warned: &mut HashSet<(String, String)
 /// Decides when a log line is written.
 #[derive(Debug, Default)]
 struct LogInterval {
-    /// When the last line was written, as time since the start, and what it said.
+    /// The elapsed time and counts of the last line.
     last: Option<(Duration, Vec<SinkEvents>)>,
 }
 
 impl LogInterval {
-    /// How long to wait from a time since the start until the next line may be due.
+    /// Returns the delay from `elapsed` until the next line may be due.
     fn wait(elapsed: Duration) -> Duration {
         if elapsed < FIRST {
             return FIRST - elapsed;
@@ -164,7 +164,7 @@ impl LogInterval {
     /// Whether a line with these counts is to be written now.
     fn is_due(&mut self, elapsed: Duration, events: &[SinkEvents]) -> bool {
         let is_due = self.last.as_ref().is_none_or(|(written, before)| {
-            // A wait ends a little later each time.
+            // Allow for timer jitter.
             before != events || elapsed + EVERY / 2 >= *written + HEARTBEAT
         });
         if is_due {
@@ -187,7 +187,7 @@ fn log(pipelines: &[Pipeline], done: &AtomicBool) {
         }
         warn_of_letters(pipelines, &mut warned);
         let events = events(pipelines);
-        // Without sinks the run has not begun, or waits for something that it has reported.
+        // No sinks means that the run has not started, or is waiting for a reason it has already reported.
         if !events.is_empty() && pace.is_due(begun.elapsed(), &events) {
             let all: Vec<String> =
                 events.iter().map(|events| events.to_text(|count| count.to_string())).collect();
@@ -207,7 +207,7 @@ fn draw(pipelines: &[Pipeline], done: &AtomicBool) {
         if now != records {
             (records, changed) = (now, Some(Instant::now()));
         }
-        // Only containers have a name here; what came later is of another source.
+        // Only containers have a name here; a later record came from another source.
         let named =
             FOLLOW.last_read().filter(|(_, at)| changed.is_none_or(|changed| changed < *at + DRAW * 2));
         let last = named.map(|(name, at)| (Some(name), at)).or(changed.map(|at| (None, at)));
@@ -228,7 +228,7 @@ fn draw(pipelines: &[Pipeline], done: &AtomicBool) {
     }
 }
 
-/// What the status line says.
+/// Builds the text of the status line.
 fn line(followed: u64, events: &[SinkEvents], last: Option<(Option<String>, Duration)>) -> String {
     let mut parts = Vec::new();
     if followed > 0 {
@@ -245,7 +245,7 @@ fn line(followed: u64, events: &[SinkEvents], last: Option<(Option<String>, Dura
     clean(parts.join(" · ").as_bytes(), true).replace('\n', " ")
 }
 
-/// The beginning of a text that fits into so many columns.
+/// Truncates text to a display width of `columns`.
 fn fitting(text: &str, columns: usize) -> &str {
     let mut width = 0;
     for (at, letter) in text.char_indices() {
@@ -279,11 +279,11 @@ mod tests {
         vec![SinkEvents::new("out".to_owned(), &counters, false)]
     }
 
-    /// The minutes of a day, or the first seconds of one, in which lines are written.
+    /// Simulates a run and returns the times at which lines are logged.
     fn written(count: impl Fn(u64) -> u64, minutes: u64) -> Vec<u64> {
         let (mut pace, mut elapsed, mut lines) = (LogInterval::default(), Duration::ZERO, Vec::new());
         while elapsed.as_secs() < minutes * 60 {
-            // A wait ends a little late.
+            // Timers fire slightly late.
             elapsed += LogInterval::wait(elapsed) + Duration::from_millis(3);
             if pace.is_due(elapsed, &events(count(elapsed.as_secs()))) {
                 lines.push(elapsed.as_secs());
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn the_line_fits_and_steers_no_terminal() {
+    fn status_line_fits_and_has_no_control_characters() {
         let last = Some((Some("a\x1b[2J\r\n\u{202e}b".to_owned()), Duration::from_secs(125)));
         let text = line(2, &events(10), last);
         assert_eq!(

@@ -1,13 +1,13 @@
-//! A text that is shown again and again in the same place.
+//! Redraws text in place.
 //!
-//! * On a terminal each line is written over the one before it and cleared to its end: nothing flickers.
-//! * The last state stays when the command ends. Elsewhere one text follows another.
+//! * On a terminal, each line overwrites the previous one and clears the remainder, which avoids flicker.
+//! * The last frame stays visible after exit. Without a terminal, frames are appended.
 
 use std::io::Write;
 
 use terminal_size::{Height, terminal_size};
 
-/// Where the text is shown.
+/// A display on standard output that is updated in place.
 pub(super) struct LiveScreen {
     terminal: bool,
     begun: bool,
@@ -18,12 +18,12 @@ impl LiveScreen {
         LiveScreen { terminal, begun: false }
     }
 
-    /// Whether not all of a text can be seen, with a line more.
+    /// Whether `text` plus one more line exceeds the terminal height.
     pub(super) fn cuts(&self, text: &str) -> bool {
         self.terminal && height().is_some_and(|height| text.lines().count() + 1 > room(height))
     }
 
-    /// Shows the next state.
+    /// Draws the next frame.
     pub(super) fn show(&mut self, text: &str) -> std::io::Result<()> {
         let mut out = std::io::stdout().lock();
         if !self.terminal {
@@ -40,7 +40,7 @@ impl LiveScreen {
 impl Drop for LiveScreen {
     fn drop(&mut self) {
         if self.terminal && self.begun {
-            // The cursor and long lines come back; a terminal that is gone needs neither.
+            // Restore the cursor and line wrapping. An error means that the terminal is closed.
             drop(std::io::stdout().lock().write_all(b"\x1b[?7h\x1b[?25h"));
         }
     }
@@ -50,18 +50,18 @@ fn height() -> Option<usize> {
     terminal_size().map(|(_, Height(height))| usize::from(height))
 }
 
-/// Lines that can be shown: the last one stays free, as the cursor stands there.
+/// Returns the number of usable lines; the last is reserved for the cursor.
 fn room(height: usize) -> usize {
     height.saturating_sub(1).max(2)
 }
 
-/// What to write for one state: the cursor goes home, and nothing scrolls.
+/// Builds one frame, which starts at the home position and never scrolls.
 fn frame(text: &str, height: Option<usize>, first: bool) -> String {
-    // The cursor is hidden, or it would be seen running over the screen; lines do not wrap, or they could not be counted.
+    // Hide the cursor so that it does not flicker, and disable wrapping so that lines can be counted.
     let mut out = String::from(if first { "\x1b[?25l\x1b[?7l\x1b[2J\x1b[H" } else { "\x1b[H" });
     let lines: Vec<&str> = text.lines().collect();
     let room = height.map_or(lines.len(), room);
-    // One line says how many are missing, and the last ones are always there: all in numbers, and of when that is.
+    // One line counts the omitted lines. The last lines (summary and update time) are always shown.
     let last = if room > 3 { 2 } else { 1 };
     let shown = if lines.len() <= room { lines.len() } else { room - 1 - last };
     for line in &lines[..shown] {
@@ -81,13 +81,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_are_written_over_each_other() {
+    fn lines_are_overwritten_in_place() {
         assert_eq!(frame("a\nb\n", None, true), "\x1b[?25l\x1b[?7l\x1b[2J\x1b[Ha\x1b[K\nb\x1b[K\n\x1b[J");
         assert_eq!(frame("a\n", Some(24), false), "\x1b[Ha\x1b[K\n\x1b[J");
     }
 
     #[test]
-    fn what_does_not_fit_is_counted_and_the_last_lines_stay() {
+    fn overflow_is_counted_and_last_lines_are_kept() {
         let text = frame("1\n2\n3\n4\nsum\nlast\n", Some(5), false);
         assert_eq!(text, "\x1b[H1\x1b[K\n… 3 more lines\x1b[K\nsum\x1b[K\nlast\x1b[K\n\x1b[J");
         assert_eq!(frame("1\n2\n3\n4\n", Some(5), false).matches('\n').count(), 4);
