@@ -1,8 +1,8 @@
-//! Where a path leads, also where nothing is yet: two spellings of one file are one location.
+//! Canonicalises paths that may not exist yet, so that two paths to one file compare equal.
 
 use std::path::{Component, Path, PathBuf};
 
-/// The path without `..` and, as far as it is there, without links.
+/// The absolute path without `..`, with symlinks resolved in its existing prefix.
 pub fn location(path: &Path) -> PathBuf {
     let full = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     for there in full.ancestors() {
@@ -23,7 +23,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spellings_of_one_file_are_one_location() {
+    fn equivalent_paths_resolve_to_the_same_path() {
         let folder = tempfile::tempdir().unwrap();
         let real = folder.path().canonicalize().unwrap();
         std::fs::create_dir(real.join("a")).unwrap();

@@ -1,32 +1,32 @@
-//! What is wrong with a pipeline file: every finding has a place, and all are collected.
+//! Collects all errors and warnings for a pipeline file, each with its location.
 
 use std::ops::Range;
 
-/// How bad a finding is.
+/// The severity of a finding.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Severity {
     /// The pipeline cannot run.
     Error,
-    /// It can, but it will not do what was meant.
+    /// The pipeline can run, but not as intended.
     Warning,
 }
 
 /// One finding.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Finding {
-    /// How bad.
+    /// Error or warning.
     pub severity: Severity,
-    /// What is wrong, lower case, no full stop.
+    /// The problem, in lower case and without a full stop.
     pub message: String,
     /// Bytes of the file to underline.
     pub range: Range<usize>,
-    /// What stands under the line.
+    /// Text shown at the underline.
     pub label: String,
-    /// What to write instead.
+    /// Suggested fix.
     pub help: Option<String>,
 }
 
-/// The findings so far. Checks report here and go on.
+/// The findings so far. Checks report here and continue.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Diags {
     /// In the order they were found.
@@ -74,7 +74,7 @@ impl Diags {
     }
 }
 
-/// What a regular expression's compiler says, in one line.
+/// A one-line message and optional help for a regex compile error.
 pub fn regex_error(error: &regex::Error) -> (String, Option<String>) {
     match error {
         regex::Error::CompiledTooBig(_) => {
@@ -83,7 +83,7 @@ pub fn regex_error(error: &regex::Error) -> (String, Option<String>) {
         other => {
             let text = other.to_string();
             let last = text.lines().last().unwrap_or("").trim_start_matches("error: ").to_owned();
-            let help = text.contains("look-around").then(|| "write it without, or use exclude:".to_owned());
+            let help = text.contains("look-around").then(|| "remove the look-around, or use exclude:".to_owned());
             (format!("not a regular expression: {last}"), help)
         }
     }

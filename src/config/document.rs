@@ -1,10 +1,9 @@
-//! A YAML (or JSON) document as a tree with spans. The only file that names the YAML crate.
+//! A YAML (or JSON) document as a tree with spans. The only file that uses the YAML crate.
 //!
-//! * Every node, key and byte of decoded text knows its place, so that a mistake inside a quoted, folded or literal
-//!   text is underlined where it was written.
-//! * What would make a file mean something else than it seems (anchors, tags, a second document, a key twice) is
-//!   reported, never guessed.
-//! * Depth is limited to [`DEPTH`]: trees are walked by recursion.
+//! * Every node, key and decoded byte has a location, so errors inside quoted, folded or literal scalars are underlined
+//!   exactly.
+//! * Features that can obscure a file's meaning are errors: anchors, tags, multiple documents and duplicate keys.
+//! * Depth is limited to [`DEPTH`], because trees are walked recursively.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -14,34 +13,34 @@ use saphyr_parser::{Event, Parser, ScalarStyle};
 use super::Diags;
 use super::source_map::{self, Style};
 
-/// Deepest nesting of lists and maps; no pipeline needs a tenth of it.
+/// Maximum nesting of lists and maps; over ten times what a pipeline needs.
 pub const DEPTH: usize = 64;
 
-/// A value with its place.
+/// A value with its location.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Node {
-    /// What it is.
+    /// The value.
     pub value: NodeValue,
     /// Its bytes in the file.
     pub range: Range<usize>,
 }
 
-/// What a [`Node`] is.
+/// The value of a [`Node`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum NodeValue {
     /// `null`, `~` or nothing.
     Null,
     /// true or false.
     Bool(bool),
-    /// A whole number.
+    /// An integer.
     Int(i64),
-    /// A number.
+    /// A floating-point number.
     Float(f64),
     /// Text. `offsets[i]` is the file offset of decoded byte `i`, one more for the end.
     Text {
         /// The decoded text.
         text: String,
-        /// Where each byte of it stands in the file.
+        /// File offset of each decoded byte.
         offsets: Vec<usize>,
     },
     /// A list.
@@ -59,7 +58,7 @@ impl Node {
         }
     }
 
-    /// The same without places.
+    /// Converts to JSON, dropping the locations.
     pub fn to_json(&self) -> serde_json::Value {
         use serde_json::Value;
         match &self.value {
@@ -75,7 +74,7 @@ impl Node {
         }
     }
 
-    /// What it is, for messages.
+    /// The value's type, for messages.
     pub fn describe(&self) -> &'static str {
         match &self.value {
             NodeValue::Null => "nothing",
@@ -89,9 +88,9 @@ impl Node {
     }
 }
 
-/// Reads a document. Places are offsets in `text` plus `base`.
+/// Parses a document. Locations are offsets in `text` plus `base`.
 ///
-/// `None`: it is no YAML, or empty, or holds what is refused; `diags` says where.
+/// Returns `None` and reports to `diags` if the text is invalid, empty or uses unsupported features.
 pub fn parse(text: &str, base: usize, diags: &mut Diags) -> Option<Node> {
     let places = OffsetMap::new(text, base);
     let mut builder = TreeBuilder { text, places, open: Vec::new(), root: None, diags, documents: 0 };
@@ -117,15 +116,15 @@ pub fn parse(text: &str, base: usize, diags: &mut Diags) -> Option<Node> {
             base..base,
             "the file is empty",
             "nothing here",
-            Some("a pipeline has at least `sources:` and `sinks:`".into()),
+            Some("a pipeline needs at least `sources:` and `sinks:`".into()),
         );
     }
     root
 }
 
-/// From the YAML crate's character offsets to bytes of all files.
+/// Maps the YAML crate's character offsets to global byte offsets.
 struct OffsetMap {
-    /// Byte offset of each character, where they differ.
+    /// Byte offset of each character; `None` for ASCII text.
     bytes: Option<Vec<usize>>,
     len: usize,
     base: usize,
@@ -172,7 +171,7 @@ struct TreeBuilder<'a> {
 }
 
 impl TreeBuilder<'_> {
-    /// Takes one event; false ends the reading.
+    /// Handles one parser event. Returns false to stop parsing.
     fn take(&mut self, event: Event<'_>, range: Range<usize>) -> bool {
         match event {
             Event::Nothing | Event::StreamStart | Event::StreamEnd | Event::DocumentEnd => {}
@@ -181,9 +180,9 @@ impl TreeBuilder<'_> {
                 if self.documents > 1 {
                     self.diags.error(
                         range,
-                        "a pipeline file holds one document",
+                        "a pipeline file must contain only one document",
                         "a second one begins here",
-                        Some("put it into a file of its own".into()),
+                        Some("move it to a separate file".into()),
                     );
                     return false;
                 }
@@ -191,7 +190,7 @@ impl TreeBuilder<'_> {
             Event::Alias(_) => {
                 self.diags.error(
                     range.clone(),
-                    "aliases are not read",
+                    "aliases are not supported",
                     "an alias",
                     Some("write the value out".into()),
                 );
@@ -224,7 +223,7 @@ impl TreeBuilder<'_> {
         if anchor != 0 {
             self.diags.error(
                 range.clone(),
-                "anchors are not read",
+                "anchors are not supported",
                 "an anchor",
                 Some("write the value out where it is needed".into()),
             );
@@ -232,9 +231,9 @@ impl TreeBuilder<'_> {
         if tag {
             self.diags.error(
                 range.clone(),
-                "tags are not read",
+                "tags are not supported",
                 "a tag",
-                Some("leave it out; quote a value that is to be text".into()),
+                Some("remove the tag; quote a value to make it text".into()),
             );
         }
     }
@@ -274,7 +273,7 @@ impl TreeBuilder<'_> {
         self.add(Node { value, range });
     }
 
-    /// Puts a finished node where it belongs: a key, a value, an item or the root.
+    /// Attaches a finished node as a key, value, list item or the root.
     fn add(&mut self, node: Node) {
         let Some(open) = self.open.last_mut() else {
             self.root = Some(node);
@@ -285,7 +284,7 @@ impl TreeBuilder<'_> {
             OpenKind::Map { entries, key, seen } => match key.take() {
                 Some((text, range)) => entries.push((text, range, node)),
                 None => {
-                    // A key stands as it is written: `1:` is the key "1".
+                    // Keys are taken verbatim: `1:` is the key "1".
                     let text = match node.value {
                         NodeValue::Text { text, .. } => text,
                         _ => {
@@ -299,7 +298,7 @@ impl TreeBuilder<'_> {
                     } else if text == "<<" {
                         self.diags.error(
                             node.range.clone(),
-                            "merge keys are not read",
+                            "merge keys are not supported",
                             "a merge key",
                             Some("write the values out".into()),
                         );
@@ -307,9 +306,9 @@ impl TreeBuilder<'_> {
                         let line = self.text[..*first].bytes().filter(|b| *b == b'\n').count() + 1;
                         self.diags.error(
                             node.range.clone(),
-                            format!("the key `{text}` stands twice"),
+                            format!("duplicate key `{text}`"),
                             "again here",
-                            Some(format!("it is first on line {line}; keep one of them")),
+                            Some(format!("first defined on line {line}; keep one of them")),
                         );
                     }
                     seen.entry(text.clone()).or_insert(node.range.start - self.places.base);
@@ -351,9 +350,9 @@ impl TreeBuilder<'_> {
         let (message, help) = if info.contains("recursion") {
             ("too deeply nested", "flatten it")
         } else if indent.contains('\t') {
-            ("a tab in the indentation", "indent with blanks")
+            ("a tab in the indentation", "indent with spaces")
         } else if info.contains("quoted scalar") && info.contains("escape") {
-            ("an escape that YAML does not know", "write \\\\ for a backslash, or use single quotes")
+            ("invalid YAML escape", "write \\\\ for a backslash, or use single quotes")
         } else if info.contains("quoted scalar") {
             ("a quote is not closed", "close it")
         } else if info.contains("unexpected character") {
@@ -363,20 +362,20 @@ impl TreeBuilder<'_> {
         } else if in_flow {
             ("`,` `[` `]` `{` `}` end an unquoted value here", "quote it")
         } else if info.contains("mapping values") {
-            ("a `:` that cannot stand here", "quote a value that holds `: `, and check the indentation")
+            ("unexpected `:`", "quote a value that contains `: `, and check the indentation")
         } else if info.contains("unknown anchor") {
-            ("aliases are not read", "write the value out; quote a value that begins with `*`")
+            ("aliases are not supported", "write the value out; quote a value that begins with `*`")
         } else {
-            ("this is no YAML", "check the indentation and the quotes")
+            ("invalid YAML", "check the indentation and the quotes")
         };
         let width = rest.chars().next().filter(|c| *c != '\n').map_or(0, char::len_utf8);
-        // What the YAML crate says is shown only where we have no words of our own.
-        let label = if message == "this is no YAML" { info } else { "here" };
+        // Show the YAML crate's message only if there is no more specific one.
+        let label = if message == "invalid YAML" { info } else { "here" };
         self.diags.error(at..at + width, message, label, Some(help.into()));
     }
 }
 
-/// What an unquoted scalar is in YAML's core schema; text is `None`.
+/// Resolves an unquoted scalar by YAML's core schema; `None` if it is a string.
 pub fn resolve_plain(text: &str) -> Option<NodeValue> {
     match text {
         "null" | "Null" | "NULL" | "~" => return Some(NodeValue::Null),

@@ -1,10 +1,10 @@
-//! `${VAR}`, `${VAR:-default}` and `${file:/path}` in text values.
+//! Expands `${VAR}`, `${VAR:-default}` and `${file:/path}` in text values.
 //!
-//! * Replaced after the document is read, so a value can never change the document's shape.
-//! * Every replaced byte points at its `${…}`, every other byte keeps its place.
-//! * What was put in is remembered only to be masked: it appears in no message and no output of `check`.
+//! * Expansion runs after parsing, so a value cannot change the document's structure.
+//! * Substituted bytes map to their `${…}`; other bytes keep their location.
+//! * Substituted values are recorded only to mask them in messages and in the output of `check`.
 //! * A value is literal text in every setting: [`variables`] records its bytes, and in a URL it is percent-encoded.
-//! * `$${` stands for `${`.
+//! * `$${` is an escaped `${`.
 
 use std::io::Read;
 use std::ops::Range;
@@ -19,16 +19,16 @@ mod address;
 /// Largest file that `${file:…}` reads.
 const LARGEST_FILE: u64 = 1 << 20;
 
-/// Shortest value that is masked inside longer text: shorter ones are in every sentence.
+/// Shortest value that is masked inside longer text. Shorter ones would match everywhere.
 const SHORTEST_MASKED: usize = 3;
 
-/// Key of the settings in which a value is never a template, because it is a credential.
+/// Values under this key are credentials and are never treated as templates.
 const HEADERS: &str = "headers";
 
-/// Words in the names of variables that contain secrets; secret files are all `${file:…}`.
+/// Substrings of variable names that indicate a secret. Every `${file:…}` counts as one.
 const SECRET_NAMES: [&str; 8] = ["AUTH", "CREDENTIAL", "KEY", "PASS", "PWD", "SECRET", "TOKEN", "FILE:"];
 
-/// The values that were put in, with what stands in the file for each.
+/// The substituted values, each with its `${…}` reference.
 #[derive(Clone, Default)]
 pub struct Secrets {
     values: Vec<(String, String)>,
@@ -42,12 +42,12 @@ impl std::fmt::Debug for Secrets {
 }
 
 impl Secrets {
-    /// Whether the value at this place was wholly put in, as in `port: ${PORT}`.
+    /// Whether the value at this location is a single reference, as in `port: ${PORT}`.
     pub fn is_expanded(&self, range: &Range<usize>) -> bool {
         self.places.contains(range)
     }
 
-    /// The text with every value that was put in replaced by what stands for it in the file.
+    /// Replaces every substituted value in `text` with its `${…}` reference.
     pub fn mask(&self, text: &str) -> String {
         let mut masked = text.to_owned();
         for (value, written) in &self.values {
@@ -62,7 +62,7 @@ impl Secrets {
         self.mask_quoted(&masked)
     }
 
-    /// Masks quoted words that are a part of a value: messages quote what they complain of.
+    /// Masks quoted substrings of a value, because error messages quote the offending part.
     fn mask_quoted(&self, text: &str) -> String {
         if self.values.is_empty() {
             return text.to_owned();
@@ -89,10 +89,10 @@ impl Secrets {
     }
 }
 
-/// Where variables come from.
+/// Looks up a variable by name.
 pub type VariableLookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// Replaces in every text value of a tree.
+/// Expands the references in every text value of a tree.
 pub fn expand(
     node: &mut Node,
     folder: &Path,
@@ -105,12 +105,12 @@ pub fn expand(
     variables::remember(expander.texts);
 }
 
-/// A piece of a text: written in the file, or the replacement of a `${…}`.
+/// A segment of a text: literal, or the expansion of a `${…}`.
 struct TextPiece {
     text: String,
     /// File offset of each byte.
     offsets: Vec<usize>,
-    /// The `${…}` that was replaced by a value. Defaults are text of the file and have none.
+    /// The `${…}` that this value replaced. `None` for literal text, including defaults.
     variable: Option<String>,
 }
 
@@ -154,7 +154,7 @@ impl Expander<'_> {
         }
     }
 
-    /// The values among the pieces of a text.
+    /// The byte ranges of the substituted values.
     fn parts(&self, pieces: &[TextPiece], is_secret: bool) -> SettingValues {
         let (mut parts, mut at) = (Vec::new(), 0);
         for piece in pieces {
@@ -176,7 +176,7 @@ impl Expander<'_> {
                 self.secrets.values.push((text.clone(), written.clone()));
             }
         }
-        // Longer values first, so that one that holds another is hidden whole.
+        // Longest first, so that a value that contains another is fully masked.
         self.secrets.values.sort_by_key(|(value, _)| std::cmp::Reverse(value.len()));
     }
 
@@ -191,7 +191,7 @@ impl Expander<'_> {
         while let Some(found) = text[at..].find("${") {
             let start = at + found;
             if text[..start].ends_with('$') && start > at {
-                // `$${`: one dollar goes, nothing is replaced.
+                // `$${` is an escape: drop one `$` and do not expand.
                 pieces.push(own(at..start - 1));
                 pieces.push(own(start..start + 2));
                 at = start + 2;
@@ -243,10 +243,10 @@ fn closing(text: &str, start: usize) -> Option<usize> {
     Some(pair.map_or(first, |(at, _)| start + at + 1))
 }
 
-/// What is wrong, where, and what to do.
+/// Message, label and help.
 type ExpansionError = (String, String, String);
 
-/// A value, and whether somebody has given it; if not, it is the default.
+/// Resolves a reference. The flag is false if the default was used.
 fn value_of(
     inside: &str,
     folder: &Path,
@@ -257,7 +257,7 @@ fn value_of(
             (
                 format!("cannot read {path}: {error}"),
                 "read from here".into(),
-                "check the path and its rights".into(),
+                "check the path and its permissions".into(),
             )
         });
     }
@@ -270,7 +270,7 @@ fn value_of(
         && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_');
     if !fits {
         return Err((
-            format!("`{name}` is no name of a variable"),
+            format!("`{name}` is not a valid variable name"),
             "here".into(),
             "write ${VAR}, ${VAR:-default} or ${file:/path}; for a plain `${` write $${".into(),
         ));
@@ -287,7 +287,7 @@ fn value_of(
     }
 }
 
-/// A file's text without the line end that editors add.
+/// Reads a file and strips one trailing newline.
 fn read_secret(path: &Path) -> Result<String, String> {
     let file = std::fs::File::open(path).map_err(|e| e.to_string())?;
     let mut text = String::new();
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_are_replaced_and_places_survive() {
+    fn expands_variables_and_keeps_locations() {
         let text = "a: x ${USER} y\nb: '${NONE:-dflt}'\nc: ${EMPTY:-e}\nd: $${USER}\ne: plain";
         let (node, _, diags) = run(text);
         assert_eq!(diags.findings, []);
@@ -338,7 +338,7 @@ mod tests {
         assert_eq!(&text[offsets[7]..offsets[8]], "y");
     }
 
-    /// What a setting is with the value of `V`, and which bytes of it are text whatever they are.
+    /// Expands a setting with `V` set to `value`. Returns the text and its literal ranges.
     fn with_value(text: &str, value: &str) -> (String, SettingValues) {
         let mut diags = Diags::default();
         let mut node = document::parse(text, 0, &mut diags).unwrap();
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_escaped_in_addresses_only() {
+    fn values_are_escaped_only_in_urls() {
         for (text, value, expanded) in [
             ("url: 'https://me:${V}@h:9200/'", "p/w#{1}", "https://me:p%2Fw%23%7B1%7D@h:9200/"),
             ("url: 'https://h/in/{team}?key=${V}'", "a&b c", "https://h/in/{team}?key=a%26b%20c"),
@@ -387,17 +387,17 @@ mod tests {
     }
 
     #[test]
-    fn a_setting_may_be_one_variable_as_often_as_it_likes() {
+    fn whole_setting_variable_can_be_used_repeatedly() {
         let (node, secrets, _) = run("a: ${USER}\nb: ${USER}\nc: ${NONE:-2}\nd: x${USER}");
         let is_expanded = |key| secrets.is_expanded(&node.get(key).unwrap().range);
         assert_eq!(["a", "b", "c", "d"].map(is_expanded), [true, true, true, false]);
     }
 
     #[test]
-    fn what_cannot_be_replaced_is_reported_in_place() {
+    fn expansion_errors_have_locations() {
         for (text, message) in [
             ("a: ${NONE}", "the variable NONE is not set"),
-            ("a: ${1x}", "`1x` is no name of a variable"),
+            ("a: ${1x}", "`1x` is not a valid variable name"),
             ("a: ${USER", "`${` is not closed"),
             ("a: ${file:/none/such}", "cannot read /none/such: No such file or directory (os error 2)"),
         ] {
@@ -417,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_gives_its_text_without_the_last_line_end() {
+    fn file_reference_strips_the_trailing_newline() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("s"), "top secret\n").unwrap();
         let mut diags = Diags::default();

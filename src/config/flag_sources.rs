@@ -1,7 +1,7 @@
-//! What was typed behind flags, for a pipeline that is made of it: a mistake is shown in the text that a person wrote.
+//! Source locations for a pipeline built from command-line flags, so that errors point at what the user typed.
 //!
-//! * Each flag is a file of its own in reports. What no flag says has no text there.
-//! * Of what may be secret only a name is shown. The shell may have inserted it from a variable, so its braces are text unless
+//! * Reports treat each flag as a separate file. Settings that come from no flag have no source text.
+//! * A possibly secret value is shown by name only. It may come from a shell variable, so its braces are literal unless
 //!   they name a field.
 
 use std::collections::HashMap;
@@ -15,18 +15,18 @@ use super::secret_masking;
 use super::source_files::SourceFiles;
 use super::variables::{self, SettingTexts, SettingValues, is_template};
 
-/// Texts of a pipeline with the flags that they come from.
+/// Maps a pipeline's text values to the flags they come from.
 #[derive(Clone, Debug)]
 pub struct FlagSources {
     files: SourceFiles,
-    /// A text as the pipeline has it, and where each byte of it was typed; one more for the end.
+    /// Each text value with the source offset of every byte, plus one for the end.
     texts: Vec<(String, Vec<usize>)>,
     /// Texts that may be secret, each a single value.
     secret: HashMap<String, SettingValues>,
 }
 
-/// A condition that a flag makes: the flag, what was typed behind it, and the expression. The typed text stands in that
-/// as it is, in parentheses, or in other words.
+/// A filter condition from a flag: the flag, its argument and the expression. The expression is either the argument in
+/// parentheses or derived from it.
 pub type Condition<'a> = (&'static str, &'a str, String);
 
 impl Default for FlagSources {
@@ -38,13 +38,13 @@ impl Default for FlagSources {
 }
 
 impl FlagSources {
-    /// Adds what was typed behind a flag.
+    /// Adds a flag's argument.
     pub fn add(&mut self, flag: &str, text: &str) {
         let place = self.place(flag, text);
         self.texts.push((text.to_owned(), (place.start..=place.end).collect()));
     }
 
-    /// Adds what was typed behind a flag and may be secret; `name` is shown for it.
+    /// Adds a possibly secret argument; reports show `name` instead.
     pub fn add_hidden(&mut self, flag: &str, text: &str, name: &str) {
         let place = self.place(flag, name);
         self.texts.push((text.to_owned(), ends(&place, text)));
@@ -53,7 +53,7 @@ impl FlagSources {
         self.secret.insert(text.to_owned(), SettingValues { parts, is_template: is_template(text) });
     }
 
-    /// Adds conditions, and gives the expression that holds where all of them do.
+    /// Adds conditions and returns their conjunction.
     pub fn add_all(&mut self, conditions: &[Condition<'_>]) -> String {
         let (mut whole, mut offsets) = (String::new(), vec![0]);
         for (flag, typed, text) in conditions {
@@ -77,7 +77,7 @@ impl FlagSources {
         whole
     }
 
-    /// Where a flag's text stands: what is used twice is one place, so that a mistake in it is one.
+    /// The location of a flag's argument. Repeated uses share one location, so an error is reported once.
     fn place(&mut self, flag: &str, text: &str) -> Range<usize> {
         let known = self.files.all().iter().position(|file| file.name == flag && file.text == text);
         let file = known.unwrap_or_else(|| self.files.add(flag, Path::new(""), text.to_owned()));
@@ -90,7 +90,7 @@ impl FlagSources {
         self.files
     }
 
-    /// A value as a tree whose places lead to the flags.
+    /// Converts a value to a tree whose locations point at the flags.
     pub fn to_tree(&self, value: &Value) -> Node {
         let (tree, mut texts) = (self.node(value), SettingTexts::new());
         self.add_secret(&tree, &mut texts);
@@ -135,7 +135,7 @@ impl FlagSources {
     }
 }
 
-/// Places of the bytes of a text that stands for something else: all at its start, the end at its end.
+/// Offsets for derived text: every byte maps to the start of `range`, and the end to its end.
 fn ends(place: &Range<usize>, text: &str) -> Vec<usize> {
     let mut offsets = vec![place.start; text.len()];
     offsets.push(place.end);
@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_part_of_an_expression_leads_to_its_flag() {
+    fn expression_parts_map_to_their_flags() {
         let mut typed = FlagSources::default();
         let expression = typed.add_all(&[
             ("--level", "warning", "level >= WARN".to_owned()),
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_be_secret_is_in_no_file() {
+    fn secret_arguments_are_not_in_source_files() {
         let mut typed = FlagSources::default();
         typed.add_hidden("--header", "Bearer hunter2", "Authorization");
         let tree = typed.to_tree(&serde_json::json!({ "headers": { "Authorization": "Bearer hunter2" } }));

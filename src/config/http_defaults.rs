@@ -1,7 +1,7 @@
-//! What every HTTP client of ours does alike, and how people are told of addresses, errors and answers.
+//! Defaults for all HTTP clients, and safe display of URLs, errors and responses.
 //!
-//! * A redirect is not followed: what is sent goes where somebody said, or nowhere.
-//! * Nothing that is secret is shown: neither credentials nor what stands behind the `?` of an address.
+//! * Redirects are not followed, so data goes only to the configured URL.
+//! * Credentials and query strings are never shown.
 
 use std::error::Error;
 
@@ -9,10 +9,10 @@ use reqwest::{ClientBuilder, Url};
 
 use super::secret_masking;
 
-/// Bytes of an answer that are shown.
+/// Maximum bytes of a response body to show.
 const SHOWN: usize = 500;
 
-/// The beginning of a client: it says who it is, follows nothing, and tries nothing twice.
+/// A client builder with mcpp's user agent, no redirects and no retries.
 pub fn client() -> ClientBuilder {
     reqwest::Client::builder()
         .user_agent(concat!("mcpp/", env!("CARGO_PKG_VERSION")))
@@ -20,21 +20,21 @@ pub fn client() -> ClientBuilder {
         .retry(reqwest::retry::never())
 }
 
-/// An address without credentials and without its query, which may hold some.
+/// The URL without credentials and without its query, which may contain some.
 pub fn without_secrets(url: &Url) -> Url {
     let mut url = url.clone();
     url.set_query(None);
     url.set_fragment(None);
-    // Both fail only where there can be none.
+    // These fail only for URLs that cannot have credentials.
     let _ = url.set_username("");
     let _ = url.set_password(None);
     url
 }
 
-/// The same for people, who write no `/` at the end.
+/// The URL for display, without secrets or a trailing `/`.
 pub fn shown(url: &Url) -> String {
     let mut url = without_secrets(url);
-    // Some services take a token there.
+    // Some services take a token in the path.
     let path = secret_masking::mask(url.path());
     if path != url.path() {
         url.set_path(&path);
@@ -42,7 +42,7 @@ pub fn shown(url: &Url) -> String {
     url.as_str().trim_end_matches('/').to_owned()
 }
 
-/// The last cause: those around it only say that a request failed.
+/// The root cause. The outer errors only state that a request failed.
 pub fn innermost<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
     let mut last = error;
     while let Some(cause) = last.source() {
@@ -51,9 +51,9 @@ pub fn innermost<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'stat
     last
 }
 
-/// The beginning of a text, on one line, without what a terminal would act on.
+/// The start of a response body on one line, without secrets or control characters.
 pub fn said(body: &[u8]) -> String {
-    // Hidden before it is cut: of half a secret nobody knows what it is.
+    // Mask before truncating, because a partial secret would not be recognised.
     let text = String::from_utf8_lossy(&body[..body.len().min(8 * SHOWN)]);
     let line: String = text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
     let mut line = secret_masking::mask(line.trim().trim_end_matches('\u{fffd}'));

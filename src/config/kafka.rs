@@ -1,4 +1,4 @@
-//! How a Kafka cluster is reached: settings that source and sink share, as options of Kafka's library.
+//! Kafka connection settings shared by the source and the sink, and their librdkafka options.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
 
-/// Text that no message shows.
+/// A secret, never shown in messages.
 #[derive(Clone, Deserialize, JsonSchema)]
 #[schemars(inline)]
 pub struct MaskedText(pub String);
@@ -18,13 +18,13 @@ impl fmt::Debug for MaskedText {
     }
 }
 
-/// TLS towards the brokers.
+/// TLS for broker connections.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(untagged)]
 pub enum TlsChoice {
-    /// `true`: TLS with the machine's trusted roots.
+    /// `true` enables TLS with the system's trusted roots.
     Given(bool),
-    /// With these settings.
+    /// TLS with custom settings.
     Settings(KafkaTls),
 }
 
@@ -32,42 +32,42 @@ pub enum TlsChoice {
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct KafkaTls {
-    /// Authorities that sign the brokers' certificates, instead of the machine's trusted roots.
+    /// CA certificates for verifying the brokers, instead of the system's trusted roots.
     pub ca: Option<String>,
-    /// Our own certificate, for brokers that ask for one.
+    /// Client certificate, for brokers that require one.
     pub cert: Option<String>,
-    /// The key of `cert`.
+    /// Private key for `cert`.
     pub key: Option<String>,
-    /// What the key is encrypted with.
+    /// Password of the private key.
     pub key_password: Option<MaskedText>,
-    /// `false` takes any certificate from anybody: for experiments only.
+    /// Verify the brokers' certificates. `false` accepts any certificate; use it only for testing.
     #[serde(default = "yes")]
     pub verify: bool,
 }
 
-/// How we say who we are.
+/// SASL authentication.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Sasl {
-    /// How the password is shown to the broker.
+    /// The SASL mechanism.
     #[serde(default)]
     pub mechanism: Mechanism,
-    /// Name of the user.
+    /// User name.
     pub user: String,
-    /// The password: `${KAFKA_PASSWORD}` or `${file:/run/secrets/kafka}` keeps it out of the file.
+    /// Password. Use `${KAFKA_PASSWORD}` or `${file:/run/secrets/kafka}` to keep it out of the file.
     pub password: MaskedText,
 }
 
-/// Ways of SASL.
+/// SASL mechanisms.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 pub enum Mechanism {
-    /// As it is; use it with TLS only.
+    /// Sends the password in clear text; use it only with TLS.
     #[serde(rename = "plain")]
     Plain,
-    /// A proof of knowing it.
+    /// Challenge-response with SHA-256.
     #[serde(rename = "scram-sha-256")]
     ScramSha256,
-    /// A proof of knowing it, with a longer hash.
+    /// Challenge-response with SHA-512.
     #[default]
     #[serde(rename = "scram-sha-512")]
     ScramSha512,
@@ -77,24 +77,24 @@ fn yes() -> bool {
     true
 }
 
-/// A cluster as settings name it.
+/// Connection settings of a cluster.
 #[derive(Clone, Copy, Debug)]
 pub struct ClusterSettings<'a> {
-    /// Addresses to begin with, `HOST:PORT`.
+    /// Bootstrap servers, as `HOST:PORT`.
     pub brokers: &'a [String],
     /// Name of the client in the brokers' logs.
     pub client_id: &'a str,
     /// TLS.
     pub tls: Option<&'a TlsChoice>,
-    /// Who we are.
+    /// Authentication.
     pub sasl: Option<&'a Sasl>,
-    /// Options of the library that settings name themselves.
+    /// Raw librdkafka options.
     pub librdkafka: &'a BTreeMap<String, Value>,
 }
 
 impl ClusterSettings<'_> {
-    /// Options of the library; those that the settings name come last and win. `file` makes a path of one in the
-    /// settings.
+    /// The librdkafka options derived from the settings, without the raw overrides. `resolve_path` resolves a
+    /// configured path.
     pub fn options(&self, file: impl Fn(&str) -> String) -> Vec<(String, String)> {
         let mut options: Vec<(String, String)> = Vec::new();
         let mut set = |key: &str, value: &str| options.push((key.to_owned(), value.to_owned()));
@@ -141,7 +141,7 @@ impl ClusterSettings<'_> {
         options
     }
 
-    /// The options that the settings name themselves.
+    /// The raw librdkafka options. Apply them last, so that they take precedence.
     pub fn own_options(&self) -> Vec<(String, String)> {
         let text = |value: &Value| match value {
             Value::String(text) => text.clone(),
@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tls_and_names_choose_the_protocol() {
+    fn tls_and_sasl_select_the_protocol() {
         let none = BTreeMap::new();
         let settings: KafkaTls =
             serde_json::from_value(serde_json::json!({ "ca": "ca.pem", "verify": false })).unwrap();
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn own_options_are_written_as_text() {
+    fn overrides_are_converted_to_strings() {
         let own =
             [("a".to_owned(), Value::from(5)), ("b".to_owned(), true.into()), ("c".to_owned(), "x".into())];
         let librdkafka = own.into_iter().collect();

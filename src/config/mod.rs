@@ -1,4 +1,4 @@
-//! The pipeline file as written: document with spans, schema walk, units, diagnostics.
+//! Pipeline file parsing: document with spans, schema validation, units and diagnostics.
 
 pub mod canonical_path;
 pub mod diagnostic;

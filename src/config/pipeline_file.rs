@@ -1,8 +1,8 @@
-//! The shape of a pipeline file: names, kinds and their settings, walked and ready to build.
+//! The structure of a pipeline file: names, kinds and validated settings, ready to build.
 //!
 //! * One file is one pipeline.
 //! * Every entry has exactly one kind.
-//! * Keys that begin with `x-` are the user's own and not looked at.
+//! * Keys that start with `x-` are ignored and free for the user.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -16,7 +16,7 @@ use super::document::{Node, NodeValue};
 use super::validate::Validator;
 use super::{Diags, Interval, Settings, Size, suggest};
 
-/// One kind of source, stage or sink, as far as the file's shape goes.
+/// A kind of source, stage or sink, as needed for validation.
 #[derive(Clone, Copy)]
 pub struct ComponentKind {
     /// Its key.
@@ -27,51 +27,51 @@ pub struct ComponentKind {
     pub schema: fn() -> schemars::Schema,
 }
 
-/// The kinds there are.
+/// The available kinds.
 #[derive(Clone, Default)]
 pub struct ComponentKinds {
-    /// Of sources.
+    /// Source kinds.
     pub sources: Vec<ComponentKind>,
-    /// Of stages.
+    /// Stage kinds.
     pub stages: Vec<ComponentKind>,
-    /// Of sinks.
+    /// Sink kinds.
     pub sinks: Vec<ComponentKind>,
-    /// Keys that may stand beside a sink's kind, with the schema of what stands behind them.
+    /// Keys allowed next to a sink's kind, with their schemas.
     pub beside_sinks: Vec<ComponentKind>,
     /// Kinds of sources and sinks that this binary was built without.
     pub absent: Vec<&'static str>,
 }
 
-/// Where a run begins if no position is saved.
+/// Where to start if no position is saved.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum StartPosition {
-    /// With the oldest line there is.
+    /// Start at the oldest available line.
     #[default]
     Oldest,
-    /// With what comes from now on.
+    /// Read only new lines.
     Now,
 }
 
-/// Settings of the run, at the top of the file beside `sources`, `stages` and `sinks`.
+/// Top-level settings, next to `sources`, `stages` and `sinks`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct RunOptions {
-    /// Name of the pipeline, which its saved positions belong to. Default: the file's name without its ending.
+    /// Name of the pipeline, under which its positions are saved. Default: the file name without its extension.
     pub name: Option<String>,
-    /// Where to begin if no position is saved: `oldest` (default) reads what there is, `now` only what comes.
+    /// Where to start if no position is saved: `oldest` (default) reads existing lines, `now` only new ones.
     pub start: Option<StartPosition>,
-    /// Bytes of lines that may be on their way between source and sink. Default: 32MiB.
+    /// Maximum bytes of log lines in flight between sources and sinks. Default: 32MiB.
     pub memory: Option<Size>,
     /// Threads that parse and filter. Default: one per core. With 1, files are read on the same thread, which takes the least CPU time.
     #[schemars(range(min = 1, max = 1024))]
     pub lanes: Option<usize>,
-    /// How long a stop may take to finish what is on its way. Default: 20s.
+    /// Time allowed at shutdown to deliver events in flight. Default: 20s.
     pub shutdown: Option<Interval>,
-    /// How long a running mcpp keeps what it notes every minute of the containers of its sources `docker`, which
-    /// `mcpp metrics --duration` shows. Default: 7d, and 64MiB at most; with `0s` it notes nothing.
+    /// How long to keep the per-minute container samples of `docker` sources, shown by `mcpp metrics --duration`.
+    /// Default: 7d, limited to 64MiB. `0s` disables sampling.
     pub trends: Option<Interval>,
-    /// Where a running mcpp answers `/healthz`, `/readyz` and `/metrics`. Without it, nowhere.
+    /// HTTP endpoint that serves `/healthz`, `/readyz` and `/metrics`. Disabled by default.
     pub api: Option<ApiSettings>,
 }
 
@@ -79,8 +79,8 @@ pub struct RunOptions {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ApiSettings {
-    /// Address and port, such as `127.0.0.1:9600`; `0.0.0.0:9600` for every interface. Nothing secret is shown, and
-    /// nobody is asked who they are.
+    /// Address and port, such as `127.0.0.1:9600`, or `0.0.0.0:9600` for all interfaces. The endpoint has no
+    /// authentication and exposes no secrets.
     pub listen: String,
 }
 
@@ -91,17 +91,17 @@ pub struct Component {
     pub name: String,
     /// Index of its kind in the list of kinds.
     pub kind: usize,
-    /// Place of the kind's key.
+    /// Location of the kind's key.
     pub place: Range<usize>,
-    /// What stands behind it, walked.
+    /// The settings, after validation.
     pub settings: Node,
-    /// Where relative paths start from.
+    /// Base directory for relative paths.
     pub folder: PathBuf,
-    /// Whether its settings have no mistake, so that it can be built.
+    /// Whether the settings are valid, so that it can be built.
     pub good: bool,
-    /// Stages of its own; sinks only.
+    /// The branch's stages; sinks only.
     pub stages: Vec<Component>,
-    /// Keys beside its kind, walked: name, place, value; sinks only.
+    /// Validated keys next to the kind, as name, location and value; sinks only.
     pub beside: Vec<(String, Range<usize>, Value)>,
 }
 
@@ -112,24 +112,24 @@ impl Component {
     }
 }
 
-/// A pipeline as its file writes it.
+/// A parsed pipeline file.
 #[derive(Clone, Debug, Default)]
 pub struct PipelineFile {
     /// Settings of the run.
     pub run: RunOptions,
-    /// Where lines come from.
+    /// The sources.
     pub sources: Vec<Component>,
-    /// What happens to them.
+    /// The stages shared by all sinks.
     pub stages: Vec<Component>,
-    /// Where they go.
+    /// The sinks.
     pub sinks: Vec<Component>,
-    /// Whether an entry had to be left out: what follows may have fields that nothing here makes.
+    /// Whether an invalid entry was skipped. Later components may then use fields that it would have set.
     pub incomplete: bool,
     places: HashMap<String, Range<usize>>,
 }
 
 impl PipelineFile {
-    /// Place of a setting of the run.
+    /// Location of a top-level key.
     pub fn place_of(&self, key: &str) -> Range<usize> {
         self.places.get(key).cloned().unwrap_or_default()
     }
@@ -137,15 +137,15 @@ impl PipelineFile {
 
 const KEYS: [&str; 3] = ["sources", "stages", "sinks"];
 
-/// Reads shapes.
+/// Reads a document tree into a [`PipelineFile`].
 pub struct PipelineReader<'a> {
-    /// Walks settings.
+    /// Validates settings.
     pub walker: Validator<'a>,
-    /// The kinds there are.
+    /// The available kinds.
     pub kinds: &'a ComponentKinds,
 }
 
-/// What an entry is, for messages.
+/// The type of an entry, for messages.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ComponentType {
     Source,
@@ -172,7 +172,7 @@ impl ComponentType {
 }
 
 impl PipelineReader<'_> {
-    /// Reads a file's tree; what a pipeline must have and has not is reported too.
+    /// Reads a file's tree, reporting invalid and missing entries.
     pub fn read(&self, root: Node, folder: &std::path::Path, diags: &mut Diags) -> PipelineFile {
         let mut shape = PipelineFile::default();
         let range = root.range.clone();
@@ -251,7 +251,7 @@ impl PipelineReader<'_> {
                 diags.error(
                     range.clone(),
                     "a sink cannot be called `main`",
-                    "kept for the stages of all",
+                    "reserved for the shared stages",
                     help,
                 );
             }
@@ -293,7 +293,7 @@ impl PipelineReader<'_> {
         stages
     }
 
-    /// `{kind: settings}`, for sinks with `stages` beside it.
+    /// Reads `{kind: settings}`, and for a sink also `stages` and its other options.
     fn entry(
         &self,
         what: ComponentType,
@@ -343,7 +343,7 @@ impl PipelineReader<'_> {
                         format!("two kinds in one {}: `{}` and `{key}`", what.name(), kinds[*first].name);
                     let help = match what {
                         ComponentType::Stage => "begin the second one with `- `",
-                        _ => "give each a name of its own",
+                        _ => "give each its own name",
                     };
                     diags.error(range, message, "a second kind", Some(help.into()));
                     continue;
@@ -363,7 +363,7 @@ impl PipelineReader<'_> {
             if is_setting {
                 let kind = kinds[kind].name;
                 let help = Some(format!("indent it below `{kind}:`"));
-                diags.error(range, format!("`{key}` is a setting of `{kind}`"), "not at this place", help);
+                diags.error(range, format!("`{key}` is a setting of `{kind}`"), "wrong level", help);
             } else {
                 let mut extra = Vec::new();
                 if what == ComponentType::Sink {
@@ -401,10 +401,10 @@ impl PipelineReader<'_> {
     ) {
         let names: Vec<&str> = kinds.iter().map(|kind| kind.name).collect();
         if unknown.is_empty() {
-            let help = Some(format!("there are: {}", names.join(", ")));
+            let help = Some(format!("expected one of: {}", names.join(", ")));
             diags.error(place, format!("this {} has no kind", what.name()), "no kind here", help);
         }
-        // As others write it: `{ type: file, … }`.
+        // The syntax of other tools: `{ type: file, … }`.
         let named = unknown.iter().find_map(|(key, range, node)| match &node.value {
             NodeValue::Text { text, .. } if ["kind", "type"].contains(&key.as_str()) => Some((text, range)),
             _ => None,
@@ -426,13 +426,13 @@ impl PipelineReader<'_> {
                 diags.error(range, message, "not in this binary", Some(help));
                 continue;
             }
-            let message = format!("there is no kind of {} called `{key}`", what.name());
-            diags.error(range, message, "not known", suggest::help(&key, names.iter().copied()));
+            let message = format!("unknown {} kind `{key}`", what.name());
+            diags.error(range, message, "unknown", suggest::help(&key, names.iter().copied()));
         }
     }
 }
 
-/// Whether a name may hold this letter: names become folders and files.
+/// Whether a character is allowed in names, which are used for directories and files.
 pub fn fits_name(letter: char) -> bool {
     letter.is_ascii_alphanumeric() || matches!(letter, '_' | '-' | '.')
 }
@@ -440,22 +440,22 @@ pub fn fits_name(letter: char) -> bool {
 fn check_name(name: &str, range: &Range<usize>, diags: &mut Diags) {
     if !name.chars().all(fits_name) || name.starts_with('.') || name.is_empty() || name.len() > 64 {
         let help = Some("use letters, digits, `_`, `-` and `.`, at most 64".into());
-        diags.error(range.clone(), format!("`{name}` cannot be a name"), "this name", help);
+        diags.error(range.clone(), format!("`{name}` is not a valid name"), "this name", help);
     }
 }
 
-/// Reports what every pipeline must have.
+/// Reports missing `sources` or `sinks`.
 fn check_whole(shape: &PipelineFile, start: usize, diags: &mut Diags) {
     for what in [ComponentType::Source, ComponentType::Sink] {
         let key = format!("{}s", what.name());
         if !shape.places.contains_key(&key) {
-            let help = Some(format!("a pipeline has at least one {}: {}", what.name(), what.example()));
+            let help = Some(format!("a pipeline needs at least one {}: {}", what.name(), what.example()));
             diags.error(start..start, format!("`{key}` is missing"), "nowhere in this file", help);
         }
     }
 }
 
-/// A schema of a part, with the definitions of the whole.
+/// A subschema with the root schema's `$defs` attached.
 fn with_root(root: &Value, part: &Value) -> Value {
     let mut part = part.clone();
     if let (Some(rules), Some(definitions)) = (part.as_object_mut(), root.get("$defs")) {

@@ -1,4 +1,4 @@
-//! Findings as people and programs read them. The only file of the library that names miette's types.
+//! Renders findings as text or JSON. The only file in the library that uses miette.
 
 use std::fmt::{self, Write as _};
 use std::ops::Range;
@@ -14,17 +14,17 @@ use super::diagnostic::{Finding, Severity};
 use super::expand::Secrets;
 use super::source_files::{SourceFile, SourceFiles};
 
-/// Columns of a report that does not go to a terminal.
+/// Report width if the output is not a terminal.
 const WIDTH: usize = 100;
 
-/// What was found, with the files it was found in.
+/// Findings with their source files.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     /// The files.
     pub files: SourceFiles,
-    /// What was found, in the order of the files.
+    /// The findings in file order.
     pub findings: Vec<Finding>,
-    /// What must not be shown.
+    /// Values to mask.
     pub secrets: Secrets,
 }
 
@@ -33,12 +33,12 @@ pub struct Report {
 pub struct ReportStyle {
     /// With colours.
     pub color: bool,
-    /// Columns of the terminal; 100 if it goes elsewhere.
+    /// Terminal width; 100 columns if `None`.
     pub width: Option<usize>,
 }
 
 impl Report {
-    /// Sorts findings by place, leaves out repeated ones, and hides what must not be shown.
+    /// Sorts findings by location, removes duplicates and masks secrets.
     pub fn new(files: SourceFiles, diags: Diags, secrets: Secrets) -> Report {
         let mut findings: Vec<Finding> = Vec::with_capacity(diags.findings.len());
         for mut finding in diags.findings {
@@ -53,13 +53,13 @@ impl Report {
         Report { files, findings, secrets }
     }
 
-    /// Adds what was found later.
+    /// Prepends an error that was found later.
     pub fn add_error(&mut self, range: Range<usize>, message: String, label: &str, help: Option<String>) {
         let (severity, label) = (Severity::Error, label.to_owned());
         self.findings.insert(0, Finding { severity, message, range, label, help });
     }
 
-    /// Whether anything found is an error.
+    /// Whether any finding is an error.
     pub fn failed(&self) -> bool {
         self.findings.iter().any(|finding| finding.severity == Severity::Error)
     }
@@ -74,7 +74,7 @@ impl Report {
         let mut out = String::new();
         for finding in &self.findings {
             let shown = RenderedFinding::new(finding, self.files.of(finding.range.start));
-            // Writing to a String does not fail; if a report could not be drawn its message must still be seen.
+            // If rendering fails, still show the message. Writing to a `String` cannot fail.
             if handler.render_report(&mut out, &shown).is_err() {
                 let _ = writeln!(out, "{}", finding.message);
             }
@@ -94,7 +94,7 @@ impl Report {
         out
     }
 
-    /// The same for programs.
+    /// The findings as JSON.
     pub fn to_json(&self) -> Value {
         let findings: Vec<Value> = self
             .findings
@@ -135,7 +135,7 @@ struct RenderedFinding {
     label: String,
     help: Option<String>,
     severity: miette::Severity,
-    /// Where it was found, if that can be shown.
+    /// The source text, unless it is secret.
     source: Option<SingleLineFile>,
     range: Range<usize>,
 }
@@ -148,10 +148,10 @@ impl RenderedFinding {
         };
         let begin = finding.range.start.saturating_sub(start).min(text.len());
         let end = finding.range.end.saturating_sub(start).clamp(begin, text.len());
-        // What goes over several lines is underlined in its first.
+        // Underline only the first line of a multi-line range.
         let first = text.get(begin..end).unwrap_or("");
         let end = begin + first.find(['\n', '\r']).unwrap_or(first.len());
-        // Of what may be secret there is only a name.
+        // A secret flag has a name but no source text.
         let hidden = text.is_empty() && name.starts_with("--");
         RenderedFinding {
             message: if hidden { format!("{name}: {}", finding.message) } else { finding.message.clone() },
@@ -167,7 +167,7 @@ impl RenderedFinding {
     }
 }
 
-/// A file of which reports show the line that is meant, whole and alone.
+/// A source file that shows only the offending line, in full.
 #[derive(Debug)]
 struct SingleLineFile {
     name: String,
@@ -182,7 +182,7 @@ impl SourceCode for SingleLineFile {
         after: usize,
     ) -> Result<Box<dyn SpanContents<'a> + 'a>, MietteError> {
         if before + after == 0 {
-            // Only asked for line and column.
+            // The caller needs only line and column.
             let inner = self.text.read_span(span, 0, 0)?;
             let (line, column, data) = (inner.line(), inner.column(), inner.data());
             let contents =
@@ -200,7 +200,7 @@ impl SourceCode for SingleLineFile {
     }
 }
 
-/// The text as a terminal may see it; every byte stays in its place.
+/// Replaces control characters for terminal output, preserving byte offsets.
 fn without_controls(text: &str) -> String {
     text.chars()
         .map(|c| if c.is_ascii_control() && !matches!(c, '\n' | '\t' | '\r') { '?' } else { c })

@@ -1,9 +1,9 @@
-//! Values that came from variables and files of secrets. A destination may repeat them in what it answers, and an address may hold them
-//! in its path: wherever such text is shown, they are not.
+//! Masks values from variables and secret files in displayed text. Responses may echo them, and URL paths may contain
+//! them.
 
 use std::sync::{PoisonError, RwLock};
 
-/// Shorter ones are words of every text.
+/// Minimum length for substring masking. Shorter values occur in ordinary text.
 const SHORTEST: usize = 8;
 
 /// Shorter values are not masked even if they are known to be secret.
@@ -12,10 +12,10 @@ const SHORTEST_SECRET: usize = 4;
 /// Length from which a part of a URL counts as a token, whatever characters it has.
 const LONG: usize = 20;
 
-/// What stands in place of a value.
+/// Replacement for a masked value.
 const STARS: &str = "***";
 
-/// Words of a header behind which credentials stand.
+/// Authorization schemes that precede credentials.
 const SCHEMES: [&str; 2] = ["Bearer ", "Basic "];
 
 static VALUES: RwLock<Vec<String>> = RwLock::new(Vec::new());
@@ -46,7 +46,7 @@ fn tokens(address: &str) -> impl Iterator<Item = &str> {
     behind.split(['/', '?', '&', '=', '#']).skip(1).filter(is_token)
 }
 
-/// A text without them, and without credentials.
+/// Masks registered values and authorization credentials.
 pub fn mask(text: &str) -> String {
     let mut text = text.to_owned();
     for value in VALUES.read().unwrap_or_else(PoisonError::into_inner).iter() {
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_put_in_is_shown_nowhere() {
+    fn registered_values_are_masked() {
         ["s3cr3t-of-this-test", "s3cr3t-of-this-test-and-more", "short"]
             .iter()
             .for_each(|value| add(value, false));

@@ -1,4 +1,4 @@
-//! The settings of one source, stage or sink, with their places in the file.
+//! The settings of one source, stage or sink, with their locations in the file.
 
 use std::ops::Range;
 use std::path::Path;
@@ -8,34 +8,34 @@ use serde::de::DeserializeOwned;
 use super::document::{Node, NodeValue};
 use super::variables;
 
-/// The settings of one kind, as the file has them. The schema walk has accepted them.
+/// One component's settings, validated against its schema.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings<'a> {
-    /// What stands behind the kind's key.
+    /// The value under the kind's key.
     pub node: &'a Node,
-    /// The folder that relative paths in the settings start from.
+    /// Base directory for relative paths.
     pub folder: &'a Path,
 }
 
 impl Settings<'_> {
-    /// The settings as their type. The schema walk has made sure that this works; if type and schema
-    /// disagree the error says how, and the caller reports it at [`Settings::range`].
+    /// Deserialises the settings. Fails only if type and schema disagree; the caller reports that error at
+    /// [`Settings::range`].
     pub fn decode<T: DeserializeOwned>(&self) -> Result<T, String> {
         variables::select(self.node);
         serde_json::from_value(self.node.to_json()).map_err(|e| e.to_string())
     }
 
-    /// The place of the whole.
+    /// The location of all the settings.
     pub fn range(&self) -> Range<usize> {
         self.node.range.clone()
     }
 
-    /// The place of the setting that a path of keys (or list indices, as digits) leads to; of the deepest that exists.
+    /// The location of the value at `path` (keys, or list indices as digits), or of its deepest existing ancestor.
     pub fn range_at(&self, path: &[&str]) -> Range<usize> {
         self.find(path).range.clone()
     }
 
-    /// The place of the key itself that a path of keys ends in; of the value that is nearest if there is none.
+    /// The location of the last key of `path`, or of the nearest ancestor if the key is absent.
     pub fn key_at(&self, path: &[&str]) -> Range<usize> {
         let (last, parents) = path.split_last().unwrap_or((&"", &[]));
         let parent = self.find(parents);
@@ -44,7 +44,7 @@ impl Settings<'_> {
         entry.map_or_else(|| parent.range.clone(), |(_, range, _)| range.clone())
     }
 
-    /// The place of bytes `part` of the decoded text of a setting: for mistakes inside expressions and patterns.
+    /// The location of bytes `part` of a setting's decoded text, for errors inside expressions and patterns.
     pub fn range_in(&self, path: &[&str], part: Range<usize>) -> Range<usize> {
         let node = self.find(path);
         match &node.value {
@@ -57,7 +57,7 @@ impl Settings<'_> {
         }
     }
 
-    /// A file that the settings name.
+    /// Reads a file, resolving a relative path against the base directory.
     pub fn read_file(&self, path: &str) -> Result<Vec<u8>, String> {
         let full = self.folder.join(path);
         std::fs::read(&full).map_err(|e| format!("cannot read {}: {e}", full.display()))

@@ -1,4 +1,4 @@
-//! The files of one pipeline, laid end to end: one offset names a place in any of them.
+//! A pipeline's source files in one offset space, so that an offset identifies both file and location.
 
 use std::path::{Path, PathBuf};
 
@@ -7,15 +7,15 @@ use std::path::{Path, PathBuf};
 pub struct SourceFile {
     /// Its name in messages, as the user wrote it.
     pub name: String,
-    /// The folder that relative paths in it start from.
+    /// Base directory for relative paths.
     pub folder: PathBuf,
-    /// What it says.
+    /// The contents.
     pub text: String,
     /// Offset of its first byte.
     pub start: usize,
 }
 
-/// A place as people count: from 1.
+/// A 1-based location.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LineColumn {
     /// Line.
@@ -24,7 +24,7 @@ pub struct LineColumn {
     pub column: usize,
 }
 
-/// The files, in the order they were named.
+/// The files in the order they were added.
 #[derive(Clone, Debug, Default)]
 pub struct SourceFiles {
     files: Vec<SourceFile>,
@@ -38,17 +38,17 @@ impl SourceFiles {
         self.files.len() - 1
     }
 
-    /// All of them.
+    /// All files.
     pub fn all(&self) -> &[SourceFile] {
         &self.files
     }
 
-    /// The file that an offset lies in.
+    /// The file that contains an offset.
     pub fn of(&self, offset: usize) -> Option<&SourceFile> {
         self.files.iter().rev().find(|file| file.start <= offset)
     }
 
-    /// The bytes as they stand in their file.
+    /// The source text of a range.
     pub fn source(&self, range: &std::ops::Range<usize>) -> &str {
         let Some(file) = self.of(range.start) else { return "" };
         file.text.get(range.start - file.start..range.end.saturating_sub(file.start)).unwrap_or("")
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn offsets_lead_back_to_file_line_and_column() {
+    fn offsets_map_to_file_line_and_column() {
         let mut files = SourceFiles::default();
         files.add("a.yaml", Path::new("."), "é: 1\nb".into());
         files.add("b.yaml", Path::new("."), "c\nd".into());

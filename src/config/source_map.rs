@@ -1,8 +1,8 @@
-//! Where each byte of a decoded scalar stands in the file.
+//! Maps each byte of a decoded YAML scalar to its file offset.
 //!
-//! * The map has one entry per decoded byte and one for the end, never descending.
-//! * Escapes, doubled quotes and folded line ends are stepped over as their notation says; if decoded text and source
-//!   do not agree after all, the rest points at the place where they parted.
+//! * The map is non-decreasing, with one entry per decoded byte and one for the end.
+//! * It accounts for escapes, doubled quotes and folded lines. If text and source diverge, the remaining bytes map to
+//!   the point of divergence.
 
 /// How a scalar is written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -52,7 +52,7 @@ impl Aligner<'_> {
         self.out.extend(std::iter::repeat_n(place, bytes));
     }
 
-    /// Aligns the next piece of decoded text; returns how many bytes of it.
+    /// Aligns the next piece of decoded text and returns its length in bytes.
     fn step(&mut self, text: &str, style: Style) -> Option<usize> {
         let source = &self.source[self.at..];
         let first = source.chars().next()?;
@@ -66,7 +66,7 @@ impl Aligner<'_> {
                 b'u' => 6,
                 b'U' => 10,
                 b'\n' | b'\r' => {
-                    // An escaped line end stands for nothing, and so does the indentation behind it.
+                    // An escaped line break and the indentation after it decode to nothing.
                     let rest = &source[1..];
                     self.at += 1 + rest.len() - rest.trim_start().len();
                     return Some(0);
@@ -88,7 +88,7 @@ impl Aligner<'_> {
         Some(decoded.len_utf8())
     }
 
-    /// Aligns a run of white space, which may hold folded line ends.
+    /// Aligns a run of whitespace, which may contain folded line breaks.
     fn blanks(&mut self, text: &str, style: Style) -> Option<usize> {
         let source = &self.source[self.at..];
         let written = source.len() - source.trim_start_matches([' ', '\t', '\n', '\r']).len();
@@ -100,7 +100,7 @@ impl Aligner<'_> {
             (_, 1) => 1,
             (_, lines) => lines - 1,
         };
-        // Before an escaped line end blanks stay, and the run is followed by nothing decoded.
+        // Whitespace before an escaped line break is kept; the break itself decodes to nothing.
         let taken = wanted.min(decoded);
         for at in 0..taken {
             self.out.push(self.base + self.at + at.min(written - 1));
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn every_style_leads_back_to_what_was_written() {
+    fn every_style_maps_back_to_the_source() {
         for (source, text, style, part, written) in [
             ("level >= WARM", "level >= WARM", Style::Plain, "WARM", "WARM"),
             ("a\n   b == c", "a b == c", Style::Plain, "c", "c"),
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_agree_still_has_a_place() {
+    fn mismatched_text_still_has_a_location() {
         assert_eq!(map("abc", "axx", Style::Plain, 10), [10, 11, 11, 11]);
         assert_eq!(map("", "xy", Style::Block, 3), [3, 3, 3]);
         assert!(map(":\t ", ":\t ", Style::Block, 0).is_sorted());

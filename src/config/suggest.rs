@@ -1,8 +1,8 @@
-//! Near misses: what someone meant who wrote something else.
+//! "Did you mean" suggestions.
 
-/// The candidate that `word` is most likely a slip of, if any is near enough.
+/// The candidate that `word` is most likely a typo of, if any is close enough.
 ///
-/// Case, `_`, `-` and `.` do not count; else a third of the letters may be wrong.
+/// Ignores case, `_`, `-` and `.`. Up to a third of the remaining letters may differ.
 pub fn near_miss<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let plain = |s: &str| -> String {
         s.chars().filter(|c| !matches!(c, '_' | '-' | '.')).flat_map(char::to_lowercase).collect()
@@ -13,9 +13,9 @@ pub fn near_miss<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) 
     for candidate in candidates {
         let letters = plain(candidate);
         let distance = strsim::osa_distance(&word, &letters);
-        // One wrong letter of one or two is another word.
+        // In a word of one or two letters, any change makes a different word.
         let near = distance == 0 || (distance <= allowed && distance * 2 < word.chars().count());
-        // Of equals one that goes on where the word ends.
+        // On a tie, prefer a candidate that starts with the word.
         let rank = (distance, !letters.starts_with(&word));
         if near && best.is_none_or(|(least, _)| rank < least) {
             best = Some((rank, candidate));
@@ -24,13 +24,13 @@ pub fn near_miss<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) 
     best.map(|(_, candidate)| candidate)
 }
 
-/// Help for an unknown word: the near miss, else all that there is (if it is few).
+/// Help for an unknown word: the closest candidate, else the list of all candidates.
 pub fn help<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str> + Clone) -> Option<String> {
     if let Some(near) = near_miss(word, candidates.clone()) {
         return Some(format!("did you mean `{near}`?"));
     }
     let all: Vec<&str> = candidates.into_iter().collect();
-    (!all.is_empty()).then(|| format!("there are: {}", all.join(", ")))
+    (!all.is_empty()).then(|| format!("expected one of: {}", all.join(", ")))
 }
 
 #[cfg(test)]
@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slips_are_recognised_and_other_words_are_not() {
+    fn suggests_only_for_typos() {
         let all = ["level", "message", "tool.name", "tool.duration", "stream"];
         for (word, near) in [
             ("levle", Some("level")),

@@ -1,6 +1,6 @@
-//! Quantities as people write them: `4MiB`, `30s`, `5m ago`.
+//! Human-readable quantities: `4MiB`, `30s`, `5m ago`.
 //!
-//! A quantity always carries its unit, in the pipeline file, in expressions and on the command line.
+//! A quantity always has a unit: in the pipeline file, in expressions and on the command line.
 
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -13,7 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub struct Size(pub u64);
 
-/// A length of time, written `30s`, `500ms`, `5m`, `24h`, `7d`.
+/// A duration, written `30s`, `500ms`, `5m`, `24h`, `7d`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub struct Interval(pub Duration);
 
@@ -43,7 +43,7 @@ const INTERVALS: &[(&str, u64)] = &[
     ("w", 604_800_000_000_000),
 ];
 
-/// What a unit measures.
+/// A unit's dimension and factor.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Unit {
     /// Bytes.
@@ -60,7 +60,7 @@ pub fn unit(name: &str) -> Option<Unit> {
     INTERVALS.iter().find(|(n, _)| *n == name).map(|(_, nanos)| Unit::Nanos(*nanos))
 }
 
-/// A decimal number times a unit, without floating point for whole numbers.
+/// Multiplies a decimal number by a unit. Exact for integers.
 pub fn scale(number: &str, unit: u64) -> Option<u64> {
     if let Ok(whole) = number.parse::<u64>() {
         return whole.checked_mul(unit);
@@ -74,19 +74,19 @@ pub fn scale(number: &str, unit: u64) -> Option<u64> {
     (total < u64::MAX as f64).then_some(total.round() as u64)
 }
 
-/// Cuts `1.5GiB` into number and unit.
+/// Splits `1.5GiB` into number and unit.
 fn cut(text: &str) -> (&str, &str) {
     let end = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
     (&text[..end], text[end..].trim_start())
 }
 
 impl Size {
-    /// Reads a size; the error says what to write.
+    /// Parses a size. The error includes examples.
     pub fn parse(text: &str) -> Result<Size, String> {
         const WRITE: &str = "write 512KiB, 4MiB, 1GB";
         let (number, name) = cut(text.trim());
         if number.is_empty() {
-            return Err(format!("'{text}' is no size; {WRITE}"));
+            return Err(format!("'{text}' is not a size; {WRITE}"));
         }
         if name.is_empty() {
             return Err(format!("'{text}' has no unit; {WRITE}"));
@@ -94,12 +94,12 @@ impl Size {
         let Some((_, unit)) = SIZES.iter().find(|(n, _)| *n == name) else {
             return Err(format!("unknown unit '{name}'; {WRITE}"));
         };
-        scale(number, *unit).map(Size).ok_or_else(|| format!("'{text}' is no size; {WRITE}"))
+        scale(number, *unit).map(Size).ok_or_else(|| format!("'{text}' is not a size; {WRITE}"))
     }
 }
 
 impl Interval {
-    /// Reads a length of time, also of several parts (`1h30m`); the error says what to write.
+    /// Parses a duration, which may have several parts (`1h30m`). The error includes examples.
     pub fn parse(text: &str) -> Result<Interval, String> {
         parse_nanos(text, "write 500ms, 30s, 5m, 24h, 7d").map(|ns| Interval(Duration::from_nanos(ns)))
     }
@@ -111,7 +111,7 @@ fn parse_nanos(text: &str, write: &str) -> Result<u64, String> {
     while !rest.is_empty() || total == 0 {
         let (number, behind) = cut(rest);
         if number.is_empty() {
-            return Err(format!("'{text}' is no length of time; {write}"));
+            return Err(format!("'{text}' is not a duration; {write}"));
         }
         let end = behind.find(|c: char| c.is_ascii_digit() || c == ' ').unwrap_or(behind.len());
         let name = &behind[..end];
@@ -123,7 +123,7 @@ fn parse_nanos(text: &str, write: &str) -> Result<u64, String> {
         };
         total = scale(number, *unit)
             .and_then(|part| total.checked_add(part))
-            .ok_or_else(|| format!("'{text}' is too long a time; {write}"))?;
+            .ok_or_else(|| format!("'{text}' is too long; {write}"))?;
         rest = behind[end..].trim_start();
         if rest.is_empty() {
             break;
@@ -132,7 +132,7 @@ fn parse_nanos(text: &str, write: &str) -> Result<u64, String> {
     Ok(total)
 }
 
-/// A length of time in nanoseconds, read without allocating: for values in lines. Go writes `1m30.5s`.
+/// Parses a duration in a log line to nanoseconds, without allocating. Accepts Go's `1m30.5s`.
 pub fn nanos_of(text: &str) -> Option<u64> {
     let (mut rest, mut total) = (text.trim(), 0u64);
     loop {
@@ -147,22 +147,22 @@ pub fn nanos_of(text: &str) -> Option<u64> {
     }
 }
 
-/// Where to listen: an address and a port; a port alone, as `:9598` too, is that of every interface.
+/// Parses a listen address. A port alone, or `:9598`, means all interfaces.
 pub fn parse_listen(text: &str) -> Option<SocketAddr> {
     let text = text.trim();
     let port = text.strip_prefix(':').unwrap_or(text).parse::<u16>();
     port.map(|port| (Ipv4Addr::UNSPECIFIED, port).into()).or_else(|_| text.parse()).ok()
 }
 
-/// A size in bytes, read without allocating: for values in lines.
+/// Parses a size in a log line to bytes, without allocating.
 pub fn bytes_of(text: &str) -> Option<u64> {
     let (number, name) = cut(text.trim());
     let (_, unit) = SIZES.iter().find(|(n, _)| *n == name)?;
     scale(number, *unit)
 }
 
-/// Reads `--since` and `--until`, in nanoseconds since the epoch: `5m` and `24h` before `now`, a date, a time of a date
-/// with or without a zone, a time of day, seconds since the epoch. Without a zone it is local time, or UTC if `utc`.
+/// Parses `--since` and `--until` to nanoseconds since the epoch. Accepts a duration before `now` (`5m`, `24h`), a
+/// date, a date and time, a time of day, or Unix seconds. Without a zone it is local time, or UTC if `utc`.
 pub fn parse_when(text: &str, now: i64, utc: bool) -> Result<i64, String> {
     const WRITE: &str = "write 5m, 24h, 2026-01-27, 2026-01-27T16:47Z";
     let text = text.trim();
@@ -172,7 +172,7 @@ pub fn parse_when(text: &str, now: i64, utc: bool) -> Result<i64, String> {
         return Ok(ns);
     }
     if text.len() > 4 && text.as_bytes()[..4].iter().all(u8::is_ascii_digit) && text.as_bytes()[4] == b'-' {
-        return parse_time(text, utc).ok_or_else(|| format!("'{text}' is no time; {WRITE}"));
+        return parse_time(text, utc).ok_or_else(|| format!("'{text}' is not a valid time; {WRITE}"));
     }
     if let Some(time) = parse_clock(text, now, utc) {
         return Ok(time);
@@ -181,10 +181,10 @@ pub fn parse_when(text: &str, now: i64, utc: bool) -> Result<i64, String> {
     i64::try_from(before)
         .ok()
         .and_then(|before| now.checked_sub(before))
-        .ok_or_else(|| format!("'{text}' is too long a time; {WRITE}"))
+        .ok_or_else(|| format!("'{text}' is too long; {WRITE}"))
 }
 
-/// Reads a time of day, `16:47` or `16:47:30`: the last time that it was so late.
+/// Parses a time of day, `16:47` or `16:47:30`, as its most recent occurrence.
 fn parse_clock(text: &str, now: i64, utc: bool) -> Option<i64> {
     ["%H:%M", "%H:%M:%S"].iter().find_map(|format| NaiveTime::parse_from_str(text, format).ok())?;
     let now = Utc.timestamp_nanos(now);
@@ -203,9 +203,9 @@ fn seconds(text: &str) -> Option<i64> {
     whole.parse::<i64>().ok()?.checked_mul(1_000_000_000)?.checked_add(nanos)
 }
 
-/// Reads a date, or a time of a date: `2026-01-27`, `2026-01-27T16:47`, with seconds, fractions and a zone if wanted.
+/// Parses `2026-01-27` or `2026-01-27T16:47`, optionally with seconds, a fraction and a zone.
 ///
-/// Nanoseconds since the epoch. Without a zone it is local time, or UTC if `utc`.
+/// Returns nanoseconds since the epoch. Without a zone it is local time, or UTC if `utc`.
 pub fn parse_time(text: &str, utc: bool) -> Option<i64> {
     let text = text.replacen(' ', "T", 1);
     if let Ok(time) = DateTime::parse_from_rfc3339(&text) {
@@ -229,7 +229,7 @@ pub fn parse_time(text: &str, utc: bool) -> Option<i64> {
     Local.from_local_datetime(&naive).earliest()?.timestamp_nanos_opt()
 }
 
-/// Cuts `Z`, `+01:00` or `-0500` off the end of a time.
+/// Splits a trailing `Z`, `+01:00` or `-0500` off a time.
 fn split_zone(text: &str) -> (&str, Option<String>) {
     if let Some(body) = text.strip_suffix(['Z', 'z']) {
         return (body, Some("Z".into()));
@@ -374,20 +374,20 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_quantity_says_what_to_write() {
+    fn invalid_quantity_errors_include_examples() {
         for (text, error) in [
             ("4", "'4' has no unit; write 512KiB, 4MiB, 1GB"),
             ("4Mib", "unknown unit 'Mib'; write 512KiB, 4MiB, 1GB"),
-            ("much", "'much' is no size; write 512KiB, 4MiB, 1GB"),
-            ("99999999999TiB", "'99999999999TiB' is no size; write 512KiB, 4MiB, 1GB"),
+            ("much", "'much' is not a size; write 512KiB, 4MiB, 1GB"),
+            ("99999999999TiB", "'99999999999TiB' is not a size; write 512KiB, 4MiB, 1GB"),
         ] {
             assert_eq!(Size::parse(text), Err(error.to_owned()));
         }
         for (text, error) in [
             ("30", "'30' has no unit; write 500ms, 30s, 5m, 24h, 7d"),
             ("30sec", "unknown unit 'sec'; write 500ms, 30s, 5m, 24h, 7d"),
-            ("", "'' is no length of time; write 500ms, 30s, 5m, 24h, 7d"),
-            ("1h x", "'1h x' is no length of time; write 500ms, 30s, 5m, 24h, 7d"),
+            ("", "'' is not a duration; write 500ms, 30s, 5m, 24h, 7d"),
+            ("1h x", "'1h x' is not a duration; write 500ms, 30s, 5m, 24h, 7d"),
         ] {
             assert_eq!(Interval::parse(text), Err(error.to_owned()));
         }
@@ -415,12 +415,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_time_says_what_to_write() {
+    fn invalid_time_errors_include_examples() {
         for (text, error) in [
             ("5mn", "unknown unit 'mn'; write 5m, 24h, 2026-01-27, 2026-01-27T16:47Z"),
             ("5", "'5' has no unit; write 5m, 24h, 2026-01-27, 2026-01-27T16:47Z"),
-            ("2026-13-27", "'2026-13-27' is no time; write 5m, 24h, 2026-01-27, 2026-01-27T16:47Z"),
-            ("soon", "'soon' is no length of time; write 5m, 24h, 2026-01-27, 2026-01-27T16:47Z"),
+            ("2026-13-27", "'2026-13-27' is not a valid time; write 5m, 24h, 2026-01-27, 2026-01-27T16:47Z"),
+            ("soon", "'soon' is not a duration; write 5m, 24h, 2026-01-27, 2026-01-27T16:47Z"),
         ] {
             assert_eq!(parse_when(text, 0, true), Err(error.to_owned()));
         }
@@ -428,7 +428,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn no_text_breaks_the_readers(text in "\\PC{0,20}") {
+        fn arbitrary_input_does_not_panic(text in "\\PC{0,20}") {
             let _ = (Size::parse(&text), Interval::parse(&text), parse_when(&text, 0, true));
         }
     }

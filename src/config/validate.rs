@@ -1,10 +1,10 @@
-//! Walks settings against the JSON Schema of their type and reports every mistake with its place.
+//! Validates settings against their type's JSON Schema and reports every error with its location.
 //!
-//! * What the walk accepts, serde decodes: the schema comes from the same type. Derived serde alone stops at the first
-//!   mistake, and knows no places.
-//! * A key that nobody knows is an error with a near miss, never ignored.
-//! * Two things are made easy: a kind or map without any setting may be left empty, and a value that is wholly a
-//!   variable (`${PORT}`) is read as the number or yes and no that the setting wants.
+//! * Valid settings always deserialise, because the schema is derived from the same type. Serde alone would stop at the
+//!   first error and has no locations.
+//! * An unknown key is always an error, with a suggestion.
+//! * Two coercions apply: an empty value counts as an empty map, and a value that is a single variable (`${PORT}`)
+//!   becomes the number or boolean that the setting expects.
 
 use std::ops::Range;
 
@@ -15,12 +15,12 @@ use super::expand::Secrets;
 use super::source_files::SourceFiles;
 use super::{Diags, suggest, units};
 
-/// Walks trees of one pipeline.
+/// Validates the settings of one pipeline.
 #[derive(Clone, Copy)]
 pub struct Validator<'a> {
-    /// Where the values were written.
+    /// The source files.
     pub files: &'a SourceFiles,
-    /// What was put in for variables.
+    /// The substituted variable values.
     pub secrets: &'a Secrets,
 }
 
@@ -31,7 +31,7 @@ struct SchemaNode<'a> {
 }
 
 impl Validator<'_> {
-    /// Walks settings; `name` is the place of what they belong to, to be underlined where something is missing.
+    /// Validates settings. `name` is the location of their key, which is underlined if something is missing.
     pub fn walk(&self, schema: &Value, node: &mut Node, name: &Range<usize>, diags: &mut Diags) {
         self.value(SchemaNode { root: schema }, schema, node, name, diags);
     }
@@ -80,7 +80,7 @@ impl Validator<'_> {
         }
     }
 
-    /// An empty value becomes an empty map, a value that is wholly a variable the scalar that is wanted.
+    /// Coerces an empty value to an empty map, and a single variable to the expected scalar type.
     fn make_easy(&self, scheme: SchemaNode<'_>, rules: &Map<String, Value>, node: &mut Node) {
         let wanted = scheme.types(rules);
         match &node.value {
@@ -134,8 +134,8 @@ impl Validator<'_> {
         let NodeValue::Text { text, .. } = &node.value else { return };
         if let Some(values) = allowed(rules) {
             if !values.contains(&text.as_str()) {
-                let message = format!("`{text}` is no value of this setting");
-                diags.error(place.clone(), message, "not known", suggest::help(text, values.iter().copied()));
+                let message = format!("`{text}` is not a valid value for this setting");
+                diags.error(place.clone(), message, "unknown", suggest::help(text, values.iter().copied()));
             }
             return;
         }
@@ -160,7 +160,7 @@ impl Validator<'_> {
             && !regex.is_match(text)
         {
             let help = Some(format!("it must match {pattern}"));
-            diags.error(place.clone(), format!("`{text}` does not fit here"), "does not fit", help);
+            diags.error(place.clone(), format!("`{text}` has an invalid format"), "invalid format", help);
         }
     }
 
@@ -190,12 +190,12 @@ impl Validator<'_> {
             if !entries.iter().any(|(key, _, _)| key == required) {
                 let schema = properties.get(required).map(|schema| scheme.describe(scheme.resolve(schema)));
                 let help = schema.map(|what| format!("write {required}: and {what}"));
-                diags.error(name.clone(), format!("`{required}` is missing"), "needs it", help);
+                diags.error(name.clone(), format!("`{required}` is missing"), "required here", help);
             }
         }
     }
 
-    /// Reports a key that is no setting.
+    /// Reports an unknown key.
     pub fn unknown_key<'k>(
         &self,
         key: &str,
@@ -207,13 +207,13 @@ impl Validator<'_> {
         let is_word = key.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-' | b'.'));
         if !is_word && value.value == NodeValue::Null && value.range.is_empty() {
             let help = Some("quote the whole value".into());
-            diags.error(range.clone(), "`,` ends an unquoted value here", "read as a key of its own", help);
+            diags.error(range.clone(), "`,` ends an unquoted value here", "read as a separate key", help);
             return;
         }
         diags.error(
             range.clone(),
             format!("unknown key `{key}`"),
-            "not known here",
+            "not allowed here",
             suggest::help(key, known),
         );
     }
@@ -247,8 +247,8 @@ impl Validator<'_> {
                 .flatten()
                 .collect();
             if !values.is_empty() {
-                let message = format!("`{text}` is no value of this setting");
-                diags.error(place, message, "not known", suggest::help(text, values));
+                let message = format!("`{text}` is not a valid value for this setting");
+                diags.error(place, message, "unknown", suggest::help(text, values));
                 return;
             }
         }
@@ -282,7 +282,7 @@ impl Validator<'_> {
 impl<'a> SchemaNode<'a> {
     fn resolve(self, schema: &'a Value) -> &'a Value {
         let mut schema = schema;
-        // Definitions point at definitions at most a few times; a loop would be a mistake in a type.
+        // `$ref` chains are short; the limit guards against a cycle.
         for _ in 0..16 {
             let Some(target) = schema.get("$ref").and_then(Value::as_str) else { break };
             let Some(found) = target.strip_prefix('#').and_then(|pointer| self.root.pointer(pointer)) else {
@@ -293,7 +293,7 @@ impl<'a> SchemaNode<'a> {
         schema
     }
 
-    /// The JSON types that a schema names; none if any will do.
+    /// The JSON types that a schema allows; empty if it allows any.
     fn types(self, rules: &'a Map<String, Value>) -> Vec<&'a str> {
         match rules.get("type") {
             Some(Value::String(one)) => vec![one],
@@ -305,7 +305,7 @@ impl<'a> SchemaNode<'a> {
         }
     }
 
-    /// Whether a node is of a type that the schema takes.
+    /// Whether the schema accepts the node's type.
     fn takes(self, schema: &'a Value, node: &Node) -> bool {
         let Some(rules) = schema.as_object() else { return true };
         let types = self.types(rules);
@@ -322,7 +322,7 @@ impl<'a> SchemaNode<'a> {
             }
     }
 
-    /// How well a schema suits a node that it refuses: 0 not at all, more for every key that it knows.
+    /// Scores a failed alternative: 0 for the wrong type, else 1 plus the number of known keys.
     fn fit(self, schema: &'a Value, node: &Node) -> usize {
         if !self.takes(schema, node) {
             return 0;
@@ -332,7 +332,7 @@ impl<'a> SchemaNode<'a> {
         1 + entries.iter().filter(|(key, _, _)| properties.is_some_and(|p| p.contains_key(key))).count()
     }
 
-    /// The keys of alternatives that are all told apart by their one required key.
+    /// The tag keys, if each object alternative has exactly one key and requires it.
     fn tags(self, alternatives: &[&'a Value]) -> Option<Vec<&'a str>> {
         let mut keys = Vec::new();
         for alternative in alternatives {
@@ -349,7 +349,7 @@ impl<'a> SchemaNode<'a> {
         (!keys.is_empty()).then_some(keys)
     }
 
-    /// What a schema takes, for messages.
+    /// Describes the expected value, for messages.
     fn describe(self, schema: &'a Value) -> String {
         let Some(rules) = schema.as_object() else { return "any value".into() };
         if let Some(values) = allowed(rules) {
@@ -366,7 +366,7 @@ impl<'a> SchemaNode<'a> {
         }
         match rules.get("format").and_then(Value::as_str) {
             Some("size") => return "a size such as 4MiB".into(),
-            Some("interval") => return "a length of time such as 30s".into(),
+            Some("interval") => return "a duration such as 30s".into(),
             _ => {}
         }
         let names: Vec<&str> = self
@@ -395,7 +395,7 @@ fn list<'a>(rules: &'a Map<String, Value>, key: &str) -> &'a [Value] {
     rules.get(key).and_then(Value::as_array).map_or(&[], Vec::as_slice)
 }
 
-/// The words that a schema allows, if it lists them.
+/// The schema's `const` or `enum` strings, if any.
 fn allowed(rules: &Map<String, Value>) -> Option<Vec<&str>> {
     if let Some(one) = rules.get("const").and_then(Value::as_str) {
         return Some(vec![one]);

@@ -17,16 +17,16 @@ use super::document::{Node, NodeValue};
 const SHORTEST: usize = 6;
 
 thread_local! {
-    /// Texts with values of the file that this thread expanded last.
+    /// Texts with substituted values, from the file that this thread expanded last.
     static FILE: RefCell<SettingTexts> = RefCell::default();
-    /// Those of the settings that this thread decoded last, by text.
+    /// The subset in the settings that this thread decoded last, by text.
     static SETTINGS: RefCell<HashMap<String, SettingValues>> = RefCell::default();
 }
 
 /// Constant pieces of templates that contain values: expanded, and as written in the file. The newest is last.
 static PIECES: RwLock<Vec<(String, String)>> = RwLock::new(Vec::new());
 
-/// Texts and the values in them, by their place in the file.
+/// Texts and their substituted values, by location in the file.
 pub(super) type SettingTexts = HashMap<Range<usize>, (String, SettingValues)>;
 
 /// The values in the text of one setting, in order.
@@ -44,8 +44,8 @@ impl SettingValues {
         SETTINGS.with_borrow(|texts| texts.get(text).cloned()).unwrap_or_default()
     }
 
-    /// Like [`SettingValues::of`], for settings that take date specifiers: a value that is the complete setting may contain them, as in
-    /// `mcp-%Y.%m.%d`.
+    /// Like [`SettingValues::lookup`], for settings that take date specifiers. A value that is the complete setting may
+    /// contain them, as in `mcp-%Y.%m.%d`.
     pub fn of_dated(text: &str) -> SettingValues {
         let mut given = SettingValues::of(text);
         let is_whole = matches!(given.parts.as_slice(), [(part, _)] if *part == (0..text.len()));
@@ -58,7 +58,7 @@ impl SettingValues {
         self.parts.iter().any(|(part, _)| part.contains(&at))
     }
 
-    /// The first of `signs` at or after byte `from` that is not literal text.
+    /// The offset of the first of `chars` at or after byte `from`, skipping literal values.
     pub fn find(&self, text: &str, from: usize, signs: &[char]) -> Option<usize> {
         let mut at = from;
         loop {
@@ -98,7 +98,7 @@ pub(super) fn remember(texts: SettingTexts) {
     FILE.set(texts);
 }
 
-/// Selects the settings in which [`SettingValues::of`] looks for texts.
+/// Selects the settings that [`SettingValues::lookup`] searches.
 pub(super) fn select(settings: &Node) {
     let (mut found, mut templates) = (HashMap::new(), Vec::new());
     FILE.with_borrow(|file| collect(settings, file, &mut found, &mut templates));
@@ -152,7 +152,7 @@ pub(super) fn is_template(value: &str) -> bool {
     false
 }
 
-/// A part of a text that [`to_parts`] has cut.
+/// A segment produced by [`to_parts`].
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(untagged)]
 pub enum TextPart {
@@ -186,7 +186,7 @@ impl TextPart {
     }
 }
 
-/// Replaces values in a text that templates have written.
+/// Splits a rendered template, replacing variable values with their references.
 pub fn to_parts(text: &str) -> Vec<TextPart> {
     let pieces = PIECES.read().unwrap_or_else(PoisonError::into_inner);
     let (mut parts, mut plain, mut rest) = (Vec::new(), String::new(), text);
@@ -215,7 +215,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_is_a_template_where_it_names_a_field() {
+    fn value_is_a_template_if_it_names_a_field() {
         for (value, expected) in [
             ("mcp-{deployment}", true),
             ("{{{ tool.name }}}", true),
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_of_a_time_are_read_in_a_value_that_is_all_of_a_text() {
+    fn date_specifiers_apply_in_a_whole_setting_value() {
         let given = |end| SettingValues { parts: vec![(0..end, "${V}".to_owned())], is_template: false };
         SETTINGS.set([("a-%Y".to_owned(), given(4)), ("%Y-%m".to_owned(), given(2))].into());
         assert_eq!(SettingValues::of_dated("a-%Y").find("a-%Y", 0, &['%']), Some(2));
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_piece_is_written_without_its_values_and_read_with_those_of_today() {
+    fn pieces_are_stored_as_references_and_restored_with_current_values() {
         let name = "${A_KEY_OF_THIS_TEST}".to_owned();
         let given = |end| SettingValues { parts: vec![(5..end, name.clone())], is_template: false };
         given(12).hide("?key=first-1&x", 0..14, 0, "?key=first-1&x");

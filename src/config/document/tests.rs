@@ -8,7 +8,7 @@ fn read(text: &str) -> (Option<Node>, Vec<String>) {
 }
 
 #[test]
-fn a_document_becomes_a_tree_with_places() {
+fn parses_a_tree_with_locations() {
     let text = "é: 1\nlist:\n  - x y # c\n  - {d: 1.5, e: true}\nnone:\nq: \"a\\tb\"\n";
     let (node, found) = read(text);
     assert_eq!(found, Vec::<String>::new());
@@ -34,24 +34,24 @@ fn json_is_read_too() {
 }
 
 #[test]
-fn what_would_mean_something_else_is_reported_with_its_place() {
+fn unsupported_yaml_is_reported_with_its_location() {
     for (text, finding) in [
-        ("a: 1\nb: 2\na: 3", "a: the key `a` stands twice"),
-        ("a: &x 1", "&x 1: anchors are not read"),
-        ("a: *x", "*: aliases are not read"),
-        ("a: !!str 1", "!!str 1: tags are not read"),
-        ("a: 1\n---\nb: 1", "---: a pipeline file holds one document"),
+        ("a: 1\nb: 2\na: 3", "a: duplicate key `a`"),
+        ("a: &x 1", "&x 1: anchors are not supported"),
+        ("a: *x", "*: aliases are not supported"),
+        ("a: !!str 1", "!!str 1: tags are not supported"),
+        ("a: 1\n---\nb: 1", "---: a pipeline file must contain only one document"),
         ("a:\n\t- b", "-: a tab in the indentation"),
         ("a: {f: x in [1]}", "[: `,` `[` `]` `{` `}` end an unquoted value here"),
-        ("a: b: c", ":: a `:` that cannot stand here"),
+        ("a: b: c", ":: unexpected `:`"),
         ("a: \"x", "\": a quote is not closed"),
-        ("a: \"\\q\"", "\": an escape that YAML does not know"),
+        ("a: \"\\q\"", "\": invalid YAML escape"),
         ("a: @x", "@: a value cannot begin with this character"),
         ("a: [1, 2", ": a `[` or `{` is not closed"),
         ("[a]: 1", "[: a key must be text"),
         ("", ": the file is empty"),
         ("# only a comment\n", ": the file is empty"),
-        ("<<: 1", "<<: merge keys are not read"),
+        ("<<: 1", "<<: merge keys are not supported"),
     ] {
         let (_, found) = read(text);
         assert_eq!(found, [finding.to_owned()], "{text:?}");
@@ -59,7 +59,7 @@ fn what_would_mean_something_else_is_reported_with_its_place() {
 }
 
 #[test]
-fn deep_nesting_is_refused_and_does_not_overflow() {
+fn deep_nesting_is_rejected_without_overflow() {
     for depth in [65, 1_000, 100_000] {
         let (_, found) = read(&"[".repeat(depth));
         assert_eq!(found.len(), 1);
@@ -69,7 +69,7 @@ fn deep_nesting_is_refused_and_does_not_overflow() {
 
 proptest::proptest! {
     #[test]
-    fn no_text_breaks_the_reader(text in "[a-c:\\-{}\\[\\],'\"|>#&*! \n\t\\\\é]{0,40}") {
+    fn arbitrary_input_does_not_panic(text in "[a-c:\\-{}\\[\\],'\"|>#&*! \n\t\\\\é]{0,40}") {
         let mut diags = Diags::default();
         let node = parse(&text, 7, &mut diags);
         proptest::prop_assert!(node.is_some() || diags.failed());

@@ -1,6 +1,6 @@
 //! Percent-encoding of values in URLs.
 //!
-//! * A value at the beginning is a URL itself and only loses its braces: `${URL}/in`.
+//! * A leading value is itself a URL, so only its braces are encoded: `${URL}/in`.
 //! * Existing percent-encoding (`%41`) is kept.
 //! * In user names, passwords and query parameters (`?key=${KEY}`) delimiters are encoded too.
 
@@ -15,7 +15,7 @@ const PATH: &[u8] = b"-._~/:@!$&'()*+,;=";
 const QUERY: &[u8] = b"-._~/:@!$&'()*+,;=?";
 const PARAMETER: &[u8] = b"-._~/:@!$'()*,?=";
 
-/// Encodes the values among the pieces of a text, if it is a URL.
+/// Percent-encodes the substituted values if the text is a URL.
 pub(super) fn escape(pieces: &mut [TextPiece]) {
     let whole: String = pieces.iter().map(|piece| piece.text.as_str()).collect();
     let is_prose = |piece: &TextPiece| piece.variable.is_none() && piece.text.contains(char::is_whitespace);
@@ -27,7 +27,7 @@ pub(super) fn escape(pieces: &mut [TextPiece]) {
     }
     let mut before = String::new();
     for at in 0..pieces.len() {
-        // Only text of the file delimits the parts of a URL.
+        // Only literal text delimits URL components.
         let written = pieces[at + 1..].iter().filter(|piece| piece.variable.is_none());
         let behind: String = written.map(|piece| piece.text.as_str()).collect();
         let piece = &mut pieces[at];
@@ -41,7 +41,7 @@ pub(super) fn escape(pieces: &mut [TextPiece]) {
     }
 }
 
-/// Encodes a value for its position between `before` and `behind`.
+/// Encodes a value for its position between `before` and `after`.
 fn escaped(before: &str, value: &str, behind: &str) -> String {
     let Some((_, before)) = before.split_once("://") else {
         // Braces are invalid in URLs, and would name a field here.
@@ -67,7 +67,7 @@ fn escaped(before: &str, value: &str, behind: &str) -> String {
     }
 }
 
-/// Encodes all bytes but letters, digits, `signs` and existing percent-encoding.
+/// Encodes all bytes except letters, digits, `allowed` and existing percent-encoding.
 fn with(value: &str, signs: &[u8]) -> String {
     let bytes = value.as_bytes();
     let mut out = String::with_capacity(value.len());

@@ -93,7 +93,7 @@ fn walk(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn what_is_right_is_accepted_and_decodes() {
+fn valid_settings_pass_and_decode() {
     for text in [
         "path: x",
         "{path: x, count: 3, follow: true, limit: 4MiB, wait: 30s, mode: slow, names: [a, b]}",
@@ -107,7 +107,7 @@ fn what_is_right_is_accepted_and_decodes() {
 }
 
 #[test]
-fn every_mistake_has_its_place_and_help() {
+fn every_error_has_a_location_and_help() {
     for (text, expected) in [
         ("{}", ": `path` is missing (write path: and text)"),
         ("{path: x, folow: true}", "folow: unknown key `folow` (did you mean `follow`?)"),
@@ -123,14 +123,14 @@ fn every_mistake_has_its_place_and_help() {
         ),
         ("{path: x, limit: 4Mib}", "4Mib: unknown unit 'Mib' (write 512KiB, 4MiB, 1GB)"),
         ("{path: x, wait: 30sec}", "30sec: unknown unit 'sec' (write 500ms, 30s, 5m, 24h, 7d)"),
-        ("{path: x, mode: slwo}", "slwo: `slwo` is no value of this setting (did you mean `slow`?)"),
+        ("{path: x, mode: slwo}", "slwo: `slwo` is not a valid value for this setting (did you mean `slow`?)"),
         ("{path: x, names: a}", "a: expected a list, found text (write a list: [a])"),
         ("{path: x, names: [a, 2]}", "2: expected text, found a whole number (quote it: \"2\")"),
         ("{path: x, either: true}", "true: expected text or a map, found true or false (quote it: \"true\")"),
         ("{path: x, either: {level: a}}", "a: expected a whole number, found text"),
         ("{path: x, output: {flie: {level: 1}}}", "flie: unknown key `flie` (did you mean `file`?)"),
         ("{path: x, output: {file: {level: a}}}", "a: expected a whole number, found text"),
-        ("{path: x, output: pip}", "pip: `pip` is no value of this setting (there are: null)"),
+        ("{path: x, output: pip}", "pip: `pip` is not a valid value for this setting (expected one of: null)"),
         ("{path: x, fields: {a: b}}", "b: expected a whole number, found text"),
         ("{path: a == 1, b == 2}", "b == 2: `,` ends an unquoted value here (quote the whole value)"),
     ] {
@@ -139,7 +139,7 @@ fn every_mistake_has_its_place_and_help() {
 }
 
 #[test]
-fn all_mistakes_come_in_one_walk() {
+fn all_errors_are_reported_in_one_pass() {
     let found = walk("{folow: true, count: 300, limit: 4, mode: x, names: [1, 2], fields: {a: b}}");
     assert_eq!(found.len(), 8, "{found:#?}");
 }
