@@ -1,13 +1,13 @@
-//! Events that a fold makes, on their way to the sink behind it.
+//! The queue between an aggregator that emits events and its sink.
 //!
-//! * Behind such a fold stands a run of its own: its source is the [`AggregateQueue`], its stages are those behind the fold, and its sink is
-//!   the branch's. So these events are delivered as all others are.
-//! * An event is put into the queue in the moment in which the fold has it no more, and both are saved in one write; only then may
-//!   it be sent. It leaves the queue when the run behind has it delivered and saved. So it is made once, and what is sent again
-//!   after a kill is the same event with the same id.
-//! * Events that came too late for a fold go the same way to the sink that takes them: its branch is one of such a run only.
-//! * A queue that is full lets no more windows end, and sources wait: see [`AggregateQueue::is_full`].
-//! * What waits for a sink that is gone stays in the checkpoint until there is one of that name again: see [`OrphanedEvents`].
+//! * Each such aggregator has a downstream run: the [`AggregateQueue`] as source, the stages after the aggregator, and
+//!   the branch's sink. Emitted events are therefore delivered like all others.
+//! * An event moves from the aggregator to the queue atomically, and is sent only after one checkpoint has saved both.
+//!   It is dequeued once the downstream run has delivered and committed it. So it is emitted once, and a resend after a
+//!   kill has the same content and id.
+//! * Late events take the same path to their sink, whose branch exists only in a downstream run.
+//! * A full queue stops windows from closing and applies backpressure to sources: see [`AggregateQueue::is_full`].
+//! * Events for a removed sink stay in the checkpoint until a sink has that name again: see [`OrphanedEvents`].
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -29,17 +29,17 @@ mod source;
 pub(super) use downstream::{BranchShare, DownstreamContext, divert};
 use source::QueuedEvent;
 
-/// Bytes of events that may wait. They are written with every checkpoint.
+/// Queue capacity in bytes. Every checkpoint contains the whole queue.
 const ROOM: usize = 8 << 20;
 
-/// Events that are not delivered yet, in order, with a number each.
+/// Undelivered events, numbered consecutively.
 #[derive(Debug)]
 pub(super) struct AggregateQueue {
-    /// Name of the sink that they go to.
+    /// Name of the target sink.
     sink: String,
-    /// First input of their ids.
+    /// Seed of the event ids.
     origin: String,
-    /// Drawn when nothing was saved: numbers of one epoch always mean the same events.
+    /// Generated if there is no saved queue. Within one epoch a number always means the same event.
     epoch: u64,
     state: Mutex<QueueState>,
     news: Notify,
@@ -47,16 +47,16 @@ pub(super) struct AggregateQueue {
 
 #[derive(Debug, Default)]
 struct QueueState {
-    /// Number of the first that waits.
+    /// Number of the first queued event.
     first: u64,
-    /// As the source hands them over: a line each.
+    /// One line per event, as the source sends it.
     lines: VecDeque<Arc<str>>,
     bytes: usize,
-    /// Those below this number are saved.
+    /// Events below this number are checkpointed.
     saved: u64,
-    /// No more will come.
+    /// The queue is closed.
     ended: bool,
-    /// How far they are delivered.
+    /// The downstream run's committed offset.
     safe: Option<Arc<CommittedOffset>>,
 }
 
@@ -79,7 +79,8 @@ impl AggregateQueue {
             state.saved = saved.first + state.lines.len() as u64;
         }
         let epoch = saved.map_or_else(partition_state::draw, |saved| saved.epoch);
-        // Two machines may run one pipeline; without positions the same logs give the same ids in every run.
+        // Ids must differ between machines that run the same pipeline. Without checkpoints, the same logs give the same
+        // ids in every run.
         let instance = if keeps { format!("{epoch:x}") } else { machine_id() };
         let origin = format!("{instance}\0{pipeline}\0{sink}");
         AggregateQueue { sink: sink.to_owned(), origin, epoch, state: Mutex::new(state), news: Notify::new() }
@@ -89,7 +90,7 @@ impl AggregateQueue {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds what a fold has made.
+    /// Enqueues events emitted by an aggregator.
     pub(super) fn add(&self, made: Vec<EmittedEvent>) {
         let mut state = self.lock();
         for made in made {
@@ -98,7 +99,7 @@ impl AggregateQueue {
         }
     }
 
-    /// Adds what a fold sends on as it was read.
+    /// Enqueues late events, which the aggregator forwards unchanged.
     pub(super) fn add_whole(&self, events: Vec<LateEvent>) {
         let mut state = self.lock();
         for LateEvent { id, event } in events {
@@ -106,7 +107,7 @@ impl AggregateQueue {
         }
     }
 
-    /// Lets go of what is delivered, and of the need to send it again.
+    /// Removes the events that the downstream run has committed.
     pub(super) fn settle(&self) {
         let mut state = self.lock();
         let delivered = state.safe.as_ref().map_or(0, |safe| safe.offset());
@@ -118,17 +119,17 @@ impl AggregateQueue {
         }
     }
 
-    /// Events that wait.
+    /// Number of queued events.
     pub(super) fn len(&self) -> u64 {
         self.lock().lines.len() as u64
     }
 
-    /// Whether as much waits as may: then no window ends, and nothing more is read.
+    /// Whether the queue is at capacity. While it is, no window closes and sources pause.
     pub(super) fn is_full(&self) -> bool {
         self.lock().bytes >= ROOM
     }
 
-    /// For the checkpoint.
+    /// Adds the queue to the checkpoint.
     pub(super) fn save(&self, saved: &mut Checkpoint) {
         let state = self.lock();
         let made = SavedQueue {
@@ -139,7 +140,7 @@ impl AggregateQueue {
         saved.made.insert(self.sink.clone(), made);
     }
 
-    /// What there is is saved, or nothing is: it may be sent.
+    /// Allows all queued events to be sent. Call it once they are checkpointed, or if there is no checkpoint.
     fn release(&self) {
         let mut state = self.lock();
         state.saved = state.first + state.lines.len() as u64;
@@ -147,35 +148,36 @@ impl AggregateQueue {
         self.news.notify_one();
     }
 
-    /// Nothing more will come.
+    /// Signals that no more events will be added.
     fn end(&self) {
         self.lock().ended = true;
         self.news.notify_one();
     }
 }
 
-/// The queues behind one fold.
+/// The output queues of one aggregator.
 #[derive(Clone, Debug, Default)]
 pub(super) struct AggregateQueues {
-    /// For the events that it makes.
+    /// Emitted events.
     pub(super) made: Option<Arc<AggregateQueue>>,
-    /// For those that came too late, where a sink takes them.
+    /// Late events, if they have a sink.
     pub(super) late: Option<Arc<AggregateQueue>>,
 }
 
 impl AggregateQueues {
-    /// Those that there are.
+    /// The queues that exist.
     pub(super) fn all(&self) -> impl Iterator<Item = &Arc<AggregateQueue>> {
         self.made.iter().chain(&self.late)
     }
 }
 
-/// Events that wait for sinks which the pipeline has no more, or which get others now.
+/// Queued events whose sink was removed or does not follow an aggregator any more.
 #[derive(Debug, Default)]
 pub(super) struct OrphanedEvents(HashMap<String, SavedQueue>);
 
 impl OrphanedEvents {
-    /// Finds them, and tells of them. `folds`: the branches that count; `branches`: all.
+    /// Finds orphaned events and warns about them. `aggregating` names the branches with an aggregator, `branches` all
+    /// branches.
     pub(super) fn find(
         saved: &Checkpoint,
         queues: &[AggregateQueues],
@@ -190,23 +192,23 @@ impl OrphanedEvents {
             let events = made.lines.len();
             let why = match branches.contains(&name.as_str()) {
                 true => {
-                    "and now it gets what is read: they are kept, and delivered when it stands there again"
+                    "which no longer follows an aggregating stage; they are kept, restore the stage to deliver them"
                 }
-                false => "and none of that name stands there now: they are kept, and one would deliver them",
+                false => "which is not configured; they are kept, restore the sink to deliver them",
             };
-            tracing::warn!("{events} events wait for the sink `{name}` behind a stage that counts, {why}");
+            tracing::warn!("{events} events from an aggregating stage are queued for sink `{name}`, {why}");
         }
         for (name, fold) in saved.folds.iter().filter(|(name, _)| !folds.contains(&name.as_str())) {
             if let Some(events) = SavedAggregate::get(fold)["events"].as_u64().filter(|events| *events > 0) {
                 tracing::warn!(
-                    "{events} events were counted in open windows of the sink `{name}`, which counts nothing now: they are gone"
+                    "{events} events counted in open windows are discarded: sink `{name}` no longer has an aggregating stage"
                 );
             }
         }
         OrphanedEvents(left)
     }
 
-    /// For the checkpoint.
+    /// Carries the events over into the next checkpoint.
     pub(super) fn save(&self, saved: &mut Checkpoint) {
         saved.made.extend(self.0.clone());
     }

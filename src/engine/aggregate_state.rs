@@ -1,12 +1,12 @@
-//! Numbers that outlive the process: what the folds of all lanes have counted.
+//! Durable aggregator totals across all lanes.
 //!
-//! * A lane adds a batch to the *part* of its partition. With a mark the part is handed over here and waits.
-//! * It is added to the *total* in the same moment in which the saved position of its branch moves to that mark, and both
-//!   are written in one file. So after a kill exactly those events are counted again that the total does not hold.
-//! * One part waits for each partition and fold: a fold has taken a batch in when the batch's receipt is opened, so its
-//!   branch always stands at the newest mark. Where it does not (a receipt was lost) neither part nor position moves again.
-//! * Sinks are shown a total only when it is on the disk. Without a data directory, and for partitions that nobody can read
-//!   again, parts are added as they come.
+//! * A lane adds each batch to its partition's *delta*, and hands the delta over with each resume point.
+//! * The delta is committed to the *total* when its branch's saved position advances to that point, and one file holds
+//!   both. After a kill, exactly the events missing from the total are counted again.
+//! * One pending delta per partition and aggregator suffices: an aggregator acks a batch as soon as it is opened, so
+//!   its branch is always at the newest resume point. If a receipt is lost, neither delta nor position advances again.
+//! * A total is published to sinks only once it is durable. Without a data directory, and for partitions that cannot be
+//!   replayed, deltas are committed immediately.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,10 +25,10 @@ use crate::telemetry::BranchCounters;
 
 use super::aggregate_queue::{AggregateQueues, OrphanedEvents};
 
-/// Per branch: what a partition has counted; `None` where that is nothing, or no fold.
+/// A partition's delta per branch; `None` if it is empty or the branch has no aggregator.
 pub(super) type AggregateParts = Vec<Option<AnyAggregate>>;
 
-/// Adds parts to others.
+/// Drains the deltas of `from` into `into`.
 fn merge(branches: &[Branch], into: &mut AggregateParts, from: &mut AggregateParts) {
     into.resize_with(branches.len(), || None);
     for ((branch, into), from) in branches.iter().zip(into).zip(from) {
@@ -40,72 +40,72 @@ fn merge(branches: &[Branch], into: &mut AggregateParts, from: &mut AggregatePar
     }
 }
 
-/// What a partition has counted up to a mark and the total does not hold yet.
+/// A partition's uncommitted deltas up to its newest resume point.
 #[derive(Default)]
 pub(super) struct PartitionDelta(Mutex<PendingDelta>);
 
 #[derive(Default)]
 pub(super) struct PendingDelta {
-    /// Serial of the newest mark.
+    /// Serial of the newest resume point.
     pub(super) serial: u64,
     parts: AggregateParts,
     reading: Option<ReadProgress>,
 }
 
-/// How far a partition was read, by its number in this run; `None` once it is gone.
+/// A partition's number in this run and its watermark, which is `None` once it is closed.
 pub(super) type ReadProgress = (usize, Option<PartitionWatermark>);
 
 impl PartitionDelta {
-    /// Whoever reads the ledger's marks holds this: a mark and what was counted up to it belong together.
+    /// Hold this lock while reading the tracker's resume points, so that they match the deltas.
     pub(super) fn lock(&self) -> MutexGuard<'_, PendingDelta> {
         self.0.lock().unwrap_or_else(|e| e.into_inner())
     }
 }
 
 impl PendingDelta {
-    /// Adds what was counted since the last mark.
+    /// Merges in the deltas since the last resume point.
     pub(super) fn take(&mut self, branches: &[Branch], parts: &mut AggregateParts, reading: ReadProgress) {
         merge(branches, &mut self.parts, parts);
         self.reading = Some(reading);
     }
 }
 
-/// The totals of all folds.
+/// The totals of all aggregators.
 pub(super) struct AggregateStore {
-    /// Per branch; `None` where there is no fold.
+    /// Per branch; `None` if it has no aggregator.
     totals: Mutex<Vec<Option<AggregateTotal>>>,
-    /// The next run goes on with what is left.
+    /// Whether the next run resumes from this state.
     goes_on: bool,
-    /// Every source has opened what it knows of.
+    /// Every source has opened its initial partitions.
     ready: AtomicBool,
-    /// Somebody has said stop.
+    /// The shutdown signal.
     stop: watch::Receiver<bool>,
-    /// Nothing more comes.
+    /// All input has ended.
     ended: AtomicBool,
     /// A queue is full.
     full: AtomicBool,
-    /// What waits for sinks that are gone.
+    /// Events queued for removed sinks.
     left: OrphanedEvents,
 }
 
 struct AggregateTotal {
     state: AnyAggregate,
-    /// Of every open partition.
+    /// Watermark of each open partition.
     readings: HashMap<usize, PartitionWatermark>,
-    /// Where the events go that it makes, and those that come too late.
+    /// Queues for emitted and late events.
     queues: AggregateQueues,
     counters: Arc<BranchCounters>,
-    /// Something was added since `saved` and `shown` were made.
+    /// Whether `saved` and `snapshot` are out of date.
     changed: bool,
     saved: Option<SavedAggregate>,
     shown: Arc<MetricsSnapshot>,
 }
 
-/// What is shown once the checkpoint that holds it is written; per branch.
+/// Per-branch metrics, to be published once their checkpoint is written.
 pub(super) struct UnpublishedTotals(Vec<Option<Arc<MetricsSnapshot>>>);
 
 impl AggregateStore {
-    /// Goes on with what was saved.
+    /// Restores the totals from a checkpoint.
     pub(super) fn new(
         branches: &[Branch],
         saved: &Checkpoint,
@@ -142,29 +142,29 @@ impl AggregateStore {
         }
     }
 
-    /// A partition is open: no window ends before it is known how far it was read.
+    /// Registers a partition. No window closes until its watermark is known.
     pub(super) fn opened(&self, number: usize) {
         self.move_fronts((number, Some(PartitionWatermark::default())), |_| true);
     }
 
-    /// Every source has opened what it knows of.
+    /// Signals that every source has opened its initial partitions.
     pub(super) fn ready(&self) {
         self.ready.store(true, Ordering::Relaxed);
     }
 
-    /// All that will be read in this run was added; `more`: another run goes on with it.
+    /// Signals that this run's input is fully committed. `more`: a later run continues it.
     pub(super) fn input_ended(&self, more: bool) {
         self.ended.store(!more, Ordering::Relaxed);
     }
 
-    /// Events that nobody has taken, and that are not saved.
+    /// Number of queued events that are neither delivered nor saved.
     pub(super) fn lost(&self) -> u64 {
         let totals = self.lock();
         let queues = totals.iter().flatten().flat_map(|total| total.queues.all());
         if self.goes_on { 0 } else { queues.map(|queue| queue.len()).sum() }
     }
 
-    /// Whether so many events wait for a sink that nothing more may be read. Who is to stop waits for nobody.
+    /// Whether sources must pause because a queue is full. Always false during shutdown.
     pub(super) fn is_full(&self) -> bool {
         self.full.load(Ordering::Relaxed) && !*self.stop.borrow()
     }
@@ -184,18 +184,18 @@ impl AggregateStore {
         self.totals.lock().unwrap_or_else(|e| e.into_inner())
     }
 
-    /// Whether there is no fold.
+    /// Whether there is no aggregator.
     pub(super) fn is_empty(&self) -> bool {
         self.lock().iter().all(Option::is_none)
     }
 
-    /// Adds parts for good: nobody will count the same again.
+    /// Commits deltas immediately, for input that will not be replayed.
     pub(super) fn add(&self, branches: &[Branch], parts: &mut AggregateParts, reading: ReadProgress) {
         self.add_where(branches, parts, |_| true);
         self.move_fronts(reading, |_| true);
     }
 
-    /// Adds the parts of the branches whose positions have moved to the mark that the parts were handed over with.
+    /// Commits the deltas of the branches whose saved position has advanced to the deltas' resume point.
     pub(super) fn add_moved(
         &self,
         branches: &[Branch],
@@ -204,13 +204,13 @@ impl AggregateStore {
     ) {
         self.add_where(branches, &mut handed.parts, &moved);
         if let Some(reading) = handed.reading {
-            // One that is gone holds up nobody, however far it was read.
+            // A closed partition never holds back the watermark.
             self.move_fronts(reading, |at| reading.1.is_none() || moved(at));
         }
     }
 
-    /// Somebody else reads on where a partition was left: what was counted of it since it was last saved counts for nothing.
-    /// `false`: it is still being read.
+    /// Drops a partition that another consumer has taken over, discarding its uncommitted deltas. Returns `false` if it
+    /// is still being read.
     pub(super) fn forget(&self, handed: &PendingDelta) -> bool {
         let Some(gone @ (_, None)) = handed.reading else { return false };
         self.move_fronts(gone, |_| true);
@@ -231,7 +231,8 @@ impl AggregateStore {
         }
     }
 
-    /// Puts everything into a checkpoint, if there is one; what it returns may be shown once that is written.
+    /// Closes due windows and adds totals and queues to the checkpoint, if any. Publish the result once that is
+    /// written.
     pub(super) fn compose(
         &self,
         branches: &[Branch],
@@ -248,12 +249,12 @@ impl AggregateStore {
             total.changed |= fold.tidy(&mut total.state, now);
             total.queues.all().for_each(|queue| queue.settle());
             if was_full {
-                // Nothing was read: that a source had nothing new by then says nothing of now.
+                // Sources were paused by backpressure, so restart their idle timers.
                 let quiet = total.readings.values_mut().filter_map(|reading| reading.quiet.as_mut());
                 quiet.for_each(|since| *since = now);
             }
             if let Some(queue) = &total.queues.made {
-                // Sources that were told to stop have let go of what they had not read yet: nothing is over for that.
+                // At shutdown sources close partitions that still have unread data, which must not close windows.
                 let ended = self.ended.load(Ordering::Relaxed);
                 if ended || !queue.is_full() && !*self.stop.borrow() {
                     let clock = Watermark {
@@ -264,7 +265,7 @@ impl AggregateStore {
                         goes_on: self.goes_on,
                     };
                     let made = fold.take_due(&mut total.state, &clock);
-                    // At the end of all input windows may begin anew.
+                    // The end of input may reset the windows.
                     total.changed |= ended || !made.is_empty();
                     queue.add(made);
                 }
@@ -302,7 +303,7 @@ impl AggregateStore {
 }
 
 impl UnpublishedTotals {
-    /// It is saved, or nothing is.
+    /// Publishes the totals to the metric sinks. Call it once they are saved, or if there is no checkpoint.
     pub(super) fn show(self, branches: &[Branch]) {
         for (branch, snapshot) in branches.iter().zip(self.0) {
             if let (AnySink::Metrics(sink), Some(snapshot)) = (&branch.sink, snapshot) {
@@ -312,7 +313,7 @@ impl UnpublishedTotals {
     }
 }
 
-/// The last metrics were shown: lets their sinks go. Returns what failed.
+/// Closes the metric sinks after the final publish. Returns the errors by sink name.
 pub(super) fn close(branches: &[Branch], runtime: &Handle) -> Vec<(String, SendError)> {
     let mut failed = Vec::new();
     for branch in branches {
@@ -344,7 +345,7 @@ sinks:
         Plan::from_text("test.yaml", text, &plan::CheckOptions::default()).plan.unwrap().branches
     }
 
-    /// What a lane has after so many events.
+    /// A lane's deltas after `events` events.
     fn parts(branches: &[Branch], events: usize) -> AggregateParts {
         let partition = PartitionId {
             key: "a/p".into(),
@@ -379,7 +380,7 @@ sinks:
     }
 
     #[test]
-    fn a_part_waits_until_the_saved_position_moves() {
+    fn delta_is_committed_when_the_saved_position_advances() {
         let branches = branches();
         let (kept, counted) = (kept(&branches, &Checkpoint::default()), PartitionDelta::default());
         for events in [2, 3] {
@@ -388,7 +389,7 @@ sinks:
             assert_eq!(shown(&kept.compose(&branches, None)), "nothing");
         }
         kept.add_moved(&branches, &mut counted.lock(), |at| at == 1);
-        // Once is enough.
+        // A second commit adds nothing.
         kept.add_moved(&branches, &mut counted.lock(), |at| at == 1);
         let mut saved = Checkpoint::default();
         assert_eq!(shown(&kept.compose(&branches, Some(&mut saved))), "events_total 5");

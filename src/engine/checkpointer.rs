@@ -1,15 +1,14 @@
-//! Writes the checkpoint: about once a second, from what the ledgers say is safe.
+//! Writes the checkpoint about once a second, from the positions that the ack trackers have committed.
 //!
-//! * The state of a sink that is saved is older than everything that a replay from the saved positions would send again:
-//!   sinks are looked at once a second, marks know the number of looks before them, and the least of these numbers
-//!   decides. (The `file` sink finds what it has already written behind the length saved.)
-//! * Sinks sync what they have answered before positions are written.
-//! * The state that is kept is that of the least mark; each branch keeps its own seq and owed keys beside it.
-//! * A branch never goes back: having skipped up to an old position, it keeps that until a mark has passed it.
-//! * Partitions that nobody opened in this run keep what was saved of them.
-//! * What folds have counted is added to their totals as far as the saved positions of their branches move; see [`kept`].
-//!
-//! [`kept`]: super::kept
+//! * A sink's saved state predates everything that a replay would resend. Sink states are polled once a second, each
+//!   resume point records the last poll before it, and the oldest such poll is saved. (The `file` sink finds already
+//!   written events after its saved length.)
+//! * Sinks sync acked data before positions are written.
+//! * Stage state comes from the slowest branch's resume point. Each branch also saves its own seq and pending keys.
+//! * A branch never moves backwards: during a replay it keeps its old position until a resume point passes it.
+//! * Partitions not opened in this run keep their saved state.
+//! * Aggregator deltas are committed as their branches' saved positions advance; see
+//!   [`aggregate_state`](super::aggregate_state).
 
 use std::collections::{HashMap, VecDeque};
 use std::path::Path;
@@ -29,7 +28,7 @@ use crate::telemetry::failpoint;
 use super::aggregate_state::{AggregateStore, PartitionDelta};
 use super::partition_state;
 
-/// Why no checkpoint was written; the old one stands.
+/// Why a checkpoint was not written. The previous one remains valid.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CheckpointError {
     #[error(transparent)]
@@ -38,36 +37,36 @@ pub(super) enum CheckpointError {
     Sink(#[from] SendError),
 }
 
-/// Looks at a sink that are kept; beyond that a middle one goes, which is always safe.
+/// Maximum polled states kept per sink. Beyond that a middle one is dropped, which is always safe.
 const LOOKS: usize = 64;
 
 /// The saved state of a running pipeline.
 pub(super) struct Checkpointer {
     state: Mutex<CheckpointState>,
-    /// Held while a checkpoint is made.
+    /// Serialises checkpoint writes.
     saving: Mutex<()>,
-    /// Looks at the sinks so far.
+    /// Number of sink state polls so far.
     looks: AtomicU64,
     branches: Vec<String>,
 }
 
 struct CheckpointState {
     store: DataDir,
-    /// What was saved before this run, of partitions that nobody has opened yet.
+    /// Saved state of partitions not yet opened in this run.
     untouched: HashMap<String, SavedPartition>,
-    /// The same of those that are open and have delivered nothing yet.
+    /// Saved state of open partitions whose first batch has not reached a lane.
     opening: HashMap<String, SavedPartition>,
-    /// Every source has opened what it knows of.
+    /// Every source has opened its initial partitions.
     ready: bool,
-    /// A partition was opened whose beginning is not saved.
+    /// A new partition's start position is not saved yet.
     new: bool,
     open: HashMap<String, OpenPartition>,
-    /// What was counted in partitions that were opened anew since.
+    /// Deltas of partitions that have since been reopened.
     over: Vec<Arc<PartitionDelta>>,
-    /// The same of partitions that somebody else has read on, while they are still being read here.
+    /// Deltas of partitions that another consumer has taken over, kept until they are closed here.
     forgotten: Vec<Arc<PartitionDelta>>,
     written: Option<Checkpoint>,
-    /// Per branch: states of its sink by the number of the look; the first one is what the last run saved.
+    /// Per branch: sink states by poll number, starting with the one that the previous run saved.
     sinks: Vec<VecDeque<(u64, Value)>>,
 }
 
@@ -78,7 +77,7 @@ struct OpenPartition {
 }
 
 impl Checkpointer {
-    /// Opens the data directory. Returns what was saved: for sources (by partition) and for sinks (by name).
+    /// Opens the data directory and returns the saved checkpoint.
     pub(super) fn open(
         dir: &Path,
         name: &str,
@@ -107,12 +106,13 @@ impl Checkpointer {
         self.state.lock().unwrap_or_else(|e| e.into_inner())
     }
 
-    /// Looks at the sinks so far.
+    /// Number of sink state polls so far.
     pub(super) fn looks(&self) -> u64 {
         self.looks.load(Ordering::SeqCst)
     }
 
-    /// A source has opened the partition: its lane will hear of it. One that is new is saved as beginning at `start`.
+    /// Notes that a source opened a partition, before its lane registers it. A new partition is saved with position
+    /// `start`.
     pub(super) fn opening(&self, key: &str, start: &Value) {
         let mut state = self.lock();
         if let Some(saved) = state.untouched.remove(key) {
@@ -128,20 +128,19 @@ impl Checkpointer {
         }
     }
 
-    /// Whether a partition was opened whose beginning is not saved.
+    /// Whether a new partition's start position is not saved yet.
     pub(super) fn has_unsaved(&self) -> bool {
-        // A checkpoint that is being written has taken note of it and is not on the disk yet.
+        // Wait for a checkpoint in progress: it has cleared the flag but is not durable yet.
         let _one = self.saving.lock().unwrap_or_else(|e| e.into_inner());
         self.lock().new
     }
 
-    /// Every source has opened what it knows of.
+    /// Signals that every source has opened its initial partitions.
     pub(super) fn ready(&self) {
         self.lock().ready = true;
     }
 
-    /// From now on the partition's state is what its ledger says.
-    /// Returns the epoch of its numbers, where one is saved.
+    /// Makes `tracker` the source of the partition's saved state. Returns the saved epoch, or 0.
     pub(super) fn register(
         &self,
         key: &str,
@@ -155,18 +154,18 @@ impl Checkpointer {
         let epoch = before.as_ref().map_or(0, |before| before.epoch);
         let open = OpenPartition { ledger: ledger.clone(), counted: counted.clone(), before };
         if let Some(last) = state.open.insert(key.to_owned(), open) {
-            // Its positions are of no use any more: nobody will count the same again.
+            // The old positions are obsolete, so these events will not be counted again.
             state.over.push(last.counted);
         }
         epoch
     }
 
-    /// Nothing more will be saved: another run may begin.
+    /// Unlocks the data directory after the last checkpoint.
     pub(super) fn release(&self) {
         self.lock().store.release();
     }
 
-    /// Makes cuts durable, before anything that they shaped leaves the lane.
+    /// Makes flush records durable. Call it before the flushed events leave the lane.
     pub(super) fn store_cuts(&self, key: &str, cuts: &[FlushRecord]) -> Result<(), DataDirError> {
         failpoint::point("before-cut");
         let result = self.lock().store.append_cuts(key, cuts);
@@ -174,7 +173,7 @@ impl Checkpointer {
         result
     }
 
-    /// What is saved of a partition is of no use any more; its cuts go at once, its place with the next checkpoint.
+    /// Discards a partition's saved state: its flush records immediately, its position with the next checkpoint.
     pub(super) fn forget(&self, key: &str) -> Result<(), DataDirError> {
         let mut state = self.lock();
         state.untouched.remove(key);
@@ -185,7 +184,7 @@ impl Checkpointer {
         state.store.forget_cuts(key)
     }
 
-    /// Asks every sink for its own state.
+    /// Records the current state of every sink.
     fn look(&self, branches: &[Branch]) {
         let number = self.looks() + 1;
         for (at, branch) in branches.iter().enumerate() {
@@ -197,13 +196,13 @@ impl Checkpointer {
                 looks.remove(LOOKS / 2);
             }
         }
-        // Only now: a mark that knows this number was taken after the look.
+        // Store the number last, so that a resume point that has it was taken after the poll.
         self.looks.store(number, Ordering::SeqCst);
     }
 
-    /// Writes the checkpoint, if anything has changed; then shows what was counted.
+    /// Writes the checkpoint if it has changed, then publishes the aggregator totals.
     pub(super) fn save(&self, branches: &[Branch], kept: &AggregateStore) -> Result<(), CheckpointError> {
-        // The main loop and a lane with a new partition may both want to.
+        // The main loop and a lane with a new partition may call this concurrently.
         let _one = self.saving.lock().unwrap_or_else(|e| e.into_inner());
         self.look(branches);
         failpoint::point("sinks-saved");
@@ -211,7 +210,7 @@ impl Checkpointer {
         state.new = false;
         let mut partitions = state.untouched.clone();
         partitions.extend(state.opening.clone());
-        // Of what is not open yet nobody knows how far it was sent.
+        // Delivery progress is unknown for partitions that are not open yet.
         let whole = state.ready && state.opening.is_empty();
         let mut least = vec![if whole { u64::MAX } else { 0 }; branches.len()];
         for counted in state.over.drain(..) {
@@ -219,7 +218,7 @@ impl Checkpointer {
         }
         state.forgotten.retain(|counted| !kept.forget(&counted.lock()) && Arc::strong_count(counted) > 1);
         for (key, open) in &state.open {
-            // In this order: what is sent after the look comes behind the positions that are read after it.
+            // Order matters: read the poll numbers first, so that the sink state is not newer than the positions.
             let looks = open.ledger.looks();
             let mut counted = open.counted.lock();
             let passed = open.ledger.passed();
@@ -266,7 +265,7 @@ impl Checkpointer {
     }
 }
 
-/// Makes durable what sinks have answered.
+/// Makes the data that sinks have acked durable.
 pub(super) fn sync(branches: &[Branch]) -> Result<(), SendError> {
     for branch in branches {
         if let AnySink::Sink(sink) = &branch.sink {
@@ -276,11 +275,12 @@ pub(super) fn sync(branches: &[Branch]) -> Result<(), SendError> {
     Ok(())
 }
 
-/// Checks that every saved state can be used by the plan as it is now. Where one cannot (a stage is new, gone, has
-/// other settings or cannot read it) the partition goes back to before everything that its state holds and starts with
-/// empty state. Nothing behind that is skipped: the stages may group records in another way now, and a record that
-/// begins before a branch's position may hold lines that the branch has never had. Only a fold (`folds`: their branches)
-/// stays where it was: what it has counted once it does not count again, however it is grouped now.
+/// Checks the saved stage state against the current plan.
+///
+/// If a stage was added, removed or reconfigured, or cannot read its state, the partition rewinds to before all
+/// buffered records and starts with empty state. Branches then skip nothing: records may be grouped differently, so one
+/// that starts before a branch's position may contain lines that the branch never received. Only the `aggregating`
+/// branches keep their positions, to avoid double counting.
 pub(super) fn settle(saved: &mut Checkpoint, stages: &[&PlannedStage], folds: &[&str]) {
     for (key, partition) in &mut saved.partitions {
         if partition.is_beginning() {
@@ -288,11 +288,11 @@ pub(super) fn settle(saved: &mut Checkpoint, stages: &[&PlannedStage], folds: &[
         }
         let Err(why) = usable(partition, stages) else { continue };
         let (position, seq) = partition.fallback.clone().unwrap_or((Value::Null, 0));
-        tracing::warn!(partition = %key, records = partition.seq - seq.min(partition.seq), "reads again with empty Memory: {why}");
+        tracing::warn!(partition = %key, records = partition.seq - seq.min(partition.seq), "discarding saved stage state and re-reading records: {why}");
         partition.memory.clear();
         partition.cut = partition.cuts.drain(..).fold(partition.cut, |highest, cut| highest.max(cut.number));
         partition.branches.retain(|name, _| folds.contains(&name.as_str()));
-        // Other events may have these numbers now.
+        // The same sequence numbers may mean different events after the rewind.
         partition.epoch = 0;
         (partition.position, partition.seq) = (position, seq);
     }
@@ -309,17 +309,17 @@ fn usable(partition: &SavedPartition, stages: &[&PlannedStage]) -> Result<(), St
         stage.restore(saved).map_err(|why| format!("stage {}: {why}", planned.kind))?;
     }
     match partition.memory.iter().find(|(key, _)| !keys.contains(&key.as_str())) {
-        Some((key, _)) => Err(format!("stage {key} is gone")),
+        Some((key, _)) => Err(format!("stage {key} was removed")),
         None => Ok(()),
     }
 }
 
-/// Whether the saved position of a branch moves to this mark. One that is ahead of a replay stays where it is.
+/// Whether a branch's saved position advances to this resume point. It stays put while it is ahead of a replay.
 fn moves(old: Option<&SavedBranch>, new: &ResumePoint) -> bool {
     old.is_none_or(|old| new.seq >= old.seq)
 }
 
-/// What to save of a partition, from the newest mark that each branch has passed and what was saved before.
+/// Builds a partition's saved state from each branch's newest resume point and the previously saved state.
 fn combine(
     names: &[String],
     passed: &[Option<Arc<ResumePoint>>],
@@ -340,7 +340,7 @@ fn combine(
             cuts: Vec::new(),
         },
         (_, _, Some(before)) => SavedPartition { branches: HashMap::new(), ..before.clone() },
-        // A branch has passed no mark yet, and nothing was saved: the partition begins at its beginning.
+        // A branch has no resume point yet and nothing was saved, so the partition restarts from the beginning.
         _ => return None,
     };
     for (at, (name, mark)) in names.iter().zip(passed).enumerate() {
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn the_source_resumes_at_the_least_branch() {
+    fn source_resumes_at_the_slowest_branch() {
         let saved = combine(&names(), &[mark(20), mark(10)], None).unwrap();
         assert_eq!((saved.seq, &saved.position), (10, &10.into()));
         assert_eq!((saved.branches["a"].seq, saved.branches["b"].seq), (20, 10));
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn a_branch_without_a_mark_keeps_the_whole_partition_where_it_was() {
+    fn branch_without_a_resume_point_holds_the_partition_position() {
         assert_eq!(combine(&names(), &[mark(20), None], None), None);
         let before = combine(&names(), &[mark(5), mark(3)], None).unwrap();
         let saved = combine(&names(), &[mark(20), None], Some(&before)).unwrap();
@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn with_unusable_memory_nothing_behind_the_place_to_go_back_to_is_skipped() {
+    fn unusable_state_rewinds_and_skips_nothing() {
         let mut partition = combine(&names(), &[mark(20), mark(10)], None).unwrap();
         partition.memory.push(("a stage that is gone".into(), Value::Null));
         partition.fallback = Some((7.into(), 7));
@@ -412,7 +412,7 @@ mod tests {
         let partition = &saved.partitions["p"];
         assert_eq!((partition.seq, &partition.position), (7, &7.into()));
         assert!(partition.memory.is_empty() && partition.cuts.is_empty());
-        // But for what has counted it already.
+        // Except in the aggregating branch.
         assert_eq!(partition.branches.keys().collect::<Vec<_>>(), ["b"]);
         assert_eq!(partition.branches["b"].seq, 10);
     }

@@ -1,4 +1,4 @@
-//! Dead letters on their second way: sent to a sink as they were, outside any run.
+//! Resends dead letters unchanged to a sink, outside a pipeline run.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -13,23 +13,23 @@ use crate::telemetry::health::SinkHealth;
 
 use super::StartError;
 
-/// What became of one letter.
+/// The result of replaying one dead letter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplayResult {
     /// Stored by the destination.
     Stored,
-    /// Refused again.
+    /// Rejected again.
     Refused,
-    /// Neither, before it was told to stop.
+    /// Still undelivered when the replay stopped.
     Left,
 }
 
-/// Sends chunks of one frame each, whose key is their place in `chunks`; says of each what became of it, and hands the new
-/// letter of each that was refused again to `refused`. Goes on until all have an answer, or `giving_up` is set.
+/// Sends single-frame chunks, each keyed by its index in `chunks`, and returns one result per chunk. Passes the new
+/// dead letter of each rejected chunk to `on_rejected`. Runs until all have a result or `giving_up` is set.
 ///
 /// # Errors
 ///
-/// The sink cannot be opened, or is not one behind a network.
+/// The sink cannot be opened or is not a network sink.
 pub fn resend(
     branch: &Branch,
     chunks: Vec<Chunk>,
@@ -55,7 +55,7 @@ pub fn resend(
         counters.read.add(1);
         counters.in_flight.add(1);
         if let Some(receipt) = ledger.open().pop() {
-            // The inbox is here until the run has ended.
+            // Cannot fail: the receiver is still in scope.
             let _ = sender.send(EncodedBatch { chunk, receipt, lease: None });
         }
         ledgers.push(ledger);

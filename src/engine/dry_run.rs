@@ -14,7 +14,7 @@ use crate::output::network_sink::{NetworkSink, RequestFrame};
 use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, Event, SendError, Sink};
 use crate::sinks::console::ConsoleStream;
 
-/// A sink that shows on stdout what another one would send.
+/// Prints to stdout what the wrapped sink would send.
 struct DryRunSink {
     name: String,
     inner: DryRunFormat,
@@ -25,7 +25,7 @@ enum DryRunFormat {
     Remote(Box<dyn NetworkSink>),
 }
 
-/// The same sink, shown instead of sent. Folds stay as they are: they only show their sum.
+/// Wraps a sink so that it prints instead of sending. Summary sinks only print anyway and stay unchanged.
 pub(super) fn shown(name: &str, sink: AnySink) -> AnySink {
     match sink {
         AnySink::Sink(inner) => {
@@ -41,7 +41,7 @@ pub(super) fn shown(name: &str, sink: AnySink) -> AnySink {
     }
 }
 
-/// Shows on stdout, at the end, which metrics another sink would have had.
+/// Prints the final metrics to stdout in place of a metric sink.
 struct DryRunMetrics {
     name: String,
     last: Mutex<Arc<MetricsSnapshot>>,
@@ -66,7 +66,7 @@ impl MetricSink for DryRunMetrics {
     }
 }
 
-/// What a failure to write to stdout means.
+/// Converts a stdout write error.
 fn gone(cause: std::io::Error) -> SendError {
     let destination = "stdout".to_owned();
     match cause.kind() {

@@ -1,8 +1,8 @@
-//! Partitions whose positions are kept elsewhere: how far these may go.
+//! Offset commits for partitions whose offsets are stored outside the checkpoint.
 //!
-//! * A position may go to where every branch has passed a mark and nothing before it is held: whoever goes on from there
-//!   has no Memory.
-//! * It is told only after what it relies on is durable: dead letters, and what sinks have answered.
+//! * An offset may be committed once every branch has passed it and no earlier record is buffered, because the consumer
+//!   that resumes there has no stage state.
+//! * It is published only after dead letters and acked sink data are durable.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -11,7 +11,7 @@ use crate::input::sender::CommittedOffset;
 
 use super::partition_state::first_awaited;
 
-/// All of them.
+/// The partitions whose offsets are stored externally.
 #[derive(Debug, Default)]
 pub(super) struct ExternalCommits {
     all: Mutex<Vec<ExternalPartition>>,
@@ -25,7 +25,7 @@ struct ExternalPartition {
     gone: bool,
 }
 
-/// What will be told once it is durable.
+/// Offsets to publish once the data before them is durable.
 pub(super) struct PendingCommits(Vec<(Arc<CommittedOffset>, u64, bool)>);
 
 impl ExternalCommits {
@@ -33,28 +33,28 @@ impl ExternalCommits {
         self.all.lock().unwrap_or_else(|e| e.into_inner())
     }
 
-    /// A partition is open.
+    /// Registers a partition.
     pub(super) fn open(&self, number: usize, ledger: &Arc<AckTracker>, safe: Arc<CommittedOffset>) {
         self.lock().push(ExternalPartition { number, ledger: ledger.clone(), safe, gone: false });
     }
 
-    /// Nothing more of it will be read; its last mark is made.
+    /// Marks a partition as closed, after its last resume point.
     pub(super) fn gone(&self, number: usize) {
         for entry in self.lock().iter_mut().filter(|entry| entry.number == number) {
             entry.gone = true;
         }
     }
 
-    /// Whether a source waits for the end of a partition.
+    /// Whether a source waits for the final commit of a closed partition.
     pub(super) fn waits(&self) -> bool {
         self.lock().iter().any(|entry| entry.gone)
     }
 
-    /// Reads the ledgers.
+    /// Collects the offsets that have advanced in the ack trackers.
     pub(super) fn look(&self) -> PendingCommits {
         let mut looks = Vec::new();
         self.lock().retain(|entry| {
-            // A source that has given up waiting has let go of its own end.
+            // The source stopped waiting and dropped its handle.
             if entry.gone && Arc::strong_count(&entry.safe) == 1 {
                 return false;
             }
@@ -66,7 +66,7 @@ impl ExternalCommits {
             if offset > entry.safe.offset() || settled {
                 looks.push((entry.safe.clone(), offset, settled));
             }
-            // It is looked at again until it is told; then its source lets go.
+            // Keep polling the entry until its final offset is published.
             true
         });
         PendingCommits(looks)
@@ -78,7 +78,7 @@ impl PendingCommits {
         self.0.is_empty()
     }
 
-    /// What was read is durable.
+    /// Publishes the offsets to the sources. The data before them must be durable.
     pub(super) fn publish(self) {
         for (safe, offset, settled) in self.0 {
             safe.publish(offset, settled);
@@ -86,7 +86,7 @@ impl PendingCommits {
     }
 }
 
-/// The number of records before everything that a branch has not had, or holds.
+/// The number of records before the first one that any branch has not acked or still buffers.
 fn safe_offset(passed: &[Option<Arc<ResumePoint>>]) -> u64 {
     let of = |(branch, mark): (usize, &Option<Arc<ResumePoint>>)| {
         let Some(mark) = mark else { return 0 };
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_position_waits_for_every_branch_and_for_what_is_held() {
+    fn offset_waits_for_every_branch_and_for_buffered_records() {
         for (passed, safe) in [
             (vec![mark(20, vec![vec![]])], 20),
             (vec![mark(20, vec![vec![(15, 0), (18, 1)]])], 14),
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_that_went_is_settled_when_its_last_receipt_is() {
+    fn closed_partition_finishes_with_its_last_ack() {
         let (elsewhere, ledger) = (ExternalCommits::default(), AckTracker::new(1));
         let safe = Arc::new(CommittedOffset::new(5));
         elsewhere.open(1, &ledger, safe.clone());

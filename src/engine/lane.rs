@@ -1,11 +1,11 @@
-//! A lane: runs decoder, stages and encoders over one batch at a time.
+//! A lane runs the decoder, stages and encoders over one batch at a time.
 //!
-//! * A partition lives in one lane; everything it remembers is in its [`PartitionState`].
-//! * A batch is done completely or not at all: until every branch has encoded it nothing is handed on.
-//! * After a panic Memory is what it was before the batch, and the batch is run again line by line; the line that
-//!   panics is a dead letter, the others go on.
-//! * The lane knows no time of its own: what the clock decides comes as a notice of the source. A release that let
-//!   something out is written down before that leaves the lane, and repeated in a replay.
+//! * A partition belongs to one lane, which keeps its [`PartitionState`].
+//! * A batch is atomic: nothing is dispatched until every branch has encoded it.
+//! * After a panic the lane rolls back the stage state and reruns the batch line by line. Only the line that panics
+//!   becomes a dead letter.
+//! * A lane has no timer; sources trigger time-based flushes with control messages. A flush that emits events is
+//!   journalled before they leave the lane, and is repeated in a replay.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -37,20 +37,20 @@ struct Lane {
     slots: FxHashMap<usize, PartitionState>,
     /// Reused for every batch.
     batch: Batch,
-    /// Per branch: what it has encoded of the batch under way.
+    /// Per branch: its output for the current batch.
     outs: Vec<BranchOutput>,
-    /// Per branch: what its fold has counted.
+    /// Per branch: this lane's total for a summary sink.
     totals: LaneTotals,
-    /// While a batch is run again: the events on which a stage panics.
+    /// During a rerun: the events on which a stage panics.
     culprits: Option<Vec<PoisonRecord>>,
 }
 
-/// A branch's share of the batch under way.
+/// A branch's output for the current batch.
 struct BranchOutput {
     what: LaneMessage,
-    /// Events skipped because the branch has seen them before the last restart.
+    /// Events skipped because the branch received them before the last restart.
     replayed: u64,
-    /// What its own stages counted.
+    /// Counts from the branch's own stages.
     own: BatchCounts,
 }
 
@@ -62,7 +62,7 @@ enum LaneMessage {
         scratch: AnyTotal,
         absorbed: u64,
     },
-    /// What a stage counts that stands before the sink.
+    /// The delta of an aggregating stage before the sink.
     Part {
         scratch: AnyTotal,
         absorbed: u64,
@@ -110,10 +110,10 @@ impl Lane {
             self.slots.insert(delivery.number, slot);
         }
         let Some(mut slot) = self.slots.remove(&delivery.number) else {
-            tracing::error!(partition = %delivery.partition.name, "batch of a partition that is not open");
+            tracing::error!(partition = %delivery.partition.name, "received a batch for a partition that is not open");
             return;
         };
-        // It may have another name by now.
+        // The partition may have been renamed.
         slot.partition = delivery.partition;
         let is_news = delivery.caught_up && slot.catch_up(&self.shared);
         if delivery.buffer.bytes.is_empty() && delivery.end.is_none() && !delivery.gone && !is_news {
@@ -131,7 +131,7 @@ impl Lane {
         };
         let (before, reading) = (slot.memory.snapshot(), slot.reading);
         let text = Text::new(delivery.buffer);
-        // A stage that overwrites text (redact) then works on a copy, and a rerun sees what was read.
+        // The extra reference forces an in-place stage (redact) to copy, so a rerun sees the original bytes.
         let kept = text.clone();
         let whole = catch_unwind(AssertUnwindSafe(|| self.run(&mut slot, text, feed)));
         if whole.is_err() {
@@ -145,7 +145,7 @@ impl Lane {
         } else if !delivery.gone {
             slot.position = delivery.position;
         }
-        // Behind a gap there may be more at once.
+        // More data may follow a gap immediately.
         let feed = BatchInput { end: feed.end.filter(|_| !delivery.gap), ..feed };
         slot.ended |= delivery.gone || matches!(feed.end, Some(FlushReason::Input));
         slot.gone = delivery.gone;
@@ -167,7 +167,7 @@ impl Lane {
         if due && slot.unmarked {
             slot.mark(&self.shared);
         }
-        // A queue that is full takes no more: to write it down again helps nobody.
+        // A full queue accepts no events, so an early checkpoint would not help.
         if large && !self.shared.kept.is_full() {
             self.shared.save();
         }
@@ -183,7 +183,7 @@ impl Lane {
         }
     }
 
-    /// Runs what was read through everything. What it leaves is in `self.outs` and `self.batch.tally`.
+    /// Processes the input, leaving the results in `self.outputs` and `self.batch.counts`.
     fn run(&mut self, slot: &mut PartitionState, text: Text, feed: BatchInput) {
         if slot.memory.repeat.is_empty() {
             self.run_batch(slot, text, feed);
@@ -192,7 +192,7 @@ impl Lane {
         }
     }
 
-    /// Runs one batch through everything.
+    /// Decodes one batch and runs it through the stages and branches.
     fn run_batch(&mut self, slot: &mut PartitionState, text: Text, feed: BatchInput) {
         let batch = &mut self.batch;
         batch.reset(slot.partition.clone(), text);
@@ -214,7 +214,7 @@ impl Lane {
         self.through(slot, feed);
     }
 
-    /// Runs record by record, and repeats every release of an earlier run behind the record that it came behind.
+    /// Runs record by record, replaying each journalled flush after the same record as in the earlier run.
     fn run_with_cuts(&mut self, slot: &mut PartitionState, text: Text, feed: BatchInput) {
         let mut tally = BatchCounts::default();
         let mut done = 0;
@@ -239,7 +239,7 @@ impl Lane {
         self.batch.tally = tally;
     }
 
-    /// Repeats the releases that came behind the last record. They are in the journal already.
+    /// Replays the flushes that followed the last record, without journalling them again.
     fn repeat_cuts(&mut self, slot: &mut PartitionState, feed: BatchInput, tally: &mut BatchCounts) {
         let released = slot.released;
         while let Some(cut) = slot.memory.repeat.pop_front_if(|cut| cut.seq <= slot.memory.seq) {
@@ -269,7 +269,7 @@ impl Lane {
             slot.reading.see(row, feed.read_at);
         }
         if slot.reading.latest == NO_TIME && !self.batch.rows.is_empty() {
-            // Not when they were read: a file may have been written long ago, and say its first time in a moment.
+            // Not the read time: the file may be old, and its first timestamp may follow shortly.
             slot.reading.timeless.get_or_insert_with(crate::event::unix_now);
         }
         if let Some(culprits) = &mut self.culprits {
@@ -282,7 +282,7 @@ impl Lane {
         }
     }
 
-    /// Runs a branch's own stages over its own view of the batch, and encodes.
+    /// Runs a branch's stages over its own view of the batch, then encodes the result.
     fn branch(&mut self, slot: &mut PartitionState, at: usize, feed: BatchInput) {
         let branch = &self.shared.branches[at];
         let skips = slot.skips[at].touches(&self.batch);
@@ -337,11 +337,11 @@ impl Lane {
                     fold.absorb(scratch, batch);
                 }
             }
-            _ => unreachable!("outs are made from the branches"),
+            _ => unreachable!("outputs match their branches"),
         }
     }
 
-    /// The batch is done: counts it, makes its cuts durable, opens its receipts and hands the chunks to the sinks.
+    /// Finishes a batch: updates counters, journals its flush, opens its receipts and sends the chunks to the sinks.
     fn hand_on(
         &mut self,
         slot: &mut PartitionState,
@@ -356,7 +356,7 @@ impl Lane {
             let end = feed.end.map_or(0, code_of);
             slot.cuts += 1;
             slot.memory.cut = slot.cuts;
-            // Those that are still to be repeated lie before what has been read by now, or nowhere.
+            // Any flushes still to be replayed are either already passed or unreachable.
             slot.memory.repeat.clear();
             let cut = FlushRecord { number: slot.cuts, seq: slot.memory.seq, now: feed.read_at, end };
             shared.store_cuts(&slot.partition.key, &[cut]);
@@ -413,7 +413,8 @@ impl Lane {
         }
     }
 
-    /// All sources have gone. What is still held goes out where it cannot be found again, else it stays in Memory.
+    /// Runs after all sources have stopped. Flushes partitions that cannot resume; the others keep their buffered
+    /// records in the saved state.
     fn finish(&mut self) {
         let numbers: Vec<usize> = self.slots.keys().copied().collect();
         for number in numbers {
@@ -442,27 +443,27 @@ impl Lane {
     }
 }
 
-/// What a batch brings along besides its bytes.
+/// Metadata that accompanies a batch's bytes.
 #[derive(Clone, Copy)]
 pub(super) struct BatchInput {
     seed: u128,
     offset: u64,
     pub(super) read_at: Nanos,
     pub(super) end: Option<FlushReason>,
-    /// When stages are told that the records came: long ago while cuts are still to be repeated, because what a cut let
-    /// out had come before it.
+    /// The arrival time passed to stages. It is 0 while flushes remain to be replayed, because the records must appear
+    /// older than those flushes.
     pub(super) came: Nanos,
 }
 
 impl BatchInput {
-    /// What a single record brings along that is no source's.
+    /// Metadata for a single record that has no source.
     pub(super) fn of_one(now: Nanos, end: FlushReason) -> BatchInput {
         BatchInput { seed: 0, offset: 0, read_at: now, end: Some(end), came: now }
     }
 }
 
 impl EngineState {
-    /// Adds what a fold took in of the batch to the lane's total, or to the partition's part.
+    /// Adds a branch's aggregate of the batch to the lane's total or the partition's delta.
     fn commit(
         &self,
         at: usize,

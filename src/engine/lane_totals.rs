@@ -1,12 +1,12 @@
-//! The merger: where the folds of all lanes meet.
+//! Merges the summary totals of all lanes.
 
 use crate::output::{AnySink, AnyTotal, SendError};
 use crate::plan::Branch;
 
-/// Per branch: what its fold has counted; `None` where the branch is no fold.
+/// One total per branch; `None` if the branch has no summary sink.
 pub(super) type LaneTotals = Vec<Option<AnyTotal>>;
 
-/// Adds up the lanes and lets every fold show its sum.
+/// Merges the lanes' totals and has each summary sink print its result.
 pub(super) fn finish(branches: &[Branch], lanes: Vec<LaneTotals>) -> Vec<(String, SendError)> {
     let mut failed = Vec::new();
     let mut columns: Vec<_> = lanes.into_iter().map(Vec::into_iter).collect();

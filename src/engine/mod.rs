@@ -1,8 +1,8 @@
-//! The engine: lanes, sinks' threads, the merger, shutdown, and who waits for whom.
+//! The engine: lanes, sink threads, aggregation, backpressure and shutdown.
 //!
-//! * Only sources wait for memory; lanes and sinks never do.
-//! * It knows no concrete kind of source, stage or sink.
-//! * A drain runs in the direction of the data: sources stop, lanes run dry, sinks answer, the checkpoint is written.
+//! * Only sources wait for the memory budget; lanes and sinks never do.
+//! * The engine depends on no concrete kind of source, stage or sink.
+//! * Shutdown follows the data: sources stop, lanes drain, sinks ack, and the checkpoint is written.
 
 mod aggregate_queue;
 mod aggregate_state;
@@ -53,51 +53,50 @@ use aggregate_state::{AggregateStore, PartitionDelta};
 use checkpointer::Checkpointer;
 use sink_worker::{GivingUp, SinkHandle};
 
-/// How often positions become marks, and marks are written to the checkpoint.
+/// Interval between resume points, and between checkpoints.
 const SAVE_EVERY: Duration = Duration::from_secs(1);
 
-/// How a run is to be made.
+/// Options for a run.
 #[derive(Clone, Debug, Default)]
 pub struct EngineOptions {
-    /// Stop at the end of what is there now.
+    /// Stop at the end of the existing input.
     pub once: bool,
-    /// The pipeline's own folder ([`state_dir()`]) for positions, spools and dead letters; without it nothing is kept and dead
-    /// letters go to stderr.
+    /// The pipeline's directory ([`pipeline_dir`]) for positions, spools and dead letters. Without it nothing is saved,
+    /// and dead letters go to stderr.
     pub data_dir: Option<PathBuf>,
-    /// Show on stdout what would be sent; send and save nothing.
+    /// Print the output to stdout; send and save nothing.
     pub dry_run: bool,
-    /// A sink that cannot write ends the run at once instead of trying again: for commands that a person waits for.
+    /// End the run on a sink error instead of retrying. For interactive commands.
     pub fail_fast: bool,
-    /// Somebody watches what comes: records that may go on are not held for long.
+    /// A user follows the output, so flush possibly incomplete records sooner.
     pub live: bool,
-    /// What the run has done so far, for whoever shows it.
+    /// Live counters of the run, for display.
     pub progress: Arc<Progress>,
 }
 
 /// How a run ended.
 #[derive(Debug, Default)]
 pub struct RunOutcome {
-    /// What failed for good, one line each.
+    /// Fatal errors, one line each.
     pub failed: Vec<String>,
-    /// Whoever read a sink's output has gone.
+    /// The reader of a sink's output closed the pipe.
     pub closed: bool,
-    /// Events that were read and not delivered when the deadline passed; they are read again next time, where positions
-    /// are kept.
+    /// Events read but not delivered by the shutdown deadline. If positions are saved, the next run reads them again.
     pub left: u64,
     /// Events that became dead letters.
     pub dead_letters: u64,
     /// Dead letters went to stderr, because there is no data directory.
     pub dead_letters_lost: bool,
-    /// Events that wait in spools for the next run.
+    /// Events left in spools for the next run.
     pub spooled: u64,
-    /// Records of which only the first part was read, because they are longer than the longest one.
+    /// Records truncated at the size limit.
     pub cut: u64,
-    /// Per branch, by name, what became of its events.
+    /// Name and counters of each branch.
     pub branches: Vec<(String, Arc<BranchCounters>)>,
 }
 
 impl RunOutcome {
-    /// Adds that of a run behind a fold; their counters are the same.
+    /// Merges a downstream run's outcome. Branch counters are already shared.
     fn take(&mut self, behind: RunOutcome) {
         self.failed.extend(behind.failed);
         self.closed |= behind.closed;
@@ -106,10 +105,10 @@ impl RunOutcome {
     }
 }
 
-/// What limits threads.
+/// Hint for thread creation errors.
 const THREADS: &str = "raise the limit on processes (`ulimit -u`, a container's `pids_limit`) or on memory";
 
-/// Why a run did not start, or could not go on.
+/// Why a run could not start or continue.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The data directory cannot be used.
@@ -120,7 +119,7 @@ pub enum StartError {
     Sink {
         /// Its name in the pipeline file.
         name: String,
-        /// Why.
+        /// The underlying error.
         #[source]
         cause: SendError,
     },
@@ -129,27 +128,27 @@ pub enum StartError {
     Spool {
         /// The sink's name in the pipeline file.
         name: String,
-        /// Why.
+        /// The underlying error.
         #[source]
         cause: SpoolError,
     },
-    /// A command wants a sink behind a network.
-    #[error("sink {name} is a `{kind}` on this machine; only sinks behind a network send letters again")]
+    /// The command requires a network sink.
+    #[error("sink {name} is a local `{kind}` sink; dead letters can only be replayed to network sinks")]
     NotRemote {
         /// Its name in the pipeline file.
         name: String,
         /// Its kind.
         kind: &'static str,
     },
-    /// The system gives no threads.
+    /// A thread could not be spawned.
     #[error("cannot start a thread; {}", THREADS)]
     Thread(#[source] std::io::Error),
-    /// The system has given no threads for a while.
-    #[error("no thread could be started for a while, so this run ends; {}", THREADS)]
+    /// Spawning threads kept failing during the run.
+    #[error("stopping because no new thread can be started; {}", THREADS)]
     Refused,
 }
 
-/// What lanes, sinks and the checkpoint share.
+/// State shared by lanes, sinks and the checkpointer.
 struct EngineState {
     started: Instant,
     stages: Vec<PlannedStage>,
@@ -163,21 +162,21 @@ struct EngineState {
     elsewhere: ExternalCommits,
     dead_letters: DeadLetters,
     dead: AtomicU64,
-    /// Records that panicked, with their branches, until their dead letters are written.
+    /// Poison records, with their branch index, whose dead letters are not written yet.
     panics: Mutex<VecDeque<(usize, Vec<u8>)>>,
-    /// Events that wait in spools for the next run.
+    /// Events left in spools for the next run.
     spooled: AtomicU64,
     health: Vec<Arc<SinkHealth>>,
     fail_fast: bool,
     giving_up: GivingUp,
-    /// The run was told to stop.
+    /// Shutdown was requested.
     stopping: AtomicBool,
     troubles: Mutex<Vec<String>>,
 }
 
 impl EngineState {
-    /// Whether what was saved then is to be saved again. A young run saves more often: one that is killed again and again
-    /// within its first second gets on.
+    /// Whether the next checkpoint is due. The interval starts short, so that a process that is repeatedly killed
+    /// within its first second still makes progress.
     fn is_due(&self, saved: Instant) -> bool {
         saved.elapsed() >= SAVE_EVERY.min(self.started.elapsed() / 4)
     }
@@ -196,7 +195,7 @@ impl EngineState {
         progress.in_period.add(tally.in_period);
     }
 
-    /// Returns the epoch of the partition's numbers, where one is saved.
+    /// Registers a partition with the checkpointer. Returns its saved epoch, or 0.
     fn register(
         &self,
         key: &str,
@@ -207,14 +206,15 @@ impl EngineState {
         self.saver.as_ref().map_or(0, |saver| saver.register(key, ledger, counted, before))
     }
 
-    /// Saves where new partitions begin, before anything of them can be sent: a kill would else repeat it.
+    /// Saves the start positions of new partitions before any of their events are sent. Otherwise a kill would cause
+    /// duplicates.
     fn save_beginnings(&self) {
         if self.saver.as_ref().is_some_and(Checkpointer::has_unsaved) {
             self.save();
         }
     }
 
-    /// Looks at the sinks' own states so far, for marks.
+    /// Number of sink state polls so far, for resume points.
     fn looks(&self) -> u64 {
         self.saver.as_ref().map_or(0, Checkpointer::looks)
     }
@@ -227,15 +227,15 @@ impl EngineState {
         }
     }
 
-    /// Writes a dead letter; the event is settled only then.
+    /// Writes a dead letter. The event may be acked only afterwards.
     fn write_letter(&self, letter: &DeadLetter<'_>) -> std::io::Result<()> {
         self.dead_letters.write_letter(letter)?;
         self.dead.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
 
-    /// Writes the letters of records that panicked. Lanes wait for no disk: what it does not take stays here, and no
-    /// position is saved before it is written.
+    /// Writes the dead letters of poison records. Lanes do not retry: on a write error the records stay queued and
+    /// block checkpoints until they are written.
     fn write_panics(&self) -> std::io::Result<()> {
         let mut panics = self.panics.lock().unwrap_or_else(|e| e.into_inner());
         while let Some((branch, body)) = panics.front() {
@@ -245,7 +245,7 @@ impl EngineState {
         Ok(())
     }
 
-    /// A record on which a stage panics, or so many that one held: a dead letter of the branch that it does not reach, or of all.
+    /// Dead-letters a poison record, or the `records` that a stage had buffered, in one branch or (`None`) in all.
     fn panicked(&self, partition: &Arc<PartitionId>, line: &[u8], records: u64, branch: Option<usize>) {
         for (at, counters) in self.counters.iter().enumerate() {
             if branch.is_some_and(|branch| branch != at) {
@@ -259,7 +259,7 @@ impl EngineState {
         if let Err(error) = self.write_panics() {
             self.trouble(format!("cannot write the dead letters: {error}"));
         }
-        tracing::error!(partition = %partition.name, size = line.len(), "a stage panics on this record; it is a dead letter");
+        tracing::error!(partition = %partition.name, size = line.len(), "a stage panicked on this record; moving it to the dead letters");
     }
 
     fn trouble(&self, text: String) {
@@ -276,7 +276,7 @@ impl EngineState {
         if self.saver.is_none() && look.is_empty() && self.kept.is_empty() {
             return;
         }
-        // A dead letter's receipt is settled: it must be on the disk before the position behind it.
+        // Dead letters are already acked, so they must be durable before any later position.
         if let Err(error) = self.write_panics().and_then(|()| self.dead_letters.sync()) {
             self.trouble(format!("cannot write the dead letters: {error}"));
             return;

@@ -1,4 +1,4 @@
-//! Opening the sinks of a plan: what leads to each, and what a sink behind a network keeps on the disk.
+//! Opens a plan's sinks with their channels and, for network sinks, their spools.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use crate::telemetry::health::SinkHealth;
 use super::sink_worker::{SinkHandle, SinkInbox, SinkOutbox};
 use super::{EngineOptions, StartError, state_dir};
 
-/// What a sink's thread begins with; nothing for a fold.
+/// The inputs of a sink's thread; `None` for sinks without a thread.
 pub(super) type SinkStart = Option<(SinkInbox, DeliveryStorage)>;
 
-/// Opens every sink. Those behind a network connect later, however long that takes.
+/// Opens every sink. Network sinks connect later, without a deadline.
 pub(super) fn sinks(
     plan: &Plan,
     saved: &Checkpoint,
@@ -62,9 +62,11 @@ pub(super) fn sinks(
     Ok((ways, inboxes))
 }
 
-/// The spool of a sink behind a network: where the file says so, else with two or more sinks, or with groups of events that may
-/// fail apart, where there is a data directory. What an earlier run has left in one that is not wanted any more is delivered, and nothing is added to it
-/// before the end, nor then where the file wants none.
+/// Opens a network sink's spool, if there is a data directory.
+///
+/// Unless configured, the spool is enabled if there are several sinks or the sink has groups that can fail
+/// independently. A leftover spool that is not enabled is still drained. It accepts new events only at shutdown, and
+/// never with `spool: false`.
 fn disk(
     plan: &Plan,
     branch: &Branch,
@@ -93,7 +95,7 @@ fn disk(
     Ok(DeliveryStorage { spool: Some(spool), refuge })
 }
 
-/// Tells of events in spools that no sink of the pipeline delivers: the sink was renamed or taken out.
+/// Warns about spooled events whose sink was renamed or removed.
 pub(super) fn tell_of_left_spools(plan: &Plan, data_dir: &Path) {
     let found = std::fs::read_dir(data_dir.join("spool").join(&plan.name));
     for folder in found.into_iter().flatten().flatten() {
@@ -107,8 +109,8 @@ pub(super) fn tell_of_left_spools(plan: &Plan, data_dir: &Path) {
         {
             let (events, name) = (left.events, name.display());
             tracing::warn!(
-                "{events} events wait in the spool of `{name}`, and this pipeline has no such sink behind a network: \
-                 one of that name would deliver them; `mcpp spool inspect` shows them"
+                "{events} events are spooled for `{name}`, but this pipeline has no network sink of that name; \
+                 add one to deliver them, or view them with `mcpp spool inspect`"
             );
         }
     }

@@ -1,4 +1,4 @@
-//! What the engine does when sources open partitions: positions have a beginning, and sinks that merge hear of them.
+//! Handles newly opened partitions: saves their start positions and notifies merging sinks.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -32,7 +32,7 @@ impl PartitionObserver for EngineState {
     }
 }
 
-/// Tells the sinks that merge once the last source has opened what it knows of.
+/// Notifies merging sinks once every source has opened its initial partitions.
 pub(super) struct StartupBarrier {
     pub(super) shared: Arc<EngineState>,
     pub(super) missing: AtomicU64,
@@ -54,7 +54,7 @@ impl PartitionObserver for StartupBarrier {
                 saver.ready();
             }
             self.shared.kept.ready();
-            // Before anything is read: a run that is killed at once begins where this one began.
+            // Save before reading, so that a restart after an immediate kill uses the same start positions.
             self.shared.save();
             for way in self.shared.ways.iter().filter(|way| way.wants_frontiers) {
                 way.tell(SinkMessage::Ready);

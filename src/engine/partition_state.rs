@@ -1,4 +1,4 @@
-//! A partition as its lane keeps it: where it is, what it remembers, what its branches have seen.
+//! A lane's per-partition state: position, stage state and branch progress.
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
@@ -20,7 +20,7 @@ use super::EngineState;
 use super::aggregate_state::{AggregateParts, PartitionDelta};
 use super::replay_filter::ReplayFilter;
 
-/// Earlier positions that are kept for a state that holds something for long: a minute of marks, and some.
+/// Maximum fallback positions kept while a stage buffers a record: over a minute of resume points.
 const ANCHORS: usize = 100;
 
 /// One partition.
@@ -32,55 +32,56 @@ pub(super) struct PartitionState {
     pub(super) skips: Vec<ReplayFilter>,
     pub(super) ledger: Arc<AckTracker>,
     pub(super) position: Position,
-    /// Which numbering of its records this is; 0 where nobody can go back to a number.
+    /// Epoch of the sequence numbers; 0 if the partition cannot be replayed.
     pub(super) epoch: u64,
-    /// The same for whoever is sent numbers: other stages make other events of the same records.
+    /// The epoch that sinks see. It includes the stages, because different stages produce different events from the
+    /// same records.
     pub(super) numbering: u64,
-    /// Latest time that has left the stages.
+    /// Latest event time that has passed the stages.
     pub(super) latest: Nanos,
-    /// The same in earlier runs.
+    /// The value of `latest` from earlier runs.
     pub(super) before: Nanos,
-    /// How far its events say that it was read.
+    /// The event-time watermark.
     pub(super) reading: PartitionWatermark,
-    /// Its records have the engine's times: what may go on is let out when they say so.
+    /// The records have container engine times, which decide when a buffered record is flushed.
     pub(super) timed: bool,
-    /// Number of the last record that there was when its source came to the end for the first time.
+    /// Seq of the last record when the source first caught up.
     pub(super) backlog: Option<u64>,
-    /// Highest number that a cut has had.
+    /// Highest flush record number so far.
     pub(super) cuts: u64,
-    /// Seq and position of earlier marks that Memory may still need.
+    /// Seq and position of earlier resume points that may be needed as a fallback.
     pub(super) anchors: VecDeque<(u64, serde_json::Value)>,
-    /// Per branch: how far it is, for a sink that merges in time order.
+    /// Per-branch watermarks, for sinks that merge in time order.
     pub(super) fronts: Vec<BranchWatermark>,
     pub(super) marked: Instant,
-    /// Its position is saved; not where nobody can go back.
+    /// Whether the position is checkpointed. False if the partition cannot be replayed.
     pub(super) keeps: bool,
     pub(super) unmarked: bool,
-    /// A release of the batch under way has let something out.
+    /// A flush in the current batch emitted events.
     pub(super) released: bool,
-    /// Per branch: events begun and held at the end of the last batch.
+    /// Per branch: records buffered after the last batch.
     pub(super) held: Vec<u64>,
     pub(super) ended: bool,
-    /// Its source has let go of it.
+    /// The source has closed the partition.
     pub(super) gone: bool,
-    /// Its positions are kept elsewhere.
+    /// Offsets are stored outside the checkpoint.
     pub(super) elsewhere: bool,
-    /// What folds have counted since the last mark.
+    /// Aggregator deltas since the last resume point.
     pub(super) parts: AggregateParts,
-    /// What they had counted by then.
+    /// Uncommitted deltas up to the last resume point.
     counted: Arc<PartitionDelta>,
 }
 
-/// Everything a partition remembers, and where it is.
+/// A partition's decoder and stage state, with its sequence number.
 pub(super) struct PartitionStages {
     /// Records read so far.
     pub(super) seq: u64,
-    /// Number of the last cut.
+    /// Number of the last flush record.
     pub(super) cut: u64,
-    /// Cuts of an earlier run, still ahead.
+    /// Flush records of an earlier run that remain to be replayed.
     pub(super) repeat: VecDeque<FlushRecord>,
     pub(super) decoder: Box<dyn DynStageState>,
-    /// `main`, then each branch; `None` for stages that keep nothing.
+    /// The shared stages, then each branch's; `None` for stateless stages.
     pub(super) stages: Vec<Vec<Option<Box<dyn DynStageState>>>>,
 }
 
@@ -99,24 +100,24 @@ impl PartitionStages {
         }
     }
 
-    /// Keys that the state on a branch's path has begun and not let out.
+    /// Keys pending in the decoder and the stages on a branch's path.
     pub(super) fn owed(&self, branch: usize) -> Vec<(u64, u32)> {
         let paths = self.stages[0].iter().chain(&self.stages[branch + 1]).flatten();
         let all = std::iter::once(&self.decoder).chain(paths);
         all.flat_map(|m| m.owed()).map(|key| (key.seq, key.index)).collect()
     }
 
-    /// Records begun and held on a branch's path; events made later are counted when they are made.
+    /// Number of records buffered on a branch's path. Derived events are counted only when emitted.
     pub(super) fn held(&self, branch: usize) -> u64 {
         held(&self.owed(branch))
     }
 }
 
-/// Up to when everything has left a branch's stages.
+/// The time up to which all events have left a branch's stages.
 #[derive(Clone, Copy)]
 pub(super) struct BranchWatermark {
     time: Nanos,
-    /// The same at an earlier look, for when all that had been read by then will have left.
+    /// Candidate `(seq, time)`: the time becomes the watermark once all records up to that seq have left.
     next: (u64, Nanos),
 }
 
@@ -127,7 +128,8 @@ impl Default for BranchWatermark {
 }
 
 impl BranchWatermark {
-    /// Moves it, if `latest` has left and so many records are read, from `held` on not all out; returns the time.
+    /// Advances and returns the watermark, given the first buffered seq, the number of records read and the latest
+    /// emitted time.
     pub(super) fn advance(&mut self, held: u64, read: u64, latest: Nanos) -> Nanos {
         if held > self.next.0 {
             self.time = self.next.1;
@@ -140,22 +142,22 @@ impl BranchWatermark {
     }
 }
 
-/// How many of the keys owed are records.
+/// The number of pending keys that are records rather than derived events.
 pub(super) fn held(owed: &[(u64, u32)]) -> u64 {
     owed.iter().filter(|(_, index)| *index == 0).count() as u64
 }
 
-/// The number of the first of them; [`u64::MAX`] if there is none.
+/// Seq of the first buffered record; [`u64::MAX`] if there is none.
 pub(super) fn first_held(owed: &[(u64, u32)]) -> u64 {
     owed.iter().filter(|(_, index)| *index == 0).map(|(seq, _)| *seq).min().unwrap_or(u64::MAX)
 }
 
-/// The number of the first record that something is waited for of; what may never come holds up nothing.
+/// Seq of the first pending key, ignoring late keys, which may never be emitted.
 pub(super) fn first_awaited(owed: &[(u64, u32)]) -> Option<u64> {
     owed.iter().filter(|(_, index)| *index < EventKey::LATE).map(|(seq, _)| *seq).min()
 }
 
-/// The epoch and the stages, in one number; 0 stays 0.
+/// Hashes the epoch with the stage keys; 0 stays 0.
 fn numbering(shared: &EngineState, epoch: u64) -> u64 {
     if epoch == 0 {
         return 0;
@@ -168,7 +170,7 @@ fn numbering(shared: &EngineState, epoch: u64) -> u64 {
     xxhash_rust::xxh3::xxh3_64(&text) | 1
 }
 
-/// Draws a number for an epoch: never 0.
+/// Generates a random, non-zero epoch.
 pub(super) fn draw() -> u64 {
     RandomState::new().hash_one(std::process::id()) | 1
 }
@@ -182,7 +184,7 @@ impl PartitionState {
         let saved = opened.saved.as_ref();
         let find = |key: &str| saved.and_then(|s| s.memory.iter().find(|(k, _)| k == key).map(|(_, v)| v));
         let warn = |key: &str, why: String| {
-            tracing::warn!(partition = %delivery.partition.name, stage = key, "saved Memory starts empty: {why}");
+            tracing::warn!(partition = %delivery.partition.name, stage = key, "discarding saved stage state: {why}");
         };
         let decoder = match find("decoder").map(|saved| opened.decoder.restore(saved)) {
             Some(Ok(memory)) => memory,
@@ -202,7 +204,7 @@ impl PartitionState {
                 }
                 None => {
                     if saved.is_some_and(|s| !s.is_beginning()) {
-                        warn(&planned.key, "its settings are new".to_owned());
+                        warn(&planned.key, "the stage is new or has new settings".to_owned());
                     }
                     stage.start()
                 }
@@ -224,7 +226,7 @@ impl PartitionState {
         let cut = saved.map_or(0, |s| s.cut);
         let cuts = repeat.iter().fold(cut, |highest, cut| highest.max(cut.number));
         let memory = PartitionStages { seq: opened.seq, cut, repeat, decoder, stages };
-        // What an earlier run read and this one will let out goes in here.
+        // Count restored records as read, because this run will emit them.
         let held: Vec<u64> = (0..shared.branches.len()).map(|at| memory.held(at)).collect();
         for (counters, held) in shared.counters.iter().zip(&held) {
             counters.read.add(*held);
@@ -280,38 +282,40 @@ impl PartitionState {
         }
     }
 
-    /// All that there was is read. Whether a sink is to be told: each time costs a copy of what is held.
+    /// Records that the source has caught up. Returns whether any sink needs to know, since notifying costs a state
+    /// snapshot.
     pub(super) fn catch_up(&mut self, shared: &EngineState) -> bool {
         self.backlog.get_or_insert(self.memory.seq);
         shared.ways.iter().any(|way| way.wants_frontiers)
     }
 
-    /// What there was of it, if so much has left a branch's stages that `held` is the first record that has not.
+    /// The backlog status of a branch whose first buffered record is `first_buffered`.
     pub(super) fn backlog(&self, held: u64) -> Option<Backlog> {
         let last = self.backlog.unwrap_or(u64::MAX);
-        // Of a container times tell it.
+        // For containers, timestamps identify the backlog.
         let is_file = matches!(self.partition.identity, Identity::File);
         is_file.then_some(Backlog { last, sent: self.backlog.is_some() && held > last })
     }
 
-    /// Records are gone that were never read, or not for every sink: those to come get numbers that no sink has seen.
+    /// Skips a gap of records that at least one sink never received. Later records get sequence numbers that no sink
+    /// has seen.
     pub(super) fn skip_gap(&mut self, shared: &EngineState) {
         self.memory.repeat.clear();
         self.memory.seq = self.skips.iter().map(ReplayFilter::seq).fold(self.memory.seq, u64::max);
-        // What was sent and not answered had some of these numbers.
+        // Sent but unacked events may have used these numbers.
         if self.epoch != 0 {
             self.epoch = draw();
             self.numbering = numbering(shared, self.epoch);
         }
     }
 
-    /// About once a second: notes where it stands, and hands over what was counted up to here.
+    /// Takes a resume point and hands over the aggregator deltas. Called about once a second.
     pub(super) fn mark(&mut self, shared: &EngineState) {
         self.marked = Instant::now();
         self.unmarked = false;
         let reading = (self.number, (!self.gone).then_some(self.reading));
         if !self.keeps {
-            // Nobody goes back to before this, or whoever does cannot know what was counted.
+            // This input is never replayed, or only by a consumer that does not share these totals.
             shared.kept.add(&shared.branches, &mut self.parts, reading);
         }
         if self.keeps || self.elsewhere {
@@ -324,7 +328,7 @@ impl PartitionState {
         }
     }
 
-    /// Whether so much was counted since the last mark that it should be added now.
+    /// Whether a delta is large enough to be committed early.
     pub(super) fn is_large(&self, shared: &EngineState) -> bool {
         let is_large = |(branch, part): (&Branch, &Option<AnyAggregate>)| {
             branch.fold().zip(part.as_ref()).is_some_and(|(fold, part)| fold.is_large(part))

@@ -1,4 +1,4 @@
-//! One record through stages, outside any run: whether it passes a condition.
+//! Tests single records against a plan's stages, outside a pipeline run.
 
 use std::sync::Arc;
 
@@ -10,14 +10,14 @@ use crate::stages::Stage;
 use super::lane::BatchInput;
 use super::stage_runner;
 
-/// Stages that a record passes or not.
+/// Stages used as a predicate on records.
 pub struct RecordFilter {
     stages: Vec<PlannedStage>,
     partition: Arc<PartitionId>,
 }
 
 impl RecordFilter {
-    /// The stages of a plan that stand before its sinks part.
+    /// Uses the plan's shared stages, those before the branches.
     pub fn new(plan: Plan) -> RecordFilter {
         let partition = Arc::new(PartitionId {
             key: String::new(),
@@ -28,7 +28,7 @@ impl RecordFilter {
         RecordFilter { stages: plan.stages, partition }
     }
 
-    /// Whether an event comes out for this record.
+    /// Whether the stages output an event for this record.
     pub fn passes(&self, record: &[u8]) -> bool {
         let text = Text::new(Buffer { bytes: record.to_vec(), lease: None });
         let mut batch = Batch::new(self.partition.clone(), text);

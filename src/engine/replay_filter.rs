@@ -1,11 +1,11 @@
-//! What a branch has seen before the last restart.
+//! Skips the events that a branch received before the last restart.
 
 use rustc_hash::FxHashSet;
 
 use crate::checkpoint::snapshot::SavedBranch;
 use crate::event::{Batch, EventKey};
 
-/// Skips a key exactly when its `seq` is not above the saved one and it was not owed.
+/// Skips keys up to the saved `seq`, except those that were pending.
 pub(super) struct ReplayFilter {
     seq: u64,
     owed: FxHashSet<EventKey>,
@@ -18,7 +18,7 @@ impl ReplayFilter {
         ReplayFilter { seq: saved.seq, owed }
     }
 
-    /// The last key that may be skipped, by its `seq`.
+    /// The highest `seq` that may be skipped.
     pub(super) fn seq(&self) -> u64 {
         self.seq
     }

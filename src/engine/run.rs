@@ -1,8 +1,8 @@
-//! A run from its beginning to its end: threads, who waits for whom, and the drain.
+//! The lifecycle of a run: thread startup, supervision and drain.
 //!
-//! * The threads that a run needs are there before it opens anything, or it does not start.
-//! * A source that ends in a panic ends the run. One that does not stop within the deadline is left behind: what it has
-//!   handed over is settled, and positions are saved.
+//! * A run checks that it can spawn its threads before it opens sources and sinks.
+//! * A panic in a source ends the run. A source that misses the shutdown deadline is abandoned: the batches it has sent
+//!   are still delivered, and positions are saved.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -34,13 +34,13 @@ use super::sink_worker::{self, GivingUp, SinkEnd};
 use super::threads::{self, ThreadLimitWatch};
 use super::{EngineOptions, EngineState, RunOutcome, StartError, dry_run, lane_totals, open_sinks};
 
-/// What the threads of a run report to the one that waits for them.
+/// The exit report of a source or sink, sent to the supervising thread.
 enum ThreadReport {
     Source(String, Result<(), SourceEnd>),
     Sink(usize, SinkEnd),
 }
 
-/// Why a source ended too early.
+/// Why a source ended abnormally.
 enum SourceEnd {
     Failed(SourceError),
     Panicked(String),
@@ -48,12 +48,12 @@ enum SourceEnd {
 
 /// Runs a plan until its sources end or `stop` becomes true, then drains it.
 ///
-/// Blocks; makes its own runtime. `stop` is also set by the run itself when it cannot go on.
+/// Blocks, and creates its own runtime. The run sets `stop` itself on a fatal error.
 pub fn run(plan: Plan, options: EngineOptions, stop: &watch::Sender<bool>) -> Result<RunOutcome, StartError> {
     run_at(plan, options, stop, None)
 }
 
-/// [`run`], also of what stands behind a fold.
+/// Like [`run`], with a context if this is a downstream run.
 pub(super) fn run_at(
     mut plan: Plan,
     mut options: EngineOptions,
@@ -68,7 +68,7 @@ pub(super) fn run_at(
     if let (Some(dir), None) = (&options.data_dir, &place) {
         open_sinks::tell_of_left_spools(&plan, dir);
     }
-    // What gets the late events of another one sees nothing of what is read here.
+    // Late-event branches receive nothing from this run's sources.
     let late: Vec<Branch> = plan.branches.extract_if(.., |branch| branch.late_of.is_some()).collect();
     let resumes = plan.sources.iter().any(|s| s.source.resumes());
     let (saver, mut saved) = match &options.data_dir {
@@ -88,7 +88,7 @@ pub(super) fn run_at(
     );
     let lanes = plan.run.lanes.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, |n| n.get()));
     let lanes = lanes.max(1);
-    // A source reads in a thread, and needs another one to be told of changes of files. One is for all that is short.
+    // Each source needs a reader thread and one for file notifications. One more runs short blocking tasks.
     threads::need(WORKERS + lanes + plan.branches.len() + 2 * plan.sources.len() + 1)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(WORKERS)
@@ -101,18 +101,18 @@ pub(super) fn run_at(
         Some(place) => vec![place.share.clone()],
         None => plan.branches.iter().map(|_| Default::default()).collect(),
     };
-    // Sources run until they are told to stop, and the runtime waits for them: also where this ends in a panic.
+    // The runtime waits for the sources, so they must be stopped even if this thread panics.
     let _told = StopOnPanic(stop);
     let late: Vec<(Branch, BranchShare)> =
         late.into_iter().map(|branch| (branch, BranchShare::default())).collect();
-    // Of all sinks, for whoever looks on.
+    // Telemetry covers all sinks, including those for late events.
     let all = plan.branches.iter().zip(&shares).chain(late.iter().map(|(branch, share)| (branch, share)));
     let all: Vec<(String, BranchShare)> =
         all.map(|(branch, share)| (branch.name.clone(), share.clone())).collect();
     let (queues, behind) = aggregate_queue::divert(&mut plan, &shares, late, &saved, &options, stop);
     let (counters, health): (Vec<_>, Vec<_>) = shares.into_iter().unzip();
     let (ways, inboxes) = open_sinks::sinks(&plan, &saved, &options, &health, &handle).inspect_err(|_| {
-        // Runs behind aggregations may have started; the next run needs the files that they have open.
+        // Close any downstream runs that have started, because the next run needs their files.
         stop.send_replace(true);
         aggregate_state::close(&plan.branches, &handle);
     })?;
@@ -121,11 +121,11 @@ pub(super) fn run_at(
         AggregateStore::new(&plan.branches, &saved, queues, &counters, keeps_positions, stop.subscribe());
     let may_hang = place.is_none();
     if let Some(begun) = place.and_then(|place| place.begun) {
-        // The run before this one waits for it.
+        // The upstream run waits for this signal.
         let _ = begun.send(());
     }
     let branches: Vec<_> = all.iter().map(|(name, (counters, _))| (name.clone(), counters.clone())).collect();
-    // A second run with this progress would be the caller's mistake; the first one's counters stay.
+    // Reusing a `Progress` is a caller error; it keeps the first run's counters.
     let _ = options.progress.branches.set(branches.clone());
     let _ = options.progress.sinks.set(all.into_iter().map(|(name, (_, health))| (name, health)).collect());
     let shared = Arc::new(EngineState {
@@ -149,7 +149,7 @@ pub(super) fn run_at(
         stopping: AtomicBool::new(false),
         troubles: Mutex::default(),
     });
-    // Before anything is sent: what a sink finds at its start is where the first replay would begin to send again.
+    // Save each sink's initial state before sending, as the baseline for the first replay.
     shared.save();
 
     let (reports, reported) = mpsc::channel();
@@ -176,10 +176,10 @@ pub(super) fn run_at(
         let (shared, reports, handle) = (shared.clone(), reports.clone(), handle.clone());
         let name = format!("sink-{}", shared.branches[at].name);
         let body = move || {
-            // The end of the sink is always reported, also after a panic.
+            // Always report the sink's exit, even after a panic.
             let run = || sink_worker::run(&shared, at, inbox, disk, &handle);
             let ended = catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
-                let reason = format!("ended in a panic: {}", threads::panic_text(&*panic));
+                let reason = format!("panicked: {}", threads::panic_text(&*panic));
                 SinkEnd::Failed(SendError::Refused { destination: shared.branches[at].name.clone(), reason })
             });
             drop(reports.send(ThreadReport::Sink(at, ended)));
@@ -188,7 +188,7 @@ pub(super) fn run_at(
         sink_threads += 1;
     }
     let mode = RunMode { once: options.once, from_now: plan.run.from_now, live: options.live };
-    // One for each source, and one for the way that theirs are made from.
+    // One per source, plus one for the root sender that theirs are derived from.
     let watch = Arc::new(StartupBarrier {
         shared: shared.clone(),
         missing: AtomicU64::new(plan.sources.len() as u64 + 1),
@@ -232,9 +232,9 @@ pub(super) fn run_at(
                     Ok(()) => continue,
                     Err(SourceEnd::Failed(error)) => error_chain(&error),
                     Err(SourceEnd::Panicked(text)) => {
-                        // The others must not go on as if all were well.
+                        // Stop the other sources too, so that the failure is not hidden.
                         stop.send_replace(true);
-                        format!("ended in a panic: {text}")
+                        format!("panicked: {text}")
                     }
                 };
                 waiting.outcome.failed.push(format!("source {name}: {cause}"));
@@ -257,8 +257,8 @@ pub(super) fn run_at(
         }
     }
     if sources > 0 {
-        // What they have handed over is done, and positions are saved; they end with the process.
-        let late = format!("{sources} of the sources did not stop in time and were left behind");
+        // Their batches are still delivered and positions saved. The sources end with the process.
+        let late = format!("{sources} of the sources did not stop in time and were abandoned");
         waiting.outcome.failed.push(late);
     }
     let ended = lane_threads.into_iter().zip(runners).map(|(thread, runner)| match sources {
@@ -268,7 +268,7 @@ pub(super) fn run_at(
     let totals = ended
         .map(|totals| {
             totals.unwrap_or_else(|| {
-                shared.trouble("a lane ended in a panic".to_owned());
+                shared.trouble("a lane panicked".to_owned());
                 shared.branches.iter().map(|_| None).collect()
             })
         })
@@ -300,14 +300,14 @@ pub(super) fn run_at(
             error => outcome.failed.push(format!("sink {name}: {}", error_chain(&error))),
         }
     }
-    // Who was told to stop has not read everything, and the next run goes on with the windows that are open.
+    // A stopped run may have unread input, so its windows stay open for the next run.
     shared.kept.input_ended(*stop.borrow() && shared.saver.is_some());
     shared.save();
     for (name, error) in aggregate_state::close(&shared.branches, &handle) {
         outcome.failed.push(format!("sink {name}: {}", error_chain(&error)));
     }
     for behind in behind.lock().unwrap_or_else(|e| e.into_inner()).drain(..) {
-        // What was delivered there needs to be kept no longer.
+        // Remove the events that the downstream run delivered from the checkpoint.
         shared.save();
         outcome.take(behind);
     }
@@ -327,12 +327,12 @@ pub(super) fn run_at(
 /// Threads of the runtime that sinks and sources share.
 const WORKERS: usize = 2;
 
-/// A runtime that is left behind at the exit: a read that blocks in the kernel (a stalled network file) must not delay it.
+/// A runtime that shuts down without waiting, so that a blocked read (a stalled network file) cannot delay the exit.
 struct DetachedRuntime(Option<Runtime>);
 
 impl DetachedRuntime {
     fn handle(&self) -> Handle {
-        self.0.as_ref().expect("it is there until it is dropped").handle().clone()
+        self.0.as_ref().expect("the runtime is only taken on drop").handle().clone()
     }
 }
 
@@ -344,7 +344,7 @@ impl Drop for DetachedRuntime {
     }
 }
 
-/// Tells sources to stop if the thread panics.
+/// Stops the sources if the thread panics.
 struct StopOnPanic<'a>(&'a watch::Sender<bool>);
 
 impl Drop for StopOnPanic<'_> {

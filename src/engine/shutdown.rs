@@ -1,4 +1,4 @@
-//! What the thread that waits for a run does meanwhile: it notes how sinks end, and when they are to give up.
+//! Supervises a run: records sink exits and enforces the shutdown deadline.
 
 use crate::telemetry::error_chain;
 use std::sync::atomic::Ordering;
@@ -9,17 +9,17 @@ use tokio::sync::watch;
 use super::sink_worker::SinkEnd;
 use super::{EngineState, RunOutcome};
 
-/// How long after the deadline a source may take to leave its servers.
+/// Extra time after the deadline for sources to disconnect.
 const LEAVING: Duration = Duration::from_secs(5);
 
-/// What the waiting thread keeps an eye on.
+/// State of the supervising thread.
 pub(super) struct ShutdownWatch<'a> {
     pub(super) shared: &'a EngineState,
     pub(super) stop: &'a watch::Sender<bool>,
     pub(super) deadline: Duration,
     pub(super) stopped: Option<Instant>,
     pub(super) outcome: RunOutcome,
-    /// Sources are told to stop by the same signal. Those of a run behind a fold end with the run before it.
+    /// Whether the deadline applies to sources. False in a downstream run, whose source ends with the upstream run.
     pub(super) may_hang: bool,
 }
 
@@ -39,12 +39,12 @@ impl ShutdownWatch<'_> {
         }
     }
 
-    /// Whether a source that still runs hangs.
+    /// Whether the sources have run out of time to stop.
     pub(super) fn is_over(&self) -> bool {
         self.may_hang && self.stopped.is_some_and(|since| since.elapsed() >= self.deadline + LEAVING)
     }
 
-    /// Three quarters of the deadline after the stop the sinks give up.
+    /// Checks the stop signal. Sinks give up after three quarters of the deadline.
     pub(super) fn look(&mut self) {
         if !*self.stop.borrow() {
             return;

@@ -1,8 +1,8 @@
-//! A sink's own thread: takes chunks from the lanes, sends them, settles their receipts.
+//! A sink's thread: receives chunks from the lanes, sends them and acks their receipts.
 //!
-//! * Chunks go out in the order they came; a chunk is sent until it is stored or rejected.
-//! * A rejected event is a dead letter; only then its receipt is settled.
-//! * A sink that merges in time order gets nothing before it knows of every partition.
+//! * Chunks are sent in order, and each is retried until it is stored or rejected.
+//! * A rejected event is acked only after its dead letter is written.
+//! * A sink that merges in time order receives no events until it knows all initial partitions.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
@@ -24,23 +24,23 @@ use crate::telemetry::failpoint;
 
 use super::EngineState;
 
-/// First wait before a chunk is sent again; doubles up to [`RETRY_MOST`].
+/// Initial retry delay; doubles up to [`MAX_BACKOFF`].
 const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_MOST: Duration = Duration::from_secs(10);
 
-/// Emptied chunks kept for the lanes.
+/// Maximum empty chunks pooled for the lanes.
 const KEPT: usize = 8;
 
-/// One chunk under way.
+/// A chunk in flight.
 pub(super) struct PendingChunk {
     pub(super) chunk: Chunk,
     pub(super) from: ChunkOrigin,
     pub(super) receipt: AckReceipt,
-    /// The batch's share of the budget: encoded bytes take it over.
+    /// The batch's share of the memory budget, inherited by the encoded bytes.
     pub(super) lease: Option<Arc<dyn Lease>>,
 }
 
-/// What a sink's thread is told.
+/// A message to a sink's thread.
 pub(super) enum SinkMessage {
     Parcel(Box<PendingChunk>),
     /// A partition is open.
@@ -49,21 +49,21 @@ pub(super) enum SinkMessage {
     Ready,
 }
 
-/// Where a sink takes its messages.
+/// The receiving end of a sink's channel.
 pub(super) enum SinkInbox {
-    /// A sink of this machine, one chunk at a time.
+    /// A local sink, which handles one chunk at a time.
     Local(Receiver<SinkMessage>),
-    /// A destination behind a network.
+    /// A network sink.
     Remote(UnboundedReceiver<EncodedBatch>),
 }
 
-/// What leads there.
+/// The sending end of a sink's channel.
 pub(super) enum SinkOutbox {
     Local(Sender<SinkMessage>),
     Remote(UnboundedSender<EncodedBatch>),
 }
 
-/// The lanes' way to one sink.
+/// The lanes' handle to one sink.
 pub(super) struct SinkHandle {
     outbox: Mutex<Option<SinkOutbox>>,
     empty: Mutex<Vec<Chunk>>,
@@ -75,7 +75,7 @@ impl SinkHandle {
         SinkHandle { outbox: Mutex::new(outbox), empty: Mutex::default(), wants_frontiers }
     }
 
-    /// Hands a parcel over. If the sink's thread is gone the receipt is lost with it, which is the truth.
+    /// Queues a chunk. If the sink's thread has exited, the receipt is dropped and correctly counts as lost.
     pub(super) fn send(&self, parcel: PendingChunk) {
         self.tell(SinkMessage::Parcel(Box::new(parcel)));
     }
@@ -91,7 +91,7 @@ impl SinkHandle {
         }
     }
 
-    /// No more parcels will come.
+    /// Closes the channel.
     pub(super) fn close(&self) {
         self.outbox.lock().unwrap_or_else(|e| e.into_inner()).take();
     }
@@ -112,15 +112,15 @@ impl SinkHandle {
 /// How a sink ended.
 #[derive(Debug)]
 pub(super) enum SinkEnd {
-    /// Everything handed to it is settled.
+    /// Every chunk was acked.
     Done,
-    /// Its reader is gone (a closed pipe).
+    /// The reader closed the pipe.
     Closed,
-    /// It failed for good, or was told to give up with something left.
+    /// It failed permanently, or gave up with undelivered events.
     Failed(SendError),
 }
 
-/// Runs one sink until its lanes are gone.
+/// Runs one sink until its channel closes.
 pub(super) fn run(
     shared: &Arc<EngineState>,
     at: usize,
@@ -133,7 +133,7 @@ pub(super) fn run(
             run_local(shared, at, sink.as_ref(), messages, runtime)
         }
         (AnySink::Remote(remote), SinkInbox::Remote(inbox)) => {
-            // Its connections and timers live in this thread: to wake another one for them costs more than they do.
+            // Drive connections and timers on this thread: waking another would cost more than the work itself.
             let own = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
                 Ok(own) => own,
                 Err(cause) => {
@@ -142,7 +142,7 @@ pub(super) fn run(
                 }
             };
             let ended = own.block_on(run_remote(shared, at, remote.as_ref(), inbox, disk));
-            // A name that is still being looked up must not hold the exit.
+            // A pending DNS lookup must not delay the exit.
             own.shutdown_background();
             ended
         }
@@ -229,7 +229,7 @@ struct SinkWorker<'a> {
     at: usize,
     sink: &'a dyn Sink,
     runtime: &'a Handle,
-    /// Parcels that came before every partition was known.
+    /// Chunks received before all initial partitions were known.
     waiting: Option<Vec<PendingChunk>>,
 }
 
@@ -282,7 +282,7 @@ impl SinkWorker<'_> {
         }
     }
 
-    /// Sends one chunk until every event of it is stored or a dead letter.
+    /// Retries a chunk until each event is stored or dead-lettered.
     fn send(&mut self, parcel: PendingChunk) -> Result<(), SinkEnd> {
         let PendingChunk { mut chunk, from, receipt, lease } = parcel;
         let counters = &self.shared.counters[self.at];
@@ -326,7 +326,7 @@ impl SinkWorker<'_> {
                     return Err(SinkEnd::Failed(SendError::Refused { destination: name.clone(), reason }));
                 }
                 if !std::mem::replace(&mut told, true) {
-                    tracing::error!(sink = %name, "{reason}; sources wait until they can");
+                    tracing::error!(sink = %name, "{reason}; sources are paused until the write succeeds");
                 }
             }
             self.pause(wait);
@@ -339,8 +339,8 @@ impl SinkWorker<'_> {
         Ok(())
     }
 
-    /// Counts what is stored, dead-letters what is rejected, and returns what is to be sent again: also what was rejected
-    /// and whose letter could not be written, for the reason in `unwritten`.
+    /// Counts stored events, dead-letters rejected ones, and returns those to retry. A rejected event whose dead letter
+    /// cannot be written is retried too, and the error is stored in `dlq_error`.
     fn judge(
         &self,
         chunk: &Chunk,
@@ -376,7 +376,7 @@ impl SinkWorker<'_> {
         (!again.frames.is_empty()).then_some(Some(again))
     }
 
-    /// Waits, but not past the moment when the pipeline gives up.
+    /// Sleeps, returning early if the pipeline gives up.
     fn pause(&self, wait: Duration) {
         let step = Duration::from_millis(50);
         let mut left = wait;
@@ -388,5 +388,5 @@ impl SinkWorker<'_> {
     }
 }
 
-/// Set once the deadline has passed: sinks stop trying.
+/// Set at the shutdown deadline to stop sink retries.
 pub(super) type GivingUp = AtomicBool;

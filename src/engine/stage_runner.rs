@@ -1,9 +1,9 @@
-//! Running a batch through stages, and finding the events on which one panics.
+//! Runs a batch through stages and isolates the events on which a stage panics.
 //!
-//! * An event that panics on its own is taken out before the stage that cannot bear it; the others go on.
-//! * If it is not the event but what Memory holds, that is taken out, and Memory starts anew: it would panic at every event to come.
-//! * Which one it is, is asked of copies: nothing that was tried is left in Memory.
-//! * What is shown of it has passed every stage that hides text.
+//! * An event that causes a panic on its own is removed before that stage; the others continue.
+//! * If the stage state is the cause, it is dead-lettered and reset, because every later event would panic too.
+//! * Probing uses copies, so it does not affect the stage state.
+//! * A poison record passes through every redacting stage before it is written.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
@@ -16,28 +16,29 @@ use crate::stages::Stage;
 
 use super::lane::BatchInput;
 
-/// Every branch: the event never came to where they part.
+/// Branch index for a panic in a shared stage, which affects all branches.
 pub(super) const ALL: usize = usize::MAX;
 
-/// An event on which a stage panics, or all that its state holds.
+/// An event, or a stage's whole state, that causes a panic.
 pub(super) struct PoisonRecord {
-    /// The record as it was read; of Memory, what would be saved of it.
+    /// The raw record or the serialised state.
     pub(super) text: Vec<u8>,
-    /// How many records it is.
+    /// Number of records it contains.
     pub(super) records: u64,
-    /// The branch in which it happened, [`ALL`], or not known yet.
+    /// The branch that panicked, [`ALL_BRANCHES`], or `None` if not yet assigned.
     pub(super) branch: Option<usize>,
 }
 
-/// Lets the first stage search what was read. What another one would find is not there yet: others may change the text.
+/// Runs the first stage's prefilter on the input. Later stages cannot prefilter, because earlier ones may change the
+/// text.
 pub(super) fn search(stages: &[PlannedStage], batch: &mut Batch) {
     if let Some(Stage::Scan(stage)) = stages.first().map(|planned| &planned.stage) {
         stage.search(batch);
     }
 }
 
-/// Runs a batch through stages; returns whether a release has let something out. With `culprits` events on which a
-/// stage panics are put there and taken out.
+/// Runs a batch through stages and returns whether a flush emitted events. If `poisoned` is given, events on which a
+/// stage panics are moved there.
 pub(super) fn run(
     stages: &[PlannedStage],
     memory: &mut [Option<Box<dyn DynStageState>>],
@@ -78,8 +79,8 @@ fn apply(stage: &Stage, memory: &mut Option<Box<dyn DynStageState>>, batch: &mut
     match (stage, memory) {
         (Stage::Map(stage), _) => stage.apply(batch),
         (Stage::Scan(stage), Some(memory)) => stage.apply(memory.as_mut(), batch, feed.came),
-        (Stage::Scan(_), None) => unreachable!("every Scan has a Memory"),
-        (Stage::Fold(_), _) => unreachable!("a fold is no stage of the way"),
+        (Stage::Scan(_), None) => unreachable!("every stateful stage has state"),
+        (Stage::Fold(_), _) => unreachable!("aggregators are not in the stage list"),
     }
 }
 
@@ -103,7 +104,7 @@ fn apply_carefully(
         catch_unwind(AssertUnwindSafe(|| apply(stage, &mut memory, &mut alone, feed))).is_err()
     };
     let bad: Vec<usize> = alive.iter().copied().filter(|at| panics_alone(at)).collect();
-    // Where it is every event or none, what is held may be what they cannot bear.
+    // If all events or none panic on their own, the state may be the cause.
     if (bad.is_empty() || bad.len() == alive.len())
         && let (Stage::Scan(scan), Some(held)) = (stage, &memory_before)
     {
@@ -115,7 +116,7 @@ fn apply_carefully(
         }
     }
     if bad.is_empty() {
-        // No event alone: the caller gives up the line that led to it.
+        // No single event is the cause, so the caller dead-letters the input line.
         resume_unwind(panic);
     }
     let mut cleared = batch_before.clone();
@@ -129,13 +130,13 @@ fn apply_carefully(
     apply(stage, memory, batch, feed);
 }
 
-/// What Memory holds, for a dead letter.
+/// Serialises a stage's state for a dead letter.
 fn held_by(memory: &dyn DynStageState) -> PoisonRecord {
     let records = memory.owed().iter().filter(|key| key.index == 0).count() as u64;
     PoisonRecord { text: memory.save().to_string().into_bytes(), records, branch: None }
 }
 
-/// A record on which a stage panics, as a dead letter may show it.
+/// Applies the redacting stages to a poison record, for its dead letter.
 pub(super) fn shown<'a>(
     partition: &Arc<PartitionId>,
     record: &[u8],

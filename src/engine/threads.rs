@@ -1,7 +1,8 @@
-//! Whether the system gives threads.
+//! Detects thread limits.
 //!
-//! * What a run needs is asked for before it starts: its runtime would panic, or leave a source waiting without a word.
-//! * Later, work that the runtime cannot start because the system refuses threads ends the run.
+//! * A run checks at startup that it can spawn its threads. Otherwise the runtime would panic or a source would hang
+//!   silently.
+//! * Later, the run ends if blocking tasks cannot start because spawning fails.
 
 use std::any::Any;
 use std::sync::Mutex;
@@ -13,20 +14,19 @@ use tokio::task::JoinHandle;
 
 use super::StartError;
 
-/// How often the runtime is given something to do that takes a thread. Often enough that it keeps one for the next such
-/// work: names of hosts are looked up there, too.
+/// Interval between probe tasks. Short enough to keep one blocking thread alive, which DNS lookups also use.
 const EVERY: Duration = Duration::from_secs(5);
 
-/// How long that may wait.
+/// How long a probe task may wait for a thread.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Whether so many threads can be had at the same time.
+/// Checks that `count` threads can run at the same time.
 pub(super) fn need(count: usize) -> Result<(), StartError> {
     let gate = &Mutex::new(());
     std::thread::scope(|scope| {
         let closed = gate.lock();
         for _ in 0..count {
-            // Each waits until all are there; nothing is ever poisoned.
+            // Each thread blocks until all are spawned. The mutex is never poisoned.
             let wait = move || drop(gate.lock());
             Builder::new().spawn_scoped(scope, wait).map_err(StartError::Thread)?;
         }
@@ -35,7 +35,7 @@ pub(super) fn need(count: usize) -> Result<(), StartError> {
     })
 }
 
-/// Notices that the runtime gets no threads any more.
+/// Detects that the runtime cannot spawn threads.
 pub(super) struct ThreadLimitWatch<'a> {
     runtime: &'a Handle,
     asked: Instant,
@@ -47,7 +47,7 @@ impl ThreadLimitWatch<'_> {
         ThreadLimitWatch { runtime, asked: Instant::now(), answer: runtime.spawn_blocking(|| ()) }
     }
 
-    /// Whether work has waited for a thread for long, and the system gives none.
+    /// Whether the probe has timed out and no thread can be spawned.
     pub(super) fn look(&mut self) -> bool {
         self.look_with(|| need(1).is_err())
     }
@@ -60,12 +60,12 @@ impl ThreadLimitWatch<'_> {
             }
             return false;
         }
-        // The runtime may have enough threads, all of them at work.
+        // A timeout alone may only mean that all threads are busy.
         waited >= PATIENCE && is_refused()
     }
 }
 
-/// What a panic said.
+/// The message of a panic payload.
 pub(super) fn panic_text(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("unknown cause")
@@ -76,12 +76,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn threads_that_are_there_are_given() {
+    fn available_threads_pass_the_check() {
         need(20).unwrap();
     }
 
     #[test]
-    fn work_that_waits_for_a_thread_is_noticed() {
+    fn detects_a_task_starved_of_threads() {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .max_blocking_threads(1)
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_is_told_by_its_text() {
+    fn extracts_the_panic_message() {
         let said = |body: fn()| panic_text(&*std::panic::catch_unwind(body).unwrap_err()).to_owned();
         assert_eq!(said(|| panic!("one")), "one");
         assert_eq!(said(|| panic!("{}", 2)), "2");

@@ -1,4 +1,5 @@
-//! The runs behind folds: what stands there is a pipeline of its own, with a [`AggregateQueue`] as its source.
+//! Downstream runs: everything after an aggregator runs as a separate pipeline with an [`AggregateQueue`] as its
+//! source.
 
 use std::sync::mpsc;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,25 +21,25 @@ use crate::telemetry::BranchCounters;
 use crate::telemetry::error_chain;
 use crate::telemetry::health::SinkHealth;
 
-/// Bytes in flight in a run behind a fold.
+/// In-flight byte budget of a downstream run.
 const MEMORY: usize = 8 << 20;
 
-/// What is counted of a branch, and how its sink is doing.
+/// A branch's counters and sink health.
 pub(in crate::engine) type BranchShare = (Arc<BranchCounters>, Arc<SinkHealth>);
 
-/// How runs behind folds have ended.
+/// Outcomes of finished downstream runs.
 pub(in crate::engine) type Outcomes = Arc<Mutex<Vec<RunOutcome>>>;
 
-/// The runs behind one fold, as the sink of its branch.
+/// One aggregator's downstream runs, acting as the sink of its branch.
 struct DownstreamRuns {
     runs: Vec<DownstreamRun>,
     outcomes: Outcomes,
 }
 
-/// A run behind a fold.
+/// One downstream run.
 struct DownstreamRun {
     queue: Arc<AggregateQueue>,
-    /// Taken when it begins.
+    /// Taken when the run starts.
     run: Mutex<Option<DownstreamHandle>>,
     thread: Mutex<Option<JoinHandle<Result<RunOutcome, StartError>>>>,
 }
@@ -50,17 +51,17 @@ struct DownstreamHandle {
     stop: watch::Sender<bool>,
 }
 
-/// What a run behind a fold shares with the one before it.
+/// State that a downstream run shares with its upstream run.
 pub(in crate::engine) struct DownstreamContext {
     /// Name of its own checkpoint.
     pub(in crate::engine) checkpoint: String,
     pub(in crate::engine) share: BranchShare,
-    /// Told once it has begun.
+    /// Signalled once the run has started.
     pub(in crate::engine) begun: Option<mpsc::Sender<()>>,
 }
 
-/// Makes runs of what stands behind the folds that make events for a sink, and of the branches (`late`) that get what comes too late
-/// for one.
+/// Splits off downstream runs: one after each aggregator that emits events, and one for each branch in `late`, which
+/// receives an aggregator's late events.
 pub(in crate::engine) fn divert(
     plan: &mut Plan,
     shares: &[BranchShare],
@@ -77,7 +78,7 @@ pub(in crate::engine) fn divert(
         let queue = Arc::new(AggregateQueue::new(&name, &branch.name, keeps, saved.made.get(&branch.name)));
         let source = QueueSource { queue: queue.clone(), schema, keeps };
         let checkpoint = format!("{name}~{}", branch.name);
-        // What waits for a destination behind a network waits there and not in the checkpoint.
+        // Spool by default, so that an outage fills the spool rather than the checkpoint.
         let spool = branch.spool.clone().or(Some(SpoolChoice::Given(true)));
         let plan = Plan {
             name: name.clone(),
@@ -86,7 +87,7 @@ pub(in crate::engine) fn divert(
             branches: vec![Branch { spool, late_of: None, ..branch }],
             run: RunSettings { memory: MEMORY, lanes: Some(1), ..settings.clone() },
         };
-        // What it shows on the way is told by the run before it.
+        // The upstream run reports progress.
         let options = EngineOptions { progress: Arc::default(), ..options.clone() };
         let run = DownstreamHandle {
             plan,
@@ -148,7 +149,7 @@ impl DownstreamRun {
         let (begun, begins) = mpsc::channel();
         let place = DownstreamContext { begun: Some(begun), ..place };
         let body = move || run::run_at(plan, options, &stop, Some(place));
-        let thread = std::thread::Builder::new().name(format!("behind-{destination}")).spawn(body);
+        let thread = std::thread::Builder::new().name(format!("downstream-{destination}")).spawn(body);
         let thread =
             thread.map_err(|cause| SendError::Unreachable { destination: destination.clone(), cause })?;
         if begins.recv().is_ok() {
@@ -159,7 +160,7 @@ impl DownstreamRun {
             Ok(Err(StartError::Sink { cause, .. })) => cause,
             Ok(Err(error)) => SendError::Refused { destination, reason: error_chain(&error) },
             Ok(Ok(_)) | Err(_) => {
-                SendError::Refused { destination, reason: "its run did not begin".to_owned() }
+                SendError::Refused { destination, reason: "the downstream run did not start".to_owned() }
             }
         })
     }
@@ -178,7 +179,7 @@ impl MetricSink for DownstreamRuns {
         self.runs.iter().for_each(|run| run.queue.end());
         for run in &self.runs {
             let thread = run.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
-            // The caller has nothing else to do but to wait for it.
+            // Blocking is fine: the caller only waits for this.
             let failed = match thread.map(JoinHandle::join) {
                 None => continue,
                 Some(Ok(Ok(outcome))) => {
@@ -186,7 +187,7 @@ impl MetricSink for DownstreamRuns {
                     continue;
                 }
                 Some(Ok(Err(error))) => error_chain(&error),
-                Some(Err(_)) => "it ended in a panic".to_owned(),
+                Some(Err(_)) => "the downstream run panicked".to_owned(),
             };
             let failed = vec![format!("sink {}: {failed}", run.queue.sink)];
             let outcome = RunOutcome { failed, ..RunOutcome::default() };

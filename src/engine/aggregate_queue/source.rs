@@ -1,4 +1,4 @@
-//! The queue as a source, and its lines as events.
+//! The source and decoder that read an aggregate queue.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::input::{Decoder, PartitionStart, RunMode, Shutdown, Source, SourceErr
 use crate::output::ndjson::milliseconds;
 use crate::stages::aggregator::{EmittedEvent, OwnedEvent, OwnedValue};
 
-/// An event as it waits: one that was made, or one that was read.
+/// A queued event: either emitted (`made`) or late (`read`).
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct QueuedEvent {
     pub(super) number: u64,
@@ -31,18 +31,18 @@ pub(super) struct QueuedEvent {
 }
 
 impl QueuedEvent {
-    /// A line of JSON, without its end.
+    /// Serialises to one JSON line, without the newline.
     pub(super) fn to_line(&self) -> String {
-        serde_json::to_string(self).expect("text and numbers are JSON")
+        serde_json::to_string(self).expect("strings and numbers always serialise")
     }
 }
 
-/// Reads a [`AggregateQueue`].
+/// Reads an [`AggregateQueue`].
 pub(super) struct QueueSource {
     pub(super) queue: Arc<AggregateQueue>,
-    /// What is known of the events.
+    /// Schema of the queued events.
     pub(super) schema: Schema,
-    /// What is not delivered comes again in the next run.
+    /// Whether undelivered events are saved for the next run.
     pub(super) keeps: bool,
 }
 
@@ -63,7 +63,7 @@ impl Source for QueueSource {
     ) -> BoxFuture<'static, Result<(), SourceError>> {
         Box::pin(async move {
             let (mut next, mut outlet) = self.open(&emit);
-            // What no other run will send is sent now, whoever says stop; the sink knows when to give up.
+            // Without persistence, ignore shutdown and drain the queue. The sink enforces the deadline.
             let keeps = self.keeps;
             let stopped = async move {
                 if !keeps || shutdown.wait_for(|stop| *stop).await.is_err() {
@@ -87,7 +87,7 @@ impl Source for QueueSource {
                     }
                     continue;
                 }
-                // What merges in time order waits for this.
+                // Sinks that merge in time order wait for this message.
                 outlet.send_marker(unix_now(), position(next), FlushReason::Clock);
                 if self.queue.is_over(next) {
                     outlet.send_marker(unix_now(), position(next), FlushReason::Input);
@@ -104,12 +104,12 @@ impl Source for QueueSource {
 }
 
 impl QueueSource {
-    /// Opens the queue as a partition, and says which number comes next.
+    /// Opens the queue as a partition. Returns the next event number and the partition's sender.
     fn open(&self, emit: &SourceSender) -> (u64, PartitionSender) {
         let key = format!("{:016x}", self.queue.epoch);
         emit.unclaimed().iter().filter(|other| **other != key).for_each(|other| emit.forget(other));
         let first = self.queue.lock().first;
-        // What was delivered before the last kill may still stand in the queue.
+        // The queue may still contain events delivered before a kill.
         let saved = emit.resume(&key).filter(|saved| saved.seq >= first);
         let next = saved.as_ref().map_or(first, |saved| saved.seq);
         let partition = PartitionId {
@@ -127,7 +127,7 @@ impl QueueSource {
 }
 
 impl AggregateQueue {
-    /// Lines from a number on that may be sent, up to so many bytes; and the number behind them.
+    /// Reads about `max_bytes` of published lines, starting at `next`. Returns them and the following number.
     fn read(&self, next: u64, most: usize) -> (Vec<u8>, u64) {
         let state = self.lock();
         let (mut bytes, mut number) = (Vec::new(), next.max(state.first));
@@ -140,7 +140,7 @@ impl AggregateQueue {
         (bytes, number)
     }
 
-    /// Whether nothing will come from a number on.
+    /// Whether the queue is closed and has no events from `next` on.
     fn is_over(&self, next: u64) -> bool {
         let state = self.lock();
         state.ended && next >= state.saved
@@ -151,11 +151,11 @@ fn position(next: u64) -> Value {
     json!({ "next": next })
 }
 
-/// Makes events of lines.
+/// Decodes queue lines into events.
 #[derive(Debug)]
 struct QueueDecoder;
 
-/// Nothing is remembered.
+/// The decoder is stateless.
 #[derive(Clone, Debug)]
 struct NoState;
 
@@ -191,7 +191,7 @@ impl Decoder for QueueDecoder {
             seq = number + 1;
             let id = u128::from_str_radix(&id, 16).unwrap_or_default();
             let Some(kept) = read.filter(OwnedEvent::is_sound) else {
-                // They were not read, they were made.
+                // Count these as emitted, not as read.
                 batch.tally.unused += passed;
                 batch.tally.made += u64::from(made.is_some());
                 batch.seeds.push(id);
@@ -203,7 +203,7 @@ impl Decoder for QueueDecoder {
             let row = kept.put(batch, at);
             batch.seeds.push(id);
             let seed = (batch.seeds.len() - 1) as u16;
-            // A record that brings its id is one record.
+            // The seed is used as the id only if `records` is 1.
             batch.rows.push(Row { key: EventKey { seq, index: 0 }, records: 1, seed, ..row });
         }
         if batch.seeds.is_empty() {
@@ -215,7 +215,7 @@ impl Decoder for QueueDecoder {
     fn release(&self, _memory: &mut NoState, _batch: &mut Batch, _now: Nanos, _end: FlushReason) {}
 }
 
-/// Adds an event whose id is the last seed.
+/// Appends an emitted event whose id is the batch's last seed.
 fn add(batch: &mut Batch, seq: u64, made: &EmittedEvent) {
     let at = batch.rows.len();
     let (mut origin, mut said) = (Origin::default(), Vec::new());
@@ -282,7 +282,7 @@ fn add(batch: &mut Batch, seq: u64, made: &EmittedEvent) {
     batch.rows[at] = row;
 }
 
-/// A value, stored.
+/// Stores a value in the batch.
 fn cell(batch: &mut Batch, value: &OwnedValue) -> Cell {
     match value {
         OwnedValue::Text(text) => Cell::Text(batch.text.push(text.as_bytes())),
@@ -296,7 +296,7 @@ fn cell(batch: &mut Batch, value: &OwnedValue) -> Cell {
     }
 }
 
-/// Appends `name=value` as logfmt writes it.
+/// Appends `name=value` in logfmt.
 fn say(name: &str, value: &OwnedValue, out: &mut Vec<u8>) {
     if !out.is_empty() {
         out.push(b' ');

@@ -1,4 +1,4 @@
-//! A batch that panicked, again: line by line, so that only what panics on its own is lost.
+//! Reruns a batch after a panic, line by line, to isolate poison records.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -9,7 +9,7 @@ use crate::event::{BatchCounts, Buffer, Text};
 use crate::output::AnySink;
 
 impl Lane {
-    /// Runs a batch that panicked again, line by line; lines that panic on their own are dead letters.
+    /// Reruns a batch line by line. Lines that still panic become dead letters.
     pub(super) fn rerun(
         &mut self,
         slot: &mut PartitionState,
@@ -54,7 +54,7 @@ impl Lane {
             }
             tally.add(&self.batch.tally);
             for (at, out) in self.outs.iter_mut().enumerate() {
-                // A fold's scratch holds one batch; what this line added is final now.
+                // Commit per line, because a rollback clears an aggregator's whole scratch.
                 self.shared.commit(at, out, &mut self.totals[at], &mut slot.parts[at]);
             }
             return;
@@ -76,7 +76,7 @@ impl Lane {
         }
     }
 
-    /// Takes back what a branch has done since `mark`; a fold's scratch holds nothing that was done before it.
+    /// Rolls a branch's output back to `savepoint`. An aggregator's scratch holds nothing older, so it is reset.
     fn restore(&mut self, at: usize, mark: OutputMark) {
         let out = &mut self.outs[at];
         match (&mut out.what, &self.shared.branches[at].sink) {
@@ -90,7 +90,7 @@ impl Lane {
                 *scratch = fold.scratch();
                 *absorbed = 0;
             }
-            (LaneMessage::Fold { .. }, _) => unreachable!("outs are made from the branches"),
+            (LaneMessage::Fold { .. }, _) => unreachable!("outputs match their branches"),
             (LaneMessage::Part { scratch, absorbed, .. }, _) => {
                 if let Some(fold) = self.shared.branches[at].fold() {
                     (*scratch, *absorbed) = (fold.part(), 0);
@@ -102,7 +102,7 @@ impl Lane {
     }
 }
 
-/// How far an out was before a line that may panic.
+/// The state of a branch's output before a line that may panic.
 #[derive(Default)]
 struct OutputMark {
     bytes: usize,

@@ -1,4 +1,4 @@
-//! Whose thread a lane runs on: its own, or that of whoever reads.
+//! Runs a lane on its own thread or inline on a reader's thread.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::mpsc::Receiver;
@@ -16,17 +16,17 @@ impl LaneRunner {
         LaneRunner(Mutex::new(Some(Lane::new(shared))))
     }
 
-    /// Runs until every source has gone; returns what the folds of this lane have counted.
+    /// Runs until every source has stopped, and returns the lane's summary totals.
     pub(in crate::engine) fn run(&self, deliveries: &Receiver<SourceBatch>) -> LaneTotals {
         while let Ok(delivery) = deliveries.recv() {
             self.run_one(delivery);
         }
         // After a panic the lane's state is unusable; the thread that joins this one reports the panic.
-        self.close().expect("the lane ended in a panic")
+        self.close().expect("the lane panicked")
     }
 
-    /// Ends the lane, also while sources still run: what they hand over from now on is dropped, and read again by the next
-    /// run. `None`: it ended in a panic.
+    /// Closes the lane, even if sources are still running. Later batches are dropped, and the next run reads them
+    /// again. Returns `None` if the lane panicked.
     pub(in crate::engine) fn close(&self) -> Option<LaneTotals> {
         let mut lane = self.0.lock().ok()?;
         Some(lane.take().map_or_else(LaneTotals::default, |mut lane| {
@@ -35,9 +35,9 @@ impl LaneRunner {
         }))
     }
 
-    /// `false`: the lane is closed.
+    /// Returns `false` if the lane is closed.
     fn run_one(&self, delivery: SourceBatch) -> bool {
-        let mut lane = self.0.lock().expect("the lane ended in a panic");
+        let mut lane = self.0.lock().expect("the lane panicked");
         lane.as_mut().map(|lane| lane.take(delivery)).is_some()
     }
 }
