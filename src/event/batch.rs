@@ -1,10 +1,10 @@
-//! One batch: the records of one partition over one shared buffer.
+//! A batch: records of one partition over one shared buffer.
 //!
-//! * Rows keep the order of their partition; a row is one event (before `parse`: one physical record).
-//! * What every event has stands in its [`Row`], because it is read, written and moved together; everything else
-//!   is a column. A record's own fields are *pairs*: spans of key and value, found by name when someone asks.
-//! * Filtering sets a mark and counts; rows, spans and columns stay where they are.
-//! * No value is built here that nobody reads: a row costs no allocation.
+//! * Rows are in partition order. A row is one event (before `parse`: one physical record).
+//! * Fields common to all events are in the [`Row`], because they are read, written and moved together. Other fields
+//!   are columns. A record's own fields are *pairs* of key and value spans, looked up by name on demand.
+//! * Filtering only flags and counts rows; it moves no data.
+//! * Values are built lazily, so a row needs no allocation.
 
 use std::sync::Arc;
 
@@ -46,67 +46,69 @@ impl OutputStream {
     }
 }
 
-/// The key of an event within its partition: what skipping after a restart goes by.
+/// Identifies an event within its partition. Used to skip already delivered events after a restart.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, serde::Serialize, serde::Deserialize,
 )]
 pub struct EventKey {
     /// Number of its first record in the partition, from 1.
     pub seq: u64,
-    /// 0: the record's own event; 1…: events made from it; from [`EventKey::LATE`] on: those that may come at any time, or never.
+    /// 0: the record's own event; from 1: events derived from it; from [`EventKey::LATE`]: events that may be emitted
+    /// at any time, or never.
     pub index: u32,
 }
 
 impl EventKey {
-    /// Events made from a record that nothing waits for: neither a position that is saved, nor what was read behind it.
+    /// Index bit of late events. A pending late event blocks neither the saved position nor later records.
     pub const LATE: u32 = 1 << 31;
 
-    /// The key of the late event that belongs to this one.
+    /// The late variant of this key.
     pub fn to_late(self) -> EventKey {
         EventKey { index: self.index | EventKey::LATE, ..self }
     }
 
-    /// Whether nothing waits for the event.
+    /// Whether the late bit is set.
     pub fn is_late(self) -> bool {
         self.index >= EventKey::LATE
     }
 }
 
-/// What every event has.
+/// The fields common to all events.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Row {
     /// The whole record as it was read, without the source's framing.
     pub raw: Span,
-    /// What it says; starts as `raw`, `parse` narrows it.
+    /// The message. Initially equal to `raw`; `parse` narrows it.
     pub message: Span,
-    /// When the engine (or, without one, mcpp) received it: order, `since`, joining. [`NO_TIME`] if nobody knows.
+    /// When the container engine (or mcpp, if there is none) received the record, or [`NO_TIME`]. Used for ordering,
+    /// `since` and joining.
     pub engine_time: Nanos,
-    /// When it happened, shown and used by windows; [`NO_TIME`] until known.
+    /// Event time, used for display and windows; [`NO_TIME`] until known.
     pub timestamp: Nanos,
     /// Its key within the partition.
     pub key: EventKey,
-    /// The source's own key within its origin: an offset in the uncompressed text, an ordinal, or the seq.
+    /// Source-defined position within the origin: an offset in the uncompressed text, an ordinal, or the seq.
     pub place: u64,
-    /// How many physical records are joined in it, from 1.
+    /// Number of physical records joined into this event, at least 1.
     pub records: u32,
-    /// First of its own fields in [`Batch::pairs`].
+    /// Index of the record's first own field in [`Batch::pairs`].
     pub rest_at: u32,
     /// Number of its own fields.
     pub rest_len: u16,
-    /// Facts that are yes or no.
+    /// Boolean properties.
     pub flags: RowFlags,
-    /// Index in [`Batch::origins`]: where the line says it is from; 0 is the partition's own.
+    /// Index in [`Batch::origins`] of the origin that the line names; 0 is the partition's origin.
     pub origin: u16,
     /// Index in [`Batch::seeds`].
     pub seed: u16,
-    /// Which stream.
+    /// The output stream.
     pub stream: OutputStream,
-    /// How severe, normalised.
+    /// Normalised severity.
     pub level: Option<Level>,
 }
 
 impl Row {
-    /// Whether no stage has taken it out.
+    /// Whether no stage has dropped the row.
     pub fn alive(&self) -> bool {
         !self.flags.has(RowFlags::DEAD)
     }
@@ -124,43 +126,43 @@ pub struct RecordField {
 /// The records of one partition, in order, over one buffer.
 #[derive(Clone, Debug)]
 pub struct Batch {
-    /// Whose records these are.
+    /// The partition of the records.
     pub partition: Arc<PartitionId>,
     /// All text that the spans point into.
     pub text: Text,
     /// The events.
     pub rows: Vec<Row>,
-    /// The records' own fields, by [`Row::rest_at`].
+    /// The records' own fields, indexed by [`Row::fields_start`].
     pub pairs: Vec<RecordField>,
-    /// Where lines come from; 0 is the partition's own origin, others were named by the lines.
+    /// Origins of the rows. Index 0 is the partition's origin; the others are named in the lines.
     pub origins: Vec<Arc<SharedOrigin>>,
-    /// First inputs of the event ids; 0 is that of the buffer's file or container.
+    /// Hash seeds for event ids. Index 0 is the seed of the buffer's file or container.
     pub seeds: Vec<u128>,
     /// Offset of the buffer's first byte in the uncompressed text of its source.
     pub offset: u64,
     /// Wall time when the source read it.
     pub read_at: Nanos,
-    /// The latest time of the partition's events before this batch; [`NO_TIME`] where none has said one.
+    /// The partition's latest event time before this batch; [`NO_TIME`] if no event had one.
     pub before: Nanos,
-    /// The same by what the events themselves say, and no later than they were read.
+    /// The partition's watermark: the latest of the events' own timestamps, capped at their read time.
     pub reached: Nanos,
-    /// Times far ahead of that which no later record has confirmed yet; [`Nanos::MAX`] where there is none.
+    /// Times far ahead of the watermark that later records have not confirmed yet; unused slots are [`Nanos::MAX`].
     pub ahead: [Nanos; 3],
-    /// Which numbering of its records [`EventKey::seq`] belongs to; 0 where nobody can go back to a number.
+    /// The epoch of [`EventKey::seq`]; 0 if the partition cannot be replayed.
     pub epoch: u64,
-    /// In what the source read, characters may be spelt as numbers (`\u0041`, `\/`) and terminal codes may stand. False only where
-    /// the decoder has looked: searching the bytes then finds what a search of their meaning would.
+    /// Whether the input may contain escapes that hide characters (`\u0041`, `\/`) or terminal codes. False only if the
+    /// decoder has checked; searching the raw bytes is then equivalent to searching the decoded text.
     pub unicode_escapes: bool,
-    /// Where in the buffer something stands that the stages look for.
+    /// Prefilter matches in the buffer.
     pub hits: PrefilterHits,
-    /// What has changed in what is known of tool calls.
+    /// Tool call coverage that this batch changed.
     pub calls: Vec<ToolCallCoverage>,
-    /// What happened to the events.
+    /// Event counts by outcome.
     pub tally: BatchCounts,
     columns: Vec<(Field, Column)>,
-    /// By the number of a known field, the number of its column from 1; 0: it has none.
+    /// Maps a known field's number to its column index plus 1; 0 means no column.
     places: [u16; KNOWN.len()],
-    /// Emptied columns, for the next ones.
+    /// Emptied columns for reuse.
     spare: Vec<Vec<(u32, Cell)>>,
 }
 
@@ -191,7 +193,7 @@ impl Batch {
         }
     }
 
-    /// Makes an emptied batch (see [`Batch::clear`]) ready for another partition.
+    /// Prepares a cleared batch (see [`Batch::clear`]) for another partition.
     pub fn reset(&mut self, partition: Arc<PartitionId>, text: Text) {
         let mut side = std::mem::take(&mut self.text.side);
         side.clear();
@@ -211,7 +213,7 @@ impl Batch {
         self.partition = partition;
     }
 
-    /// Takes all rows out, uncounted: they have gone where they were to go. The text stays.
+    /// Removes all rows without counting them, once they have been consumed. Keeps the text.
     pub fn clear_rows(&mut self) {
         self.rows.clear();
         self.pairs.clear();
@@ -224,7 +226,7 @@ impl Batch {
         self.places = [0; KNOWN.len()];
     }
 
-    /// Gives the buffer back and keeps the memory for the next batch.
+    /// Releases the buffer and keeps the allocations for the next batch.
     pub fn clear(&mut self) {
         let partition = self.partition.clone();
         self.reset(partition, Text::default());
@@ -235,7 +237,7 @@ impl Batch {
         (0..self.rows.len()).filter(|&row| self.rows[row].alive())
     }
 
-    /// Takes a row out, for a reason that is counted.
+    /// Drops a row and counts the reason.
     pub fn drop_row(&mut self, row: usize, reason: DropReason) {
         let row = &mut self.rows[row];
         if row.alive() {
@@ -244,7 +246,7 @@ impl Batch {
         }
     }
 
-    /// Where a row's line comes from.
+    /// The origin of a row.
     pub fn origin(&self, row: &Row) -> &SharedOrigin {
         &self.origins[usize::from(row.origin)]
     }
@@ -255,12 +257,12 @@ impl Batch {
         &self.pairs[at..at + usize::from(row.rest_len)]
     }
 
-    /// The columns, in the order they were made.
+    /// The columns in creation order.
     pub fn columns(&self) -> &[(Field, Column)] {
         &self.columns
     }
 
-    /// What stages and sources have made of a field, for rows that are read in ascending order.
+    /// A cursor over a field's column, for reading rows in ascending order.
     pub fn cursor(&self, field: Field) -> Cursor<'_> {
         Cursor::new(self.column_of(field).map(|at| &self.columns[at].1))
     }
@@ -273,8 +275,8 @@ impl Batch {
         }
     }
 
-    /// Sets a field of a row that is not part of [`Row`]. Rows are set in ascending order, each once per field;
-    /// a row set again, or out of order, is put in its place.
+    /// Sets a field that is not part of [`Row`]. The fast path expects ascending rows, each set once per field.
+    /// Repeated and out-of-order rows take a slower path.
     #[inline(always)]
     pub fn set(&mut self, row: usize, field: Field, cell: Cell) {
         debug_assert!(!is_core(field), "{field:?} is set in the row");
@@ -285,12 +287,12 @@ impl Batch {
         {
             return cells.push((row, cell));
         }
-        // A copy of its own: else the value would go through memory above, too, which costs more than all the rest.
+        // Borrowing `cell` itself would force it onto the stack on the fast path too, which would dominate the cost.
         let copy = cell;
         self.set_anywhere(row, field, &copy);
     }
 
-    /// The number of a field's column.
+    /// The index of a field's column.
     #[inline]
     fn column_of(&self, field: Field) -> Option<usize> {
         match self.places.get(field.number()) {
@@ -302,7 +304,7 @@ impl Batch {
     fn add_column(&mut self, field: Field, column: Column) -> usize {
         self.columns.push((field, column));
         if let Some(place) = self.places.get_mut(field.number()) {
-            // Each known field has at most one.
+            // Each known field has at most one column.
             *place = self.columns.len() as u16;
         }
         self.columns.len() - 1
@@ -340,7 +342,7 @@ impl Batch {
         }
     }
 
-    /// Takes a column away. A record's own field of that name would show again: see `drop`.
+    /// Removes a column. This uncovers a record's own field of the same name: see `drop`.
     pub fn remove_column(&mut self, field: Field) -> Option<Column> {
         let at = self.column_of(field)?;
         let column = self.columns.remove(at).1;
@@ -353,9 +355,9 @@ impl Batch {
         Some(column)
     }
 
-    /// Makes room: renumbers the rows of every column after rows were joined or inserted.
+    /// Renumbers the rows of every column after rows were joined or inserted.
     ///
-    /// `to` maps an old index to the new one; `None` takes the cell away. Order must be kept.
+    /// `to` maps an old index to the new one and must preserve order; `None` removes the cell.
     pub fn renumber(&mut self, to: impl Fn(u32) -> Option<u32>) {
         for (_, column) in &mut self.columns {
             if let Column::Sparse(cells) = column {

@@ -1,18 +1,17 @@
-//! What happened to the events of a batch, in numbers.
+//! Per-batch event counts.
 //!
-//! * Every event that leaves the pipeline on purpose does so for a [`DropReason`] that is counted.
-//! * Counting is all that is done here: stages count, the lane adds up.
+//! Every intentionally dropped event is counted under a [`DropReason`]. Stages count; the lane sums.
 
-/// Why an event left the pipeline on purpose.
+/// Why an event was intentionally dropped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub enum DropReason {
-    /// A filter did not want it.
+    /// Did not match a filter.
     Filtered,
     /// Not in the sample.
     Sampled,
-    /// Over the rate of its key.
+    /// Over the rate limit for its key.
     Throttled,
-    /// Equal to one seen before.
+    /// Duplicate of an earlier event.
     Duplicate,
 }
 
@@ -32,41 +31,41 @@ impl DropReason {
     }
 }
 
-/// What happened to the events of a batch, counted by the stages; the lane adds it up once a batch.
+/// Event counts by outcome. Stages update them, and the lane sums them once per batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BatchCounts {
     /// Physical records that the decoder found.
     pub read: u64,
-    /// Numbers between records that no record has (taken out of a topic since).
+    /// Sequence numbers without a record (removed from a topic).
     pub unused: u64,
-    /// Records that their sender had sent before.
+    /// Records that the sender had already sent.
     pub replayed: u64,
-    /// Events made from others.
+    /// Events emitted by stages.
     pub made: u64,
-    /// Records that became part of another's event.
+    /// Records joined into another record's event.
     pub joined: u64,
-    /// Events taken out, by [`DropReason`].
+    /// Dropped events, by [`DropReason`].
     pub dropped: [u64; DropReason::ALL.len()],
-    /// Lines that no notation fits: kept as text.
+    /// Lines that match no log format; kept as text.
     pub unparsed: u64,
-    /// Lines that are not what the source's framing says: kept as text.
+    /// Lines that violate the source's framing; kept as text.
     pub misframed: u64,
-    /// Records cut at the limit.
+    /// Records truncated at the size limit.
     pub cut: u64,
-    /// Values that broke their field's type and are missing for it.
+    /// Values treated as missing because they do not match their field's type.
     pub type_misses: u64,
-    /// Times over a day from engine time, replaced by it.
+    /// Timestamps replaced by engine time because they differ from it by over a day.
     pub implausible_times: u64,
-    /// Places masked by `redact`.
+    /// Matches masked by `redact`.
     pub redacted: u64,
-    /// Entries that left a state because it was full.
+    /// Entries evicted from a full stage state.
     pub evicted: u64,
-    /// Events with a time that a `period` holds.
+    /// Events whose time is within a `period`.
     pub in_period: u64,
 }
 
 impl BatchCounts {
-    /// Adds another batch's.
+    /// Adds another batch's counts.
     pub fn add(&mut self, other: &BatchCounts) {
         self.read += other.read;
         self.unused += other.unused;

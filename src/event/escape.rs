@@ -1,12 +1,12 @@
-//! JSON string escapes: undoing and making them.
+//! JSON string escaping and unescaping.
 //!
-//! * [`unescape_into`] never fails: what is no valid escape is kept as it stands, a lone surrogate
-//!   becomes U+FFFD, as container engines and browsers do.
-//! * [`escape_into`] writes valid JSON for any bytes; what is not UTF-8 becomes U+FFFD.
+//! * [`unescape_into`] never fails. It keeps invalid escapes verbatim and turns a lone surrogate into U+FFFD, as
+//!   container engines and browsers do.
+//! * [`escape_into`] writes valid JSON for any bytes; invalid UTF-8 becomes U+FFFD.
 
 use memchr::memchr;
 
-/// Appends the meaning of a JSON string's inside to `out`.
+/// Unescapes the contents of a JSON string and appends them to `out`.
 pub fn unescape_into(mut s: &[u8], out: &mut Vec<u8>) {
     while let Some(at) = memchr(b'\\', s) {
         out.extend_from_slice(&s[..at]);
@@ -54,7 +54,7 @@ fn hex4(s: &[u8]) -> Option<u32> {
     Some(value)
 }
 
-/// Bytes that a JSON string may hold only escaped.
+/// Bytes that must be escaped in a JSON string.
 const SPECIAL: [bool; 256] = {
     let mut table = [false; 256];
     let mut i = 0;
@@ -67,7 +67,7 @@ const SPECIAL: [bool; 256] = {
     table
 };
 
-/// Appends `s` to `out` as the inside of a JSON string.
+/// Appends `s` to `out`, JSON-escaped and without quotes.
 pub fn escape_into(s: &[u8], out: &mut Vec<u8>) {
     match std::str::from_utf8(s) {
         Ok(_) => escape_valid_into(s, out),
@@ -75,10 +75,10 @@ pub fn escape_into(s: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// Bytes looked at together: a width that compilers turn into vector code.
+/// Bytes scanned at once; compilers vectorise this width.
 const BLOCK: usize = 32;
 
-/// Whether a block holds nothing that a JSON string must escape.
+/// Whether no byte of the block needs escaping.
 fn is_clean(block: &[u8]) -> bool {
     !block.iter().fold(false, |any, &b| any | (b < 32) | (b == b'"') | (b == b'\\'))
 }
@@ -119,8 +119,7 @@ fn push_escaped(byte: u8, out: &mut Vec<u8>) {
     }
 }
 
-/// Whether `s` can stand between the quotes of a JSON string as it is: UTF-8, every escape known, no bare quote or
-/// control character.
+/// Whether `s` is valid JSON string content: UTF-8, valid escapes, and no bare quote or control character.
 pub fn is_escaped(s: &[u8]) -> bool {
     if std::str::from_utf8(s).is_err() {
         return false;
@@ -152,7 +151,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn escapes_mean_what_json_says() {
+    fn unescapes_json_escapes() {
         let cases: [(&str, &str); 6] = [
             (r"a\nb", "a\nb"),
             (r"\u003c\u00e9\ud83d\ude80", "<é🚀"),
@@ -170,7 +169,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn escaped_text_is_what_serde_json_reads(
+        fn escaped_text_parses_with_serde_json(
             s in proptest::collection::vec(proptest::sample::select(
                 b"\\\\\\\\\"nud83e0 abcdefgh\n\xc3\xa9\x07".to_vec()), 0..80)
         ) {
@@ -181,7 +180,7 @@ mod tests {
         }
 
         #[test]
-        fn what_is_escaped_reads_back(s in "\\PC*|[\\x00-\\x7f]*") {
+        fn escaping_round_trips(s in "\\PC*|[\\x00-\\x7f]*") {
             let mut json = vec![b'"'];
             escape_into(s.as_bytes(), &mut json);
             json.push(b'"');

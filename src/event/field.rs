@@ -1,30 +1,30 @@
-//! Names of fields.
+//! Field names.
 //!
-//! * A field is one name for one idea, everywhere: in expressions, schemas, columns and documents.
-//! * Known fields stand in [`KNOWN`]; any other name is numbered when a plan mentions it.
-//! * `labels.NAME` is a label of the container, dots in its name included.
-//! * [`ALIASES`] are names under which records write the time, level, message and logger. A reference by such a name finds that
-//!   field in every record that uses the name.
+//! * A field has the same name in expressions, schemas, columns and documents.
+//! * [`KNOWN`] lists the built-in fields. Other names are interned when a plan mentions them.
+//! * `labels.NAME` is a container label; `NAME` may contain dots.
+//! * [`ALIASES`] are the keys that records use for the time, level, message and logger. A reference to an alias
+//!   resolves to the built-in field in every record that uses that key.
 
 use std::sync::{OnceLock, RwLock};
 
 use super::schema::FieldType;
 
-/// A field's number, and where its value is looked up. Numbers of fields that are not [`KNOWN`] hold for one process only.
+/// A field's number and lookup rule. Numbers of fields that are not [`KNOWN`] are valid only within one process.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Field {
     number: u16,
     lookup: FieldLookup,
 }
 
-/// Where a value is looked up beside stages' columns and the record's own fields.
+/// Where to look up a value besides the columns and the record's own fields.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 enum FieldLookup {
     /// Nowhere else.
     Plain,
     /// The labels of the container.
     Label,
-    /// The timestamp, of records that call it by this name.
+    /// The timestamp, if the record uses this alias for it.
     Timestamp,
     /// The level, likewise.
     Level,
@@ -34,14 +34,14 @@ enum FieldLookup {
     Logger,
 }
 
-/// Begins the name of a container's label.
+/// Prefix of container label fields.
 pub const LABEL: &str = "labels.";
 
-/// Begins the name of a record's own field where the name alone means one of ours.
+/// Prefix that selects a record's own field instead of the built-in field of the same name.
 pub const OWN: &str = "record.";
 
-/// Names of a JSON record's members that `parse` reads as a field, most usual first. Of several that one record has, one is read and
-/// the others stay fields of the record.
+/// JSON keys that `parse` maps to built-in fields, most common first. If a record has several for one field, `parse`
+/// maps one and leaves the others as record fields.
 pub const ALIASES: &[(Field, &[&str])] = &[
     (
         Field::TIMESTAMP,
@@ -152,7 +152,7 @@ pub struct KnownField {
     pub ecs: &'static str,
     /// Name in OTLP log records.
     pub otlp: &'static str,
-    /// Who makes it.
+    /// The component that sets it.
     pub from: &'static str,
     /// Meaning, for the manual.
     pub doc: &'static str,
@@ -160,7 +160,7 @@ pub struct KnownField {
 
 macro_rules! known {
     ($($konst:ident $name:literal $ty:ident $json:literal $ecs:literal $otlp:literal $from:literal $doc:literal;)*) => {
-        /// Every field that mcpp itself makes, in the order of the NDJSON export.
+        /// Every built-in field, in NDJSON export order.
         pub const KNOWN: &[KnownField] = &[$(KnownField {
             name: $name, ty: FieldType::$ty, json: $json, ecs: $ecs, otlp: $otlp, from: $from, doc: $doc,
         }),*];
@@ -173,31 +173,31 @@ macro_rules! known {
 }
 
 known! {
-    TIMESTAMP "timestamp" Time "timestamp" "@timestamp" "time_unix_nano" "parse" "When it happened: from the line if plausible, else the engine's time; that too within a second of which the line says no more.";
-    LEVEL "level" Level "level" "log.level" "severity_number" "parse" "How severe the event says it is, normalised: TRACE DEBUG INFO WARN ERROR FATAL.";
-    MESSAGE "message" Text "message" "message" "body" "source" "What the event says, without its head; lines of one record are joined by newlines.";
+    TIMESTAMP "timestamp" Time "timestamp" "@timestamp" "time_unix_nano" "parse" "Event time: from the line if plausible, else the container engine's time. The latter is also used if the line has only whole seconds and both fall in the same second.";
+    LEVEL "level" Level "level" "log.level" "severity_number" "parse" "Normalised severity: TRACE DEBUG INFO WARN ERROR FATAL.";
+    MESSAGE "message" Text "message" "message" "body" "source" "The message without the line's header; lines of one record are joined by newlines.";
     DEPLOYMENT "deployment" Text "deployment" "service.name" "service.name" "source" "Name of the container, which is the name of the deployment.";
-    TEMPLATE "template" Text "template" "service.type" "mcp.template" "source" "Template the deployment was made from: the container's label `template`.";
+    TEMPLATE "template" Text "template" "service.type" "mcp.template" "source" "Template the deployment was created from: the container's label `template`.";
     CONTAINER "container" Text "container" "container.id" "container.id" "source" "The container's full id, else its name.";
     STREAM "stream" Text "stream" "stream" "log.iostream" "source" "`stdout` or `stderr`.";
     TOOL_NAME "tool.name" Text "tool" "mcp.tool.name" "gen_ai.tool.name" "extract" "The tool that the event is about.";
-    TOOL_CALL "tool.call" Bool "tool_call" "mcp.tool.call" "mcp.tool.call" "extract" "true on the one event of a call that counts it.";
-    TOOL_ERROR "tool.error" Text "tool_error" "mcp.tool.error" "error.type" "extract" "On the one event that counts a failed call: tool, protocol, invalid_params, unknown_tool, timeout or lost.";
-    TOOL_DURATION "tool.duration" Duration "tool_duration_ms" "event.duration" "mcp.tool.duration" "extract" "How long the call took; stands on the one event that is the measurement.";
-    TOOL_END "tool.end" Text "" "" "" "extract" "How the call went that is over with this event: ok, or as `tool.error`.";
-    EVENT_KIND "event.kind" Text "event.kind" "event.kind" "event.kind" "extract" "What an event is that no line stands for, such as `tool_call`.";
+    TOOL_CALL "tool.call" Bool "tool_call" "mcp.tool.call" "mcp.tool.call" "extract" "true on exactly one event per tool call.";
+    TOOL_ERROR "tool.error" Text "tool_error" "mcp.tool.error" "error.type" "extract" "Error kind, set on one event per failed call: tool, protocol, invalid_params, unknown_tool, timeout or lost.";
+    TOOL_DURATION "tool.duration" Duration "tool_duration_ms" "event.duration" "mcp.tool.duration" "extract" "Duration of the call, set on one event per measured call.";
+    TOOL_END "tool.end" Text "" "" "" "extract" "Outcome of the call that this event ends: ok, or a `tool.error` value.";
+    EVENT_KIND "event.kind" Text "event.kind" "event.kind" "event.kind" "extract" "Kind of a synthetic event (one without a log line), such as `tool_call`.";
     LOGGER "logger" Text "logger" "log.logger" "scope.name" "parse" "Name of the logger, target or module that wrote the record.";
     HOST "host" Text "host" "host.name" "host.name" "enrich" "Name of the machine mcpp runs on.";
     IMAGE "image" Text "image" "container.image.name" "container.image.name" "enrich" "The container's image.";
     LABELS "labels" Json "labels" "container.labels" "container.label" "enrich" "The container's labels.";
     LEVEL_TEXT "level.text" Text "" "" "severity_text" "parse" "The level as it was written.";
-    ENGINE_TIME "engine_time" Time "" "event.created" "observed_time_unix_nano" "source" "When the container engine received the line; unknown of files.";
-    RAW "raw" Text "" "event.original" "log.record.original" "source" "The whole record as it was read, head included.";
-    ID "id" Text "id" "event.id" "log.record.uid" "source" "Identity of the event, the same however often it is read.";
+    ENGINE_TIME "engine_time" Time "" "event.created" "observed_time_unix_nano" "source" "When the container engine received the line; not set for text files.";
+    RAW "raw" Text "" "event.original" "log.record.original" "source" "The whole record as it was read, including the header.";
+    ID "id" Text "id" "event.id" "log.record.uid" "source" "Event id, stable across re-reads.";
 }
 
 impl FieldLookup {
-    /// Of a name that is not [`KNOWN`].
+    /// The lookup rule for a name that is not [`KNOWN`].
     fn of(name: &str) -> FieldLookup {
         if name.len() > LABEL.len() && name.starts_with(LABEL) {
             return FieldLookup::Label;
@@ -219,14 +219,14 @@ fn custom() -> &'static RwLock<Vec<&'static str>> {
 }
 
 impl Field {
-    /// The field of this name. Meant for plans: settings name fields, lines do not.
+    /// Interns a field name. Use it only for names from the configuration, never for names from log lines.
     pub fn named(name: &str) -> Field {
         if let Some(at) = KNOWN.iter().position(|known| known.name == name) {
             return Field { number: at as u16, lookup: FieldLookup::Plain };
         }
         let mut names = custom().write().unwrap_or_else(|e| e.into_inner());
         let at = names.iter().position(|n| *n == name).unwrap_or_else(|| {
-            // Plans are few and live as long as the process; their names may too.
+            // Leaking is fine: plans are few and live as long as the process.
             names.push(Box::leak(name.to_owned().into_boxed_str()));
             names.len() - 1
         });
@@ -238,7 +238,7 @@ impl Field {
         self.lookup == FieldLookup::Label
     }
 
-    /// The field that `parse` makes of a record's member of this name; see [`ALIASES`].
+    /// The built-in field that `parse` maps this key to; see [`ALIASES`].
     pub fn read_as(self) -> Option<Field> {
         match self.lookup {
             FieldLookup::Plain | FieldLookup::Label => None,
@@ -249,17 +249,17 @@ impl Field {
         }
     }
 
-    /// Its number among [`KNOWN`], or above them.
+    /// The index in [`KNOWN`]; custom fields have higher numbers.
     pub(super) fn number(self) -> usize {
         usize::from(self.number)
     }
 
-    /// The line of the table, unless the name is the user's.
+    /// The table entry of a built-in field; `None` for a custom field.
     pub fn known(self) -> Option<&'static KnownField> {
         KNOWN.get(usize::from(self.number))
     }
 
-    /// The name as settings write it.
+    /// The name used in settings.
     pub fn name(self) -> &'static str {
         match self.known() {
             Some(known) => known.name,

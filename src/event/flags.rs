@@ -1,30 +1,30 @@
-//! What is known of an event besides its values.
+//! Per-row flags.
 
-/// Facts about a row that are yes or no.
+/// Boolean properties of a row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RowFlags(u16);
 
 impl RowFlags {
-    /// Taken out by a filter or another stage; encoders skip it.
+    /// Dropped by a filter or another stage; encoders skip it.
     pub const DEAD: RowFlags = RowFlags(1);
-    /// Cut at the longest record's limit: the text goes on in the source.
+    /// Truncated at the record size limit.
     pub const CUT: RowFlags = RowFlags(1 << 1);
-    /// `parse` recognised a notation; without it the message is the raw text.
+    /// `parse` recognised a log format. Otherwise the message is the raw text.
     pub const PARSED: RowFlags = RowFlags(1 << 2);
     /// Crash output: traceback, panic, uncaught exception, fatal runtime message.
     pub const CRASH: RowFlags = RowFlags(1 << 3);
-    /// The event was made by a stage and no line stands for it (its `event.kind` says what it is).
+    /// Emitted by a stage, without a log line of its own; see its `event.kind`.
     pub const MADE: RowFlags = RowFlags(1 << 4);
-    /// The record's own fields hold the results of an extraction already (our own export).
+    /// The record's own fields already contain extraction results (an mcpp export).
     pub const EXTRACTED: RowFlags = RowFlags(1 << 5);
-    /// A JSON document (or a record with a JSON document behind its head): `rest` are its members.
+    /// A JSON document, possibly after a line header. The record's own fields are its members.
     pub const JSON: RowFlags = RowFlags(1 << 6);
-    /// The decoder found a part that waits for its continuation (16 KiB parts of container engines).
+    /// A fragment that awaits its continuation (container engines split lines at 16 KiB).
     pub const PARTIAL: RowFlags = RowFlags(1 << 7);
-    /// Nothing stands in it that any stage looks for, and its text was not looked at: see [`Hits`](super::PrefilterHits).
+    /// The line has no prefilter hit, so its text was not validated: see [`PrefilterHits`](super::PrefilterHits).
     pub const UNSEEN: RowFlags = RowFlags(1 << 8);
 
-    /// As a number, for saving.
+    /// The raw bits, for serialisation.
     pub fn bits(self) -> u16 {
         self.0
     }
@@ -44,7 +44,7 @@ impl RowFlags {
         self.0 |= other.0;
     }
 
-    /// Takes `other` away.
+    /// Clears `other`.
     pub fn clear(&mut self, other: RowFlags) {
         self.0 &= !other.0;
     }

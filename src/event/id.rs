@@ -1,11 +1,11 @@
-//! Event ids: stable 128-bit hashes of where an event comes from.
+//! Event ids: stable 128-bit hashes of an event's origin and position.
 //!
-//! An id depends on origin and place only, never on the text, the time of reading, the batch or the way it was
-//! read, so that an event made again after a restart has the id it had. Only standard input with a name has no places:
-//! there a hash of the text up to the event is the place. Version 1; the inputs, little endian, are:
-//! `b"mcpp1"`, the seed of the origin (16 bytes), stream (1), engine time or 0 (8), place (8), records joined (4),
-//! index (4). The hash is XXH3-128. Where every record brings its id, that is the seed, and the id of its own event is that
-//! unchanged.
+//! An id never depends on the text, read time, batching or reader, so an event replayed after a restart keeps its id.
+//! The exception is named standard input, which has no positions and uses a hash of the text up to the event instead.
+//!
+//! Version 1 is XXH3-128 over these little-endian inputs: `b"mcpp1"`, the origin's seed (16 bytes), stream (1), engine
+//! time or 0 (8), position (8), records joined (4), index (4). If a record carries an id, that id is the seed, and the
+//! record's own event keeps it unchanged.
 
 use std::fmt;
 
@@ -14,7 +14,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::batch::{Batch, Row};
 use super::partition::Identity;
 
-/// The identity of an event, the same however often it is read.
+/// An event's id, stable across re-reads.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct EventId(pub u128);
 
@@ -40,7 +40,7 @@ impl EventId {
         EventId(xxh3_128(&input))
     }
 
-    /// The id that 32 hexadecimal digits spell.
+    /// Parses 32 hexadecimal digits.
     pub fn parse(text: &str) -> Option<EventId> {
         (text.len() == 32).then(|| u128::from_str_radix(text, 16).ok().map(EventId))?
     }

@@ -1,29 +1,29 @@
-//! Reading JSON without building values: members of an object as spans.
+//! Zero-copy JSON scanning: yields an object's members as offsets.
 //!
-//! * What [`members`] accepts is exactly what `serde_json` accepts as an object (a test holds the two together),
-//!   so a member's text can be copied into another document as it stands.
-//! * Nesting is limited to [`DEPTH`]; deeper text is no JSON for us, as for `serde_json`.
-//! * Text must be UTF-8; that is the caller's to know.
+//! * [`members`] accepts exactly the objects that `serde_json` accepts (a test checks this), so a member's text can be
+//!   copied verbatim into another document.
+//! * Nesting deeper than [`MAX_DEPTH`] is rejected, as in `serde_json`.
+//! * The caller must ensure that the text is UTF-8.
 
 use memchr::memchr2;
 
 use super::value::Value;
 
-/// Deepest nesting that is read. `serde_json` gives up at the same depth.
+/// Maximum nesting depth, the same as in `serde_json`.
 pub const DEPTH: usize = 127;
 
 /// One member of an object: offsets into the text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JsonMember {
-    /// First byte of the key, behind the quote.
+    /// The key, without quotes.
     pub key: (usize, usize),
     /// The value, quotes of a string included.
     pub value: (usize, usize),
-    /// What the value is.
+    /// The value's type.
     pub kind: JsonType,
 }
 
-/// What a JSON value is.
+/// The type of a JSON value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JsonType {
     /// A string.
@@ -40,15 +40,15 @@ pub enum JsonType {
     Array,
 }
 
-/// Calls `f` for each member of the object that starts `s` (white space before it is skipped).
+/// Calls `f` for each member of the object at the start of `s`, skipping leading whitespace.
 ///
-/// Returns the offset behind the object, or `None` if no valid object stands there; `f` may have been called by then.
+/// Returns the object's end offset, or `None` if it is invalid; `f` may already have been called by then.
 pub fn members(s: &[u8], mut f: impl FnMut(JsonMember)) -> Option<usize> {
     let at = blank(s, 0);
     object(s, at, DEPTH, &mut f)
 }
 
-/// Whether `s` is one JSON object and nothing else but white space.
+/// Whether `s` is exactly one JSON object, ignoring surrounding whitespace.
 pub fn is_object(s: &[u8]) -> bool {
     members(s, |_| {}).is_some_and(|end| blank(s, end) == s.len())
 }
@@ -146,7 +146,7 @@ fn number(s: &[u8], mut at: usize) -> Option<usize> {
     Some(at)
 }
 
-/// The offset behind the string that starts at `at` with its quote.
+/// The end offset of the string whose opening quote is at `at`.
 pub fn string(s: &[u8], at: usize) -> Option<usize> {
     if s.get(at) != Some(&b'"') {
         return None;
@@ -164,13 +164,13 @@ pub fn string(s: &[u8], at: usize) -> Option<usize> {
     }
 }
 
-/// Whether a byte below 32 stands in `s`; a loop that the compiler turns into vector code.
+/// Whether `s` contains a byte below 32. Written so that the compiler vectorises it.
 fn has_control(s: &[u8]) -> bool {
     s.iter().fold(false, |any, &b| any | (b < 32))
 }
 
-/// The offset behind the escape at `at` (its backslash), if it is one that JSON knows.
-/// A surrogate must be one half of a pair, as `serde_json` demands.
+/// The end offset of the escape whose backslash is at `at`, if it is valid. Surrogates must be paired, as `serde_json`
+/// requires.
 pub fn escape(s: &[u8], at: usize) -> Option<usize> {
     match s.get(at + 1)? {
         b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't' => Some(at + 2),
@@ -197,9 +197,9 @@ fn unit(s: &[u8], at: usize) -> Option<u32> {
     Some(value)
 }
 
-/// The value that a dotted path (`user.id`) leads to inside an object's text.
+/// Looks up a dotted path (`user.id`) in an object's text.
 ///
-/// A key that holds dots itself is found too: the longest key that fits is tried first.
+/// Keys may contain dots; an exact key match takes precedence.
 pub fn walk<'a>(object: &'a [u8], path: &[u8]) -> Value<'a> {
     let mut exact = None;
     let mut deeper = Value::Missing;
@@ -221,7 +221,7 @@ pub fn walk<'a>(object: &'a [u8], path: &[u8]) -> Value<'a> {
     exact.map_or(deeper, |m| as_value(object, m))
 }
 
-/// A member's value for reading: numbers become `Int` or `Float`, null is missing.
+/// A member's value. Numbers become `Int` or `Float`, and null becomes `Missing`.
 pub fn as_value(s: &[u8], m: JsonMember) -> Value<'_> {
     let text = &s[m.value.0..m.value.1];
     match m.kind {
@@ -233,7 +233,7 @@ pub fn as_value(s: &[u8], m: JsonMember) -> Value<'_> {
     }
 }
 
-/// A JSON number as `Int` if it is a whole number of 64 bits, else as `Float`.
+/// Parses a JSON number as `Int` if it is a 64-bit integer, else as `Float`.
 pub fn parse_number(text: &[u8]) -> Value<'_> {
     let Ok(text) = std::str::from_utf8(text) else {
         return Value::Missing;
@@ -251,13 +251,13 @@ mod tests {
 
     fn agree(s: &str) {
         let theirs = serde_json::from_str::<serde_json::Map<String, serde_json::Value>>(s);
-        // `1e999` is a number for the grammar and out of range for serde_json's f64.
+        // `1e999` is valid JSON but out of range for serde_json's f64.
         let out_of_range = matches!(&theirs, Err(e) if e.to_string().contains("out of range"));
         assert!(is_object(s.as_bytes()) == theirs.is_ok() || out_of_range, "{s}");
     }
 
     #[test]
-    fn objects_are_what_serde_json_says() {
+    fn accepts_the_same_objects_as_serde_json() {
         for s in [
             "{}",
             " { } ",
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_lead_into_objects() {
+    fn dotted_paths_resolve_nested_members() {
         let s = br#"{"user":{"id":7,"name":"x\"y","a.b":true},"user.id":8}"#;
         assert_eq!(walk(s, b"user.id"), Value::Int(8));
         assert_eq!(walk(s, b"user.name"), Value::Escaped(br#"x\"y"#));

@@ -1,8 +1,8 @@
-//! Levels, normalised.
+//! Normalised log levels.
 
 use std::fmt;
 
-/// How severe an event says it is. Ordered: `Level::Warn < Level::Error`.
+/// An event's severity. Ordered: `Level::Warn < Level::Error`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 #[repr(u8)]
@@ -13,11 +13,11 @@ pub enum Level {
     Debug,
     /// Normal operation (also `NOTICE`, `SUCCESS`, `CONFIG`).
     Info,
-    /// Worth a look.
+    /// A possible problem.
     Warn,
     /// Something failed.
     Error,
-    /// The process or system cannot go on (also `CRITICAL`, `ALERT`, `EMERG`, `PANIC`).
+    /// The process or system cannot continue (also `CRITICAL`, `ALERT`, `EMERG`, `PANIC`).
     Fatal,
 }
 
@@ -38,12 +38,12 @@ impl Level {
         }
     }
 
-    /// The level a word names, in any usual spelling and case: `WARNING`, `ERRO`, `inf`, `SEVERE`, `FINE`.
+    /// Parses a level name in any common spelling and case: `WARNING`, `ERRO`, `inf`, `SEVERE`, `FINE`.
     ///
-    /// Single letters are not words: notations that use them say so themselves.
+    /// Single letters are not accepted; log formats that use them map them themselves.
     pub fn parse(word: &[u8]) -> Option<Level> {
         match word {
-            // As nearly all write them.
+            // Fast path for the most common spellings.
             b"INFO" | b"info" => return Some(Level::Info),
             b"ERROR" | b"error" => return Some(Level::Error),
             b"WARN" | b"warn" | b"WARNING" => return Some(Level::Warn),
@@ -81,7 +81,7 @@ impl Level {
         })
     }
 
-    /// The level of a pino or bunyan number: 10 trace, 20 debug, … 60 fatal; numbers between belong to the lower one.
+    /// The level of a pino or bunyan number: 10 trace, 20 debug, … 60 fatal. Numbers in between round down.
     pub fn from_pino(number: i64) -> Option<Level> {
         Some(match number {
             1..=19 => Level::Trace,
@@ -95,25 +95,25 @@ impl Level {
     }
 }
 
-/// A set of levels; that there is none may be in it too.
+/// A set of levels, which may include "no level".
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Levels(u8);
 
 impl Levels {
-    /// Every level, and none.
+    /// Every level, and "no level".
     pub const ALL: Levels = Levels(0x7f);
 
-    /// Whether a level is in it.
+    /// Whether the set contains `level`.
     pub fn has(self, level: Option<Level>) -> bool {
         self.0 & 1 << level.map_or(0, |level| level as u8) != 0
     }
 
-    /// The set without one.
+    /// The set without `level`.
     pub fn without(self, level: Level) -> Levels {
         Levels(self.0 & !(1 << level as u8))
     }
 
-    /// Whether there is none.
+    /// Whether the set is empty.
     pub fn is_empty(self) -> bool {
         self.0 == 0
     }

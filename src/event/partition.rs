@@ -1,10 +1,10 @@
-//! Where events come from: partitions, and what is known of the containers behind them.
+//! Partitions and their container metadata.
 
 use std::sync::Arc;
 
 use super::escape::escape_into;
 
-/// The template in a container's name of the platform's shape, `mcp-TEMPLATE-MMDD-HHMMSS-HASH`.
+/// Extracts the template from a container name of the form `mcp-TEMPLATE-MMDD-HHMMSS-HASH`.
 pub fn template_of(name: &str) -> Option<&str> {
     let inside = name.strip_prefix("mcp-")?;
     let digits = |s: &str, n: usize| s.len() == n && s.bytes().all(|b| b.is_ascii_digit());
@@ -14,23 +14,23 @@ pub fn template_of(name: &str) -> Option<&str> {
     (hex && digits(clock, 6) && digits(day, 4) && !template.is_empty()).then_some(template)
 }
 
-/// What is known of the container, file or service that a line comes from. Rendered once, not per event.
+/// Metadata of the container, file or service that produced a line. Rendered once, not per event.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Origin {
     /// Name of the deployment (= of the container), if known.
     pub deployment: Option<String>,
-    /// Template it was made from, if known.
+    /// Template of the deployment, if known.
     pub template: Option<String>,
     /// Full id of the container, else its name, if known.
     pub container: Option<String>,
     /// Image of the container, if known.
     pub image: Option<String>,
-    /// Labels of the container, in the engine's order.
+    /// Container labels, in the container engine's order.
     pub labels: Vec<(String, String)>,
 }
 
 impl Origin {
-    /// `,"deployment":"…","template":"…","container":"…"`: the known ones, ready to be copied into NDJSON.
+    /// Renders the known members of `,"deployment":"…","template":"…","container":"…"` for copying into NDJSON.
     pub fn to_json_members(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for (key, value) in
@@ -48,7 +48,7 @@ impl Origin {
 /// An origin with its rendered form.
 #[derive(Debug, Default)]
 pub struct SharedOrigin {
-    /// What is known.
+    /// The metadata.
     pub origin: Origin,
     /// [`Origin::to_json_members`].
     pub json: Vec<u8>,
@@ -62,7 +62,7 @@ impl SharedOrigin {
     }
 }
 
-/// How the id of an event is made from its place; part of the id's input.
+/// Selects the hash inputs of a partition's event ids.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub enum Identity {
     /// A container's record: (full container id, stream, engine time, ordinal among records of that stream and time).
@@ -71,19 +71,19 @@ pub enum Identity {
     File,
     /// A stream that cannot be read again: (origin of the run, seq).
     Stream,
-    /// A record that brings its id along: each has a seed of its own, and that is the id.
+    /// A record that carries an id. Each record has its own seed, which is that id.
     Record,
 }
 
-/// One ordered run of records that a source reads: a container's log, a file.
+/// Identifies an ordered sequence of records from a source, such as a container's log or a file.
 #[derive(Debug)]
 pub struct PartitionId {
-    /// Name that is the same in every run: the key of positions. `SOURCE/…`.
+    /// Checkpoint key, stable across runs: `SOURCE/…`.
     pub key: String,
-    /// Name for people: the path, the deployment.
+    /// Display name: the path or the deployment.
     pub name: String,
-    /// How ids are made.
+    /// How event ids are derived.
     pub identity: Identity,
-    /// Where its lines come from unless a line says otherwise.
+    /// Default origin, for lines that name no other.
     pub origin: Arc<SharedOrigin>,
 }

@@ -1,46 +1,46 @@
-//! Where in what a source read something stands that the stages behind look for, and where its lines end.
+//! Offsets of prefilter matches and line ends in a source buffer.
 //!
-//! * Searched before the lines are decoded: who decodes need not look closely at a line without a hit, for nobody will.
-//! * So such a line may be marked as the inside of a JSON string and be none. Nobody sees it but as a part of a record that
-//!   is joined, and that is made anew of what it means.
+//! * The search runs before decoding. The decoder need not validate a line without a hit, because no stage reads it.
+//! * Such a line may therefore be marked as JSON-escaped although it is invalid. It reaches the output only as part of
+//!   a joined record, which is rebuilt from the unescaped text.
 
-/// The places, and a walk along them.
+/// The match offsets and a cursor over them.
 #[derive(Clone, Debug, Default)]
 pub struct PrefilterHits {
-    /// Where they stand in the buffer, ascending.
+    /// Ascending buffer offsets.
     at: Vec<u32>,
     next: usize,
-    /// Where lines end: the search comes by.
+    /// Line end offsets, a by-product of the search.
     line_ends: Vec<u32>,
     known: bool,
 }
 
 impl PrefilterHits {
-    /// Takes over what a search finds: it adds the places, and every place where a line ends.
+    /// Runs `search`, which appends the match offsets and all line end offsets.
     pub fn search(&mut self, search: impl FnOnce(&mut Vec<u32>, &mut Vec<u32>)) {
         self.clear();
         self.known = true;
         search(&mut self.at, &mut self.line_ends);
     }
 
-    /// Where lines end; only if somebody has searched.
+    /// Line end offsets; empty unless the buffer was searched.
     pub fn line_ends(&self) -> &[u32] {
         &self.line_ends
     }
 
-    /// Forgets them: nobody has searched.
+    /// Resets to the unsearched state.
     pub fn clear(&mut self) {
         self.at.clear();
         self.line_ends.clear();
         (self.next, self.known) = (0, false);
     }
 
-    /// Whether somebody has searched; if not, every line may matter.
+    /// Whether the buffer was searched. If not, any line may match.
     pub fn are_known(&self) -> bool {
         self.known
     }
 
-    /// Whether one stands in `start..end`; asked with falling `start` it searches, with rising it walks.
+    /// Whether there is a hit in `start..end`. Advances the cursor if `start` increases, else uses binary search.
     pub fn within(&mut self, start: usize, end: usize) -> bool {
         if self.next > 0 && self.at[self.next - 1] as usize >= start {
             self.next = self.at.partition_point(|at| (*at as usize) < start);

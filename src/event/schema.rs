@@ -1,4 +1,4 @@
-//! What is known of the events at one point of a pipeline, before it runs.
+//! The static schema of events at one point in a pipeline.
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ use super::field::{Field, KNOWN};
 pub enum FieldType {
     /// Text.
     Text,
-    /// A whole number, 64 bits.
+    /// A 64-bit integer.
     Int,
     /// A number, 64-bit floating point.
     Float,
@@ -22,11 +22,11 @@ pub enum FieldType {
     Level,
     /// A point in time, nanoseconds since the epoch.
     Time,
-    /// A length of time, in nanoseconds.
+    /// A duration in nanoseconds.
     Duration,
     /// A size in bytes.
     Bytes,
-    /// Any JSON value: an object, an array, or of a type not known before.
+    /// Any JSON value: an object, an array, or a value whose type is not known in advance.
     Json,
 }
 
@@ -58,13 +58,13 @@ pub enum Presence {
 /// A field of a schema.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SchemaField {
-    /// Which one.
+    /// The field.
     pub field: Field,
     /// Type of its values.
     pub ty: FieldType,
     /// Whether every event has it.
     pub presence: Presence,
-    /// What made it: the kind of the source or stage, for messages.
+    /// Kind of the source or stage that sets it, for messages.
     pub from: String,
 }
 
@@ -72,39 +72,39 @@ pub struct SchemaField {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Schema {
     fields: Vec<SchemaField>,
-    /// Whether events may also have fields that nobody can know before they are read.
+    /// Whether events may have further fields that are only known at run time.
     pub open: bool,
-    /// Whether stages before this point may have taken events out.
+    /// Whether earlier stages may have dropped events.
     pub sifted: bool,
     /// Whether a stage before this point has parsed the records.
     pub parsed: bool,
     /// The labels of containers, one field each: `labels.NAME`.
     labels: Option<SchemaField>,
-    /// Fields that a stage has removed, and its kind.
+    /// Removed fields, each with the kind of the stage that removed it.
     removed: Vec<(Field, &'static str)>,
-    /// Fields that every event has here because a filter has dropped the others.
+    /// Fields that are always present because a filter dropped the events without them.
     required: Vec<Field>,
 }
 
 impl Schema {
-    /// The same behind a stage that takes events out.
+    /// This schema after a stage that drops events.
     pub fn to_sifted(&self) -> Schema {
         Schema { sifted: true, ..self.clone() }
     }
 
-    /// The field, if events have it. A label of the container is found without being listed.
+    /// The field, if events have it. Container labels resolve without being listed.
     pub fn get(&self, field: Field) -> Option<&SchemaField> {
         let listed = self.fields.iter().find(|f| f.field == field);
         listed.or_else(|| self.labels.as_ref().filter(|_| field.is_label() && !self.is_removed(field)))
     }
 
-    /// Says that events may have labels of containers, made by this kind of source.
+    /// Declares that events may have container labels, set by the source kind `from`.
     pub fn set_labels(&mut self, from: &str) {
         let (field, ty, presence) = (Field::LABELS, FieldType::Json, Presence::Maybe);
         self.labels = Some(SchemaField { field, ty, presence, from: from.to_owned() });
     }
 
-    /// Takes over from another schema which labels events may have.
+    /// Copies the label declaration from another schema.
     pub fn take_labels(&mut self, from: &Schema) {
         self.labels.clone_from(&from.labels);
     }
@@ -114,7 +114,7 @@ impl Schema {
         self.labels.is_some()
     }
 
-    /// The kind of the stage that has removed a field of this name, or the object that held it.
+    /// The kind of the stage that removed this field or its parent object.
     pub fn removed_by(&self, name: &str) -> Option<&'static str> {
         let holds = |field: &Field| {
             let inside = name.strip_prefix(field.name());
@@ -127,25 +127,25 @@ impl Schema {
         !self.removed.is_empty() && self.removed_by(field.name()).is_some()
     }
 
-    /// Says that every event from here on has the field.
+    /// Declares the field as always present from here on.
     pub fn require(&mut self, field: Field) {
         if !self.required.contains(&field) {
             self.required.push(field);
         }
     }
 
-    /// Fields that every event has because a filter has dropped the others.
+    /// Fields that are always present because a filter dropped the events without them.
     pub fn required(&self) -> &[Field] {
         &self.required
     }
 
-    /// Says that the records are parsed here: they have all their own fields again.
+    /// Marks the records as parsed, which restores all their own fields.
     pub fn parse(&mut self) {
         self.parsed = true;
         self.removed.clear();
     }
 
-    /// Adds a field or replaces what was known of it.
+    /// Adds or replaces a field.
     pub fn set(&mut self, field: Field, ty: FieldType, presence: Presence, from: &str) {
         self.removed.retain(|(removed, _)| *removed != field);
         let new = SchemaField { field, ty, presence, from: from.to_owned() };
@@ -155,7 +155,7 @@ impl Schema {
         }
     }
 
-    /// Adds a [`KNOWN`] field with the type of the table.
+    /// Adds a [`KNOWN`] field with its built-in type.
     pub fn set_known(&mut self, field: Field, presence: Presence, from: &str) {
         if let Some(known) = field.known() {
             self.set(field, known.ty, presence, from);
@@ -174,7 +174,7 @@ impl Schema {
         self.fields.iter()
     }
 
-    /// The names of the fields, for near misses; those of the table come even if they are not made here.
+    /// Field names for "did you mean" hints, including built-in fields that are not set here.
     pub fn names(&self) -> Vec<String> {
         let mut names: Vec<String> = self.fields.iter().map(|f| f.field.name().to_owned()).collect();
         for known in KNOWN {

@@ -1,19 +1,19 @@
-//! Pieces of a batch's text.
+//! Byte ranges in a batch's text.
 //!
-//! * A span never owns bytes; it is meaningful only with the [`Text`] of its own batch.
-//! * An *escaped* span holds the inside of a valid JSON string in UTF-8, as the source wrote it: whoever marks it has
-//!   checked that, but for lines that nobody looks for ([`Hits`](super::PrefilterHits)). JSON encoders copy it verbatim; whoever
-//!   reads it asks for [`Text::plain`].
-//! * `buf` is what the source read; `side` is what had to be made (joined, unescaped, stripped).
+//! * A span owns no bytes and is valid only with the [`Text`] of its batch.
+//! * An *escaped* span is the content of a valid UTF-8 JSON string, as the source wrote it. Code that sets the flag
+//!   must validate this, except for lines without [`PrefilterHits`](super::PrefilterHits). JSON encoders copy it
+//!   verbatim; readers call [`Text::plain`].
+//! * `buf` holds the source's bytes; `side` holds derived text (joined, unescaped, stripped).
 
 use std::sync::Arc;
 
 use super::escape;
 
-/// A piece of a batch's text: 8 bytes, `Copy`.
+/// A byte range in a batch's text: 8 bytes, `Copy`.
 ///
-/// The start in the low 32 bits, then 29 bits of length, then [`ESCAPED`] and [`SIDE`]. It is one number, so that it is written as
-/// one: a core that reads what was just written in two parts has to wait for both.
+/// Layout: the start in the low 32 bits, 29 bits of length, then [`ESCAPED`] and [`SIDE`]. A single integer is written
+/// with one store, which avoids a store-forwarding stall when it is read back.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub struct Span(u64);
 
@@ -26,7 +26,7 @@ impl Span {
     /// The empty span.
     pub const EMPTY: Span = Span(0);
 
-    /// Bytes `start..end` of what the source read.
+    /// Bytes `start..end` of the source buffer.
     pub fn in_buf(start: usize, end: usize) -> Span {
         Self::new(start, end, 0)
     }
@@ -41,17 +41,17 @@ impl Span {
         Span(u64::from(start as u32) | (((end - start) & LEN) as u64) << 32 | marks)
     }
 
-    /// The same bytes, marked as the inside of a JSON string (or not).
+    /// The same range with the escaped flag set or cleared.
     pub fn escaped(self, yes: bool) -> Span {
         Span(if yes { self.0 | ESCAPED } else { self.0 & !ESCAPED })
     }
 
-    /// Whether the bytes are the inside of a JSON string and may hold escapes.
+    /// Whether the bytes are JSON string content and may contain escapes.
     pub fn is_escaped(self) -> bool {
         self.0 & ESCAPED != 0
     }
 
-    /// Whether the bytes lie in the side buffer.
+    /// Whether the bytes are in the side buffer.
     pub fn is_side(self) -> bool {
         self.0 & SIDE != 0
     }
@@ -66,20 +66,21 @@ impl Span {
         (self.0 >> 32) as usize & LEN
     }
 
-    /// A place below 2^`bits` for what is remembered of these bytes, by where they begin.
+    /// A cache slot below 2^`bits`, hashed from the start offset.
     pub fn place(self, bits: u32) -> usize {
-        // Knuth's multiplicative hash, "The Art of Computer Programming" 3, 6.4: the upper bits are the good ones.
+        // Knuth's multiplicative hash, "The Art of Computer Programming" 3, 6.4. The upper bits are the best
+        // distributed.
         ((self.0 as u32).wrapping_mul(2_654_435_769) >> (u32::BITS - bits)) as usize
     }
 
-    /// Whether there is no byte.
+    /// Whether the span is empty.
     pub fn is_empty(self) -> bool {
         self.len() == 0
     }
 
-    /// A part of this span: bytes `from..to` of it, with the same marks.
+    /// The subrange `from..to`, with the same flags.
     ///
-    /// Of escaped text only cuts that do not split an escape make sense.
+    /// In escaped text the bounds must not split an escape.
     pub fn slice(self, from: usize, to: usize) -> Span {
         debug_assert!(from <= to && to <= self.len());
         Self::new(self.start() + from, self.start() + to, self.0 & MARKS)
@@ -104,13 +105,13 @@ impl std::fmt::Debug for Span {
 pub struct Buffer {
     /// The bytes.
     pub bytes: Vec<u8>,
-    /// Where the memory returns to and what it holds of the budget; given back on drop.
+    /// The buffer's pool and share of the byte budget; released on drop.
     pub lease: Option<Arc<dyn Lease>>,
 }
 
-/// Gives a buffer's memory and its share of the budget back.
+/// Returns a buffer to its pool and releases its share of the byte budget.
 pub trait Lease: Send + Sync + std::fmt::Debug {
-    /// Takes the emptied memory for the next read.
+    /// Recycles the allocation for the next read.
     fn recycle(&self, bytes: Vec<u8>);
 }
 
@@ -126,22 +127,22 @@ impl Drop for Buffer {
 #[derive(Debug, Clone, Default)]
 pub struct Text {
     buf: Arc<Buffer>,
-    /// Text that had to be made.
+    /// Derived text.
     pub side: Vec<u8>,
 }
 
 impl Text {
-    /// Text over what a source read.
+    /// Wraps a source buffer.
     pub fn new(buf: Buffer) -> Text {
         Text { buf: Arc::new(buf), side: Vec::new() }
     }
 
-    /// What the source read.
+    /// The source buffer.
     pub fn buf(&self) -> &[u8] {
         &self.buf.bytes
     }
 
-    /// The lease of the buffer, for an encoder's output that takes over its share of the budget.
+    /// The buffer's lease, so that encoded output can inherit its share of the budget.
     pub fn lease(&self) -> Option<Arc<dyn Lease>> {
         self.buf.lease.clone()
     }
@@ -152,7 +153,7 @@ impl Text {
         &all[span.start()..span.start() + span.len()]
     }
 
-    /// The bytes of a span without escapes. `scratch` is used only where there are some.
+    /// The unescaped bytes of a span. Uses `scratch` only if there are escapes.
     pub fn plain<'a>(&'a self, span: Span, scratch: &'a mut Vec<u8>) -> &'a [u8] {
         let stored = self.stored(span);
         if !span.is_escaped() || memchr::memchr(b'\\', stored).is_none() {
@@ -170,8 +171,8 @@ impl Text {
         Span::in_side(start, self.side.len())
     }
 
-    /// Marks a span whose source says that it is the inside of a JSON string: escaped if that is so, else its meaning as
-    /// plain text in the side buffer.
+    /// Validates a span that should be JSON string content. Marks it as escaped if it is valid, else unescapes it into
+    /// the side buffer.
     pub fn mark_escaped(&mut self, span: Span) -> Span {
         if escape::is_escaped(self.stored(span)) {
             return span.escaped(true);

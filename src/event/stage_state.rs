@@ -1,4 +1,4 @@
-//! Memory: what a decoder or stage keeps of one partition between batches.
+//! Per-partition state that a decoder or stage keeps between batches.
 
 use std::any::Any;
 
@@ -6,42 +6,42 @@ use serde_json::Value;
 
 use super::batch::EventKey;
 
-/// Why a Scan is asked to let go of what it holds.
+/// Why a stateful stage is asked to flush.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FlushReason {
-    /// Time has passed: the source looked at `now` and there was nothing new.
+    /// The source polled at `now` and found no new data.
     Clock,
-    /// Nothing has come for a moment, and somebody watches: a record that was just begun is not waited for as long as
-    /// else. More may be there already.
+    /// Input paused briefly while a user follows the output, so a just-started record gets a shorter timeout. More data
+    /// may already be available.
     Pause,
-    /// The container ended (or the file will not grow any more); its next record belongs to a new life.
+    /// The container exited (or the file will not grow). The next record belongs to a new run.
     Life,
-    /// A text of its own has ended (a request): its last record is whole, and the next one begins anew; what is known of
-    /// the container goes on.
+    /// A self-contained text, such as a request body, ended. Its last record is complete and is not joined with the
+    /// next. State about the container is kept.
     Text,
-    /// The partition's input has ended: nothing more will ever come.
+    /// The partition's input ended permanently.
     Input,
 }
 
-/// What a Scan keeps between batches. Cloned at every batch (a panic goes back to the clone), so keep it small.
+/// State kept between batches. Cloned before every batch for rollback after a panic, so keep it small.
 pub trait StageState: Clone + Send + 'static {
-    /// Keys begun and not yet let out.
+    /// Keys of events that are started but not yet emitted.
     fn owed(&self) -> Vec<EventKey>;
 
-    /// For the checkpoint; holds a format version of its own.
+    /// Serialises the state for the checkpoint, including its own format version.
     fn save(&self) -> Value;
 
-    /// From the checkpoint. The error says what is wrong; the state then starts empty, with a warning.
+    /// Restores the state from the checkpoint. On error the stage starts with empty state, and a warning is logged.
     fn restore(saved: &Value) -> Result<Self, String>;
 }
 
-/// [`StageState`] of any stage.
+/// Type-erased [`StageState`].
 pub trait DynStageState: Send {
-    /// The state itself.
+    /// The concrete state, for downcasting.
     fn as_any(&mut self) -> &mut dyn Any;
-    /// A copy.
+    /// Clones the state.
     fn snapshot(&self) -> Box<dyn DynStageState>;
-    /// See [`StageState::owed`].
+    /// See [`StageState::pending_keys`].
     fn owed(&self) -> Vec<EventKey>;
     /// See [`StageState::save`].
     fn save(&self) -> Value;
@@ -62,7 +62,7 @@ impl<M: StageState> DynStageState for M {
     }
 }
 
-/// The state that a decoder or stage started, behind its trait.
+/// Downcasts to the state type that the decoder or stage created.
 pub fn own<M: StageState>(memory: &mut dyn DynStageState) -> &mut M {
-    memory.as_any().downcast_mut().expect("the lane hands every stage the Memory it started")
+    memory.as_any().downcast_mut().expect("the lane passes each stage the state it created")
 }

@@ -1,13 +1,13 @@
-//! Times: nanoseconds since the Unix epoch, and their RFC 3339 spelling.
+//! Timestamps as nanoseconds since the Unix epoch, with RFC 3339 parsing and formatting.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use chrono::{DateTime, Datelike, Timelike};
 
-/// Nanoseconds since the Unix epoch, UTC. [`NO_TIME`] where there is none.
+/// Nanoseconds since the Unix epoch, UTC; [`NO_TIME`] if unknown.
 pub type Nanos = i64;
 
-/// The absence of a time.
+/// Sentinel for a missing time.
 pub const NO_TIME: Nanos = i64::MIN;
 
 /// Nanoseconds in a second.
@@ -32,10 +32,10 @@ pub fn days_from_civil(year: i64, month: u32, day: u32) -> i64 {
     era * 146_097 + day_of_era - 719_468
 }
 
-/// Reads the times of one partition: the date and minute of the last one are remembered.
+/// Parses one partition's timestamps, caching the last date and minute.
 #[derive(Clone, Debug, Default)]
 pub struct TimeReader {
-    /// `2025-01-27T16:47` of the last time read, and its meaning.
+    /// Prefix of the last timestamp, such as `2025-01-27T16:47`; `base` is its value.
     minute: [u8; 16],
     base: Nanos,
 }
@@ -84,13 +84,13 @@ fn minute_start(b: &[u8]) -> Option<Nanos> {
     seconds.checked_mul(SECOND)
 }
 
-/// What the digits of a fraction stand for, in nanoseconds.
+/// Nanoseconds per unit of each fractional digit.
 const WORTH: [u32; 9] = [100_000_000, 10_000_000, 1_000_000, 100_000, 10_000, 1_000, 100, 10, 1];
 
 /// A fraction of a second with its point (`.5`, `,126`, or nothing), in nanoseconds; digits past the ninth are dropped.
 #[inline(always)]
 pub fn fraction(f: &[u8]) -> Option<Nanos> {
-    // Engines write nine digits nine times of ten.
+    // Container engines write nine digits in 90 % of timestamps.
     if let [b'.', first @ .., last] = f
         && let Ok(eight) = first.try_into()
         && last.is_ascii_digit()
@@ -105,7 +105,7 @@ fn any_fraction(f: &[u8]) -> Option<Nanos> {
     if !matches!(point, b'.' | b',') || digits.is_empty() {
         return None;
     }
-    // No digit waits for the one before it, and no branch is taken for one.
+    // Branch-free, and the digits are converted independently.
     let (mut ns, mut good) = (0u32, true);
     for (digit, worth) in digits.iter().zip(WORTH) {
         let digit = digit.wrapping_sub(b'0');
@@ -116,17 +116,17 @@ fn any_fraction(f: &[u8]) -> Option<Nanos> {
     (good && rest.iter().all(u8::is_ascii_digit)).then_some(Nanos::from(ns))
 }
 
-/// The number that eight digits spell, all looked at together.
+/// Parses eight digits at once (SWAR).
 #[inline]
 fn eight_digits(digits: [u8; 8]) -> Option<u32> {
     const UPPER: u64 = 0xf0f0_f0f0_f0f0_f0f0;
     const ZEROS: u64 = 0x3030_3030_3030_3030;
     let word = u64::from_le_bytes(digits);
-    // Neither they nor what is six above them leaves the row of the digits in ASCII.
+    // A byte is a digit if its high nibble is 3 both before and after adding 6.
     if word & UPPER != ZEROS || word.wrapping_add(0x0606_0606_0606_0606) & UPPER != ZEROS {
         return None;
     }
-    // Neighbours join to numbers of two, four and eight digits; the first digit is in the lowest byte.
+    // Combine neighbours into 2-, 4- and 8-digit numbers. The first digit is in the lowest byte.
     let twos = (word - ZEROS).wrapping_mul(10 << 8 | 1) >> 8 & 0x00ff_00ff_00ff_00ff;
     let fours = twos.wrapping_mul(100 << 16 | 1) >> 16 & 0x0000_ffff_0000_ffff;
     Some((fours.wrapping_mul(10_000 << 32 | 1) >> 32) as u32)
@@ -141,7 +141,7 @@ pub fn parse_rfc3339(t: &[u8]) -> Option<Nanos> {
     DateTime::parse_from_rfc3339(text).ok()?.timestamp_nanos_opt()
 }
 
-/// Writes times in UTC; the second written last is remembered.
+/// Formats UTC timestamps, caching the last second.
 #[derive(Clone, Debug)]
 pub struct TimeWriter {
     second: i64,
@@ -206,7 +206,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn what_is_no_time_is_none() {
+    fn invalid_timestamps_are_rejected() {
         for bad in [
             "",
             "Z",
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn nine_digits_are_read_as_any_others() {
+    fn nine_digit_fast_path_matches_general_path() {
         for at in 0..9 {
             for byte in 0..=u8::MAX {
                 let mut digits = *b".123456789";

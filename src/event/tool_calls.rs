@@ -1,27 +1,27 @@
-//! What is known of an origin's tool calls behind a batch: `extract` says it, `metrics` shows it.
+//! An origin's tool call state after a batch. `extract` produces it and `metrics` exports it.
 
 use std::sync::Arc;
 
 use super::time::Nanos;
 
-/// What an origin's output shows of tool calls. Told wherever a batch has changed it.
+/// The tool call information available in an origin's logs. Reported whenever a batch changes it.
 #[derive(Clone, Debug)]
 pub struct ToolCallCoverage {
     /// Index in [`Batch::origins`](super::Batch::origins).
     pub origin: u16,
-    /// Whether it shows calls, errors, durations. What it does not is not zero but unknown.
+    /// Whether the logs show calls, errors and durations. A measure that they do not show is unknown, not zero.
     pub shows: [bool; 3],
-    /// The notation that each of them is counted from, by its place in `extract`'s list; 255 where it does not show.
+    /// For each measure, the log format it is counted from, as an index into `extract`'s list; 255 if none.
     pub notations: [u8; 3],
-    /// The calls that run now; `None` where beginnings or ends do not show.
+    /// Calls in flight; `None` if the logs do not show both starts and ends.
     pub running: Option<Vec<CallInFlight>>,
 }
 
-/// A call that has begun and is not over.
+/// A call that has started and not finished.
 #[derive(Clone, Debug)]
 pub struct CallInFlight {
     /// The tool, if it has a name.
     pub tool: Option<Arc<str>>,
-    /// When it began; [`NO_TIME`](super::NO_TIME) where nobody knows.
+    /// Start time; [`NO_TIME`](super::NO_TIME) if unknown.
     pub since: Nanos,
 }

@@ -1,4 +1,4 @@
-//! Values of fields: how they are stored and how they are read.
+//! Field values in stored and borrowed form.
 
 use std::sync::Arc;
 
@@ -9,16 +9,16 @@ use super::time::Nanos;
 /// A stored value: 16 bytes, `Copy`, meaningful only with its batch.
 #[derive(Clone, Copy, Debug, PartialEq, Default)]
 pub enum Cell {
-    /// There is none.
+    /// No value.
     #[default]
     Missing,
-    /// Text; the span says whether it is escaped.
+    /// Text, escaped or not according to the span's flag.
     Text(Span),
     /// A JSON value as it was written (object, array, number, true, false), valid JSON.
     Json(Span),
-    /// A whole number.
+    /// An integer.
     Int(i64),
-    /// A number.
+    /// A floating-point number.
     Float(f64),
     /// true or false.
     Bool(bool),
@@ -26,7 +26,7 @@ pub enum Cell {
     Level(Level),
     /// A point in time.
     Time(Nanos),
-    /// A length of time in nanoseconds.
+    /// A duration in nanoseconds.
     Duration(i64),
     /// A size in bytes.
     Bytes(u64),
@@ -35,17 +35,17 @@ pub enum Cell {
 /// A value as a stage or an encoder reads it.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Value<'a> {
-    /// There is none.
+    /// No value.
     Missing,
     /// Text without escapes; not always UTF-8.
     Text(&'a [u8]),
-    /// The inside of a JSON string: text that may hold escapes.
+    /// JSON string content, which may contain escapes.
     Escaped(&'a [u8]),
     /// A JSON value as it was written.
     Json(&'a [u8]),
-    /// A whole number.
+    /// An integer.
     Int(i64),
-    /// A number.
+    /// A floating-point number.
     Float(f64),
     /// true or false.
     Bool(bool),
@@ -53,29 +53,29 @@ pub enum Value<'a> {
     Level(Level),
     /// A point in time.
     Time(Nanos),
-    /// A length of time in nanoseconds.
+    /// A duration in nanoseconds.
     Duration(i64),
     /// A size in bytes.
     Bytes(u64),
 }
 
-/// A value that holds for every row, from settings.
+/// A configured value that applies to every row.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Constant {
     /// Text.
     Text(Arc<str>),
     /// A JSON value.
     Json(Arc<str>),
-    /// A whole number.
+    /// An integer.
     Int(i64),
-    /// A number.
+    /// A floating-point number.
     Float(f64),
     /// true or false.
     Bool(bool),
 }
 
 impl Constant {
-    /// The constant for reading.
+    /// Borrows the constant as a value.
     pub fn as_value(&self) -> Value<'_> {
         match self {
             Constant::Text(text) => Value::Text(text.as_bytes()),
@@ -96,12 +96,12 @@ pub enum Column {
     All(Constant),
 }
 
-/// Reads a column at rows that ascend.
+/// Reads a column in ascending row order.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Cursor<'a>(&'a [(u32, Cell)]);
 
 impl<'a> Cursor<'a> {
-    /// At the first row; of a column with one value for all rows there is nothing to read.
+    /// A cursor at the first row. It is empty for a constant column.
     pub fn new(column: Option<&'a Column>) -> Cursor<'a> {
         match column {
             Some(Column::Sparse(cells)) => Cursor(cells),
@@ -109,7 +109,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// The value at a row, not before the one that was asked for last.
+    /// The cell at `row`, which must not be less than in the previous call.
     pub fn at(&mut self, row: u32) -> Cell {
         while let [(at, _), rest @ ..] = self.0
             && *at < row

@@ -11,15 +11,15 @@ use crate::event::time::{NO_TIME, Nanos};
 use crate::event::value::{Cell, Column, Value};
 
 impl Batch {
-    /// The value of a field of a row: what a stage made, else the container's label, else what the line itself says.
-    /// `record.NAME` is what the line says whatever its name means elsewhere.
+    /// The value of a row's field: the one set by a stage, else the container's label, else the record's own field.
+    /// `record.NAME` always means the record's own field.
     ///
-    /// All references to fields are resolved here: those of conditions, templates and every setting that names a field.
+    /// Resolves all field references: in conditions, templates and settings.
     pub fn value(&self, row: usize, field: Field) -> Value<'_> {
         self.value_named(row, field, field.name())
     }
 
-    /// [`Batch::value`] for who asks for every row and has the field's name at hand.
+    /// [`Batch::value`] for per-row callers that already have the field's name.
     pub fn value_named(&self, row: usize, field: Field, name: &str) -> Value<'_> {
         let made = self.made_value(row, field);
         if made != Value::Missing || is_core(field) {
@@ -49,9 +49,9 @@ impl Batch {
         }
     }
 
-    /// A label of the container that a row is from; `name` is that of the field, `labels.NAME`.
+    /// A label of the row's container; `name` is the full field name, `labels.NAME`.
     ///
-    /// Where a stage has set `labels`, those count.
+    /// A `labels` field set by a stage takes precedence.
     pub fn label(&self, row: usize, name: &str) -> Value<'_> {
         let Some(name) = name.strip_prefix(LABEL) else { return Value::Missing };
         match self.column_value(row as u32, Field::LABELS) {
@@ -63,7 +63,7 @@ impl Batch {
         }
     }
 
-    /// Whether a record that was understood writes a field under this name: `"NAME":`, escaped or not, or `NAME=`.
+    /// Whether a parsed record's raw text contains this key: `"NAME":`, escaped or not, or `NAME=`.
     pub fn writes(&self, row: &Row, name: &str) -> bool {
         let raw = self.text.stored(row.raw);
         row.flags.has(RowFlags::PARSED)
@@ -80,8 +80,7 @@ impl Batch {
             })
     }
 
-    /// The value of a field of a row as a stage or the source made it; what the line itself says under that name is not
-    /// looked at.
+    /// The value that a stage or the source assigned to a field. Ignores the record's own field of that name.
     pub fn made_value(&self, row: usize, field: Field) -> Value<'_> {
         let r = &self.rows[row];
         let made = match field {
@@ -108,7 +107,7 @@ impl Batch {
     /// The value of one of the record's own fields, by name; `a.b` also finds `b` inside an object `a`.
     pub fn own_value(&self, row: &Row, name: &[u8]) -> Value<'_> {
         let mut scratch = Vec::new();
-        // The last of equal names wins, as in every JSON parser that keeps one.
+        // The last duplicate key wins, as in other JSON parsers.
         for pair in self.rest(row).iter().rev() {
             if self.text.plain(pair.key, &mut scratch) == name {
                 return self.cell_value(pair.value);
@@ -137,7 +136,7 @@ impl Batch {
         }
     }
 
-    /// A stored value for reading.
+    /// Resolves a cell to its value.
     pub fn cell_value(&self, cell: Cell) -> Value<'_> {
         match cell {
             Cell::Missing => Value::Missing,
