@@ -1,19 +1,19 @@
-//! When a source says that time has passed, because nothing new comes.
+//! Schedules the idle and pause markers that a source sends while a partition is idle.
 
 use std::time::{Duration, Instant};
 
 use crate::event::FlushReason;
 
-/// After the last text: when it is first said, how often, and how long (past every limit that stages wait for).
+/// Idle markers after the last data: initial delay, interval, and total duration (longer than any stage timeout).
 pub(crate) const FIRST: Duration = Duration::from_millis(1200);
 const EVERY: Duration = Duration::from_secs(1);
 const LAST: Duration = Duration::from_secs(35);
 
-/// Where somebody watches: when a first word is said, though more may have come meanwhile. A little more than the lines
-/// of one record are apart.
+/// Delay of the pause marker in live mode, which is sent even if more data arrives. Slightly longer than the gap
+/// between lines of one record.
 const SOON: Duration = Duration::from_millis(110);
 
-/// What is to be said of one partition, and when.
+/// The marker schedule of one partition.
 #[derive(Debug)]
 pub(crate) struct IdleTimer {
     live: bool,
@@ -23,12 +23,12 @@ pub(crate) struct IdleTimer {
 }
 
 impl IdleTimer {
-    /// Nothing is to be said. `live`: somebody watches what comes.
+    /// Creates a stopped timer. `live` enables pause markers, for interactive use.
     pub(crate) fn new(live: bool) -> IdleTimer {
         IdleTimer { live, last: Instant::now(), soon: None, next: None }
     }
 
-    /// Text has come.
+    /// Restarts the timer because data arrived.
     pub(crate) fn heard(&mut self) {
         self.last = Instant::now();
         self.next = Some(self.last + FIRST);
@@ -37,22 +37,22 @@ impl IdleTimer {
         }
     }
 
-    /// The next word is said so soon after the last text, if any.
+    /// Moves the next idle marker, if any, to `after` past the last data.
     pub(crate) fn hurry(&mut self, after: Duration) {
         self.next = self.next.map(|_| self.last + after);
     }
 
-    /// Nothing more is to be said.
+    /// Cancels all markers.
     pub(crate) fn stop(&mut self) {
         (self.soon, self.next) = (None, None);
     }
 
-    /// When something is to be said next.
+    /// Deadline of the next marker.
     pub(crate) fn due(&self) -> Option<Instant> {
         self.soon.into_iter().chain(self.next).min()
     }
 
-    /// What is to be said at `now`.
+    /// Returns the marker due at `now`, if any, and schedules the next.
     pub(crate) fn say(&mut self, now: Instant) -> Option<FlushReason> {
         if let Some(due) = self.next.filter(|next| *next <= now) {
             let next = (due + EVERY).max(now);
@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_passes_a_second_after_the_last_text_and_then_every_second_for_a_while() {
+    fn idle_markers_repeat_every_second_for_a_limited_time() {
         let mut quiet = IdleTimer::new(false);
         assert_eq!(quiet.due(), None);
         quiet.heard();
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_watches_is_told_of_every_text_soon_however_much_comes() {
+    fn live_mode_sends_pause_markers_under_continuous_input() {
         let mut quiet = IdleTimer::new(true);
         quiet.heard();
         let first = quiet.last;

@@ -1,8 +1,8 @@
-//! Sources: where lines come from. A source only does I/O; its decoder runs in the lane.
+//! The source and decoder traits, and code shared by sources. A source only does I/O; its decoder runs in the lane.
 //!
-//! * A source hands over bytes cut at a record boundary, with the position behind them; it never reads past what the
-//!   budget allows and never looks into the text.
-//! * Positions are the source's own: any JSON value that it can resume from exactly.
+//! * A source sends bytes that end at a record boundary, with the position after them. It never exceeds the memory
+//!   budget and never parses the text.
+//! * Positions are opaque to the engine: any JSON value from which the source can resume exactly.
 
 use std::path::Path;
 
@@ -30,11 +30,11 @@ pub struct SourceKind {
     pub summary: &'static str,
     /// JSON Schema of its settings.
     pub schema: fn() -> schemars::Schema,
-    /// Reads the settings; opens nothing.
+    /// Builds the source from its settings, without opening anything.
     pub build: fn(&Settings<'_>, &mut Diags) -> Option<Box<dyn Source>>,
 }
 
-/// The schema of lines of text of which nothing more is known.
+/// The schema of unparsed text lines.
 pub(crate) fn text_schema(source: &str) -> Schema {
     let mut schema = Schema::default();
     for field in [Field::MESSAGE, Field::RAW, Field::ID] {
@@ -54,53 +54,53 @@ pub(crate) fn text_schema(source: &str) -> Schema {
     schema
 }
 
-/// Settings of a run that every source is told.
+/// Run options passed to every source.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RunMode {
-    /// Stop at the end of what is there now (`--once`).
+    /// Stop at the current end of the input (`--once`).
     pub once: bool,
-    /// Without a saved position begin at the end (`start: now`).
+    /// Start at the end if there is no saved position (`start: now`).
     pub from_now: bool,
-    /// Somebody watches what comes: it is said earlier that nothing more has.
+    /// A user is watching the output, so report idleness sooner.
     pub live: bool,
 }
 
-/// What went wrong for a whole source. Trouble with one partition is a warning and an entry in telemetry.
+/// A failure of a whole source. Errors in a single partition are only logged and counted.
 #[derive(Debug, thiserror::Error)]
 pub enum SourceError {
-    /// Nothing that the settings name can be read.
+    /// None of the configured inputs can be read.
     #[error("{0}")]
     Nothing(String),
-    /// Reading failed for good.
+    /// Reading failed permanently.
     #[error("cannot read {name}")]
     Read {
         /// Path or address.
         name: String,
-        /// Why.
+        /// The underlying error.
         #[source]
         cause: std::io::Error,
     },
 }
 
-/// Something that lines come from.
+/// A source of log records.
 pub trait Source: Send {
-    /// The schema of the events it makes.
+    /// The schema of its events.
     fn schema(&self) -> Schema;
 
     /// Whether a partition can be read again from a saved position (a file) or not (standard input).
     fn resumes(&self) -> bool;
 
-    /// Whether its senders are told what is safe, so that they send the rest again.
+    /// Whether the source acknowledges data to its clients, which resend anything unacknowledged.
     fn answers(&self) -> bool {
         false
     }
 
-    /// The name or pattern of its settings by which it reads what is written to a path, now or once it is there.
+    /// The configured path or pattern that matches `path`, whether or not the file exists yet.
     fn reads(&self, _path: &Path) -> Option<&str> {
         None
     }
 
-    /// Of which engine it follows containers, and which.
+    /// The container engine and the selection of containers that it follows.
     fn containers(&self) -> Option<(&EngineChoice, &Selection)> {
         None
     }
@@ -114,30 +114,31 @@ pub trait Source: Send {
     ) -> BoxFuture<'static, Result<(), SourceError>>;
 }
 
-/// Turns the bytes of a partition into rows. Runs in the lane; one for each partition, told apart by content.
+/// Decodes the bytes of a partition into rows. Runs in the lane; chosen per partition by content.
 pub trait Decoder: Send + Sync {
-    /// What it remembers between batches: unfinished parts, ordinals, the last time.
+    /// State kept between batches: partial lines, ordinals, the last time.
     type State: StageState;
 
     /// An empty state.
     fn start(&self) -> Self::State;
 
-    /// Adds a row per record of `batch.text.buf()`, which ends at a record boundary.
+    /// Adds a row for each record in `batch.text.buf()`, which ends at a record boundary.
     ///
-    /// Sets `raw`, `message` (= `raw`), `engine_time`, `timestamp` (= engine time), `key.seq` (counted on from `seq`, the
-    /// number of records before this batch), `place`, `records`, `stream`, `origin`, flags. Returns the new `seq`.
+    /// Sets `raw`, `message` (= `raw`), `engine_time`, `timestamp` (= engine time), `key.seq` (continuing from `seq`,
+    /// the number of records before this batch), the position, `records`, `stream`, `origin` and flags. Returns the new
+    /// `seq`.
     fn decode(&self, memory: &mut Self::State, batch: &mut Batch, seq: u64) -> u64;
 
-    /// Adds rows for what must not wait longer (an unfinished part).
+    /// Adds rows for buffered partial lines that are due.
     fn release(&self, memory: &mut Self::State, batch: &mut Batch, now: Nanos, end: FlushReason);
 
-    /// Where the first record of `bytes` ends: at most `bytes.len()`, and above 0 if there are any.
+    /// Length of the first record: at most `bytes.len()`, and 0 only for empty input.
     fn first_record(&self, bytes: &[u8]) -> usize {
         memchr::memchr(b'\n', bytes).map_or(bytes.len(), |at| at + 1)
     }
 }
 
-/// [`Decoder`] of any state, as the engine runs it.
+/// A type-erased [`Decoder`], as the engine uses it.
 pub trait DynDecoder: Send + Sync {
     /// See [`Decoder::start`].
     fn start(&self) -> Box<dyn DynStageState>;
@@ -145,9 +146,9 @@ pub trait DynDecoder: Send + Sync {
     fn restore(&self, saved: &Value) -> Result<Box<dyn DynStageState>, String>;
     /// See [`Decoder::decode`].
     fn decode(&self, memory: &mut dyn DynStageState, batch: &mut Batch, seq: u64) -> u64;
-    /// See [`Decoder::release`].
+    /// See [`Decoder::flush`].
     fn release(&self, memory: &mut dyn DynStageState, batch: &mut Batch, now: Nanos, end: FlushReason);
-    /// See [`Decoder::first_record`].
+    /// See [`Decoder::first_record_len`].
     fn first_record(&self, bytes: &[u8]) -> usize;
 }
 

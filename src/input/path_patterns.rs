@@ -1,4 +1,4 @@
-//! What settings of sources have in common: patterns of paths, the longest line.
+//! Settings shared by sources: glob patterns and the line length limit.
 
 use std::collections::HashSet;
 use std::os::unix::fs::MetadataExt;
@@ -11,36 +11,36 @@ use crate::config::canonical_path::location;
 use crate::config::units::Size;
 use crate::config::{Diags, Settings};
 
-/// `*` stays within a folder, `**` does not.
+/// `*` does not cross directories; `**` does.
 const OPTIONS: MatchOptions = MatchOptions {
     case_sensitive: true,
     require_literal_separator: true,
     require_literal_leading_dot: false,
 };
 
-/// The default longest line.
+/// The default of `longest_line`.
 pub(crate) fn longest() -> Size {
     Size(LONGEST as u64)
 }
 
-/// The longest line of the settings in bytes, if it is in its limits.
+/// Validates `longest_line` and returns it in bytes.
 pub(crate) fn read_longest(given: &Settings<'_>, diags: &mut Diags, size: Size) -> Option<usize> {
     let bytes = usize::try_from(size.0).unwrap_or(usize::MAX);
     if !(LONGEST_MIN..=LONGEST_MAX).contains(&bytes) {
-        let help = Some("write 128KiB to 64MiB: a part that an engine cuts has up to 100 KiB".to_owned());
-        diags.error(given.range_at(&["longest_line"]), "not a size for lines", "out of range", help);
+        let help = Some("use 128KiB to 64MiB; container engines split lines into parts of up to 100 KiB".to_owned());
+        diags.error(given.range_at(&["longest_line"]), "invalid line length limit", "out of range", help);
         return None;
     }
     Some(bytes)
 }
 
-/// The files that a pattern finds now.
+/// The files that currently match a pattern.
 fn files_of(pattern: &str) -> impl Iterator<Item = PathBuf> {
     let found = glob::glob_with(pattern, OPTIONS).into_iter().flatten();
     found.flatten().filter(|path| path.is_file())
 }
 
-/// A path without `..`, as it is written: links are not followed.
+/// Resolves `..` lexically, without following symlinks.
 fn without_dots(path: &Path) -> PathBuf {
     let mut direct = PathBuf::new();
     for part in path.components() {
@@ -52,22 +52,23 @@ fn without_dots(path: &Path) -> PathBuf {
     direct
 }
 
-/// Which files are wanted.
+/// Include and exclude patterns.
 #[derive(Debug)]
 pub(crate) struct PathPatterns {
     include: Vec<String>,
-    /// The same as the settings have them.
+    /// The include patterns as written in the settings.
     written: Vec<String>,
-    /// Without `..`, as the paths that they are compared with.
+    /// Normalized, like the paths they are matched against.
     exclude: Vec<Pattern>,
-    /// Those without a slash: names to leave out in any folder.
+    /// Exclude patterns without a slash, which match file names in any directory.
     names: Vec<Pattern>,
-    /// Folders that could not be read, said once.
+    /// Unreadable directories and dangling symlinks that were already logged.
     warned: HashSet<PathBuf>,
 }
 
 impl PathPatterns {
-    /// Reads the patterns in settings `include_key` and `exclude_key`; relative ones start from the pipeline's folder.
+    /// Parses the settings `include_key` and `exclude_key`. Relative patterns are resolved against the pipeline file's
+    /// directory.
     pub(crate) fn read(
         given: &Settings<'_>,
         diags: &mut Diags,
@@ -85,7 +86,7 @@ impl PathPatterns {
                 let range = given.range_at(&[key, &at.to_string()]);
                 let label = format!("{} at character {}", error.msg, error.pos + 1);
                 let help = "a literal `*`, `?` or `[` is written `[*]`, `[?]`, `[[]`";
-                diags.error(range, "this is no pattern of paths", label, Some(help.to_owned()));
+                diags.error(range, "invalid glob pattern", label, Some(help.to_owned()));
                 good = false;
             }
             (full.to_string_lossy().into_owned(), pattern.ok())
@@ -102,17 +103,17 @@ impl PathPatterns {
         let exclude: Vec<_> = exclude.collect();
         if include.is_empty() {
             let help = Some(format!("write {include_key}: [\"logs/*.log\"]"));
-            diags.error(given.range(), "no files are named", "nothing to read", help);
+            diags.error(given.range(), "no paths specified", "nothing to read", help);
             good = false;
         }
         good.then_some(PathPatterns { include, written, exclude, names, warned: HashSet::new() })
     }
 
-    /// The files that are there now, sorted; each once.
+    /// The currently matching files, sorted and deduplicated.
     pub(crate) fn now(&mut self) -> Vec<PathBuf> {
         let mut found = std::collections::BTreeSet::new();
         for text in &self.include {
-            // A name with a bracket is a name if such a file is there.
+            // Treat the pattern as a literal path if that file exists, even if it contains brackets.
             if Path::new(text).is_file() {
                 found.insert(PathBuf::from(text));
                 continue;
@@ -123,12 +124,12 @@ impl PathPatterns {
                     Ok(path) if path.is_file() => drop(found.insert(path)),
                     Ok(path) => {
                         if path.is_symlink() && !path.exists() && self.warned.insert(path.clone()) {
-                            tracing::warn!(path = %path.display(), "leads nowhere; what it leads to is read once it is there");
+                            tracing::warn!(path = %path.display(), "dangling symlink; its target will be read once it exists");
                         }
                     }
                     Err(error) => {
                         if self.warned.insert(error.path().to_owned()) {
-                            tracing::warn!(path = %error.path().display(), cause = %error.error(), "cannot read a folder");
+                            tracing::warn!(path = %error.path().display(), cause = %error.error(), "cannot read directory");
                         }
                     }
                 }
@@ -138,7 +139,7 @@ impl PathPatterns {
         found.into_iter().collect()
     }
 
-    /// Whether a file at this path would be wanted.
+    /// Whether `path` is included and not excluded.
     pub(crate) fn wants(&self, path: &Path) -> bool {
         let named = |text: &String| {
             Path::new(text) == path || Pattern::new(text).is_ok_and(|p| p.matches_path_with(path, OPTIONS))
@@ -146,8 +147,7 @@ impl PathPatterns {
         self.include.iter().any(named) && !self.leaves_out(path)
     }
 
-    /// The name or pattern, as it was written, by which a file at this path is read, or would be if it were there:
-    /// whatever links lead to it.
+    /// The include pattern, as written, that matches `path` directly or through links. The file need not exist.
     pub(crate) fn reading(&self, path: &Path) -> Option<&str> {
         let real = location(path);
         let fits = |text: &str| {
@@ -173,18 +173,18 @@ impl PathPatterns {
             || name.is_some_and(|name| self.names.iter().any(|p| p.matches_path_with(name, OPTIONS)))
     }
 
-    /// Names and patterns behind which no file is.
+    /// Include patterns that match no file.
     pub(crate) fn missing(&self) -> Vec<&str> {
         let is_there = |text: &str| Path::new(text).is_file() || files_of(text).next().is_some();
         self.include.iter().map(String::as_str).filter(|text| !is_there(text)).collect()
     }
 
-    /// How many names and patterns there are.
+    /// Number of include patterns.
     pub(crate) fn count(&self) -> usize {
         self.include.len()
     }
 
-    /// As they were written, for messages.
+    /// The include patterns, comma-separated, for messages.
     pub(crate) fn shown(&self) -> String {
         self.include.join(", ")
     }

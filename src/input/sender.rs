@@ -1,11 +1,11 @@
-//! How sources hand bytes to the lanes, and what they wait for.
+//! The channel from sources to lanes, with backpressure.
 //!
-//! * Memory is one budget of bytes in flight; only sources wait for it, so nothing downstream can deadlock on it.
-//! * A partition has at most as much as [`IN_FLIGHT`] large batches under way, so that one busy partition cannot keep the
-//!   others out and a merge in time order always finds room for the partition it waits for. Of small batches that are many:
-//!   a sink waits a moment for more before it sends little, and one busy partition among a thousand must not wait with it.
-//! * A batch's share is given back when its buffer *and* everything encoded from it are gone.
-//! * A partition always goes to the same lane, by the same way: so its order is kept.
+//! * One memory budget limits the bytes in flight. Only sources wait for it, so nothing downstream can deadlock on it.
+//! * Each partition has a window of [`IN_FLIGHT`] full batches, so that a busy partition cannot starve the others and a
+//!   time-ordered merge always gets the partition it waits for. The window is in bytes and fits many small batches, so
+//!   that a sink lingering for more events does not throttle one busy partition among a thousand.
+//! * A batch's permit is released when its buffer *and* everything encoded from it are dropped.
+//! * A partition always uses the same lane and the same route to it, which preserves its order.
 
 use std::collections::HashMap;
 use std::hash::BuildHasher;
@@ -33,103 +33,104 @@ pub use buffer_pool::BufferPermit;
 pub use committed_offset::CommittedOffset;
 pub use position::Position;
 
-/// Large batches of one partition that may be under way: one in the lane, one being read, one being written.
+/// Full batches in flight per partition: one being read, one in the lane, one being written.
 pub const IN_FLIGHT: usize = 3;
 
-/// Bytes that a batch counts for at least among those of its partition: small ones have costs of their own.
+/// Minimum bytes charged to the window per batch, to account for per-batch overhead.
 const SMALL: usize = BATCH / 16;
 
-/// Largest batch, in bytes; a longer record makes a larger one.
+/// Maximum batch size in bytes, unless a single record is longer.
 pub const BATCH: usize = 768 * 1024;
 
 /// Smallest batch, in bytes, however many partitions share the budget.
 pub const BATCH_MIN: usize = 4 * 1024;
 
-/// Bytes that one permit of the budget stands for.
+/// Bytes per semaphore permit.
 const GRAIN: usize = 1024;
 
-/// What a partition may have under way, in grains.
+/// In-flight limit per partition, in semaphore permits.
 const WINDOW: usize = IN_FLIGHT * BATCH / GRAIN;
 
-/// Tells sources to stop.
+/// The shutdown signal for sources.
 pub type Shutdown = watch::Receiver<bool>;
 
-/// What a source hands to a lane.
+/// A message from a source to a lane.
 pub struct SourceBatch {
-    /// Number that [`SourceSender`] gave the partition.
+    /// Partition number assigned by [`SourceSender`].
     pub number: usize,
-    /// Whose bytes these are.
+    /// The partition that the bytes belong to.
     pub partition: Arc<PartitionId>,
-    /// Only with the first delivery of a partition: how to read it, and where it stood.
+    /// The decoder and start state. Set only on a partition's first batch.
     pub opened: Option<PartitionStart>,
-    /// With the first delivery of a partition whose positions are kept elsewhere: where its source looks how far they may
-    /// go.
+    /// Handle for publishing the committable offset. Set only on the first batch of a partition whose offsets are
+    /// stored externally.
     pub safe: Option<Arc<CommittedOffset>>,
-    /// The bytes, cut at a record boundary; empty for a notice that time has passed or that the input ended.
+    /// The bytes, ending at a record boundary. Empty for a control message.
     pub buffer: Buffer,
-    /// First input of the event ids of these records.
+    /// Seed of the event ids of these records.
     pub seed: u128,
     /// Offset of the first byte in the uncompressed text of its file.
     pub offset: u64,
-    /// Wall time of reading.
+    /// Wall-clock time of the read.
     pub read_at: Nanos,
     /// Where to resume after these bytes.
     pub position: Position,
-    /// What ends with these bytes; `Some(End::Clock)`: the source has looked and there is nothing more now.
+    /// Requests a flush after these bytes. `FlushReason::Idle` means that the source polled and found nothing more.
     pub end: Option<FlushReason>,
-    /// Somebody waits until every branch has settled these bytes.
+    /// Notified once every branch has acknowledged these bytes.
     pub ask: Option<AckNotifier>,
-    /// The source has let go of the partition; nothing more comes in this run.
+    /// The source has closed the partition; no more batches follow in this run.
     pub gone: bool,
-    /// Records between those before and those to come are lost to the source; see [`PartitionSender::skip_gap`].
+    /// Records were lost at this point; see [`PartitionSender::skip_gap`].
     pub gap: bool,
-    /// All that there was is handed over; see [`PartitionSender::catch_up`].
+    /// The backlog has been sent; see [`PartitionSender::catch_up`].
     pub caught_up: bool,
 }
 
-/// A partition's beginning.
+/// The initial state of a partition.
 pub struct PartitionStart {
     /// Its decoder.
     pub decoder: Arc<dyn DynDecoder>,
-    /// What was saved of it, if it goes on from there exactly.
+    /// The saved state, if reading resumes exactly there.
     pub saved: Option<SavedPartition>,
     /// Number of records before the first one that will be read.
     pub seq: u64,
-    /// Where a partition begins that was never read: saved before anything of it is sent. `null` where nobody can go
-    /// back; nothing is saved of such a partition.
+    /// Start position of a new partition, saved before any of its events is sent. `null` if the input cannot be
+    /// replayed; such a partition is never checkpointed.
     pub start: Value,
 }
 
-/// Who wants to know which partitions there are before anything is read: a merge in time order.
+/// Learns about partitions before they are read, as a time-ordered merge requires.
 pub trait PartitionObserver: Send + Sync {
-    /// A partition is open: its number in this run, its key, and where it begins if nothing was saved of it.
+    /// Called when a partition opens, with its number in this run, its key, and its start position if it has no saved
+    /// state.
     fn opened(&self, number: usize, key: &str, start: &Value);
-    /// A source has opened every partition that it knows of at its start.
+    /// Called when a source has opened all partitions known at startup.
     fn ready(&self);
-    /// What was saved of a partition, by its key, is of no use any more.
+    /// Called when a partition's saved state is obsolete.
     fn forget(&self, _key: &str) {}
-    /// Whether so much that was made of what was read waits for its sink that nothing more may be read now.
+    /// Whether a sink's queue of emitted events is full, so that reading must pause.
     fn is_full(&self) -> bool {
         false
     }
 }
 
-/// A lane that the thread of whoever reads may run.
+/// A lane that can run on the reader's thread.
 pub trait InlineLane: Send + Sync {
-    /// Runs what was read through the lane, which can take a while. `false`: the pipeline is gone.
+    /// Processes a batch, blocking the caller. Returns `false` if the pipeline has shut down.
     fn take(&self, delivery: SourceBatch) -> bool;
 }
 
-/// How often it is looked whether reading may go on.
+/// How often a blocked source rechecks whether it may read.
 const FULL: Duration = Duration::from_millis(50);
 
-/// How long it may be waited for more room than is needed.
+/// Maximum wait for more capacity than one batch needs.
 const LULL: Duration = Duration::from_millis(2);
 
-/// A source's way to the lanes.
+/// A source's handle to the lanes.
 pub struct SourceSender {
     shared: Arc<SenderState>,
-    /// `SOURCE/`: what the keys of its partitions start with.
+    /// Prefix of its partition keys: `SOURCE/`.
     prefix: String,
     ready: AtomicBool,
 }
@@ -144,14 +145,15 @@ struct SenderState {
     reading: AtomicUsize,
     numbers: AtomicUsize,
     saved: Mutex<HashMap<String, SavedPartition>>,
-    /// Names and origins that partitions have got since they were opened, by key, and how often that has happened.
+    /// New name and origin of partitions renamed since they were opened, by key. `renames` counts the updates.
     renamed: Mutex<HashMap<String, (String, Arc<SharedOrigin>)>>,
     renames: AtomicUsize,
     watch: Arc<dyn PartitionObserver>,
 }
 
 impl SourceSender {
-    /// A way to `lanes` with a budget in bytes and what was saved of earlier runs. `only`: the lane, if there is only one.
+    /// Creates a sender to `lanes` with a budget in bytes and the state saved by earlier runs. `inline_lane` is set if
+    /// there is only one lane.
     pub fn new(
         lanes: Vec<Sender<SourceBatch>>,
         only: Option<Arc<dyn InlineLane>>,
@@ -178,8 +180,7 @@ impl SourceSender {
         }
     }
 
-    /// The same way for the source of this name: the keys of its partitions start with it, so that two sources may
-    /// read the same files.
+    /// Returns a sender that prefixes partition keys with the source name, so that two sources can read the same files.
     pub fn for_source(&self, name: &str) -> SourceSender {
         SourceSender {
             shared: self.shared.clone(),
@@ -188,50 +189,49 @@ impl SourceSender {
         }
     }
 
-    /// Says that every partition known at the start is open. A merge in time order waits for it, so each source says
-    /// it once, as early as it can and before it waits for anything; a source that ends has said it.
+    /// Signals that all partitions known at startup are open. A time-ordered merge waits for this, so call it early and
+    /// before blocking. Also called on drop.
     pub fn ready(&self) {
         if !self.ready.swap(true, Ordering::Relaxed) {
             self.shared.watch.ready();
         }
     }
 
-    /// Whether that was said.
+    /// Whether `ready` was called.
     pub fn is_ready(&self) -> bool {
         self.ready.load(Ordering::Relaxed)
     }
 
-    /// Whether a sink's queue is full, so that nobody gets room.
+    /// Whether a sink's queue is full, so that no buffer permits are granted.
     pub fn is_full(&self) -> bool {
         self.shared.watch.is_full()
     }
 
-    /// What was saved of a partition, by its key without the source's name. Asked once, when it is opened.
+    /// Takes the saved state of a partition when opening it. `key` excludes the source prefix.
     pub fn resume(&self, key: &str) -> Option<SavedPartition> {
         self.shared.saved.lock().unwrap_or_else(|e| e.into_inner()).remove(&format!("{}{key}", self.prefix))
     }
 
-    /// Keys of this source's saved partitions that it has not opened yet, without its name.
+    /// Keys, without the source prefix, of saved partitions that are not open yet.
     pub fn unclaimed(&self) -> Vec<String> {
         let saved = self.shared.saved.lock().unwrap_or_else(|e| e.into_inner());
         saved.keys().filter_map(|key| key.strip_prefix(&self.prefix)).map(str::to_owned).collect()
     }
 
-    /// What was saved of a partition, by its key without the source's name, must never be used again: somebody else has
-    /// read on. Said before it is opened anew.
+    /// Discards a partition's saved state, for example because another consumer has advanced it. Call before reopening
+    /// it. `key` excludes the source prefix.
     pub fn forget(&self, key: &str) {
         self.resume(key);
         self.shared.watch.forget(&format!("{}{key}", self.prefix));
     }
 
-    /// Whether something was saved under a key and its partition is not open yet.
+    /// Whether an unopened partition has saved state.
     pub fn has(&self, key: &str) -> bool {
         let saved = self.shared.saved.lock().unwrap_or_else(|e| e.into_inner());
         saved.contains_key(&format!("{}{key}", self.prefix))
     }
 
-    /// Whether records before the position saved under one of those keys are still held: they come out when the partition
-    /// is opened.
+    /// Whether an unopened partition's saved state has buffered records, which are flushed only if it is opened.
     pub fn owes(&self, key: &str) -> bool {
         let saved = self.shared.saved.lock().unwrap_or_else(|e| e.into_inner());
         saved.get(&format!("{}{key}", self.prefix)).is_some_and(|partition| {
@@ -239,14 +239,14 @@ impl SourceSender {
         })
     }
 
-    /// The position saved under one of those keys.
+    /// The saved position of an unopened partition.
     pub fn peek(&self, key: &str) -> Option<Value> {
         let saved = self.shared.saved.lock().unwrap_or_else(|e| e.into_inner());
         saved.get(&format!("{}{key}", self.prefix)).map(|partition| partition.position.clone())
     }
 
-    /// From now on a partition has another name and comes from somewhere else, by its key without the source's name. Its
-    /// positions and ids stay.
+    /// Changes a partition's name and origin for later batches. Positions and ids are unaffected. `key` excludes the
+    /// source prefix.
     pub fn rename(&self, key: &str, name: &str, origin: &Origin) {
         let now = (name.to_owned(), SharedOrigin::new(origin.clone()));
         let mut renamed = self.shared.renamed.lock().unwrap_or_else(|e| e.into_inner());
@@ -254,7 +254,7 @@ impl SourceSender {
         self.shared.renames.fetch_add(1, Ordering::Release);
     }
 
-    /// Opens a partition; its key is without the source's name.
+    /// Opens a partition. Its key must not include the source prefix.
     pub fn open(&self, mut partition: PartitionId, opened: PartitionStart) -> PartitionSender {
         partition.key.insert_str(0, &self.prefix);
         self.shared.reading.fetch_add(1, Ordering::Relaxed);
@@ -282,7 +282,7 @@ impl Drop for SourceSender {
     }
 }
 
-/// One open partition's way to its lane. Dropping it closes the partition.
+/// Sends one partition's batches to its lane. Dropping it closes the partition.
 pub struct PartitionSender {
     shared: Arc<SenderState>,
     number: usize,
@@ -290,11 +290,11 @@ pub struct PartitionSender {
     partition: Arc<PartitionId>,
     opened: Option<PartitionStart>,
     safe: Option<Arc<CommittedOffset>>,
-    /// What is left of [`WINDOW`].
+    /// Remaining capacity of [`WINDOW`].
     window: Arc<Semaphore>,
-    /// Renames of any partition that were looked at.
+    /// Last seen value of the shared rename counter.
     renames: usize,
-    /// The lane, if it runs on the thread of whoever sends.
+    /// The lane, if it runs on the sending thread.
     own: Option<Arc<dyn InlineLane>>,
 }
 
@@ -304,28 +304,28 @@ impl PartitionSender {
         &self.partition
     }
 
-    /// Whoever sends may be kept for as long as a batch takes. Where there is one lane only, it then runs on that thread: what
-    /// was just read is still in the core's cache, and no thread has to be woken. Said before anything is sent.
+    /// Runs the lane on the calling thread if there is only one lane, so sending blocks while a batch is processed.
+    /// This keeps the data in the CPU cache and avoids a wakeup. Call before the first send.
     pub fn run_inline(mut self) -> PartitionSender {
         self.own = self.shared.only.clone();
         self
     }
 
-    /// The partition's positions are kept elsewhere, too: what is returned says, from the first delivery on, up to where
-    /// nobody needs to read it again. `offset` is what is kept there now.
+    /// Declares that the partition's offsets are also stored externally, currently at `offset`. From the first batch
+    /// on, the returned handle reports the offset that is safe to commit.
     pub fn keep_elsewhere(&mut self, offset: u64) -> Arc<CommittedOffset> {
         let safe = Arc::new(CommittedOffset::new(offset));
         self.safe = Some(safe.clone());
         safe
     }
 
-    /// How many bytes to read at a time now: the budget over all partitions being read.
+    /// Current read size in bytes, from dividing the budget among the open partitions.
     pub fn batch_size(&self) -> usize {
         let reading = self.shared.reading.load(Ordering::Relaxed).max(1);
         (self.shared.budget_bytes / (2 * reading)).clamp(BATCH_MIN, BATCH)
     }
 
-    /// Waits for room for `size` bytes.
+    /// Waits for a buffer permit for `size` bytes.
     pub async fn room(&self, size: usize) -> BufferPermit {
         while self.shared.watch.is_full() {
             tokio::time::sleep(FULL).await;
@@ -340,7 +340,8 @@ impl PartitionSender {
         loop {
             tokio::select! {
                 budget = &mut budget => return self.shared.pool.room(size, window, Some(budget.expect("never closed"))),
-                // What it had under way may be settled by now, and others hold everything: see `is_first`.
+                // Its in-flight batches may have been acknowledged while others hold the whole budget: see
+                // `may_overdraw`.
                 () = tokio::time::sleep(FULL) => {
                     if self.is_first(share) {
                         return self.shared.pool.room(size, window, None);
@@ -350,14 +351,14 @@ impl PartitionSender {
         }
     }
 
-    /// Waits, but not for long, until there is room for two batches of `size` bytes: whoever is woken for each one spends more time
-    /// on that than on reading.
+    /// Waits briefly for capacity for two batches of `size` bytes, because waking up for each batch costs more than
+    /// reading it.
     pub async fn wait_to_coalesce(&self, size: usize) {
         let both = (2 * share(size)).min(WINDOW as u32);
         drop(tokio::time::timeout(LULL, self.window.acquire_many(both)).await);
     }
 
-    /// Room for `size` bytes if there is some now: a reader of many partitions turns to another one.
+    /// Returns a buffer permit for `size` bytes without waiting, so that a reader can move on to another partition.
     pub fn try_room(&self, size: usize) -> Option<BufferPermit> {
         if self.shared.watch.is_full() {
             return None;
@@ -371,8 +372,8 @@ impl PartitionSender {
         Some(self.shared.pool.room(size, window, Some(budget)))
     }
 
-    /// A partition with nothing under way may overdraw the budget by one batch: a merge in time order that waits for
-    /// this partition would else wait for ever while the others hold everything.
+    /// A partition with nothing in flight may overdraw the budget by one batch. Otherwise a time-ordered merge waiting
+    /// for it would deadlock while other partitions hold the whole budget.
     fn is_first(&self, share: u32) -> bool {
         self.window.available_permits() + share as usize == WINDOW
     }
@@ -381,7 +382,7 @@ impl PartitionSender {
         size.min(self.shared.budget_bytes).div_ceil(GRAIN).max(1) as u32
     }
 
-    /// Hands bytes over. `false`: the pipeline is gone, stop reading.
+    /// Sends bytes to the lane. Returns `false` if the pipeline has shut down and the source should stop.
     pub fn send(
         &mut self,
         room: BufferPermit,
@@ -396,7 +397,7 @@ impl PartitionSender {
         self.deliver(SourceBatch { buffer, seed, offset, end, ..delivery })
     }
 
-    /// Hands over bytes that nobody can read again, for somebody who waits until every branch has settled them.
+    /// Sends bytes that cannot be replayed. `notifier` fires once every branch has acknowledged them.
     pub fn send_asking(
         &mut self,
         room: BufferPermit,
@@ -411,27 +412,26 @@ impl PartitionSender {
         self.deliver(SourceBatch { buffer, seed, offset, end, ask: Some(ask), ..delivery })
     }
 
-    /// Says that there is nothing new (`End::Clock`) or that a life or the input has ended.
+    /// Sends a control message: the input is idle (`FlushReason::Idle`), or a container run or the input has ended.
     pub fn send_marker(&mut self, read_at: Nanos, position: impl Into<Position>, end: FlushReason) -> bool {
         let delivery = self.delivery(read_at, position);
         self.deliver(SourceBatch { end: Some(end), ..delivery })
     }
 
-    /// Says that records are gone that nobody has read: what is held goes on no more, and no sink takes those to come for
-    /// some that it has had.
+    /// Reports that unread records were lost. Stages flush their buffered records, and sinks do not mistake later
+    /// records for replayed ones.
     pub fn skip_gap(&mut self, read_at: Nanos) -> bool {
         let delivery = self.delivery(read_at, Value::Null);
         self.deliver(SourceBatch { end: Some(FlushReason::Text), gap: true, ..delivery })
     }
 
-    /// Says that the end of what there is was reached for the first time: what follows is new. A text file says it, as
-    /// its lines may have no times.
+    /// Reports the first EOF: later data is live. Text files need this because their lines may have no timestamps.
     pub fn catch_up(&mut self, read_at: Nanos, position: impl Into<Position>) -> bool {
         let delivery = self.delivery(read_at, position);
         self.deliver(SourceBatch { caught_up: true, ..delivery })
     }
 
-    /// Takes over the name that the partition may have got meanwhile.
+    /// Applies a pending rename of the partition.
     fn take_name(&mut self) {
         let renames = self.shared.renames.load(Ordering::Acquire);
         if std::mem::replace(&mut self.renames, renames) == renames {
@@ -445,7 +445,7 @@ impl PartitionSender {
         }
     }
 
-    /// Nothing yet, from here.
+    /// An empty batch for this partition.
     fn delivery(&mut self, read_at: Nanos, position: impl Into<Position>) -> SourceBatch {
         self.take_name();
         SourceBatch {
@@ -474,7 +474,7 @@ impl PartitionSender {
     }
 }
 
-/// What a batch takes of its partition's window.
+/// The number of window permits that a batch takes.
 fn share(size: usize) -> u32 {
     (size.clamp(SMALL, BATCH) / GRAIN) as u32
 }
@@ -484,7 +484,7 @@ impl Drop for PartitionSender {
         self.shared.reading.fetch_sub(1, Ordering::Relaxed);
         self.shared.renamed.lock().unwrap_or_else(|e| e.into_inner()).remove(&self.partition.key);
         let delivery = SourceBatch { gone: true, ..self.delivery(NO_TIME, Value::Null) };
-        // Without a lane the pipeline is gone too, and nobody is left to tell.
+        // A failed send means that the pipeline has already shut down.
         self.deliver(delivery);
     }
 }

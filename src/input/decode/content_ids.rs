@@ -1,9 +1,8 @@
-//! Records that are known by their text, because nothing else says which ones they are: those of standard input with a
-//! name.
+//! Content-based record ids for named standard input, which has no positions.
 //!
-//! * The place of a record is a hash of its text and of all records before it. So a record that is repeated has a place
-//!   of its own, the same input has the same places, and another input has others from the first difference on.
-//! * Time and origin count as text: engines write them beside it.
+//! * A record's position is a chained hash of its text and all earlier records. Repeated lines get distinct ids,
+//!   identical input gets identical ids, and two inputs diverge at their first difference.
+//! * The hash includes the engine time and the origin, which container engines write next to the text.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -15,17 +14,17 @@ use crate::event::stage_state::DynStageState;
 use crate::event::{Batch, EventKey, FlushReason, Nanos};
 use crate::input::DynDecoder;
 
-/// Gives the records of a decoder such places.
+/// A decoder wrapper that replaces record positions with content hashes.
 pub struct ContentIds(Arc<dyn DynDecoder>);
 
 struct ContentState {
     decoder: Box<dyn DynStageState>,
-    /// The place of the last record.
+    /// Hash of the last record.
     last: u64,
 }
 
 impl ContentIds {
-    /// The records of `decoder`, known by their text.
+    /// Wraps `decoder`.
     pub fn wrap(decoder: Arc<dyn DynDecoder>) -> Arc<dyn DynDecoder> {
         Arc::new(ContentIds(decoder))
     }
@@ -53,7 +52,7 @@ impl DynDecoder for ContentIds {
         Box::new(ContentState { decoder: self.0.start(), last: 0 })
     }
     fn restore(&self, saved: &Value) -> Result<Box<dyn DynStageState>, String> {
-        let last = saved["last"].as_u64().ok_or("the decoder's memory is not readable")?;
+        let last = saved["last"].as_u64().ok_or("invalid decoder state")?;
         Ok(Box::new(ContentState { decoder: self.0.restore(&saved["decoder"])?, last }))
     }
     fn decode(&self, memory: &mut dyn DynStageState, batch: &mut Batch, seq: u64) -> u64 {
@@ -73,7 +72,7 @@ impl DynDecoder for ContentIds {
 }
 
 fn own_content(memory: &mut dyn DynStageState) -> &mut ContentState {
-    memory.as_any().downcast_mut().expect("the lane hands every decoder the Memory it started")
+    memory.as_any().downcast_mut().expect("the lane passes each decoder its own state")
 }
 
 impl DynStageState for ContentState {

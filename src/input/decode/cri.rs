@@ -1,8 +1,9 @@
-//! The log format of Kubernetes' container runtimes: `TIME STREAM TAGS TEXT`, a line each.
+//! The CRI log format of Kubernetes container runtimes: one `TIME STREAM TAGS TEXT` per line.
 //!
-//! * Tag `P`: the line goes on in the stream's next record; `F`: it is whole. Other tags, behind a colon, are skipped.
-//! * The text is as the program wrote it, any bytes.
-//! * A line of another form is kept as text, with the time of the line before it.
+//! * Tag `P` marks a partial line that continues in the stream's next record, `F` a full one. Further tags after a
+//!   colon are ignored.
+//! * The text is unescaped and may contain any bytes.
+//! * A malformed line is kept as text, with the time of the previous line.
 
 use memchr::memchr;
 use serde_json::{Value, json};
@@ -13,20 +14,20 @@ use crate::event::time::{TimeReader, parse_rfc3339};
 use crate::event::{Batch, EventKey, FlushReason, NO_TIME, Nanos, OutputStream, RowFlags, Span, StageState};
 use crate::input::Decoder;
 
-/// Decodes the container runtimes' format.
+/// Decodes the CRI log format.
 #[derive(Debug)]
 pub struct Cri {
     longest: usize,
 }
 
 impl Cri {
-    /// A decoder that cuts records longer than `longest` bytes.
+    /// Creates a decoder that truncates records to `max_len` bytes.
     pub fn new(longest: usize) -> Cri {
         Cri { longest }
     }
 }
 
-/// What is remembered of such a log.
+/// Per-partition state of the CRI decoder.
 #[derive(Clone, Debug)]
 pub struct CriState {
     clock: TimeReader,
@@ -82,7 +83,7 @@ impl Cri {
         let ordinal = memory.ordinals.next(stream, time);
         let place = place(batch, at, ordinal, seq);
         let more = found.as_ref().is_some_and(|f| f.more);
-        // The carriage return of a terminal ends a line, not a part.
+        // Strip a terminal's carriage return only at the end of a full line.
         let mut length = if more { line.len() } else { line.strip_suffix(b"\r").unwrap_or(line).len() };
         let from = found.as_ref().map_or(0, |f| f.text).min(length);
         let mut flags = RowFlags::default();
@@ -104,7 +105,7 @@ impl Cri {
     }
 }
 
-/// Reads the head of a line.
+/// Parses the header of a line.
 pub(super) fn read(line: &[u8], clock: &mut TimeReader) -> Option<CriLine> {
     let time_end = memchr(b' ', line.get(..40.min(line.len()))?)?;
     let head = &line[..time_end];
@@ -120,7 +121,7 @@ pub(super) fn read(line: &[u8], clock: &mut TimeReader) -> Option<CriLine> {
     let more = match tags {
         [b'F'] | [b'F', b':', ..] => false,
         [b'P'] | [b'P', b':', ..] => true,
-        // A carriage return can only stand behind an empty text.
+        // A carriage return follows the tag only if the text is empty.
         [b'F', b'\r'] => false,
         _ => return None,
     };
@@ -153,9 +154,9 @@ impl StageState for CriState {
             })
         };
         if saved["version"] != 1 {
-            return Err(format!("unknown version {} of the decoder's memory", saved["version"]));
+            return Err(format!("unknown decoder state version {}", saved["version"]));
         }
-        memory().ok_or_else(|| "the decoder's memory is not readable".to_owned())
+        memory().ok_or_else(|| "invalid decoder state".to_owned())
     }
 }
 

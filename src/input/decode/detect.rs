@@ -1,4 +1,4 @@
-//! Which decoder a text needs, told by its first bytes.
+//! Detects the framing of an input from its first bytes.
 
 use std::sync::Arc;
 
@@ -7,26 +7,26 @@ use super::{Cri, JsonFile, LineDecoder, cri, json_file, without_mark};
 use crate::event::time::TimeReader;
 use crate::input::DynDecoder;
 
-/// Lines that are looked at.
+/// Maximum number of lines to inspect.
 const LINES: usize = 100;
 
-/// Bytes that are looked at.
+/// Maximum number of bytes to inspect.
 const HEAD: usize = 64 * 1024;
 
-/// How the records of a text are framed.
+/// How the records of an input are framed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Framing {
     /// Docker's json-file.
     Docker,
-    /// The container runtimes' `TIME STREAM TAG TEXT`.
+    /// CRI: `TIME STREAM TAG TEXT`.
     Cri,
-    /// Lines of text or NDJSON, perhaps with a prefix.
+    /// Plain text or NDJSON lines, with an optional prefix.
     Lines(PrefixLayout),
 }
 
 impl Framing {
-    /// Its decoder; records longer than `longest` bytes are cut.
+    /// Creates the decoder for this framing, which truncates records to `max_len` bytes.
     pub fn decoder(self, longest: usize) -> Arc<dyn DynDecoder> {
         match self {
             Framing::Docker => Arc::new(JsonFile::new(longest)),
@@ -35,14 +35,13 @@ impl Framing {
         }
     }
 
-    /// Whether the text names engine times and streams, so that ids need no offset.
+    /// Whether records carry an engine time and a stream, so that ids need no offset.
     pub fn is_engine(self) -> bool {
         matches!(self, Framing::Docker | Framing::Cri)
     }
 }
 
-/// Which format a text has, by its first bytes. A last line that may be unfinished is not looked at, unless it is the
-/// only one.
+/// Detects the framing from the first bytes. Ignores the last line, which may be incomplete, unless it is the only one.
 pub fn sniff(head: &[u8]) -> Framing {
     let head = without_mark(&head[..head.len().min(HEAD)]);
     let mut lines: Vec<&[u8]> = head.split(|&b| b == b'\n').take(LINES + 1).collect();

@@ -1,9 +1,10 @@
-//! An engine's stream of logs: frames of a head of eight bytes (stream, three zeros, length in big endian) and a record,
-//! `TIME text\n`.
+//! The multiplexed log stream of the Docker API. Each frame is an 8-byte header (stream, three zeros, big-endian
+//! length) and a record, `TIME text\n`.
 //!
-//! * The source cuts the stream into such frames, those of a terminal too, and bounds their length.
-//! * Rows and ids are those of the log file that the engine reads from.
-//! * Parts are joined as in [`Docker`](super::JsonFile), or, where times have whole seconds, until a newline comes.
+//! * The source splits the stream into these frames, also for TTY containers, and limits their length.
+//! * Rows and ids are the same as when reading the container's log file.
+//! * Partial lines are joined as in [`JsonFile`](super::JsonFile), or up to the next newline if timestamps have only
+//!   whole seconds.
 
 use memchr::memchr;
 
@@ -14,7 +15,7 @@ use crate::event::time::parse_rfc3339;
 use crate::event::{Batch, FlushReason, Nanos, OutputStream, RowFlags, Span};
 use crate::input::Decoder;
 
-/// Bytes of a frame before its record.
+/// Length of a frame header.
 pub const HEAD: usize = 8;
 
 /// Decodes frames.
@@ -26,8 +27,8 @@ pub struct DockerStream {
 }
 
 impl DockerStream {
-    /// A decoder that cuts records longer than `longest` bytes. `until_newline`: parts are joined until a newline comes,
-    /// whatever their times. `begin`: the last records before the first one.
+    /// Creates a decoder that truncates records to `max_len` bytes. With `until_newline`, partial lines are joined up
+    /// to the next newline regardless of their timestamps. Ordinals continue from `resume_after`.
     pub fn new(longest: usize, until_newline: bool, begin: StreamPositions) -> DockerStream {
         DockerStream { longest, until_newline, begin }
     }
@@ -68,7 +69,7 @@ impl DockerStream {
     }
 }
 
-/// The stream of a frame.
+/// Maps the first byte of a frame header to its stream.
 pub fn stream_of(byte: u8) -> OutputStream {
     match byte {
         1 => OutputStream::Stdout,
@@ -77,14 +78,14 @@ pub fn stream_of(byte: u8) -> OutputStream {
     }
 }
 
-/// The time at the start of a record.
+/// Parses the timestamp at the start of a record.
 pub fn time_of(clock: &mut crate::event::time::TimeReader, record: &[u8]) -> Option<Nanos> {
     let head = &record[..record.len().min(40)];
     let end = memchr::memchr3(b' ', b'\n', b'\r', head).unwrap_or(head.len());
     clock.read_utc(&head[..end]).or_else(|| parse_rfc3339(&head[..end]))
 }
 
-/// How long the first frame of `bytes` is: at most `bytes.len()`, and above 0 if there are any.
+/// Length of the first frame: at most `bytes.len()`, and 0 only for empty input.
 fn length(bytes: &[u8]) -> usize {
     let Some(head) = bytes.first_chunk::<HEAD>() else { return bytes.len() };
     let length = u32::from_be_bytes([head[4], head[5], head[6], head[7]]) as usize;

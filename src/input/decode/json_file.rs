@@ -1,12 +1,12 @@
 //! Docker's json-file: one JSON object per line, `{"log":"text\n","stream":"stdout","time":"…"}`.
 //!
-//! * The slow path, a JSON object with its keys in any order, is the specification; the fast path looks for the
-//!   fixed tail at the line's end and answers only where it would answer the same (a test holds them together).
-//! * Text stays escaped as it was written.
-//! * A line that is no such object is kept as text, with the time of the line before it.
-//! * Docker cuts long lines into parts of 16,384 bytes that share the first part's time. A part is joined to the next
-//!   record of its stream only if it has no newline, is at least that long when decoded, and the times are equal:
-//!   the last write of a container without a newline looks like a part too.
+//! * The slow path accepts keys in any order and is the reference. The fast path matches the fixed line suffix and
+//!   returns a result only if the slow path would return the same (checked by property tests).
+//! * Text stays escaped.
+//! * A malformed line is kept as text, with the time of the previous line.
+//! * Docker splits long lines into parts of 16,384 bytes that share one timestamp. A part is joined to the next record
+//!   of its stream only if it has no newline, is at least that long when decoded, and the timestamps match, because a
+//!   container's final write may also lack a newline.
 
 mod string_scan;
 
@@ -26,7 +26,7 @@ use crate::event::{
 };
 use crate::input::Decoder;
 
-/// Decoded bytes at which Docker cuts a line (`defaultBufSize` of its copier).
+/// Decoded length at which Docker splits a line (`defaultBufSize` of its copier).
 pub(super) const PART: usize = 16 * 1024;
 
 /// Decodes json-file.
@@ -36,13 +36,13 @@ pub struct JsonFile {
 }
 
 impl JsonFile {
-    /// A decoder that cuts records longer than `longest` bytes.
+    /// Creates a decoder that truncates records to `max_len` bytes.
     pub fn new(longest: usize) -> JsonFile {
         JsonFile { longest }
     }
 }
 
-/// What is remembered of a json-file.
+/// Per-partition state of the json-file decoder.
 #[derive(Clone, Debug)]
 pub struct JsonFileState {
     pub(super) clock: TimeReader,
@@ -62,10 +62,10 @@ impl Default for JsonFileState {
     }
 }
 
-/// What a line says: the inside of `log` as written, the stream, the time.
+/// A parsed line: the still escaped `log` value, the stream and the time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct JsonFileLine {
-    /// Offsets in the line; the newline at its end is part of it.
+    /// Byte range of the value in the line, including its trailing newline.
     log: (usize, usize),
     stream: OutputStream,
     time: Nanos,
@@ -168,9 +168,9 @@ impl JsonFile {
     }
 }
 
-/// Reads a line as Docker writes it nearly always. `None`: ask [`slow`]. The text of a line that is not `wanted` is not looked
-/// at: see [`Hits`](crate::event::PrefilterHits).
-// A call would hand the result over in memory, and reading that back costs more than the rest.
+/// Parses a line in Docker's usual layout. On `None`, fall back to [`parse_slow`]. The text is validated only if the
+/// line is `wanted`: see [`PrefilterHits`](crate::event::PrefilterHits).
+// Inlined because returning the result through memory costs more than the parsing.
 #[inline(always)]
 fn fast(line: &[u8], clock: &mut TimeReader, wanted: bool) -> Option<JsonFileLine> {
     const HEAD: usize = br#"{"log":""#.len();
@@ -184,14 +184,15 @@ fn fast(line: &[u8], clock: &mut TimeReader, wanted: bool) -> Option<JsonFileLin
     Some(JsonFileLine { log, stream, time, unicode_escapes })
 }
 
-/// What stands behind the text of nine lines in ten: their times have nine digits of a fraction. Returns where the text ends.
+/// Parses the suffix after the text if the timestamp has nine fractional digits (90% of lines). Returns the end of the
+/// text, the stream and the time.
 #[inline(always)]
 fn usual_tail(rest: &[u8], clock: &mut TimeReader) -> Option<(usize, OutputStream, Nanos)> {
     const STREAM: &[u8] = br#"","stream":""#;
     const TIME: &[u8] = br#"","time":""#;
     const TAIL: usize =
         STREAM.len() + "stdout".len() + TIME.len() + "2025-01-27T16:47:30.124550668Z\"}".len();
-    // Of a known length, so that every part has a known place.
+    // The length is fixed, so every field has a constant offset.
     let (log, tail) = rest.split_last_chunk::<TAIL>()?;
     let (name, tail) = tail.split_at(STREAM.len());
     let (stream, tail) = tail.split_at("stdout".len());
@@ -208,7 +209,7 @@ fn usual_tail(rest: &[u8], clock: &mut TimeReader) -> Option<(usize, OutputStrea
     Some((log.len(), stream, clock.read_utc(time)?))
 }
 
-/// The same with a time of any length.
+/// Like `parse_fixed_suffix`, for a timestamp of any length.
 fn tail(rest: &[u8], clock: &mut TimeReader) -> Option<(usize, OutputStream, Nanos)> {
     let rest = rest.strip_suffix(b"\"}")?;
     let start = rest.len().saturating_sub(36);
@@ -226,7 +227,8 @@ fn tail(rest: &[u8], clock: &mut TimeReader) -> Option<(usize, OutputStream, Nan
     Some((rest.strip_suffix(br#"","stream":""#)?.len(), stream, time))
 }
 
-/// Whether `line[from..to]` is the whole inside of a JSON string in UTF-8, and whether it is unicode_escapes.
+/// Returns whether `line[from..to]` has unusual Unicode escapes, or `None` if it is not the complete body of a UTF-8
+/// JSON string.
 #[inline]
 fn is_log(line: &[u8], from: usize, to: usize) -> Option<bool> {
     let seen = look(&line[from..to]);
@@ -236,15 +238,15 @@ fn is_log(line: &[u8], from: usize, to: usize) -> Option<bool> {
     is_inside_of_string(line, from, to).then(|| has_unicode_escapes(&line[from..to]))
 }
 
-/// Whether `line[from..to]` is the whole inside of a JSON string in UTF-8.
+/// Whether `line[from..to]` is the complete body of a UTF-8 JSON string.
 fn is_inside_of_string(line: &[u8], from: usize, to: usize) -> bool {
     std::str::from_utf8(&line[from..to]).is_ok() && json::string(line, from - 1) == Some(to + 1)
 }
 
-/// Reads a line as JSON: the specification. `None`: it is no line of json-file.
+/// Parses a line as general JSON; the reference implementation. Returns `None` if it is not a json-file line.
 ///
-/// `time` must be there; `log` may be missing (an empty line), and so may `stream`; other keys are skipped; of equal
-/// keys the last counts, as in Go.
+/// `time` is required; `log` (an empty line if missing) and `stream` are optional. Other keys are ignored. The last of
+/// duplicate keys wins, as in Go.
 fn slow(line: &[u8]) -> Option<JsonFileLine> {
     if std::str::from_utf8(line).is_err() {
         return None;
@@ -293,7 +295,7 @@ pub(super) fn time_and_stream(line: &[u8], clock: &mut TimeReader) -> Option<(Na
     fast(line, clock, true).or_else(|| slow(line)).map(|line| (line.time, line.stream))
 }
 
-/// Whether a line is one of json-file and nothing else: what programs write themselves has a `time` too, but no `log`.
+/// Whether a line is unambiguously json-file. Requires `log`, because application JSON logs have a `time` too.
 pub(super) fn is_line(line: &[u8]) -> bool {
     if fast(line, &mut TimeReader::default(), true).is_some() {
         return true;
@@ -311,8 +313,7 @@ fn plain(line: &[u8], inside: (usize, usize), kind: JsonType) -> Vec<u8> {
     out
 }
 
-/// The length of escaped text without the newline (and the carriage return of a terminal) at its end, and whether
-/// there was one.
+/// Returns the length of escaped text without its trailing `\n` or `\r\n`, and whether it had one.
 #[inline]
 fn without_newline(log: &[u8]) -> (usize, bool) {
     let Some(length) = without_escape(log, b'n', b"000a") else {
@@ -321,7 +322,7 @@ fn without_newline(log: &[u8]) -> (usize, bool) {
     (without_escape(&log[..length], b'r', b"000d").unwrap_or(length), true)
 }
 
-/// The length without an escape at the end: `\n`, or `\u000a` in either case.
+/// Returns the length without a trailing escape such as `\n` or `\u000a` (case-insensitive hex).
 #[inline(always)]
 fn without_escape(log: &[u8], letter: u8, code: &[u8]) -> Option<usize> {
     let length = match log {
@@ -329,13 +330,13 @@ fn without_escape(log: &[u8], letter: u8, code: &[u8]) -> Option<usize> {
         [.., b'\\', b'u', a, b, c, d] if [*a, *b, *c, *d].eq_ignore_ascii_case(code) => log.len() - 6,
         _ => return None,
     };
-    // An even number of backslashes before it are escapes of their own; mostly there is none.
+    // It is an escape only after an even number of backslashes, usually zero.
     let is_own = log[..length].last() != Some(&b'\\')
         || log[..length].iter().rev().take_while(|&&b| b == b'\\').count().is_multiple_of(2);
     is_own.then_some(length)
 }
 
-/// Bytes of escaped text when decoded.
+/// Length of the text after unescaping.
 fn decoded_length(log: &[u8]) -> usize {
     let mut out = Vec::with_capacity(log.len());
     escape::unescape_into(log, &mut out);
@@ -366,9 +367,9 @@ impl StageState for JsonFileState {
             })
         };
         if saved["version"] != 1 {
-            return Err(format!("unknown version {} of the decoder's memory", saved["version"]));
+            return Err(format!("unknown decoder state version {}", saved["version"]));
         }
-        memory().ok_or_else(|| "the decoder's memory is not readable".to_owned())
+        memory().ok_or_else(|| "invalid decoder state".to_owned())
     }
 }
 

@@ -1,4 +1,4 @@
-//! What happens to containers: lines of JSON that the source itself writes.
+//! Container lifecycle events, which the source generates as JSON lines.
 
 use memchr::memchr;
 use serde_json::{Value, json};
@@ -9,11 +9,11 @@ use crate::event::{
 };
 use crate::input::Decoder;
 
-/// Decodes such lines.
+/// Decodes lifecycle events.
 #[derive(Debug)]
 pub struct LifecycleDecoder;
 
-/// Nothing is remembered.
+/// Empty state: the decoder is stateless.
 #[derive(Clone, Debug)]
 pub struct LifecycleState;
 
@@ -25,7 +25,7 @@ impl Decoder for LifecycleDecoder {
     }
 
     fn decode(&self, _memory: &mut LifecycleState, batch: &mut Batch, mut seq: u64) -> u64 {
-        // They are few and short.
+        // Copying is cheap: these lines are few and short.
         let all = batch.text.buf().to_vec();
         let mut rest = all.as_slice();
         while !rest.is_empty() {

@@ -1,11 +1,12 @@
-//! Plain text or NDJSON: a record per line, perhaps behind the prefix of a tool.
+//! Plain text or NDJSON: one record per line, with an optional prefix added by a tool.
 //!
-//! * Any bytes are kept: invalid UTF-8, NUL. Only the line's end, `\n` or `\r\n`, is framing, and a hole before a line.
-//! * A prefix gives the line its origin and engine time; a line without the prefix of its text is kept whole, counted,
-//!   and takes the time of the line before it.
-//! * Where the first lines that were there showed no prefix, each of the first [`LOOKED_AT`] may still show it: what
-//!   follows a live text may begin with a line of its own. It holds from that line on.
-//! * Without a prefix no line has an engine time.
+//! * All bytes are kept, including invalid UTF-8 and NUL. Only the line ending (`\n` or `\r\n`) and a sparse-file hole
+//!   before a line are stripped.
+//! * A prefix supplies the origin and engine time. A line that lacks the expected prefix is kept whole, counted, and
+//!   gets the time of the previous line.
+//! * If sniffing found no prefix, detection continues for the first [`DETECT_LINES`] lines, because a tool that follows
+//!   a log may print a banner first. The layout applies from the line that reveals it.
+//! * Without a prefix, lines have no engine time.
 
 use std::sync::Arc;
 
@@ -23,16 +24,16 @@ use crate::event::{
 };
 use crate::input::Decoder;
 
-/// Names that are remembered with their rendered origin; more are rendered anew in each batch.
+/// Maximum number of names whose rendered origin is cached. Further names are rendered again on each use.
 const NAMES: usize = 1024;
 
-/// Lines of a text that may show its prefix.
+/// Number of initial lines checked for a prefix.
 const LOOKED_AT: u64 = 100;
 
-/// Bytes of a line that its prefix may take.
+/// Maximum length of a prefix, in bytes.
 const HEAD: usize = 600;
 
-/// NUL bytes at a line's beginning from which on they are no text.
+/// Minimum run of leading NUL bytes that counts as a hole.
 const HOLE: usize = 16;
 
 /// Decodes lines.
@@ -40,32 +41,32 @@ const HOLE: usize = 16;
 pub struct LineDecoder {
     layout: PrefixLayout,
     longest: usize,
-    /// Lines that may show another layout than none.
+    /// Number of initial lines checked for a prefix if `layout` has none.
     looked_at: u64,
 }
 
 impl LineDecoder {
-    /// A decoder for lines with that prefix, that cuts records longer than `longest` bytes.
+    /// Creates a decoder for the given prefix layout that truncates records to `max_len` bytes.
     pub fn new(layout: PrefixLayout, longest: usize) -> LineDecoder {
         LineDecoder { layout, longest, looked_at: LOOKED_AT }
     }
 
-    /// A decoder for lines that no tool has put a prefix before.
+    /// Creates a decoder without prefix detection.
     pub fn plain(longest: usize) -> LineDecoder {
         LineDecoder { layout: PrefixLayout::default(), longest, looked_at: 0 }
     }
 }
 
-/// What is remembered of a text.
+/// Per-partition state of the line decoder.
 #[derive(Clone, Debug)]
 pub struct LineState {
     clock: TimeReader,
     last: Nanos,
-    /// What the lines have shown, where none was known before.
+    /// The layout detected while decoding, if sniffing found none.
     shown: PrefixLayout,
-    /// The beginning of the last line that was looked at.
+    /// Start of the last line checked for a prefix.
     before: Arc<[u8]>,
-    /// Name, container and origin of earlier lines.
+    /// Cache of origins by name and container.
     names: Arc<Vec<PrefixName>>,
 }
 
@@ -81,7 +82,7 @@ impl LineState {
         LineState { clock: TimeReader::default(), last, shown, before: before.into(), names: Arc::default() }
     }
 
-    /// The layout that a line shows, alone or with the one before it.
+    /// Detects the layout from a line, alone or together with the previous one.
     fn look(&mut self, line: &[u8]) -> PrefixLayout {
         let line = &line[..line.len().min(HEAD)];
         self.shown = match PrefixLayout::sniff(&[line]) {
@@ -113,7 +114,7 @@ impl Decoder for LineDecoder {
                 at += line.len() - without_mark(line).len();
             }
             if buf[at..end].first() == Some(&0) {
-                // A program goes on where it was in a file that was emptied under it: what lies before is a hole.
+                // A writer that keeps its offset after the file is truncated leaves a hole before its next line.
                 let hole = buf[at..end].iter().take_while(|byte| **byte == 0).count();
                 at += if hole < HOLE { 0 } else { hole };
             }
@@ -159,7 +160,7 @@ impl Decoder for LineDecoder {
     fn release(&self, _memory: &mut LineState, _batch: &mut Batch, _now: Nanos, _end: FlushReason) {}
 }
 
-/// A text without the byte order mark that programs for Windows begin it with.
+/// Strips the byte order mark that Windows programs write.
 pub(crate) fn without_mark(text: &[u8]) -> &[u8] {
     text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)
 }
@@ -177,7 +178,7 @@ fn origin_of(
     let known = memory.names.iter().find(|n| *n.name == *prefix.name && *n.container == *prefix.container);
     let shared = match known {
         Some(known) => {
-            // The line's own name is mostly that of the line before.
+            // Search backwards: the name is usually the same as on the previous line.
             if let Some(at) = batch.origins.iter().rposition(|o| Arc::ptr_eq(o, &known.origin)) {
                 return at as u16;
             }
@@ -235,9 +236,9 @@ impl StageState for LineState {
 
     fn restore(saved: &Value) -> Result<LineState, String> {
         if saved["version"] != 1 {
-            return Err(format!("unknown version {} of the decoder's memory", saved["version"]));
+            return Err(format!("unknown decoder state version {}", saved["version"]));
         }
-        let last = saved["last"].as_i64().ok_or("the decoder's memory is not readable")?;
+        let last = saved["last"].as_i64().ok_or("invalid decoder state")?;
         let shown = PrefixLayout::deserialize(&saved["shown"]).unwrap_or_default();
         Ok(LineState::new(last, shown, saved["before"].as_str().unwrap_or_default().as_bytes()))
     }

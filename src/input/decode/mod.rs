@@ -1,10 +1,11 @@
-//! Framing: the bytes of a partition become rows.
+//! Framing: decodes the bytes of a partition into rows.
 //!
-//! * A record is one physical line as the engine or the program wrote it; a part of a long line is a record too.
-//! * Nothing is lost: a line that is not what its framing says is kept as text and counted.
-//! * Which framing it is, is told by content ([`sniff`]), never by a name.
-//! * A record longer than the limit is cut there, whether or not its end was read.
-//! * Decoding depends on the bytes and the state only, never on where batches were cut.
+//! * A record is one physical line as the container engine or program wrote it. Each part of a split line is a record
+//!   too.
+//! * A line that does not match its framing is kept as text and counted.
+//! * Framing is detected from content ([`sniff`]), never from a file name.
+//! * A record over the length limit is truncated, whether or not its end was read.
+//! * Decoding depends only on the bytes and the state, never on batch boundaries.
 
 mod content_ids;
 mod cri;
@@ -34,24 +35,24 @@ pub use stream_positions::{StreamPositions, first_after, read_line};
 
 use crate::event::{Batch, EventKey, Identity, NO_TIME, Nanos, OutputStream, Row, RowFlags, Span, Text};
 
-/// Longest record in bytes, unless the settings say otherwise.
+/// Default record length limit, in bytes.
 pub const LONGEST: usize = 1 << 20;
 
-/// Shortest limit that can be asked for: a part of 16 KiB that an engine cuts has up to six bytes of JSON for each.
+/// Lowest configurable limit: a 16 KiB part of a split line can grow sixfold when JSON-escaped.
 pub const LONGEST_MIN: usize = 128 << 10;
 
-/// Longest record that can be asked for: spans hold 29 bits of length, and batches are kept whole.
+/// Highest configurable limit: span lengths have 29 bits, and a whole batch must fit in memory.
 pub const LONGEST_MAX: usize = 64 << 20;
 
-/// Makes room for `more` bytes, or says which settings need less.
+/// Reserves `more` bytes. The error names the settings to lower.
 pub(crate) fn reserve(out: &mut Vec<u8>, more: usize) -> std::io::Result<()> {
     out.try_reserve(more).map_err(|_| {
-        let text = format!("no memory for {more} bytes of text; lower `memory:` or `longest_line:`");
+        let text = format!("cannot allocate {more} bytes; lower `memory:` or `longest_line:`");
         std::io::Error::new(std::io::ErrorKind::OutOfMemory, text)
     })
 }
 
-/// The records of one stream that carry the same engine time are numbered from 0.
+/// Numbers the records of a stream that share an engine time, from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Ordinals {
     last: [(Nanos, u64); 3],
@@ -71,7 +72,7 @@ impl Ordinals {
         *ordinal
     }
 
-    /// As they are behind the last records of the streams.
+    /// Continues numbering after the last record of each stream.
     fn after(streams: &StreamPositions) -> Ordinals {
         let last = streams
             .last
@@ -92,10 +93,10 @@ impl Ordinals {
     }
 }
 
-/// Where the first byte of a line that is longer than the limit must end: not inside a character.
+/// Returns the length to truncate a line to, without splitting a UTF-8 character.
 pub(crate) fn cut_at(line: &[u8], longest: usize) -> usize {
     let mut end = longest.min(line.len());
-    // A character has at most three bytes behind its first.
+    // A character has at most three continuation bytes.
     for back in 0..4.min(end) {
         let byte = line[end - back - 1];
         if byte < 0x80 {
@@ -116,7 +117,7 @@ pub(crate) fn cut_at(line: &[u8], longest: usize) -> usize {
     end
 }
 
-/// The row of one line that stands in the buffer.
+/// Builds the row for one line.
 fn row(span: Span, time: Nanos, stream: OutputStream, seq: u64, place: u64) -> Row {
     Row {
         raw: span,
@@ -132,7 +133,7 @@ fn row(span: Span, time: Nanos, stream: OutputStream, seq: u64, place: u64) -> R
     }
 }
 
-/// What the place of a record is in this batch: an offset in a file, an ordinal in a container, else its seq.
+/// The position that identifies a record: its offset for a file, its ordinal for a container, otherwise its seq.
 fn place(batch: &Batch, at: usize, ordinal: u64, seq: u64) -> u64 {
     match batch.partition.identity {
         Identity::Container => ordinal,
@@ -141,8 +142,8 @@ fn place(batch: &Batch, at: usize, ordinal: u64, seq: u64) -> u64 {
     }
 }
 
-/// Takes the text out of a batch, so that rows and side text can be added while the buffer is read. The side text
-/// stays in the batch; [`put_back`] ends it.
+/// Moves the text out of a batch, so that rows and side text can be added while the buffer is borrowed. The side text
+/// stays in the batch. Undo with [`restore_text`].
 fn take_text(batch: &mut Batch) -> Text {
     let mut text = std::mem::take(&mut batch.text);
     batch.text.side = std::mem::take(&mut text.side);

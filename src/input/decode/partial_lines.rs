@@ -1,8 +1,8 @@
-//! Parts of long lines, joined.
+//! Joins the parts of split lines.
 //!
-//! * A part is held until its end comes; what is held is bounded by the longest record, per stream.
-//! * A part that the clock let go stays cut: what comes later of its line is a record of its own.
-//! * The joined record has the key, time and place of its first part.
+//! * Parts are buffered until the last one arrives, up to the record length limit per stream.
+//! * After a timeout flush, the rest of the line becomes a separate record.
+//! * The joined record has the key, time and position of its first part.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use crate::event::escape::unescape_into;
 use crate::event::{Batch, EventKey, FlushReason, Nanos, OutputStream, RowFlags, SECOND, Span};
 
-/// After this long without its continuation a part is let go: what follows shares the time of the first part, but a
-/// program that writes half a line and waits should be seen. As long as for lines joined by their times.
+/// Timeout after which a partial line is flushed, so that it is visible if the program stalls mid-line. The same as for
+/// multiline records joined by time.
 const GAP: Nanos = SECOND;
 
 /// The unfinished records of a partition, one per stream.
@@ -30,31 +30,32 @@ struct PartialLine {
     place: u64,
     seed: u128,
     records: u32,
-    /// The longest record's limit was reached.
+    /// The record length limit was reached.
     full: bool,
 }
 
 /// One record of the source, a whole line or a part.
 pub(super) struct SourceRecord<'a> {
     pub(super) bytes: &'a [u8],
-    /// Where `bytes` stand.
+    /// Location of `bytes` in the batch.
     pub(super) span: Span,
     pub(super) time: Nanos,
     pub(super) stream: OutputStream,
     pub(super) seq: u64,
     pub(super) place: u64,
-    /// Its line goes on in the next part.
+    /// The line continues in the next record.
     pub(super) more: bool,
 }
 
 impl PartialLines {
-    /// Whether nothing of this stream is held.
+    /// Whether nothing is buffered for this stream.
     #[inline]
     pub(super) fn is_idle(&self, stream: OutputStream) -> bool {
         self.held[stream as usize].is_none()
     }
 
-    /// Takes a record: adds a row, or holds it. `joins` says whether it continues a held one that began at that time.
+    /// Adds a record as a row, or buffers it. `joins` receives the time of the buffered line and decides whether the
+    /// record continues it.
     pub(super) fn take(
         &mut self,
         batch: &mut Batch,
@@ -87,7 +88,7 @@ impl PartialLines {
         for stream in [OutputStream::None, OutputStream::Stdout, OutputStream::Stderr] {
             let slot = &mut self.held[stream as usize];
             let is_over = |held: &mut PartialLine| match end {
-                // What was written long ago is still being read; its end may be on its way.
+                // The source may be reading a backlog, so the rest of the line may still arrive.
                 FlushReason::Pause => false,
                 FlushReason::Clock => held.time.saturating_add(GAP) < now,
                 FlushReason::Life | FlushReason::Text | FlushReason::Input => true,
@@ -133,7 +134,7 @@ impl PartialLine {
     }
 
     fn add(&mut self, part: &SourceRecord<'_>, longest: usize) {
-        // Read from the engine's file first and by its API then, or the other way round.
+        // Escaping differs if the reader switched between the log file and the API mid-line.
         let mut unescaped = Vec::new();
         let mut bytes = part.bytes;
         if self.escaped != part.span.is_escaped() {

@@ -1,4 +1,4 @@
-//! The prefixes that people's tools put before lines: a name, a time, or both.
+//! Line prefixes added by log tools: a name, a time, or both.
 //!
 //! | tool | a line |
 //! |---|---|
@@ -8,17 +8,17 @@
 //! | `kubectl logs --prefix` | `[pod/name/container] text` |
 //! | `stern` | `pod container text` |
 //!
-//! Colours around a name are skipped. With both, the time stands behind the name.
+//! Colour codes around a name are skipped. If both are present, the time follows the name.
 //!
-//! A name proves itself by the number or hash that tools end it with, or by coming again in the next line. So one line
-//! or two show the layout, however many others stand before them.
+//! A name is accepted if it ends in a replica number or hash, or repeats on the next line. One or two lines are
+//! therefore enough to detect the layout, regardless of earlier lines.
 
 use memchr::memchr;
 
 use crate::event::time::{TimeReader, parse_rfc3339};
 use crate::event::{Level, NO_TIME, Nanos, template_of};
 
-/// How names stand before the lines.
+/// Style of the name in a line prefix.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum PrefixNaming {
@@ -33,12 +33,12 @@ pub enum PrefixNaming {
     Stern,
 }
 
-/// What stands before every line.
+/// Layout of the prefix on every line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct PrefixLayout {
-    /// A name.
+    /// Style of the name.
     pub naming: PrefixNaming,
-    /// A time, behind the name.
+    /// Whether a timestamp follows the name.
     pub timed: bool,
 }
 
@@ -49,14 +49,14 @@ pub(super) struct LinePrefix<'a> {
     pub(super) name: &'a [u8],
     /// Kubernetes: the container in the pod.
     pub(super) container: &'a [u8],
-    /// [`NO_TIME`] without one.
+    /// [`NO_TIME`] if absent.
     pub(super) time: Nanos,
     /// Offset of the text.
     pub(super) text: usize,
 }
 
 impl PrefixLayout {
-    /// The prefix of a line of this layout; `None`: the line has none.
+    /// Parses the prefix of a line. Returns `None` if the line does not match this layout.
     pub(super) fn read<'a>(&self, line: &'a [u8], clock: &mut TimeReader) -> Option<LinePrefix<'a>> {
         let mut prefix = match self.naming {
             PrefixNaming::None => LinePrefix { name: b"", container: b"", time: NO_TIME, text: 0 },
@@ -77,7 +77,7 @@ impl PrefixLayout {
         Some(prefix)
     }
 
-    /// The layout of some lines of a text: nearly all of them must have it.
+    /// Detects the layout that nearly all of `lines` share.
     pub(super) fn sniff(lines: &[&[u8]]) -> PrefixLayout {
         let mut clock = TimeReader::default();
         for naming in [PrefixNaming::Kubectl, PrefixNaming::Compose, PrefixNaming::Stern, PrefixNaming::None]
@@ -98,7 +98,7 @@ impl PrefixLayout {
     }
 }
 
-/// Some tools print a line of their own among the others.
+/// At least 80%, because some tools interleave their own messages.
 fn nearly_all(some: usize, all: usize) -> bool {
     some > 0 && some * 10 >= all * 8
 }
@@ -114,7 +114,7 @@ fn is_plausible(naming: PrefixNaming, found: &[(&[u8], LinePrefix<'_>)]) -> bool
     match naming {
         PrefixNaming::None | PrefixNaming::Kubectl => true,
         PrefixNaming::Compose => {
-            // The bars stand below each other, and no name is a level (`INFO     | text`).
+            // The bars must be aligned, and no name may be a level (`INFO | text`).
             let column = found[0].1.text;
             let aligned =
                 found.iter().all(|(line, p)| p.text == column || line.contains(&0x1b) || is_bare(line));
@@ -126,8 +126,8 @@ fn is_plausible(naming: PrefixNaming, found: &[(&[u8], LinePrefix<'_>)]) -> bool
     }
 }
 
-/// `web-1`, `web_1`, `web.1.x7k2p@host`: what Compose and Swarm call containers unless they are told a name; or a name as
-/// the platform gives it.
+/// Whether this is a default Compose or Swarm container name (`web-1`, `web_1`, `web.1.x7k2p@host`) or a name generated
+/// by the platform.
 fn is_replica(name: &[u8]) -> bool {
     if std::str::from_utf8(name).is_ok_and(|name| template_of(name).is_some()) {
         return true;
@@ -136,7 +136,7 @@ fn is_replica(name: &[u8]) -> bool {
     name.contains(&b'@') || end.len() < name.len() && !end.is_empty() && end.iter().all(u8::is_ascii_digit)
 }
 
-/// `demo-7d4b9c6f88-x7k2p`
+/// Matches names such as `demo-7d4b9c6f88-x7k2p`.
 fn is_of_replica_set(pod: &[u8]) -> bool {
     let mut ends = pod.rsplitn(3, |b| *b == b'-');
     let (own, set) = (ends.next().unwrap_or_default(), ends.next().unwrap_or_default());
@@ -147,8 +147,9 @@ fn is_bare(line: &[u8]) -> bool {
     line.ends_with(b"|")
 }
 
-/// The digits of the fraction, if text starts with a time as engines write it, mostly in UTC. Engines write nine digits
-/// (Kubernetes without zeros at the end); what programs write, mostly three, six or seven, stays in their lines.
+/// Returns the number of fractional digits if the text starts with a container engine timestamp (usually UTC).
+/// Container engines write nine digits (Kubernetes trims trailing zeros). Application timestamps usually have three,
+/// six or seven, and stay in the line.
 fn engine_time_digits(text: &[u8]) -> Option<usize> {
     let end = memchr(b' ', &text[..text.len().min(40)]).unwrap_or(text.len());
     let time = &text[..end];
@@ -173,7 +174,7 @@ fn is_name_byte(b: u8) -> bool {
     b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_' | b'.' | b'@')
 }
 
-/// The longest name that is looked for: Kubernetes and DNS allow 253 bytes.
+/// Maximum name length in Kubernetes and DNS.
 const NAME: usize = 253;
 
 fn name_at(line: &[u8], at: usize) -> Option<&[u8]> {
@@ -234,12 +235,12 @@ fn stern(line: &[u8]) -> Option<LinePrefix<'_>> {
     Some(LinePrefix { name, container, time: NO_TIME, text: (at + 1).min(line.len()) })
 }
 
-/// The letters of hashes that Kubernetes appends to names (`rand.String`: no vowels, no 0, 1, 3).
+/// Whether `text` looks like a Kubernetes name hash (`rand.String`: no vowels, no 0, 1, 3).
 fn is_hash(text: &[u8], length: std::ops::RangeInclusive<usize>) -> bool {
     length.contains(&text.len()) && text.iter().all(|b| b"bcdfghjklmnpqrstvwxz2456789".contains(b))
 }
 
-/// Whether a name ends as the names of pods do: `-x7k2p`, or the number in a set, `-0`.
+/// Whether a name has a pod suffix: a hash (`-x7k2p`) or a stateful set ordinal (`-0`).
 fn is_pod(name: &[u8]) -> bool {
     let Some(dash) = memchr::memrchr(b'-', name) else { return false };
     let end = &name[dash + 1..];
@@ -250,7 +251,7 @@ fn is_pod(name: &[u8]) -> bool {
     lower && named && (is_hash(end, 5..=5) || number)
 }
 
-/// The name of what made a pod: without the hashes of its replica set and its own, or its number in a set.
+/// The name of the workload that owns a pod: the pod name without its hash or ordinal suffixes.
 pub(crate) fn owner_of_pod(pod: &str) -> &str {
     let Some((rest, end)) = pod.rsplit_once('-') else { return pod };
     if is_hash(end.as_bytes(), 5..=5) {

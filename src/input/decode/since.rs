@@ -1,4 +1,4 @@
-//! Records before a time, left out.
+//! Drops records older than a given time.
 
 use std::sync::Arc;
 
@@ -8,14 +8,14 @@ use crate::event::stage_state::DynStageState;
 use crate::event::{Batch, DropReason, FlushReason, NO_TIME, Nanos};
 use crate::input::DynDecoder;
 
-/// A decoder whose records before a time are filtered; one without a time stays.
+/// A decoder wrapper that drops records before `since`. Records without an engine time are kept.
 pub struct SinceFilter {
     decoder: Arc<dyn DynDecoder>,
     since: Nanos,
 }
 
 impl SinceFilter {
-    /// `decoder` from a time on.
+    /// Wraps `decoder`.
     pub fn wrap(decoder: Arc<dyn DynDecoder>, since: Nanos) -> Arc<dyn DynDecoder> {
         Arc::new(SinceFilter { decoder, since })
     }

@@ -1,4 +1,4 @@
-//! The last record of each stream: where reading goes on by the engine's own key.
+//! Tracks the last record of each stream, to resume by (time, ordinal) instead of by offset.
 
 use memchr::{memmem, memrchr};
 use serde::{Deserialize, Serialize};
@@ -7,14 +7,14 @@ use super::{Framing, cri, json_file};
 use crate::event::time::TimeReader;
 use crate::event::{NO_TIME, Nanos, OutputStream};
 
-/// Per stream the time of its last record, and how many of the stream's records before it had the same time.
+/// Time and ordinal of each stream's last record. The ordinal counts earlier records of the stream with the same time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StreamPositions {
-    /// By [`OutputStream`]; [`NO_TIME`] where nothing was read.
+    /// Indexed by [`OutputStream`]; [`NO_TIME`] if nothing was read.
     pub last: [(Nanos, u64); 3],
-    /// Time of the last record of all.
+    /// Time of the last record of any stream.
     pub latest: Nanos,
-    /// Time of the first one; [`NO_TIME`] where that is not known.
+    /// Time of the first record; [`NO_TIME`] if unknown.
     #[serde(default = "unknown")]
     pub first: Nanos,
 }
@@ -30,7 +30,7 @@ impl Default for StreamPositions {
 }
 
 impl StreamPositions {
-    /// Takes a record of a stream, in its order; returns its ordinal.
+    /// Advances past the next record of a stream and returns its ordinal.
     pub fn take(&mut self, stream: OutputStream, time: Nanos) -> u64 {
         let (last, ordinal) = &mut self.last[stream as usize];
         *ordinal = if *last == time { *ordinal + 1 } else { 0 };
@@ -39,13 +39,13 @@ impl StreamPositions {
         *ordinal
     }
 
-    /// Whether a record stands at or before the last one of its stream.
+    /// Whether a record is at or before the last one of its stream.
     pub fn covers(&self, stream: OutputStream, time: Nanos, ordinal: u64) -> bool {
         let (last, last_ordinal) = self.last[stream as usize];
         last != NO_TIME && (time, ordinal) <= (last, last_ordinal)
     }
 
-    /// Takes the records of whole lines of a log file. Only the last ones are looked at.
+    /// Advances past complete lines of a log file. Parses only the last few.
     pub fn take_lines(&mut self, format: Framing, bytes: &[u8]) {
         let marks: [(OutputStream, &[u8]); 2] = match format {
             Framing::Docker => [
@@ -69,7 +69,7 @@ impl StreamPositions {
     }
 }
 
-/// Time and stream of a line of a log file.
+/// Parses the time and stream of a log file line.
 pub fn read_line(format: Framing, line: &[u8], clock: &mut TimeReader) -> Option<(Nanos, OutputStream)> {
     match format {
         Framing::Docker => json_file::time_and_stream(line, clock),
@@ -78,11 +78,11 @@ pub fn read_line(format: Framing, line: &[u8], clock: &mut TimeReader) -> Option
     }
 }
 
-/// Where the first of whole lines of a log file begins that is later than `time`.
+/// Offset of the first line later than `time`. `bytes` must consist of complete lines.
 pub fn first_after(format: Framing, bytes: &[u8], time: Nanos) -> Option<usize> {
     let mut clock = TimeReader::default();
     let mut is_later = |line: &[u8]| read_line(format, line, &mut clock).is_some_and(|(its, _)| its > time);
-    // Mostly all of them are earlier.
+    // Usually no line is later, so check the last one first.
     let body = bytes.strip_suffix(b"\n").unwrap_or(bytes);
     let last = memrchr(b'\n', body).map_or(0, |newline| newline + 1);
     if !is_later(&body[last..]) {
@@ -99,7 +99,7 @@ pub fn first_after(format: Framing, bytes: &[u8], time: Nanos) -> Option<usize> 
     Some(last)
 }
 
-/// Where the last record of a stream is, its time, and how many records of the stream and this time end with it.
+/// Returns the offset and time of a stream's last record, and the number of its trailing records with that time.
 fn last_of(format: Framing, bytes: &[u8], stream: OutputStream, mark: &[u8]) -> Option<(usize, Nanos, u64)> {
     let finder = memmem::Finder::new(mark);
     let mut clock = TimeReader::default();
@@ -123,11 +123,11 @@ fn last_of(format: Framing, bytes: &[u8], stream: OutputStream, mark: &[u8]) -> 
     found
 }
 
-/// Bytes that are searched at a time from the end.
+/// Block size of the backward search.
 const PIECE: usize = 16 * 1024;
 
-/// Where the last match stands. Vector code searches forwards only, and a stream that nobody uses is looked for in all of
-/// the text.
+/// Offset of the last match. Works in blocks because SIMD search only runs forwards, and an unused stream requires
+/// scanning the whole buffer.
 fn last_match(finder: &memmem::Finder<'_>, bytes: &[u8]) -> Option<usize> {
     let overlap = finder.needle().len() - 1;
     let mut end = bytes.len();
@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_match_is_found_wherever_it_stands() {
+    fn last_match_is_found_at_any_offset() {
         let finder = memmem::Finder::new("mark");
         assert_eq!(last_match(&finder, b""), None);
         assert_eq!(last_match(&finder, &[b'x'; 3 * PIECE]), None);
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_records_of_both_streams_are_found_whatever_the_cuts() {
+    fn last_records_are_found_for_any_batch_boundaries() {
         let line = |stream: &str, second: u32| {
             format!(
                 "{{\"log\":\"say \\\"stream\\\":\\\"stderr\\\"\\n\",\"stream\":\"{stream}\",\"time\":\"2026-01-27T16:47:{second:02}.5Z\"}}\n"

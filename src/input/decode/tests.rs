@@ -1,4 +1,4 @@
-//! What the decoders' tests share: running a decoder over bytes, cut anywhere.
+//! Shared test utilities: run a decoder with arbitrary batch boundaries.
 
 use super::*;
 use crate::event::{Buffer, Origin, PartitionId, SharedOrigin};
@@ -14,7 +14,7 @@ pub(super) fn partition(identity: Identity) -> Arc<PartitionId> {
     })
 }
 
-/// What a row says: text (unescaped), time, stream, seq, place, records, cut.
+/// The comparable fields of a row, with the text unescaped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Seen {
     pub(super) text: Vec<u8>,
@@ -48,8 +48,8 @@ pub(super) fn seen(batch: &Batch) -> Vec<Seen> {
     batch.rows.iter().map(see).collect()
 }
 
-/// Decodes `bytes`, cut behind lines into batches of about `step` bytes; between batches the state is saved and
-/// restored. At the end everything is let go.
+/// Decodes `bytes` in line-aligned batches of about `step` bytes, saving and restoring the state between batches.
+/// Flushes at the end.
 pub(super) fn decode<D: Decoder>(
     decoder: &D,
     identity: Identity,
@@ -78,7 +78,7 @@ pub(super) fn decode<D: Decoder>(
 }
 
 #[test]
-fn a_cut_never_splits_a_character() {
+fn truncation_never_splits_a_character() {
     for (text, longest, end) in [
         ("abcdef", 3, 3),
         ("aéb", 2, 1),

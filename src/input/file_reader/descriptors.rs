@@ -1,19 +1,19 @@
-//! How many files the readers of all sources have open.
+//! File descriptor budget shared by the readers of all sources.
 //!
-//! * Some descriptors always stay free for the checkpoint, the sinks and their connections.
-//! * While few files are open, those that were read to their end stay open: text written just before a file is removed is read.
+//! * Some descriptors are reserved for the checkpoint, the sinks and their connections.
+//! * While few files are open, files at EOF stay open, so that data written just before deletion is still read.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Files that may stay open although nothing comes.
+/// Maximum number of idle files kept open.
 const QUIET: usize = 1024;
 
-/// Descriptors that are left to the rest of the program: a quarter of them, within these limits.
+/// Bounds on the descriptors reserved for the rest of the program, normally a quarter of the limit.
 const FREE: (usize, usize) = (32, 1024);
 
 static OPEN: AtomicUsize = AtomicUsize::new(0);
 
-/// Counts an open file while it lives.
+/// RAII guard that counts one open file.
 #[derive(Debug)]
 pub(super) struct Descriptor;
 
@@ -30,16 +30,16 @@ impl Drop for Descriptor {
     }
 }
 
-/// How many files may be open.
+/// Limits on open files.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct DescriptorLimits {
-    /// Files that may be open.
+    /// Maximum number of open files.
     pub(super) most: usize,
     quiet: usize,
 }
 
 impl DescriptorLimits {
-    /// What the system allows this process now.
+    /// Derives the limits from the current `RLIMIT_NOFILE`.
     pub(super) fn of_process() -> DescriptorLimits {
         let limit = rlimit::getrlimit(rlimit::Resource::NOFILE).map_or(1024, |(soft, _)| soft);
         DescriptorLimits::of(usize::try_from(limit).unwrap_or(usize::MAX))
@@ -56,7 +56,7 @@ impl DescriptorLimits {
         OPEN.load(Ordering::Relaxed) >= self.most
     }
 
-    /// Whether a file is closed as soon as it was read to its end.
+    /// Whether files should be closed as soon as they reach EOF.
     pub(super) fn is_near(&self) -> bool {
         OPEN.load(Ordering::Relaxed) > self.quiet
     }
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn descriptors_stay_free_whatever_the_limit() {
+    fn descriptors_are_reserved_at_any_limit() {
         for (limit, most, quiet) in
             [(16, 1, 0), (64, 32, 16), (256, 192, 96), (1 << 20, (1 << 20) - 1024, 1024)]
         {

@@ -1,4 +1,4 @@
-//! Being told that files are written to.
+//! File change notifications.
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -10,17 +10,17 @@ use tokio::runtime::Handle;
 
 use crate::input::Shutdown;
 
-/// Events that may wait; more are dropped, and everything is looked at within a second.
+/// Capacity of the event queue. Overflow is dropped; polling catches up within a second.
 const WAITING: usize = 1024;
 
-/// Why waiting ended.
+/// Why a wait ended.
 #[derive(Debug)]
 pub(super) enum WakeReason {
-    /// The source is to stop.
+    /// Shutdown was requested.
     Stop,
-    /// Time is up.
+    /// The wait timed out, or a `Waker` ended it.
     Quiet,
-    /// These paths were written to, made or renamed.
+    /// These paths were written to, created or renamed.
     Written(Vec<PathBuf>),
 }
 
@@ -30,18 +30,18 @@ enum FileEvent {
     Paths(Vec<PathBuf>),
 }
 
-/// Wakes whoever waits.
+/// Wakes the file reader from another thread.
 pub(crate) struct Waker(SyncSender<FileEvent>);
 
 impl Waker {
     /// Ends a wait.
     pub(crate) fn wake(&self) {
-        // A full channel does not wait.
+        // If the channel is full, the reader wakes up anyway.
         let _ = self.0.try_send(FileEvent::New);
     }
 }
 
-/// Watches folders; without the system's help it only waits.
+/// Watches directories. Only sleeps if file notifications are unavailable.
 pub(super) struct FolderWatcher {
     notify: Option<RecommendedWatcher>,
     folders: HashSet<PathBuf>,
@@ -51,12 +51,12 @@ pub(super) struct FolderWatcher {
 }
 
 impl FolderWatcher {
-    /// A watcher that a shutdown wakes. `once`: nothing is watched.
+    /// Creates a watcher that wakes on shutdown. With `once`, nothing is watched.
     pub(super) fn new(once: bool, mut shutdown: Shutdown, handle: &Handle) -> FolderWatcher {
         let (sender, events) = sync_channel(WAITING);
         let stop = sender.clone();
         handle.spawn(async move {
-            // An error says that the engine is gone, which is a stop too.
+            // An error means that the engine dropped the sender, which also counts as shutdown.
             while !*shutdown.borrow() && shutdown.changed().await.is_ok() {}
             while let Err(TrySendError::Full(_)) = stop.try_send(FileEvent::Stop) {
                 tokio::time::sleep(Duration::from_millis(10)).await;
@@ -67,14 +67,14 @@ impl FolderWatcher {
             notify::recommended_watcher(move |event: notify::Result<notify::Event>| {
                 let Ok(event) = event else { return };
                 if !event.kind.is_access() {
-                    // A full channel is no loss: the poll looks at everything.
+                    // Dropping an event is safe: polling covers every file.
                     let _ = tell.try_send(FileEvent::Paths(event.paths));
                 }
             })
         });
         let notify = match notify {
             Some(Err(cause)) => {
-                tracing::warn!(%cause, "the system does not tell of changes; files are looked at every second");
+                tracing::warn!(%cause, "file notifications are unavailable; polling files every second");
                 None
             }
             other => other.and_then(Result::ok),
@@ -82,17 +82,17 @@ impl FolderWatcher {
         FolderWatcher { notify, folders: HashSet::new(), events, sender }
     }
 
-    /// Whether the system tells of changes.
+    /// Whether file notifications are available.
     pub(super) fn is_told(&self) -> bool {
         self.notify.is_some()
     }
 
-    /// What wakes this watcher.
+    /// Returns a handle that wakes this watcher.
     pub(super) fn waker(&self) -> Waker {
         Waker(self.sender.clone())
     }
 
-    /// Watches the folder of a path.
+    /// Watches the parent directory of `path`.
     pub(super) fn watch(&mut self, path: &Path) {
         let Some(notify) = &mut self.notify else { return };
         let folder = match path.parent() {
@@ -103,7 +103,7 @@ impl FolderWatcher {
             return;
         }
         if let Err(cause) = notify.watch(folder, RecursiveMode::NonRecursive) {
-            tracing::warn!(path = %folder.display(), %cause, "cannot watch a folder; it is looked at every second");
+            tracing::warn!(path = %folder.display(), %cause, "cannot watch directory; polling it every second");
         }
         self.folders.insert(folder.to_owned());
     }
@@ -117,7 +117,7 @@ impl FolderWatcher {
         }
     }
 
-    /// What else has happened. A stop is seen by the shutdown itself.
+    /// Drains the queued paths. Discards stop events; the caller checks the shutdown signal itself.
     pub(super) fn more(&self) -> Vec<PathBuf> {
         let mut all = HashSet::new();
         for event in self.events.try_iter() {

@@ -1,7 +1,7 @@
-//! Which partition reads which file: a file with several names is read once.
+//! Maps files to the partitions that read them, so that a file with several names is read once.
 //!
-//! * A file belongs to the partition that has opened it first, also after that has read it to its end.
-//! * What was read of a file is not read again where it gets another name.
+//! * A file belongs to the partition that opened it first, even after it reaches EOF.
+//! * Renaming a file does not cause it to be read again.
 
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -11,28 +11,28 @@ use super::file_position::{FileId, FilePosition, PRINT};
 use super::text_file::TextFile;
 use super::unwritten_zeros;
 
-/// Texts that are remembered of files that were read to their end: compressed copies of them may appear later.
+/// Number of finished files remembered in order to recognise their compressed copies.
 const TEXTS: usize = 256;
 
-/// The files of a source, by whom they are read.
+/// The owning partition of each file of a source.
 #[derive(Default)]
 pub(super) struct FileOwners {
     files: RefCell<HashMap<FileId, FileOwner>>,
-    /// Where readers have left files, the last one behind.
+    /// Final positions of finished files, oldest first.
     left: RefCell<VecDeque<FilePosition>>,
 }
 
 struct FileOwner {
     key: String,
-    /// The file is closed, and read up to here.
+    /// The final position, once the file is closed.
     left: Option<Box<FilePosition>>,
 }
 
 /// Whether a partition may read a file.
 pub(super) enum Claim {
-    /// From where it wants to.
+    /// Yes, from any position.
     Free,
-    /// It was read up to here, under another name.
+    /// Yes, but it was already read up to this position under another name.
     Read(Box<FilePosition>),
     /// Another partition reads it.
     Taken,
@@ -44,7 +44,7 @@ impl FileOwners {
         self.files.borrow().get(&id).map(|owner| owner.key.clone())
     }
 
-    /// Whether a file belongs to another partition than this one, which may read on what a late one has left.
+    /// Whether another partition owns the file. A file closed by one of `key`'s renamed-file partitions does not count.
     pub(super) fn is_taken(&self, id: FileId, key: &str) -> bool {
         let files = self.files.borrow();
         files
@@ -52,7 +52,7 @@ impl FileOwners {
             .is_some_and(|owner| owner.key != key && !(owner.left.is_some() && is_late_of(&owner.key, key)))
     }
 
-    /// A partition is about to read a file from its start or from its own place.
+    /// Claims a file before a partition reads it from the start or from its saved position.
     pub(super) fn claim(&self, id: FileId, key: &str) -> Claim {
         let mut files = self.files.borrow_mut();
         let claim = match files.get_mut(&id) {
@@ -70,11 +70,11 @@ impl FileOwners {
         claim
     }
 
-    /// A partition has closed a file and will not open it again; `exists`: it still has a name.
+    /// Records that a partition has closed a file for good. `exists` is false if the file was unlinked.
     pub(super) fn leave(&self, id: FileId, key: &str, place: &FilePosition, exists: bool) {
         self.remember(place);
         let mut files = self.files.borrow_mut();
-        // Where the time of creation is unknown, the next file with this inode would pass for this one.
+        // Without a creation time, a new file that reuses the inode would be mistaken for this one.
         if exists && id.created > 0 {
             files.insert(id, FileOwner { key: key.to_owned(), left: Some(Box::new(place.clone())) });
         } else if files.get(&id).is_some_and(|owner| owner.key == key) {
@@ -82,7 +82,7 @@ impl FileOwners {
         }
     }
 
-    /// Remembers up to where a text was read whose file is gone: a compressed copy of it may be there.
+    /// Remembers the final position of a file, in case a compressed copy appears.
     pub(super) fn remember(&self, place: &FilePosition) {
         let mut left = self.left.borrow_mut();
         if left.len() == TEXTS {
@@ -91,7 +91,7 @@ impl FileOwners {
         left.push_back(place.clone());
     }
 
-    /// The place in a compressed file behind what was read of its text before it was compressed.
+    /// If the file is a compressed copy of a finished file, returns the position to resume from.
     pub(super) fn behind_copy(&self, body: &mut TextFile) -> io::Result<Option<FilePosition>> {
         let left = self.left.borrow();
         if left.is_empty() || !body.is_packed() {
@@ -106,12 +106,12 @@ impl FileOwners {
         Ok(None)
     }
 
-    /// Gives a file that is open to the partition that reads it from now on.
+    /// Transfers an open file to another partition.
     pub(super) fn give(&self, id: FileId, key: &str) {
         self.files.borrow_mut().insert(id, FileOwner { key: key.to_owned(), left: None });
     }
 
-    /// Takes back a file from a partition that did not open it.
+    /// Drops the claim of a partition that did not open the file.
     pub(super) fn release(&self, id: FileId, key: &str) {
         let mut files = self.files.borrow_mut();
         if files.get(&id).is_some_and(|owner| owner.key == key) {
@@ -119,18 +119,18 @@ impl FileOwners {
         }
     }
 
-    /// Forgets files that have no name any more among `there`, and that nobody reads.
+    /// Forgets closed files that are not in `existing`.
     pub(super) fn sweep(&self, there: &HashSet<FileId>) {
         self.files.borrow_mut().retain(|id, owner| owner.left.is_none() || there.contains(id));
     }
 
-    /// How many files are known.
+    /// Number of tracked files.
     pub(super) fn len(&self) -> usize {
         self.files.borrow().len()
     }
 }
 
-/// Whether a key is that of a renamed file of the partition `own`.
+/// Whether `key` names a renamed-file partition of partition `parent`.
 fn is_late_of(key: &str, own: &str) -> bool {
     super::tail::origin_of(key) == Some(own)
 }

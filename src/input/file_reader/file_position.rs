@@ -1,8 +1,9 @@
-//! Where a reader stands, and in which file: what is saved as a position.
+//! The checkpointed position of a file reader: which file, and at what offset.
 //!
-//! * A file is known by device, inode and the first bytes of its text; a copy or a compressed one by its text alone.
-//! * Zeros that no writer wrote are no text.
-//! * The seed of ids is fixed when the first line is there and never changes, wherever the file moves.
+//! * A file is identified by device, inode and a fingerprint of its first bytes; a copy or a compressed file by content
+//!   alone.
+//! * Unwritten zeros (holes, preallocation) do not count as content.
+//! * The id seed is fixed once the first line exists, and does not change when the file moves.
 
 use std::fs::Metadata;
 use std::io;
@@ -20,14 +21,13 @@ use crate::event::Nanos;
 use crate::input::DynDecoder;
 use crate::input::decode::{Framing, StreamPositions};
 
-/// Bytes of the text's start that tell files apart.
+/// Number of leading bytes in a fingerprint.
 pub(super) const PRINT: usize = 1024;
 
-/// Bytes before a place that must be the same for it to be the same place: many logs begin alike.
+/// Number of bytes before a position that must also match, because many logs start identically.
 const BEFORE: usize = 256;
 
-/// What tells a file from every other one: its device, its inode, and when it was created (0 where the file system does not
-/// tell), because inodes are used again.
+/// Identifies a file by device, inode and, because inodes are reused, creation time (0 if the file system has none).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct FileId {
     pub(super) dev: u64,
@@ -40,18 +40,18 @@ impl FileId {
         FileId { dev: there.dev(), inode: there.ino(), created: created(there).unwrap_or(0) }
     }
 
-    /// The file at a path, whatever links lead to it.
+    /// The id of the file at `path`, following symlinks.
     pub(super) fn at(path: &Path) -> Option<FileId> {
         std::fs::metadata(path).ok().map(|there| FileId::of(&there))
     }
 }
 
-/// Nanoseconds since the epoch at which a file was created, if the file system tells.
+/// Creation time in Unix nanoseconds, if the file system records it.
 fn created(there: &Metadata) -> Option<u128> {
     Some(there.created().ok()?.duration_since(UNIX_EPOCH).ok()?.as_nanos())
 }
 
-/// The first bytes of a text: how many, and their hash.
+/// Length and hash of the first bytes of a file's content.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Fingerprint {
     bytes: u16,
@@ -59,34 +59,34 @@ pub(crate) struct Fingerprint {
 }
 
 impl Fingerprint {
-    /// Of a text that starts with `head`.
+    /// Fingerprints the start of `head`.
     pub(super) fn of(head: &[u8]) -> Fingerprint {
         let head = &head[..head.len().min(PRINT)];
         Fingerprint { bytes: head.len() as u16, hash: xxh3_64(head) }
     }
 
-    /// Of a text that ends with `tail`: its last bytes.
+    /// Fingerprints the end of `tail`.
     pub(super) fn of_end(tail: &[u8]) -> Fingerprint {
         Fingerprint::of(&tail[tail.len().saturating_sub(BEFORE)..])
     }
 
-    /// How many bytes it is of.
+    /// Number of bytes covered.
     pub(super) fn len(&self) -> usize {
         usize::from(self.bytes)
     }
 
-    /// Whether a text that starts with `head` started with this. An empty text starts every other.
+    /// Whether `head` starts with the fingerprinted bytes. An empty fingerprint matches everything.
     pub(super) fn starts(&self, head: &[u8]) -> bool {
         let bytes = usize::from(self.bytes);
         bytes == 0 || (head.len() >= bytes && xxh3_64(&head[..bytes]) == self.hash)
     }
 
-    /// Whether there was no text.
+    /// Whether the content was empty.
     pub(super) fn is_empty(&self) -> bool {
         self.bytes == 0
     }
 
-    /// Whether a longer text would have another fingerprint.
+    /// Whether the fingerprint would change if the file grew.
     pub(super) fn may_grow(&self) -> bool {
         usize::from(self.bytes) < PRINT
     }
@@ -95,39 +95,40 @@ impl Fingerprint {
 /// A position in a file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct FilePosition {
-    /// The path that the text is written to; rotated files stand beside it.
+    /// Path of the active log; rotated files are its siblings.
     pub(super) path: PathBuf,
     pub(super) dev: u64,
     pub(super) inode: u64,
     pub(super) fingerprint: Fingerprint,
     /// Offset in the uncompressed text.
     pub(super) offset: u64,
-    /// The last bytes before it; nothing if they are not known.
+    /// Fingerprint of the bytes just before `offset`; empty if unknown.
     #[serde(default)]
     pub(super) before: Fingerprint,
-    /// Size of the file when it was last looked at.
+    /// File size at the last poll.
     pub(super) size: u64,
-    /// First input of the ids of its lines, as 32 hexadecimal digits.
+    /// Seed of the record ids, saved as 32 hexadecimal digits.
     #[serde(with = "hex")]
     pub(super) seed: u128,
-    /// Files of this path that had the same seed before.
+    /// Number of earlier files at this path that would have had the same seed.
     pub(super) generation: u32,
     pub(super) format: Framing,
-    /// The line at `offset` was cut; its rest is to be skipped.
+    /// The line at `offset` was truncated; skip the rest of it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) skipping: bool,
-    /// Whoever wrote it had ended, and all of it was read.
+    /// The writer had exited and the file was fully read.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) ended: bool,
-    /// Wall time when this was read.
+    /// Wall-clock time of the read.
     pub(super) at: Nanos,
-    /// For a renamed file that is read beside its successor: where its partition begins. The one of the path reads up to there.
+    /// For a renamed file read alongside its successor: the offset where its own partition starts. The parent partition
+    /// reads up to that offset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) begun: Option<u64>,
-    /// What is behind this offset belongs to the partition of the renamed file.
+    /// Data from this offset on belongs to the renamed-file partition.
     #[serde(skip)]
     pub(super) until: Option<u64>,
-    /// The last records read, for who may have to go on without the file.
+    /// The last records read, for resuming through the API if the file is unavailable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) streams: Option<StreamPositions>,
 }
@@ -138,24 +139,24 @@ impl FilePosition {
         serde_json::from_value::<FilePosition>(position.clone()).ok().map(|place| place.path)
     }
 
-    /// What decodes the text of a saved position; `None`: it is no position in a file.
+    /// The decoder for a saved position, or `None` if it is not a file position.
     pub(crate) fn decoder_of(position: &serde_json::Value, longest: usize) -> Option<Arc<dyn DynDecoder>> {
         let place = serde_json::from_value::<FilePosition>(position.clone()).ok()?;
         Some(place.format.decoder(longest))
     }
 
-    /// Bytes that stood behind a saved position when the file was last looked at.
+    /// Unread bytes after a saved position, as of the last poll.
     pub(crate) fn unread(position: &serde_json::Value) -> u64 {
         let number = |key: &str| position[key].as_u64().unwrap_or(0);
         number("size").saturating_sub(number("offset"))
     }
 
-    /// As it is saved.
+    /// Serializes the position for the checkpoint.
     pub(crate) fn to_json(&self) -> serde_json::Value {
         serde_json::to_value(self).unwrap_or_default()
     }
 
-    /// Whether the text before the offset is the one that was read. Of a packed file nobody looks.
+    /// Whether the bytes before the offset are unchanged. Not checked for encoded files.
     pub(super) fn is_behind_the_same(&self, body: &mut TextFile) -> io::Result<bool> {
         let length = self.before.len();
         if length == 0 || body.is_packed() {
@@ -166,21 +167,21 @@ impl FilePosition {
         Ok(Fingerprint::of(&text) == self.before)
     }
 
-    /// Whether another log may begin with all that was read, which begins with `head`: a banner, a line of names. Long texts
-    /// are not written twice, nor are times.
+    /// Whether the content read so far, starting with `head`, could also start another log (a banner, a header row).
+    /// Content that is long or contains a timestamp counts as unique.
     pub(super) fn is_common(&self, head: &[u8]) -> bool {
         let read = usize::try_from(self.offset).unwrap_or(usize::MAX).min(head.len());
         self.offset <= PRINT as u64 && !has_time(&head[..read])
     }
 
-    /// Whether a plain file holds the text that was read, up to the offset.
+    /// Whether a plain file contains the content read up to the offset.
     pub(super) fn is_in(&self, body: &mut TextFile) -> io::Result<bool> {
         Ok(body.metadata()?.size() >= self.offset
             && self.fingerprint.starts(&unwritten_zeros::head(body, PRINT)?)
             && self.is_behind_the_same(body)?)
     }
 
-    /// Whether a compressed file, whose text begins with `head`, holds the text that was read, up to the offset.
+    /// Whether a compressed file, whose content starts with `head`, contains the content read up to the offset.
     pub(super) fn is_in_packed(&self, head: &[u8], body: &mut TextFile) -> io::Result<bool> {
         let is_known = self.offset > 0 && !self.before.is_empty();
         if !is_known || !self.fingerprint.starts(head) || self.is_common(head) {
@@ -188,26 +189,27 @@ impl FilePosition {
         }
         let mut text = Vec::new();
         let got = body.read_at(self.offset - self.before.len() as u64, self.before.len(), &mut text);
-        // The next read begins at the start again.
+        // Rewind for the next read.
         body.head(1)?;
         Ok(got.is_ok() && Fingerprint::of(&text) == self.before)
     }
 
-    /// Whether a file is the one of this place, by device and inode. These are used again: a file that was made since is
-    /// another one, where the system tells when that was.
+    /// Whether a file has this position's device and inode. Inodes are reused, so a file known to be created after the
+    /// read does not match.
     pub(super) fn is_file(&self, there: &Metadata) -> bool {
         let is_younger = created(there).is_some_and(|made| made as i64 > self.at && self.at > 0);
         (there.dev(), there.ino()) == (self.dev, self.inode) && !is_younger
     }
 }
 
-/// Whether a text holds a time: `12:34`, or the seconds since the epoch.
+/// Whether `text` contains a timestamp: `12:34` or Unix seconds.
 pub(super) fn has_time(text: &[u8]) -> bool {
     let of_day = |part: &[u8]| part[2] == b':' && [0, 1, 3, 4].iter().all(|at| part[*at].is_ascii_digit());
     text.windows(5).any(of_day) || text.windows(10).any(|part| part.iter().all(u8::is_ascii_digit))
 }
 
-/// Adds the first line of a text to what else names it. Only whole lines are ever delivered, so it is there.
+/// Derives the id seed from a file's identity and first line. That line exists, because only complete lines are
+/// delivered.
 pub(super) fn file_seed(machine: &str, path: &Path, inode: u64, generation: u32, head: &[u8]) -> u128 {
     let head = &head[..head.len().min(PRINT)];
     let line = &head[..memchr::memchr(b'\n', head).map_or(head.len(), |at| at + 1)];
@@ -221,7 +223,7 @@ pub(super) fn file_seed(machine: &str, path: &Path, inode: u64, generation: u32,
     xxh3_128(&input)
 }
 
-/// The seed of a container's lines.
+/// The id seed for a container's records.
 pub(crate) fn container_seed(id: &str) -> u128 {
     xxh3_128(format!("container1\0{id}").as_bytes())
 }
@@ -245,7 +247,7 @@ mod tests {
     use crate::input::decode::PrefixLayout;
 
     #[test]
-    fn a_place_is_saved_and_read_back() {
+    fn position_round_trips() {
         let place = FilePosition {
             path: "/var/log/a.log".into(),
             dev: 1,
@@ -269,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_growing_text_keeps_its_fingerprint_and_seed() {
+    fn growing_file_keeps_its_fingerprint_and_seed() {
         let print = Fingerprint::of(b"one\ntw");
         assert!(print.starts(b"one\ntwo\n"));
         assert!(!print.starts(b"one\nxwo\n"));

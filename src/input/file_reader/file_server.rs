@@ -1,4 +1,4 @@
-//! All files of a source, read by one thread.
+//! Reads all files of a source on one thread.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -29,84 +29,84 @@ use discovery::Discovery;
 
 mod discovery;
 
-/// How often files are looked at without being told: not every file system tells.
+/// Polling interval; not every file system delivers notifications.
 const POLL: Duration = Duration::from_secs(1);
 
-/// How long text may gather after the first word of it: a batch costs more than a line.
+/// Delay after a notification so that writes coalesce, because each batch has a fixed cost.
 const GATHER: Duration = Duration::from_millis(8);
 
-/// How often quiet files get their turn while others keep the reader busy.
+/// How often idle files are serviced while others keep the reader busy.
 const TURN: Duration = Duration::from_millis(100);
 
-/// How long to wait for room for one partition before looking at the others again.
+/// How long to wait for one partition's buffer permit before checking the others.
 const PATIENCE: Duration = Duration::from_millis(5);
 
-/// Of so many quiet files not all are looked at each second, where the system tells of changes: each in its turn, within
-/// so many seconds.
+/// Above this number of files, and with notifications available, each idle file is polled only once in `POLL_ROUNDS`
+/// intervals.
 const MANY: usize = 64;
 const TURNS: usize = 8;
 
-/// Partitions that are read at the same time where all is read `once`: each has a file open.
+/// Number of partitions read concurrently in `once` mode. Each has an open file.
 const AT_ONCE: usize = 512;
 
-/// How long nothing can be read of those before more are begun: whoever takes the text may be waiting for another one.
+/// More partitions are started after this long without progress, because a sink may be waiting for one of them.
 const STUCK: Duration = Duration::from_secs(1);
 
-/// Renamed files that are watched while their successors are read: each is open.
+/// Maximum number of renamed files kept open alongside their successors.
 const LATE_MOST: usize = 64;
 
-/// Steps of a partition in a row where others wait for its descriptor: enough to open a file, read it and close it.
+/// Consecutive steps a partition gets when descriptors are scarce: enough to open, read and close a file.
 const STEPS: usize = 8;
 
-/// How soon to look again at a file that was renamed, or is missing.
+/// Polling interval for a renamed or missing file.
 const RESTLESS: Duration = Duration::from_millis(250);
 
-/// A text to be read: a path and what is known of it.
+/// A log to read: its path and metadata.
 #[derive(Clone, Debug)]
 pub(crate) struct FileTarget {
-    /// The path that is written to.
+    /// Path of the active log.
     pub(crate) path: PathBuf,
     /// Key of the partition, without the source's name.
     pub(crate) key: String,
-    /// Name for people.
+    /// Display name.
     pub(crate) name: String,
-    /// What is known of the container.
+    /// Container metadata.
     pub(crate) origin: Origin,
-    /// Seed of the ids, where the engine's times tell lines apart.
+    /// The id seed, if records are identified by engine time.
     pub(crate) container_seed: Option<u128>,
-    /// Rotated files to be read before; `None`: those beside the path.
+    /// Rotated files to read first; `None` means all rotated siblings of the path.
     pub(crate) backlog: Option<Vec<PathBuf>>,
-    /// When the path is gone no other text will stand there.
+    /// End the partition when the path is removed, because it will not be recreated.
     pub(crate) ends_when_gone: bool,
-    /// Positions hold the engine's own keys too.
+    /// Whether positions include the (time, ordinal) of each stream, for container logs also readable through the API.
     pub(crate) tracked: bool,
-    /// Records before this time are not wanted.
+    /// Drop records before this time.
     pub(crate) since: Option<Nanos>,
-    /// The file at the path, where it may be gone before it is opened.
+    /// An already open handle, in case the file is removed before the reader opens it.
     pub(crate) held: Option<Arc<File>>,
-    /// When whoever writes the text begins and ends, where that is told.
+    /// Starts and exits of the writer, if reported.
     pub(crate) lives: Option<Arc<RunBoundaries>>,
-    /// Size in bytes behind which a new file is begun, if known: one that was renamed is at least that long.
+    /// Rotation size in bytes, if known. A rotated file is at least this long.
     pub(crate) rotates_at: Option<u64>,
-    /// Who is told of text that was gone before it could be read.
+    /// Receives reports of data lost before it could be read.
     pub(crate) gaps: Option<UnboundedSender<MissingText>>,
 }
 
-/// Says which files there are.
+/// Supplies the paths to read.
 pub(crate) trait PathsProvider: Send {
-    /// The paths that are there now, sorted. Called every second.
+    /// The currently existing paths, sorted. Called every second.
     fn paths(&mut self) -> Vec<PathBuf>;
 
-    /// Whether a path would be among them if it were there.
+    /// Whether `path` would be listed if it existed.
     fn wants(&self, path: &std::path::Path) -> bool;
 
-    /// What is known of a path; `None`: it is not to be read. `backlog`: its rotated files among the paths.
+    /// Describes a path, or returns `None` to skip it. `backlog` holds its rotated files among the listed paths.
     fn describe(&mut self, path: &std::path::Path, backlog: Vec<PathBuf>) -> Option<FileTarget>;
 
-    /// The path of a partition, by the key of a saved position.
+    /// The path for a saved partition key and position.
     fn path_of(&self, key: &str, position: &serde_json::Value) -> Option<PathBuf>;
 
-    /// Takes what wakes the reader when there may be new paths.
+    /// Receives the handle that wakes the reader when there may be new paths.
     fn take_waker(&mut self, _waker: Waker) {}
 
     /// Whether there may be new paths since the last call.
@@ -115,7 +115,7 @@ pub(crate) trait PathsProvider: Send {
     }
 }
 
-/// What every tail needs.
+/// State shared by all tails of a source.
 pub(super) struct TailContext<'a> {
     pub(super) emit: &'a SourceSender,
     pub(super) once: bool,
@@ -127,8 +127,8 @@ pub(super) struct TailContext<'a> {
 }
 
 impl TailContext<'_> {
-    /// Whether the text of a place, whose file is gone, stands in a compressed file that the patterns find. That one is
-    /// read from there on.
+    /// Whether the patterns match a compressed copy of a removed file. If so, records the position so that the copy is
+    /// read from there.
     pub(super) fn is_packed_elsewhere(&self, place: &FilePosition) -> bool {
         let is_packed = self.names.is_packed(place);
         if is_packed {
@@ -138,7 +138,8 @@ impl TailContext<'_> {
     }
 }
 
-/// Reads until the end (`once`) or the shutdown. Blocks; `handle` waits for room. `what` is for messages.
+/// Reads until EOF (`once`) or shutdown. Blocks, using `handle` to wait for buffer permits. `description` names the
+/// files in error messages.
 pub(crate) fn run(
     finder: Box<dyn PathsProvider>,
     what: &str,
@@ -181,14 +182,14 @@ pub(crate) fn run(
             empty.extend(slot.tail.save_beginning(&cx));
         }
         slot.tail.count_backlog();
-        // The log of a container may be gone before it is opened again.
+        // Keep container logs open if possible: they may be removed before they are reopened.
         let is_many = pool.limits.is_near() && !slot.tail.found.tracked || pool.limits.is_reached();
         if cx.once && at >= AT_ONCE || is_many {
             slot.tail.park();
         }
     }
     emit.ready();
-    // By now their beginnings are saved.
+    // `ready` has saved their start positions.
     for (mut outlet, start) in empty {
         outlet.send_marker(unix_now(), start, FlushReason::Clock);
     }
@@ -206,26 +207,26 @@ pub(crate) fn run(
 struct FileServer {
     finder: Box<dyn PathsProvider>,
     tails: Vec<TailSlot>,
-    /// Tails by the path that is written to.
+    /// Tail index by active log path.
     paths: HashMap<PathBuf, usize>,
-    /// The same by what a path links to.
+    /// Tail index by symlink target.
     targets: HashMap<PathBuf, usize>,
     watcher: FolderWatcher,
-    /// Whose turn it is to be looked at.
+    /// Current round of staggered polling.
     turns: usize,
     limits: DescriptorLimits,
-    /// Whose file is closed next if another one must be opened.
+    /// Index of the next tail to park when a descriptor is needed.
     next: usize,
     discovery: Discovery,
 }
 
 struct TailSlot {
     tail: Box<Tail>,
-    /// It may have something to read.
+    /// There may be data to read.
     active: bool,
     was_read: bool,
     ended: bool,
-    /// Nothing is due until it is looked at or written to.
+    /// Nothing is due until the next poll or write.
     asleep: bool,
 }
 
@@ -280,9 +281,9 @@ impl FileServer {
                 }
                 let slot = &mut self.tails[at];
                 let mut step = slot.tail.step(cx);
-                // Something is read, or the end is reached, before another one needs its descriptor.
+                // Read some data, or reach EOF, before another partition takes the descriptor.
                 for _ in 0..if opens { STEPS } else { 0 } {
-                    // A renamed file has its partition before its successor is read.
+                    // Create the renamed file's partition before reading its successor.
                     if step != ReadStep::Progress || slot.tail.left.is_some() {
                         break;
                     }
@@ -311,7 +312,7 @@ impl FileServer {
                 turned = Instant::now();
                 self.turn(cx);
             }
-            // While a sink's queue is full, others would wait as well.
+            // A full sink queue is not a stall: further partitions would block too.
             if progress || cx.emit.is_full() {
                 stuck = None;
             } else if blocked.is_some() && stuck.get_or_insert_with(Instant::now).elapsed() >= STUCK {
@@ -337,7 +338,7 @@ impl FileServer {
         }
     }
 
-    /// Closes the file of another partition, which opens it again when it is its turn.
+    /// Closes the file of another partition, which reopens it on its next step.
     fn close_another(&mut self, but: usize) {
         let count = self.tails.len();
         let found = (0..count)
@@ -349,13 +350,13 @@ impl FileServer {
         }
     }
 
-    /// While others are read: notes what was written to, and says of the rest that time has passed.
+    /// While other files are busy, handles notifications and sends due idle markers for the idle ones.
     fn turn(&mut self, cx: &TailContext<'_>) {
         self.note_written(&self.watcher.more());
         let now = Instant::now();
         for slot in self.tails.iter_mut().filter(|slot| !slot.active && !slot.ended && !slot.asleep) {
             if slot.tail.is_due(now) {
-                // What it says must be true now: it is said behind a look that finds nothing.
+                // An idle marker is valid only right after a read that finds nothing.
                 match slot.tail.step(cx) {
                     ReadStep::Idle => drop(slot.tail.tick(cx, now)),
                     ReadStep::Ended => slot.ended = true,
@@ -374,7 +375,7 @@ impl FileServer {
         }
     }
 
-    /// Waits until a file is written to, a notice is due or it is time to look.
+    /// Waits until a file is written to, or a marker or poll is due.
     fn rest(&mut self, cx: &TailContext<'_>, looked: Instant) {
         let now = Instant::now();
         let mut until = looked + POLL;
@@ -403,7 +404,7 @@ impl FileServer {
         }
     }
 
-    /// Looks at every file, and for new ones.
+    /// Polls the known files and scans for new ones.
     fn look(&mut self, cx: &TailContext<'_>) {
         let mut ended = false;
         self.turns = (self.turns + 1) % TURNS;

@@ -1,17 +1,17 @@
-//! A JSON array of records as lines: each element becomes a line, whatever its layout was.
+//! Converts a JSON array of records to one line per element, regardless of its formatting.
 //!
-//! * Elements go out byte for byte; only line breaks between their tokens become blanks.
-//! * Nothing is built and nothing is held: nesting and quotes are followed byte by byte. An object is a line as soon as
-//!   its last bracket is there.
-//! * Text behind the array goes out as it stands.
-//! * An array may grow: a writer that puts the next element in the place of the last bracket is followed from behind the
+//! * Elements are copied verbatim, except that line breaks between tokens become spaces.
+//! * The conversion is streaming: it only tracks nesting and quotes. An object's line ends as soon as its closing
+//!   bracket is read.
+//! * Text after the array passes through unchanged.
+//! * An array may grow. If the writer overwrites the closing bracket with the next element, reading resumes after the
 //!   last element ([`ArrayReader::reopen`]).
 
 use std::io::{self, Read};
 
 use crate::input::decode::without_mark;
 
-/// Bytes that decide whether a text is an array.
+/// Maximum number of bytes to wait for when detecting an array.
 const HEAD: usize = 512;
 
 /// Turns the array that `inner` starts with into lines.
@@ -20,19 +20,19 @@ pub(crate) struct ArrayReader<R> {
     state: ArrayState,
     /// Open brackets, that of the array included.
     depth: u64,
-    /// Bytes looked at and not yet turned into lines.
+    /// Input read but not yet converted.
     ahead: Vec<u8>,
     used: usize,
-    /// Made and not yet taken.
+    /// Output not yet returned to the caller.
     out: Vec<u8>,
     taken: usize,
-    /// Bytes of `inner` behind the last element.
+    /// Bytes read from `inner` after the last element.
     behind: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ArrayState {
-    /// The first bytes are looked at.
+    /// Detecting whether the input is an array.
     Start,
     /// Between elements.
     Between,
@@ -40,32 +40,32 @@ enum ArrayState {
     Element,
     /// In a string of an element.
     String,
-    /// Behind a backslash.
+    /// After a backslash.
     Escape,
-    /// Behind the array.
+    /// After the closing bracket.
     Behind,
-    /// No array, or text behind it.
+    /// Pass-through: not an array, or text after it.
     Plain,
 }
 
-/// Whether a text starts as an array of JSON objects does. Other languages write lists in nearly the same way.
+/// Whether the input starts like an array of JSON objects. Strict, because other languages print lists similarly.
 pub(super) fn is_array(head: &[u8]) -> bool {
     matches!(signs(head), [Some(b'['), Some(b'{'), Some(b'"' | b'}')])
 }
 
-/// Whether more of a text must be seen to tell that. An empty array may be filled later.
+/// Whether more input is needed to decide. An empty array may be filled later.
 pub(super) fn may_be_array(head: &[u8]) -> bool {
     matches!(signs(head), [None, ..] | [Some(b'['), None, _] | [Some(b'['), Some(b'{' | b']'), None])
 }
 
-/// The first bytes that are no white space.
+/// The first three non-whitespace bytes.
 fn signs(head: &[u8]) -> [Option<u8>; 3] {
     let mut bytes = without_mark(head).iter().copied().filter(|b| !b.is_ascii_whitespace());
     [bytes.next(), bytes.next(), bytes.next()]
 }
 
 impl<R: Read> ArrayReader<R> {
-    /// For a text that may start with an array; any other goes through as it is.
+    /// Wraps `inner`. Input that is not an array passes through unchanged.
     pub(crate) fn if_array(inner: R) -> ArrayReader<R> {
         ArrayReader {
             inner,
@@ -79,30 +79,30 @@ impl<R: Read> ArrayReader<R> {
         }
     }
 
-    /// What it reads.
+    /// The underlying reader.
     pub(super) fn inner(&self) -> &R {
         &self.inner
     }
 
-    /// Whether the array ended, or may: the last element is whole.
+    /// Whether all input is consumed and the last element is complete.
     fn is_between(&self) -> bool {
         matches!(self.state, ArrayState::Between | ArrayState::Behind) && self.used == self.ahead.len()
     }
 
-    /// Goes back behind the last element: the array may have been continued there. `back` moves `inner` back by as many
-    /// bytes, all ASCII, and returns whether it can.
+    /// Rewinds to the end of the last element, where the writer may have continued the array. `rewind` moves `inner`
+    /// back by the given number of ASCII bytes and returns whether it succeeded.
     pub(super) fn reopen(&mut self, back: impl FnOnce(&mut R, u64) -> bool) {
         if self.is_between() && self.behind > 0 && back(&mut self.inner, self.behind) {
             (self.state, self.depth, self.behind) = (ArrayState::Between, 1, 0);
         }
     }
 
-    /// Whether the array has not ended with what was read.
+    /// Whether the closing bracket is still missing.
     pub(crate) fn is_open(&self) -> bool {
         !matches!(self.state, ArrayState::Start | ArrayState::Behind | ArrayState::Plain)
     }
 
-    /// Reads on into `ahead`; `false` at the end.
+    /// Reads more input. Returns `false` at EOF.
     fn more(&mut self) -> io::Result<bool> {
         if self.used == self.ahead.len() {
             self.ahead.clear();
@@ -126,7 +126,7 @@ impl<R: Read> ArrayReader<R> {
     }
 
     fn turn(&mut self) {
-        // Where the last element ends.
+        // End offset of the last complete element.
         let mut end = None;
         for at in self.used..self.ahead.len() {
             let byte = self.ahead[at];
@@ -170,7 +170,7 @@ impl<R: Read> ArrayReader<R> {
         self.used = self.ahead.len();
     }
 
-    /// One byte of an element, outside of strings, that stands at `at`. Returns where the element ends, if it does here.
+    /// Handles the element byte at offset `at`, outside strings. Returns the element's end offset if it ends here.
     fn element(&mut self, byte: u8, at: usize) -> Option<usize> {
         match byte {
             b',' | b']' if self.depth == 1 => {
@@ -207,7 +207,7 @@ impl<R: Read> Read for ArrayReader<R> {
                 self.start()?;
             } else if self.used == self.ahead.len() {
                 if self.state == ArrayState::Plain {
-                    // It needs neither buffer any more.
+                    // Pass-through needs neither buffer.
                     (self.ahead, self.out, self.used, self.taken) = (Vec::new(), Vec::new(), 0, 0);
                     return self.inner.read(buf);
                 }
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn an_array_without_its_end_is_open() {
+    fn unterminated_array_is_open() {
         for (text, open) in [
             (r#"[{"a":1},{"b""#, true),
             (r#"[{"a":1},"#, true),

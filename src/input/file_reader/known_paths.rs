@@ -1,4 +1,5 @@
-//! Where the source's patterns find files: a log may be moved to another folder, and compressed there.
+//! Index of the files that a source's patterns match, for finding a log that was moved to another directory or
+//! compressed there.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -9,16 +10,16 @@ use super::rotated_files;
 use super::text_file::TextFile;
 use super::unwritten_zeros;
 
-/// The paths of a source by device and inode, as they were when they were last listed.
+/// A source's paths by device and inode, as of the last refresh.
 #[derive(Default)]
 pub(super) struct KnownPaths {
     paths: RefCell<HashMap<(u64, u64), PathBuf>>,
-    /// Those of them that are compressed.
+    /// The paths of compressed files.
     packed: RefCell<Vec<PathBuf>>,
 }
 
 impl KnownPaths {
-    /// Lists these paths in place of those before.
+    /// Replaces the index with `paths`.
     pub(super) fn list(&self, paths: &[PathBuf]) {
         let listed = paths.iter().filter_map(|path| {
             let id = FileId::at(path)?;
@@ -29,7 +30,7 @@ impl KnownPaths {
         *self.packed.borrow_mut() = packed.cloned().collect();
     }
 
-    /// Whether a compressed file holds the text that was read up to this position.
+    /// Whether any compressed file contains the content read up to this position.
     pub(super) fn is_packed(&self, place: &FilePosition) -> bool {
         let holds = |path: &PathBuf| {
             let mut body = TextFile::open(path)?;
@@ -39,13 +40,13 @@ impl KnownPaths {
         self.packed.borrow().iter().any(|path| holds(path).unwrap_or(false))
     }
 
-    /// The path of a file, if it still has that.
+    /// The indexed path of a file, if it is still valid.
     pub(super) fn path_of(&self, id: FileId) -> Option<PathBuf> {
         let path = self.paths.borrow().get(&(id.dev, id.inode)).cloned();
         path.filter(|path| FileId::at(path) == Some(id))
     }
 
-    /// The path at which the file of a position is now. Device, inode and time of creation decide.
+    /// The current path of a position's file, matched by device, inode and creation time.
     pub(super) fn path_of_place(&self, place: &FilePosition) -> Option<PathBuf> {
         let path = self.paths.borrow().get(&(place.dev, place.inode)).cloned();
         path.filter(|path| std::fs::metadata(path).is_ok_and(|there| place.is_file(&there)))

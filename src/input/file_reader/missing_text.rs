@@ -1,4 +1,4 @@
-//! Text that was gone before it could be read: what is known of it, and who is told.
+//! Gap reporting for log data that was removed before it could be read.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -13,49 +13,49 @@ use crate::event::{NO_TIME, Nanos, Origin};
 use crate::input::decode::{StreamPositions, read_line, sniff};
 use crate::telemetry::read_counters::READ;
 
-/// Text that was gone before it could be read.
+/// A report of log data that was removed before it could be read.
 #[derive(Clone, Debug)]
 pub(crate) struct MissingText {
     /// Key of the partition, without the source's name.
     pub(crate) key: String,
-    /// Name for people.
+    /// Display name.
     pub(crate) name: String,
-    /// What is known of the container.
+    /// Container metadata.
     pub(crate) origin: Origin,
-    /// What is known of the text.
+    /// Extent of the loss.
     pub(crate) gap: Gap,
 }
 
-/// Where text is missing.
+/// Size and time range of missing data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Gap {
-    /// Bytes that are known to be lost; there may have been more.
+    /// Lower bound on the bytes lost.
     at_least: u64,
-    /// The engine's time of the last record before it, if known.
+    /// Engine time of the last record before the gap, if known.
     after: Nanos,
-    /// The engine's time of the first record behind it, if known.
+    /// Engine time of the first record after the gap, if known.
     before: Nanos,
 }
 
 impl Gap {
-    /// A gap behind what was read last and before the first of the files that are there.
+    /// The gap between the last record read and the first of `files`.
     pub(super) fn new(at_least: u64, read: Option<&StreamPositions>, files: &VecDeque<PendingFile>) -> Gap {
         let before = files.front().map_or(NO_TIME, |next| first_time(&next.path));
         Gap { at_least, after: read.map_or(NO_TIME, |streams| streams.latest), before }
     }
 
-    /// Whether what is there begins before the end of what was read: nothing is missing.
+    /// Whether the available data overlaps the data already read, so that nothing is missing.
     pub(super) fn is_none(self) -> bool {
         self.before != NO_TIME && self.before <= self.after
     }
 
-    /// Counts it and tells whoever wants to know.
+    /// Counts and logs the gap, and sends it to the target's gap channel.
     pub(super) fn report(self, found: &FileTarget, position: u64) {
         READ.gaps.add(1);
         READ.gap_bytes.add(self.at_least);
         if let Some(gaps) = &found.gaps {
             let (key, name, origin) = (found.key.clone(), found.name.clone(), found.origin.clone());
-            // Whoever is told ends with the source.
+            // The receiver closes only when the source stops.
             drop(gaps.send(MissingText { key, name, origin, gap: self }));
         }
         let time = |time: Nanos| (time != NO_TIME).then(|| to_rfc3339(time));
@@ -70,7 +70,7 @@ impl Gap {
         );
     }
 
-    /// What is known of its size and place, as the end of a sentence.
+    /// Formats the size and time range as a message suffix.
     pub(crate) fn to_words(self) -> String {
         let size = (self.at_least > 0).then(|| format!("{} bytes at least", self.at_least));
         let place = match (self.after, self.before) {
@@ -84,7 +84,7 @@ impl Gap {
     }
 }
 
-/// The engine's time of the first record in a file; [`NO_TIME`] where it has none.
+/// Engine time of the first record in a file, or [`NO_TIME`].
 pub(super) fn first_time(path: &Path) -> Nanos {
     let Ok(mut body) = TextFile::open(path) else { return NO_TIME };
     let head = body.head(64 * 1024).unwrap_or_default();

@@ -1,14 +1,15 @@
-//! Reading files that programs and engines write: what `file` and `container_files` share.
+//! The log file reader shared by the `file` and `container_files` sources.
 //!
-//! * The first byte delivered after a restart is the one behind the saved position, in whatever file it stands now.
-//! * A half line at the end of a file that may grow is not delivered; it is read again.
-//! * A renamed file is drained before its successor is opened; what can no longer be read is a gap: a warning.
-//! * One thread reads all files of a source, a batch of each in turn.
-//! * A file is read once, whatever names it has or gets; files that are quiet are closed where many are open.
+//! * After a restart, reading resumes exactly at the saved position, even if the file was rotated.
+//! * An incomplete line at the end of a growing file is not delivered; it is read again later.
+//! * A renamed file is drained before its successor is opened. Lost data is logged as a gap.
+//! * One thread reads all files of a source round-robin, one batch at a time.
+//! * A file is read once, regardless of links and renames. Idle files are closed if many are open.
 //!
-//! [`text_file`] reads text (compressed or not), [`file_position`] says where a reader stands and which file it was, [`rotated_files`]
-//! finds rotated files, [`known_paths`] those in other folders, [`resume`] what comes after a position, [`file_owners`] knows which partition reads a file, [`unwritten_zeros`]
-//! finds the text in files with holes, [`missing_text`] tells what is lost, [`tail`] reads one partition, [`file_server`] all of them.
+//! [`file_server`] drives all partitions and [`tail`] reads one. [`text_file`] reads plain or compressed content,
+//! [`unwritten_zeros`] skips holes, and [`file_position`] defines positions. [`resume`] finds the files that follow a
+//! position, using [`rotated_files`] and, for other directories, [`known_paths`]. [`file_owners`] maps files to
+//! partitions, and [`missing_text`] reports gaps.
 
 mod descriptors;
 mod file_events;

@@ -1,4 +1,4 @@
-//! Where reading goes on when the file that was read is done or was rotated.
+//! Finds the file to continue with after the current one is finished or rotated.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -8,16 +8,16 @@ use super::known_paths::KnownPaths;
 use super::resume::{self, PendingFile};
 use crate::event::Nanos;
 
-/// What the next file is found by.
+/// Reference point for finding the next file.
 pub(super) enum Predecessor {
-    /// It comes behind this one, which was last written to then.
+    /// Continue after the file with this position and modification time.
     After(FilePosition, Nanos),
-    /// It holds this place.
+    /// Continue in the file that contains this position.
     At(FilePosition),
 }
 
 impl Predecessor {
-    /// The files to read from there on, in their order; `false`: what came first may be gone.
+    /// The files to read next, in order. The flag is `false` if an earlier one may have been removed.
     pub(super) fn files(&self, path: &Path, names: &KnownPaths) -> (VecDeque<PendingFile>, bool) {
         match self {
             Predecessor::After(place, last) => resume::after(place, *last, path, names),
@@ -25,7 +25,7 @@ impl Predecessor {
         }
     }
 
-    /// Whether the file that was opened at `wanted` is the one looked for. That of a place is known by its inode.
+    /// Whether the file opened at `wanted` is still the next one. Always true for `At`, which matches by inode.
     pub(super) fn is_still(&self, wanted: Option<&Path>, path: &Path, names: &KnownPaths) -> bool {
         match self {
             Predecessor::After(..) => {

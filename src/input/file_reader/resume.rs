@@ -1,4 +1,4 @@
-//! Where a saved position stands now, and which files come after it.
+//! Locates the file that contains a saved position, and the files that follow it.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -20,46 +20,46 @@ use crate::event::{Nanos, SECOND};
 pub(super) struct PendingFile {
     pub(super) path: PathBuf,
     pub(super) start: StartAt,
-    /// Which file stood there when it was found; rotations move it on.
+    /// The file found at `path`; a rotation may have moved it since.
     pub(super) id: Option<FileId>,
 }
 
 impl PendingFile {
-    /// Whatever file stands at a path when it is opened.
+    /// Refers to whichever file is at `path` when it is opened.
     pub(super) fn new(path: &Path, start: StartAt) -> PendingFile {
         PendingFile { path: path.to_owned(), start, id: None }
     }
 }
 
-/// A path and the file that stood there.
+/// A path and the file found there.
 type FoundFile = (PathBuf, FileId);
 
-/// How often files are looked at again that a rotation is moving.
+/// Maximum number of rescans while a rotation is moving files.
 const LOOKS: usize = 20;
 
-/// By how much the time of a file may be behind.
+/// How far a modification time may lag behind the clock.
 const TICK: Nanos = SECOND / 100;
 
-/// Where to begin in a file.
+/// Start offset in a file.
 #[derive(Debug)]
 pub(super) enum StartAt {
     Zero,
-    /// Behind the last whole line.
+    /// After the last complete line.
     End,
     Place(Box<FilePosition>),
 }
 
-/// What a saved position leads to.
+/// Result of locating a saved position.
 pub(super) struct ResumedFiles {
     pub(super) files: VecDeque<PendingFile>,
-    /// The first byte read is the one behind the position.
+    /// Reading resumes exactly at the position.
     pub(super) exact: bool,
-    /// Text that can no longer be read: how many bytes of it are known; there may have been more.
+    /// If the file was not found: a lower bound on the bytes lost.
     pub(super) gone: Option<u64>,
 }
 
-/// The files beside a path, oldest first, and at the path, as they stand at one moment: a rotation that renames them
-/// one by one would else give one twice and another not at all.
+/// Lists the rotated files of a path, oldest first, then the path itself. Rescans until the list is stable, because a
+/// rotation in progress could duplicate or hide a file.
 pub(super) fn standing(path: &Path) -> Vec<FoundFile> {
     let look = || -> Vec<FoundFile> {
         let mut paths = rotated_files::beside(path);
@@ -69,7 +69,7 @@ pub(super) fn standing(path: &Path) -> Vec<FoundFile> {
     let mut last = look();
     for _ in 0..LOOKS {
         let again = look();
-        // Where nothing is left, no rotation is under way.
+        // An empty list also means that no rotation is in progress.
         if again == last && again.last().is_none_or(|(last, _)| last == path) {
             break;
         }
@@ -86,7 +86,7 @@ fn from_zero(files: &[FoundFile]) -> VecDeque<PendingFile> {
         .collect()
 }
 
-/// Opens a file to be read, wherever beside `path` or among `names` it is by now.
+/// Opens a pending file, even if it has since moved within the directory of `path` or to another known path.
 pub(super) fn open(pending: &PendingFile, path: &Path, names: &KnownPaths) -> io::Result<TextFile> {
     let Some(id) = pending.id else { return TextFile::open(&pending.path) };
     let is_it = |body: &TextFile| body.metadata().is_ok_and(|there| FileId::of(&there) == id);
@@ -104,13 +104,13 @@ pub(super) fn open(pending: &PendingFile, path: &Path, names: &KnownPaths) -> io
     Err(io::ErrorKind::NotFound.into())
 }
 
-/// Where a file is now that was at `path` or beside it, whatever it is called. Among `names` it may be in any folder.
+/// The current path of a file, under any name in the directory of `path` or among `known_paths`.
 pub(super) fn path_of(id: FileId, path: &Path, names: &KnownPaths) -> Option<PathBuf> {
     let mut found = entries(path).filter(|entry| entry.ino() == id.inode).map(|entry| entry.path());
     found.find(|path| FileId::at(path) == Some(id)).or_else(|| names.path_of(id))
 }
 
-/// What is in the folder of a path, and in that of the file that it links to.
+/// The entries of the directories of `path` and of its symlink targets.
 fn entries(path: &Path) -> impl Iterator<Item = fs::DirEntry> {
     let mut folders: Vec<_> =
         rotated_files::names_of(path).iter().map(|name| rotated_files::folder_of(name).to_owned()).collect();
@@ -120,7 +120,7 @@ fn entries(path: &Path) -> impl Iterator<Item = fs::DirEntry> {
 
 /// The files of a partition that was never read.
 pub(super) fn afresh(found: &FileTarget, from_now: bool) -> VecDeque<PendingFile> {
-    // Folders of many files are not listed for each of them.
+    // Avoid listing a large directory once per file.
     let is_alone = from_now || found.backlog.as_ref().is_some_and(Vec::is_empty);
     let (mut files, at_path) = if is_alone {
         (Vec::new(), FileId::at(&found.path).map(|id| (found.path.clone(), id)))
@@ -135,17 +135,17 @@ pub(super) fn afresh(found: &FileTarget, from_now: bool) -> VecDeque<PendingFile
     files.retain(|(file, _)| !is_packed_copy(file, &found.path));
     let mut pending = from_zero(&files);
     let start = if from_now { StartAt::End } else { StartAt::Zero };
-    // Only rotated files may be left of it.
+    // The active file may be missing, leaving only rotated ones.
     if pending.is_empty() || at_path.is_some() {
         pending.push_back(PendingFile { path: found.path.clone(), start, id: at_path.map(|(_, id)| id) });
     }
     pending
 }
 
-/// Bytes that are compared of a compressed file and the one that it may have been made of.
+/// Maximum number of bytes compared between a compressed file and its presumed original.
 const COMPARED: u64 = 16 << 20;
 
-/// Whether a file is `path` compressed, and that is still there.
+/// Whether a file is a compressed copy of the still existing `path`.
 fn is_packed_copy(packed: &Path, path: &Path) -> bool {
     if rotated_files::unpacked(packed).as_deref() != Some(path) {
         return false;
@@ -164,18 +164,18 @@ fn is_packed_copy(packed: &Path, path: &Path) -> bool {
     true
 }
 
-/// How a file answers to a saved position.
+/// How well a file matches a saved position.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Likeness {
-    /// Its text starts as that one did.
+    /// A different file with the same content.
     Text,
-    /// It is that very file.
+    /// The same file.
     Same,
 }
 
-/// Finds the file of a position: the one at the path, a renamed, moved or copied one.
+/// Finds the file of a position, at `path` or after a rename, move or copy.
 pub(super) fn locate(place: &FilePosition, path: &Path, names: &KnownPaths) -> ResumedFiles {
-    // Mostly it is where it was, and the folder need not be listed.
+    // Fast path: the file has not moved, so skip the directory listing.
     if let Some(id) = FileId::at(path)
         && matches!(likeness(place, &(path.to_owned(), id)), Ok(Some(Likeness::Same)))
     {
@@ -196,12 +196,12 @@ pub(super) fn locate(place: &FilePosition, path: &Path, names: &KnownPaths) -> R
     }
     let empty = place.fingerprint.is_empty() && place.offset == 0;
     let at_least = place.size.saturating_sub(place.offset);
-    // Files written to since then hold what came after; older ones were read.
+    // Files modified since the read hold newer data; older files were already read.
     files.retain(|(candidate, _)| candidate == path || is_written_after(place, candidate));
     ResumedFiles { files: from_zero(&files), exact: false, gone: (!empty).then_some(at_least) }
 }
 
-/// The files of a path, oldest first, and which of them is that of a place.
+/// Returns the files of a path, oldest first, and the index of the one that matches the position.
 fn find(
     place: &FilePosition,
     path: &Path,
@@ -217,7 +217,7 @@ fn find(
         best = best_of(place, &files);
     }
     let mut best = best.unwrap_or(None);
-    // A name that does not say what it was belongs to no rotated file, unless it is that file.
+    // A file without a recognised rotation suffix is included only if it is the best match.
     if best.is_none_or(|(likeness, _)| likeness == Likeness::Text)
         && let Some((likeness, file)) =
             renamed(place, path).into_iter().chain(moved(place, names)).max_by_key(|(likeness, _)| *likeness)
@@ -232,7 +232,8 @@ fn find(
     (files, best)
 }
 
-/// The file of a place under any other name in its folder: the same file, or a copy whose name may be made of the path's.
+/// Finds a position's file under another name in its directory: the same file, or a copy whose name derives from
+/// `path`.
 fn renamed(place: &FilePosition, path: &Path) -> Option<(Likeness, FoundFile)> {
     let names: Vec<_> = rotated_files::names_of(path)
         .iter()
@@ -261,7 +262,7 @@ fn renamed(place: &FilePosition, path: &Path) -> Option<(Likeness, FoundFile)> {
     copy
 }
 
-/// The file of a place in any folder of the source, if it still holds the text that was read.
+/// Finds a position's file in any directory of the source, if its content still matches.
 fn moved(place: &FilePosition, names: &KnownPaths) -> Option<(Likeness, FoundFile)> {
     let path = names.path_of_place(place)?;
     let file = (path.clone(), FileId::at(&path)?);
@@ -269,23 +270,23 @@ fn moved(place: &FilePosition, names: &KnownPaths) -> Option<(Likeness, FoundFil
     likeness.filter(|likeness| *likeness == Likeness::Same).map(|likeness| (likeness, file))
 }
 
-/// The file that a saved position belongs to, if it is no longer at its path.
+/// The file of a saved position, if it was moved from its path.
 pub(super) fn moved_file(place: &FilePosition, names: &KnownPaths) -> Option<FileId> {
     let (_, (_, id)) = moved(place, names)?;
     (FileId::at(&place.path) != Some(id)).then_some(id)
 }
 
-/// Whether the text of a place, which a file begins with, may be that of any log.
+/// Whether the file's content up to the position could be the start of any log.
 pub(super) fn is_common(place: &FilePosition, path: &Path) -> bool {
     let head = TextFile::open(path).and_then(|mut body| unwritten_zeros::head(&mut body, PRINT));
     head.map_or(true, |head| place.is_common(&head))
 }
 
-/// A file was moved while it was looked at.
+/// A file was moved during the scan.
 struct FileMoved;
 
-/// The file that is most like that of a place. Of those that are equally like it the first that was written to when the
-/// place was read, or since: files before it were read, and those behind it may only begin alike. Else the youngest.
+/// Picks the best match for a position. Ties go to the first file modified at or after the read, because earlier files
+/// were already read and later ones may merely start the same. Failing that, the newest file wins.
 fn best_of(place: &FilePosition, files: &[FoundFile]) -> Result<Option<(Likeness, usize)>, FileMoved> {
     let mut best: Option<(Likeness, usize)> = None;
     for (at, file) in files.iter().enumerate() {
@@ -300,13 +301,13 @@ fn best_of(place: &FilePosition, files: &[FoundFile]) -> Result<Option<(Likeness
     Ok(best)
 }
 
-/// Whether a file was written to when a place was read, or since.
+/// Whether a file was modified around or after the time the position was read.
 fn is_written_since(place: &FilePosition, path: &Path) -> bool {
     modified(path) >= place.at.saturating_sub(2 * SECOND)
 }
 
-/// Whether a file was written to after a place was read: its time may be behind by a tick of the clock, or by the fraction
-/// of a second that some file systems leave out.
+/// Whether a file was modified after the position was read. Allows for a clock tick, and for file systems that store
+/// whole seconds.
 fn is_written_after(place: &FilePosition, path: &Path) -> bool {
     let written = modified(path);
     let slack = if written % SECOND == 0 { 2 * SECOND } else { TICK };
@@ -337,8 +338,8 @@ fn likeness(place: &FilePosition, (path, id): &FoundFile) -> Result<Option<Liken
     Ok(Some(if same { Likeness::Same } else { Likeness::Text }))
 }
 
-/// The files written after one that has lost its path and was last written to at `last`, and whether it still stands
-/// right before them.
+/// Returns the files written after a rotated file that was modified at `last_modified`, and whether that file still
+/// exists directly before them.
 pub(super) fn after(
     place: &FilePosition,
     last: Nanos,
@@ -347,7 +348,7 @@ pub(super) fn after(
 ) -> (VecDeque<PendingFile>, bool) {
     let (mut files, own) = find(place, path, names);
     if let Some((likeness, at)) = own {
-        // Another file has taken its path, and begins as it did.
+        // Another file with the same initial content has replaced it.
         let taken = likeness == Likeness::Text && files[at].0 == path;
         files.drain(..at + usize::from(!taken));
         let mut pending = from_zero(&files);

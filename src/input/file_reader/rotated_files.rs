@@ -1,19 +1,19 @@
-//! Rotated files: which belong to a path, and in which order they were written.
+//! Finds the rotated files of a path and sorts them in write order.
 //!
-//! * Known are a number (`a.log.1`) and a date or time (`a.log-20250127`, `0.log.20250127-164730`), with or without
-//!   `.gz` or `.zst` behind, and the compressed file alone (`a.log.gz`).
-//! * Files with a date come first, by date; then numbers; then the compressed one; last the path itself.
-//! * Of a link also the files beside its target count: whoever rotates the log renames that.
-//! * Mostly the highest number is the oldest file. Some writers count upwards: then that one was written to last, unless it is
-//!   packed and the lowest is not: who packs a file may give it a new time.
-//! * Of a file and its compressed copy only the file counts.
-//! * `gzip -k` keeps the time of the text: numbered files that were written later come after the compressed one.
+//! * Recognised suffixes are a number (`a.log.1`) or a date or time (`a.log-20250127`, `0.log.20250127-164730`),
+//!   optionally followed by `.gz` or `.zst`, and a bare compression suffix (`a.log.gz`).
+//! * The order is: dated files by date, numbered files, the bare compressed file, the path itself.
+//! * For a symlink, the siblings of its target count too, because rotation renames the target.
+//! * The highest number is usually the oldest. If it was modified last, the writer is assumed to count upwards, unless
+//!   that file is compressed and the lowest is not: compression may update the modification time.
+//! * If a file and its compressed copy both exist, only the plain file counts.
+//! * `gzip -k` preserves the modification time, so numbered files modified later sort after the bare compressed file.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-/// How old a rotated file is: less is older.
+/// Sort key of a rotated file; smaller is older.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum RotationAge {
     Dated(String),
@@ -21,18 +21,17 @@ enum RotationAge {
     Packed,
 }
 
-/// Endings of files that were put aside.
+/// Suffixes of backup files.
 const WORDS: &[&str] = &[".old", ".bak", ".prev", ".last", ".orig", "~"];
 
-/// Links that are followed from one path, one behind the other.
+/// Maximum length of a symlink chain to follow.
 const LINKS: usize = 8;
 
-/// A name without the ending of a compressed file.
 fn without_packing(name: &str) -> &str {
     name.strip_suffix(".gz").or_else(|| name.strip_suffix(".zst")).unwrap_or(name)
 }
 
-/// The age that the end of a name tells (`.1`, `-20250127.gz`), if it is that of a rotated file.
+/// Parses a rotation suffix (`.1`, `-20250127.gz`).
 fn age(suffix: &str) -> Option<RotationAge> {
     let packed = suffix;
     let suffix = without_packing(suffix);
@@ -51,7 +50,7 @@ fn age(suffix: &str) -> Option<RotationAge> {
     dated.then(|| RotationAge::Dated(inside.to_owned()))
 }
 
-/// The path that a rotated file was, if its name tells.
+/// The original path of a file with a rotation suffix.
 pub(super) fn origin_of(path: &Path) -> Option<PathBuf> {
     let name = path.file_name()?.to_str()?;
     name.char_indices().skip(1).find_map(|(at, c)| {
@@ -60,14 +59,15 @@ pub(super) fn origin_of(path: &Path) -> Option<PathBuf> {
     })
 }
 
-/// The path of a compressed file without the ending that says so.
+/// The path without its compression suffix, or `None` if it has none.
 pub(super) fn unpacked(path: &Path) -> Option<PathBuf> {
     let name = path.file_name()?.to_str()?;
     let plain = without_packing(name);
     (plain != name && !plain.is_empty()).then(|| path.with_file_name(plain))
 }
 
-/// The rotated files of `path` among `others`: those with a date, oldest first, then those with a number, the highest first.
+/// Selects the rotated files of `path` from `others`. Returns the dated ones, oldest first, and the numbered ones,
+/// highest first.
 pub(super) fn of(path: &Path, others: impl IntoIterator<Item = PathBuf>) -> (Vec<PathBuf>, Vec<PathBuf>) {
     let Some(base) = path.file_name().and_then(|n| n.to_str()) else { return Default::default() };
     let mut found: Vec<(RotationAge, bool, PathBuf)> = others
@@ -86,7 +86,6 @@ pub(super) fn of(path: &Path, others: impl IntoIterator<Item = PathBuf>) -> (Vec
     (paths(found), paths(numbered))
 }
 
-/// When a file was last written to.
 fn modified(path: &Path) -> Option<SystemTime> {
     fs::metadata(path).and_then(|there| there.modified()).ok()
 }
@@ -107,7 +106,7 @@ fn counts_up(numbered: &[PathBuf]) -> bool {
     }
 }
 
-/// A path and, if it is a link, where that leads: the names from which those of rotated files are made.
+/// A path and its chain of symlink targets: the base names of its rotated files.
 pub(super) fn names_of(path: &Path) -> Vec<PathBuf> {
     let mut names = vec![path.to_owned()];
     while names.len() <= LINKS
@@ -119,12 +118,12 @@ pub(super) fn names_of(path: &Path) -> Vec<PathBuf> {
     names
 }
 
-/// The folder that a path is in.
+/// The parent directory, or `.` for a bare file name.
 pub(super) fn folder_of(path: &Path) -> &Path {
     path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// The rotated files beside `path` and beside what it links to, oldest first. A folder that cannot be read has none.
+/// Lists the rotated files of `path` and of its symlink targets, oldest first. Skips unreadable directories.
 pub(super) fn beside(path: &Path) -> Vec<PathBuf> {
     let mut all = Vec::new();
     for name in names_of(path) {
@@ -147,9 +146,8 @@ pub(super) fn beside(path: &Path) -> Vec<PathBuf> {
     all
 }
 
-/// What a file may have been called before it was renamed, where a number, a date or a word such as `old` was added before
-/// or behind the ending: `app.1.log`, `app-20260105.log.gz`, `app.log.old`. Logs of their own have such names too, so the text
-/// decides.
+/// Guesses a file's name before rotation by removing a number, date or backup suffix around the extension: `app.1.log`,
+/// `app-20260105.log.gz`, `app.log.old`. Independent logs have such names too, so callers must compare content.
 pub(super) fn name_before(name: &str) -> Option<String> {
     let plain = without_packing(name);
     if let Some(base) = WORDS.iter().find_map(|word| plain.strip_suffix(word)).filter(|base| !base.is_empty())
@@ -170,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rotated_files_stand_in_the_order_of_writing() {
+    fn rotated_files_are_sorted_in_write_order() {
         let names = [
             "a.log",
             "a.log.1",
@@ -219,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_was_packed_just_now_is_no_younger_for_that() {
+    fn recent_compression_does_not_change_the_order() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("a.log");
         let make = |name: &str| {
@@ -234,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rotated_file_names_its_origin() {
+    fn original_path_is_derived_from_a_rotated_name() {
         for (name, origin) in [
             ("a.log.1", Some("a.log")),
             ("a.log.2.gz", Some("a.log")),
@@ -248,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_renamed_file_tells_what_it_was_called() {
+    fn original_name_is_guessed_from_a_renamed_file() {
         for (name, before) in [
             ("app.1.log", Some("app.log")),
             ("json_conn.12.log", Some("json_conn.log")),
@@ -268,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn rotated_files_stand_beside_the_target_of_a_link() {
+    fn rotated_files_are_found_next_to_a_symlink_target() {
         let folder = tempfile::tempdir().unwrap();
         let (links, pod) = (folder.path().join("containers"), folder.path().join("pods"));
         fs::create_dir(&links).unwrap();

@@ -1,4 +1,4 @@
-//! When whoever writes a text began and ended: told by one who knows to the one who reads.
+//! A queue that passes container starts and exits from the source to the file reader.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,19 +6,19 @@ use std::sync::{Mutex, MutexGuard};
 
 use crate::event::Nanos;
 
-/// Turns that may wait; of more the oldest go.
+/// Queue capacity; the oldest entries are dropped on overflow.
 const MOST: usize = 256;
 
-/// A turn in such a life.
+/// The start or end of a container run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RunBoundary {
-    /// It began.
+    /// The run started.
     Start,
-    /// It ended at this time; everything that it wrote is there, with times up to this one.
+    /// The run ended at this time. All its output is in the log, with timestamps up to this one.
     End(Nanos),
 }
 
-/// The turns that the reader does not know yet.
+/// Boundaries that the reader has not processed yet.
 #[derive(Debug, Default)]
 pub(crate) struct RunBoundaries {
     waiting: AtomicBool,
@@ -30,7 +30,7 @@ impl RunBoundaries {
         self.turns.lock().unwrap_or_else(|e| e.into_inner())
     }
 
-    /// Tells a turn.
+    /// Queues a boundary.
     pub(crate) fn tell(&self, turn: RunBoundary) {
         let mut turns = self.lock();
         if turns.len() == MOST {
@@ -40,22 +40,22 @@ impl RunBoundaries {
         self.waiting.store(true, Ordering::Release);
     }
 
-    /// Whether there is a turn that is not known.
+    /// Whether any boundary is queued.
     pub(super) fn is_waiting(&self) -> bool {
         self.waiting.load(Ordering::Acquire)
     }
 
-    /// How many there are.
+    /// Number of queued boundaries.
     pub(super) fn count(&self) -> usize {
         if self.is_waiting() { self.lock().len() } else { 0 }
     }
 
-    /// The first one.
+    /// Peeks at the oldest boundary.
     pub(super) fn first(&self) -> Option<RunBoundary> {
         if self.is_waiting() { self.lock().front().copied() } else { None }
     }
 
-    /// Takes the first one.
+    /// Removes the oldest boundary.
     pub(super) fn take(&self) -> Option<RunBoundary> {
         let mut turns = self.lock();
         let first = turns.pop_front();

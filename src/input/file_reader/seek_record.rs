@@ -1,8 +1,8 @@
-//! Where in the files of a container reading goes on that went on without them: behind the last record that the engine
-//! gave out.
+//! Converts an API position to a file position: finds the last record that the API returned in the container's log
+//! files.
 //!
-//! * The engine gives records out in the order of its files, so everything up to that record was read, and nothing else.
-//! * Files are not read from their start: records stand in the order of their times, but for seconds.
+//! * The API returns records in file order, so exactly the records up to that one were read.
+//! * Uses binary search: records are sorted by time to within a few seconds.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -17,13 +17,13 @@ use crate::event::time::TimeReader;
 use crate::event::{NO_TIME, Nanos, SECOND};
 use crate::input::decode::{Framing, StreamPositions, read_line, sniff};
 
-/// How far records may stand from where their time belongs.
+/// How far records may be out of time order.
 const DISORDER: Nanos = 2 * SECOND;
 
 /// Bytes read at a time.
 const PIECE: usize = 256 * 1024;
 
-/// The place behind the last one of these records. `None`: it stands in no file that is there, or in a compressed one.
+/// The file position after the last record in `streams`. `None` if no existing uncompressed file contains it.
 pub(super) fn behind(streams: &StreamPositions, found: &FileTarget) -> Option<FilePosition> {
     let seed = found.container_seed?;
     if streams.latest == NO_TIME {
@@ -60,9 +60,9 @@ pub(super) fn behind(streams: &StreamPositions, found: &FileTarget) -> Option<Fi
     None
 }
 
-/// Where the record behind the last one begins, if that is in this file.
+/// The offset after the last record in `streams`, if this file contains it.
 fn offset_behind(body: &mut TextFile, format: Framing, streams: &StreamPositions) -> io::Result<Option<u64>> {
-    // Where the engine tells whole seconds, a second may come again rather than be missed.
+    // If the API reports whole seconds, re-read the last second rather than risk missing records.
     let whole = streams.latest % SECOND == 0;
     let mut seen = StreamPositions::default();
     let mut last = None;
@@ -94,7 +94,7 @@ fn offset_behind(body: &mut TextFile, format: Framing, streams: &StreamPositions
     }
 }
 
-/// Reads a piece of whole lines; returns their length. Of a line that is longer than a piece the start is one.
+/// Reads a block and returns the length of its complete lines. A full block without a newline counts as one line.
 fn lines_at(body: &mut TextFile, at: u64, bytes: &mut Vec<u8>) -> io::Result<usize> {
     let got = body.read_at(at, PIECE, bytes)?;
     match memchr::memrchr(b'\n', bytes) {
@@ -104,7 +104,7 @@ fn lines_at(body: &mut TextFile, at: u64, bytes: &mut Vec<u8>) -> io::Result<usi
     }
 }
 
-/// The start of a line before which all are earlier than `time`.
+/// Binary-searches for a line start before which all records are earlier than `time`.
 fn start(body: &mut TextFile, format: Framing, time: Nanos) -> io::Result<u64> {
     let (mut low, mut high) = (0, body.metadata()?.size());
     let mut bytes = Vec::new();
@@ -119,7 +119,7 @@ fn start(body: &mut TextFile, format: Framing, time: Nanos) -> io::Result<u64> {
     Ok(low)
 }
 
-/// The first whole line of a piece that tells a time.
+/// Offset and time of the first complete, timestamped line in a block.
 fn first_line(bytes: &[u8], format: Framing) -> Option<(usize, Nanos)> {
     let mut clock = TimeReader::default();
     let mut at = memchr(b'\n', bytes)? + 1;

@@ -1,16 +1,16 @@
-//! What a reader of many files is told after each step of one.
+//! The result that a tail returns to the file server after each step.
 
-/// What became of one step.
+/// Outcome of one read step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ReadStep {
-    /// Something was done; there may be more.
+    /// Progress was made; there may be more to do.
     Progress,
     /// Nothing to read now.
     Idle,
-    /// There is no room: see [`Tail::reserve`](super::tail::Tail::reserve).
+    /// No buffer permit is available: see [`Tail::reserve`](super::tail::Tail::reserve).
     Blocked,
-    /// Nothing will ever come.
+    /// The partition has ended.
     Ended,
-    /// The pipeline is gone.
+    /// The pipeline has shut down.
     Closed,
 }

@@ -1,7 +1,7 @@
-//! One partition: the files that hold its text, read one after the other.
+//! Reads the files of one partition in order.
 //!
-//! * A file is closed only when it is drained and cannot grow: packed, rotated, gone, or read `once`.
-//! * Whether a file is still the one it was is checked whenever it has been quiet.
+//! * A file is finished only when it is drained and cannot grow: encoded, rotated, removed, or read in `once` mode.
+//! * An idle file is checked for truncation and replacement.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -42,28 +42,28 @@ mod renamed_file;
 mod restarts;
 mod rotation;
 
-/// A file must be missing for this long before it counts as gone: between the two renames of a rotation it is missing.
+/// How long a file must be missing to count as removed. It is briefly missing between the two renames of a rotation.
 const MISSING_GRACE: Duration = Duration::from_millis(1500);
 
-/// How long a path without a file keeps its partition: programs write the first line of a new file when they have one.
+/// How long a partition outlives its file. Some programs create the new file only when they next log.
 const FORGET: Duration = Duration::from_secs(60);
 
-/// How long a file that cannot be read is left alone.
+/// Delay before retrying an unreadable file.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Bytes of a text that tell its format.
+/// Number of leading bytes used to detect the framing.
 const SNIFF: usize = 64 * 1024;
 
-/// One partition.
+/// The reader of one partition.
 pub(super) struct Tail {
     pub(super) found: FileTarget,
-    /// Where the source finds files.
+    /// Index of the source's paths.
     names: Rc<KnownPaths>,
     /// Files to be read, oldest first.
     files: VecDeque<PendingFile>,
     open: Option<OpenFile>,
     outlet: Option<PartitionSender>,
-    /// Only until the outlet is open.
+    /// Present only until the sender is opened.
     saved: Option<PartitionOpening>,
     format: Option<Framing>,
     /// The seed and generation of the last file.
@@ -72,37 +72,37 @@ pub(super) struct Tail {
     wanted: usize,
     place: Option<FilePosition>,
     quiet: IdleTimer,
-    /// Its end has not been reached since something was read.
+    /// Data was read since the last EOF.
     fresh: bool,
-    /// Its end has been reached: what comes is new.
+    /// EOF was reached once, so further data is live.
     caught_up: bool,
-    /// The file read before, and when it was last written to, if others come after it.
+    /// Reference point for finding the next file, if there is one.
     previous: Option<Predecessor>,
     missing_since: Option<Instant>,
     replaced_since: Option<Instant>,
-    /// The end of a life has been said, and no file has been there since.
+    /// The end-of-run marker was sent for a missing file, and no file has appeared since.
     said_gone: bool,
-    /// A file that cannot be read has been reported.
+    /// A read error has been logged.
     warned: bool,
-    /// Not before this is a file tried again that could not be read.
+    /// Earliest time to retry an unreadable file.
     retry: Option<Instant>,
-    /// A file of it was opened.
+    /// At least one file was opened.
     opened: bool,
-    /// The file behind the open one, from when it was first seen.
+    /// The file after the open one, as first observed.
     successor: Option<Successor>,
-    /// What was read of the file at the path before that was truncated: it may be copied back.
+    /// The position before a truncation, in case the content is copied back.
     overwritten: Option<TruncatedFile>,
-    /// Its file was read to its end and is closed until it changes.
+    /// Set while the file is at EOF and closed until it changes.
     resting: Option<ClosedFile>,
-    /// Turns in the writer's life that were told before this look.
+    /// Number of run boundaries queued before the current read.
     turns: usize,
-    /// It is a renamed file whose successor is read already.
+    /// This tail reads a renamed file alongside its successor.
     is_late: bool,
     /// The file that was open last.
     file: Option<FileId>,
-    /// It is such a file and the source's patterns find it: it is followed as long as it is there.
+    /// The source's patterns match the renamed file, so it is followed for as long as it exists.
     stays: bool,
-    /// The file read before, if somebody may still write there: a tail of its own.
+    /// A new tail for the previous file, which may still receive writes. The file server takes it over.
     pub(super) left: Option<Box<Tail>>,
     ended: bool,
 }
@@ -111,7 +111,7 @@ pub(super) struct Tail {
 struct PartitionOpening {
     saved: Option<crate::checkpoint::snapshot::SavedPartition>,
     seq: u64,
-    /// What stood behind its position is gone.
+    /// Data after the saved position was lost.
     gap: bool,
 }
 
@@ -130,7 +130,7 @@ impl Tail {
             place: None,
             quiet: IdleTimer::new(cx.live),
             fresh: false,
-            // A container may have begun long before its log is found.
+            // A container may have started long before its log is discovered.
             caught_up: cx.emit.is_ready() && found.container_seed.is_none(),
             previous: None,
             missing_since: None,
@@ -152,7 +152,7 @@ impl Tail {
         }
     }
 
-    /// A tail for what was found; positions of an earlier run are asked for here.
+    /// Creates a tail, resuming from the saved position if there is one.
     pub(super) fn new(found: FileTarget, cx: &TailContext<'_>, from_now: bool) -> Tail {
         let saved = cx.emit.resume(&found.key);
         let mut tail = Tail::empty(found, cx);
@@ -163,20 +163,20 @@ impl Tail {
         tail.take_over(&mut saved);
         let above = saved.branches.values().map(|branch| branch.seq).max().unwrap_or(0).max(saved.seq);
         let Ok(place) = serde_json::from_value::<FilePosition>(saved.position.clone()) else {
-            // The engine knows no place before everything that it would need: what is read again goes above, unless
-            // it saved nothing but cuts behind the beginning.
+            // No usable position was saved, so read from the start and number the records above all saved ones. The
+            // exception is a checkpoint that holds only flush records after the start.
             tail.files = resume::afresh(&tail.found, false);
             let beginning = saved.is_beginning();
             let seq = if beginning { 0 } else { above };
             tail.saved = Some(PartitionOpening { saved: beginning.then_some(saved), seq, gap: false });
             return tail;
         };
-        // Of an empty file nobody knows.
+        // The framing of an empty file is unknown.
         tail.format = Some(place.format).filter(|_| !place.fingerprint.is_empty() || place.offset > 0);
         tail.last = (place.seed, place.generation);
         let found = resume::locate(&place, &tail.found.path, &cx.names);
         tail.files = found.files;
-        // What was read to its end and removed is not missing, also if a file of another partition was moved there.
+        // A fully read and removed file is not a gap, even if another partition's file was moved to its path.
         let is_free =
             || FileId::at(&tail.found.path).is_none_or(|id| cx.owners.is_taken(id, &tail.found.key));
         let is_removed = !tail.found.tracked
@@ -185,14 +185,14 @@ impl Tail {
         match found.gone {
             Some(_) if is_removed => {}
             Some(seen) => {
-                // Renamed files that came later say that it was renamed too, and so was full.
+                // Newer rotated files imply that this one was rotated too, and so was full.
                 let full = tail.found.rotates_at.filter(|_| tail.files.len() > 1).unwrap_or(0);
                 let at_least = seen.max(full.saturating_sub(place.offset));
                 Gap::new(at_least, place.streams.as_ref(), &tail.files).report(&tail.found, place.offset);
             }
             None => tail.previous = Some(Predecessor::At(place.clone())),
         }
-        // What is held was read, and still goes out.
+        // Keep the saved state after a gap too: its buffered records must still be flushed.
         let goes_on = found.exact || found.gone.is_some();
         let seq = if goes_on { saved.seq } else { above };
         tail.saved = Some(PartitionOpening { saved: goes_on.then_some(saved), seq, gap });
@@ -200,10 +200,10 @@ impl Tail {
         tail
     }
 
-    /// Opens the partition if there is something to read, so that it is known before anything is read.
+    /// Opens the partition if it has data, so that the engine knows it before reading starts.
     pub(super) fn prepare(&mut self, cx: &TailContext<'_>) {
         while self.open.is_none() && self.open_next(cx) {
-            // An empty file before others says nothing of the format.
+            // Skip leading empty files, which do not reveal the framing.
             let empty =
                 |open: &OpenFile| open.place.offset == 0 && open.body.available(0).is_ok_and(|n| n == 0);
             if !self.files.is_empty() && self.open.as_ref().is_some_and(empty) {
@@ -218,14 +218,14 @@ impl Tail {
         }
     }
 
-    /// Lets go of its file until it is its turn.
+    /// Closes the file to free its descriptor. A later step reopens it.
     pub(super) fn park(&mut self) {
         let Some(OpenFile { place, path, id, .. }) = self.open.take() else { return };
         READ.files.sub(1);
         self.files.push_front(PendingFile { path, start: StartAt::Place(Box::new(place)), id: Some(id) });
     }
 
-    /// Whether a partition is open and its end has not been said.
+    /// Whether the partition is open and has not ended.
     pub(super) fn is_open(&self) -> bool {
         self.outlet.is_some() && !self.ended
     }
@@ -260,7 +260,7 @@ impl Tail {
         }
     }
 
-    /// Waits a little for room for the batch that had none.
+    /// Waits up to `timeout` for the buffer permit that the last step could not get.
     pub(super) fn reserve(&mut self, handle: &Handle, patience: Duration) {
         let Some(outlet) = &self.outlet else { return };
         self.room = handle.block_on(async {
@@ -269,12 +269,12 @@ impl Tail {
         });
     }
 
-    /// Whether it is to be said that time has passed.
+    /// Whether an idle marker is due.
     pub(super) fn is_due(&self, now: Instant) -> bool {
         self.quiet.due().is_some_and(|due| now >= due)
     }
 
-    /// Says that time has passed, if that is due; returns when it is next.
+    /// Sends an idle marker if one is due, and returns the next deadline.
     pub(super) fn tick(&mut self, _cx: &TailContext<'_>, now: Instant) -> Option<Instant> {
         let due = self.quiet.due()?;
         if now < due {
@@ -291,7 +291,7 @@ impl Tail {
     }
 
     fn read(&mut self, cx: &TailContext<'_>) -> io::Result<ReadStep> {
-        // What is told from here on may be of text that this look does not see.
+        // Boundaries queued later may refer to data that this read does not see.
         self.turns = self.found.lives.as_ref().map_or(0, |lives| lives.count());
         if !self.skip_rest()? {
             return self.at_end(cx);
@@ -332,9 +332,9 @@ impl Tail {
         };
         let (offset, bytes) = (open.place.offset, &mut room.memory);
         let got = open.body.read_at(offset, want, bytes)?;
-        // Looked at behind the read: what was read before the file was written anew is good.
+        // Check after reading: the data is valid only if the file has not been rewritten by then.
         if !open.is_same(unix_now())? {
-            // The new size is that of another text: nothing of the old one is missing for that.
+            // The new size belongs to the new content and must not count towards a gap.
             open.place.size = known_size;
             return Ok(self.truncated(cx));
         }
@@ -349,13 +349,13 @@ impl Tail {
         let line_end = memrchr(b'\n', &bytes[..text]).map(|at| at + 1);
         let used = match line_end {
             Some(used) => used,
-            // Longer than any record may be: its start is the record.
+            // The line exceeds the limit: emit its start and skip the rest.
             None if text > cx.longest => {
                 open.place.skipping = true;
                 cx.longest + 1
             }
             None if text < got || got < want || available == got as u64 => {
-                // Where text is behind the zeros, nobody writes the rest of this line.
+                // If text follows the zeros, this line will never be completed.
                 let is_whole = open.last || text < got && open.is_text_behind(offset + text as u64)?;
                 if !is_whole || got == 0 {
                     open.unwritten = Some(offset + text as u64).filter(|_| bytes.ends_with(&[0]));
@@ -398,7 +398,7 @@ impl Tail {
             FOLLOW.read(&outlet.partition().name);
         }
         failpoint::point("source-before-deliver");
-        // When it came: not after the last writing, if that is known.
+        // Arrival time: no later than the modification time, if known.
         let written = open.untouched.map_or_else(|| open.body.modified(), |[written, _]| written);
         let came = Some(written).filter(|at| *at > 0).unwrap_or(open.place.at).min(open.place.at);
         let place = open.place.clone();
@@ -413,7 +413,7 @@ impl Tail {
         ReadStep::Progress
     }
 
-    /// Skips the rest of a line that was cut; `false`: its end is not there yet.
+    /// Skips the rest of a truncated line. Returns `false` if its end is not written yet.
     fn skip_rest(&mut self) -> io::Result<bool> {
         let Some(open) = &mut self.open else { return Ok(true) };
         let mut scratch = Vec::new();
@@ -434,7 +434,7 @@ impl Tail {
         Ok(true)
     }
 
-    /// Everything that is there has been read.
+    /// Handles EOF: checks for rotation, truncation and removal.
     fn at_end(&mut self, cx: &TailContext<'_>) -> io::Result<ReadStep> {
         self.say_turns(cx);
         if self.is_late {
@@ -442,7 +442,7 @@ impl Tail {
         }
         let Some(open) = &mut self.open else { return Ok(ReadStep::Progress) };
         if open.last {
-            // While it was read the files behind it may have been renamed.
+            // The following files may have been renamed while this one was read.
             self.previous = (!cx.once && !self.files.is_empty())
                 .then(|| Predecessor::After(open.place.clone(), open.body.modified()));
             if let Some(open) = self.open.take() {
@@ -462,14 +462,14 @@ impl Tail {
         if std::mem::take(&mut self.fresh)
             && unix_now() - open.body.modified() >= idle_timer::FIRST.as_nanos() as i64
         {
-            // Written long ago: time need not pass once more.
+            // The last write is old, so the idle timeout has already elapsed.
             self.quiet.hurry(Duration::ZERO);
         }
         match fs::metadata(&self.found.path) {
             Ok(there) if FileId::of(&there) == open.id => {
                 (self.missing_since, self.replaced_since) = (None, None);
             }
-            // The path has a file that another partition reads: this one stays with its own.
+            // Another partition owns the file at the path, so keep reading the open one.
             Ok(there) if cx.owners.is_taken(FileId::of(&there), &self.found.key) => {
                 (self.missing_since, self.replaced_since) = (None, None);
                 if open.body.metadata()?.nlink() == 0 {
@@ -499,7 +499,7 @@ impl Tail {
         Ok(ReadStep::Idle)
     }
 
-    /// Whether it is a renamed file whose successor is read already.
+    /// Whether this tail reads a renamed file alongside its successor.
     pub(super) fn is_late(&self) -> bool {
         self.is_late
     }

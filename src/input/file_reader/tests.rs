@@ -1,4 +1,4 @@
-//! Reading real files, with a consumer that decodes and saves as the engine does.
+//! Tests on real files, with a consumer that decodes and checkpoints like the engine.
 
 use std::collections::HashMap;
 use std::fs;
@@ -35,7 +35,7 @@ impl PartitionObserver for Watching {
     }
 }
 
-/// One record as it arrived.
+/// A received record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Arrived {
     pub(crate) partition: String,
@@ -46,29 +46,29 @@ pub(crate) struct Arrived {
     pub(crate) cut: bool,
 }
 
-/// What a run has delivered so far.
+/// Everything a run has delivered so far.
 #[derive(Default)]
 pub(crate) struct Seen {
     pub(crate) records: Vec<Arrived>,
-    /// State after each delivery of a partition.
+    /// State of each partition after its latest batch.
     pub(crate) saved: HashMap<String, SavedPartition>,
     pub(crate) ends: Vec<(String, FlushReason, Instant)>,
     pub(crate) largest: usize,
     pub(crate) gone: Vec<String>,
-    /// Partitions of which nothing is saved any more.
+    /// Partitions whose saved state was dropped.
     pub(crate) forgotten: Vec<String>,
-    /// How often no sink was to take what follows for what it has had.
+    /// Number of gap markers, which stop sinks from treating later records as replayed.
     pub(crate) skips: usize,
     pub(crate) opened: usize,
-    /// Number of the last record of what there was, for each partition that said so.
+    /// Seq of the last backlog record of each partition that caught up.
     pub(crate) backlogs: Vec<u64>,
-    /// What the run began with.
+    /// Saved state at the start of the run.
     pub(crate) began: HashMap<String, SavedPartition>,
-    /// All of `saved` after each delivery.
+    /// A snapshot of `saved` after each batch.
     pub(crate) history: Vec<HashMap<String, SavedPartition>>,
 }
 
-/// A source that runs.
+/// A running source.
 pub(crate) struct Running {
     pub(crate) seen: Arc<Mutex<Seen>>,
     stop: watch::Sender<bool>,
@@ -154,7 +154,7 @@ fn consume(deliveries: Receiver<SourceBatch>, seen: &Mutex<Seen>) {
             ..SavedPartition::default()
         };
         seen.saved.insert(key, saved);
-        // Each one is a copy of all.
+        // Bounded, because each entry is a full copy.
         if seen.history.len() < 10_000 && seen.saved.len() < 100 {
             let now = seen.saved.clone();
             seen.history.push(now);
@@ -190,7 +190,7 @@ pub(crate) fn start_with(
     Running { seen, stop, ended, consumer }
 }
 
-/// Runs a reader that blocks, to its end.
+/// Runs a blocking reader to completion.
 pub(crate) fn run_with(
     read: impl FnOnce(SourceSender, crate::input::Shutdown, tokio::runtime::Handle) -> Result<(), SourceError>
     + Send

@@ -1,8 +1,8 @@
-//! The text of a file, unpacked, by offset.
+//! Reads a file's decoded text by offset.
 //!
-//! * How a text is packed is told by its first bytes: compressed, in UTF-16, or an array of JSON objects.
-//! * A plain file is read at any offset; a packed one forwards, and what its reader gives back is kept.
-//! * Every file may grow, packed ones too: at its end there is nothing to read until more is written.
+//! * A file is *encoded* if it is compressed, UTF-16, or a JSON array of objects, as detected from its first bytes.
+//! * Plain files allow random access. Encoded files are read sequentially, with pushback of unused bytes.
+//! * Any file may grow, including encoded ones: EOF only means that nothing more is written yet.
 
 use std::cell::{RefCell, RefMut};
 use std::fs::{File, Metadata};
@@ -28,24 +28,25 @@ pub(super) struct TextFile {
     text: RefCell<TextSource>,
 }
 
-/// Where the text comes from.
+/// How the text is obtained.
 enum TextSource {
-    /// Too little is there to tell. The text is what is there, without white space at its end: no line of it is whole.
+    /// Too few bytes to detect the encoding. Reads return them without trailing whitespace, so that no line is
+    /// complete.
     Unknown,
-    /// From the file as it is.
+    /// Read directly from the file.
     Plain,
-    /// It is made of what is in the file.
+    /// Decoded from the file.
     Packed(Box<GrowingFile>),
 }
 
-/// What the system says of a file, with the length of its text.
+/// File metadata, with the decoded length as its size.
 pub(super) struct TextMetadata {
     file: Metadata,
     size: u64,
 }
 
 impl TextMetadata {
-    /// Length of the text. Where not all of it is unpacked, it may be longer.
+    /// Length of the text. It may be longer if the file is not fully decoded yet.
     pub(super) fn size(&self) -> u64 {
         self.size
     }
@@ -60,12 +61,12 @@ impl Deref for TextMetadata {
 }
 
 impl TextFile {
-    /// Opens a file. Directories and the like are an error.
+    /// Opens a file. Fails unless it is a regular file.
     pub(super) fn open(path: &Path) -> io::Result<TextFile> {
         TextFile::new(File::open(path)?, path.to_owned())
     }
 
-    /// The text of an open file.
+    /// Wraps an open file.
     pub(super) fn of(file: File) -> io::Result<TextFile> {
         TextFile::new(file, PathBuf::new())
     }
@@ -79,7 +80,7 @@ impl TextFile {
         Ok(body)
     }
 
-    /// Where the text comes from, as far as that can be told now.
+    /// Returns the text source, after checking for changes and retrying encoding detection.
     fn text(&self) -> io::Result<RefMut<'_, TextSource>> {
         let mut text = self.text.borrow_mut();
         if let TextSource::Packed(packed) = &mut *text {
@@ -108,20 +109,20 @@ impl TextFile {
         Ok(head)
     }
 
-    /// The text while it cannot be told how it is packed.
+    /// The text to expose while the encoding is unknown.
     fn unknown(&self) -> io::Result<Vec<u8>> {
         let mut head = self.raw_head(HEAD)?;
         head.truncate(head.trim_ascii_end().len());
         Ok(head)
     }
 
-    /// Whether text is still to be unpacked, so that its length is not known, and it can only be read forwards. Once all
-    /// that the file holds is unpacked, this is a text like that of a plain file.
+    /// Whether encoded data remains, so that the length is unknown and only sequential reads work. A fully decoded file
+    /// behaves like a plain one.
     pub(super) fn is_packed(&self) -> bool {
         matches!(&*self.text.borrow(), TextSource::Packed(packed) if !packed.is_there())
     }
 
-    /// When it was last written to; 0 if nobody knows.
+    /// Modification time; 0 if unknown.
     pub(super) fn modified(&self) -> Nanos {
         self.file.metadata().map_or(0, |m| m.mtime().saturating_mul(SECOND).saturating_add(m.mtime_nsec()))
     }
@@ -135,7 +136,7 @@ impl TextFile {
         Ok(TextMetadata { file, size })
     }
 
-    /// Bytes that stand behind `offset` now; a number that no text has while more is to be unpacked.
+    /// Bytes available from `offset`; `u64::MAX` while encoded data remains.
     pub(super) fn available(&self, offset: u64) -> io::Result<u64> {
         match &mut *self.text()? {
             TextSource::Plain => Ok(self.file.metadata()?.size().saturating_sub(offset)),
@@ -144,11 +145,11 @@ impl TextFile {
         }
     }
 
-    /// Replaces what is in `out` by at most `limit` bytes from `offset` on; by nothing at the end of the file.
+    /// Replaces the contents of `out` with up to `limit` bytes from `offset`. Leaves it empty at EOF.
     pub(super) fn read_at(&mut self, offset: u64, limit: usize, out: &mut Vec<u8>) -> io::Result<usize> {
         match &mut *self.text()? {
             TextSource::Plain => {
-                // What `out` held before is overwritten, so that mostly nothing has to be filled with zeros here.
+                // Overwrite the old contents instead of clearing them, so that `resize` rarely has to zero-fill.
                 reserve(out, limit.saturating_sub(out.len()))?;
                 out.resize(limit, 0);
                 let got = read_full(&self.file, offset, out);
@@ -169,22 +170,22 @@ impl TextFile {
         }
     }
 
-    /// Where text goes on behind a hole at `offset`: whoever writes to a file that was emptied meanwhile leaves one.
-    /// `None`: there is no hole, or nothing behind it.
+    /// Offset of the data after a sparse-file hole at `offset`, as left by a writer whose file was truncated. `None` if
+    /// there is no hole or no data after it.
     pub(super) fn behind_hole(&self, offset: u64) -> Option<u64> {
         let plain = !matches!(&*self.text.borrow(), TextSource::Packed(_));
         let text = plain.then(|| rustix::fs::seek(&self.file, rustix::fs::SeekFrom::Data(offset)).ok())?;
         text.filter(|text| *text > offset)
     }
 
-    /// Gives back what was read last and not used: `bytes` from `offset` on.
+    /// Pushes back the unused end of the last read: `bytes`, which start at `offset`.
     pub(super) fn give_back(&mut self, offset: u64, bytes: &[u8]) {
         if let TextSource::Packed(packed) = self.text.get_mut() {
             packed.give_back(offset, bytes);
         }
     }
 
-    /// The first bytes of the text, without moving.
+    /// Peeks at the first bytes of the text.
     pub(super) fn head(&mut self, limit: usize) -> io::Result<Vec<u8>> {
         match &mut *self.text()? {
             TextSource::Plain => self.raw_head(limit),
@@ -194,7 +195,7 @@ impl TextFile {
     }
 }
 
-/// Fills `out` from `offset` on, as far as the file goes. Returns how many bytes that were.
+/// Reads from `offset` until `out` is full or EOF. Returns the number of bytes read.
 fn read_full(file: &File, offset: u64, out: &mut [u8]) -> io::Result<usize> {
     let mut have = 0;
     while have < out.len() {
@@ -208,7 +209,7 @@ fn read_full(file: &File, offset: u64, out: &mut [u8]) -> io::Result<usize> {
     Ok(have)
 }
 
-/// The text that comes from somewhere, packed as a file may be. Of a plain one nothing is held back.
+/// Wraps a stream in a decoder for any encoding that a file may have. Plain text passes through unbuffered.
 pub(crate) fn text_of(mut raw: impl Read + Send + 'static) -> io::Result<Box<dyn Read + Send>> {
     let mut head = vec![0; HEAD];
     let mut have = 0;

@@ -1,8 +1,9 @@
-//! Zeros in a file that no writer wrote.
+//! Skips unwritten zeros in sparse and preallocated files.
 //!
-//! * A writer that does not append continues at its old offset after the file was truncated: the text begins behind a hole.
+//! * A writer without `O_APPEND` continues at its old offset after truncation, so the text starts after a hole.
 //! * A preallocated file ends with zeros until the writer overwrites them.
-//! * Short runs of zeros inside the text are text: only a run of [`LONG`] bytes, or one at either end of the file, is unwritten.
+//! * Short runs of zeros are data. Only a run of [`MIN_RUN`] bytes, or one at either end of the file, counts as
+//!   unwritten.
 
 use std::io;
 
@@ -17,26 +18,26 @@ const FIRST: usize = 16;
 /// Bytes read at a time while zeros are skipped.
 const PIECE: usize = 256 * 1024;
 
-/// Bytes searched for text behind zeros before other files are read.
+/// Maximum number of zeros scanned before yielding to other files.
 const SEARCH: u64 = 64 << 20;
 
-/// What is behind a run of zeros.
+/// Result of scanning past a run of zeros.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AfterZeros {
-    /// Text, from this offset on.
+    /// Text starts at this offset.
     Text(u64),
-    /// Nothing up to the end of the file, which is here.
+    /// Only zeros up to EOF, at this offset.
     End(u64),
     /// Zeros up to this offset; the rest was not searched.
     Zeros(u64),
 }
 
-/// How many zeros `bytes` begin with.
+/// Number of leading zeros.
 pub(super) fn leading(bytes: &[u8]) -> usize {
     bytes.iter().position(|byte| *byte != 0).unwrap_or(bytes.len())
 }
 
-/// Length of `bytes` without the zeros at their end.
+/// Length of `bytes` without trailing zeros.
 pub(super) fn without_trailing(bytes: &[u8]) -> usize {
     bytes.iter().rposition(|byte| *byte != 0).map_or(0, |at| at + 1)
 }
@@ -46,7 +47,7 @@ pub(super) fn is_unwritten(offset: u64, run: usize) -> bool {
     run >= if offset == 0 { FIRST } else { LONG }
 }
 
-/// Where the text ends that `bytes` begin with: at the first long run of zeros. Few bytes are looked at.
+/// Offset of the first long run of zeros. Samples only two bytes per minimum run length.
 pub(super) fn first_long(bytes: &[u8]) -> Option<usize> {
     let mut at = 0;
     while at < bytes.len() {
@@ -63,7 +64,7 @@ pub(super) fn first_long(bytes: &[u8]) -> Option<usize> {
     None
 }
 
-/// Looks for text from `offset` on, where zeros are.
+/// Scans past the zeros at `offset`.
 pub(super) fn behind(body: &mut TextFile, offset: u64) -> io::Result<AfterZeros> {
     let (mut at, mut searched) = (offset, 0);
     let mut bytes = Vec::new();
@@ -83,9 +84,10 @@ pub(super) fn behind(body: &mut TextFile, offset: u64) -> io::Result<AfterZeros>
     Ok(AfterZeros::Zeros(at))
 }
 
-/// The first bytes of the text, without zeros before and behind it. The next read of packed text begins at its start.
+/// The first bytes of the text, without surrounding unwritten zeros. The next read of an encoded file starts at its
+/// beginning.
 pub(super) fn head(body: &mut TextFile, limit: usize) -> io::Result<Vec<u8>> {
-    // So much more shows whether zeros at the end of the head are a long run.
+    // Read extra bytes to see whether trailing zeros are part of a long run.
     let enough = limit + LONG;
     let mut head = body.head(enough)?;
     if head.first() == Some(&0) && is_unwritten(0, leading(&head)) {
@@ -120,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn the_head_of_a_file_is_its_text() {
+    fn head_excludes_unwritten_zeros() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a.log");
         for (bytes, text) in [

@@ -1,4 +1,4 @@
-//! Memory to read into, and what it takes of the budget.
+//! Pooled read buffers and their share of the memory budget.
 
 use std::sync::{Arc, Mutex};
 
@@ -7,19 +7,19 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::BATCH;
 use crate::event::{Buffer, Lease};
 
-/// Most buffers that are kept for the next read.
+/// Maximum number of buffers kept for reuse.
 const KEPT: usize = 16;
 
-/// Emptied buffers, for the next read: fresh pages cost more than the work.
+/// Recycles read buffers, because faulting in fresh pages costs more than processing them.
 #[derive(Debug, Default)]
 pub(super) struct BufferPool {
     free: Mutex<Vec<Vec<u8>>>,
 }
 
-/// A place for one batch: an empty buffer and its share of the budget.
+/// Capacity for one batch: a buffer and its share of the budget.
 pub struct BufferPermit {
-    /// Memory to read into. It still holds what was in it before: whoever reads replaces that, which costs less than
-    /// emptying it and filling it with zeros for the next read.
+    /// The buffer to read into. It still has its previous contents, which the reader must overwrite; this is cheaper
+    /// than clearing and zero-filling it.
     pub memory: Vec<u8>,
     share: Arc<BudgetShare>,
 }
@@ -32,7 +32,7 @@ struct BudgetShare {
 }
 
 impl BufferPool {
-    /// Room for `size` bytes, with what it takes of its partition's window and of the budget.
+    /// Combines a buffer for `size` bytes with its window and budget permits.
     pub(super) fn room(
         self: &Arc<BufferPool>,
         size: usize,
@@ -41,7 +41,7 @@ impl BufferPool {
     ) -> BufferPermit {
         let free = self.free.lock().unwrap_or_else(|e| e.into_inner()).pop();
         let mut memory = free.unwrap_or_default();
-        // The reader reports memory that cannot be had, with the setting that takes less.
+        // The reader reports an allocation failure, naming the setting to lower.
         let _ = memory.try_reserve(size.saturating_sub(memory.len()));
         BufferPermit {
             memory,
@@ -51,7 +51,7 @@ impl BufferPool {
 }
 
 impl BufferPermit {
-    /// What was read, with its share of the budget.
+    /// Converts the permit into a batch buffer that keeps its share of the budget.
     pub(super) fn into_buffer(self) -> Buffer {
         Buffer { bytes: self.memory, lease: Some(self.share) }
     }

@@ -1,9 +1,9 @@
-//! Positions that are kept elsewhere.
+//! Offsets that are stored outside the checkpoint, such as in a Kafka consumer group.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// How far a partition's positions may go where they are kept elsewhere: everything before is delivered, durably, and
-/// nothing of it is held. The engine writes it about once a second.
+/// The offset that a source may commit externally: all earlier records are durably delivered, and none is still
+/// buffered. The engine updates it about once a second.
 #[derive(Debug)]
 pub struct CommittedOffset {
     offset: AtomicU64,
@@ -11,22 +11,22 @@ pub struct CommittedOffset {
 }
 
 impl CommittedOffset {
-    /// Nothing has been read behind so many records.
+    /// Starts at `offset`.
     pub fn new(offset: u64) -> CommittedOffset {
         CommittedOffset { offset: AtomicU64::new(offset), settled: AtomicBool::new(false) }
     }
 
-    /// The number of records that nobody needs to read again.
+    /// The number of records that need not be read again.
     pub fn offset(&self) -> u64 {
         self.offset.load(Ordering::SeqCst)
     }
 
-    /// Whether the partition has gone and everything that was handed over is settled.
+    /// Whether the partition is closed and all its batches are acknowledged.
     pub fn is_settled(&self) -> bool {
         self.settled.load(Ordering::SeqCst)
     }
 
-    /// Moves it.
+    /// Advances the offset; it never decreases.
     pub fn publish(&self, offset: u64, settled: bool) {
         self.offset.fetch_max(offset, Ordering::SeqCst);
         self.settled.store(settled, Ordering::SeqCst);

@@ -1,20 +1,20 @@
-//! Where to resume behind what was handed over.
+//! The position to resume from after a batch.
 
 use std::sync::Arc;
 
 use serde_json::Value;
 
-/// A position. It is made into JSON when it is saved, as few are.
+/// A source position. Serialized lazily, because few positions are ever saved.
 #[derive(Clone)]
 pub struct Position(Arc<dyn Fn() -> Value + Send + Sync>);
 
 impl Position {
-    /// A position of which this tells how it is saved.
+    /// Creates a position from a function that serializes it.
     pub fn new(to_json: impl Fn() -> Value + Send + Sync + 'static) -> Position {
         Position(Arc::new(to_json))
     }
 
-    /// As it is saved.
+    /// Serializes the position for the checkpoint.
     pub fn to_json(&self) -> Value {
         (self.0)()
     }

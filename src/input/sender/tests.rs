@@ -23,7 +23,7 @@ fn open(emit: &SourceSender, name: &str) -> PartitionSender {
 }
 
 #[test]
-fn a_partition_has_as_much_under_way_in_small_batches_as_in_large_ones() {
+fn window_holds_the_same_bytes_in_small_and_large_batches() {
     let (lane, _deliveries) = channel();
     let emit = SourceSender::new(vec![lane], None, 64 << 20, HashMap::new(), Arc::new(Nobody));
     let outlet = open(&emit, "busy");
@@ -34,7 +34,7 @@ fn a_partition_has_as_much_under_way_in_small_batches_as_in_large_ones() {
 }
 
 #[tokio::test]
-async fn a_partition_with_nothing_under_way_gets_room_though_others_hold_everything() {
+async fn partition_with_nothing_in_flight_may_overdraw_the_budget() {
     let (lane, _deliveries) = channel();
     let emit = SourceSender::new(vec![lane], None, BATCH, HashMap::new(), Arc::new(Nobody));
     let (waited_for, other) = (open(&emit, "a"), open(&emit, "b"));
@@ -44,7 +44,7 @@ async fn a_partition_with_nothing_under_way_gets_room_though_others_hold_everyth
     tokio::pin!(second);
     let soon = Duration::from_millis(200);
     assert!(tokio::time::timeout(soon, &mut second).await.is_err());
-    // A merge in time order has given out the first batch, and waits for the next one.
+    // A time-ordered merge has emitted the first batch and waits for the next.
     drop(first);
     assert!(tokio::time::timeout(Duration::from_secs(10), second).await.is_ok());
 }

@@ -3,7 +3,7 @@ use crate::event::Identity;
 use crate::input::decode::tests::decode;
 
 #[test]
-fn a_line_is_time_stream_tags_and_text() {
+fn parses_time_stream_tags_and_text() {
     let ns = 1_475_799_429_669_794_202;
     for (line, text, time, stream, misframed) in [
         ("2016-10-07T00:17:09.669794202Z stdout F hello  you", "hello  you", ns, OutputStream::Stdout, 0),
@@ -50,14 +50,14 @@ fn parts_are_joined_by_their_tag() {
 }
 
 #[test]
-fn any_bytes_are_text() {
+fn text_may_contain_any_bytes() {
     let input = b"2016-10-06T00:17:09.1Z stdout F a\xff\x00\xfe\"\\\n";
     let (rows, _) = decode(&Cri::new(1 << 20), Identity::Container, input, 1 << 20);
     assert_eq!(rows[0].text, b"a\xff\x00\xfe\"\\");
 }
 
 #[test]
-fn a_long_line_is_cut() {
+fn long_line_is_truncated() {
     let input = format!("2016-10-06T00:17:09.1Z stdout F {}\n", "x".repeat(300));
     let (rows, tallies) = decode(&Cri::new(100), Identity::Container, input.as_bytes(), 1 << 20);
     assert_eq!((rows[0].text.len(), rows[0].cut, tallies[0].cut), (68, true, 1));

@@ -6,7 +6,7 @@ fn lines(naming: PrefixNaming, timed: bool) -> Framing {
 }
 
 #[test]
-fn formats_are_told_by_content() {
+fn framing_is_detected_from_content() {
     for (head, format) in [
         ("", lines(PrefixNaming::None, false)),
         ("hello\nworld\n", lines(PrefixNaming::None, false)),
@@ -52,13 +52,13 @@ fn formats_are_told_by_content() {
 }
 
 #[test]
-fn a_broken_first_line_hides_nothing() {
+fn malformed_first_line_does_not_break_detection() {
     let line = "{\"log\":\"x\\n\",\"stream\":\"stdout\",\"time\":\"2025-01-27T16:47:30.1Z\"}\n";
     assert_eq!(sniff(format!("m\":\"stdout\"}}\n{line}{line}").as_bytes()), Framing::Docker);
 }
 
 #[test]
-fn a_format_is_saved_as_words() {
+fn framing_is_serialized_by_name() {
     for format in [Framing::Docker, Framing::Cri, lines(PrefixNaming::Compose, true)] {
         let saved = serde_json::to_value(format).unwrap();
         assert_eq!(serde_json::from_value::<Framing>(saved).unwrap(), format);

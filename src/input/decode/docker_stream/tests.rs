@@ -1,4 +1,4 @@
-//! The log file and the API of the same records give the same rows and ids.
+//! The log file and the API yield the same rows and ids for the same records.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use crate::input::decode::{JsonFile, LONGEST};
 use crate::input::{Decoder, DynDecoder};
 use proptest::prelude::*;
 
-/// A record as an engine keeps it.
+/// A record as a container engine stores it.
 #[derive(Clone, Debug)]
 struct Record {
     text: String,
@@ -36,7 +36,7 @@ fn as_frame(record: &Record) -> Vec<u8> {
 
 type Seen = (EventId, String, i64, OutputStream, u64, u32, u16);
 
-/// The rows of batches, each of them released at the end.
+/// Decodes the batches into rows, with a final flush.
 fn rows(decoder: &dyn DynDecoder, batches: &[Vec<u8>]) -> Vec<Seen> {
     let partition = Arc::new(PartitionId {
         key: String::new(),
@@ -108,7 +108,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_decoded_without_harm(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         let api = DockerStream::new(LONGEST, false, StreamPositions::default());
         let first = Decoder::first_record(&api, &bytes);
         prop_assert!(first <= bytes.len() && (first > 0 || bytes.is_empty()));
@@ -117,7 +117,7 @@ proptest! {
 }
 
 #[test]
-fn records_after_known_ones_are_numbered_on() {
+fn ordinals_continue_after_resume() {
     let time = 1_769_532_420_000_000_000;
     let record = Record { text: "x\n".to_owned(), stderr: false, time };
     let mut begin = StreamPositions::default();
@@ -129,7 +129,7 @@ fn records_after_known_ones_are_numbered_on() {
 }
 
 #[test]
-fn a_part_read_from_the_file_goes_on_by_the_api() {
+fn partial_line_from_the_file_continues_via_the_api() {
     let time = 1_769_532_420_000_000_000;
     let part = Record { text: "\"".repeat(PART), stderr: false, time };
     let rest = Record { text: "\"end\n".to_owned(), stderr: false, time };

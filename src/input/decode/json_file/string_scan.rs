@@ -1,29 +1,29 @@
-//! A look at a log text as it stands in the file: whether it is the inside of a JSON string, as nearly every one is.
+//! Fast SIMD check that log text is a valid JSON string body.
 //!
-//! * What is said here is true; what is not said may be true all the same: ask the JSON reader then.
-//! * Every byte is compared with its neighbours in blocks as wide as the processor's vectors, without a branch. The
-//!   last block overlaps the one before it, so nothing is left over.
+//! * There are no false positives, but there may be false negatives: fall back to the JSON parser.
+//! * Bytes are compared with their neighbours one vector at a time, without branching. The last block overlaps the
+//!   previous one, so there is no remainder.
 
 use fearless_simd::{Level, Simd, dispatch, prelude::*};
 use memchr::memchr;
 
-/// What a look says of a text.
+/// Result of a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct StringScan {
-    /// It is the inside of a JSON string in UTF-8.
+    /// The text is a valid UTF-8 JSON string body.
     pub(super) inside: bool,
-    /// It may hold a character spelt as `\u....` that is neither `<`, `>` or `&` nor a control character other than ESC.
+    /// The text may contain an unusual `\u....` escape. Usual ones are `<`, `>`, `&` and control characters except ESC.
     pub(super) unicode_escapes: bool,
 }
 
-/// Looks at a text.
+/// Scans escaped log text.
 #[inline]
 pub(super) fn look(log: &[u8]) -> StringScan {
     let level = Level::new();
     dispatch!(level, simd => look_at(simd, log))
 }
 
-/// Bytes of an escape of the form `\u….`
+/// Length of a `\uXXXX` escape.
 const UNIT: usize = 6;
 
 #[inline(always)]
@@ -31,13 +31,13 @@ fn look_at<S: Simd>(simd: S, log: &[u8]) -> StringScan {
     if log.len() > S::u8s::LEN {
         return look_with(simd, log);
     }
-    // A short text is looked at with blanks behind it, which say nothing.
+    // Pad short text with spaces, which do not affect the result.
     let mut padded = [b' '; 64 + UNIT];
     padded[..log.len()].copy_from_slice(log);
     look_with(simd, &padded)
 }
 
-/// A text that is longer than a vector.
+/// Scans text that is longer than one vector.
 #[inline(always)]
 fn look_with<S: Simd>(simd: S, log: &[u8]) -> StringScan {
     let last = log[log.len() - 1];
@@ -53,7 +53,8 @@ fn look_with<S: Simd>(simd: S, log: &[u8]) -> StringScan {
         let b = S::u8s::from_slice(simd, &log[at + 1..at + 1 + width]);
         let (escapes, unit) = (a.simd_eq(b'\\'), b.simd_eq(b'u'));
         let letter = b.simd_eq(b'n') | b.simd_eq(b't') | b.simd_eq(b'r') | unit;
-        // A quote without a backslash, or a backslash without a quote or one of the letters: `\\` is one, too.
+        // Reject an unescaped quote, and a backslash followed by anything but a quote or these letters (including
+        // `\\`).
         bad |= (escapes ^ b.simd_eq(b'"')) & !letter;
         low = low.min(a);
         bits |= a;
@@ -74,7 +75,7 @@ fn look_with<S: Simd>(simd: S, log: &[u8]) -> StringScan {
     StringScan { inside: !bad && simple && utf8, unicode_escapes: bad || unicode_escapes }
 }
 
-/// Whether the digits behind `\u` spell another character than those that container engines always spell so.
+/// Whether the digits after `\u` encode ESC or a character that container engines do not normally escape.
 #[inline(always)]
 fn is_veil(code: &[u8]) -> bool {
     match code {
@@ -86,7 +87,7 @@ fn is_veil(code: &[u8]) -> bool {
     }
 }
 
-/// Whether the inside of a JSON string is unicode_escapes, by its escapes one after the other. It says so of `\/`, too.
+/// Scalar check for unusual Unicode escapes in a JSON string body. `\/` counts as one.
 pub(super) fn has_unicode_escapes(mut log: &[u8]) -> bool {
     while let Some(at) = memchr(b'\\', log) {
         let used = match log.get(at + 1) {
@@ -107,7 +108,7 @@ mod tests {
     use crate::event::escape;
     use crate::event::json;
 
-    /// The specification: the JSON reader's word.
+    /// The reference result, from the JSON parser.
     fn is_inside(log: &[u8]) -> bool {
         let quoted = [b"\"", log, b"\""].concat();
         std::str::from_utf8(log).is_ok() && json::string(&quoted, 0) == Some(quoted.len())
@@ -121,7 +122,7 @@ mod tests {
             assert_eq!(seen.unicode_escapes, has_unicode_escapes(log), "{shown}");
         }
         if is_inside(log) && !has_unicode_escapes(log) {
-            // Where nothing is unicode_escapes, letters, quotes and ESC stand as they are.
+            // Without unusual escapes, no letter, quote or ESC is hidden in a `\u` escape.
             let mut plain = Vec::new();
             escape::unescape_into(log, &mut plain);
             let count = |text: &[u8], b: u8| text.iter().filter(|x| **x == b).count();
@@ -133,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn what_engines_write_is_seen_at_a_look() {
+    fn scan_accepts_typical_container_engine_output() {
         let long = "x".repeat(100);
         for log in ["", "a", r"a \u0009 b\n", r#"{\"a\":\"b\u003c\u003e\u0026\"}\r\n"#, "Grüße", &long] {
             assert_eq!(look(log.as_bytes()), StringScan { inside: true, unicode_escapes: false }, "{log}");
@@ -153,7 +154,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_look_agrees_with_the_json_reader(pieces in proptest::collection::vec(
+        fn scan_agrees_with_the_json_parser(pieces in proptest::collection::vec(
             proptest::sample::select(vec![
                 "a", "u", "\\u0009", "\\u003c", "\\u001b", "\\u0041", "\\u00e9", "\\\"", "\\n", "\\t", "\\\\", "\"", "\\",
                 "0", "\t", "é", "xxxxxxxxxxxxxxxx", "\\u", "tool",
@@ -163,7 +164,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_agree(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
+        fn scan_agrees_on_arbitrary_bytes(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
             agree(&bytes);
         }
     }

@@ -3,7 +3,7 @@ use crate::event::Identity;
 use crate::input::decode::tests::{batch, decode, seen};
 use proptest::prelude::*;
 
-/// The specification of the specification: what `serde_json` and chrono make of a line.
+/// Oracle for the slow path: parses a line with `serde_json` and chrono.
 fn reference(line: &[u8]) -> Option<(Vec<u8>, OutputStream, Nanos)> {
     let value: serde_json::Map<String, Value> = serde_json::from_slice(line).ok()?;
     let text = |key: &str| match value.get(key) {
@@ -37,7 +37,7 @@ fn agree(line: &[u8]) {
 }
 
 #[test]
-fn what_docker_writes_takes_the_fast_path() {
+fn docker_output_takes_the_fast_path() {
     for line in [
         r#"{"log":"hello\n","stream":"stdout","time":"2025-01-27T16:47:30.124550668Z"}"#,
         r#"{"log":"","stream":"stderr","time":"2025-01-27T16:47:30Z"}"#,
@@ -49,7 +49,7 @@ fn what_docker_writes_takes_the_fast_path() {
 }
 
 #[test]
-fn lines_that_nobody_looks_for_are_framed_and_no_more() {
+fn lines_without_a_prefilter_hit_are_not_validated() {
     let line = |text: &str| {
         format!(r#"{{"log":"{text}\n","stream":"stdout","time":"2025-01-27T16:47:30.1Z"}}"#) + "\n"
     };
@@ -65,7 +65,7 @@ fn lines_that_nobody_looks_for_are_framed_and_no_more() {
         JsonFile::new(1 << 20).decode(&mut JsonFileState::default(), &mut batch, 0);
         let rows = batch.rows.iter().map(|row| !row.flags.has(RowFlags::UNSEEN));
         assert_eq!(rows.collect::<Vec<_>>(), seen);
-        // No JSON has such an escape, but that shows only in what is looked at.
+        // The invalid escape is detected only in lines that are validated.
         assert_eq!(batch.tally.misframed, if searched { 1 } else { 2 });
     }
 }
@@ -101,7 +101,7 @@ fn other_forms_take_the_slow_path() {
 }
 
 #[test]
-fn what_json_refuses_is_refused() {
+fn invalid_json_is_rejected() {
     let tail = br#"","stream":"stdout","time":"2025-01-27T16:47:30.1Z"}"#;
     for text in [
         &b"bad \\q"[..],
@@ -126,7 +126,7 @@ fn what_json_refuses_is_refused() {
 }
 
 #[test]
-fn a_broken_line_is_kept_as_text() {
+fn malformed_line_is_kept_as_text() {
     let input = concat!(
         "{\"log\":\"a\\n\",\"stream\":\"stdout\",\"time\":\"2025-01-27T16:47:30.1Z\"}\n",
         "{\"log\":\"b\\n\",\"stream\":\"std\n",
@@ -151,7 +151,7 @@ fn a_broken_line_is_kept_as_text() {
 }
 
 #[test]
-fn the_end_of_a_line_is_no_text() {
+fn line_ending_is_stripped() {
     for (log, text) in [
         (r"a\n", "a"),
         (r"a\r\n", "a"),
@@ -177,11 +177,11 @@ fn line(text: &str, stream: &str, second: u32) -> String {
 }
 
 #[test]
-fn parts_are_joined_only_where_docker_cut() {
+fn only_lines_split_by_docker_are_joined() {
     let part = "x".repeat(PART);
     let short = "y".repeat(PART - 1);
     let wide = "é".repeat(PART / 2);
-    // Name, lines, and of each joined record its length and number of parts.
+    // Name, input lines, and the length and part count of each joined record.
     type Case = (&'static str, Vec<String>, Vec<(usize, u32)>);
     let cases: [Case; 7] = [
         ("two", vec![line(&part, "stdout", 1), line("end\n", "stdout", 1)], vec![(PART + 3, 2)]),
@@ -234,7 +234,7 @@ fn parts_are_joined_only_where_docker_cut() {
 }
 
 #[test]
-fn a_joined_record_has_key_and_place_of_its_first_part() {
+fn joined_record_has_key_and_position_of_its_first_part() {
     let part = "x".repeat(PART);
     let input = [
         line("a\n", "stdout", 1),
@@ -247,7 +247,7 @@ fn a_joined_record_has_key_and_place_of_its_first_part() {
 }
 
 #[test]
-fn joined_parts_end_at_the_longest_record() {
+fn joined_record_is_truncated_at_the_length_limit() {
     let part = "x".repeat(PART);
     let mut input: Vec<String> = (0..12).map(|_| line(&part, "stdout", 1)).collect();
     input.push(line("end\n", "stdout", 1));
@@ -259,7 +259,7 @@ fn joined_parts_end_at_the_longest_record() {
 }
 
 #[test]
-fn a_part_waits_for_the_clock() {
+fn partial_line_is_flushed_after_a_timeout() {
     let decoder = JsonFile::new(1 << 20);
     let part = line(&"x".repeat(PART), "stdout", 1);
     let mut memory = decoder.start();
@@ -279,7 +279,7 @@ fn a_part_waits_for_the_clock() {
 }
 
 #[test]
-fn a_file_is_known_by_its_offsets() {
+fn file_records_are_identified_by_offset() {
     let input = [line("a\n", "stdout", 1), line("b\n", "stdout", 1)];
     let (rows, _) = decode(&JsonFile::new(1 << 20), Identity::File, input.concat().as_bytes(), 1 << 20);
     assert_eq!(rows[1].place, input[0].len() as u64);
@@ -340,7 +340,7 @@ proptest! {
     }
 
     #[test]
-    fn cuts_between_batches_change_nothing(
+    fn batch_boundaries_do_not_affect_the_result(
         lines in proptest::collection::vec((0..4usize, any::<bool>(), 0..2u32), 1..12),
         step in 1..60_000usize,
     ) {

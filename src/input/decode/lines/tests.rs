@@ -78,7 +78,7 @@ fn a_line_without_the_prefix_is_kept_whole() {
 }
 
 #[test]
-fn a_prefix_is_known_from_the_line_that_shows_it() {
+fn prefix_applies_from_the_line_where_it_is_detected() {
     for (input, names) in [
         ("Attaching to web-1, db-1\nweb-1  | a\ndb-1   | b\n", [None, Some("web-1"), Some("db-1")]),
         ("Attaching to web\nweb  | a\nweb  | b\n", [None, None, Some("web")]),
@@ -103,14 +103,14 @@ fn a_prefix_is_known_from_the_line_that_shows_it() {
 }
 
 #[test]
-fn many_names_stay_bounded() {
+fn name_cache_is_bounded() {
     let input: String = (0..3000).map(|n| format!("web-{n}  | x\n")).collect();
     let (rows, _) = run(PrefixLayout { naming: PrefixNaming::Compose, timed: false }, input.as_bytes());
     assert_eq!(rows[2999].1.as_deref(), Some("web-2999"));
 }
 
 #[test]
-fn a_hole_before_a_line_is_no_text_and_a_mark_alone_is_an_empty_line() {
+fn leading_hole_is_stripped_and_lone_bom_is_an_empty_line() {
     let holed = [vec![0; 64], b"first\n".to_vec(), b"\0\0few\n".to_vec()].concat();
     for (input, expected) in [("\u{feff}".as_bytes(), &[&b""[..]][..]), (&holed, &[b"first", b"\0\0few"])] {
         let (rows, _) =
@@ -120,7 +120,7 @@ fn a_hole_before_a_line_is_no_text_and_a_mark_alone_is_an_empty_line() {
 }
 
 #[test]
-fn a_long_line_is_cut_and_counted() {
+fn long_line_is_truncated_and_counted() {
     let input = [vec![b'x'; 5000], b"\nshort\n".to_vec()].concat();
     let (rows, tallies) =
         decode(&LineDecoder::new(PrefixLayout::default(), 1000), Identity::File, &input, 1 << 20);
@@ -142,7 +142,7 @@ proptest! {
     }
 
     #[test]
-    fn no_prefix_is_looked_for_past_the_end(line in "(\x1b\\[3?|\\[pod/|[a-z]-?[0-9]?|\\||\\]|/| |2025-01-27T16:47:30.1Z){0,12}") {
+    fn prefix_parsing_stays_in_bounds(line in "(\x1b\\[3?|\\[pod/|[a-z]-?[0-9]?|\\||\\]|/| |2025-01-27T16:47:30.1Z){0,12}") {
         for naming in [PrefixNaming::None, PrefixNaming::Compose, PrefixNaming::Kubectl, PrefixNaming::Stern] {
             for timed in [false, true] {
                 run(PrefixLayout { naming, timed }, line.as_bytes());

@@ -2,7 +2,7 @@ use super::*;
 use crate::event::template_of;
 
 #[test]
-fn templates_stand_in_names() {
+fn template_is_derived_from_the_name() {
     for (name, template) in [
         ("mcp-demo-0127-164730-0a1b2c3d", Some("demo")),
         ("mcp-file-system-0127-164730-0a1b2c3d", Some("file-system")),

@@ -1,8 +1,8 @@
-//! Which partitions a source has: paths that appear, positions that were saved, and files that are gone.
+//! Partition discovery: new paths, saved positions and removed files.
 //!
-//! * A path whose file is read already, under another name, has no partition of its own.
-//! * A link comes after the files: a partition is called after the file.
-//! * The position of a file that was read to its end and removed is forgotten.
+//! * A path whose file is already read under another name gets no partition.
+//! * Symlinks are considered last, so that a partition is named after the real file.
+//! * The position of a fully read and removed file is dropped.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::fs;
@@ -20,60 +20,61 @@ use super::super::unwritten_zeros;
 use super::{FileServer, FileTarget, LATE_MOST, TailContext};
 use crate::event::Nanos;
 
-/// How long the position of a partition is kept that has ended because its file is gone: sinks may still be busy with it.
+/// How long the position of a removed file is kept after its partition ends, because sinks may still be delivering its
+/// events.
 const SETTLED: Duration = Duration::from_secs(30);
 
-/// Looking for new files takes at most one part of so many of the time.
+/// Scan interval as a multiple of the scan duration, which bounds the share of time spent scanning.
 const SHARE: u32 = 50;
 
-/// Paths of changes that are remembered until the next look.
+/// Maximum number of changed paths remembered between polls.
 const NOTED: usize = 1000;
 
-/// Searches that list the paths of all files after a log was renamed: one may miss a file that is being moved.
+/// Number of scans that index all paths after a rename. A single scan may miss a file that is being moved.
 const LISTINGS: u8 = 3;
 
-/// What is known besides the partitions.
+/// Discovery state of a source.
 #[derive(Default)]
 pub(super) struct Discovery {
-    /// Where no position is saved, what is there at the start is skipped.
+    /// Skip the existing content of files that have no saved position at startup.
     from_now: bool,
-    /// When an earlier run read last; `None`: there was none.
+    /// Time of the previous run's last read, if any.
     last_run: Option<Nanos>,
-    /// Paths of which positions were saved.
+    /// Paths with saved positions.
     saved: HashSet<PathBuf>,
-    /// Every partition of an earlier run is open.
+    /// Startup is complete: all saved partitions are open.
     began: bool,
     /// Paths whose file is read under another name.
     known: HashMap<PathBuf, FileId>,
     /// Paths that were written to and have no partition.
     noted: Vec<PathBuf>,
-    /// Not before this is every folder searched again, if nothing was noted.
+    /// Earliest time of the next full scan, unless a matching path changes.
     due: Option<Instant>,
-    /// In so many searches to come the paths of all files are listed, as renamed files may be in other folders.
+    /// Remaining scans that index all paths, to find files moved to other directories.
     listings: u8,
-    /// Partitions that have ended because their files are gone, and when.
+    /// End time and key of partitions whose files were removed.
     gone: Vec<(Instant, String)>,
 }
 
 impl Discovery {
-    /// Takes note of a path that was written to.
+    /// Records a path that was written to.
     pub(super) fn note(&mut self, path: &Path) {
         if self.noted.len() < NOTED && !self.known.contains_key(path) {
             self.noted.push(path.to_owned());
         }
     }
 
-    /// Takes note of partitions that have ended.
+    /// Records ended partitions whose files were removed.
     pub(super) fn ended<'a>(&mut self, tails: impl Iterator<Item = &'a Tail>) {
         let gone = tails.filter(|tail| !tail.found.tracked && tail.is_gone());
         self.gone.extend(gone.map(|tail| (Instant::now(), tail.found.key.clone())));
     }
 }
 
-/// What is in a folder.
+/// The contents of a directory.
 struct FolderListing {
     inodes: HashMap<u64, PathBuf>,
-    /// What files may have been called before they were renamed.
+    /// Possible names of the files before rotation.
     before: HashSet<String>,
 }
 
@@ -94,7 +95,7 @@ impl FolderListing {
         listing
     }
 
-    /// Whether nothing here can be the file of a place that was at `path`.
+    /// Whether no entry can be the file of a position saved for `path`.
     fn lacks(&self, place: &FilePosition, path: &Path) -> bool {
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         // A new file may have the inode of a removed one.
@@ -104,7 +105,7 @@ impl FolderListing {
 }
 
 impl FileServer {
-    /// Opens what earlier runs have read and what is there now.
+    /// Opens the saved partitions and the currently existing files.
     pub(super) fn begin(&mut self, cx: &TailContext<'_>, from_now: bool) {
         let keys = cx.emit.unclaimed();
         let place = |key: &String| serde_json::from_value::<FilePosition>(cx.emit.peek(key)?).ok();
@@ -112,7 +113,7 @@ impl FileServer {
         self.discovery.from_now = from_now;
         self.discovery.last_run = saved.iter().map(|place| place.at).max();
         self.discovery.saved = saved.into_iter().map(|place| place.path).collect();
-        // First those that have read something: a file may have another name by now, or be compressed.
+        // Open saved partitions first: their files may have been renamed or compressed since.
         if !keys.is_empty() {
             cx.names.list(&self.finder.paths());
             self.discovery.listings = LISTINGS;
@@ -128,8 +129,8 @@ impl FileServer {
         self.discovery.saved.clear();
     }
 
-    /// Gives each file that was renamed or moved to the partition that has read it, before any other one opens it under its
-    /// new path.
+    /// Assigns each renamed or moved file to the partition that read it, before another one opens it under its new
+    /// path.
     fn reserve_moved(&self, cx: &TailContext<'_>, keys: &[String]) -> Vec<(FileId, String)> {
         let place = |key: &String| serde_json::from_value::<FilePosition>(cx.emit.peek(key)?).ok();
         let mut places: Vec<_> = keys.iter().filter_map(|key| Some((key, place(key)?))).collect();
@@ -140,7 +141,7 @@ impl FileServer {
         let mut taken: HashSet<FileId> = at_path.filter_map(|(_, place)| FileId::at(&place.path)).collect();
         let mut moved = Vec::new();
         for (key, place) in places {
-            // The partition of a renamed file reads on where that of its path ends.
+            // A renamed-file partition continues where its parent partition stops.
             if let Some(id) = resume::moved_file(&place, &cx.names)
                 && tail::begin_of(key, &place, cx).is_none()
                 && taken.insert(id)
@@ -152,7 +153,7 @@ impl FileServer {
         moved
     }
 
-    /// Looks for new paths, as often as that is cheap.
+    /// Scans for new paths, rate-limited by the cost of a scan.
     pub(super) fn discover(&mut self, cx: &TailContext<'_>) {
         let noted = std::mem::take(&mut self.discovery.noted);
         let begun = Instant::now();
@@ -163,7 +164,7 @@ impl FileServer {
         }
     }
 
-    /// Makes partitions for paths that have none. `saved`: only for those that an earlier run has read.
+    /// Creates partitions for new paths. With `saved_only`, only for paths that have a saved position.
     pub(super) fn search(&mut self, cx: &TailContext<'_>, saved: bool) {
         let all = self.finder.paths();
         if self.discovery.began && self.discovery.listings > 0 {
@@ -194,7 +195,7 @@ impl FileServer {
                     self.is_known(&path, id, owner, cx);
                     continue;
                 }
-                // Another path leads there, and its partition will open the file.
+                // Another path points to this file, and its partition will open it.
                 let at_paths = at_paths.get_or_insert_with(|| self.files_at_paths());
                 if at_paths.contains(&id) || self.is_copy(&path, cx) {
                     continue;
@@ -213,7 +214,7 @@ impl FileServer {
         }
     }
 
-    /// The paths that are there, without those of rotated files, which are by the path that they had.
+    /// Splits `all` into active log paths and rotated files, the latter grouped by original path.
     fn group(&self, all: &[PathBuf], cx: &TailContext<'_>) -> (Vec<PathBuf>, HashMap<PathBuf, Vec<PathBuf>>) {
         let mut rotated: HashMap<PathBuf, Vec<PathBuf>> = HashMap::new();
         let mut bases = Vec::new();
@@ -230,19 +231,19 @@ impl FileServer {
         (bases, rotated)
     }
 
-    /// The path among `all` that a rotated file had.
+    /// The original path of a rotated file.
     fn origin_of(&self, path: &Path, all: &[PathBuf], cx: &TailContext<'_>) -> Option<PathBuf> {
         if let Some(origin) = rotated_files::origin_of(path).filter(|origin| self.finder.wants(origin)) {
             return Some(origin);
         }
-        // A compressed file alone is one of its own, as it is where an earlier run has read it so.
+        // A compressed file is a separate log if it has no plain counterpart, or if it was read as one before.
         let origin = rotated_files::unpacked(path)?;
         let is_read = |path: &Path| self.paths.contains_key(path) || self.discovery.saved.contains(path);
         let is_own = is_read(path) || cx.emit.has(&path.to_string_lossy());
         (!is_own && (is_read(&origin) || all.binary_search(&origin).is_ok())).then_some(origin)
     }
 
-    /// The file at a path is read under another name. If it was renamed, it is followed under this one.
+    /// Records `path` as an alias of a file that is already read. A renamed file is then followed under this name.
     fn is_known(&mut self, path: &Path, id: FileId, owner: &str, cx: &TailContext<'_>) {
         if tail::origin_of(owner).is_some() {
             let late = self.tails.iter_mut().find(|slot| slot.tail.found.key == owner);
@@ -259,7 +260,7 @@ impl FileServer {
         self.paths.keys().filter_map(|path| FileId::at(path)).collect()
     }
 
-    /// Whether a file is a copy of one that is read: rotations copy a log before they truncate it.
+    /// Whether a file is a copy of a log being read, as copytruncate rotation creates.
     fn is_copy(&self, path: &Path, cx: &TailContext<'_>) -> bool {
         if rotated_files::unpacked(path).is_some() {
             return self.is_packed_copy(path, cx);
@@ -269,8 +270,8 @@ impl FileServer {
         at.is_some_and(|at| self.tails[*at].tail.is_copied_to(path))
     }
 
-    /// Whether a compressed file is made of a text that is still read elsewhere. Once the partition has left its file, the copy
-    /// is read from there on.
+    /// Whether a compressed file is a copy of a log that is still being read. Once that partition finishes its file,
+    /// the copy is read from the final position.
     fn is_packed_copy(&self, path: &Path, cx: &TailContext<'_>) -> bool {
         if rotated_files::unpacked(path).is_none() {
             return false;
@@ -288,7 +289,7 @@ impl FileServer {
             self.discovery.gone.swap_remove(at);
             cx.emit.forget(&found.key);
         }
-        // What was written since the last run is not skipped.
+        // Do not skip files created since the last run.
         let is_new = || {
             let created = there.and_then(|there| i64::try_from(FileId::of(there).created).ok());
             self.discovery.last_run.zip(created).is_some_and(|(last, created)| created > last)
@@ -297,17 +298,17 @@ impl FileServer {
         let mut tail = Tail::new(found, cx, from_now);
         let had_files = tail.has_files();
         tail.claim_files(cx);
-        // Other partitions read all that is there. What a rotation leaves beside the path later is looked at anew.
+        // Other partitions own all of its files. A later scan picks up any new rotated files.
         if had_files && !tail.has_files() && there.is_none() && tail.is_new() {
             return;
         }
         self.add(tail);
     }
 
-    /// Opens saved partitions whose path is gone: the rest of their text may be beside it.
+    /// Opens saved partitions whose path is missing: the unread rest may be in a rotated file.
     fn reclaim(&mut self, cx: &TailContext<'_>) {
         let mut listings: HashMap<PathBuf, FolderListing> = HashMap::new();
-        // Renamed files come last: the partitions of their paths must know where theirs begin.
+        // Renamed-file partitions come last, because their parents need their saved start offsets.
         let mut keys = cx.emit.unclaimed();
         keys.sort_by_key(|key| tail::origin_of(key).is_some());
         for key in keys {
@@ -339,7 +340,7 @@ impl FileServer {
                 let late = Tail::late_again(found, cx);
                 let Some(mut late) = late else { continue };
                 late.claim_files(cx);
-                // The partition of the path had not left it yet: it reads the rest.
+                // Without files, the parent partition had not handed the file over yet and reads the rest itself.
                 if late.has_files() { self.add(late) } else { cx.emit.forget(&key) }
             } else {
                 self.open(found, None, cx);
@@ -347,7 +348,7 @@ impl FileServer {
         }
     }
 
-    /// Keeps a renamed file open beside its successor, if few are or the source's patterns find it.
+    /// Keeps a renamed file open alongside its successor, if the patterns match it or the limit allows.
     pub(super) fn add_late(&mut self, mut late: Tail, cx: &TailContext<'_>) {
         let path = late.new_path();
         if path.as_ref().is_some_and(|path| self.is_followed(path, &late, cx)) {
@@ -356,24 +357,24 @@ impl FileServer {
             return late.drop_late(cx);
         }
         self.add(late);
-        // Its file may be found under other names too, and in other folders.
+        // The file may also appear under other names or in other directories.
         self.discovery.known.clear();
         self.discovery.due = None;
         self.discovery.listings = LISTINGS;
     }
 
-    /// Whether the patterns find a renamed file at its path, and not as a rotated file of its own partition.
+    /// Whether the patterns match a renamed file's new path, other than as a rotated file of its parent.
     fn is_followed(&self, path: &Path, late: &Tail, cx: &TailContext<'_>) -> bool {
         let own = Some(&late.found.path);
         self.finder.wants(path) && self.origin_of(path, &[], cx).as_ref() != own
     }
 
-    /// Renamed files that are open and that the patterns do not find.
+    /// Number of open renamed files that the patterns do not match.
     fn count_late(&self) -> usize {
         self.tails.iter().filter(|slot| !slot.ended && slot.tail.is_late() && !slot.tail.stays()).count()
     }
 
-    /// Follows renamed files that are found in other folders. Of the rest only few stay open.
+    /// Pins renamed files found in other directories, and closes the others if there are too many.
     fn find_late(&mut self, all: &[PathBuf], cx: &TailContext<'_>) {
         if self.count_late() == 0 {
             return;
@@ -394,7 +395,7 @@ impl FileServer {
         }
     }
 
-    /// Forgets positions of files that are gone.
+    /// Drops the positions of removed files after the retention period.
     pub(super) fn forget(&mut self, cx: &TailContext<'_>) {
         let mut gone = std::mem::take(&mut self.discovery.gone);
         gone.retain(|(since, key)| {

@@ -1,4 +1,4 @@
-//! Files that were read to their end and are quiet: closed until they change, where many are open.
+//! Closes idle files at EOF until they change, if many files are open.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -10,7 +10,7 @@ use super::open_file::changed;
 use super::{OpenFile, Tail};
 use crate::event::Nanos;
 
-/// What a closed file looked like.
+/// Metadata of a file at the time it was closed.
 pub(super) struct ClosedFile {
     path: PathBuf,
     id: FileId,
@@ -19,14 +19,14 @@ pub(super) struct ClosedFile {
 }
 
 impl Tail {
-    /// Whether its file is open, and can be closed and opened again.
+    /// Whether the file is open and can be closed and reopened.
     pub(in super::super) fn can_park(&self) -> bool {
         self.open.as_ref().is_some_and(|open| !open.body.is_packed())
     }
 
-    /// Closes a file that was read to its end, until it changes.
+    /// Closes a file at EOF until it changes.
     pub(in super::super) fn rest(&mut self) {
-        // The engine removes a container's log with the container: what it wrote last is read from the open file.
+        // A container's log is removed with the container, so its last lines are readable only through the open handle.
         if self.found.tracked || !self.files.is_empty() || !self.can_park() {
             return;
         }
@@ -40,17 +40,17 @@ impl Tail {
         if self.is_late {
             now = now.or_else(|| resume::path_of(*id, &self.found.path, &self.names));
         } else if now.as_ref() != Some(&self.found.path) {
-            // It was renamed, and its successor is waited for.
+            // The file was renamed; keep it open while waiting for its successor.
             return;
         }
-        // More may have come since its end was seen.
+        // The file may have grown since EOF was seen.
         let is_read = place.offset + *half as u64 >= there.size();
         let Some(path) = now.filter(|_| is_read) else { return };
         self.resting = Some(ClosedFile { path, id: *id, size: there.size(), changed: changed(&there) });
         self.park();
     }
 
-    /// Whether its file is closed and as it was.
+    /// Whether the file is closed and unchanged. Clears the closed state otherwise.
     pub(super) fn rests(&mut self) -> bool {
         let is_same = |resting: &ClosedFile| {
             fs::metadata(&resting.path).is_ok_and(|there| {
@@ -66,22 +66,22 @@ impl Tail {
         false
     }
 
-    /// Whether its next step opens a file.
+    /// Whether the next step opens a file.
     pub(in super::super) fn needs_file(&mut self) -> bool {
         self.open.is_none() && !self.rests()
     }
 
-    /// Whether it need not be asked before its file changes or a look is due.
+    /// Whether the tail can be skipped until its file changes or a poll is due.
     pub(in super::super) fn can_sleep(&self) -> bool {
         self.found.lives.is_none() && self.is_quiet()
     }
 
-    /// Whether its file is open and nothing has come for long.
+    /// Whether the tail has a file and no idle marker is scheduled.
     pub(in super::super) fn is_quiet(&self) -> bool {
         (self.open.is_some() || self.resting.is_some()) && self.quiet.due().is_none()
     }
 
-    /// Whether a look is due soon although nothing is written.
+    /// Whether the tail must be polled soon even without a write.
     pub(in super::super) fn is_restless(&self) -> bool {
         (self.missing_since.is_some() && !self.said_gone)
             || self.replaced_since.is_some()

@@ -1,4 +1,4 @@
-//! Opening: the next file of a partition, and the partition itself once something of it can be read.
+//! Opens the next file of a partition, and the partition itself once it has data.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -28,13 +28,13 @@ use crate::input::{PartitionSender, PartitionStart};
 use crate::telemetry::follow_status::FOLLOW;
 use crate::telemetry::read_counters::READ;
 
-/// How long a text that begins as the truncated one may take to be copied back.
+/// How long to wait for a truncated file's content to be copied back.
 const COPYING: Duration = Duration::from_secs(5);
 
-/// What was read of a file before it was truncated.
+/// The position in a file before it was truncated.
 pub(super) struct TruncatedFile {
     place: Box<FilePosition>,
-    /// Since when a text is there that may be the same.
+    /// When content that may be the same first appeared.
     since: Option<Instant>,
 }
 
@@ -43,14 +43,14 @@ impl TruncatedFile {
         TruncatedFile { place: Box::new(place.clone()), since: None }
     }
 
-    /// Whether the text is looked at again soon.
+    /// Whether the tail is waiting for the copy to complete.
     pub(super) fn waits(&self) -> bool {
         self.since.is_some()
     }
 }
 
 impl Tail {
-    /// A position of who read without the files becomes a place in them.
+    /// Converts a position saved by the API reader to a file position.
     pub(super) fn take_over(&self, saved: &mut SavedPartition) {
         let Ok(streams) = serde_json::from_value::<StreamPositions>(saved.position["streams"].clone()) else {
             return;
@@ -62,7 +62,7 @@ impl Tail {
         FOLLOW.reader_changes.add(1);
         match behind(&streams, &self.found) {
             Some(place) => {
-                tracing::info!(container = name, "its log file can be read again: going on there");
+                tracing::info!(container = name, "log file is readable again; resuming from the file");
                 saved.position = place.to_json();
             }
             None => {
@@ -70,7 +70,7 @@ impl Tail {
                 if gap.is_none() {
                     tracing::info!(
                         container = name,
-                        "its log file can be read again: reading it from its start"
+                        "log file is readable again; reading it from the start"
                     );
                 } else {
                     gap.report(&self.found, 0);
@@ -79,7 +79,7 @@ impl Tail {
         }
     }
 
-    /// Counts what there is to read now.
+    /// Adds the unread bytes to the backlog counters.
     pub(in super::super) fn count_backlog(&self) {
         let (mut known, mut unknown) = (0, 0);
         if let Some(open) = &self.open {
@@ -102,10 +102,10 @@ impl Tail {
         READ.backlog_logs.add(u64::from(known + unknown > 0));
     }
 
-    /// Opens the next file; `false`: there is none.
+    /// Opens the next file. Returns `false` if there is none.
     pub(super) fn open_next(&mut self, cx: &TailContext<'_>) -> bool {
         let Some(before) = self.previous.take() else { return self.open_first(cx).is_some() };
-        // A rotation between looking and opening gives other files these paths: look again behind the opening.
+        // A rotation between listing and opening changes the paths, so list again after opening.
         for look in 0..8 {
             let (files, follows) = before.files(&self.found.path, &cx.names);
             self.files = files;
@@ -115,9 +115,9 @@ impl Tail {
                 None => return false,
                 Some(true) if before.is_still(wanted.as_deref(), &self.found.path, &cx.names) => return true,
                 Some(true) => {}
-                // The path that is written to is missing while a new file is made.
+                // The active path is missing while the new file is being created.
                 Some(false) if wanted.as_deref() == Some(&*self.found.path) => return true,
-                // It was packed, or taken away.
+                // The file was compressed or removed.
                 Some(false) => {}
             }
             self.open = None;
@@ -125,7 +125,7 @@ impl Tail {
         true
     }
 
-    /// Opens the first of the files; `None`: there is none, `false`: it cannot be opened.
+    /// Opens the first pending file. Returns `None` if there is none, `Some(false)` if it cannot be opened.
     pub(super) fn open_first(&mut self, cx: &TailContext<'_>) -> Option<bool> {
         let pending = self.files.pop_front()?;
         match self.open_file(&pending, cx) {
@@ -149,7 +149,7 @@ impl Tail {
                 self.file = Some(open.id);
                 (self.open, self.opened, self.found.held) = (Some(open), true, None);
                 if is_read {
-                    // Its position is saved also if nothing more comes.
+                    // Save the position even if no more data arrives.
                     self.ensure_outlet(cx);
                 }
             }
@@ -163,7 +163,7 @@ impl Tail {
         Some(self.open.is_some())
     }
 
-    /// The text of a file was read up to a place, in this file or in another one.
+    /// Continues at a position up to which the same content was already read, in this file or another.
     fn read_on(&mut self, open: &mut OpenFile, place: FilePosition) {
         let FilePosition { path, dev, inode, size, .. } = open.place.clone();
         self.format = self.format.or(Some(place.format));
@@ -173,8 +173,8 @@ impl Tail {
         self.place = Some(open.place.clone());
     }
 
-    /// Whether the open file may be the one that was truncated here, and is not yet copied back as far as it was read. If it
-    /// is whole, what was read of it is not read again.
+    /// Whether to wait because the truncated content may still be being copied back. Once the copy reaches the old
+    /// position, reading resumes there.
     pub(super) fn waits_for_copy(&mut self, cx: &TailContext<'_>) -> io::Result<bool> {
         let Some(old) = self.overwritten.take() else { return Ok(false) };
         let Some(mut open) = self.open.take() else { return Ok(false) };
@@ -194,7 +194,8 @@ impl Tail {
         Ok(false)
     }
 
-    /// `None`: this file does not tell. `true`: it begins as the old one and is shorter by now.
+    /// `Some(true)` if the file starts like the old content but is still shorter, `None` if this file is inconclusive.
+    /// Resumes at the old position if the copy is complete.
     fn is_copied_back(
         &mut self,
         old: &TruncatedFile,
@@ -220,7 +221,7 @@ impl Tail {
         Ok(Some(unix_now().saturating_sub(open.body.modified()) < SECOND))
     }
 
-    /// The seed of the ids of a file's lines, if so many before it had the same one.
+    /// The id seed of a file for the given generation.
     fn seed_of(&self, cx: &TailContext<'_>, place: &FilePosition, generation: u32, head: &[u8]) -> u128 {
         match self.found.container_seed {
             Some(seed) if place.format.is_engine() => seed,
@@ -232,7 +233,7 @@ impl Tail {
         self.retry = Some(Instant::now() + RETRY);
         if !std::mem::replace(&mut self.warned, true) {
             READ.failed.add(1);
-            tracing::warn!(partition = %self.found.name, path = %path.display(), %cause, "cannot read a file; the rest goes on");
+            tracing::warn!(partition = %self.found.name, path = %path.display(), %cause, "cannot read a file; continuing with the other files");
         }
     }
 
@@ -292,7 +293,7 @@ impl Tail {
         })
     }
 
-    /// A place at the end of what is there now, behind the last whole line.
+    /// Sets the position to just after the last complete line.
     fn identify_end(
         &mut self,
         body: &mut TextFile,
@@ -302,7 +303,7 @@ impl Tail {
         let mut end = place.size;
         let mut piece = Vec::new();
         if body.is_packed() {
-            // Its length is known once all of it is unpacked.
+            // The length is known only after decoding the whole file.
             end = 0;
             loop {
                 piece.clear();
@@ -340,7 +341,7 @@ impl Tail {
         Ok(())
     }
 
-    /// What to read now that a file stands where none stood: that file again from behind what was read, or others.
+    /// The files to read when the path reappears: the same file from its last position, or its successors.
     pub(super) fn restart(&self, there: &fs::Metadata) -> VecDeque<PendingFile> {
         let path = self.found.path.clone();
         match &self.place {
@@ -353,7 +354,7 @@ impl Tail {
         }
     }
 
-    /// Tells the format by the text, once.
+    /// Detects the framing from the content, once.
     pub(super) fn tell_format(&mut self) {
         if self.outlet.is_some() {
             return;
@@ -399,8 +400,8 @@ impl Tail {
         self.quiet.heard();
     }
 
-    /// Opens the partition of an empty file, so that where it begins is saved and the next run does not skip what is written
-    /// until then. What is returned is to be closed once that is saved: the format shows only with the text.
+    /// Opens the partition of an empty file to save its start position, so that the next run does not skip data written
+    /// in between. Drop the returned sender after the save: the framing is unknown until there is data.
     pub(in super::super) fn save_beginning(
         &mut self,
         cx: &TailContext<'_>,
@@ -417,7 +418,7 @@ impl Tail {
         self.outlet.take().map(|outlet| (outlet, start))
     }
 
-    /// Fixes what the file is known by, now that its first line is there.
+    /// Sets the fingerprint and id seed once the first line exists.
     pub(super) fn identify(&mut self, cx: &TailContext<'_>) -> io::Result<()> {
         let Some(mut open) = self.open.take() else { return Ok(()) };
         let identified = self.identify_file(cx, &mut open);
@@ -432,7 +433,7 @@ impl Tail {
             place.fingerprint = Fingerprint::of(&head);
             place.generation = 0;
             place.seed = self.seed_of(cx, place, 0, &head);
-            // A file that starts like the one before it, on the same inode: its lines have other ids.
+            // Same inode and first line as the previous file: bump the generation to get distinct ids.
             if self.found.container_seed.is_none() || !place.format.is_engine() {
                 let (last_seed, last_generation) = self.last;
                 if (0..=last_generation).any(|g| self.seed_of(cx, place, g, &head) == last_seed) {
@@ -443,7 +444,7 @@ impl Tail {
             self.last = (place.seed, place.generation);
         } else if place.fingerprint.may_grow() && !open.body.is_packed() {
             let head = unwritten_zeros::head(&mut open.body, PRINT)?;
-            // Another text is another file, as will be seen behind the read.
+            // Different content means a different file, which the check after the read detects.
             if place.fingerprint.starts(&head) {
                 place.fingerprint = Fingerprint::of(&head);
             }

@@ -21,30 +21,32 @@ pub(super) struct OpenFile {
     pub(super) id: FileId,
     pub(super) _descriptor: Descriptor,
     pub(super) place: FilePosition,
-    /// Where it was found.
+    /// Path at which the file was found.
     pub(super) path: PathBuf,
-    /// Bytes at its end that are a half line.
+    /// Length of the incomplete line at EOF.
     pub(super) half: usize,
-    /// Bytes to read for a whole line.
+    /// Minimum size of the next read, to get a complete line.
     pub(super) want: usize,
-    /// It will not grow: a half line at its end is a line.
+    /// The file will not grow, so an unterminated last line is delivered.
     pub(super) last: bool,
-    /// What the file is known by is fixed.
+    /// The fingerprint and seed are set.
     pub(super) identified: bool,
-    /// When its text and it itself were last changed, if it was looked at long enough after that: it still holds what it held then.
+    /// The mtime and ctime at the last content check, if they were old enough to be reliable. While they match, the
+    /// content is unchanged.
     pub(super) untouched: Option<[Nanos; 2]>,
-    /// The text ends with zeros that may be overwritten, without a change of size; up to here there is nothing else.
+    /// Set if the content ends in zeros that may be overwritten without a size change. The zeros extend at least to
+    /// this offset.
     pub(super) unwritten: Option<u64>,
 }
 
-/// When the text of a file and the file itself were last changed.
+/// A file's mtime and ctime.
 pub(super) fn changed(there: &Metadata) -> [Nanos; 2] {
     [(there.mtime(), there.mtime_nsec()), (there.ctime(), there.ctime_nsec())]
         .map(|(seconds, nanos)| seconds.saturating_mul(SECOND).saturating_add(nanos))
 }
 
 impl OpenFile {
-    /// Whether the file still holds the text that was read, and was not cut off or written anew.
+    /// Whether the file still has the content that was read, and was not truncated or rewritten.
     pub(super) fn is_same(&mut self, now: Nanos) -> io::Result<bool> {
         if self.body.is_packed() {
             return Ok(true);
@@ -55,13 +57,13 @@ impl OpenFile {
             return Ok(there.size() >= self.place.offset);
         }
         let is_same = self.place.is_in(&mut self.body)?;
-        // Two changes in a moment may have one time.
+        // Two changes in quick succession may share a timestamp.
         let is_old = changed.iter().all(|time| now.saturating_sub(*time) > SECOND);
         self.untouched = (is_same && is_old).then_some(changed);
         Ok(is_same)
     }
 
-    /// Whether the format can be told: a whole line is there, or as much as is looked at, or all there will be.
+    /// Whether the framing can be detected: there is a complete line, a full sniff buffer, or no more data to come.
     pub(super) fn has_line(&mut self, cx: &TailContext<'_>) -> io::Result<bool> {
         if self.place.offset > 0 {
             return Ok(true);
@@ -71,20 +73,20 @@ impl OpenFile {
         Ok(whole || (!head.is_empty() && (cx.once || self.last || self.body.is_packed())))
     }
 
-    /// Whether zeros at the end of the text may have been overwritten since they were seen.
+    /// Whether the trailing zeros may have been overwritten since they were read.
     pub(super) fn may_be_written(&self) -> io::Result<bool> {
         let there = self.body.metadata()?;
         Ok(self.unwritten.is_some() && self.untouched != Some(changed(&there)))
     }
 
-    /// Whether text is behind the zeros at an offset. Of packed text nobody writes the rest.
+    /// Whether text follows the zeros at an offset. Always true for encoded files, whose zeros are never overwritten.
     pub(super) fn is_text_behind(&mut self, zeros: u64) -> io::Result<bool> {
-        // What is right there was written since the zeros were read.
+        // Text exactly at the offset was written after the zeros were read.
         Ok(self.body.is_packed()
             || matches!(unwritten_zeros::behind(&mut self.body, zeros)?, AfterZeros::Text(at) if at > zeros))
     }
 
-    /// At zeros: moves to the text behind them; `false`: there is none yet.
+    /// Advances past zeros to the next text. Returns `false` if there is none yet.
     pub(super) fn skip_zeros(&mut self, zeros: usize, bytes: &[u8]) -> io::Result<bool> {
         let offset = self.place.offset;
         let text = offset + zeros as u64;
@@ -98,7 +100,7 @@ impl OpenFile {
                     self.body.read_at(offset, 1, &mut first)?;
                     return Ok(first != [0] || self.move_to(at));
                 }
-                // A large file is searched in several turns.
+                // A large file is scanned over several steps.
                 AfterZeros::Zeros(at) => {
                     self.unwritten = Some(at);
                     return Ok(true);
@@ -117,7 +119,7 @@ impl OpenFile {
         self.place.offset = text;
         self.place.before = Fingerprint::default();
         self.unwritten = None;
-        // The zeros counted as a half line.
+        // The zeros were counted as an incomplete line.
         self.half = 0;
         true
     }

@@ -1,10 +1,10 @@
-//! A renamed file whose successor is read: not every writer opens the new one at once.
+//! Follows a renamed file alongside its successor, because not every writer reopens the log immediately.
 //!
-//! * What still comes there is a partition of its own, beside that of the path: the records of neither depend on when the
-//!   other was read.
-//! * Its lines have the ids that they would have had before.
-//! * Where the source's patterns find it under its new name, it is followed as long as it is there, and its position is saved:
-//!   it is not read again as a new file. The same holds where it has its old name back.
+//! * Late writes form a separate partition from the path's (the parent), so that neither depends on when the other is
+//!   read.
+//! * Records have the ids they would have had without the rename.
+//! * If the source's patterns match the new name, or the file gets its old name back, it is pinned: it is followed for
+//!   as long as it exists, and its position is saved so that it is not re-read as a new file.
 
 use std::collections::VecDeque;
 use std::io;
@@ -22,13 +22,13 @@ use super::{OpenFile, Tail};
 use crate::event::FlushReason;
 use crate::event::unix_now;
 
-/// How long after its last line such a file is looked at.
+/// How long an unpinned file is followed after its last write.
 const LATE: Duration = Duration::from_secs(300);
 
-/// Between the key of a partition and what names its renamed file. No path has that: nothing stands in a file.
+/// Separates the parent key from the inode. Cannot collide with a real path, because the parent is not a directory.
 const MARK: &str = "/~";
 
-/// The partition that a renamed file belongs to, by its key.
+/// The parent's key, if `key` is that of a renamed-file partition.
 pub(in super::super) fn origin_of(key: &str) -> Option<&str> {
     key.rsplit_once(MARK).map(|(own, _)| own)
 }
@@ -38,8 +38,8 @@ fn key_of(own: &str, inode: u64) -> String {
     format!("{own}{MARK}{inode}")
 }
 
-/// Where the partition begins that an earlier run has opened for a renamed file, which the one of the path has not left yet
-/// at this place.
+/// The start offset of the renamed-file partition that an earlier run opened for the file the parent's position is
+/// still in.
 pub(in super::super) fn begin_of(own: &str, place: &FilePosition, cx: &TailContext<'_>) -> Option<u64> {
     let late: FilePosition = serde_json::from_value(cx.emit.peek(&key_of(own, place.inode))?).ok()?;
     // Another file may have had this inode.
@@ -49,9 +49,9 @@ pub(in super::super) fn begin_of(own: &str, place: &FilePosition, cx: &TailConte
 }
 
 impl Tail {
-    /// What was read to its end and may still be written to.
+    /// Finishes a drained file, handing it to a new tail if it may still receive writes.
     pub(super) fn leave(&mut self, cx: &TailContext<'_>, mut open: OpenFile) {
-        // The partition of the renamed file reads on.
+        // The renamed-file partition continues from here.
         if open.place.until.is_some() {
             return;
         }
@@ -71,13 +71,13 @@ impl Tail {
         self.left = Some(Box::new(late));
     }
 
-    /// Where a renamed file is now.
+    /// The current path of a renamed file.
     pub(in super::super) fn new_path(&self) -> Option<PathBuf> {
         let id = self.open.as_ref().map(|open| open.id).or(self.file)?;
         resume::path_of(id, &self.found.path, &self.names)
     }
 
-    /// The source's patterns find the renamed file: its position is saved, and it is followed.
+    /// Pins the renamed file: saves its position and follows it for as long as it exists.
     pub(in super::super) fn stay(&mut self, cx: &TailContext<'_>) {
         if !std::mem::replace(&mut self.stays, true) {
             self.ensure_outlet(cx);
@@ -87,26 +87,26 @@ impl Tail {
         }
     }
 
-    /// Whether it was found under its new name.
+    /// Whether the renamed file is pinned.
     pub(in super::super) fn stays(&self) -> bool {
         self.stays
     }
 
-    /// Whether its file has no name any more.
+    /// Whether the file was removed.
     pub(in super::super) fn is_gone(&self) -> bool {
         match &self.file {
             Some(id) if self.is_late => resume::path_of(*id, &self.found.path, &self.names).is_none(),
-            // What is left of it as rotated files would be read again.
+            // Remaining rotated files would be re-read if the position were dropped.
             _ => !self.found.path.exists() && rotated_files::beside(&self.found.path).is_empty(),
         }
     }
 
-    /// Nobody watches the renamed file.
+    /// Stops following the renamed file.
     pub(in super::super) fn drop_late(&mut self, cx: &TailContext<'_>) {
         self.end(cx);
     }
 
-    /// A renamed file that an earlier run has read from after its successor; `None`: it is gone.
+    /// Resumes a renamed-file partition of an earlier run. Returns `None` if the file was removed.
     pub(in super::super) fn late_again(found: FileTarget, cx: &TailContext<'_>) -> Option<Tail> {
         let place: FilePosition = serde_json::from_value(cx.emit.peek(&found.key)?).ok()?;
         if let Some(at_least) = resume::locate(&place, &found.path, &cx.names).gone {
@@ -122,12 +122,12 @@ impl Tail {
         Some(late)
     }
 
-    /// Whether the file has its path again.
+    /// Whether the file is back at its original path.
     pub(super) fn is_back(&self) -> bool {
         self.open.as_ref().is_some_and(|open| FileId::at(&self.found.path) == Some(open.id))
     }
 
-    /// Everything that is there has been read: the end, once nobody writes there any more.
+    /// Handles EOF of a renamed file: ends the partition once no more writes are expected.
     pub(super) fn late_at_end(&mut self, cx: &TailContext<'_>) -> io::Result<ReadStep> {
         let Some(open) = &mut self.open else { return Ok(self.end(cx)) };
         if open.last {

@@ -1,4 +1,4 @@
-//! What is said where whoever writes a text has ended or begun: records of two lives are never joined.
+//! Sends markers at container run boundaries, so that records of different runs are never joined.
 
 use super::super::file_server::TailContext;
 use super::super::run_boundaries::RunBoundary;
@@ -8,7 +8,7 @@ use crate::event::unix_now;
 use crate::input::decode::{Framing, first_after};
 
 impl Tail {
-    /// How many of the bytes read belong to the life that is to be said to have ended; `true`: it ends behind them.
+    /// Returns how many of `bytes` belong to the current run, and whether the run ends after them.
     pub(super) fn up_to_an_end(
         &mut self,
         cx: &TailContext<'_>,
@@ -35,7 +35,7 @@ impl Tail {
         }
     }
 
-    /// At the end of the text: what was told before the last look.
+    /// At EOF, sends markers for the boundaries queued before the last read.
     pub(super) fn say_turns(&mut self, cx: &TailContext<'_>) {
         let Some(lives) = self.found.lives.clone() else { return };
         for _ in 0..std::mem::take(&mut self.turns) {
@@ -47,7 +47,7 @@ impl Tail {
         }
     }
 
-    /// A life has ended; `all`: nothing of another one is there.
+    /// Sends an end-of-run marker. `at_eof` means that no data of a later run follows.
     pub(super) fn say_end(&mut self, _cx: &TailContext<'_>, all: bool) {
         if let Some(open) = &mut self.open {
             open.place.ended = all;

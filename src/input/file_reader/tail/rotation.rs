@@ -1,4 +1,4 @@
-//! What becomes of a file that was read: renamed, replaced, cut off, gone.
+//! Handles files that are renamed, replaced, truncated or removed.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -22,17 +22,17 @@ use crate::input::decode::Framing;
 use crate::telemetry::failpoint;
 use crate::telemetry::read_counters::READ;
 
-/// The successor of a renamed file is not read before that has been quiet for this long: writers reopen one by one.
+/// How long a renamed file must be idle before its successor is read, because writers reopen one by one.
 const GRACE: Duration = Duration::from_millis(500);
 
-/// The file that comes behind one that is read.
+/// The file after the one being read.
 pub(super) struct Successor {
     id: FileId,
     size: u64,
 }
 
 impl Tail {
-    /// While a renamed file is read: what comes behind it, so that it is known if that is gone before it is opened.
+    /// Records the successor of a renamed file, to detect its removal before it is opened.
     pub(super) fn note_successor(&mut self, cx: &TailContext<'_>) {
         let Some(open) = self.open.as_ref().filter(|open| !cx.once && !open.body.is_packed()) else { return };
         let id = open.id;
@@ -44,7 +44,7 @@ impl Tail {
         self.successor = self.after().1;
     }
 
-    /// The files behind the open one, and the first of them if that is known to be the next.
+    /// The files after the open one, and the first of them if it is known to follow directly.
     fn after(&self) -> (std::collections::VecDeque<resume::PendingFile>, Option<Successor>) {
         let Some(open) = &self.open else { return Default::default() };
         let (files, follows) =
@@ -56,7 +56,7 @@ impl Tail {
         (files, successor)
     }
 
-    /// Whether the open file, which is read to its end, has been replaced for good: others are read then.
+    /// Whether the drained file has been replaced for good. If so, queues its successors.
     pub(super) fn is_replaced(&mut self, there: &fs::Metadata, now: Instant) -> bool {
         let (next, successor) = self.after();
         // Until a successor has text the writer may still write here.
@@ -76,13 +76,13 @@ impl Tail {
         true
     }
 
-    /// Whether nobody has a file open any more that is renamed: Docker closes it before.
+    /// Whether the writer closes a file before renaming it, as Docker does.
     pub(super) fn is_closed_first(&self) -> bool {
         self.format == Some(Framing::Docker) && self.found.tracked
     }
 
-    /// Before the files that were found are read: tells a gap if the one before them is gone, and so may be what came
-    /// next. `follows`: it is not gone.
+    /// Reports a gap if the previous file was removed and its successor may have been too. `follows` means that the
+    /// previous file still exists.
     pub(super) fn tell_missing(&mut self, follows: bool) {
         if follows || !self.found.tracked {
             return;
@@ -96,7 +96,7 @@ impl Tail {
         }
     }
 
-    /// The open file was cut off or written anew: what was copied away before is read first.
+    /// Handles a truncated or rewritten file. A copy made beforehand is read first.
     pub(super) fn truncated(&mut self, cx: &TailContext<'_>) -> ReadStep {
         let Some(open) = self.open.take() else { return ReadStep::Progress };
         if self.is_late {
@@ -111,10 +111,10 @@ impl Tail {
             }
             Some(_) => {
                 let name = &self.found.name;
-                tracing::warn!(partition = %name, "the file was emptied: what was written just before may be missing");
+                tracing::warn!(partition = %name, "the file was emptied; lines written just before may be missing");
             }
             None => {
-                tracing::info!(partition = %self.found.name, "the file was truncated; its copy is read to the end")
+                tracing::info!(partition = %self.found.name, "the file was truncated; reading the rest from its copy")
             }
         }
         self.files = found.files;
@@ -126,7 +126,7 @@ impl Tail {
         ReadStep::Progress
     }
 
-    /// No file is left: the end, or a wait for the next one.
+    /// With no file left, ends the partition or waits for a new file.
     pub(super) fn without_file(&mut self, cx: &TailContext<'_>) -> ReadStep {
         if cx.once {
             return self.end(cx);
@@ -185,7 +185,7 @@ impl Tail {
         ReadStep::Ended
     }
 
-    /// Takes the files that are to be read, so that no other partition reads them; without those that one does.
+    /// Claims the pending files and drops those that another partition owns.
     pub(in super::super) fn claim_files(&mut self, cx: &TailContext<'_>) {
         let key = &self.found.key;
         let count = self.files.len();
@@ -205,12 +205,12 @@ impl Tail {
             !matches!(claim, Claim::Taken)
         });
         if shares || self.files.len() < count {
-            // These are the files; the folder need not be looked at again.
+            // The list is final, so skip the directory rescan.
             self.previous = None;
         }
     }
 
-    /// Whether nothing of it was read, in this run or an earlier one.
+    /// Whether nothing was read yet, in this run or an earlier one.
     pub(in super::super) fn is_new(&self) -> bool {
         self.place.is_none() && !self.found.tracked
     }
@@ -220,13 +220,13 @@ impl Tail {
         !self.files.is_empty()
     }
 
-    /// Whether a compressed text, which begins with `head`, was made of the one that is read here.
+    /// Whether compressed content that starts with `head` is a copy of this log.
     pub(in super::super) fn is_packed_as(&self, head: &[u8]) -> bool {
         let place = self.place.as_ref().filter(|place| place.offset > 0 && !place.is_common(head));
         place.is_some_and(|place| place.fingerprint.starts(head))
     }
 
-    /// Whether a file is a copy of the text that is read here, or is becoming one.
+    /// Whether a file is a complete or in-progress copy of this log.
     pub(in super::super) fn is_copied_to(&self, path: &Path) -> bool {
         let Ok(mut copy) = TextFile::open(path) else { return false };
         let Ok(head) = unwritten_zeros::head(&mut copy, PRINT) else { return false };
@@ -237,7 +237,7 @@ impl Tail {
         let is_same = self.place.as_ref().is_some_and(|place| {
             place.offset > 0 && !place.is_common(&head) && place.is_in(&mut copy).unwrap_or(false)
         });
-        // One that is being written is shorter.
+        // An in-progress copy is shorter.
         is_same || head.is_empty() || has_time(&head) && own().is_some_and(|own| own.starts_with(&head))
     }
 }

@@ -1,4 +1,4 @@
-//! Files read as they grow, are rotated, vanish and come back.
+//! Following files that grow, rotate, disappear and reappear.
 
 use super::*;
 
@@ -6,7 +6,7 @@ pub(super) fn follow(dir: &Path, pattern: &str, saved: HashMap<String, SavedPart
     start(build("file", dir, paths(&[pattern])).unwrap(), RunMode::default(), saved)
 }
 
-/// What a run sees that begins at what another has saved, and reads what is there.
+/// Resumes from another run's saved state and reads to EOF.
 pub(super) fn resumed(dir: &Path, pattern: &str, seen: &Seen) -> Seen {
     let source = build("file", dir, paths(&[pattern])).unwrap();
     let mode = RunMode { once: true, from_now: false, live: false };
@@ -20,7 +20,7 @@ fn seqs(seen: &Seen) -> Vec<u64> {
 }
 
 #[test]
-fn half_lines_wait_for_their_end() {
+fn incomplete_line_waits_for_its_newline() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.log");
     append(&path, "one\ntw");
@@ -34,7 +34,7 @@ fn half_lines_wait_for_their_end() {
 }
 
 #[test]
-fn what_comes_behind_the_first_end_is_new() {
+fn data_after_the_first_eof_is_live() {
     let dir = tempfile::tempdir().unwrap();
     append(dir.path().join("a.log"), "one\ntwo\n");
     append(dir.path().join("b.log"), "");
@@ -50,7 +50,7 @@ fn what_comes_behind_the_first_end_is_new() {
 }
 
 #[test]
-fn a_quiet_file_says_that_time_has_passed() {
+fn idle_file_sends_idle_markers() {
     let dir = tempfile::tempdir().unwrap();
     append(dir.path().join("a.log"), "one\n");
     let run = follow(dir.path(), "a.log", HashMap::new());
@@ -100,7 +100,7 @@ fn a_truncated_file_is_read_from_its_start_and_its_copy_to_its_end() {
 }
 
 #[test]
-fn a_file_that_begins_as_the_one_before_has_other_ids() {
+fn file_with_the_same_start_as_its_predecessor_gets_new_ids() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.log");
     append(&path, "banner\none\n");
@@ -116,7 +116,7 @@ fn a_file_that_begins_as_the_one_before_has_other_ids() {
 }
 
 #[test]
-fn a_file_replaced_by_one_that_begins_alike_is_read() {
+fn replacement_with_the_same_start_is_read() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.log");
     append(&path, "banner\nready\n");
@@ -132,7 +132,7 @@ fn a_file_replaced_by_one_that_begins_alike_is_read() {
 }
 
 #[test]
-fn a_long_text_that_was_copied_in_place_of_the_old_one_is_read_on() {
+fn long_file_replaced_by_its_copy_is_resumed() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.log");
     let lines: Vec<String> = (0..200).map(|number| format!("line {number}")).collect();
@@ -170,7 +170,7 @@ fn rotated_files_whose_numbers_grow_are_read_once() {
 }
 
 #[test]
-fn new_files_join_and_files_come_back() {
+fn new_and_reappearing_files_are_read() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.log");
     append(&path, "one\n");
@@ -187,7 +187,7 @@ fn new_files_join_and_files_come_back() {
 }
 
 #[test]
-fn a_containers_end_is_the_end_of_its_log() {
+fn log_ends_with_its_container() {
     let dir = tempfile::tempdir().unwrap();
     let id = "4f1c0f6c0a9a4d3db3c8f7a5d2e1b0c94f1c0f6c0a9a4d3db3c8f7a5d2e1b0c9";
     let path = dir.path().join(format!("{id}-json.log"));
@@ -221,7 +221,7 @@ fn reading_may_begin_at_the_end() {
 }
 
 #[test]
-fn reading_goes_on_exactly_where_it_stopped() {
+fn reading_resumes_exactly_at_the_saved_position() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.log");
     append(&path, "one\ntwo\n");
@@ -236,7 +236,7 @@ fn reading_goes_on_exactly_where_it_stopped() {
 }
 
 #[test]
-fn a_file_rotated_while_nobody_read_is_read_on() {
+fn file_rotated_while_stopped_is_resumed() {
     for packed in [false, true] {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a.log");
@@ -257,7 +257,7 @@ fn a_file_rotated_while_nobody_read_is_read_on() {
 }
 
 #[test]
-fn the_rest_of_a_packed_file_is_read_also_where_its_successor_begins_alike() {
+fn compressed_file_is_resumed_even_if_its_successor_starts_the_same() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.log");
     fs::write(dir.path().join("a.log.2.gz"), gzip(b"banner\nold\n")).unwrap();
@@ -267,8 +267,8 @@ fn the_rest_of_a_packed_file_is_read_also_where_its_successor_begins_alike() {
     let first = once("file", dir.path(), paths(&["a.log"]));
     fs::write(dir.path().join("a.log.1.gz"), gzip(b"banner\none\n")).unwrap();
     fs::remove_file(&path).unwrap();
-    // The next file may get the number of this one: then the time at which it was made, in ticks of some milliseconds, says
-    // that it is another one.
+    // The next file may reuse this inode. Only its creation time, with a resolution of a few milliseconds,
+    // distinguishes it.
     std::thread::sleep(Duration::from_millis(50));
     append(&path, "banner\ntwo\n");
     let second = resumed(dir.path(), "a.log", &first);
@@ -276,7 +276,7 @@ fn the_rest_of_a_packed_file_is_read_also_where_its_successor_begins_alike() {
 }
 
 #[test]
-fn what_comes_in_a_renamed_file_behind_its_successor_is_read() {
+fn late_writes_to_a_renamed_file_are_read() {
     let dir = tempfile::tempdir().unwrap();
     let (path, renamed) = (dir.path().join("a.log"), dir.path().join("a.log.1"));
     append(&path, "one\n");
@@ -287,7 +287,7 @@ fn what_comes_in_a_renamed_file_behind_its_successor_is_read() {
     run.wait_for(&["one", "new"]);
     append(&renamed, "late\n");
     run.wait_for(&["one", "new", "late"]);
-    // Also once it has got another name.
+    // Also after a second rename.
     fs::rename(&renamed, dir.path().join("a.log.2")).unwrap();
     append(dir.path().join("a.log.2"), "later\n");
     run.wait_for(&["one", "new", "late", "later"]);
@@ -301,7 +301,7 @@ fn what_comes_in_a_renamed_file_behind_its_successor_is_read() {
     let records = first.records.iter().chain(&second.records);
     let ids: std::collections::HashSet<_> = records.map(|record| record.id).collect();
     assert_eq!(ids.len(), 6);
-    // Once it is gone nothing of it is missed.
+    // Removing it causes no gap.
     fs::remove_file(dir.path().join("a.log.2")).unwrap();
     assert!(resumed(dir.path(), "a.log", &second).records.is_empty());
 }
@@ -320,7 +320,7 @@ fn a_file_renamed_and_not_replaced_is_read_to_its_end() {
 }
 
 #[test]
-fn a_copy_made_while_nobody_read_is_read_on() {
+fn copy_made_while_stopped_is_resumed() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.log");
     append(&path, "one\n");
@@ -335,7 +335,7 @@ fn a_copy_made_while_nobody_read_is_read_on() {
 }
 
 #[test]
-fn what_is_gone_is_a_gap_and_the_rest_is_read() {
+fn lost_data_is_a_gap_and_the_rest_is_read() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.log");
     append(&path, "one\n");
@@ -351,7 +351,7 @@ fn what_is_gone_is_a_gap_and_the_rest_is_read() {
 }
 
 #[test]
-fn a_cut_line_is_skipped_to_its_end_after_a_restart() {
+fn rest_of_a_truncated_line_is_skipped_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.log");
     append(&path, &"x".repeat(2 << 20));
@@ -365,7 +365,7 @@ fn a_cut_line_is_skipped_to_its_end_after_a_restart() {
 }
 
 #[test]
-fn a_file_that_is_written_anew_does_not_bring_back_the_one_before_it() {
+fn rewriting_a_file_does_not_reread_its_predecessor() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.log");
     append(dir.path().join("a.log.1"), "old\n");
@@ -383,7 +383,7 @@ fn a_file_that_is_written_anew_does_not_bring_back_the_one_before_it() {
 }
 
 #[test]
-fn a_log_that_begins_as_the_one_before_for_long_is_read_from_its_start() {
+fn log_sharing_a_long_prefix_with_its_predecessor_is_read_from_the_start() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.log");
     let banner = "a line of a banner\n".repeat(200);

@@ -52,14 +52,14 @@ fn a_log_renamed_within_the_pattern_is_read_once() {
             }
             append(path("conn.log"), &lines(turn * 10..turn * 10 + 10));
             run.wait("the next lines", |seen| seen.records.len() >= 10 * (turn + 1));
-            // Longer than it takes to look for new files.
+            // Longer than the discovery interval.
             std::thread::sleep(Duration::from_millis(1200));
         }
         let first = run.stop();
         assert_eq!(sorted(&[&first]), expected(40), "shifts: {shifts}");
         let second = resumed(dir.path(), "conn*.log", &first);
         assert_eq!(texts(&second), [""; 0], "shifts: {shifts}");
-        // Also what comes while nobody reads, before and after another rotation.
+        // Also lines written while stopped, before and after another rotation.
         append(path("conn.log"), &lines(40..41));
         fs::rename(path("conn.log"), path("conn.9.log")).unwrap();
         append(path("conn.log"), &lines(41..42));
@@ -98,7 +98,7 @@ fn a_file_with_several_names_is_read_once() {
     let seen = once("file", dir.path(), all(dir.path(), "*/*.log"));
     assert_eq!(texts(&seen), expected(3));
     assert!(seen.records.iter().all(|record| record.partition.ends_with("app-20260105.log")));
-    // The next day the link leads to another file.
+    // The next day, the link points to another file.
     let run = follow(dir.path(), "*/*.log", seen.saved);
     append(real.join("app-20260106.log"), &lines(3..4));
     fs::remove_file(real.join("a-link.log")).unwrap();
@@ -130,13 +130,13 @@ fn a_log_that_is_compressed_within_the_pattern_is_read_once() {
     std::thread::sleep(Duration::from_millis(1500));
     let first = run.stop();
     assert_eq!(sorted(&[&first]), expected(6));
-    // The same while nobody reads.
+    // The same while stopped.
     append(&path, &lines(6..7));
     pack("a.log.gz");
     append(&path, &lines(7..8));
     let second = resumed(dir.path(), "a*", &first);
     assert_eq!(sorted(&[&first, &second]), expected(8));
-    // And under a name that is not that of a rotated file.
+    // And under a name without a rotation suffix.
     let run = follow(dir.path(), "a*", second.saved.clone());
     append(&path, &lines(8..9));
     run.wait("the line", |seen| seen.records.len() == 1);
@@ -168,7 +168,7 @@ fn a_copy_made_before_the_log_is_truncated_is_read_once() {
 }
 
 #[test]
-fn logs_whose_names_differ_by_a_number_are_logs_of_their_own() {
+fn logs_whose_names_differ_by_a_number_are_independent() {
     let dir = tempfile::tempdir().unwrap();
     for name in ["app.log", "app-1.log", "app-2.log"] {
         append(dir.path().join(name), "banner\n");
@@ -186,7 +186,7 @@ fn logs_whose_names_differ_by_a_number_are_logs_of_their_own() {
 }
 
 #[test]
-fn a_new_file_may_have_the_number_of_a_removed_one() {
+fn new_file_may_reuse_the_inode_of_a_removed_one() {
     let dir = tempfile::tempdir().unwrap();
     let run = follow(dir.path(), "*.log", HashMap::new());
     for number in 0..5 {
@@ -199,7 +199,7 @@ fn a_new_file_may_have_the_number_of_a_removed_one() {
 }
 
 #[test]
-fn a_pods_log_is_a_link_and_its_rotated_files_are_beside_the_target() {
+fn rotated_files_of_a_symlinked_pod_log_are_found() {
     let dir = tempfile::tempdir().unwrap();
     let (links, pod) = (dir.path().join("containers"), dir.path().join("pods/mcp_demo_1/app"));
     fs::create_dir(&links).unwrap();
@@ -230,7 +230,7 @@ fn a_pods_log_is_a_link_and_its_rotated_files_are_beside_the_target() {
 }
 
 #[test]
-fn what_was_not_saved_before_a_log_was_renamed_is_read_again_once() {
+fn lines_not_checkpointed_before_a_rename_are_reread_once() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.log");
     append(&path, &lines(0..3));
@@ -261,7 +261,7 @@ fn a_log_compressed_and_truncated_is_read_once_also_after_a_later_rotation() {
     append(&path, &lines(0..5));
     let run = follow(dir.path(), "*", HashMap::new());
     run.wait("the first lines", |seen| seen.records.len() == 5);
-    // As `gzip -k` does it.
+    // Preserve the mtime, like `gzip -k`.
     let written = fs::metadata(&path).unwrap().modified().unwrap();
     let packed = dir.path().join("a.log.gz");
     fs::write(&packed, gzip(&fs::read(&path).unwrap())).unwrap();
@@ -278,7 +278,7 @@ fn a_log_compressed_and_truncated_is_read_once_also_after_a_later_rotation() {
 }
 
 #[test]
-fn a_log_moved_to_another_folder_of_the_pattern_is_read_once() {
+fn log_moved_to_another_matched_directory_is_read_once() {
     for (pattern, name) in [("**/*.log", "old/a.log"), ("**/*.log*", "old/a.log.1")] {
         let dir = tempfile::tempdir().unwrap();
         let (path, moved) = (dir.path().join("a.log"), dir.path().join(name));
@@ -301,7 +301,7 @@ fn a_log_moved_to_another_folder_of_the_pattern_is_read_once() {
 }
 
 #[test]
-fn a_log_moved_to_another_folder_while_nobody_read_is_read_on() {
+fn log_moved_to_another_directory_while_stopped_is_resumed() {
     for (pattern, name) in [("**/*.log", "old/a.log"), ("**/*.log*", "old/a.log.1")] {
         for is_linked in [false, true] {
             let dir = tempfile::tempdir().unwrap();
@@ -363,7 +363,7 @@ fn a_log_that_is_renamed_and_later_compressed_is_read_once() {
     });
 }
 
-/// So many of the steps happen while the source is read: the log is renamed, and compressed.
+/// Renames the log, then compresses it. The first `steps` of these happen while the source runs.
 fn renamed_and_compressed(moved: &str, packed: &str, steps: usize) {
     let dir = tempfile::tempdir().unwrap();
     let (path, moved) = (dir.path().join("a.log"), dir.path().join(moved));
@@ -387,7 +387,7 @@ fn renamed_and_compressed(moved: &str, packed: &str, steps: usize) {
     }
     if steps > 1 {
         compress();
-        // The renamed file's own position is forgotten a while after the file is gone.
+        // The renamed file's own position is dropped some time after its removal.
         run.wait("a position of the compressed file", |seen| {
             seen.saved
                 .keys()
@@ -408,7 +408,7 @@ fn renamed_and_compressed(moved: &str, packed: &str, steps: usize) {
 }
 
 #[test]
-fn a_log_that_has_its_name_back_is_read_on() {
+fn log_renamed_back_is_resumed() {
     std::thread::scope(|scope| {
         for other in ["o.log", "a.log.1", "old/a.log"] {
             scope.spawn(move || renamed_and_back(other));

@@ -10,7 +10,7 @@ enum Act {
     Rename,
     RenameAndPack,
     CopyAndTruncate,
-    /// Kill and start again from what was saved so many deliveries ago.
+    /// Kill, and restart from the state saved this many batches ago.
     Restart(usize),
     Wait,
 }
@@ -84,7 +84,7 @@ fn run(acts: &[Act]) {
                 }
             }
             Act::CopyAndTruncate => {
-                // What was never seen before it was cut off could be any file's.
+                // Content truncated before it was ever read cannot be attributed to this file.
                 let last = written.last().unwrap().clone();
                 running.wait("what is copied", |seen| {
                     seen.records.iter().any(|r| r.text == last) || all.iter().any(|r| r.text == last)
@@ -96,9 +96,9 @@ fn run(acts: &[Act]) {
             }
             Act::Restart(back) => {
                 let seen = running.stop();
-                // Before anything is saved a packed file is another file: its lines would have other ids.
+                // Without a saved position, a compressed file counts as a new file and would get different ids.
                 let first = if seen.began.is_empty() { seen.history.first() } else { Some(&seen.began) };
-                // A copy of a file that no saved position knows is another file too.
+                // So does a copy of a file that has no saved position.
                 let back = if copied { 0 } else { *back };
                 let saved = seen.history.iter().rev().nth(back).or(first).cloned().unwrap_or_default();
                 all.extend(seen.records);

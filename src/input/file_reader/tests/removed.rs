@@ -1,4 +1,4 @@
-//! Files that come and go, and what is left of them.
+//! Created and removed files, and their saved positions.
 
 use super::follow::resumed;
 use super::*;
@@ -29,7 +29,7 @@ fn files_that_were_read_to_their_end_and_removed_are_forgotten() {
 }
 
 #[test]
-fn the_end_of_a_removed_file_that_nobody_read_is_a_gap() {
+fn unread_end_of_a_removed_file_is_a_gap() {
     let dir = tempfile::tempdir().unwrap();
     append(dir.path().join("a.log"), "one\ntwo\n");
     append(dir.path().join("b.log"), "other\n");
@@ -45,7 +45,7 @@ fn the_end_of_a_removed_file_that_nobody_read_is_a_gap() {
 }
 
 #[test]
-fn what_was_written_since_the_last_run_is_read_although_reading_begins_now() {
+fn from_now_reads_data_written_since_the_last_run() {
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name);
     append(path("old.log"), "old\n");
@@ -69,7 +69,7 @@ fn what_was_written_since_the_last_run_is_read_although_reading_begins_now() {
 }
 
 #[test]
-fn a_file_that_was_there_before_the_last_run_and_is_new_to_the_source_begins_now() {
+fn from_now_skips_a_newly_matched_file_older_than_the_last_run() {
     let dir = tempfile::tempdir().unwrap();
     append(dir.path().join("a.txt"), "old\n");
     std::thread::sleep(Duration::from_millis(20));

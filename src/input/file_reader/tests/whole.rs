@@ -1,4 +1,4 @@
-//! Files read once.
+//! Reading files in `once` mode.
 
 use super::*;
 
@@ -19,7 +19,7 @@ fn files_are_read_to_their_ends() {
 }
 
 #[test]
-fn packed_files_and_arrays_are_read_as_text() {
+fn compressed_files_and_arrays_are_decoded() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("a"), gzip(b"one\ntwo\n")).unwrap();
     fs::write(dir.path().join("b"), zstd::encode_all(&b"three\nfour"[..], 1).unwrap()).unwrap();
@@ -64,7 +64,7 @@ fn a_truncated_gz_is_read_as_far_as_it_goes() {
 }
 
 #[test]
-fn an_unreadable_file_among_others_is_left_out() {
+fn unreadable_file_is_skipped() {
     let dir = tempfile::tempdir().unwrap();
     for n in 0..9 {
         fs::write(dir.path().join(format!("{n}.log")), format!("{n}\n")).unwrap();
@@ -84,7 +84,7 @@ fn nothing_to_read_is_an_error() {
 }
 
 #[test]
-fn rotated_files_are_the_beginning_of_the_one_they_were() {
+fn rotated_files_are_read_before_the_active_file() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("a.log.2.gz"), gzip(b"one\n")).unwrap();
     fs::write(dir.path().join("a.log.1"), "two\n").unwrap();
@@ -98,7 +98,7 @@ fn rotated_files_are_the_beginning_of_the_one_they_were() {
 }
 
 #[test]
-fn a_line_of_a_hundred_megabytes_is_cut_and_does_not_fill_memory() {
+fn huge_line_is_truncated_in_bounded_memory() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.log");
     let mut file = fs::File::create(&path).unwrap();
@@ -115,7 +115,7 @@ fn a_line_of_a_hundred_megabytes_is_cut_and_does_not_fill_memory() {
 }
 
 #[test]
-fn ids_of_lines_are_their_files_and_offsets() {
+fn line_ids_derive_from_file_and_offset() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("a.log"), "same\nsame\n").unwrap();
     fs::write(dir.path().join("b.log"), "same\n").unwrap();
@@ -145,7 +145,7 @@ fn a_thousand_files_fit_a_small_budget() {
 }
 
 #[test]
-fn what_is_left_out_is_named_as_people_name_it() {
+fn exclude_accepts_common_pattern_forms() {
     let dir = tempfile::tempdir().unwrap();
     fs::create_dir(dir.path().join("logs")).unwrap();
     fs::create_dir(dir.path().join("etc")).unwrap();

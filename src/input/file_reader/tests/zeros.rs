@@ -1,4 +1,4 @@
-//! Files with zeros that nobody wrote, and files that are written anew.
+//! Sparse, preallocated and rewritten files.
 
 use std::os::unix::fs::FileExt;
 
@@ -14,7 +14,7 @@ fn is_all(seen: &Seen, count: usize) {
 }
 
 #[test]
-fn a_writer_that_goes_on_at_its_offset_leaves_zeros_that_nobody_sees() {
+fn hole_left_by_a_writer_after_truncation_is_skipped() {
     for written in [3, 300, 3000] {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a.log");
@@ -47,7 +47,7 @@ fn a_preallocated_file_is_read_as_it_is_filled() {
         at += text.len() as u64;
     };
     for turn in 0..4 {
-        // More than a second apart: a file that is quiet is looked at less.
+        // Wait more than a second once, because idle files are checked less.
         std::thread::sleep(Duration::from_millis(if turn == 2 { 2500 } else { 200 }));
         let text = lines(turn * 50..turn * 50 + 50);
         let (first, second) = text.split_at(text.len() - 10);
@@ -76,7 +76,7 @@ fn zeros_between_two_lines_are_skipped() {
 }
 
 #[test]
-fn a_log_replaced_by_a_longer_copy_is_read_on() {
+fn log_replaced_by_a_longer_copy_is_resumed() {
     for (count, in_place, is_slow) in
         [(5, false, false), (300, false, false), (5, true, false), (300, true, true)]
     {
@@ -101,7 +101,7 @@ fn a_log_replaced_by_a_longer_copy_is_read_on() {
         std::thread::sleep(Duration::from_millis(300));
         let first = run.stop();
         is_all(&first, count + 2);
-        // The same while nobody reads, and then another text that is longer too.
+        // The same while stopped, then with different content that is also longer.
         fs::write(dir.path().join("new"), lines(0..count + 4)).unwrap();
         fs::rename(dir.path().join("new"), &path).unwrap();
         let second = resumed(dir.path(), "a.log", &first);
@@ -118,7 +118,7 @@ fn a_log_that_begins_as_zeros_is_read_once_text_follows() {
     let path = dir.path().join("a.log");
     fs::write(&path, [0; 512]).unwrap();
     let run = follow(dir.path(), "a.log", HashMap::new());
-    // The reader has seen the zeros alone.
+    // Let the reader see only the zeros first.
     std::thread::sleep(Duration::from_millis(300));
     append(&path, &lines(0..5));
     run.wait("the lines", |seen| seen.records.len() >= 5);

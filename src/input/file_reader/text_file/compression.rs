@@ -1,8 +1,8 @@
-//! How the bytes of a text are packed, and the readers that unpack them.
+//! Encoding detection, and decoders for gzip, zstd and UTF-16.
 //!
-//! * Packing is detected by the first bytes, never by a name.
-//! * A reader of bytes that may grow answers `WouldBlock` at their present end. Every reader here then keeps its state, and
-//!   resumes when more bytes are there.
+//! * The encoding is detected from the first bytes, never from a file name.
+//! * A growing input returns `WouldBlock` at its current end. Every decoder here then keeps its state and resumes when
+//!   more bytes arrive.
 
 use std::io::{self, BufRead, BufReader, Read};
 
@@ -17,16 +17,16 @@ const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
 const LITTLE: &[u8] = &[0xff, 0xfe];
 const BIG: &[u8] = &[0xfe, 0xff];
 
-/// Bytes of a text that decide how it is packed.
+/// Number of leading bytes used to detect the encoding.
 pub(super) const HEAD: usize = 512;
 
 /// Bytes read at a time.
 const PIECE: usize = 32 * 1024;
 
-/// How text is made of bytes.
+/// How a file's text is encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TextEncoding {
-    /// The bytes are an array of JSON objects, which become lines.
+    /// A JSON array of objects, converted to lines.
     Array,
     /// One or more gzip members.
     Gzip,
@@ -38,19 +38,19 @@ pub(super) enum TextEncoding {
     BigEndian,
 }
 
-/// What the first bytes of a text say.
+/// Result of encoding detection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FileFormat {
-    /// More bytes must be there to tell.
+    /// More bytes are needed.
     Unknown,
-    /// The bytes are the text.
+    /// Plain text.
     Plain,
-    /// The text is made of the bytes.
+    /// Text that needs decoding.
     Packed(TextEncoding),
 }
 
 impl FileFormat {
-    /// The form of a text that starts with `head`.
+    /// Detects the format from the first bytes.
     pub(super) fn of(head: &[u8]) -> FileFormat {
         let marks = [
             (GZIP, TextEncoding::Gzip),
@@ -77,8 +77,8 @@ impl FileFormat {
     }
 }
 
-/// UTF-16 without a byte order mark is recognised by its first two characters, if they are ASCII: every other byte is 0,
-/// which no other text has there.
+/// Detects UTF-16 without a byte order mark if the first two characters are ASCII: no other text starts with
+/// alternating zero bytes.
 fn unmarked_utf16(head: &[u8]) -> FileFormat {
     let is_text = |byte: u8| matches!(byte, b' '..=b'~' | b'\t' | b'\r' | b'\n');
     let fits = |zero: usize| {
@@ -97,7 +97,7 @@ fn unmarked_utf16(head: &[u8]) -> FileFormat {
     }
 }
 
-/// Unpacks what `R` reads.
+/// Decodes the bytes read from `R`.
 pub(super) enum Decompressor<R: Read> {
     Plain(R),
     Gzip(Box<CompressedMembers<GzDecoder<BufReader<R>>, R>>),
@@ -117,7 +117,7 @@ impl<R: Read> Decompressor<R> {
         }
     }
 
-    /// Whether what was read may be all: it does not end inside compressed text.
+    /// Whether the input could validly end here, outside a gzip member or zstd frame.
     pub(super) fn is_complete(&self) -> bool {
         match self {
             Decompressor::Plain(_) | Decompressor::Utf16(_) => true,
@@ -126,7 +126,7 @@ impl<R: Read> Decompressor<R> {
         }
     }
 
-    /// The reader of the bytes; `None` after an error that lost it.
+    /// The underlying reader; `None` if an error lost it.
     pub(super) fn raw(&self) -> Option<&R> {
         match self {
             Decompressor::Plain(raw) => Some(raw),
@@ -136,8 +136,8 @@ impl<R: Read> Decompressor<R> {
         }
     }
 
-    /// The reader of the bytes, and how many of them the last `characters` take that were read, which are ASCII. `None`:
-    /// in compressed text nobody can go back.
+    /// Prepares to rewind by `characters` ASCII characters: returns the underlying reader and the number of bytes to
+    /// move it back. `None` for compressed input, which cannot be rewound.
     pub(super) fn behind(&mut self, characters: u64) -> Option<(&mut R, u64)> {
         match self {
             Decompressor::Plain(raw) => Some((raw, characters)),
@@ -192,11 +192,11 @@ impl<R: Read> CompressedMember<R> for zstd::Decoder<'static, BufReader<R>> {
     }
 }
 
-/// Compressed text: members one behind the other. Between two of them no decoder takes memory.
+/// A sequence of gzip members or zstd frames. No decoder is allocated between two members.
 pub(super) enum CompressedMembers<D, R> {
     Between(BufReader<R>),
     Inside(D),
-    /// Only while one state becomes the next.
+    /// Placeholder during a state transition.
     Lost,
 }
 
@@ -243,13 +243,13 @@ impl<D: CompressedMember<R>, R: Read> Read for CompressedMembers<D, R> {
     }
 }
 
-/// Makes UTF-8 of UTF-16. Halves of pairs without the other half become U+FFFD.
+/// Transcodes UTF-16 to UTF-8. Unpaired surrogates become U+FFFD.
 pub(super) struct Utf16<R> {
     raw: R,
     big: bool,
-    /// A byte order mark may come.
+    /// The next unit may be a byte order mark.
     at_start: bool,
-    /// Bytes read that are no whole character yet.
+    /// Input bytes that do not form a complete character yet.
     units: Vec<u8>,
     text: Vec<u8>,
     taken: usize,

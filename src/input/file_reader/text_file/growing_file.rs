@@ -1,10 +1,10 @@
-//! Text that is made of a file which may still grow: compressed, in UTF-16, or a JSON array.
+//! Incremental decoding of an encoded file (compressed, UTF-16 or JSON array) that may still grow.
 //!
-//! * It is unpacked once, forwards, as far as the file goes; when the file grows, unpacking resumes there.
-//! * Where a file ends inside compressed text, only whole lines are given out: the rest of the last one may come.
-//! * The bytes before the place where unpacking stopped are compared before it resumes. A file that holds others was
-//!   written anew. Copying a file over itself does that for a moment, so it counts only after [`GRACE`].
-//! * Damaged text ends there, with a warning, until the file changes.
+//! * The file is decoded once, sequentially. Decoding resumes when it grows.
+//! * If the file ends inside compressed data, only complete lines are returned.
+//! * Before resuming, the last bytes read are compared with the file. A mismatch means that it was rewritten, but
+//!   counts only after [`GRACE`], because copying the same content over it causes a brief mismatch.
+//! * At corrupt data, decoding stops with a warning until the file changes.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -20,32 +20,32 @@ use super::compression::{Decompressor, TextEncoding};
 use crate::input::decode::reserve;
 use crate::telemetry::read_counters::READ;
 
-/// Bytes that are unpacked before anybody asks for them: whether that is all must be known.
+/// Bytes decoded in advance, to find out whether EOF is near.
 const AHEAD: usize = 64 * 1024;
 
-/// First bytes of the text that are remembered: as many as tell files apart.
+/// Number of leading decoded bytes that are cached: enough for a fingerprint.
 const HEAD: usize = 1024;
 
-/// Bytes before a place that are remembered, of the file and of its text.
+/// Number of bytes kept before the current offset, both raw and decoded.
 const BEFORE: usize = 256;
 
-/// How long a file may hold other bytes than those that were read before it counts as written anew.
+/// How long the content must mismatch before the file counts as rewritten.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// How often damaged text is unpacked again from its start while the file changes.
+/// Minimum interval between attempts to decode a corrupt file that keeps changing.
 const AGAIN: Duration = Duration::from_secs(60);
 
-/// How long a file that ends inside compressed text must be unchanged before that is reported.
+/// How long an incomplete compressed file must be unchanged before it is reported.
 const UNCHANGED: Duration = Duration::from_secs(60);
 
-/// Size and time of the last change.
+/// File size and modification time.
 type ChangeStamp = (u64, i64, i64);
 
 fn stamp_of(file: &File) -> io::Result<ChangeStamp> {
     file.metadata().map(|there| (there.size(), there.mtime(), there.mtime_nsec()))
 }
 
-/// The bytes of a file that may grow: at their end reading answers `WouldBlock`.
+/// Raw reader of a growing file. Returns `WouldBlock` at EOF.
 struct GrowingBytes {
     file: Arc<File>,
     at: u64,
@@ -60,7 +60,7 @@ impl GrowingBytes {
         self.before.truncate(self.before.len().saturating_sub(bytes));
     }
 
-    /// Whether the file still holds what was read last.
+    /// Whether the file still contains the bytes read last.
     fn are_the_same(&self) -> io::Result<bool> {
         let mut now = vec![0; self.before.len()];
         let start = self.at - now.len() as u64;
@@ -85,7 +85,7 @@ impl Read for GrowingBytes {
     }
 }
 
-/// Adds `new` to the bytes before a place, of which [`BEFORE`] are needed before `end` in `new`.
+/// Appends `new` to a look-behind buffer, keeping [`PRECEDING_LEN`] bytes before offset `end` of `new`.
 fn remember(before: &mut Vec<u8>, new: &[u8], end: usize) {
     match end.checked_sub(BEFORE) {
         Some(from) => {
@@ -100,35 +100,35 @@ fn remember(before: &mut Vec<u8>, new: &[u8], end: usize) {
     }
 }
 
-/// See the module.
+/// An incremental decoder for one encoded file.
 pub(super) struct GrowingFile {
     file: Arc<File>,
     path: PathBuf,
     packing: TextEncoding,
     reader: ArrayReader<Decompressor<GrowingBytes>>,
-    /// Offset of the first byte of `kept`.
+    /// Offset of the first byte of `buffered`.
     at: u64,
-    /// Text that was unpacked and not read, or given back.
+    /// Decoded text that is unread or was pushed back.
     kept: Vec<u8>,
     /// The first bytes of the text.
     head: Vec<u8>,
     /// The last bytes before `at`.
     before: Vec<u8>,
-    /// The last offset that was asked for: the text was as long once.
+    /// Highest offset requested; the text was once at least this long.
     asked: u64,
-    /// The start of the text was asked for since the text was last read: it is being compared.
+    /// `head` was called since the last read, so the caller is comparing content.
     compares: bool,
-    /// Everything that the file holds is unpacked.
+    /// The whole file is decoded.
     at_end: bool,
-    /// The file as it was before the end was found.
+    /// The file's stamp just before the last decode.
     seen: ChangeStamp,
-    /// Since when the file has held other bytes than those that were read.
+    /// Since when the file has differed from the bytes read.
     differs: Option<Instant>,
-    /// When the text was found to be damaged.
+    /// When corrupt data was found.
     damaged: Option<Instant>,
-    /// Somebody reads this text, and does not only look at its start.
+    /// The file is being read, not just fingerprinted.
     is_read: bool,
-    /// That it is not complete has been reported.
+    /// The incomplete-file warning was logged.
     reported: bool,
 }
 
@@ -154,19 +154,19 @@ impl GrowingFile {
         }
     }
 
-    /// Whether all text is there that the file holds, and all that is to be compared. A copy that was begun again may be
-    /// shorter than what was read of the first one.
+    /// Whether the whole file is decoded and, during a comparison, reaches the requested offset. A restarted copy may
+    /// be shorter than the part already read.
     pub(super) fn is_there(&self) -> bool {
         let is_short = self.asked > self.at + self.kept.len() as u64;
         self.at_end && !(self.compares && is_short)
     }
 
-    /// Whether the file was written anew before anything of it was read.
+    /// Whether the file was rewritten before any of it was read.
     pub(super) fn is_void(&self) -> bool {
         self.differs.is_some() && self.asked == 0 && self.at == 0
     }
 
-    /// Length of the text, as far as it is known; 0 if the file was written anew.
+    /// Length of the text as far as known; 0 if the file was rewritten.
     pub(super) fn size(&self, of_file: u64) -> u64 {
         if self.differs.is_some_and(|since| since.elapsed() >= GRACE) {
             return 0;
@@ -175,12 +175,12 @@ impl GrowingFile {
         if self.at_end { known } else { known.max(of_file) }
     }
 
-    /// Whether the text may end where the file does. Of a damaged one no more will come.
+    /// Whether the text can validly end at EOF. True for a corrupt file, which yields nothing more.
     fn is_complete(&self) -> bool {
         self.damaged.is_some() || self.reader.inner().is_complete()
     }
 
-    /// Looks whether there is more to unpack.
+    /// Checks whether the file has grown or was rewritten.
     pub(super) fn look(&mut self) -> io::Result<()> {
         if !self.at_end {
             return Ok(());
@@ -214,7 +214,7 @@ impl GrowingFile {
         Ok(())
     }
 
-    /// Unpacks from the start again.
+    /// Restarts decoding from the beginning.
     fn restart(&mut self) {
         self.reader = reader(&self.file, self.packing);
         (self.at, self.at_end, self.damaged) = (0, false, None);
@@ -223,7 +223,7 @@ impl GrowingFile {
         }
     }
 
-    /// Unpacks up to `most` bytes more.
+    /// Decodes up to `limit` more bytes.
     fn unpack(&mut self, most: usize, out: &mut Vec<u8>) -> io::Result<()> {
         if self.at_end || most == 0 {
             return Ok(());
@@ -242,13 +242,13 @@ impl GrowingFile {
                 (self.at_end, self.damaged) = (true, Some(Instant::now()));
                 READ.failed.add(1);
                 let path = self.path.display();
-                tracing::warn!(%path, %cause, "a compressed file is damaged: its text is read up to there");
+                tracing::warn!(%path, %cause, "compressed file is damaged; reading stops at the damaged data");
             }
         }
         Ok(())
     }
 
-    /// Unpacks until so many bytes are kept, or there are no more.
+    /// Decodes until `min_len` bytes are buffered, or EOF.
     fn keep(&mut self, least: usize) -> io::Result<()> {
         let mut kept = std::mem::take(&mut self.kept);
         let unpacked = self.unpack(least.saturating_sub(kept.len()), &mut kept);
@@ -256,7 +256,7 @@ impl GrowingFile {
         unpacked
     }
 
-    /// Bytes behind `offset`; a number that no text has while not everything is unpacked.
+    /// Bytes available from `offset`; `u64::MAX` while encoded data remains.
     pub(super) fn available(&mut self, offset: u64) -> io::Result<u64> {
         (self.is_read, self.compares) = (true, false);
         if offset < self.at {
@@ -274,7 +274,7 @@ impl GrowingFile {
         Ok(whole as u64)
     }
 
-    /// Fills `out`, which is empty, with up to `limit` bytes from `offset` on.
+    /// Reads up to `limit` bytes from `offset` into the empty `out`.
     pub(super) fn read_at(&mut self, offset: u64, limit: usize, out: &mut Vec<u8>) -> io::Result<usize> {
         if let Some(back) = self.at.checked_sub(offset).filter(|back| *back > 0) {
             let start = usize::try_from(back).ok().and_then(|back| self.before.len().checked_sub(back));
@@ -304,18 +304,18 @@ impl GrowingFile {
             self.kept = out.split_off(lines(out));
         }
         self.at += out.len() as u64;
-        // A half line at the end will be given back.
+        // The caller will push back an incomplete last line.
         let end = lines(out);
         remember(&mut self.before, out, end);
         Ok(out.len())
     }
 
-    /// Gives back what was read last: `bytes` from `offset` on.
+    /// Pushes back the end of the last read: `bytes`, which start at `offset`.
     pub(super) fn give_back(&mut self, offset: u64, bytes: &[u8]) {
         if bytes.is_empty() || offset + bytes.len() as u64 != self.at {
             return;
         }
-        // What the last read left behind stands behind these bytes.
+        // These bytes precede any that are still buffered.
         self.kept.splice(..0, bytes.iter().copied());
         self.at = offset;
         self.before.truncate(self.before.len().saturating_sub(bytes.len()));
@@ -334,7 +334,7 @@ impl GrowingFile {
         GrowingFile::new(self.file.clone(), self.path.clone(), self.packing).head(limit)
     }
 
-    /// Reports once that the file ends inside compressed text, if it does: at the end, or when it has been unchanged.
+    /// Warns once if the file ends inside compressed data: on drop, or after it has stopped changing.
     fn report_cut_off(&mut self, seen: Option<ChangeStamp>) {
         if self.reported || !self.is_read || !self.at_end || self.differs.is_some() || self.is_complete() {
             return;
@@ -346,7 +346,7 @@ impl GrowingFile {
         self.reported = true;
         READ.failed.add(1);
         let path = self.path.display();
-        tracing::warn!(%path, "a file ends inside its compressed text: it is still being copied, or was cut off; lines behind the last whole one are read when they are there");
+        tracing::warn!(%path, "compressed file is incomplete (still being copied, or truncated); the remaining lines will be read once they are written");
     }
 }
 
@@ -361,7 +361,7 @@ fn reader(file: &Arc<File>, packing: TextEncoding) -> ArrayReader<Decompressor<G
     ArrayReader::if_array(Decompressor::new(packing, bytes))
 }
 
-/// Length of the whole lines.
+/// Total length of the complete lines.
 fn lines(text: &[u8]) -> usize {
     memrchr(b'\n', text).map_or(0, |at| at + 1)
 }

@@ -20,7 +20,7 @@ fn append(path: &Path, bytes: &[u8]) {
     OpenOptions::new().append(true).create(true).open(path).unwrap().write_all(bytes).unwrap();
 }
 
-/// Reads as a tail does: whole lines are taken, what stands behind them is given back.
+/// Reads like a tail: consumes complete lines and pushes back the rest.
 struct Reader {
     body: TextFile,
     offset: u64,
@@ -52,7 +52,7 @@ impl Reader {
 }
 
 #[test]
-fn packing_is_told_by_the_first_bytes() {
+fn encoding_is_detected_from_the_first_bytes() {
     let little = utf16("one\n", false);
     let big = utf16("one\n", true);
     let cases: [(&[u8], FileFormat); 24] = [
@@ -106,7 +106,7 @@ fn an_array_whose_last_bracket_is_replaced_is_followed() {
 }
 
 #[test]
-fn a_file_written_anew_is_another_text() {
+fn rewritten_file_is_detected() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.log");
     let text = |word: &str| (0..99).map(|n| format!("{word} {n}\n")).collect::<String>();
@@ -115,7 +115,7 @@ fn a_file_written_anew_is_another_text() {
     assert_eq!(reader.read(1000).len(), text("one").len());
     fs::write(&path, utf16(&(text("two") + &text("two")), false)).unwrap();
     assert_eq!(reader.read(1000).len(), text("one").len());
-    // A copy over itself holds other bytes for a moment.
+    // A brief mismatch is tolerated: the same content may be being copied over it.
     assert!(reader.body.metadata().unwrap().size() >= reader.offset);
     std::thread::sleep(std::time::Duration::from_millis(2100));
     assert_eq!(reader.read(1000).len(), text("one").len());
@@ -123,7 +123,7 @@ fn a_file_written_anew_is_another_text() {
 }
 
 #[test]
-fn a_copy_begun_again_goes_on_where_it_was() {
+fn restarted_copy_resumes_at_the_same_offset() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.gz");
     let text: String = (0..50_000).map(|n| format!("line {n} {}\n", n * 7919 % 1000)).collect();
@@ -136,7 +136,7 @@ fn a_copy_begun_again_goes_on_where_it_was() {
     assert_eq!(reader.read(10_000).len(), first);
     fs::write(&path, &packed).unwrap();
     assert_eq!(reader.read(10_000), text);
-    // Another reader that begins behind what is there waits for it.
+    // A new reader that starts beyond the current end waits for the data.
     fs::write(&path, &packed[..packed.len() / 4]).unwrap();
     let mut later = Reader { offset: first as u64, ..Reader::open(&path) };
     assert_eq!(later.read(10_000), "");
@@ -146,7 +146,7 @@ fn a_copy_begun_again_goes_on_where_it_was() {
 }
 
 #[test]
-fn damaged_text_ends_there() {
+fn decoding_stops_at_corrupt_data() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.gz");
     let mut packed = gzip(b"one\ntwo\n");
@@ -158,7 +158,7 @@ fn damaged_text_ends_there() {
 }
 
 #[test]
-fn text_before_a_place_can_be_read_again() {
+fn text_before_the_offset_can_be_reread() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.gz");
     let text: String = (0..9000).map(|n| format!("line {n}\n")).collect();
@@ -224,16 +224,16 @@ proptest! {
         }
         prop_assert_eq!(&reader.text, &text);
         prop_assert_eq!(reader.read(limit), &text);
-        // From any line on, in a file that is whole.
+        // A complete file can be read from any line.
         let start = text.find('\n').unwrap() + 1;
         let mut later = Reader { offset: start as u64, ..Reader::open(&path) };
         prop_assert_eq!(later.read(limit), &text[start..]);
     }
 
     #[test]
-    fn utf16_is_decoded_as_before(units in proptest::collection::vec(prop_oneof![
+    fn utf16_matches_the_reference_decoder(units in proptest::collection::vec(prop_oneof![
         any::<u16>(), 0u16..128, 0xd800u16..0xe000], 1..80), big: bool) {
-        // The other decoder cuts a replacement character in half if the text ends with it.
+        // The reference decoder truncates a replacement character at the end of the text.
         let units = std::iter::once(0xfeff).chain(units).chain([0x0a]);
         let bytes: Vec<u8> =
             units.flat_map(|unit| if big { unit.to_be_bytes() } else { unit.to_le_bytes() }).collect();
