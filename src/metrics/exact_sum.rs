@@ -1,12 +1,12 @@
-//! Sums that come out the same in whatever order they are made.
+//! Fixed-point sums that are independent of the order of addition.
 
 use serde_json::{Value, json};
 
-/// Parts of 1 that are counted.
+/// Fixed-point units per 1.
 const PARTS: i128 = 1_000_000_000;
 
-/// A sum of numbers, exact to a billionth: whole numbers and lengths of time in nanoseconds lose nothing, and it does not
-/// depend on which lane has added what first.
+/// A sum with a precision of 1e-9. Integers and nanosecond durations are exact, and the order in which lanes add values
+/// does not matter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ExactSum(i128);
 
@@ -16,9 +16,9 @@ impl ExactSum {
         self.0 = self.0.saturating_add(PARTS);
     }
 
-    /// Adds a number; one that is none adds nothing.
+    /// Adds a number. NaN is ignored.
     pub fn add_number(&mut self, number: f64) {
-        // In two parts: large whole numbers stay whole.
+        // Convert the integer and fractional parts separately to keep large integers exact.
         let whole = (number.trunc() as i128).saturating_mul(PARTS);
         self.0 = self.0.saturating_add(whole).saturating_add((number.fract() * PARTS as f64).round() as i128);
     }
@@ -33,17 +33,17 @@ impl ExactSum {
         self.0 = self.0.saturating_add(other.0);
     }
 
-    /// Whether it is 0.
+    /// Whether the sum is 0.
     pub fn is_zero(self) -> bool {
         self.0 == 0
     }
 
-    /// As a number.
+    /// Returns the sum as a float.
     pub fn get(self) -> f64 {
         (self.0 / PARTS) as f64 + (self.0 % PARTS) as f64 / PARTS as f64
     }
 
-    /// For saving.
+    /// Serialises the sum for the checkpoint.
     pub fn to_json(self) -> Value {
         let (whole, rest) = (self.0 / PARTS, self.0 % PARTS);
         match i64::try_from(whole) {
@@ -53,7 +53,7 @@ impl ExactSum {
         }
     }
 
-    /// What was saved.
+    /// Restores a saved sum.
     pub fn from_json(saved: &Value) -> Option<ExactSum> {
         if let Some(text) = saved.as_str() {
             return text.parse().ok().map(ExactSum);
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_numbers_stay_whole_and_nothing_overflows() {
+    fn integers_stay_exact_without_overflow() {
         let mut sum = ExactSum::default();
         sum.add_number(9_007_199_254_740_991.0);
         assert_eq!(sum.get(), 9_007_199_254_740_991.0);

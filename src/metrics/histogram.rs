@@ -1,9 +1,9 @@
-//! How many values lie in which range: buckets with given bounds, and native ones that need none.
+//! Histograms with both classic (fixed-bound) and native buckets.
 //!
-//! * The same values give the same histogram in whatever order they come and however they are split up and added.
-//! * Values are not negative: the sum of a histogram never falls.
-//! * Native buckets are those of Prometheus: each is 2^(2^-schema) times as wide as the one before. They start at schema 3
-//!   (nine per cent), and grow coarser where there would be more than [`MOST`].
+//! * The result is independent of the order of values and of how they are split and merged.
+//! * Values are non-negative, so the sum never decreases.
+//! * Native buckets follow Prometheus: each is 2^(2^-schema) times as wide as the previous one. They start at schema 3
+//!   (9 %), and the resolution is reduced to stay within [`MAX_NATIVE_BUCKETS`].
 
 use std::sync::{Arc, LazyLock};
 
@@ -11,46 +11,46 @@ use serde_json::{Value, json};
 
 use super::ExactSum;
 
-/// Native buckets of a histogram, at most.
+/// Maximum number of native buckets per histogram.
 pub const MOST: usize = 160;
 
 /// The finest resolution of native buckets.
 const SCHEMA: i32 = 3;
 
-/// Values up to here are in the bucket of zero.
+/// Upper bound of the zero bucket.
 pub const ZERO: f64 = 2.938735877055719e-39; // 2^-128, as in Prometheus' own clients
 
-/// Where the eight buckets end that lie between 0.5 and 1.
+/// The eight bucket boundaries from 0.5 up to 1.
 static EIGHTHS: LazyLock<[f64; 8]> = LazyLock::new(|| std::array::from_fn(|n| 0.5 * (n as f64 / 8.0).exp2()));
 
-/// Seconds that a call may take: real ones take from 0.2 ms to minutes.
+/// Default bounds for call durations in seconds. Real calls take from 0.2 ms to minutes.
 pub const SECONDS: &[f64] =
     &[0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 120.0, 300.0];
 
-/// Counts of values by their size.
+/// A histogram with classic and native buckets.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Histogram {
     bounds: Arc<[f64]>,
-    /// One for each bound, and one for what is above all.
+    /// One count per bound, plus one for `+Inf`.
     counts: Vec<u64>,
     sum: ExactSum,
     schema: i32,
     zero: u64,
-    /// Number of a native bucket and what is in it, in order.
+    /// Native buckets as (index, count), sorted by index.
     native: Vec<(i32, u64)>,
-    /// The least and the greatest value, where they are known.
+    /// Minimum and maximum value, if known.
     range: Option<(f64, f64)>,
 }
 
 impl Histogram {
-    /// An empty one with these upper bounds, in ascending order.
+    /// Creates an empty histogram with the given ascending upper bounds.
     pub fn new(bounds: Arc<[f64]>) -> Histogram {
         let counts = vec![0; bounds.len() + 1];
         let (sum, native) = (ExactSum::default(), Vec::new());
         Histogram { bounds, counts, sum, schema: SCHEMA, zero: 0, native, range: None }
     }
 
-    /// An empty one with the same bounds.
+    /// Returns an empty histogram with the same bounds.
     pub fn to_empty(&self) -> Histogram {
         Histogram::new(self.bounds.clone())
     }
@@ -60,13 +60,13 @@ impl Histogram {
         self.bounds.clone()
     }
 
-    /// Counts a value; it is finite and not negative.
+    /// Records a finite, non-negative value.
     pub fn add_number(&mut self, value: f64) {
         self.sum.add_number(value);
         self.place(value);
     }
 
-    /// Counts a length of time in nanoseconds, as seconds; it is not negative.
+    /// Records a non-negative nanosecond duration as seconds.
     pub fn add_nanos(&mut self, ns: i64) {
         self.sum.add_nanos(ns);
         self.place(ns as f64 / 1e9);
@@ -98,7 +98,7 @@ impl Histogram {
         }
     }
 
-    /// Two buckets become one.
+    /// Halves the resolution by merging adjacent native buckets.
     fn coarsen(&mut self) {
         self.schema -= 1;
         let old = std::mem::take(&mut self.native);
@@ -111,7 +111,7 @@ impl Histogram {
         }
     }
 
-    /// Adds another one with the same bounds, and empties it.
+    /// Merges and empties `from`, which must have the same bounds.
     pub fn take(&mut self, from: &mut Histogram) {
         for (mine, theirs) in self.counts.iter_mut().zip(&mut from.counts) {
             *mine += std::mem::take(theirs);
@@ -128,25 +128,25 @@ impl Histogram {
             from.coarsen();
         }
         for (number, count) in from.native.drain(..) {
-            // This one may have grown coarser on the way.
+            // `add_native` may have reduced the resolution during this loop.
             let number = (self.schema..from.schema).fold(number, |number, _| coarser(number));
             self.add_native(number, count);
         }
         from.schema = SCHEMA;
     }
 
-    /// How many values there are.
+    /// The number of values.
     pub fn count(&self) -> u64 {
         self.counts.iter().sum()
     }
 
-    /// Their sum.
+    /// The sum of all values.
     pub fn sum(&self) -> f64 {
         self.sum.get()
     }
 
-    /// The value that this share of all values (0 to 1) is not above, to within a native bucket's half: five per cent, more
-    /// where they are coarser, and never outside of what was measured. `None` where there are no values.
+    /// Estimates quantile `q` (0 to 1) to within half a native bucket: 5 %, or more at reduced resolution. The result
+    /// is clamped to the observed range. Returns `None` if the histogram is empty.
     pub fn quantile(&self, share: f64) -> Option<f64> {
         let rank = ((share * self.count() as f64).ceil() as u64).max(1);
         let mut below = self.zero;
@@ -164,7 +164,7 @@ impl Histogram {
         None
     }
 
-    /// Upper bounds with how many values are not above them; the last bound is infinite.
+    /// Upper bounds with cumulative counts. The last bound is infinite.
     pub fn buckets(&self) -> impl Iterator<Item = (f64, u64)> + '_ {
         let bounds = self.bounds.iter().copied().chain([f64::INFINITY]);
         bounds.zip(&self.counts).scan(0, |below, (bound, count)| {
@@ -173,34 +173,34 @@ impl Histogram {
         })
     }
 
-    /// Resolution of the native buckets, as Prometheus numbers it.
+    /// The Prometheus schema (resolution) of the native buckets.
     pub fn schema(&self) -> i32 {
         self.schema
     }
 
-    /// Values that are 0, or as good as.
+    /// The number of values in the zero bucket.
     pub fn zero(&self) -> u64 {
         self.zero
     }
 
-    /// Native buckets that hold something, by number, in order.
+    /// Non-empty native buckets, sorted by index.
     pub fn native(&self) -> &[(i32, u64)] {
         &self.native
     }
 
-    /// For saving; the bounds are the caller's.
+    /// Serialises the histogram without its bounds.
     pub fn to_json(&self) -> Value {
         let native: Vec<i64> =
             self.native.iter().flat_map(|(number, count)| [i64::from(*number), *count as i64]).collect();
         json!([self.counts, self.sum.to_json(), self.schema, self.zero, native, self.range])
     }
 
-    /// What was saved with these bounds.
+    /// Restores a histogram that was saved with these bounds.
     pub fn from_json(bounds: Arc<[f64]>, saved: &Value) -> Option<Histogram> {
         let list = |value: &Value| value.as_array().map(|all| all.iter().filter_map(Value::as_i64).collect());
         let counts: Vec<i64> = list(&saved[0])?;
         let native: Vec<i64> = list(&saved[4])?;
-        // Earlier versions did not save the range.
+        // The range is optional in saved state.
         let any = counts.iter().any(|count| *count > 0).then_some((0.0, f64::MAX));
         let histogram = Histogram {
             counts: counts.into_iter().map(|count| count as u64).collect(),
@@ -215,9 +215,9 @@ impl Histogram {
     }
 }
 
-/// The number of the native bucket that a positive value is in.
+/// Returns the native bucket index of a positive value.
 fn number_of(value: f64, schema: i32) -> i32 {
-    // The value is `part` * 2^exponent, with `part` from 0.5 up to 1.
+    // The value is `mantissa` * 2^exponent, with 0.5 <= `mantissa` < 1.
     let bits = value.to_bits();
     let exponent = ((bits >> 52) & 0x7ff) as i32 - 1022;
     let part = f64::from_bits(bits & !(0x7ff << 52) | (1022 << 52));
@@ -225,7 +225,7 @@ fn number_of(value: f64, schema: i32) -> i32 {
     (schema..SCHEMA).fold(number, |number, _| coarser(number))
 }
 
-/// The number of the bucket of twice the width that holds this one.
+/// Maps a bucket index to the next lower resolution.
 fn coarser(number: i32) -> i32 {
     (number + 1) >> 1
 }
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_counted_up_to_and_with_a_bound() {
+    fn upper_bounds_are_inclusive() {
         let histogram = Histogram::new([1.0, 2.0].into());
         let mut all = histogram.clone();
         for value in [0.0, 1.0, 1.5, 2.0, 2.1] {
@@ -260,12 +260,12 @@ mod tests {
             assert!((found / value - 1.0).abs() < 0.05, "{share}: {found}");
         }
         assert_eq!((of(&[]).quantile(0.5), of(&[0.0, 7.0]).quantile(0.5)), (None, Some(0.0)));
-        // Never beside what was measured.
+        // Never outside the observed range.
         assert_eq!(of(&[2.0; 10]).quantile(0.99), Some(2.0));
     }
 
     #[test]
-    fn native_buckets_are_those_of_prometheus() {
+    fn native_buckets_match_prometheus() {
         // Bucket n ends at 2^(n/8).
         for (value, number) in
             [(1.0, 0), (1.000001, 1), (1.0905, 1), (1.0906, 2), (2.0, 8), (0.5, -8), (0.9, -1), (1000.0, 80)]
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn many_buckets_become_coarser_ones() {
+    fn too_many_buckets_reduce_the_resolution() {
         let values: Vec<f64> = (0..400).map(|n| (f64::from(n) / 8.0).exp2() * 0.99).collect();
         let histogram = of(&values);
         assert_eq!((histogram.schema(), histogram.count()), (1, 400));
@@ -287,7 +287,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_does_not_matter_how_values_are_split_up(
+        fn merge_is_independent_of_the_split(
             values in proptest::collection::vec(prop_oneof![0.0..1e-3, 0.0..400.0, 1e-30..1e30, Just(0.0)], 0..400),
             cut in 0usize..400
         ) {

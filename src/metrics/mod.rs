@@ -1,12 +1,12 @@
-//! Metrics as values: what is shown to Prometheus and its kin, whoever has counted it.
+//! The metrics data model and its Prometheus encodings.
 //!
-//! * A [`MetricsSnapshot`] is complete and does not change; names, labels and order are those of whoever made it.
+//! * A [`MetricsSnapshot`] is complete and immutable. Its producer determines names, labels and order.
 //! * A counter's name ends in `_total` in every format.
-//! * What is not known is not there: a series that would be a guess is left out, never 0.
+//! * A series with an unknown value is omitted, never reported as 0.
 //!
-//! [`text_format`] writes the text formats, [`protobuf`] the one that holds native histograms; [`mod@format`] finds out which one a
-//! scraper wants, and [`remote_write`] is for who is not scraped. Nothing here counts events: that is the stage `metrics`.
-//! [`catalog`] has every metric that mcpp shows, and [`self_metrics`] reads those of mcpp itself.
+//! [`text_format`] writes the text formats and [`protobuf`] the format with native histograms. [`negotiation`] picks
+//! the format for a scraper, and [`remote_write`] encodes pushed metrics. [`catalog`] lists all metrics, and
+//! [`self_metrics`] collects mcpp's internal ones. Events are counted by the `metrics` stage, not here.
 
 pub mod catalog;
 pub mod exact_sum;
@@ -27,15 +27,15 @@ pub use histogram::Histogram;
 pub use negotiation::ExpositionFormat;
 pub use percentiles::Percentiles;
 
-/// Every metric at one moment.
+/// All metrics at one point in time.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MetricsSnapshot {
-    /// The metrics, each once.
+    /// Metric families with unique names.
     pub families: Vec<MetricFamily>,
 }
 
 impl MetricsSnapshot {
-    /// Adds what others have counted; no series may be in both.
+    /// Merges another snapshot. No series may be in both.
     pub fn add(&mut self, other: MetricsSnapshot) {
         for family in other.families {
             match self.families.iter_mut().find(|own| own.name == family.name) {
@@ -49,31 +49,31 @@ impl MetricsSnapshot {
 /// One metric with all of its series.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MetricFamily {
-    /// Its name, with `_total` where it is a counter.
+    /// The name, including `_total` for a counter.
     pub name: Arc<str>,
-    /// What it says, for people.
+    /// The HELP text.
     pub help: Arc<str>,
-    /// The unit, which its name ends in (before `_total`); empty where there is none.
+    /// The unit suffix of the name (before `_total`); empty if there is none.
     pub unit: &'static str,
-    /// What kind of numbers it has.
+    /// The metric type.
     pub kind: MetricType,
-    /// One for each set of labels.
+    /// One series per label set.
     pub series: Vec<Series>,
 }
 
-/// What kind of numbers a metric has.
+/// The Prometheus metric type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MetricType {
-    /// Only grows.
+    /// Only increases.
     Counter,
-    /// Grows and falls.
+    /// Can increase and decrease.
     Gauge,
-    /// How many values lie in which range.
+    /// A distribution of values in buckets.
     Histogram,
 }
 
 impl MetricType {
-    /// As the formats write it.
+    /// The type's name in the exposition formats.
     pub fn as_str(self) -> &'static str {
         match self {
             MetricType::Counter => "counter",
@@ -83,14 +83,14 @@ impl MetricType {
     }
 }
 
-/// One line of numbers.
+/// One time series.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Series {
-    /// What tells it from the others of its metric; a label without a value is left out.
+    /// The identifying labels. Labels without a value are omitted.
     pub labels: Vec<MetricLabel>,
-    /// Its value.
+    /// The current value.
     pub value: MetricValue,
-    /// One event that it counted, to look up.
+    /// A reference to one of the counted events.
     pub exemplar: Option<Exemplar>,
 }
 
@@ -111,46 +111,46 @@ pub struct MetricLabel {
 }
 
 impl MetricLabel {
-    /// A label.
+    /// Creates a label.
     pub fn new(name: &str, value: &str) -> MetricLabel {
         MetricLabel { name: name.into(), value: value.into() }
     }
 }
 
-/// What a series says.
+/// The value of a series.
 #[derive(Clone, Debug, PartialEq)]
 pub enum MetricValue {
-    /// Of a counter or a gauge.
+    /// A counter or gauge value.
     Number(f64),
-    /// Of a histogram.
+    /// A histogram value.
     Histogram(Histogram),
 }
 
-/// An event behind a number.
+/// A sample event that contributed to a series.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Exemplar {
-    /// How to find it: the id of a request or a trace.
+    /// Labels that identify the event: a request or trace id.
     pub labels: Vec<MetricLabel>,
-    /// What it added.
+    /// The observed value.
     pub value: f64,
-    /// When it happened; [`NO_TIME`](crate::event::NO_TIME) where nobody knows.
+    /// The event time, or [`NO_TIME`](crate::event::NO_TIME) if unknown.
     pub time: Nanos,
 }
 
-/// The unit that a metric's name ends in; empty where there is none.
+/// Returns the unit suffix of a metric name, or an empty string.
 pub fn unit_of(name: &str) -> &'static str {
     let bare = name.strip_suffix("_total").unwrap_or(name);
     let unit = ["seconds", "bytes", "percent"].into_iter().find(|unit| bare.ends_with(&format!("_{unit}")));
     unit.unwrap_or("")
 }
 
-/// Whether this can be the name of a metric.
+/// Whether `name` is a valid metric name.
 pub fn is_name(name: &str) -> bool {
     let letter = |b: u8| b.is_ascii_alphabetic() || b == b'_' || b == b':';
     name.bytes().enumerate().all(|(at, b)| letter(b) || (at > 0 && b.is_ascii_digit())) && !name.is_empty()
 }
 
-/// Whether this can be the name of a label; those that begin with `__` are Prometheus' own.
+/// Whether `name` is a valid label name. Prometheus reserves the prefix `__`.
 pub fn is_label(name: &str) -> bool {
     is_name(name) && !name.contains(':') && !name.starts_with("__")
 }

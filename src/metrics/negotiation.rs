@@ -1,20 +1,20 @@
-//! Which format a scraper wants, by its header `Accept`.
+//! Selects the exposition format from a scraper's `Accept` header.
 
 use super::{MetricsSnapshot, protobuf, text_format};
 
-/// A format of the exposition.
+/// An exposition format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExpositionFormat {
-    /// Prometheus' text.
+    /// The Prometheus text format.
     Text,
-    /// OpenMetrics' text.
+    /// The OpenMetrics text format.
     OpenMetrics,
-    /// Prometheus' messages, the only ones with native histograms.
+    /// The Prometheus protobuf format, the only one with native histograms.
     Protobuf,
 }
 
 impl ExpositionFormat {
-    /// The format that a scraper likes best; text where it does not say.
+    /// Returns the scraper's preferred format. The default is text.
     pub fn accepted(accept: &str) -> ExpositionFormat {
         let mut best = (0.0, ExpositionFormat::Text);
         for range in accept.split(',') {
@@ -35,7 +35,7 @@ impl ExpositionFormat {
                 "text/plain" | "text/*" | "*/*" => ExpositionFormat::Text,
                 _ => continue,
             };
-            // The first of equals: that is how scrapers order them.
+            // The first entry wins a tie, because scrapers list formats in order of preference.
             if quality > best.0 {
                 best = (quality, format);
             }
@@ -43,7 +43,7 @@ impl ExpositionFormat {
         best.1
     }
 
-    /// What the answer's header says.
+    /// The response's `Content-Type`.
     pub fn content_type(self) -> &'static str {
         match self {
             ExpositionFormat::Text => "text/plain; version=0.0.4; charset=utf-8",
@@ -54,7 +54,7 @@ impl ExpositionFormat {
         }
     }
 
-    /// Writes metrics.
+    /// Encodes a snapshot in this format.
     pub fn encode(self, snapshot: &MetricsSnapshot) -> Vec<u8> {
         match self {
             ExpositionFormat::Text => text_format::text(snapshot),
@@ -69,12 +69,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn scrapers_get_what_they_like_best() {
+    fn scrapers_get_their_preferred_format() {
         for (accept, format) in [
             ("", ExpositionFormat::Text),
             ("*/*", ExpositionFormat::Text),
             ("text/html, */*;q=0.8", ExpositionFormat::Text),
-            // Prometheus 2, 3 with native histograms, and 2 with them.
+            // Prometheus 2, then Prometheus 3 and 2 with native histograms.
             (
                 "application/openmetrics-text;version=1.0.0,application/openmetrics-text;version=0.0.1;q=0.75,\
                  text/plain;version=0.0.4;q=0.5,*/*;q=0.1",

@@ -1,4 +1,4 @@
-//! Percentiles of whole numbers: exact of few, close of many.
+//! Integer percentiles: exact for small samples, approximate for large ones.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -6,14 +6,13 @@ use hdrhistogram::Histogram;
 use hdrhistogram::serialization::{Deserializer, Serializer as _, V2Serializer};
 use serde_json::{Value, json};
 
-/// So many are kept as they are; beyond, a histogram keeps them to two digits (an error under 0.8 %).
+/// Maximum number of values stored exactly. Beyond it, a histogram keeps two significant digits (error under 0.8 %).
 const EXACT: usize = 4_096;
 
-/// What is above counts as this in a percentile.
+/// Larger values are clamped to this in the histogram.
 const MOST: u64 = 1 << 62;
 
-/// Values of which percentiles are asked. The same values give the same answers, in whatever order they come and however they are
-/// split up and added.
+/// A percentile estimator. Results are independent of the order of values and of how they are split and merged.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Percentiles {
     exact: Vec<u64>,
@@ -22,7 +21,7 @@ pub struct Percentiles {
 }
 
 impl Percentiles {
-    /// Adds one.
+    /// Records a value.
     pub fn add(&mut self, value: u64) {
         self.max = self.max.max(value);
         match &mut self.many {
@@ -44,25 +43,25 @@ impl Percentiles {
         }
     }
 
-    /// How many there are.
+    /// The number of values.
     pub fn count(&self) -> u64 {
         self.exact.len() as u64 + self.many.as_ref().map_or(0, |many| many.len())
     }
 
-    /// Adds another's and empties it.
+    /// Merges and empties `from`.
     pub fn take(&mut self, from: &mut Percentiles) {
         self.max = self.max.max(std::mem::take(&mut from.max));
         if let Some(theirs) = from.many.take() {
             self.spill();
-            let mine = self.many.as_mut().expect("spilling makes a histogram");
-            mine.add(&*theirs).expect("it grows as far as it must");
+            let mine = self.many.as_mut().expect("the histogram was just created");
+            mine.add(&*theirs).expect("the histogram resizes automatically");
         }
         for value in from.exact.drain(..) {
             self.add(value);
         }
     }
 
-    /// The least value that so many percent are not above; `None` where there is none.
+    /// Returns the nearest-rank percentile, or `None` if there are no values.
     pub fn percentile(&self, percent: f64) -> Option<u64> {
         if let Some(many) = &self.many {
             return Some(many.value_at_percentile(percent).min(self.max));
@@ -73,7 +72,7 @@ impl Percentiles {
         sorted.get(rank.max(1) - 1).copied()
     }
 
-    /// The value of that rank, counted from 1 at the least.
+    /// Returns the value at `rank`; the minimum has rank 1.
     pub fn at(&self, rank: u64) -> Option<u64> {
         if let Some(many) = &self.many {
             return Some(many.value_at_quantile((rank as f64 - 0.5) / many.len() as f64).min(self.max));
@@ -83,30 +82,30 @@ impl Percentiles {
         sorted.get(usize::try_from(rank).ok()?.checked_sub(1)?).copied()
     }
 
-    /// The greatest.
+    /// The maximum value.
     pub fn max(&self) -> Option<u64> {
         (self.count() > 0).then_some(self.max)
     }
 
-    /// For saving; equal values give equal texts.
+    /// Serialises the state. Equal values give identical output.
     pub fn to_json(&self) -> Value {
         let mut exact = self.exact.clone();
         exact.sort_unstable();
         let many = self.many.as_ref().map(|many| {
             let mut bytes = Vec::new();
-            V2Serializer::new().serialize(many, &mut bytes).expect("a Vec takes every byte");
+            V2Serializer::new().serialize(many, &mut bytes).expect("writing to a Vec cannot fail");
             STANDARD.encode(bytes)
         });
         json!([self.max, exact, many])
     }
 
-    /// What was saved.
+    /// Restores saved state.
     pub fn from_json(saved: &Value) -> Option<Percentiles> {
         let many = match saved[2].as_str() {
             Some(text) => {
                 let bytes = STANDARD.decode(text).ok()?;
                 let mut many: Histogram<u64> = Deserializer::new().deserialize(&mut bytes.as_slice()).ok()?;
-                // That it grows is not among what is saved.
+                // The auto-resize flag is not serialised.
                 many.auto(true);
                 Some(Box::new(many))
             }
@@ -118,7 +117,7 @@ impl Percentiles {
 }
 
 fn record(many: &mut Histogram<u64>, value: u64) {
-    many.record(value.min(MOST)).expect("it grows as far as it must");
+    many.record(value.min(MOST)).expect("the histogram resizes automatically");
 }
 
 #[cfg(test)]
@@ -126,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn few_are_exact_and_many_are_close() {
+    fn small_samples_are_exact_and_large_ones_close() {
         for count in [1u64, 2, 100, 4_096, 4_097, 100_000] {
             let (mut one, mut other) = (Percentiles::default(), Percentiles::default());
             for n in 1..=count {
@@ -153,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn absurd_lengths_are_no_trouble() {
+    fn handles_extreme_values() {
         let mut all = Percentiles::default();
         for _ in 0..5_000 {
             all.add(u64::MAX);

@@ -1,17 +1,17 @@
-//! The messages of Prometheus (`io.prometheus.client`), each with its length before it: classic and native histograms.
+//! The length-delimited Prometheus protobuf format (`io.prometheus.client`), with classic and native histograms.
 //!
-//! Fields and numbers are those of `metrics.proto` in prometheus/client_model.
+//! Fields and tags follow `metrics.proto` in prometheus/client_model.
 
 use prost::Message as _;
 
 use super::{Exemplar, Histogram, MetricFamily, MetricLabel, MetricType, MetricValue, MetricsSnapshot};
 use crate::event::{NO_TIME, SECOND};
 
-/// All metrics, one message after the other.
+/// Encodes a snapshot, one message per non-empty family.
 pub fn encode(snapshot: &MetricsSnapshot) -> Vec<u8> {
     let mut out = Vec::new();
     for family in snapshot.families.iter().filter(|family| !family.series.is_empty()) {
-        family_of(family).encode_length_delimited(&mut out).expect("a Vec takes every byte");
+        family_of(family).encode_length_delimited(&mut out).expect("writing to a Vec cannot fail");
     }
     out
 }
@@ -64,7 +64,6 @@ struct ProtoCounter {
     exemplar: Option<ProtoExemplar>,
 }
 
-/// `Histogram`.
 #[derive(Clone, PartialEq, prost::Message)]
 struct ProtoHistogram {
     #[prost(uint64, tag = "1")]
@@ -73,7 +72,7 @@ struct ProtoHistogram {
     sample_sum: f64,
     #[prost(message, repeated, tag = "3")]
     bucket: Vec<ProtoBucket>,
-    /// That there is a schema says that the histogram is a native one, too.
+    /// The presence of a schema marks the histogram as native too.
     #[prost(sint32, optional, tag = "5")]
     schema: Option<i32>,
     #[prost(double, tag = "6")]
@@ -96,17 +95,16 @@ struct ProtoBucket {
     exemplar: Option<ProtoExemplar>,
 }
 
-/// Buckets that follow each other.
+/// A run of consecutive native buckets.
 #[derive(Clone, PartialEq, prost::Message)]
 struct BucketSpan {
-    /// Empty ones before it, since the last span; the number of the first bucket in the first span.
+    /// Number of empty buckets since the previous span; for the first span, the index of its first bucket.
     #[prost(sint32, tag = "1")]
     offset: i32,
     #[prost(uint32, tag = "2")]
     length: u32,
 }
 
-/// `Exemplar`.
 #[derive(Clone, PartialEq, prost::Message)]
 struct ProtoExemplar {
     #[prost(message, repeated, tag = "1")]
@@ -191,7 +189,7 @@ fn buckets_of(histogram: &Histogram, mut exemplar: Option<ProtoExemplar>) -> Pro
         before = *count as i64;
     }
     if buckets.positive_span.is_empty() && buckets.zero_count == 0 {
-        // Prometheus takes a histogram without any native bucket for a classic one; an empty span says that it is not.
+        // Prometheus treats a histogram without native buckets as classic; an empty span marks it as native.
         buckets.positive_span.push(BucketSpan { offset: 0, length: 0 });
     }
     buckets
@@ -208,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn native_buckets_are_spans_and_differences() {
+    fn native_buckets_are_spans_and_deltas() {
         // Bucket 0 ends at 1, 1 at 1.09, 8 at 2, 9 at 2.18, 80 at 1024.
         let found = histogram(&[0.0, 1.0, 1.0, 1.0, 1.05, 2.0, 2.0, 1000.0]);
         let spans: Vec<(i32, u32)> = found.positive_span.iter().map(|s| (s.offset, s.length)).collect();

@@ -1,8 +1,8 @@
-//! Samples as Prometheus' remote write takes them: messages of `prometheus.WriteRequest`, version 1.
+//! Encoder for Prometheus remote write, version 1 (`prometheus.WriteRequest`).
 //!
-//! * A series has its labels in the order of their names, as the protocol wants it.
-//! * A message holds at most [`MOST`] series.
-//! * A series that is gone ends with a marker: else it would stand for five minutes with its last value.
+//! * Labels are sorted by name, as the protocol requires.
+//! * A request contains at most [`MAX_SERIES_PER_REQUEST`] series.
+//! * A removed series gets a staleness marker; otherwise its last value would persist for five minutes.
 
 use std::collections::HashSet;
 
@@ -12,10 +12,10 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{Histogram, MetricFamily, MetricLabel, MetricType, MetricValue, MetricsSnapshot, Series};
 use crate::event::Nanos;
 
-/// Series in a message: what Prometheus itself sends at once.
+/// Maximum series per request, the same as in Prometheus.
 pub const MOST: usize = 2_000;
 
-/// The value that says that a series has ended: a NaN of Prometheus' own.
+/// The NaN that Prometheus uses as a staleness marker.
 const STALE: u64 = 0x7ff0_0000_0000_0002;
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -51,7 +51,6 @@ struct RemoteSample {
     timestamp: i64,
 }
 
-/// `MetricMetadata`.
 #[derive(Clone, PartialEq, prost::Message)]
 struct MetricMetadata {
     #[prost(int32, tag = "1")]
@@ -64,8 +63,8 @@ struct MetricMetadata {
     unit: String,
 }
 
-/// Everything in `now`, and the end of what was in `before` and is no more, as messages. `external`: labels of every series,
-/// unless it has them itself.
+/// Encodes all series in `current`, plus staleness markers for those only in `previous`. The `external` labels are
+/// added to every series that does not already have them.
 pub fn encode(
     now: &MetricsSnapshot,
     before: &MetricsSnapshot,
@@ -150,7 +149,7 @@ impl WriteRequestBuilder<'_> {
         let pair = |name: &str, value: String| RemoteLabel { name: name.to_owned(), value };
         let has = |label: &&MetricLabel| !series.labels.iter().any(|own| own.name == label.name);
         let all = series.labels.iter().chain(self.external.iter().filter(has));
-        // A label without a value is none.
+        // A label with an empty value counts as absent.
         let mut labels: Vec<RemoteLabel> =
             all.filter(|label| !label.value.is_empty()).map(|l| pair(&l.name, l.value.to_string())).collect();
         labels.push(pair("__name__", format!("{name}{ending}")));
@@ -208,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn labels_are_in_order_and_what_is_gone_ends() {
+    fn labels_are_sorted_and_removed_series_are_stale() {
         let before = snapshot(&[("a", MetricValue::Number(1.0)), ("b", MetricValue::Number(2.0))]);
         let now = snapshot(&[("b", MetricValue::Number(3.0))]);
         let external = [MetricLabel::new("cluster", "one"), MetricLabel::new("tool", "no")];
@@ -219,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_histogram_is_its_buckets_sum_and_count() {
+    fn histogram_is_encoded_as_buckets_sum_and_count() {
         let mut histogram = Histogram::new([0.5, 1.0].into());
         histogram.add_number(0.75);
         let found = read(&encode(
@@ -242,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn many_series_are_several_messages() {
+    fn many_series_are_split_into_requests() {
         let names: Vec<String> = (0..MOST + 1).map(|number| number.to_string()).collect();
         let series: Vec<_> = names.iter().map(|name| (name.as_str(), MetricValue::Number(1.0))).collect();
         let messages = encode(&snapshot(&series), &MetricsSnapshot::default(), 0, &[]);

@@ -1,6 +1,6 @@
-//! mcpp's own metrics: how each of [`OWN`](super::catalog::OWN) is read.
+//! Collects the values of mcpp's [`INTERNAL`](super::catalog::INTERNAL) metrics.
 //!
-//! * What a branch counts is read together at a batch boundary, so that every scrape adds up.
+//! A branch's counters are read together at a batch boundary, so that they balance in every scrape.
 
 use std::sync::{Arc, LazyLock};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -13,31 +13,31 @@ use crate::telemetry::read_counters::READ;
 use crate::telemetry::receive_counters::RECEIVE;
 use crate::telemetry::{BranchSnapshot, Progress};
 
-/// One running pipeline, for whoever asks how it is.
+/// A running pipeline whose metrics are reported.
 #[derive(Clone, Debug)]
 pub struct ObservedPipeline {
-    /// Its name.
+    /// The pipeline name.
     pub pipeline: String,
-    /// What it has done.
+    /// The pipeline's counters.
     pub progress: Arc<Progress>,
 }
 
 enum CounterReader {
     /// One value for the process.
     Process(fn() -> f64),
-    /// One for the process and each of these values of its label.
+    /// One process-wide value per label value.
     Kinds(fn() -> Vec<(&'static str, u64)>),
-    /// One for each pipeline.
+    /// One value per pipeline.
     Pipeline(fn(&Progress) -> u64),
-    /// One for each sink of each pipeline.
+    /// One value per sink.
     Sink(fn(&BranchSnapshot) -> f64),
-    /// One for each sink and each of these outcomes.
+    /// One value per sink and outcome.
     Outcomes(fn(&BranchSnapshot) -> Vec<(&'static str, u64)>),
-    /// One for each sink behind a network.
+    /// One value per network sink.
     Health(fn(&SinkHealth) -> f64),
 }
 
-/// Every metric, in the order in which they are shown.
+/// All internal metrics and their readers, in output order.
 const READS: &[(&MetricInfo, CounterReader)] = &[
     (known("mcpp_build_info"), CounterReader::Process(|| 1.0)),
     (known("mcpp_start_time_seconds"), CounterReader::Process(|| *STARTED)),
@@ -134,14 +134,14 @@ const READS: &[(&MetricInfo, CounterReader)] = &[
 static STARTED: LazyLock<f64> =
     LazyLock::new(|| SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64());
 
-/// Notes the time at which the process began.
+/// Records the process start time.
 pub fn started() {
     LazyLock::force(&STARTED);
 }
 
-/// All metrics of mcpp itself.
+/// Returns a snapshot of all internal metrics.
 pub fn snapshot(observed: &[ObservedPipeline]) -> MetricsSnapshot {
-    // Each branch is read once, so that its numbers belong together.
+    // Read each branch once, so that its counters are consistent.
     let branches: Vec<(&str, &str, BranchSnapshot)> = observed
         .iter()
         .flat_map(|one| {
@@ -198,7 +198,7 @@ mod tests {
     use crate::metrics::{ExpositionFormat, catalog};
 
     #[test]
-    fn every_metric_of_the_list_is_shown_and_hostile_names_are_quoted() {
+    fn exposes_every_catalog_metric_and_escapes_names() {
         let progress = Arc::new(Progress::default());
         let _ = progress.branches.set(vec![("a\"b\n".to_owned(), Arc::default())]);
         let _ = progress.sinks.set(vec![("a\"b\n".to_owned(), Arc::default())]);

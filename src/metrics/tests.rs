@@ -93,14 +93,14 @@ mcp_tool_duration_seconds_count{deployment="demo",tool="x"} 3
 "##;
 
 #[test]
-fn text_formats_are_written_to_the_letter() {
+fn text_formats_match_exactly() {
     assert_eq!(String::from_utf8(ExpositionFormat::Text.encode(&snapshot())).unwrap(), TEXT);
     assert_eq!(String::from_utf8(ExpositionFormat::OpenMetrics.encode(&snapshot())).unwrap(), OPEN_METRICS);
     assert_eq!(ExpositionFormat::OpenMetrics.encode(&MetricsSnapshot::default()), b"# EOF\n");
 }
 
 #[test]
-fn messages_are_written_to_the_byte() {
+fn protobuf_matches_exactly() {
     let family = MetricFamily {
         name: "a_total".into(),
         help: "h".into(),
@@ -127,7 +127,7 @@ fn messages_are_written_to_the_byte() {
 }
 
 #[test]
-fn names_are_those_that_prometheus_takes() {
+fn name_validation_follows_prometheus() {
     for (name, metric, label) in [
         ("mcp_tool_calls_total", true, true),
         ("a:b", true, false),

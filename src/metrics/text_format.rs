@@ -1,7 +1,7 @@
 //! The two text formats: Prometheus 0.0.4 and OpenMetrics 1.0.
 //!
-//! * A bound is written the same way in both (`le="1.0"`), so that a scraper that changes the format sees no new series.
-//! * Only OpenMetrics has exemplars, one for each series.
+//! * Both write bucket bounds identically (`le="1.0"`), so switching formats creates no new series.
+//! * Only OpenMetrics has exemplars, one per series.
 
 use std::io::Write as _;
 
@@ -10,15 +10,15 @@ use super::{
 };
 use crate::event::NO_TIME;
 
-/// Longest exemplar that OpenMetrics allows, names and values of its labels together.
+/// The OpenMetrics limit on the combined length of an exemplar's label names and values.
 const EXEMPLAR_MAX: usize = 128;
 
-/// As Prometheus' text, version 0.0.4.
+/// Encodes a snapshot in the Prometheus text format 0.0.4.
 pub fn text(snapshot: &MetricsSnapshot) -> Vec<u8> {
     TextWriter { out: Vec::new(), open: false }.all(snapshot)
 }
 
-/// As OpenMetrics' text, version 1.0.0.
+/// Encodes a snapshot in the OpenMetrics text format 1.0.0.
 pub fn open_metrics(snapshot: &MetricsSnapshot) -> Vec<u8> {
     let mut out = TextWriter { out: Vec::new(), open: true }.all(snapshot);
     out.extend_from_slice(b"# EOF\n");
@@ -45,7 +45,7 @@ impl TextWriter {
     }
 
     fn head(&mut self, family: &MetricFamily) {
-        // OpenMetrics names the metric, not its samples.
+        // OpenMetrics metadata uses the family name, without the sample suffix.
         let name = match family.kind {
             MetricType::Counter if self.open => family.name.strip_suffix("_total").unwrap_or(&family.name),
             _ => &family.name,
@@ -98,7 +98,7 @@ impl TextWriter {
         }
     }
 
-    /// A line without its end.
+    /// Writes a sample without the trailing newline.
     fn sample(&mut self, name: &str, ending: &str, labels: &[u8], bound: Option<f64>, value: f64) {
         self.out.extend_from_slice(name.as_bytes());
         self.out.extend_from_slice(ending.as_bytes());
@@ -125,7 +125,7 @@ impl TextWriter {
             // Milliseconds are enough to find an event.
             let ms = exemplar.time.div_euclid(1_000_000);
             write!(self.out, " {}.{:03}", ms.div_euclid(1000), ms.rem_euclid(1000))
-                .expect("a Vec takes every byte");
+                .expect("writing to a Vec cannot fail");
         }
     }
 }
@@ -160,14 +160,14 @@ fn escape(text: &str, quotes: bool, out: &mut Vec<u8>) {
     }
 }
 
-/// A bound as every format writes it.
+/// Formats a bucket bound, identically for all formats.
 pub(super) fn to_bound(bound: f64) -> String {
     let mut out = Vec::new();
     write_bound(bound, &mut out);
     String::from_utf8(out).expect("numbers are ASCII")
 }
 
-/// A bound, always with a point.
+/// Writes a bucket bound. Finite bounds always have a decimal point.
 fn write_bound(bound: f64, out: &mut Vec<u8>) {
     write_number(bound, out);
     if bound.is_finite() && bound.fract() == 0.0 {
@@ -185,5 +185,5 @@ fn write_number(number: f64, out: &mut Vec<u8>) {
     } else {
         write!(out, "{number}")
     };
-    written.expect("a Vec takes every byte");
+    written.expect("writing to a Vec cannot fail");
 }
