@@ -1,14 +1,13 @@
-//! Dead letters: events that no attempt will deliver, kept for people and for a replay.
+//! Dead letters: undeliverable events, stored for inspection and replay.
 //!
-//! * One JSON object a line in `DATA_DIR/dead-letters/SINK.ndjson`, without a data directory on standard error.
-//! * A letter holds every byte: the event as JSON where the body is JSON, else its text, else the bytes in base64.
-//! * The URL and headers of its request are stored with names of variables instead of their values.
+//! * One JSON object per line in `DATA_DIR/dead-letters/SINK.ndjson`, or on standard error without a data directory.
+//! * Storage is lossless: the body is written as JSON if it is JSON, else as text, else as base64.
+//! * The request's URL and headers are stored with variable names instead of their values.
 //! * Files have mode 0600. Output and logs omit URL, headers and encoded bytes.
-//! * Nothing is removed: a file that has grown to [`SIZE`] is renamed to `SINK.ndjson.N`.
-//! * What was written survives a kill at once, and a power cut after [`LINGER`] or [`DeadLetters::sync`].
-//!
-//! * Other processes may look at the files, and take them away to send them again: each write holds the file's lock and
-//!   first sees whether the file is still the one of that name.
+//! * Nothing is deleted: a file that reaches [`MAX_FILE_SIZE`] is rotated to `SINK.ndjson.N`.
+//! * A write survives a kill immediately, and a power failure after [`SYNC_INTERVAL`] or [`DeadLetters::sync`].
+//! * Other processes may read the files or rename them for a replay, so each write locks the file and checks that the
+//!   path still refers to it.
 
 use std::collections::HashMap;
 use std::fs::{self, File};
@@ -30,10 +29,10 @@ use crate::event::{EventId, EventKey, Nanos, json};
 
 pub mod files;
 
-/// A file of dead letters is renamed when it has grown to this size.
+/// Size at which a dead letter file is rotated.
 pub const SIZE: u64 = 64 << 20;
 
-/// Letters are made durable together if they come faster than this: a refused batch is thousands of them.
+/// Minimum time between automatic syncs. One rejected batch can produce thousands of dead letters.
 const LINGER: Duration = Duration::from_millis(200);
 
 /// One event that will not be delivered.
@@ -41,45 +40,45 @@ const LINGER: Duration = Duration::from_millis(200);
 pub struct DeadLetter<'a> {
     /// Name of the sink.
     pub sink: &'a str,
-    /// What the sink was to get, or the raw line after a panic.
+    /// The encoded event, or the raw line after a panic.
     pub body: &'a [u8],
-    /// Why nobody takes it.
+    /// Why delivery failed.
     pub reason: &'a str,
-    /// Status of the answer, where there was one.
+    /// Response status, if any.
     pub status: Option<u16>,
-    /// How often it was tried, if known.
+    /// Number of attempts, if known.
     pub attempts: Option<u32>,
-    /// When it was tried first, if known.
+    /// Time of the first attempt, if known.
     pub first_seen: Option<Nanos>,
-    /// What sending it again as it was needs.
+    /// Data needed to replay the event byte for byte.
     pub frame: Option<LetterFrame<'a>>,
 }
 
-/// The frame of a dead letter, apart from a body that is the event itself.
+/// The frame of a dead letter. Omits the body if it equals the event.
 #[derive(Clone, Copy, Debug)]
 pub struct LetterFrame<'a> {
-    /// Its group.
+    /// Request group.
     pub group: &'a str,
-    /// Its head.
+    /// Frame header.
     pub head: &'a [u8],
-    /// Its body, where that is not the event's JSON.
+    /// Frame body, if it differs from the event's JSON.
     pub body: Option<&'a [u8]>,
-    /// Its time.
+    /// Event time.
     pub time: Nanos,
-    /// Its id.
+    /// Event id.
     pub id: Option<EventId>,
-    /// Its key, for whoever sent it; not written.
+    /// Event key, for the caller's use; not stored.
     pub key: EventKey,
 }
 
 impl<'a> DeadLetter<'a> {
-    /// A letter of which no more is known.
+    /// Creates a dead letter without status, attempts or frame.
     pub fn new(sink: &'a str, body: &'a [u8], reason: &'a str) -> DeadLetter<'a> {
         DeadLetter { sink, body, reason, status: None, attempts: None, first_seen: None, frame: None }
     }
 }
 
-/// Where events go that no sink will take.
+/// Dead letter writer shared by all sinks.
 #[derive(Debug)]
 pub struct DeadLetters {
     folder: Option<PathBuf>,
@@ -96,7 +95,8 @@ struct OpenLetterFile {
 }
 
 impl DeadLetters {
-    /// `DATA_DIR/dead-letters/SINK.ndjson`, or stderr without a data directory. Opens nothing before the first letter.
+    /// Writes to `DATA_DIR/dead-letters/SINK.ndjson`, or to stderr without a data directory. Files are opened on first
+    /// use.
     pub fn new(data_dir: Option<&Path>) -> DeadLetters {
         DeadLetters {
             folder: data_dir.map(|dir| dir.join("dead-letters")),
@@ -105,11 +105,11 @@ impl DeadLetters {
         }
     }
 
-    /// Writes one. Called from several threads.
+    /// Writes one dead letter. Thread-safe.
     pub fn write_letter(&self, letter: &DeadLetter<'_>) -> io::Result<()> {
         let mut line = Vec::with_capacity(letter.body.len() + 256);
         let Some(folder) = &self.folder else {
-            // Logs are readable by others, and letters in them cannot be replayed.
+            // Others can read the logs, and logged dead letters cannot be replayed anyway.
             let frame = letter.frame.map(|frame| LetterFrame { group: "", head: b"", body: None, ..frame });
             encode(&DeadLetter { frame, ..*letter }, unix_now(), &mut line);
             return io::stderr().lock().write_all(&line);
@@ -124,7 +124,7 @@ impl DeadLetters {
         let path = path_of(folder, letter.sink);
         current.file.lock()?;
         if !current.is_at(&path) {
-            // Somebody has taken the file away, whole.
+            // Another process renamed or removed the file.
             current.sync()?;
             *current = OpenLetterFile::at(&path)?;
             current.file.lock()?;
@@ -141,14 +141,14 @@ impl DeadLetters {
             *current = OpenLetterFile::at(path)?;
         }
         if let Err(error) = current.file.write_all(line) {
-            // No half a letter: the next one begins on a line of its own.
+            // Remove the partial write, so that the next dead letter starts on its own line.
             let _ = current.file.set_len(current.length);
             return Err(error);
         }
         current.dirty = true;
         if current.synced.elapsed() >= LINGER {
             current.sync().inspect_err(|_| {
-                // It will be written again.
+                // The caller retries the write.
                 let _ = current.file.set_len(current.length);
             })?;
         }
@@ -156,7 +156,7 @@ impl DeadLetters {
         Ok(())
     }
 
-    /// Makes durable what was written.
+    /// Syncs all open files to disk.
     pub fn sync(&self) -> io::Result<()> {
         let mut open = self.open.lock().unwrap_or_else(|e| e.into_inner());
         for current in open.values_mut() {
@@ -179,12 +179,12 @@ impl OpenLetterFile {
                 length += 1;
             }
         }
-        // The first letter is made durable at once.
+        // Backdated so that the first write is synced immediately.
         let synced = Instant::now().checked_sub(LINGER).unwrap_or_else(Instant::now);
         Ok(OpenLetterFile { file, length, synced, dirty: false })
     }
 
-    /// Whether the file is the one of this name.
+    /// Whether `path` still refers to the open file.
     fn is_at(&self, path: &Path) -> bool {
         let of = |metadata: fs::Metadata| (metadata.dev(), metadata.ino());
         match (self.file.metadata(), fs::metadata(path)) {
@@ -202,7 +202,7 @@ impl OpenLetterFile {
     }
 }
 
-/// A letter as it is written now, without its newline.
+/// Encodes a dead letter with the current time, without the trailing newline.
 pub fn to_line(letter: &DeadLetter<'_>) -> Vec<u8> {
     let mut line = Vec::with_capacity(letter.body.len() + 256);
     encode(letter, unix_now(), &mut line);
@@ -210,7 +210,7 @@ pub fn to_line(letter: &DeadLetter<'_>) -> Vec<u8> {
     line
 }
 
-/// Keys of a pipeline file may hold anything; names of files may not.
+/// Path of a sink's current file. Replaces characters of the sink name that are unsafe in file names.
 fn path_of(folder: &Path, sink: &str) -> PathBuf {
     let name: String =
         sink.chars().map(|c| if c.is_alphanumeric() || "-_".contains(c) { c } else { '_' }).collect();
@@ -256,7 +256,7 @@ fn encode(letter: &DeadLetter<'_>, time: Nanos, out: &mut Vec<u8>) {
     match std::str::from_utf8(body) {
         Ok(_) if json::is_object(body) => {
             out.extend_from_slice(b",\"event\":");
-            // Between tokens a newline is only white space; inside a string it cannot stand.
+            // Raw newlines in JSON only occur as whitespace between tokens, so replacing them is safe.
             out.extend(body.iter().map(|&b| if matches!(b, b'\n' | b'\r') { b' ' } else { b }));
         }
         Ok(_) => {
@@ -273,9 +273,9 @@ fn encode(letter: &DeadLetter<'_>, time: Nanos, out: &mut Vec<u8>) {
     out.extend_from_slice(b"}\n");
 }
 
-/// What a resend needs besides the event: `{"time_ns","line","id","group","head_base64","body_base64"}`, the last four
-/// where they say something. `line`: the body ends with a newline. A `group` that contains values of variables is a
-/// list of its parts.
+/// Writes the replay data: `{"time_ns","line","id","group","head_base64","body_base64"}`; the last four are omitted if
+/// empty. `line` means that the body ends with a newline. A `group` that contains variable values is written as a list
+/// of parts.
 fn encode_frame(frame: &LetterFrame<'_>, line: bool, out: &mut Vec<u8>) {
     out.extend_from_slice(format!(",\"frame\":{{\"time_ns\":{},\"line\":{line}", frame.time).as_bytes());
     if let Some(id) = frame.id {
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn a_letter_holds_every_byte_of_its_event() {
+    fn dead_letter_preserves_every_byte() {
         let dir = tempfile::tempdir().unwrap();
         let letters = DeadLetters::new(Some(dir.path()));
         let bodies: [&[u8]; 4] =
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_known_of_the_attempts_is_told() {
+    fn attempt_details_are_recorded() {
         let mut out = Vec::new();
         let letter = DeadLetter {
             sink: "s",
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_torn_letter_of_an_earlier_run_spoils_only_itself() {
+    fn torn_write_does_not_corrupt_the_next_dead_letter() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("dead-letters/a_b.ndjson");
         fs::create_dir(dir.path().join("dead-letters")).unwrap();

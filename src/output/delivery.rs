@@ -1,20 +1,19 @@
-//! The one way to every destination behind a network: grouping, retries, several requests in flight, time-outs, dead
-//! letters, spool, health.
+//! Delivery for all network sinks: batching, retries, concurrent requests, timeouts, dead letters, spooling and health.
 //!
-//! * An event is settled when the destination has stored it, when it is a dead letter, or when it is durable in the
-//!   spool; nothing else settles it. A frame without a clear verdict is sent again.
-//! * Only what was refused is a dead letter; only what was busy is sent again.
-//! * While a destination cannot be reached one request at a time tries, after a wait that doubles and is drawn at random,
-//!   or that the destination named.
-//! * A group of events (a tenant, an address, an index) that fails while others work gets a queue of its own
-//!   ([`group_queues`]): it holds up nothing else. Events keep their order inside a group only.
-//! * An event that fails alone while other requests succeed is retried beside them ([`suspects`]) and becomes a dead letter
-//!   in the end. While everything fails, nothing is given up.
-//! * With a spool, trouble, a full house or an answer that takes long moves everything that waits to the disk in the
-//!   order it came, and what comes then goes there first: sources never wait for this sink unless the spool is full.
-//! * Without one, sources wait.
+//! * An event is acknowledged only when it is stored by the destination, dead-lettered, or durable in the spool. A
+//!   frame without a clear result is resent.
+//! * Rejected events become dead letters; only events with a retryable result are resent.
+//! * While a destination is unreachable, one request at a time is retried, with jittered exponential backoff or after
+//!   the delay that the destination requested.
+//! * A group of events (tenant, address, index) that fails while others succeed gets its own queue ([`group_queues`]),
+//!   so that it blocks nothing else. Order is preserved only within a group.
+//! * A single event that fails while other requests succeed is retried separately ([`suspects`]) and eventually
+//!   dead-lettered. During a full outage, retries never stop.
+//! * With a spool, an error, a full memory buffer or a slow response spills all pending events to disk in arrival
+//!   order, and new events go to the spool first. Sources block only if the spool is full.
+//! * Without a spool, the sink applies backpressure to the sources.
 //!
-//! It runs in its sink's thread; the disk may hold that up, never a lane.
+//! Delivery runs on the sink's thread, so disk I/O never blocks a lane.
 
 use std::collections::{HashMap, VecDeque};
 use std::path::PathBuf;
@@ -57,83 +56,84 @@ use spool::{AppendResult, Spool};
 use suspects::SuspectEvents;
 pub use suspects::SuspectState;
 
-/// Bytes at hand beyond which what comes goes to the spool, where there is one.
+/// Memory limit above which new batches go to the spool, if there is one.
 const AT_HAND: usize = 8 << 20;
 
-/// An event that has waited so long for its answer goes to the spool: its source must not wait for this sink.
+/// Time after which an unacknowledged event is spooled, so that a slow sink does not block its source.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Least wait before a destination that denied us is asked again.
+/// Minimum backoff after a destination denied access.
 const DENIED: Duration = Duration::from_secs(5);
 
-/// How long after its last success a destination is tried again at the end of the input, before the rest is left to the
+/// At the end of the input, retries continue for this long after the last success. Remaining events then stay in the
 /// spool.
 const LAST_TRIES: Duration = Duration::from_secs(30);
 
-/// Longest wait between attempts that search the event at which a server fails.
+/// Maximum backoff while searching for a poison event.
 const SEARCH_WAIT: Duration = Duration::from_secs(1);
 
 /// How often the spool's cursor is saved.
 const SAVE_EVERY: Duration = Duration::from_secs(1);
 
-/// How long a disk that failed is left alone.
+/// Retry delay after a disk error.
 const DISK_AGAIN: Duration = Duration::from_secs(1);
 
-/// The encoded events of one batch, handed over by a lane.
+/// The encoded events of one batch, sent by a lane.
 #[derive(Debug)]
 pub struct EncodedBatch {
     /// The events.
     pub chunk: Chunk,
-    /// Settled when all of them are.
+    /// Acknowledged once all events are.
     pub receipt: AckReceipt,
     /// The batch's share of the budget.
     pub lease: Option<Arc<dyn Lease>>,
 }
 
-/// What delivery needs of the run around it.
+/// Shared pipeline state and callbacks that delivery uses.
 #[derive(Clone)]
 pub struct DeliveryContext<'a> {
-    /// Name of the sink, for people.
+    /// Sink name, for messages.
     pub name: &'a str,
-    /// What becomes of its events.
+    /// Event counters of the sink's branch.
     pub counters: &'a BranchCounters,
-    /// What others see of it.
+    /// Published health of the sink.
     pub health: &'a SinkHealth,
-    /// Writes a dead letter; its event is settled only then.
+    /// Writes a dead letter. The event is acknowledged only after this succeeds.
     pub dead_letter: &'a dyn Fn(&DeadLetter<'_>) -> std::io::Result<()>,
-    /// Makes dead letters durable.
+    /// Syncs dead letters to disk.
     pub keep_letters: &'a dyn Fn() -> std::io::Result<()>,
-    /// Set once the deadline has passed: nothing is tried again.
+    /// Set once the shutdown deadline has passed; stops retries.
     pub giving_up: &'a AtomicBool,
-    /// Set when the run was told to stop; otherwise it ends because its input has ended.
+    /// Set if shutdown was requested, as opposed to the input ending.
     pub stopping: &'a AtomicBool,
-    /// Where emptied chunks go.
+    /// Recycles used chunks.
     pub yard: Arc<ChunkPool>,
-    /// The first trouble ends everything: a person waits for the command.
+    /// Stop at the first error, for interactive commands.
     pub fail_fast: bool,
 }
 
-/// What delivery has of the disk.
+/// Disk storage available to delivery.
 #[derive(Debug, Default)]
 pub struct DeliveryStorage {
-    /// The spool, where there is one.
+    /// The spool, if enabled.
     pub spool: Option<Spool>,
-    /// Where there is none: the folder for what a destination has left unanswered at the end, in front of what it took.
+    /// Without a spool: the directory for events that are unacknowledged at shutdown although later ones were
+    /// delivered.
     pub refuge: Option<PathBuf>,
 }
 
 /// How delivery ended.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Delivered {
-    /// Every event is settled.
+    /// All events are acknowledged.
     All,
-    /// Every event is settled; so many wait in the spool for the next run.
+    /// All events are acknowledged; this many remain in the spool for the next run.
     Spooled(u64),
-    /// Some are not settled: why.
+    /// Some events are unacknowledged, for the given reason.
     Left(String),
 }
 
-/// The end of an attempt: the number of its queue, the request, what became of it.
+/// A running attempt. Resolves to the queue number, the request and its result.
 type Attempt<'a> = LocalBoxFuture<'a, (u64, Request, Result<SinkResponse, RequestError>)>;
 
 /// An encoded batch, or the part of one that another queue has delegated.
@@ -149,7 +149,7 @@ impl From<EncodedBatch> for PendingBatch {
     }
 }
 
-/// Delivers what comes until the lanes are gone and everything is settled.
+/// Delivers batches until the channel closes and all events are acknowledged.
 pub async fn run(
     remote: &dyn NetworkSink,
     delivery: &DeliveryOptions,
@@ -199,14 +199,15 @@ pub async fn run(
     queues.end(None).await
 }
 
-/// The search for an event at which the server fails, where events go out in order or in one request.
+/// State of the search for a poison event, one that makes the server fail. Used if delivery is ordered or there is only
+/// one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PoisonSearch {
-    /// Nothing fails in that way.
+    /// No search is running.
     Idle,
-    /// Ever smaller parts of a request are tried.
+    /// The failing request is being bisected.
     Searching,
-    /// Requests on either side of a single event fail as well: it is the server.
+    /// The request after the isolated event also failed, so the server is at fault.
     Refuted,
 }
 
@@ -215,55 +216,55 @@ struct DeliveryQueue<'a> {
     remote: &'a dyn NetworkSink,
     delivery: &'a DeliveryOptions,
     place: DeliveryContext<'a>,
-    /// What only the queue of a failing group has.
+    /// Set only for the queue of a failing group.
     group: Option<GroupQueue>,
     batcher: Batcher,
-    /// Requests that are to be sent again, in order.
+    /// Requests to retry, in order.
     again: VecDeque<Request>,
     suspects: SuspectEvents,
     letters: PendingLetters,
-    /// Requests that are on their way.
+    /// Number of requests in flight.
     under_way: usize,
-    /// Requests that succeeded, in whole or in part.
+    /// Number of requests that succeeded fully or partly.
     successes: u64,
-    /// When the last of them did.
+    /// Time of the last success.
     succeeded_at: Option<Instant>,
-    /// Failures in a row.
+    /// Consecutive failures.
     failures: u32,
-    /// Nothing is sent before.
+    /// End of the current backoff.
     resume: Instant,
-    /// Whether a failure may be the fault of one event, where no other request shows that.
+    /// Detects a poison event if there are no concurrent requests to compare with.
     isolation: PoisonSearch,
-    /// The groups of requests that failed since one succeeded last.
+    /// Request groups that have failed since the last success.
     failed_groups: Vec<FailedGroup>,
     /// The last two groups whose requests succeeded, and when.
     worked_groups: Vec<(String, Instant)>,
-    /// Groups that have queues of their own, by their key, with the number of the queue.
+    /// Maps the key of each separated group to its queue number.
     routes: HashMap<u64, u64>,
-    /// Number of the next such queue.
+    /// Number for the next group queue.
     next_queue: u64,
-    /// Groups that are to have one: they failed while others worked.
+    /// Groups that failed while others succeeded and whose queues are not created yet.
     separated: Vec<group_queues::GroupToSeparate>,
-    /// Events for the queues of groups, by the number of the queue.
+    /// Batches to pass to group queues, with the queue number.
     delegated: Vec<(u64, PendingBatch)>,
-    /// Delegated events that are settled here.
+    /// Delegated events that this queue has acknowledged.
     released: Vec<Delegated>,
-    /// Loads whose receipts are not settled, oldest first, with the time they came.
+    /// Unacknowledged batches with their arrival times, oldest first.
     unsettled: VecDeque<(Instant, Arc<InFlightBatch>)>,
     spool: Option<Spool>,
     refuge: Option<PathBuf>,
-    /// Bytes at hand beyond which what comes goes to the spool only.
+    /// Memory limit above which new batches go only to the spool.
     at_hand: usize,
-    /// Everything goes through the spool.
+    /// Whether all new batches go through the spool.
     spooling: bool,
-    /// Chunks that the spool has no room for.
+    /// Batches waiting for space in the spool.
     blocked: VecDeque<PendingBatch>,
-    /// The disk failed; it is left alone until then.
+    /// When to retry writing after a disk error.
     disk_again: Option<Instant>,
-    /// The same of reading: a disk that is full is emptied by that.
+    /// When to retry reading. Tracked separately, because reading is how a full disk is drained.
     read_again: Option<Instant>,
     saved: Instant,
-    /// The lanes are gone.
+    /// The channel from the lanes is closed.
     closing: bool,
     reporter: OutageLog,
     random: u64,
@@ -283,7 +284,7 @@ impl<'a> DeliveryQueue<'a> {
         drop(moving);
         let spooling = spool.as_ref().is_some_and(|spool| !spool.is_empty());
         let now = Instant::now();
-        // What is at hand cannot be dropped; most of a spool has to be.
+        // Events buffered in memory cannot be dropped, and most of the spool must remain droppable.
         let open = spool.as_ref().filter(|spool| !spool.is_closed());
         let most = open.map_or(u64::MAX, |spool| spool.max_size() / 4);
         let at_hand = usize::try_from(most).unwrap_or(usize::MAX).min(AT_HAND);
@@ -324,15 +325,15 @@ impl<'a> DeliveryQueue<'a> {
         }
     }
 
-    /// Whether requests succeeded until a moment ago. At the end of an import there may be no next run, so the rest is
-    /// tried again for a while.
+    /// Whether a request succeeded recently and no shutdown was requested. An import may have no next run, so its
+    /// remaining events are retried for a while.
     fn worked_lately(&self) -> bool {
         let is_stopping = self.place.stopping.load(Ordering::Relaxed);
         !is_stopping && self.succeeded_at.is_some_and(|at| at.elapsed() < LAST_TRIES)
     }
 
-    /// Whether nothing waits any more. What is durable in the spool of a destination that does not answer may wait for
-    /// the next run, and so may events that fail alone.
+    /// Whether the queue may finish. Spooled events may be left for the next run if the destination is failing or they
+    /// are suspects.
     fn is_done(&self) -> bool {
         if !self.blocked.is_empty() || !self.unsettled.is_empty() {
             return false;
@@ -356,23 +357,23 @@ impl<'a> DeliveryQueue<'a> {
         self.spooling && self.spool.as_ref().is_some_and(|spool| !spool.is_empty())
     }
 
-    /// Why it stops with something left, if it does.
+    /// The reason to abort delivery with events pending, if any.
     fn gives_up(&self) -> Option<String> {
         let told = self.place.giving_up.load(Ordering::Relaxed);
         if !told || (self.place.fail_fast && self.works_fully()) {
             return None;
         }
         if !self.letters.is_empty() {
-            return Some("the dead letters of refused events cannot be written".to_owned());
+            return Some("cannot write dead letters for rejected events".to_owned());
         }
-        Some(self.trouble().unwrap_or_else(|| "no answer before the deadline".to_owned()))
+        Some(self.trouble().unwrap_or_else(|| "no response before the deadline".to_owned()))
     }
 
     fn works_fully(&self) -> bool {
         self.failures == 0 && self.letters.is_empty() && self.suspects.is_empty()
     }
 
-    /// Why it fails, if it does.
+    /// The current error, if the queue is failing.
     fn trouble(&self) -> Option<String> {
         match &self.group {
             Some(group) => group.trouble.clone(),
@@ -380,7 +381,8 @@ impl<'a> DeliveryQueue<'a> {
         }
     }
 
-    /// When something is to be done though nothing comes. Without room for another request nothing is to be sent.
+    /// When the queue next needs to wake up without input. Send timers count only if there is capacity for another
+    /// request.
     fn due(&self, now: Instant, has_room: bool) -> Instant {
         let mut due = now + SAVE_EVERY;
         if has_room && self.under_way < self.most() {
@@ -407,12 +409,12 @@ impl<'a> DeliveryQueue<'a> {
         due.max(now + Duration::from_millis(1))
     }
 
-    /// How many requests may be on their way. While it fails one at a time tries.
+    /// Concurrency limit: one while the destination is failing.
     fn most(&self) -> usize {
         if self.failures > 0 { 1 } else { self.delivery.in_flight }
     }
 
-    /// Starts as many requests as may be on their way, at most `room`. `number` is that of the queue.
+    /// Starts up to `capacity` requests within the concurrency limit. `number` identifies this queue.
     fn start(
         &mut self,
         number: u64,
@@ -435,18 +437,18 @@ impl<'a> DeliveryQueue<'a> {
                 failpoint::point("deliver-before-send");
                 let result = tokio::time::timeout(patience, remote.send(&request)).await;
                 let result = result.unwrap_or_else(|_| {
-                    Err(RequestError::Later { reason: format!("no answer within {patience:?}"), after: None })
+                    Err(RequestError::Later { reason: format!("no response within {patience:?}"), after: None })
                 });
                 (number, request, result)
             }));
         }
     }
 
-    /// The request that is to be sent next.
+    /// Picks the next request to send.
     fn next(&mut self, now: Instant) -> Option<Request> {
         self.refill(now);
         if now < self.resume {
-            // Groups that have not failed need not wait for one that has.
+            // One group's backoff does not delay groups that have not failed.
             let failed: Vec<&str> = self.failed_groups.iter().map(|failed| failed.group.as_str()).collect();
             if failed.is_empty() || failed.len() >= group_queues::MOST {
                 return None;
@@ -463,7 +465,7 @@ impl<'a> DeliveryQueue<'a> {
             return Some(suspect);
         }
         let all = self.closing || self.spooling || self.failures > 0;
-        // Behind a request that fails again and again others show whether that is its own fault.
+        // If a request keeps failing, send another one to find out whether the request or the destination is at fault.
         if self.delivery.in_flight > 1
             && self.again.front().is_some_and(|first| first.attempts >= 2)
             && let Some(other) = self.batcher.next(now, all)
@@ -473,7 +475,7 @@ impl<'a> DeliveryQueue<'a> {
         self.again.pop_front().or_else(|| self.batcher.next(now, all))
     }
 
-    /// An attempt has ended.
+    /// Handles the result of an attempt.
     fn answered(&mut self, mut request: Request, result: Result<SinkResponse, RequestError>) {
         request.attempts += 1;
         self.under_way -= 1;
@@ -510,7 +512,7 @@ impl<'a> DeliveryQueue<'a> {
         }
     }
 
-    /// A request failed and is to be sent again.
+    /// Schedules a retry for a failed request.
     fn failed(
         &mut self,
         request: Request,
@@ -522,7 +524,7 @@ impl<'a> DeliveryQueue<'a> {
         self.place.health.retries.add(1);
         let now = Instant::now();
         let reason = refusal.reason.clone();
-        // Its group may have got a queue of its own while it was on its way.
+        // The group may have been given its own queue while the request was in flight.
         let Some(request) = self.reroute(request) else { return };
         if request.suspicion.is_some() {
             return self.suspect_failed(request, refusal, now);
@@ -544,7 +546,7 @@ impl<'a> DeliveryQueue<'a> {
         }
         self.failures = self.failures.saturating_add(1);
         let mut wait = self.wait(after, least, self.failures);
-        // Requests that arrive out of order show by themselves which of them is at fault, if there are others.
+        // With concurrent requests no search is needed: their results show which one is at fault.
         let is_alone = self.again.is_empty() && self.batcher.is_empty() && self.under_way == 0;
         let may_search =
             self.delivery.in_flight == 1 || is_alone || self.isolation == PoisonSearch::Searching;
@@ -556,7 +558,7 @@ impl<'a> DeliveryQueue<'a> {
             self.isolation = PoisonSearch::Searching;
             wait = wait.min(SEARCH_WAIT);
         } else if self.isolation == PoisonSearch::Searching {
-            // It no longer answers at all.
+            // The server has stopped responding altogether.
             self.isolation = PoisonSearch::Idle;
         }
         self.resume = now + wait;
@@ -564,7 +566,7 @@ impl<'a> DeliveryQueue<'a> {
         let compares = self.again.front().is_some_and(|first| first.is_passed_over);
         let searches = self.isolation == PoisonSearch::Searching && !compares;
         if searches && request.attempts >= suspects::TRIES_TOGETHER {
-            // Nothing behind it can show whether it is at fault, so the smallest part of it is to.
+            // No later request can show whether this one is at fault, so narrow it down to one event.
             if request.len() > 1 { self.halve(request) } else { self.pass_over(request, now) }
         } else {
             self.later(request);
@@ -577,14 +579,14 @@ impl<'a> DeliveryQueue<'a> {
 
     /// How long to wait before the next attempt.
     fn wait(&mut self, after: Option<Duration>, least: Duration, failures: u32) -> Duration {
-        // Who says 0 has not thought of how often we would ask.
+        // Ignore a requested delay of zero, which would cause a busy loop.
         let named = after.filter(|after| !after.is_zero());
         let random = self.draw();
         let wait = named.unwrap_or_else(|| self.delivery.backoff(failures, random));
         wait.max(least.min(self.delivery.retry_most))
     }
 
-    /// Tells that it fails.
+    /// Marks the queue as failing and logs the error.
     fn fails(&mut self, reason: &str) {
         let (name, first) = match &mut self.group {
             Some(group) => (&*group.name, group.trouble.replace(reason.to_owned()).is_none()),
@@ -593,7 +595,7 @@ impl<'a> DeliveryQueue<'a> {
         self.reporter.fails(name, reason, first, self.place.health);
     }
 
-    /// It is tried again: at once where events are to arrive in their order, else behind others that may fare better.
+    /// Requeues a request: at the front if delivery is ordered, else after other retries, which may succeed.
     fn later(&mut self, request: Request) {
         let is_ordered = self.delivery.in_flight == 1;
         let first = self.again.pop_front_if(|first| first.is_passed_over);
@@ -603,19 +605,19 @@ impl<'a> DeliveryQueue<'a> {
             self.again.push_back(request);
         }
         if let Some(mut first) = first {
-            // The request behind it failed as well, so it is not at fault.
+            // The following request also failed, so the deferred one is not at fault.
             first.is_passed_over = false;
             self.isolation = PoisonSearch::Refuted;
             self.again.push_front(first);
         }
     }
 
-    /// Sends the next request before one that fails alone.
+    /// Defers a failing single-event request until the next request has been attempted.
     fn pass_over(&mut self, mut request: Request, now: Instant) {
         let next = self.again.pop_front().or_else(|| self.batcher.next(now, true));
         request.is_passed_over = next.is_some();
         if next.is_none() {
-            // Nothing is here to compare it with.
+            // There is no other request to compare with.
             self.isolation = PoisonSearch::Idle;
         }
         self.again.push_front(request);
@@ -628,7 +630,7 @@ impl<'a> DeliveryQueue<'a> {
         self.again.push_front(left);
     }
 
-    /// The destination answers again.
+    /// Resets the failure state because the destination responded.
     fn works(&mut self) {
         self.failures = 0;
         self.isolation = PoisonSearch::Idle;
@@ -649,7 +651,7 @@ impl<'a> DeliveryQueue<'a> {
         self.random >> 16
     }
 
-    /// Something in it is bad: half of it may be good.
+    /// Bisects a rejected request to isolate the bad event. A single event is dead-lettered.
     fn split(&mut self, request: Request, refusal: Rejection) {
         self.works();
         if request.len() > 1 {
@@ -672,10 +674,10 @@ impl<'a> DeliveryQueue<'a> {
         let mut why: Option<Rejection> = None;
         let mut at = 0;
         for part in &request.parts {
-            // Runs of one verdict are settled together.
+            // Handle consecutive frames with the same result together.
             let mut from = part.from;
             while from < part.to {
-                // A frame that nobody judged is not known to be stored.
+                // A frame without a result may not have been stored.
                 let verdict = verdicts.get(at).unwrap_or(&FrameResult::Busy);
                 let run = verdicts.iter().skip(at).take((part.to - from) as usize);
                 let same = run.take_while(|other| *other == verdict).count().max(1);
@@ -697,9 +699,9 @@ impl<'a> DeliveryQueue<'a> {
         let left: usize = busy.iter().map(|(part, _)| part.len()).sum();
         if left == request.len() {
             let of_events = busy.iter().all(|(_, refusal)| refusal.is_some());
-            let refusal = why.unwrap_or_else(|| Rejection::because("it is too busy for every event"));
+            let refusal = why.unwrap_or_else(|| Rejection::because("the destination is too busy to accept any event"));
             if of_events && request.suspicion.is_none() && self.may_separate() {
-                // It answers, so it is not the destination that fails but what these events are for.
+                // The destination responds, so only the target of these events is failing.
                 self.place.health.retries.add(1);
                 let wait = self.wait(after, Duration::ZERO, 1);
                 return self.separate(request, now + wait, &refusal.reason);
@@ -712,7 +714,7 @@ impl<'a> DeliveryQueue<'a> {
             return;
         }
         self.place.health.retries.add(1);
-        // Not a failure of the destination, but it asks for time.
+        // The destination is throttling, not failing.
         let random = self.draw();
         let named = after.filter(|after| !after.is_zero());
         let wait = named.unwrap_or_else(|| self.delivery.backoff(request.attempts, random));
@@ -731,7 +733,7 @@ impl<'a> DeliveryQueue<'a> {
         failpoint::point("deliver-settled");
     }
 
-    /// Frames have reached their end.
+    /// Acknowledges frames as delivered (`stored`) or dead-lettered.
     fn settle(&mut self, load: &Arc<InFlightBatch>, from: u32, to: u32, stored: bool) {
         let settled = load.settle(from, to);
         let counters = self.place.counters;
@@ -765,7 +767,7 @@ impl<'a> DeliveryQueue<'a> {
 }
 
 fn seed() -> u64 {
-    // What tells senders apart that began at the same moment.
+    // The process id separates senders that start at the same time.
     (unix_now() as u64) ^ (u64::from(std::process::id()) << 32)
 }
 

@@ -1,9 +1,9 @@
-//! What an event has, by name, for sinks whose protocol has names of its own: the fields of the table, and all others.
+//! Access to event fields by name, for sinks whose protocol has its own field names.
 //!
-//! * A record that is our own export, read again, has the table's fields under the export's names; they are found there, and
-//!   are not among the others.
-//! * Of a record's own equal keys the last wins; what has no value is left out.
-//! * An own field that is called like one that a stage has made is `record.NAME`.
+//! * A re-read mcpp export has the built-in fields under their export names. They are resolved as built-in fields and
+//!   not repeated as custom ones.
+//! * If a record has duplicate keys, the last one wins. Fields without a value are omitted.
+//! * A record field whose name collides with a field set by a stage becomes `record.NAME`.
 
 use std::collections::HashSet;
 
@@ -12,7 +12,7 @@ use crate::event::{Field, NO_TIME, RowFlags, Value};
 
 use super::Event;
 
-/// A field of the table: what a stage or the source made, else what our own export said.
+/// The value of a built-in field: as set by a stage or the source, else from a re-read mcpp export.
 pub fn known<'a>(event: &Event<'a>, field: Field) -> Value<'a> {
     let made = event.batch.made_value(event.index, field);
     let Some(table) = field.known() else { return made };
@@ -23,7 +23,7 @@ pub fn known<'a>(event: &Event<'a>, field: Field) -> Value<'a> {
     if field != Field::TOOL_DURATION {
         return own;
     }
-    // The export has milliseconds.
+    // Exported durations are in milliseconds.
     let milliseconds = match own {
         Value::Int(n) => Some(n as f64),
         Value::Float(n) => Some(n),
@@ -33,7 +33,7 @@ pub fn known<'a>(event: &Event<'a>, field: Field) -> Value<'a> {
     milliseconds.map_or(Value::Missing, |ms: f64| Value::Duration((ms * 1e6).round() as i64))
 }
 
-/// Everything that is not in the table: fields that stages made under a user's name, and the record's own.
+/// Visits all fields that are not built in: user-defined fields set by stages, and the record's own fields.
 pub fn others<'a>(event: &Event<'a>, mut take: impl FnMut(&str, Value<'a>)) {
     let (batch, row) = (event.batch, event.row());
     let mut made = Vec::new();
@@ -71,7 +71,7 @@ pub fn others<'a>(event: &Event<'a>, mut take: impl FnMut(&str, Value<'a>)) {
     }
 }
 
-/// Whether a value says nothing.
+/// Whether a value is missing, null or not finite.
 fn is_nothing(value: Value<'_>) -> bool {
     match value {
         Value::Missing | Value::Time(NO_TIME) | Value::Json(b"null" | b"") => true,

@@ -1,11 +1,12 @@
-//! The one HTTP client of all sinks: TLS, proxies, credentials, packing, and what an answer's status means.
+//! The HTTP client used by all sinks: TLS, proxies, credentials, compression and status classification.
 //!
-//! * Certificates, keys and addresses are read and checked when the pipeline is; a mistake has its place in the file.
-//! * Nothing that is secret is shown: neither credentials nor the query of an address, nor either of them where a server repeats it.
-//! * A redirect is not followed: events go where the file says, or nowhere.
-//! * An answer is read up to a size; one that is cut off by its sender is no answer.
+//! * Certificates, keys and URLs are validated when the pipeline is loaded, and errors point to their location in the
+//!   file.
+//! * Messages never contain credentials or URL queries, even if a server echoes them.
+//! * Redirects are not followed: events go only to the configured URL.
+//! * Responses are read up to a size limit. A response that the server cuts short counts as no response.
 //!
-//! It does not retry: [`deliver`](super::delivery) does.
+//! Retries are handled by [`delivery`](super::delivery).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,19 +35,19 @@ pub use endpoint::EndpointAddress;
 pub use secrets::ResponseSecrets;
 pub use settings::{AuthSettings, ConnectionSettings, TlsSettings};
 
-/// Which HTTP a client speaks.
+/// The HTTP version of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HttpVersion {
     /// HTTP/1.1.
     One,
-    /// HTTP/2 and nothing else, also without TLS: what gRPC needs.
+    /// HTTP/2 only, even without TLS, as gRPC requires.
     Two,
 }
 
-/// Bytes of an answer that are read where nobody wants it whole.
+/// Read limit for responses whose full body is not needed.
 pub const SHORT: usize = 64 << 10;
 
-/// Characters of a reason that are kept for its dead letter.
+/// Maximum length of response text quoted in a dead letter's reason.
 const QUOTED: usize = 1000;
 
 /// A client for one sink.
@@ -57,23 +58,24 @@ pub struct HttpClient {
     secrets: Arc<ResponseSecrets>,
 }
 
-/// An answer.
+/// A buffered HTTP response.
 #[derive(Debug, Default)]
 pub struct HttpResponse {
-    /// Its status.
+    /// Status code.
     pub status: StatusCode,
-    /// Its headers.
+    /// Response headers.
     pub headers: HeaderMap,
-    /// Its body, or the beginning of it.
+    /// The body, possibly truncated.
     pub body: Bytes,
-    /// There was more than was to be read.
+    /// Whether the body exceeded the read limit.
     pub is_cut: bool,
-    /// Secrets of the request, which the answer may repeat.
+    /// Secrets of the request, which the response may echo.
     pub secrets: Arc<ResponseSecrets>,
 }
 
 impl HttpClient {
-    /// A client with these settings; `given` says where they stand. Reads the files they name; connects to nothing.
+    /// Builds a client; `settings` provides the locations for diagnostics. Reads the referenced files but does not
+    /// connect.
     pub fn read(
         connection: &ConnectionSettings<'_>,
         given: &Settings<'_>,
@@ -82,7 +84,7 @@ impl HttpClient {
         HttpClient::read_as(HttpVersion::One, connection, given, diags)
     }
 
-    /// [`HttpClient::read`] for a client that speaks this version.
+    /// Like [`HttpClient::from_settings`], for a specific HTTP version.
     pub fn read_as(
         version: HttpVersion,
         connection: &ConnectionSettings<'_>,
@@ -106,7 +108,7 @@ impl HttpClient {
             .tls_backend_preconfigured(tls);
         builder = match version {
             HttpVersion::One => builder.http1_only(),
-            // A connection that is dead and does not say so is found out.
+            // Keep-alive pings detect dead connections.
             HttpVersion::Two => {
                 builder.http2_prior_knowledge().http2_keep_alive_interval(Duration::from_secs(30))
             }
@@ -127,13 +129,13 @@ impl HttpClient {
             }
             Err(error) => {
                 let why = error_chain(&error.without_url());
-                diags.error(given.range(), format!("no client can be made: {why}"), "these settings", None);
+                diags.error(given.range(), format!("cannot create the HTTP client: {why}"), "these settings", None);
                 None
             }
         }
     }
 
-    /// Takes the credentials that an address brings, unless there are others, and masks its secrets in answers.
+    /// Uses the endpoint's credentials unless others are configured, and masks its secrets in responses.
     pub fn adopt(&mut self, endpoint: &EndpointAddress) {
         if self.credentials.is_none() {
             self.credentials.clone_from(&endpoint.credentials);
@@ -150,25 +152,25 @@ impl HttpClient {
         }
     }
 
-    /// Masks the secrets of `headers: {NAME: TEXT}` in answers.
+    /// Masks the secrets of `headers: {NAME: TEXT}` in responses.
     pub fn hide_header(&mut self, name: &str, text: &str, given: &Settings<'_>) {
         Arc::make_mut(&mut self.secrets).add_header(name, text, given);
     }
 
-    /// An address for people, also without short secrets in its path.
+    /// Formats a URL for messages. Also masks short secrets in its path.
     pub fn shown(&self, url: &Url) -> String {
         let text = http_defaults::shown(url);
         let path = path_start(&text);
         format!("{}{}", &text[..path], self.secrets.mask(&text[path..]))
     }
 
-    /// Masks what variables put into the path and the query of the setting `url`. Its host is no secret, and neither is the path of an
-    /// address that is one variable.
+    /// Masks variable values in the path and query of the `url` setting. The host is not masked, nor is the path if the
+    /// whole URL is one variable.
     pub fn hide_path(&mut self, url: &str, given: &Settings<'_>) {
         Arc::make_mut(&mut self.secrets).add_expanded(url, path_start(url), given, &["url"]);
     }
 
-    /// A request with the credentials.
+    /// Starts a request with the credentials attached.
     pub fn request(&self, method: Method, url: Url) -> RequestBuilder {
         let request = self.client.request(method, url);
         match &self.credentials {
@@ -177,7 +179,8 @@ impl HttpClient {
         }
     }
 
-    /// Sends a request and reads up to `most` bytes of the answer, whatever its status. `to` is the address for people.
+    /// Sends a request and reads up to `limit` bytes of the response, regardless of its status. `target` is the address
+    /// shown in messages.
     pub async fn exchange(
         &self,
         request: RequestBuilder,
@@ -199,7 +202,7 @@ impl HttpClient {
         Ok(HttpResponse { status, headers, body: Bytes::from(body), is_cut, secrets: self.secrets.clone() })
     }
 
-    /// [`HttpClient::exchange`], with what comes behind the body.
+    /// Like [`HttpClient::send`], but also returns the trailers.
     pub async fn call(
         &self,
         request: RequestBuilder,
@@ -226,48 +229,49 @@ impl HttpClient {
 }
 
 impl HttpResponse {
-    /// What its status means, if it does not mean that all is well. `to` is the address for people.
+    /// Converts a non-success status into an error. `target` is the address shown in messages.
     pub fn check(&self, to: &str) -> Result<(), RequestError> {
         response::check(self, to)
     }
 
-    /// How long its sender asks to be left alone.
+    /// The delay requested by `Retry-After`.
     pub fn retry_after(&self) -> Option<Duration> {
         response::retry_after(&self.headers, std::time::SystemTime::now())
     }
 
-    /// [`HttpResponse::check`] for a body whose form follows from `compression` and the setting `format`: an answer 415 names the one to change.
+    /// Like [`HttpResponse::check`], but the error for status 415 names the setting to change: `compression` or
+    /// `format`.
     pub fn check_form(&self, to: &str, compression: Compression, format: &str) -> Result<(), RequestError> {
         response::check(self, to)
             .map_err(|trouble| response::name_setting(self, trouble, compression, format))
     }
 
-    /// The beginning of its body, for people, on one line, without secrets.
+    /// The start of the body for messages: one line, with secrets masked.
     pub fn said(&self) -> String {
-        // Masked before it is shortened: half a secret is not recognised.
+        // Mask first: a truncated secret would not be recognised.
         let text = String::from_utf8_lossy(&self.body[..self.body.len().min(SHORT)]);
         http_defaults::said(self.secrets.mask(&text).as_bytes())
     }
 
-    /// A part of the answer, for people: on one line, of limited length, without secrets.
+    /// Formats text from the response for messages: one line, limited in length, with secrets masked.
     pub fn quote(&self, text: &str) -> String {
         let line: String = self.secrets.mask(text).chars().take(QUOTED).map(blank).collect();
         line.trim().to_owned()
     }
 }
 
-/// Where the path of an address begins; its end if it has none.
+/// Offset of the URL's path, or the URL's length if it has none.
 fn path_start(url: &str) -> usize {
     let host = url.find("://").map_or(0, |at| at + 3);
     url[host..].find('/').map_or(url.len(), |path| host + path)
 }
 
-/// Control characters would end the line, or change a terminal.
+/// Control characters could break the line or affect a terminal.
 fn blank(c: char) -> char {
     if c.is_control() { ' ' } else { c }
 }
 
-/// Adds the value of a header with credentials, and its part behind the name of the scheme.
+/// Registers a credentials header value as a secret, with and without its scheme.
 fn add_credentials(value: &HeaderValue, secrets: &mut ResponseSecrets) {
     if let Ok(text) = value.to_str() {
         secrets.add(text);

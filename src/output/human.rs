@@ -1,14 +1,14 @@
-//! An event as people read it: time, deployment, level, message.
+//! Human-readable event format: time, deployment, level, message.
 //!
-//! * Nothing that a log says reaches a terminal as a control: escape sequences, carriage returns and directional
-//!   overrides are shown, colours that a server wrote itself are taken out.
-//! * Red means error and nothing else.
-//! * No text is lost: what a mark, a name or a duration stands for is not repeated, everything else is there. Lines are
-//!   wrapped on a terminal only, and never cut.
+//! * Log text cannot control the terminal: escape sequences, carriage returns and directional overrides are made
+//!   visible, and the server's own colours are stripped.
+//! * Red is used only for errors.
+//! * No information is lost: only words that repeat a tool's symbol, name or duration are omitted. Lines are wrapped
+//!   only on a terminal and never truncated.
 //!
-//! Two halves: [`Human::encode`] runs in the lane and writes a *draft*, the event's text made safe, with marks for
-//! styles; the [`Printer`] runs where events come together in their order, knows all deployments and the terminal's
-//! width, and makes lines of drafts.
+//! Formatting has two steps. [`Human::encode`] runs in the lane and writes a *draft*: the sanitised text with style
+//! markers. The [`Printer`] runs after the merge, knows all deployments and the terminal width, and renders drafts as
+//! lines.
 
 use std::borrow::Cow;
 
@@ -29,7 +29,7 @@ pub use printer::{DisplayZone, Printer};
 pub use sanitize::{clean, clean_bytes};
 pub use short_names::ShortNames;
 
-/// Marks for styles inside a draft: control characters, which cleaned text cannot hold.
+/// Style markers in a draft. They are control characters, which sanitised text cannot contain.
 mod mark {
     pub const MATCH: u8 = 1;
     pub const DIM: u8 = 2;
@@ -39,22 +39,22 @@ mod mark {
     pub const PLAIN: u8 = 6;
 }
 
-/// What the label of a draft is.
+/// Label kinds of a draft.
 mod label {
     pub const NONE: u8 = 0;
     pub const DEPLOYMENT: u8 = 1;
     pub const FILE: u8 = 2;
 }
 
-/// Bytes of a draft before its label: level, kind of label, lengths of label and template.
+/// Size of a draft header: level, label kind, and the lengths of label and template.
 const HEAD: usize = 6;
 
-/// Writes drafts.
+/// Encodes events as drafts.
 #[derive(Debug, Default)]
 pub struct Human {
-    /// Matches are highlighted.
+    /// Patterns whose matches are highlighted.
     pub highlight: Vec<Regex>,
-    /// For a terminal: tabs become blanks, so that widths can be known.
+    /// Whether the output is a terminal. If so, tabs become spaces so that widths can be computed.
     pub terminal: bool,
 }
 
@@ -98,7 +98,7 @@ impl Human {
         }
     }
 
-    /// Appends text with its matches marked.
+    /// Appends text with its matches highlighted.
     fn write_marked(&self, text: &str, out: &mut Vec<u8>) {
         if self.highlight.is_empty() {
             out.extend_from_slice(text.as_bytes());
@@ -121,7 +121,7 @@ impl Human {
         out.extend_from_slice(&text.as_bytes()[done..]);
     }
 
-    /// Appends the record's own fields, ` key=value`, but those that stand like this in the message.
+    /// Appends the record's fields as ` key=value`, except those that already appear in the message.
     fn write_own(&self, batch: &Batch, row: &Row, message: &str, out: &mut Vec<u8>) {
         let mut text = Vec::new();
         let mut scratch = Vec::new();
@@ -149,7 +149,7 @@ impl Human {
             out.push(b'=');
             out.push(mark::PLAIN);
             if quoted {
-                // As Rust and JSON quote it, so that a value with a newline stays on its line.
+                // Quote and escape the value, so that a newline in it does not break the line.
                 out.extend_from_slice(format!("{value:?}").as_bytes());
             } else {
                 self.write_marked(&value, out);
@@ -158,14 +158,14 @@ impl Human {
     }
 }
 
-/// Places at which a text is compared with a value: both may be long, and alike.
+/// Limits the key occurrences that are checked, because text and value may both be long and repetitive.
 const OFTEN: usize = 100;
 
-/// Whether a text has `key=value` or `key="value"` in it.
+/// Whether `text` contains `key=value` or `key="value"`.
 fn says(text: &str, key: &str, value: &str) -> bool {
     let is_part = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-' | '.' | '/');
     let ends = |rest: &str| !rest.starts_with(is_part);
-    // A longer one cannot stand there whole.
+    // A pair that is longer than the text cannot occur in it.
     if key.is_empty() || key.len() + value.len() >= text.len() {
         return false;
     }
@@ -177,7 +177,7 @@ fn says(text: &str, key: &str, value: &str) -> bool {
     })
 }
 
-/// A name on one line, safe and of a length that a head can hold.
+/// Sanitises a name to one line whose length fits the draft header.
 fn label_of(name: &str) -> Cow<'_, str> {
     const LONGEST: usize = 1_024;
     if name.len() <= LONGEST && name.bytes().all(|b| (32..127).contains(&b)) {
@@ -187,7 +187,8 @@ fn label_of(name: &str) -> Cow<'_, str> {
     Cow::Owned(clean(start.as_bytes(), true).replace('\n', "␤"))
 }
 
-/// Whether a field was found in the message itself: the notation gave it its name, and its value stands there.
+/// Whether a field was extracted from the message: the log format supplied its name, and the message contains its
+/// value.
 fn is_said(batch: &Batch, row: &Row, pair: &RecordField) -> bool {
     let holds = |whole: Span, part: Span| {
         let (start, end) = (whole.start(), whole.start() + whole.len());
@@ -212,7 +213,7 @@ fn is_document(batch: &Batch, row: &Row) -> bool {
     row.flags.has(RowFlags::JSON) && batch.text.stored(row.message).starts_with(b"{")
 }
 
-/// Whether the message is the whole record, so that its own fields stand in it already.
+/// Whether the message is the whole record and so already contains the record's fields.
 fn is_whole(batch: &Batch, row: &Row) -> bool {
     row.rest_len == 0
         || row.message.len() >= row.raw.len()
@@ -220,21 +221,21 @@ fn is_whole(batch: &Batch, row: &Row) -> bool {
         || batch.text.stored(row.raw).trim_ascii() == batch.text.stored(row.message).trim_ascii()
 }
 
-/// What an event says of a tool.
+/// The tool call information of an event.
 struct ToolSummary<'a> {
     name: String,
     error: Option<Value<'a>>,
     duration: Option<i64>,
-    /// It counts the call, so that what it says of an error is how the call went.
+    /// Whether the event counts the call. If so, `error` is the call's outcome.
     call: bool,
 }
 
-/// Where a record says what went wrong.
+/// Record keys that may contain an error message.
 const ERRORS: [&[u8]; 6] =
     [b"error", b"error.message", b"err", b"error_message", b"errorMessage", b"exception"];
 
 impl<'a> ToolSummary<'a> {
-    /// `None` where the event neither counts a call or an error nor measures one.
+    /// Returns `None` if the event has no tool call, error or duration.
     fn of(event: &Event<'a>) -> Option<ToolSummary<'a>> {
         if event.batch.columns().is_empty() {
             return None;
@@ -246,7 +247,7 @@ impl<'a> ToolSummary<'a> {
         };
         let call = value(Field::TOOL_CALL) == Value::Bool(true);
         let went = match value(Field::TOOL_ERROR) {
-            // Another line has counted the error; how the call went is said here all the same.
+            // Another line may have counted the error; still show the call's outcome here.
             Value::Missing if call || duration.is_some() => value(Field::TOOL_END),
             error => error,
         };
@@ -259,7 +260,7 @@ impl<'a> ToolSummary<'a> {
         Some(ToolSummary { name: clean(&name, true).replace('\n', " "), error, duration, call })
     }
 
-    /// What went wrong, of a document that says it among other things.
+    /// Extracts the error message if the message is a JSON document.
     fn error_in<'b>(&self, batch: &'b Batch, row: &Row, scratch: &'b mut Vec<u8>) -> Option<&'b [u8]> {
         if self.error.is_none() || !is_document(batch, row) {
             return None;
@@ -280,7 +281,7 @@ impl<'a> ToolSummary<'a> {
         let (style, sign) = match (&self.error, self.duration) {
             (Some(_), _) => (mark::RED, "✗"),
             (None, Some(_)) if self.call => (mark::GREEN, "✓"),
-            // A length of time alone says nothing of success.
+            // A duration alone does not imply success.
             (None, Some(_)) => (mark::BOLD, "·"),
             (None, None) => (mark::BOLD, "→"),
         };
@@ -306,7 +307,7 @@ impl<'a> ToolSummary<'a> {
         }
     }
 
-    /// The message without the words that mark, name and duration stand for.
+    /// Strips the leading words that only repeat the symbol, tool name and duration.
     fn what_is_left<'m>(&self, message: &'m str) -> &'m str {
         if self.name.is_empty() || memmem::find(message.as_bytes(), self.name.as_bytes()).is_none() {
             return message;
@@ -324,7 +325,7 @@ impl<'a> ToolSummary<'a> {
                 Some((name, time)) => is_name(name) && is_time(time),
                 None => is_name(bare) || is_time(bare) || says(bare),
             };
-            // Said again, it begins what is told.
+            // A second occurrence of the name starts the actual message.
             if !known || named && is_name(bare) {
                 break;
             }
@@ -333,12 +334,12 @@ impl<'a> ToolSummary<'a> {
             rest = &rest.trim_ascii_start()[word.len()..];
         }
         let rest = rest.trim_start();
-        // A name alone may be a word like any other: `list is empty`.
+        // The name alone may be an ordinary word: `list is empty`.
         if named && (words > 1 || rest.is_empty()) { rest } else { message }
     }
 }
 
-/// Words around a tool's name that say no more than mark, name and duration do.
+/// Words around a tool name that add nothing to the symbol, name and duration.
 const SAID: [&str; 17] = [
     "",
     "-",
@@ -359,7 +360,7 @@ const SAID: [&str; 17] = [
     "tool_error",
 ];
 
-/// Words before a length of time.
+/// Words that precede a duration.
 const TIMED: [&str; 3] = ["after", "in", "took"];
 
 fn is_duration(text: &str) -> bool {
@@ -367,11 +368,11 @@ fn is_duration(text: &str) -> bool {
     unit.len() < text.len() && matches!(unit, "ns" | "us" | "µs" | "μs" | "ms" | "s" | "m" | "h")
 }
 
-/// A length of time as people say it: `66 ms`, `1.2 s`, `54.9 µs`.
+/// Formats a duration: `66 ms`, `1.2 s`, `54.9 µs`.
 pub fn duration(ns: i64) -> String {
     let ns = ns as f64;
     let (value, unit) = match ns.abs() {
-        // Written with fewer places than it had.
+        // The server rounded the value to zero, so `0 ns` would overstate the precision.
         0.0 => (ns, "ms"),
         n if n < 1e3 => (ns, "ns"),
         n if n < 1e6 => (ns / 1e3, "µs"),
@@ -387,7 +388,7 @@ pub fn duration(ns: i64) -> String {
     format!("{} {unit}", text.strip_suffix(".0").unwrap_or(&text))
 }
 
-/// A draft, taken apart.
+/// A decoded draft.
 struct Draft<'a> {
     level: Option<Level>,
     kind: u8,
@@ -406,7 +407,7 @@ impl<'a> Draft<'a> {
         Some(Draft {
             level: Level::ALL.into_iter().find(|level| *level as u8 == head[0]),
             kind: head[1],
-            // A name cut in the middle of a character is shown without its label rather than not at all.
+            // If a name is truncated mid-character, omit the label but still show the event.
             name: std::str::from_utf8(name).unwrap_or(""),
             template: std::str::from_utf8(template).unwrap_or(""),
             text: std::str::from_utf8(text).ok()?,

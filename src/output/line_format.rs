@@ -1,4 +1,4 @@
-//! How an event becomes a line where it is not for people: JSON, the raw record, or a template.
+//! Machine-readable line formats: JSON, the raw record, or a template.
 
 use crate::config::{Diags, Settings};
 use crate::event::{EventId, RowFlags, Schema};
@@ -6,19 +6,19 @@ use crate::event::{EventId, RowFlags, Schema};
 use super::template::Template;
 use super::{Event, ndjson};
 
-/// A format that needs nothing but the event.
+/// A stateless line format.
 #[derive(Clone, Debug, PartialEq)]
 pub enum LineFormat {
     /// NDJSON, see [`ndjson`].
     Json,
     /// The record as it was read, without the source's framing.
     Raw,
-    /// Chosen fields.
+    /// A user-defined template with fields.
     Template(Template),
 }
 
 impl LineFormat {
-    /// Reads the setting `format`: `json`, `raw`, or anything with a field in braces. Mistakes are reported.
+    /// Parses the `format` setting: `json`, `raw`, or a template with fields in braces. Reports errors to `diags`.
     pub fn read(text: &str, given: &Settings<'_>, others: &str, diags: &mut Diags) -> Option<LineFormat> {
         match text {
             "json" => Some(LineFormat::Json),
@@ -56,7 +56,7 @@ impl LineFormat {
     pub fn write(&self, event: &Event<'_>, id: Option<EventId>, out: &mut Vec<u8>) {
         match self {
             LineFormat::Json => ndjson::encode(event, id, out),
-            // An event that stands for a call has no line.
+            // A synthetic tool call event has no raw line.
             LineFormat::Raw if has_no_line(event) => {}
             LineFormat::Raw => {
                 let raw = event.row().raw;
@@ -76,7 +76,7 @@ impl LineFormat {
     }
 }
 
-/// Whether an event stands for what no line says.
+/// Whether the event is synthetic and has no raw line.
 pub(crate) fn has_no_line(event: &Event<'_>) -> bool {
     event.row().flags.has(RowFlags::MADE) && event.row().raw.is_empty()
 }

@@ -1,7 +1,7 @@
-//! The contract of sinks that take metrics instead of events.
+//! The trait for sinks that receive metrics instead of events.
 //!
-//! They stand behind a stage that counts (`metrics`). What they are shown is saved already: whatever happens to the process,
-//! no counter that was seen ever falls.
+//! These sinks follow a `metrics` stage. They only receive checkpointed values, so a published counter never decreases,
+//! even after a crash.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,19 +11,19 @@ use crate::metrics::MetricsSnapshot;
 
 use super::SendError;
 
-/// A sink that takes metrics.
+/// A sink that receives metrics.
 pub trait MetricSink: Send + Sync {
-    /// Where it listens, if it does: no two sinks of a pipeline can share an address.
+    /// The listen address, if any. Two sinks of a pipeline cannot share one.
     fn listens(&self) -> Option<SocketAddr> {
         None
     }
 
-    /// Begins. Called once, inside the runtime, before anything else; what it spawns there must not block.
+    /// Starts the sink. Called once, inside the runtime, before anything else. Tasks that it spawns must not block.
     fn open(&self) -> Result<(), SendError>;
 
-    /// The newest metrics, all of them saved. Called about once a second, where something has changed; must not block.
+    /// Publishes the latest checkpointed metrics. Called about once a second if they changed; must not block.
     fn show(&self, metrics: Arc<MetricsSnapshot>);
 
-    /// The pipeline has ended, and the last metrics were shown: finish and let go of everything.
+    /// Finishes pending work and frees resources. Called at shutdown, after the final metrics were published.
     fn close(&self) -> BoxFuture<'_, Result<(), SendError>>;
 }

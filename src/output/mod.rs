@@ -1,4 +1,5 @@
-//! Sinks: where events go. Encoding is CPU and runs in the lane; sending is I/O and runs beside it.
+//! Sink traits and shared output code. Encoding is CPU work and runs in the lane; sending is I/O and runs on the sink's
+//! thread.
 
 pub mod dead_letter;
 pub mod delivery;
@@ -34,24 +35,24 @@ pub struct SinkKind {
     pub summary: &'static str,
     /// JSON Schema of its settings.
     pub schema: fn() -> schemars::Schema,
-    /// Reads the settings; connects to nothing.
+    /// Builds the sink from its settings without connecting.
     pub build: fn(&Settings<'_>, &mut Diags) -> Option<AnySink>,
 }
 
 /// A sink, built and not yet started.
 pub enum AnySink {
-    /// Encodes events and sends them somewhere.
+    /// Encodes events and writes them to a local destination.
     Sink(Box<dyn Sink>),
     /// Encodes events and sends them over a network.
     Remote(Box<dyn network_sink::NetworkSink>),
-    /// Counts what this run has read and prints it at the end.
+    /// Aggregates the events of this run and prints the result at the end.
     Fold(Box<dyn DynSummarySink>),
-    /// Takes the metrics of a stage that counts.
+    /// Receives the metrics of a `metrics` stage.
     Metrics(Box<dyn metric_sink::MetricSink>),
 }
 
 impl AnySink {
-    /// Which events it can make use of.
+    /// Which events the sink needs.
     pub fn wants(&self) -> EventInterest {
         match self {
             AnySink::Sink(sink) => sink.wants(),
@@ -62,70 +63,71 @@ impl AnySink {
     }
 }
 
-/// Which events a sink can make use of; what it does not want may never be parsed.
+/// Which events a sink needs. Parsing may be skipped for the others.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum EventInterest {
-    /// All.
+    /// All events.
     #[default]
     Everything,
-    /// Only events with a tool's name, call, error or duration; its result is the same without the others.
+    /// Only events with a tool name, call, error or duration. Other events do not affect the sink's result.
     ToolEvents,
 }
 
-/// One event for an encoder.
+/// A reference to one event, passed to encoders.
 #[derive(Clone, Copy)]
 pub struct Event<'a> {
-    /// Its batch.
+    /// The batch that contains the event.
     pub batch: &'a Batch,
-    /// Its place there.
+    /// Row index in the batch.
     pub index: usize,
 }
 
 impl<'a> Event<'a> {
-    /// What every event has.
+    /// The event's row.
     pub fn row(&self) -> &'a Row {
         &self.batch.rows[self.index]
     }
 
-    /// Its id.
+    /// The event's id.
     pub fn id(&self) -> EventId {
         EventId::of(self.batch, self.row())
     }
 }
 
-/// One encoded event: the end of its bytes in [`Chunk::bytes`] and what grouping and skipping need.
+/// Metadata of one encoded event in [`Chunk::bytes`], used for grouping, ordering and skipping.
 #[derive(Clone, Copy, Debug)]
 pub struct Frame {
-    /// Offset behind its last byte.
+    /// End offset, exclusive.
     pub end: u32,
-    /// Bytes before its body that only its sink reads: an index, a key, headers.
+    /// Length of the sink-specific header before the body (index, key, headers).
     pub head: u32,
-    /// Index in [`Chunk::groups`]: frames of one request have one group (index, topic, URL).
+    /// Index into [`Chunk::groups`]. All frames of a request have the same group (index, topic, URL).
     pub group: u32,
-    /// Order and index names: the event's own time, else engine time.
+    /// The event's timestamp, else its engine time. Used for ordering and index names.
     pub time: Nanos,
-    /// Order among frames of all partitions: engine time, else the event's own. Within a partition the key says it.
+    /// Sort key across partitions: engine time, else the event's timestamp. Within a partition, `key` defines the
+    /// order.
     pub order: Nanos,
     /// Key within the partition.
     pub key: EventKey,
-    /// Identity, where the sink asked for it.
+    /// The event id, if the sink needs it.
     pub id: Option<EventId>,
 }
 
 /// The encoded events of one batch for one sink.
 #[derive(Debug, Default)]
 pub struct Chunk {
-    /// Bodies, one behind the other.
+    /// The concatenated frames.
     pub bytes: Vec<u8>,
-    /// One for each event.
+    /// One frame per event.
     pub frames: Vec<Frame>,
-    /// Names of the groups that frames belong to; most sinks have one, the empty name.
+    /// Group names. Most sinks have a single group with an empty name.
     pub groups: Vec<String>,
-    /// Events counted by a sink that keeps no bodies.
+    /// Event count, for sinks that store no bodies.
     pub count: u64,
-    /// Sums that a sink keeps instead of bodies, by its own meaning.
+    /// Sink-specific sums, for sinks that store no bodies.
     pub sums: [u64; 4],
-    /// Scratch that encoders may use; not sent.
+    /// Scratch buffer for encoders; not sent.
     pub scratch: Vec<u8>,
 }
 
@@ -135,7 +137,7 @@ impl Chunk {
         self.end_frame_with(event, id, 0, 0);
     }
 
-    /// Ends the frame whose head, of so many bytes, and body were just appended to `bytes`.
+    /// Ends the frame whose header (`header_len` bytes) and body were just appended to `bytes`.
     pub fn end_frame_with(&mut self, event: &Event<'_>, id: Option<EventId>, head: usize, group: u32) {
         let row = event.row();
         let (own, engine) = (row.timestamp, row.engine_time);
@@ -150,9 +152,9 @@ impl Chunk {
         });
     }
 
-    /// The index of a group of this name in [`Chunk::groups`], made where missing.
+    /// Returns the index of a group in [`Chunk::groups`], adding it if missing.
     pub fn group(&mut self, name: &str) -> u32 {
-        // Events of one group come together; a name that stands twice is no harm.
+        // Search only recent groups: events of a group are clustered, and duplicates are harmless.
         let near = self.groups.iter().rev().take(16).position(|group| group == name);
         if let Some(back) = near {
             return (self.groups.len() - 1 - back) as u32;
@@ -161,12 +163,12 @@ impl Chunk {
         (self.groups.len() - 1) as u32
     }
 
-    /// Where a frame's bytes begin.
+    /// Start offset of a frame.
     pub fn start(&self, frame: usize) -> usize {
         if frame == 0 { 0 } else { self.frames[frame - 1].end as usize }
     }
 
-    /// The head of a frame.
+    /// The header of a frame.
     pub fn head(&self, frame: usize) -> &[u8] {
         let start = self.start(frame);
         &self.bytes[start..start + self.frames[frame].head as usize]
@@ -178,7 +180,7 @@ impl Chunk {
         &self.bytes[self.start(frame) + own.head as usize..own.end as usize]
     }
 
-    /// Makes it empty and keeps the memory.
+    /// Clears the chunk, keeping its allocations.
     pub fn clear(&mut self) {
         self.bytes.clear();
         self.frames.clear();
@@ -188,202 +190,204 @@ impl Chunk {
     }
 }
 
-/// What a destination said of one frame.
+/// The destination's result for one frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FrameResult {
-    /// It has it, durably.
+    /// Stored durably.
     Stored,
-    /// Not now; send it again.
+    /// Throttled; retry.
     Busy,
-    /// Not now, for a reason of its own: the server failed at this event, or the event's index takes nothing. Send it again.
+    /// Failed for an event-specific reason, such as a server error on this event or a blocked index; retry.
     Retry(Rejection),
-    /// Never: bad for this destination.
+    /// Permanently rejected.
     Rejected(Rejection),
 }
 
-/// Why a destination will never take an event.
+/// Why a destination did not accept an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rejection {
-    /// Status of the answer, where its protocol has one.
+    /// Response status, if the protocol has one.
     pub status: Option<u16>,
-    /// What it said.
+    /// The error message.
     pub reason: String,
 }
 
 impl Rejection {
-    /// A refusal without a status.
+    /// Creates a rejection without a status.
     pub fn because(reason: impl Into<String>) -> Rejection {
         Rejection { status: None, reason: reason.into() }
     }
 }
 
-/// What a destination said of a chunk.
+/// The destination's result for a chunk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ChunkResult {
     /// Every frame is stored.
     AllStored,
-    /// One verdict per frame, in order.
+    /// One result per frame, in order.
     Each(Vec<FrameResult>),
 }
 
 /// Why a request did not reach its destination.
 #[derive(Debug, thiserror::Error)]
 pub enum SendError {
-    /// It may work later: the connection, the disk.
+    /// A connection or disk error that may be temporary.
     #[error("cannot write to {destination}")]
     Unreachable {
         /// Path or address.
         destination: String,
-        /// Why.
+        /// The underlying error.
         #[source]
         cause: std::io::Error,
     },
-    /// Nobody can reach it: its address is taken, or not of this machine.
+    /// The listen address is in use or not local.
     #[error("cannot listen on {address}")]
     Deaf {
         /// Address and port.
         address: std::net::SocketAddr,
-        /// Why.
+        /// The underlying error.
         #[source]
         cause: std::io::Error,
     },
-    /// The reader is gone (a closed pipe): end quietly.
+    /// The reader closed the pipe; exit quietly.
     #[error("{destination} is closed")]
     Closed {
         /// Path or address.
         destination: String,
     },
-    /// No number of retries will help.
+    /// A permanent error.
     #[error("{destination} refused: {reason}")]
     Refused {
         /// Path or address.
         destination: String,
-        /// Why.
+        /// The error message.
         reason: String,
     },
 }
 
-/// Which partition a chunk is from and how far its events go, for sinks that merge in time order.
+/// A chunk's partition and its progress, for sinks that merge in time order.
 #[derive(Clone, Debug)]
 pub struct ChunkOrigin {
     /// Number of the partition in this run.
     pub partition: usize,
-    /// So far the partition has come: what is still to be sent of it is not older, but for clocks that go back.
+    /// The partition's watermark: later events are not older than this, unless a clock goes backwards.
     pub frontier: Nanos,
-    /// Number of the first record that was read and has not been sent, because it may go on; [`u64::MAX`] if there is none.
-    /// What was read behind it may come before it. `None`: nothing says when it must come, and frames stand as they come.
+    /// Sequence number of the first record that is still buffered because it may continue; [`u64::MAX`] if there is
+    /// none. Records read after it may arrive before it. `None` means that there is no bound on its delay, so frames
+    /// keep their arrival order.
     pub held: Option<u64>,
-    /// The batch's share of the budget. A sink that keeps frames after its answer keeps a clone of it as long as the
-    /// frames: that is what makes the partition's source wait.
+    /// The batch's share of the budget. A sink that buffers frames after `send` returns keeps a clone for as long as
+    /// the frames, which applies backpressure to the source.
     pub lease: Option<Arc<dyn Lease>>,
-    /// Nothing more will come from it.
+    /// The partition has ended.
     pub ended: bool,
-    /// Its source has looked and found nothing more, now.
+    /// The source has just polled and found no new data.
     pub caught_up: bool,
-    /// What there was at the start, where its source says that. `None`: times tell what is new.
+    /// The initial backlog, if the source reports it. With `None`, timestamps decide which events are new.
     pub backlog: Option<Backlog>,
 }
 
-/// The records of a partition that were there before anybody waited for more.
+/// The records that a partition had before its source first caught up.
 #[derive(Clone, Copy, Debug)]
 pub struct Backlog {
-    /// Number of the last one; [`u64::MAX`] until the source has come there.
+    /// Sequence number of the last backlog record; [`u64::MAX`] until the source reaches it.
     pub last: u64,
-    /// All of them have been sent.
+    /// Whether the whole backlog has been sent.
     pub sent: bool,
 }
 
-/// A destination.
+/// A local sink, which receives one chunk at a time.
 pub trait Sink: Send + Sync {
-    /// Reports what cannot work with the events it would get.
+    /// Validates the sink against the schema of its input.
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags);
 
     /// Appends an event to a chunk. CPU only; runs in the lane.
     fn encode(&self, event: Event<'_>, chunk: &mut Chunk);
 
-    /// Opens what it needs, told what it saved of itself before. Called once, before the first `send`.
+    /// Opens the sink, given the state from an earlier [`Sink::save`]. Called once, before the first `send`.
     fn open(&self, saved: Option<&Value>) -> Result<(), SendError>;
 
-    /// Sends a chunk; returns when the destination has answered. Called for one chunk at a time, in order of arrival.
+    /// Sends a chunk and waits for the result. Called for one chunk at a time, in arrival order.
     fn send<'a>(
         &'a self,
         from: &'a ChunkOrigin,
         chunk: &'a Chunk,
     ) -> BoxFuture<'a, Result<ChunkResult, SendError>>;
 
-    /// All input has ended, or the pipeline stops: write what is held back, flush, close.
+    /// Flushes buffered data and closes the sink, at the end of the input or at shutdown.
     fn close(&self) -> BoxFuture<'_, Result<(), SendError>>;
 
-    /// What it wants to find again after a restart. Asked *before* the positions of a checkpoint are read.
+    /// State to restore after a restart. Called *before* the positions of a checkpoint are read.
     fn save(&self) -> Option<Value> {
         None
     }
 
-    /// Makes durable (fsync) everything that it has answered as stored. Asked after the positions of a checkpoint are read
-    /// and before they are written.
+    /// Syncs (fsync) all events reported as stored. Called after the positions of a checkpoint are read and before they
+    /// are written.
     fn sync(&self) -> Result<(), SendError> {
         Ok(())
     }
 
-    /// The files that it writes, as far as their names are known.
+    /// The files that the sink writes, if their names are known.
     fn writes(&self) -> Vec<PathBuf> {
         Vec::new()
     }
 
-    /// Which events it can make use of.
+    /// Which events the sink needs.
     fn wants(&self) -> EventInterest {
         EventInterest::Everything
     }
 
-    /// Whether chunks without frames are to be sent too (a merge needs their frontier). Such a sink first gets an empty
-    /// chunk with the frontier [`NO_TIME`] for every partition that is known at the start.
+    /// Whether the sink also receives empty chunks, because a merge needs their watermarks. Such a sink first gets an
+    /// empty chunk with the watermark [`NO_TIME`] for every partition known at startup.
     fn wants_frontiers(&self) -> bool {
         false
     }
 
-    /// When [`Sink::tick`] is to be called, if nothing is sent before.
+    /// When to call [`Sink::tick`] if no chunk arrives first.
     fn due(&self) -> Option<Instant> {
         None
     }
 
-    /// Time has passed: let out what was held back until now.
+    /// Flushes buffered events that are due.
     fn tick(&self) -> BoxFuture<'_, Result<(), SendError>> {
         Box::pin(std::future::ready(Ok(())))
     }
 }
 
-/// A sink that counts: what it absorbs in the lanes is added up at the merger.
+/// A sink that aggregates events in each lane. The lanes' totals are then merged.
 pub trait SummarySink: Send + Sync {
-    /// What one batch adds. Emptied, not freed, between batches.
+    /// The delta of one batch. Cleared and reused between batches.
     type Scratch: Send + Default + 'static;
-    /// The sum.
+    /// The accumulated result.
     type Total: Send + Default + 'static;
 
-    /// Reports what cannot work with the events it would get.
+    /// Validates the sink against the schema of its input.
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags);
 
-    /// Reads a batch into a scratch. Nothing else changes, so that a panic leaves no half a batch behind.
+    /// Aggregates a batch into `scratch`. Must change nothing else, so that a panic leaves no partial batch in the
+    /// total.
     fn absorb(&self, scratch: &mut Self::Scratch, batch: &Batch);
 
-    /// Adds a scratch to the lane's total and empties it.
+    /// Adds `scratch` to the lane's total and clears it.
     fn commit(&self, total: &mut Self::Total, scratch: &mut Self::Scratch);
 
     /// Adds a lane's total to another's.
     fn merge(&self, into: &mut Self::Total, from: Self::Total);
 
-    /// Which events it can make use of.
+    /// Which events the sink needs.
     fn wants(&self) -> EventInterest {
         EventInterest::Everything
     }
 
-    /// All input has ended, or the pipeline stops: show the sum.
+    /// Prints the total, at the end of the input or at shutdown.
     fn finish(&self, total: &Self::Total) -> Result<(), SendError>;
 }
 
-/// A lane's part of a fold, or the sum of them.
+/// A type-erased scratch or total of a summary sink.
 pub type AnyTotal = Box<dyn std::any::Any + Send>;
 
-/// [`SummarySink`] of any state, as the engine runs it.
+/// Type-erased [`SummarySink`], used by the engine.
 pub trait DynSummarySink: Send + Sync {
     /// See [`SummarySink::wants`].
     fn wants(&self) -> EventInterest;
@@ -403,7 +407,7 @@ pub trait DynSummarySink: Send + Sync {
     fn finish(&self, total: &AnyTotal) -> Result<(), SendError>;
 }
 
-const OWN: &str = "the lane hands every fold the state it made";
+const OWN: &str = "the lane passes each summary sink its own state";
 
 impl<F: SummarySink> DynSummarySink for F {
     fn wants(&self) -> EventInterest {

@@ -1,16 +1,17 @@
-//! An event as one line of JSON: the export of `mcpp logs`, used by every sink that writes JSON.
+//! Encodes an event as one line of JSON. This is the export format of `mcpp logs` and of every sink that writes JSON.
 //!
-//! * Keys stand in this order: `timestamp level message deployment template container stream tool tool_call tool_error
-//!   tool_duration_ms event.kind cut`, `logger`, what stages made, the record's own fields, `raw_base64`, `id`.
-//! * What is not known is left out; nothing is ever `null`. `message` is always there, and a string.
-//! * A key stands once. Of a record's own equal keys the last wins. An own key with one of our names is written as
-//!   `record.KEY`; only our own export, read again, keeps the names that nobody else has written. A record that names the
-//!   tool in `tool` names it once.
-//! * A line is valid JSON and valid UTF-8 whatever the bytes of the record are. Where text was not UTF-8 it holds
-//!   replacement characters, and `raw_base64` holds the whole record, so that no byte is lost.
-//! * Text that is escaped already is checked and copied; a usual event costs no allocation.
+//! * Key order:
+//!   `timestamp level message deployment template container stream tool tool_call tool_error tool_duration_ms event.kind cut`,
+//!   `logger`, fields set by stages, the record's own fields, `raw_base64`, `id`.
+//! * Missing values are omitted, never `null`. `message` is always present and a string.
+//! * Keys are unique. If a record has duplicate keys, the last one wins. A record key that collides with one of mcpp's
+//!   is written as `record.KEY`; only a re-read export keeps such a name, if it is still unused. A record's `tool` key
+//!   is omitted if it repeats the tool name.
+//! * Every line is valid JSON and UTF-8. Invalid bytes become replacement characters, and `raw_base64` then contains
+//!   the whole record, so no byte is lost.
+//! * Text that is already escaped is copied as is. A typical event needs no allocation.
 //!
-//! It does not read, filter or rename: stages do.
+//! Parsing, filtering and renaming are left to stages.
 
 use std::cell::RefCell;
 use std::io::Write as _;
@@ -31,8 +32,8 @@ mod key_collisions;
 
 use key_collisions::{KeyCollisions, UnescapedKeys};
 
-/// Names that mean ours wherever they stand, whether an event has them or not: who counts `tool_call` or reads
-/// `level` must not meet a record's own idea of it.
+/// Keys reserved for mcpp, even if an event lacks them. A consumer of `tool_call` or `level` must never get a record's
+/// unrelated field of that name.
 const RESERVED: [&str; 15] = [
     "timestamp",
     "level",
@@ -51,11 +52,11 @@ const RESERVED: [&str; 15] = [
     "id",
 ];
 
-/// Columns with a fixed place, in order.
+/// Columns with a fixed position, in order.
 const FIRST: [Field; 5] =
     [Field::TOOL_NAME, Field::TOOL_CALL, Field::TOOL_ERROR, Field::TOOL_DURATION, Field::EVENT_KIND];
 
-/// More own fields than this are compared through a set.
+/// Records with more fields are deduplicated with a hash set.
 const FEW: usize = 32;
 
 thread_local! {
@@ -67,19 +68,19 @@ pub fn encode(event: &Event<'_>, id: Option<EventId>, out: &mut Vec<u8>) {
     ENCODER.with_borrow_mut(|encoder| encoder.encode(event, id, out));
 }
 
-/// What is kept between events of a thread.
+/// Per-thread caches.
 #[derive(Default)]
 struct Encoder {
     time: TimeWriter,
-    /// `,"NAME":` of columns.
+    /// The rendered `,"NAME":` of each column.
     names: FxHashMap<Field, Box<[u8]>>,
 }
 
-/// What the event's own keys may collide with.
+/// The keys written so far, which record keys may collide with.
 struct OwnKeys {
-    /// Of [`RESERVED`], as bits.
+    /// Bit set over [`RESERVED`].
     reserved: u32,
-    /// Of the batch's columns, as bits; columns behind the 64th count as written.
+    /// Bit set over the batch's columns. Columns from the 64th on share the last bit.
     columns: u64,
     /// Some text was not UTF-8.
     lossy: bool,
@@ -90,7 +91,7 @@ impl Encoder {
         let (batch, row) = (event.batch, event.row());
         let start = out.len();
         let mut written = OwnKeys { reserved: bit("message"), columns: 0, lossy: false };
-        // Every member brings its comma; the first comma becomes the brace.
+        // Every member starts with a comma; the first comma is replaced by the opening brace.
         let time = if row.timestamp == NO_TIME { row.engine_time } else { row.timestamp };
         if time != NO_TIME {
             out.extend_from_slice(b",\"timestamp\":\"");
@@ -131,7 +132,7 @@ impl Encoder {
         out.extend_from_slice(b"}\n");
     }
 
-    /// The columns: ours with a fixed place, then the logger, then the others in the order they were made.
+    /// Writes the columns: those with a fixed position, then the logger, then the rest in creation order.
     fn columns(&mut self, event: &Event<'_>, written: &mut OwnKeys, out: &mut Vec<u8>) {
         let (batch, row) = (event.batch, event.index as u32);
         let columns = batch.columns();
@@ -244,7 +245,7 @@ fn rendered(field: Field) -> Box<[u8]> {
         return Box::default();
     }
     let mut out = b",\"".to_vec();
-    // A column that a user named as one of ours must not stand twice.
+    // Prefix a user column with a reserved name, to keep keys unique.
     if field.known().is_none() && RESERVED.contains(&name) {
         out.extend_from_slice(b"record.");
     }
@@ -253,7 +254,7 @@ fn rendered(field: Field) -> Box<[u8]> {
     out.into_boxed_slice()
 }
 
-/// Writes `,"KEY":`; says whether the key was not UTF-8.
+/// Writes `,"KEY":`. Returns whether the key was invalid UTF-8.
 fn own_key(batch: &Batch, key: Span, prefix: bool, out: &mut Vec<u8>) -> bool {
     out.extend_from_slice(b",\"");
     if prefix {
@@ -264,11 +265,11 @@ fn own_key(batch: &Batch, key: Span, prefix: bool, out: &mut Vec<u8>) -> bool {
     lossy
 }
 
-/// Appends text as the inside of a JSON string; says whether bytes of it had to be replaced.
+/// Appends text as the content of a JSON string. Returns whether invalid bytes were replaced.
 pub fn text(batch: &Batch, span: Span, out: &mut Vec<u8>) -> bool {
     let stored = batch.text.stored(span);
     if span.is_escaped() {
-        debug_assert!(is_escaped(stored), "whoever marks a span as escaped has checked it");
+        debug_assert!(is_escaped(stored), "a span marked as escaped is valid JSON string content");
         out.extend_from_slice(stored);
         return false;
     }
@@ -276,7 +277,8 @@ pub fn text(batch: &Batch, span: Span, out: &mut Vec<u8>) -> bool {
     !stored.is_ascii() && std::str::from_utf8(stored).is_err()
 }
 
-/// Appends a member: `key` writes `,"KEY":`. `false`, and nothing, where the value is missing or null.
+/// Appends an object member; `key` writes `,"KEY":`. Writes nothing and returns `false` if the value is missing or
+/// null.
 fn member(
     batch: &Batch,
     cell: Cell,
@@ -324,7 +326,7 @@ fn constant(constant: &Constant, name: &[u8], out: &mut Vec<u8>) -> bool {
     true
 }
 
-/// Appends a JSON value on one line. Between its tokens a newline is only white space; inside a string it cannot stand.
+/// Appends a JSON value on one line. Raw newlines only occur as whitespace between tokens, so replacing them is safe.
 fn json(value: &[u8], out: &mut Vec<u8>) -> bool {
     if std::str::from_utf8(value).is_err() {
         out.push(b'"');
@@ -344,11 +346,11 @@ fn json(value: &[u8], out: &mut Vec<u8>) -> bool {
 
 fn scalar(value: Value<'_>, time: &mut TimeWriter, out: &mut Vec<u8>) {
     match value {
-        Value::Int(n) => write!(out, "{n}").expect("a Vec takes every byte"),
-        Value::Bytes(n) => write!(out, "{n}").expect("a Vec takes every byte"),
-        Value::Float(n) => write!(out, "{n:?}").expect("a Vec takes every byte"),
+        Value::Int(n) => write!(out, "{n}").expect("writing to a Vec cannot fail"),
+        Value::Bytes(n) => write!(out, "{n}").expect("writing to a Vec cannot fail"),
+        Value::Float(n) => write!(out, "{n:?}").expect("writing to a Vec cannot fail"),
         Value::Bool(yes) => out.extend_from_slice(if yes { b"true" } else { b"false" }),
-        Value::Level(level) => write!(out, "\"{level}\"").expect("a Vec takes every byte"),
+        Value::Level(level) => write!(out, "\"{level}\"").expect("writing to a Vec cannot fail"),
         Value::Time(t) => {
             out.push(b'"');
             time.write(t, out);
@@ -356,7 +358,7 @@ fn scalar(value: Value<'_>, time: &mut TimeWriter, out: &mut Vec<u8>) {
         }
         Value::Duration(ns) => milliseconds(ns, out),
         Value::Missing | Value::Text(_) | Value::Escaped(_) | Value::Json(_) => {
-            unreachable!("only numbers, truth values, levels and times come here")
+            unreachable!("callers pass only numbers, booleans, levels and times")
         }
     }
 }
@@ -367,7 +369,7 @@ pub fn milliseconds(ns: Nanos, out: &mut Vec<u8>) {
         out.push(b'-');
     }
     let ns = ns.unsigned_abs();
-    write!(out, "{}", ns / 1_000_000).expect("a Vec takes every byte");
+    write!(out, "{}", ns / 1_000_000).expect("writing to a Vec cannot fail");
     let mut part = ns % 1_000_000;
     if part == 0 {
         return;
@@ -387,12 +389,12 @@ fn raw_base64(batch: &Batch, row: &Row, out: &mut Vec<u8>) {
     out.extend_from_slice(b",\"raw_base64\":\"");
     let at = out.len();
     out.resize(at + base64::encoded_len(raw.len(), true).unwrap_or(0), 0);
-    let length = STANDARD.encode_slice(raw, &mut out[at..]).expect("the room is what the encoder asked for");
+    let length = STANDARD.encode_slice(raw, &mut out[at..]).expect("the buffer has the encoded length");
     out.truncate(at + length);
     out.push(b'"');
 }
 
-/// The two digits of every byte.
+/// Lookup table from a byte to its two hex digits.
 const HEX: [[u8; 2]; 256] = {
     let digits = b"0123456789abcdef";
     let mut all = [[0; 2]; 256];
@@ -404,7 +406,7 @@ const HEX: [[u8; 2]; 256] = {
     all
 };
 
-/// Appends the 32 digits of an id.
+/// Appends an id as 32 hex digits.
 pub fn hex(id: EventId, out: &mut Vec<u8>) {
     let digits = id.0.to_be_bytes().map(|byte| HEX[usize::from(byte)]);
     out.extend_from_slice(digits.as_flattened());

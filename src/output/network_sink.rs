@@ -1,9 +1,9 @@
-//! The contract of sinks behind a network: encode in the lane, one attempt at a time to send, a verdict per event.
+//! The trait for network sinks: encoding in the lane, single send attempts, and a result per event.
 //!
-//! * A kind says how an event is encoded, how a request is made of encoded events, and what an answer means. Everything
-//!   else (grouping, retries, requests in flight, time-outs, dead letters, spool, health) is [`deliver`](super::delivery).
-//! * A request is frames of one group, so that any part of it can be resent, split or dead-lettered.
-//! * An answer that leaves doubt is [`RequestError::Later`]: sent again rather than lost.
+//! * A sink defines how to encode an event, build a request and interpret the response. [`delivery`](super::delivery)
+//!   handles everything else: batching, retries, concurrency, timeouts, dead letters, spooling and health.
+//! * A request consists of frames of one group, so any part of it can be resent, split off or dead-lettered.
+//! * An ambiguous response is [`RequestError::Later`], because a duplicate is better than a loss.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -20,146 +20,146 @@ use super::delivery::in_flight::InFlightBatch;
 use super::http_client::BoundedBody;
 use super::{Event, EventInterest, Frame, FrameResult, SendError};
 
-/// A destination behind a network.
+/// A sink that sends events over a network.
 pub trait NetworkSink: Send + Sync {
-    /// Reports what cannot work with the events it would get.
+    /// Validates the sink against the schema of its input.
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags);
 
-    /// Whether it sends such an event; others are dropped before it, as filtered. CPU only; runs in the lane.
+    /// Whether the sink sends this event. Other events are dropped and counted as filtered. CPU only; runs in the lane.
     fn takes(&self, _event: &Event<'_>) -> bool {
         true
     }
 
-    /// Appends an event to a chunk: its head (what only this kind reads) and its body. CPU only; runs in the lane.
+    /// Appends an event's sink-specific header and its body to a chunk. CPU only; runs in the lane.
     fn encode(&self, event: Event<'_>, chunk: &mut super::Chunk);
 
-    /// A batch's chunk is complete; `owed` is the lowest key that was read before its end and may still come, for a kind
-    /// that numbers what it sends. CPU only; runs in the lane.
+    /// Called when a batch's chunk is complete. The second argument is the lowest key that was read but may still
+    /// arrive later, for sinks that number their output. CPU only; runs in the lane.
     fn seal(&self, _chunk: &mut super::Chunk, _owed: Option<EventKey>) {}
 
-    /// How requests are grouped and tried, where the file does not say otherwise.
+    /// Default batching and retry options.
     fn delivery(&self) -> DeliveryOptions;
 
-    /// Prepares its client; called once, before anything else and inside the runtime. Connects to nothing: a run
-    /// starts though a destination is down.
+    /// Prepares the client. Called once, inside the runtime, before anything else. Does not connect, so that a pipeline
+    /// can start while the destination is down.
     fn open(&self) -> Result<(), SendError>;
 
-    /// Makes the body of a request; called once for one set of frames, so that a resend costs nothing.
+    /// Builds a request body. Called once per set of frames; retries reuse the body.
     fn finish(&self, request: &Request) -> Result<BoundedBody, String>;
 
-    /// Sends a request once, and reads what became of it. The caller limits the time.
+    /// Sends a request once and interprets the response. The caller applies the timeout.
     fn send<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<SinkResponse, RequestError>>;
 
-    /// Tries address and credentials without sending an event; says what answered, such as `OpenSearch 2.19.1`.
+    /// Tests the address and credentials without sending an event. Returns a description of the server, such as
+    /// `OpenSearch 2.19.1`.
     fn probe(&self) -> BoxFuture<'_, Result<String, RequestError>>;
 
-    /// Everything is settled or given up: let connections go.
+    /// Closes connections after delivery has finished or was aborted.
     fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(std::future::ready(()))
     }
 
-    /// A frame as JSON for a dead letter, where its body is not the event's JSON.
+    /// Renders a frame as JSON for a dead letter. Override this if the body is not the event's JSON.
     fn letter<'a>(&self, piece: &RequestFrame<'a>) -> Cow<'a, [u8]> {
         Cow::Borrowed(piece.body)
     }
 
-    /// Which events it can make use of.
+    /// Which events the sink needs.
     fn wants(&self) -> EventInterest {
         EventInterest::Everything
     }
 
-    /// Whether events go to several destinations, so that one may fail while others work: their groups differ, or their
+    /// Whether events go to several destinations that can fail independently, identified by request group or
     /// [`NetworkSink::retry_group`].
     fn has_groups(&self) -> bool {
         false
     }
 
-    /// What messages call the group of an event, such as an index or a tenant; never an address or a header, which may hold
-    /// secrets.
+    /// The group's name in messages, such as an index or a tenant. Never a URL or a header, which may contain secrets.
     fn group_name(&self, _group: &str, _piece: &RequestFrame<'_>) -> Option<String> {
         None
     }
 
-    /// Whether a request may fail because of one of its events, though the answer names none.
+    /// Whether a single event can make a request fail without the response identifying it.
     fn may_fail_at_one_event(&self) -> bool {
         true
     }
 
-    /// Events of one request group that fail for the same reason, such as documents of one index. They are retried apart
-    /// from the rest of their request.
+    /// Key of the events within a request group that fail together, such as the documents of one index. They are
+    /// retried separately from the rest of the request.
     fn retry_group<'a>(&self, _piece: &RequestFrame<'a>) -> &'a [u8] {
         b""
     }
 }
 
-/// What a destination answered to a request that it has read.
+/// The destination's response to a request that it processed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SinkResponse {
     /// Every frame is stored.
     AllStored,
-    /// One verdict per frame, in order. Where all are busy that is a failure like any other, and [`RequestError::Later`] says
-    /// why.
+    /// One result per frame, in order. If all are busy, the request counts as failed; use [`RequestError::Later`] to
+    /// give a reason.
     Each {
-        /// The verdicts.
+        /// The result of each frame.
         verdicts: Vec<FrameResult>,
-        /// How long it asked to be left alone before busy ones come again.
+        /// The requested delay before busy frames are retried.
         after: Option<Duration>,
     },
 }
 
-/// Why a request was not answered frame by frame.
+/// Why a request failed as a whole.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
-    /// Nobody answered, or the answer was "not now": connection, time-out, 408, 425, 429, 5xx. The same request again.
+    /// A transient error: connection, timeout, 408, 425, 429, 5xx. The same request is retried.
     #[error("{reason}")]
     Later {
-        /// What happened, for people.
+        /// The error message.
         reason: String,
-        /// How long the destination asked to be left alone; zero if it asked for time and did not say how much. `None` if it
-        /// did not ask: then the request may be at fault.
+        /// The requested retry delay; zero if the destination throttled without giving one. `None` if it did not
+        /// throttle, in which case the request may be at fault.
         after: Option<Duration>,
     },
-    /// The server failed at the request (500): it may be one event that it cannot digest, or the server. Sent again, in parts
-    /// if others are stored meanwhile, until a culprit stands alone.
+    /// A server error (500), caused by the server or by a poison event. The request is retried, and bisected down to
+    /// that event if other requests succeed.
     #[error("{reason}")]
     Failed {
-        /// Status of the answer.
+        /// Response status.
         status: u16,
-        /// What happened, for people.
+        /// The error message.
         reason: String,
     },
-    /// It does not take requests like this from us until somebody changes settings there or here (401, 403, 404, a
-    /// missing topic). Told, and tried again slowly; nothing is dropped.
+    /// The request fails until the client or server configuration changes (401, 403, 404, a missing topic). It is
+    /// logged and retried slowly; nothing is dropped.
     #[error("{reason}")]
     Denied {
-        /// What happened, for people.
+        /// The error message.
         reason: String,
     },
-    /// The request is too large (413): sent again in two halves; a single event is a dead letter.
+    /// The request is too large (413). It is resent in two halves; a single event becomes a dead letter.
     #[error("{reason}")]
     TooLarge {
-        /// What happened, for people.
+        /// The error message.
         reason: String,
     },
-    /// Something in it is bad for good (400, 422) and nobody says what: sent again in two halves; a single event is a
-    /// dead letter.
+    /// The request is permanently rejected (400, 422) because of an unidentified event. It is resent in two halves; a
+    /// single event becomes a dead letter.
     #[error("{reason}")]
     Refused {
-        /// Status of the answer.
+        /// Response status.
         status: Option<u16>,
-        /// What happened, for people.
+        /// The error message.
         reason: String,
     },
 }
 
 impl RequestError {
-    /// Nobody answered.
+    /// The retryable error for an unreachable destination.
     pub fn unreachable(error: &dyn std::error::Error) -> RequestError {
         RequestError::Later { reason: error_chain(error), after: None }
     }
 }
 
-/// Some frames of one load, one behind the other.
+/// Consecutive frames of one in-flight batch.
 #[derive(Clone, Debug)]
 pub(crate) struct FrameRange {
     pub(crate) load: Arc<InFlightBatch>,
@@ -179,7 +179,7 @@ impl AsRef<[u8]> for FrameRange {
     }
 }
 
-/// Frames of one group on their way to the destination.
+/// Frames of one group that are sent together.
 #[derive(Clone, Debug)]
 pub struct Request {
     group: String,
@@ -189,13 +189,13 @@ pub struct Request {
     body: BoundedBody,
     pub(crate) attempts: u32,
     pub(crate) first_tried: Option<crate::event::Nanos>,
-    /// When it was sent last.
+    /// Start of the latest attempt.
     pub(crate) sent: Option<std::time::Instant>,
-    /// Requests of its queue that had succeeded when it was sent first.
+    /// The queue's success count at the first attempt.
     pub(crate) successes_before: Option<u64>,
-    /// It failed alone, and the next request went first to show whether that is its own fault.
+    /// This single-event request failed, and the next request was sent first to find out whether the event is at fault.
     pub(crate) is_passed_over: bool,
-    /// Its one event failed while others were stored.
+    /// Set if the request's only event failed while others were stored.
     pub(crate) suspicion: Option<super::delivery::SuspectState>,
 }
 
@@ -204,7 +204,7 @@ pub struct Request {
 pub struct RequestFrame<'a> {
     /// Time, key, id.
     pub frame: &'a Frame,
-    /// What [`NetworkSink::encode`] put before the body, for itself.
+    /// The sink-specific header written by [`NetworkSink::encode`].
     pub head: &'a [u8],
     /// The encoded event.
     pub body: &'a [u8],
@@ -229,7 +229,7 @@ impl Request {
         }
     }
 
-    /// A request of all frames of a chunk, for tests and for letters that are sent again.
+    /// Creates a request from all frames of a chunk, for tests and dead letter replays.
     pub fn of(chunk: super::Chunk) -> Request {
         let group = chunk.groups.first().cloned().unwrap_or_default();
         let to = chunk.frames.len() as u32;
@@ -241,7 +241,7 @@ impl Request {
         &self.group
     }
 
-    /// How many frames it has.
+    /// Number of frames.
     pub fn len(&self) -> usize {
         self.len
     }
@@ -251,32 +251,32 @@ impl Request {
         self.len == 0
     }
 
-    /// Bytes of its heads and bodies, before anything is packed.
+    /// Total size of the headers and bodies, before compression.
     pub fn size(&self) -> usize {
         self.size
     }
 
-    /// Its frames, in order.
+    /// Iterates over the frames in order.
     pub fn pieces(&self) -> impl Iterator<Item = RequestFrame<'_>> {
         self.parts.iter().flat_map(|part| (part.from..part.to).map(|at| part.load.piece(at)))
     }
 
-    /// Heads and bodies of its frames, one behind the other, as they stand in their batches' chunks.
+    /// The concatenated headers and bodies, shared with their chunks without copying.
     pub fn frames(&self) -> BoundedBody {
         self.parts.iter().cloned().map(Bytes::from_owner).collect()
     }
 
-    /// What [`NetworkSink::finish`] made of it.
+    /// The body built by [`NetworkSink::build_body`].
     pub fn body(&self) -> &BoundedBody {
         &self.body
     }
 
-    /// How often it was tried before.
+    /// Number of earlier attempts.
     pub fn attempts(&self) -> u32 {
         self.attempts
     }
 
-    /// Hash of the ids of its events: the same request sent again has the same one.
+    /// Hash of the event ids; stable across retries.
     pub fn id(&self) -> u128 {
         let mut bytes = Vec::with_capacity(self.len * 16);
         for piece in self.pieces() {
@@ -288,7 +288,7 @@ impl Request {
         xxhash_rust::xxh3::xxh3_128(&bytes)
     }
 
-    /// Lets the kind make the body, if that has not been done.
+    /// Builds the body unless it already exists.
     pub fn prepare(&mut self, remote: &dyn NetworkSink) -> Result<(), String> {
         if self.body.is_empty() {
             self.body = remote.finish(self)?;
@@ -296,7 +296,7 @@ impl Request {
         Ok(())
     }
 
-    /// The same frames in two requests.
+    /// Splits the request into two halves.
     pub(crate) fn halves(mut self) -> [Request; 2] {
         let (mut left, mut right) = (Vec::new(), Vec::new());
         let mut room = self.len / 2;
@@ -314,7 +314,7 @@ impl Request {
         [left, right].map(|parts| self.of_parts(parts))
     }
 
-    /// A request of some of the frames, with the history of this one.
+    /// Creates a request from a subset of the frames, keeping the retry history.
     pub(crate) fn of_parts(&self, parts: Vec<FrameRange>) -> Request {
         Request {
             attempts: self.attempts,

@@ -1,10 +1,10 @@
-//! Reading the settings of a sink.
+//! Deserialises sink settings.
 
 use serde::de::DeserializeOwned;
 
 use crate::config::{Diags, Settings};
 
-/// The settings as their type; what does not fit is reported.
+/// Deserialises the settings and reports errors to `diags`.
 pub fn read<T: DeserializeOwned>(given: &Settings<'_>, diags: &mut Diags) -> Option<T> {
     match given.decode() {
         Ok(settings) => Some(settings),
@@ -15,7 +15,7 @@ pub fn read<T: DeserializeOwned>(given: &Settings<'_>, diags: &mut Diags) -> Opt
     }
 }
 
-/// Runs a future that never waits for anything outside itself.
+/// Runs a future that needs neither I/O nor timers.
 #[cfg(test)]
 pub fn wait<T>(future: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();

@@ -1,7 +1,7 @@
-//! A line made to measure: `"{timestamp} {level} {message}"`.
+//! Text templates such as `"{timestamp} {level} {message}"`.
 //!
-//! * `{name}` is the field of that name, or nothing where an event has none; `{{` and `}}` are braces.
-//! * Text is written as it is, bytes and all; who writes to a terminal cleans it.
+//! * `{name}` expands to the field's value, or to nothing if it is missing. `{{` and `}}` are literal braces.
+//! * Values are written byte for byte. Callers that write to a terminal must sanitise them.
 
 use std::io::Write as _;
 use std::ops::Range;
@@ -24,7 +24,7 @@ pub struct Template {
 /// A piece of a template.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum TemplatePiece<'a> {
-    /// Text that is the same for all events.
+    /// Literal text.
     Text(&'a str),
     /// The value of a field.
     Field(Field),
@@ -33,17 +33,17 @@ pub enum TemplatePiece<'a> {
 #[derive(Clone, Debug, PartialEq)]
 enum TemplatePart {
     Text(String),
-    /// A field and the bytes of the template that name it.
+    /// A field and the byte range of its name in the template.
     Field(Field, Range<usize>),
 }
 
 impl Template {
-    /// Reads a template; the error says what is wrong with which bytes of it. Values of variables in it are literal text.
+    /// Parses a template. An error is a byte range and a message. Variable values are treated as literal text.
     pub fn parse(text: &str) -> Result<Template, (Range<usize>, String)> {
         let given = SettingValues::of(text);
         let mut parts = Vec::new();
         let mut plain = String::new();
-        // Start of the current plain text, and the next byte to read.
+        // Start of the current literal, and the next byte to read.
         let (mut start, mut at) = (0, 0);
         while let Some(brace) = given.find(text, at, &['{', '}']) {
             plain.push_str(&text[at..brace]);
@@ -56,11 +56,11 @@ impl Template {
             if sign == '}' {
                 return Err((
                     brace..brace + 1,
-                    "a brace is closed that was not opened; write '}}'".to_owned(),
+                    "unmatched closing brace; write '}}' for a literal brace".to_owned(),
                 ));
             }
             let Some(end) = given.find(text, brace, &['}']) else {
-                return Err((brace..text.len(), "a brace is opened and not closed; write '{{'".to_owned()));
+                return Err((brace..text.len(), "a brace is not closed; write '{{' for a literal brace".to_owned()));
             };
             let name = text[brace + 1..end].trim();
             if name.is_empty() {
@@ -82,12 +82,12 @@ impl Template {
         Ok(Template { parts })
     }
 
-    /// Reports fields that no event has. `key` is the setting that holds the template.
+    /// Reports fields that no event has. `key` is the setting that contains the template.
     pub fn check(&self, input: &Schema, given: &Settings<'_>, key: &str, diags: &mut Diags) {
         self.check_at(input, given, &[key], diags);
     }
 
-    /// [`Template::check`] for a template that a path of keys leads to.
+    /// Like [`Template::check`], for a nested setting at `path`.
     pub fn check_at(&self, input: &Schema, given: &Settings<'_>, path: &[&str], diags: &mut Diags) {
         for part in &self.parts {
             let TemplatePart::Field(field, bytes) = part else { continue };
@@ -103,20 +103,20 @@ impl Template {
             let names = input.names();
             let near = near_miss(name, names.iter().map(String::as_str));
             let help = match field.known() {
-                Some(known) => Some(format!("`{name}` is made by `{}`", known.from)),
+                Some(known) => Some(format!("`{name}` is set by `{}`", known.from)),
                 None => near.map(|near| format!("did you mean `{near}`?")),
             };
             let range = given.range_in(path, bytes.clone());
             if !input.open {
                 diags.error(range, format!("no event has a field `{name}` here"), "unknown field", help);
             } else if near.is_some_and(|near| near != name) {
-                // A line's own field may be called so.
+                // Only a warning: a record may have its own field of this name.
                 diags.warning(range, format!("no field `{name}`"), "not known", help);
             }
         }
     }
 
-    /// Its constant pieces and its fields, in order.
+    /// The literals and fields, in order.
     pub fn pieces(&self) -> impl Iterator<Item = TemplatePiece<'_>> {
         self.parts.iter().map(|part| match part {
             TemplatePart::Text(text) => TemplatePiece::Text(text),
@@ -124,7 +124,7 @@ impl Template {
         })
     }
 
-    /// The fields that it names, and the bytes that name them.
+    /// The referenced fields with their byte ranges.
     pub fn fields(&self) -> impl Iterator<Item = (Field, Range<usize>)> {
         self.parts.iter().filter_map(|part| match part {
             TemplatePart::Field(field, bytes) => Some((*field, bytes.clone())),
@@ -132,7 +132,7 @@ impl Template {
         })
     }
 
-    /// Its text, if it names no field.
+    /// The literal text, if the template has no fields.
     pub fn as_constant(&self) -> Option<&str> {
         match self.parts.as_slice() {
             [] => Some(""),
@@ -151,7 +151,7 @@ impl Template {
         }
     }
 
-    /// Appends an event's line; what stands in its fields goes through `escape`, the template's own text does not.
+    /// Like [`Template::write`], but passes field values through `escape`. Literals are not escaped.
     pub fn write_escaped(&self, event: &Event<'_>, out: &mut Vec<u8>, escape: impl Fn(&[u8], &mut Vec<u8>)) {
         let mut value = Vec::new();
         for part in &self.parts {
@@ -167,7 +167,7 @@ impl Template {
     }
 }
 
-/// Appends a field of an event as text; the id and the time of every event, too.
+/// Appends a field as text. The id is computed on demand, and the timestamp falls back to engine time.
 pub fn write_field(event: &Event<'_>, field: Field, out: &mut Vec<u8>) {
     match field {
         Field::ID => ndjson::hex(event.id(), out),
@@ -188,10 +188,10 @@ pub fn write_value(value: Value<'_>, out: &mut Vec<u8>) {
         Value::Missing => {}
         Value::Text(text) | Value::Json(text) => out.extend_from_slice(text),
         Value::Escaped(text) => unescape_into(text, out),
-        Value::Int(n) => write!(out, "{n}").expect("a Vec takes every byte"),
-        Value::Bytes(n) => write!(out, "{n}").expect("a Vec takes every byte"),
-        Value::Float(n) => write!(out, "{n:?}").expect("a Vec takes every byte"),
-        Value::Bool(yes) => write!(out, "{yes}").expect("a Vec takes every byte"),
+        Value::Int(n) => write!(out, "{n}").expect("writing to a Vec cannot fail"),
+        Value::Bytes(n) => write!(out, "{n}").expect("writing to a Vec cannot fail"),
+        Value::Float(n) => write!(out, "{n:?}").expect("writing to a Vec cannot fail"),
+        Value::Bool(yes) => write!(out, "{yes}").expect("writing to a Vec cannot fail"),
         Value::Level(level) => out.extend_from_slice(level.as_str().as_bytes()),
         Value::Time(NO_TIME) => {}
         Value::Time(t) => TimeWriter::default().write(t, out),
@@ -206,7 +206,7 @@ mod tests {
     use crate::output::test_batch::{TIME, TestBatch};
 
     #[test]
-    fn fields_stand_where_they_are_named() {
+    fn placeholders_expand_to_field_values() {
         let mut sample = TestBatch::of("demo", "");
         sample.say(Level::Warn, "slow").timestamp = TIME;
         sample.own("user", "7");
@@ -249,14 +249,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_template_is_refused_with_its_place() {
+    fn invalid_template_is_rejected_with_its_range() {
         for (template, range) in [("a}", 1..2), ("a {b", 2..4), ("{}", 0..2), ("{ }x", 0..3)] {
             assert_eq!(Template::parse(template).unwrap_err().0, range, "{template}");
         }
     }
 
     #[test]
-    fn unknown_fields_are_reported_with_a_near_one() {
+    fn unknown_fields_are_reported_with_a_suggestion() {
         let node =
             crate::config::document::Node { value: crate::config::document::NodeValue::Null, range: 0..1 };
         let given = Settings { node: &node, folder: std::path::Path::new(".") };

@@ -1,4 +1,4 @@
-//! Batches built by hand, for the tests of sinks.
+//! Hand-built batches for sink tests.
 
 use crate::event::{
     Batch, Buffer, Cell, EventKey, Field, Identity, Level, NO_TIME, Nanos, Origin, OutputStream, PartitionId,
@@ -6,9 +6,9 @@ use crate::event::{
 };
 use std::sync::Arc;
 
-/// A batch that grows row by row.
+/// Builds a batch row by row.
 pub struct TestBatch {
-    /// What was built so far.
+    /// The batch built so far.
     pub batch: Batch,
 }
 
@@ -16,7 +16,7 @@ pub struct TestBatch {
 pub const TIME: Nanos = 1_769_532_450_124_550_668;
 
 impl TestBatch {
-    /// A batch of a container that is a deployment.
+    /// Creates a batch from a deployment's container.
     pub fn of(deployment: &str, template: &str) -> TestBatch {
         TestBatch::from(Origin {
             deployment: Some(deployment.to_owned()).filter(|name| !name.is_empty()),
@@ -26,7 +26,7 @@ impl TestBatch {
         })
     }
 
-    /// A batch of any origin.
+    /// Creates a batch with the given origin.
     pub fn from(origin: Origin) -> TestBatch {
         let name = origin.deployment.clone().unwrap_or_else(|| "logs/app.log".to_owned());
         let partition = PartitionId {
@@ -59,32 +59,32 @@ impl TestBatch {
         self.batch.rows.last_mut().unwrap()
     }
 
-    /// An event with level and message.
+    /// Adds an event with a level and message.
     pub fn say(&mut self, level: Level, message: &str) -> &mut Row {
         let row = self.row(message.as_bytes());
         row.level = Some(level);
         row
     }
 
-    /// Adds an own field to the last row.
+    /// Adds a record field to the last row.
     pub fn pair(&mut self, key: Span, value: Cell) {
         self.batch.pairs.push(RecordField { key, value });
         self.batch.rows.last_mut().unwrap().rest_len += 1;
     }
 
-    /// Adds an own field of plain text to the last row.
+    /// Adds a text record field to the last row.
     pub fn own(&mut self, key: &str, value: &str) {
         let (key, value) = (self.span(key), self.span(value));
         self.pair(key, Cell::Text(value));
     }
 
-    /// Adds an own field of JSON to the last row.
+    /// Adds a JSON record field to the last row.
     pub fn own_json(&mut self, key: &str, value: &str) {
         let (key, value) = (self.span(key), self.span(value));
         self.pair(key, Cell::Json(value));
     }
 
-    /// Text of the batch.
+    /// Stores text in the batch and returns its span.
     pub fn span(&mut self, text: &str) -> Span {
         self.batch.text.push(text.as_bytes())
     }
@@ -95,7 +95,7 @@ impl TestBatch {
         self.batch.set(row, field, cell);
     }
 
-    /// Makes the last row an event of a tool: call, error, duration in nanoseconds.
+    /// Sets the tool fields of the last row. `duration` is in nanoseconds.
     pub fn tool(&mut self, name: &str, call: bool, error: Option<&str>, duration: Option<i64>) {
         let name = self.span(name);
         self.set(Field::TOOL_NAME, Cell::Text(name));

@@ -1,20 +1,20 @@
-//! Frames of all partitions in the order of their times.
+//! Merges the frames of all partitions in time order.
 //!
-//! * Frames go out in the order of (time, partition, key). A partition's own frames go out as its records were read,
-//!   however late a record that might have gone on was let go: [`reorder_buffer`].
-//! * A frame goes out as soon as no other partition can still bring an earlier one: each has a frame waiting, has told a
-//!   frontier behind it, has ended, or is idle.
-//! * A partition is idle when its source has looked and found nothing more: nobody waits for it until it speaks again.
-//!   What it brings then goes out at once.
-//! * With a window what is new waits until it is so old, and no longer, unless it is sure earlier; so what comes late by
-//!   less is put in its place, also what an idle partition brings. What is older than the merge itself is the backlog:
-//!   it waits until it is sure, and what is new waits for it.
-//! * Of a text file new is what comes behind the end that its source came to first, whatever times it has. A new frame
-//!   says so by its role.
-//! * It holds the lease of what it holds, so that a partition that is far ahead stops being read. What it holds is
-//!   bounded by the budget that leases are shares of.
-//! * Of more than [`MANY`] partitions, unless there is a window, it waits for none: [`external_sort`] sorts all that comes, and it
-//!   goes out at the end.
+//! * Frames are emitted by (time, partition, key). Within a partition they keep the read order, even if a multiline
+//!   record was flushed late; see [`reorder_buffer`].
+//! * A frame is emitted once no other partition can produce an earlier one: each has a buffered frame, has a later
+//!   watermark, has ended, or is idle.
+//! * A partition is idle if its source polled and found no new data. The merge does not wait for it until it sends
+//!   again, and then emits its late frames immediately.
+//! * With a reorder window, a new frame waits at most until its age reaches the window. Frames delayed by less are
+//!   ordered correctly, including those of idle partitions. Frames older than the merge itself are the backlog: they
+//!   wait until their order is certain, and new frames wait for them.
+//! * In a text file, frames after the source's first end of file are new, regardless of their timestamps. New frames
+//!   have the role [`FrameRole::New`].
+//! * Buffered frames keep their lease, which applies backpressure to a partition that is far ahead and limits memory to
+//!   the budget.
+//! * With more than [`MAX_MERGED_PARTITIONS`] partitions and no window, the merge waits for none of them:
+//!   [`external_sort`] sorts all frames and emits them at the end.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap, VecDeque};
@@ -37,20 +37,20 @@ use external_sort::{ExternalSort, SortLimits};
 pub use last_n::{FrameRole, LastFrames};
 use reorder_buffer::ReorderBuffer;
 
-/// Partitions beyond which frames are sorted through a temporary file: each that is merged keeps a batch in memory and
-/// its file or connection open.
+/// With more partitions, frames are sorted through a temporary file, because each merged partition keeps a batch in
+/// memory and a file or connection open.
 const MANY: usize = 512;
 
-/// Where nothing has come for so long what is new waits for the backlog no more: longer than any source takes to say that
-/// there is none.
+/// New frames stop waiting for the backlog after this long without input. Longer than any source needs to report that
+/// it has caught up.
 const SILENT: Duration = Duration::from_secs(6);
 
-/// Why frames do not go out.
+/// Why the merge cannot emit frames.
 #[derive(Debug)]
 pub enum Blocked {
-    /// A temporary file cannot be made, written or read.
+    /// A temporary file cannot be created, written or read.
     Temporary(io::Error),
-    /// Whoever takes them cannot.
+    /// The consumer of the frames failed.
     Taker(io::Error),
 }
 
@@ -60,40 +60,40 @@ impl std::convert::From<io::Error> for Blocked {
     }
 }
 
-/// Frames that wait for their turn.
+/// Buffers frames and emits them in time order.
 #[derive(Debug, Default)]
 pub struct TimeMerge {
-    /// Whether to wait at all; else frames go out as they come.
+    /// If false, frames are emitted in arrival order.
     in_order: bool,
     parts: FxHashMap<usize, MergePartition>,
-    /// First waiting frame of every partition that has one.
+    /// The first buffered frame of each partition that has one.
     heads: BinaryHeap<Reverse<(Nanos, usize)>>,
-    /// How far partitions without a waiting frame are, those that have to be waited for.
+    /// Watermarks of the active partitions without buffered frames, which the merge must wait for.
     awaited: BTreeSet<(Nanos, usize)>,
     window: Option<ReorderWindow>,
-    /// Of how many partitions frames are sorted instead, and how many of the last ones are wanted.
+    /// The partition count above which the external sort is used, and its tail limit.
     many: Option<(usize, Option<usize>)>,
-    /// Frames that are sorted.
+    /// The external sort, once in use.
     runs: Option<ExternalSort>,
 }
 
-/// How long new frames wait.
+/// Limits how long new frames wait.
 #[derive(Debug)]
 struct ReorderWindow {
     longest: Duration,
-    /// Frames from then on are new.
+    /// Frames at or after this time are new.
     new_from: Nanos,
-    /// The same moment on the clock that waiting goes by.
+    /// `new_from` on the monotonic clock.
     began: Instant,
-    /// When the next frame has waited long enough.
+    /// The earliest deadline of a buffered frame.
     due: Option<Instant>,
-    /// The backlog is not waited for any more.
+    /// Whether the merge has stopped waiting for the backlog.
     is_open: bool,
 }
 
 impl ReorderWindow {
-    /// When a new frame that `came` then has waited long enough: by its own time, and at the latest by when it came, as
-    /// the engine's clock may be another one. `None`: it is old.
+    /// The deadline of a new frame, or `None` for a backlog frame. Counts from the frame's time, but at the latest from
+    /// its arrival, because the container engine's clock may be skewed.
     fn due(&self, order: Nanos, came: Instant) -> Option<Instant> {
         if order < self.new_from {
             return None;
@@ -102,7 +102,7 @@ impl ReorderWindow {
         Some((self.began + happened).min(came) + self.longest)
     }
 
-    /// Sees to it that a look comes in time for such a frame.
+    /// Ensures that the next poll is no later than this frame's deadline.
     fn expect(&mut self, order: Nanos, came: Instant) {
         let due = self.due(order, came);
         self.due = [self.due, due].into_iter().flatten().min();
@@ -111,28 +111,28 @@ impl ReorderWindow {
 
 #[derive(Debug, Default)]
 struct MergePartition {
-    /// What was read behind a record that has not come.
+    /// Frames that wait for an earlier record of this partition.
     early: ReorderBuffer,
     waiting: VecDeque<ChunkRemainder>,
     frontier: Nanos,
     ended: bool,
     idle: bool,
-    /// What there was at the start has come.
+    /// Whether the whole backlog has arrived.
     caught_up: bool,
-    /// Number of the last record that there was, where the source says that.
+    /// Sequence number of the last backlog record, if the source reports it.
     backlog: Option<u64>,
-    /// When something came last.
+    /// When the last chunk arrived.
     heard: Option<Instant>,
 }
 
-/// What is left of a chunk.
+/// The frames of a chunk that are not emitted yet.
 #[derive(Debug)]
 struct ChunkRemainder {
     bytes: Vec<u8>,
     frames: Vec<Frame>,
     next: usize,
     came: Instant,
-    /// Given back with the last frame.
+    /// Dropped with the last frame.
     _lease: Option<Arc<dyn Lease>>,
 }
 
@@ -152,29 +152,29 @@ impl MergePartition {
         self.waiting.is_empty() && !self.ended && !self.idle
     }
 
-    /// Whether nothing more can come of what there was before `new_from`.
+    /// Whether no more frames from before `new_from` can arrive.
     fn has_caught_up(&self, new_from: Nanos) -> bool {
         self.ended || self.caught_up || (self.backlog.is_none() && self.frontier >= new_from)
     }
 
-    /// The same frame, which says so if its record came behind what there was.
+    /// Marks the frame as new if it follows the backlog.
     fn judge(&self, frame: Frame, new_from: Nanos) -> Frame {
         if !self.backlog.map_or(frame.order >= new_from, |last| frame.key.seq > last) {
             return frame;
         }
-        // Without a window nothing is new by its time, and it stands where that says.
+        // Without a window there is no time threshold, so the frame keeps its sort key.
         let order = if new_from == Nanos::MAX { frame.order } else { frame.order.max(new_from) };
         Frame { order, group: FrameRole::New.to_group(), ..frame }
     }
 }
 
 impl TimeMerge {
-    /// A merge without partitions. Without `in_order` it only looks who is idle.
+    /// Creates an empty merge. Without `in_order` it only tracks which partitions are idle.
     pub fn new(in_order: bool) -> TimeMerge {
         TimeMerge { in_order, ..TimeMerge::default() }
     }
 
-    /// Lets frames with times from `new_from` on wait for others no longer than `longest`.
+    /// Limits the wait of frames at or after `new_from` to `max_delay`.
     pub fn with_window(self, longest: Duration, new_from: Nanos) -> TimeMerge {
         TimeMerge {
             window: Some(ReorderWindow {
@@ -188,18 +188,18 @@ impl TimeMerge {
         }
     }
 
-    /// Lets frames be sorted through a temporary file if there are too many partitions to hold them all. `last`: only so
-    /// many frames from the end are wanted.
+    /// Enables sorting through a temporary file if there are too many partitions. With `last`, only that many frames
+    /// from the end are needed.
     pub fn with_runs(self, last: Option<usize>) -> TimeMerge {
         TimeMerge { many: Some((MANY, last)), ..self }
     }
 
-    /// Where temporary files are made, if frames are sorted through one.
+    /// The directory for temporary files, if the external sort is in use.
     pub fn folder(&self) -> Option<&Path> {
         self.runs.as_ref().map(ExternalSort::folder)
     }
 
-    /// When [`TimeMerge::look`] is to be called, if no chunk comes before.
+    /// When to call [`TimeMerge::flush_expired`] if no chunk arrives first.
     pub fn due(&self) -> Option<Instant> {
         let window = self.window.as_ref()?;
         if window.is_open || self.parts.is_empty() {
@@ -212,18 +212,18 @@ impl TimeMerge {
         }
     }
 
-    /// From when on frames are new by their times.
+    /// The time from which frames count as new.
     fn new_from(&self) -> Nanos {
         self.window.as_ref().map_or(Nanos::MAX, |window| window.new_from)
     }
 
-    /// Calls `each` for every frame that has waited long enough at `now`, and for those that come before it.
+    /// Emits every frame whose deadline has passed at `now`, and all frames ordered before it.
     pub fn look(&mut self, now: Instant, mut each: impl FnMut(&Frame, &[u8])) {
         if self.due().is_none_or(|due| due > now) {
             return;
         }
         let Some(window) = &mut self.window else { return };
-        // What never came of the backlog is not waited for, nor what waited for it.
+        // Stop waiting for the rest of the backlog, and flush the frames that waited for it.
         let mut until = (!std::mem::replace(&mut window.is_open, true)).then_some(window.new_from);
         let is_over = |order, came| window.due(order, came).is_some_and(|due| due <= now);
         let mut over = Vec::new();
@@ -234,7 +234,7 @@ impl TimeMerge {
                 over.push(*number);
             }
         }
-        // They have waited long enough for what was read before them, too.
+        // Expired frames also stop waiting for earlier records of their own partition.
         for number in over {
             self.line_up(number, u64::MAX, now, None);
         }
@@ -256,7 +256,7 @@ impl TimeMerge {
         self.advance(until, &mut each);
     }
 
-    /// Whether what there was has been seen: no partition can bring more of it, and nothing old waits.
+    /// Whether the backlog is complete: no more of it can arrive, and none of it is buffered.
     pub fn has_caught_up(&self) -> bool {
         let new_from = self.new_from();
         let done = |part: &MergePartition| {
@@ -268,7 +268,7 @@ impl TimeMerge {
         self.runs.is_none() && !self.parts.is_empty() && is_over
     }
 
-    /// Takes a chunk and calls `each` for every frame whose turn it is. After an error it may be given again.
+    /// Adds a chunk and emits every frame that is ready. After an error, the call can be retried.
     pub fn add(
         &mut self,
         from: &ChunkOrigin,
@@ -276,7 +276,7 @@ impl TimeMerge {
         mut each: impl FnMut(&Frame, &[u8]),
     ) -> Result<(), Blocked> {
         if self.in_order && !chunk.frames.is_empty() {
-            // All that are known at the start are open before the first frame comes.
+            // All initial partitions are registered before the first frame arrives.
             if let Some((_, last)) = self.many.take().filter(|(many, _)| self.parts.len() > *many) {
                 self.runs = Some(ExternalSort::new(SortLimits::default(), last));
             }
@@ -316,7 +316,7 @@ impl TimeMerge {
         if let Some(window) = &mut self.window {
             part.early.waiting().for_each(|(order, came)| window.expect(order, came));
             if part.caught_up {
-                // Nothing old will come; for what is new it is waited as for all others.
+                // The backlog is complete. For new frames, wait for this partition like for any other.
                 part.idle = false;
                 part.frontier = part.frontier.max(new_from);
             }
@@ -328,7 +328,8 @@ impl TimeMerge {
         self.advance(None, each);
     }
 
-    /// Lets a partition's frames wait for others, those that need not wait for the record `held` of their own.
+    /// Moves frames that need not wait for the record `first_buffered` from the partition's reorder buffer into the
+    /// merge.
     fn line_up(&mut self, number: usize, held: u64, now: Instant, lease: Option<Arc<dyn Lease>>) {
         let new_from = self.new_from();
         let Some(part) = self.parts.get_mut(&number) else { return };
@@ -357,7 +358,7 @@ impl TimeMerge {
         part.waiting.push_back(ChunkRemainder { bytes, frames, next: 0, came: now, _lease: lease });
     }
 
-    /// Calls `each` for every frame that is left: nothing more will come.
+    /// Emits all remaining frames at the end of the input.
     pub fn finish(&mut self, mut each: impl FnMut(&Frame, &[u8]) -> io::Result<()>) -> Result<(), Blocked> {
         let mut numbers: Vec<usize> = self.parts.keys().copied().collect();
         numbers.sort_unstable();
@@ -379,7 +380,7 @@ impl TimeMerge {
         taken.map_err(Blocked::Taker)
     }
 
-    /// Calls `each` for the frames whose turn it is; nobody is waited for with those up to `until`.
+    /// Emits the frames that are ready. Frames up to `until` are emitted without waiting for other partitions.
     fn advance(&mut self, until: Option<Nanos>, each: &mut impl FnMut(&Frame, &[u8])) {
         let hurried = |order| until.is_some_and(|until| order <= until);
         while let Some(&Reverse((order, number))) = self.heads.peek() {
@@ -391,7 +392,7 @@ impl TimeMerge {
             let next = self.heads.peek().map(|Reverse(head)| *head);
             let limit = [awaited, next].into_iter().flatten().min();
             let Some(part) = self.parts.get_mut(&number) else { continue };
-            // As many of this partition as come before anyone else's.
+            // Emit this partition's frames until another partition is next.
             while let Some(head) = part.head() {
                 if limit.is_some_and(|limit| (head, number) >= limit) || (hurried(order) && !hurried(head)) {
                     self.heads.push(Reverse((head, number)));

@@ -1,9 +1,9 @@
-//! Dead letters as they lie in their folder: found, read, taken away, put back.
+//! Lists, reads, rotates and rewrites dead letter files.
 //!
-//! * Files are read in the order in which they were written.
-//! * To change letters the current file is renamed first, under its lock: a running mcpp begins a new one, and nobody
-//!   writes to the others any more.
-//! * What is not a letter is kept and told.
+//! * Files are read oldest first.
+//! * Before a rewrite, the current file is rotated under its lock. A running mcpp then starts a new file and never
+//!   writes to the rotated ones.
+//! * Lines that cannot be parsed are preserved and reported.
 
 use std::borrow::Cow;
 use std::fs::{self, File};
@@ -24,27 +24,27 @@ use crate::output::{Chunk, Frame};
 
 use super::{free_path, path_of};
 
-/// A letter as it was written.
+/// A dead letter read from a file.
 #[derive(Debug, Deserialize)]
 pub struct StoredLetter<'a> {
     /// When it was written.
     pub time: String,
-    /// The sink that it was for.
+    /// Name of the target sink.
     pub sink: String,
-    /// Why nobody took it.
+    /// Why delivery failed.
     pub reason: String,
-    /// Status of the answer.
+    /// Response status.
     pub status: Option<u16>,
-    /// How often it was tried.
+    /// Number of attempts.
     pub attempts: Option<u32>,
-    /// When it was tried first.
+    /// Time of the first attempt.
     pub first_seen: Option<String>,
     /// The event's JSON.
     #[serde(borrow)]
     pub event: Option<&'a RawValue>,
-    /// Text that is no JSON.
+    /// The body, if it is text but not JSON.
     pub raw: Option<String>,
-    /// Bytes that are no text.
+    /// The body, if it is not valid UTF-8.
     pub raw_base64: Option<String>,
     frame: Option<StoredFrame>,
 }
@@ -62,13 +62,13 @@ struct StoredFrame {
     body_base64: Option<String>,
 }
 
-/// What the events of one request have in common: URL, headers, tenant.
+/// Properties shared by the events of one request: URL, headers, tenant.
 #[derive(Debug, Deserialize)]
 #[serde(untagged)]
 enum RequestGroup {
-    /// Complete; older versions wrote nothing else.
+    /// Literal text; the only form that older versions wrote.
     Whole(String),
-    /// With names of variables instead of their values.
+    /// Parts with variable names instead of their values.
     Parts(Vec<variables::TextPart>),
 }
 
@@ -79,7 +79,7 @@ impl Default for RequestGroup {
 }
 
 impl RequestGroup {
-    /// The group with current values.
+    /// Expands the variables to their current values.
     fn to_text(&self) -> Result<String, String> {
         match self {
             RequestGroup::Whole(text) => Ok(text.clone()),
@@ -89,16 +89,16 @@ impl RequestGroup {
 }
 
 impl<'a> StoredLetter<'a> {
-    /// Reads a line.
+    /// Parses a line.
     ///
     /// # Errors
     ///
-    /// It is no letter; says why.
+    /// Returns the parse error if the line is not a dead letter.
     pub fn read(line: &'a [u8]) -> Result<StoredLetter<'a>, String> {
         serde_json::from_slice(line).map_err(|error| error.to_string())
     }
 
-    /// The event as text: its JSON, else what stands for it.
+    /// The event's JSON, or else its raw bytes.
     pub fn text(&self) -> Vec<u8> {
         match (&self.event, &self.raw, &self.raw_base64) {
             (Some(event), ..) => event.get().as_bytes().to_vec(),
@@ -108,15 +108,15 @@ impl<'a> StoredLetter<'a> {
         }
     }
 
-    /// The frame as it was sent, for sending it again; `number` becomes its key.
+    /// Rebuilds the original frame for a replay, with `number` as its key.
     ///
     /// # Errors
     ///
-    /// It holds no frame: it was never encoded for a sink.
+    /// Fails if the event was never encoded for a sink, or if the frame cannot be decoded.
     pub fn frame(&self, number: u64) -> Result<Chunk, String> {
         let Some(frame) = &self.frame else {
             return Err(format!(
-                "it never came to a sink ({}): fix the cause and read its source again",
+                "the event never reached a sink ({}): fix the cause and read its source again",
                 self.reason
             ));
         };
@@ -166,11 +166,11 @@ pub fn to_shown(line: &[u8]) -> Cow<'_, str> {
     Cow::Owned(format!("{}{}{}", &text[..at], Value::Object(shown), &text[at + frame.len()..]))
 }
 
-/// The sinks that have letters in a folder, by the name of their files.
+/// Lists the sinks that have dead letters in a directory, as spelled in the file names.
 ///
 /// # Errors
 ///
-/// The folder cannot be read; that it is missing is none.
+/// The directory cannot be read. A missing directory is not an error.
 pub fn sinks(folder: &Path) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
     for (name, _, _) in all(folder)? {
@@ -182,11 +182,11 @@ pub fn sinks(folder: &Path) -> io::Result<Vec<String>> {
     Ok(names)
 }
 
-/// The files of a sink, oldest first.
+/// Lists the files of a sink, oldest first.
 ///
 /// # Errors
 ///
-/// The folder cannot be read.
+/// The directory cannot be read.
 pub fn files(folder: &Path, sink: &str) -> io::Result<Vec<PathBuf>> {
     let wanted = path_of(folder, sink);
     let wanted = wanted.file_stem().unwrap_or_default();
@@ -195,7 +195,7 @@ pub fn files(folder: &Path, sink: &str) -> io::Result<Vec<PathBuf>> {
     Ok(own.into_iter().map(|(_, _, path)| path).collect())
 }
 
-/// Every file: sink, number (the current one is the last), path.
+/// Lists all files as (sink, rotation number, path). The current file has the highest number.
 fn all(folder: &Path) -> io::Result<Vec<(String, u64, PathBuf)>> {
     let entries = match fs::read_dir(folder) {
         Ok(entries) => entries,
@@ -220,7 +220,7 @@ fn all(folder: &Path) -> io::Result<Vec<(String, u64, PathBuf)>> {
     Ok(found)
 }
 
-/// Hands every line of a file to `each`, without its newline.
+/// Calls `visit` for every non-empty line of a file, without the newline.
 ///
 /// # Errors
 ///
@@ -238,7 +238,7 @@ pub fn lines(path: &Path, mut each: impl FnMut(&[u8])) -> io::Result<()> {
     Ok(())
 }
 
-/// Takes a sink's current file out of the way of a running mcpp; then nobody writes to any of [`files`].
+/// Rotates a sink's current file, so that a running mcpp stops writing to the existing [`files`].
 ///
 /// # Errors
 ///
@@ -251,16 +251,16 @@ pub fn set_apart(folder: &Path, sink: &str) -> io::Result<()> {
         Err(error) => return Err(error),
     };
     file.lock()?;
-    // Whoever waits for the lock finds that the file has another name now.
+    // A writer that is waiting for the lock will detect the rename.
     fs::rename(&path, free_path(&path))?;
     file.unlock()
 }
 
-/// Moves the letters of another folder into this one. Nobody may write to the other one.
+/// Moves the dead letters in `other` to `dir`. `other` must have no active writer.
 ///
 /// # Errors
 ///
-/// A file cannot be moved; it is still in the other folder.
+/// A file cannot be moved; it stays in `other`.
 pub fn take_over(folder: &Path, other: &Path) -> io::Result<()> {
     let mut files = all(other)?;
     files.sort();
@@ -271,18 +271,18 @@ pub fn take_over(folder: &Path, other: &Path) -> io::Result<()> {
         fs::rename(path, free_path(&path_of(folder, &sink)))?;
     }
     match fs::remove_dir(other) {
-        // It holds something that is no letter, or was never there.
+        // The directory contains other files or does not exist.
         Err(_) => Ok(()),
         Ok(()) => File::open(folder).and_then(|folder| folder.sync_all()),
     }
 }
 
-/// Writes a file anew with what `keep` gives for each line: the line itself, another one, or nothing. A file of which
-/// nothing is left is removed. Durable before it returns.
+/// Rewrites a file, replacing each line with the result of `keep`; `None` drops the line. Deletes the file if no line
+/// remains. Syncs before returning.
 ///
 /// # Errors
 ///
-/// The file cannot be read or written; then it stands as it was.
+/// The file cannot be read or written; it is left unchanged.
 pub fn rewrite(path: &Path, mut keep: impl FnMut(&[u8]) -> Option<Vec<u8>>) -> io::Result<()> {
     let mut part = path.as_os_str().to_owned();
     part.push(".part");
@@ -309,7 +309,7 @@ pub fn rewrite(path: &Path, mut keep: impl FnMut(&[u8]) -> Option<Vec<u8>>) -> i
     File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()
 }
 
-/// A reason without the ids of events, which Elasticsearch puts into it: letters of one kind have one reason.
+/// Masks the event ids that Elasticsearch includes in a reason, so that equal errors can be grouped.
 pub fn without_ids(reason: &str) -> String {
     let is_sign = |c: char| !c.is_ascii_alphanumeric();
     let is_id = |word: &str| word.len() >= 16 && word.bytes().all(|b| b.is_ascii_hexdigit());
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn letters_of_one_kind_have_one_reason() {
+    fn reasons_that_differ_only_in_ids_are_equal() {
         let of =
             |id: &str| without_ids(&format!("failed to parse [code] in document with id '{id}'. (höhe)"));
         let shown = "failed to parse [code] in document with id '…'. (höhe)";
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn a_letter_read_again_is_the_frame_that_was_sent() {
+    fn stored_dead_letter_restores_the_original_frame() {
         let dir = tempfile::tempdir().unwrap();
         let letters = DeadLetters::new(Some(dir.path()));
         let key = EventKey { seq: 0, index: 0 };
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn letters_that_are_written_while_others_are_taken_away_are_not_lost() {
+    fn concurrent_rotation_loses_no_dead_letters() {
         let dir = tempfile::tempdir().unwrap();
         let letters = DeadLetters::new(Some(dir.path()));
         let folder = dir.path().join("dead-letters");

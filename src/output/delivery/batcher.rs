@@ -1,8 +1,8 @@
-//! From loads to requests: frames of one group, up to a size, a count and an age.
+//! Builds requests from in-flight batches: frames of one group, limited by size, count and age.
 //!
 //! * Frames keep their order within a group.
-//! * What is not full goes out when its oldest event has waited long enough, or at once when it is large enough to be
-//!   worth a request or nothing more will come: whoever sends much may be waiting for this.
+//! * A partial request is sent when its linger time expires. It is sent immediately if no more input is expected or if
+//!   it is reasonably large, because a fast source may be blocked on it.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use super::DeliveryOptions;
 use super::in_flight::InFlightBatch;
 use crate::output::network_sink::{FrameRange, Request};
 
-/// The part of a full request's bytes that is worth one.
+/// A request skips the linger time once it reaches the byte limit divided by this.
 const WORTH: usize = 8;
 
-/// Requests being put together.
+/// Accumulates frames into requests.
 #[derive(Debug)]
 pub struct Batcher {
     events: usize,
@@ -34,7 +34,7 @@ struct OpenRequest {
 }
 
 impl Batcher {
-    /// An empty one.
+    /// Creates an empty batcher.
     pub fn new(delivery: &DeliveryOptions) -> Batcher {
         Batcher {
             events: delivery.events,
@@ -45,7 +45,7 @@ impl Batcher {
         }
     }
 
-    /// Takes frames of a load.
+    /// Adds the frames `from..to` of a batch.
     pub fn add(&mut self, load: &Arc<InFlightBatch>, from: u32, to: u32, now: Instant) {
         let frames = &load.chunk().frames;
         let mut at = from;
@@ -58,7 +58,7 @@ impl Batcher {
         }
     }
 
-    /// Frames of one group.
+    /// Adds frames that all belong to the group `name`.
     fn add_group(&mut self, load: &Arc<InFlightBatch>, from: u32, to: u32, name: &str, now: Instant) {
         let mut at = from;
         while at < to {
@@ -69,7 +69,7 @@ impl Batcher {
             let Some(building) = self.building.get_mut(name) else { return };
             let room = self.events - building.events;
             let fits = fitting(load, at, to, room, self.bytes.saturating_sub(building.bytes));
-            // A frame that is larger than any request goes alone.
+            // A frame that exceeds the byte limit gets its own request.
             let count = if fits == 0 && building.events == 0 { 1 } else { fits };
             if count > 0 {
                 building.parts.push(FrameRange { load: load.clone(), from: at, to: at + count });
@@ -84,19 +84,19 @@ impl Batcher {
         }
     }
 
-    /// A request that is to go out: a full one, one that is worth it, else the one whose oldest event has waited long enough;
-    /// with `all`, any.
+    /// Returns the next ready request: a full one, else one large enough to flush early, else one whose linger time has
+    /// expired. With `flush`, every request is ready.
     pub fn next(&mut self, now: Instant, all: bool) -> Option<Request> {
         self.next_of(now, all, |_| true)
     }
 
-    /// The same of some groups only.
+    /// Like [`Batcher::next`], restricted to groups that match `is_wanted`.
     pub fn next_of(&mut self, now: Instant, all: bool, is_wanted: impl Fn(&str) -> bool) -> Option<Request> {
         if let Some(at) = self.full.iter().position(|full| is_wanted(full.group())) {
             return self.full.remove(at);
         }
         let worth = self.bytes / WORTH;
-        // The oldest of what is worth it, else the oldest of all.
+        // The oldest request above the threshold, else the oldest overall.
         let wanted = self.building.iter().filter(|(name, _)| is_wanted(name));
         let (name, first) = wanted.min_by_key(|(_, building)| (building.bytes < worth, building.since))?;
         if !all && first.bytes < worth && now < first.since + self.linger {
@@ -107,13 +107,13 @@ impl Batcher {
         Some(Request::new(name, done.parts))
     }
 
-    /// Takes out everything, in order within each group.
+    /// Removes and returns all frames, in order within each group.
     pub fn take_all(&mut self) -> Vec<FrameRange> {
         let full = self.full.drain(..).flat_map(|full| full.parts);
         full.chain(self.building.drain().flat_map(|(_, building)| building.parts)).collect()
     }
 
-    /// When [`Batcher::next`] would have something.
+    /// When the linger time of the oldest partial request expires.
     pub fn due(&self) -> Option<Instant> {
         if let Some(oldest) = self.building.values().map(|building| building.since).min() {
             return Some(oldest + self.linger);
@@ -121,13 +121,13 @@ impl Batcher {
         None
     }
 
-    /// Whether it holds nothing.
+    /// Whether no frames are buffered.
     pub fn is_empty(&self) -> bool {
         self.full.is_empty() && self.building.is_empty()
     }
 }
 
-/// How many frames fit, by number and bytes.
+/// Counts the frames that fit within the event and byte limits.
 fn fitting(load: &InFlightBatch, from: u32, to: u32, events: usize, bytes: usize) -> u32 {
     let most = to.min(from.saturating_add(u32::try_from(events).unwrap_or(u32::MAX)));
     if load.size(from, most) <= bytes {
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_are_of_one_group_in_order_and_no_larger_than_allowed() {
+    fn requests_have_one_group_keep_order_and_respect_limits() {
         let delivery = DeliveryOptions { events: 3, bytes: 10, ..DeliveryOptions::default() };
         let mut batcher = Batcher::new(&delivery);
         let now = Instant::now();
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_full_waits_for_others_and_not_longer() {
+    fn partial_request_waits_only_for_the_linger_time() {
         let mut batcher = Batcher::new(&DeliveryOptions::default());
         let now = Instant::now();
         batcher.add(&load(&[("1", 0)]), 0, 1, now);

@@ -1,7 +1,7 @@
-//! Refused events until their dead letters are written.
+//! Buffers rejected events until their dead letters are written.
 //!
-//! * A refused event is settled once its letter is written, and not before: while the disk takes none it waits here.
-//! * What leaves the spool for its letter must be as durable there: a power cut takes neither or the spool's.
+//! * A rejected event is acknowledged only after its dead letter is written. It stays here while writes fail.
+//! * Dead letters are synced before their events leave the spool, so a power failure cannot lose both copies.
 
 use std::collections::VecDeque;
 use std::time::Instant;
@@ -12,12 +12,12 @@ use crate::output::network_sink::{FrameRange, Request};
 
 use super::{DISK_AGAIN, DeliveryQueue};
 
-/// Refused events whose letters are to be written, oldest first.
+/// Rejected events waiting to be written as dead letters, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct PendingLetters {
-    /// Requests of one event each.
+    /// Single-event requests.
     waiting: VecDeque<(Request, Rejection)>,
-    /// The disk took none; it is left alone until then.
+    /// When to retry after a write error.
     again: Option<Instant>,
 }
 
@@ -28,7 +28,7 @@ impl PendingLetters {
 }
 
 impl DeliveryQueue<'_> {
-    /// Frames of a request are refused for good.
+    /// Queues permanently rejected frames of a request as dead letters.
     pub(super) fn refuse(&mut self, request: &Request, part: &FrameRange, refusal: &Rejection) {
         for at in part.from..part.to {
             let one = FrameRange { load: part.load.clone(), from: at, to: at + 1 };
@@ -38,7 +38,7 @@ impl DeliveryQueue<'_> {
         }
     }
 
-    /// Writes the letters that wait, and settles their events.
+    /// Writes the pending dead letters and acknowledges their events.
     pub(super) fn write_letters(&mut self, now: Instant) {
         if self.letters.again.is_some_and(|again| now < again) {
             return;
@@ -57,7 +57,7 @@ impl DeliveryQueue<'_> {
             && written > 0
             && let Err(error) = (self.place.keep_letters)()
         {
-            // They are written once more: better twice than not at all.
+            // Write them again later: a duplicate is better than a loss.
             (written, failed) = (0, Some(error));
         }
         for (request, _) in self.letters.waiting.drain(..written).collect::<Vec<_>>() {

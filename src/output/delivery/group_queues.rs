@@ -1,15 +1,16 @@
-//! Queues of their own for groups of events that fail while others work: a tenant over its limit, a read-only index.
+//! Separate queues for groups of events that fail while others succeed, such as a rate-limited tenant or a read-only
+//! index.
 //!
-//! * A group is what its requests go to ([`Request::group`]: address, tenant) and [`Remote::retry_group`] (an index).
-//! * The group's queue has retries of its own. Once it has failed for a second its events are in a spool of its own, and
-//!   nothing else waits for them: neither sources, nor the checkpoint, nor the sink's main spool.
-//! * Events of the group go through its queue until that is empty, so they keep their order.
-//! * The queues of groups may fill half of the sink's spool. Beyond that the oldest events of the largest one become dead
-//!   letters.
-//! * The folder of a group's spool is called after the group's key; the next process finds it there. More than [`MOST`]
-//!   groups that fail at the same time share queues.
+//! * A group is identified by [`Request::group`] (address, tenant) and [`NetworkSink::retry_group`] (index).
+//! * Each group queue retries independently. After failing for one second it spills to its own spool, and then blocks
+//!   neither the sources, the checkpoint nor the main spool.
+//! * The group's events use its queue until the queue is empty, which preserves their order.
+//! * Group queues may use half of the sink's spool size. Beyond that, the oldest events of the largest queue become
+//!   dead letters.
+//! * A group's spool directory is named after the group key, so it is found after a restart. If more than
+//!   [`MAX_QUEUES`] groups fail at once, they share queues.
 //!
-//! [`Remote::retry_group`]: crate::sinks::remote::Remote::retry_group
+//! [`NetworkSink::retry_group`]: crate::output::network_sink::NetworkSink::retry_group
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fs;
@@ -29,19 +30,19 @@ use crate::config::Size;
 use crate::output::network_sink::{FrameRange, RequestFrame};
 use crate::output::{FrameResult, Rejection};
 
-/// Queues of groups at a time. Each may have a few files open.
+/// Maximum number of group queues. Each may have a few files open.
 pub(super) const MOST: usize = 128;
 
-/// Groups that may share these queues; further ones are retried in the main queue.
+/// Maximum number of groups routed to these queues. Further groups are retried in the main queue.
 const MOST_SHARING: usize = 100_000;
 
-/// Requests that groups may have on their way, at least: some of them may be waiting for their time-out.
+/// Lower bound for the concurrency limit that group queues share, because some requests may hang until they time out.
 const UNDER_WAY: usize = 4;
 
-/// Bytes that a group's queue holds in memory.
+/// Memory limit of each group queue.
 const AT_HAND: usize = 1 << 20;
 
-/// A request group whose request failed, and nothing has shown yet whether that is its own fault.
+/// A request group that failed, before it is known whether the group or the destination is at fault.
 #[derive(Debug)]
 pub(super) struct FailedGroup {
     pub(super) group: String,
@@ -49,7 +50,7 @@ pub(super) struct FailedGroup {
     resume: Instant,
 }
 
-/// A group that is to have a queue.
+/// A group whose queue is about to be created.
 #[derive(Debug)]
 pub(super) struct GroupToSeparate {
     number: u64,
@@ -59,19 +60,19 @@ pub(super) struct GroupToSeparate {
     resume: Instant,
 }
 
-/// What only the queue of a group has.
+/// State specific to a group queue.
 #[derive(Debug)]
 pub(super) struct GroupQueue {
-    /// For messages.
+    /// Name used in messages.
     pub(super) name: String,
-    /// Why it fails.
+    /// The current error, if any.
     pub(super) trouble: Option<String>,
-    /// Since when.
+    /// When the group started failing.
     pub(super) since: Instant,
-    /// Where its spool is, or will be once it is needed.
+    /// Spool directory, created on demand.
     folder: Option<PathBuf>,
     settings: SpoolSettings,
-    /// Its spool had no room.
+    /// An append failed because the spool was full.
     pub(super) is_full: bool,
 }
 
@@ -79,12 +80,12 @@ pub(super) struct GroupQueue {
 pub(super) struct DeliveryQueues<'a> {
     pub(super) main: DeliveryQueue<'a>,
     groups: BTreeMap<u64, DeliveryQueue<'a>>,
-    /// The queue that may send first.
+    /// Round-robin position: the number of the queue that sends first.
     turn: u64,
 }
 
 impl<'a> DeliveryQueues<'a> {
-    /// The queues of a sink: the main one, and those of groups that an earlier process has left in spools.
+    /// Wraps the main queue and restores a queue for each group spool left by an earlier process.
     pub(super) fn open(main: DeliveryQueue<'a>) -> DeliveryQueues<'a> {
         let mut queues = DeliveryQueues { main, groups: BTreeMap::new(), turn: 0 };
         let Some(folder) = queues.main.spool.as_ref().map(|spool| spool.folder().join("groups")) else {
@@ -100,7 +101,7 @@ impl<'a> DeliveryQueues<'a> {
             let name = format!("{} (a group that failed before the restart)", queues.main.place.name);
             let mut queue = queues.main.queue_for(key, name);
             queue.open_spool();
-            // Where it cannot be opened yet, new events of the group wait behind those in it.
+            // If the spool cannot be opened yet, new events must still queue after the spooled ones.
             queue.spooling |= queue.spool.is_none();
             queues.main.routes.insert(key, number);
             queues.groups.insert(number, queue);
@@ -108,7 +109,7 @@ impl<'a> DeliveryQueues<'a> {
         queues
     }
 
-    /// Everything but sending: spools, dead letters, and what queues have for each other.
+    /// Does all work except sending: spooling, dead letters and transfers between queues.
     pub(super) fn look_after(&mut self, now: Instant) {
         self.main.look_after_spool(now);
         self.main.write_letters(now);
@@ -121,7 +122,7 @@ impl<'a> DeliveryQueues<'a> {
         self.exchange();
     }
 
-    /// Hands over what queues have for each other, and drops the queues of groups that work again.
+    /// Transfers batches and acks between queues, and removes the queues of recovered groups.
     fn exchange(&mut self) {
         for separated in std::mem::take(&mut self.main.separated) {
             let mut queue = self.main.queue_for(separated.key, separated.name);
@@ -129,7 +130,7 @@ impl<'a> DeliveryQueues<'a> {
             queue.fails(&separated.reason);
             self.groups.insert(separated.number, queue);
         }
-        // All at once: where they go to a spool, that is made durable once.
+        // Pass each queue all of its batches at once, so that its spool syncs only once.
         let mut delegated: BTreeMap<u64, Vec<PendingBatch>> = BTreeMap::new();
         for (number, arrived) in std::mem::take(&mut self.main.delegated) {
             delegated.entry(number).or_default().push(arrived);
@@ -158,7 +159,8 @@ impl<'a> DeliveryQueues<'a> {
         }
     }
 
-    /// Tells every spool what the others take, and makes room where one is full. Returns whether it made some.
+    /// Reserves in each spool the space that the others use, and evicts events if one is full. Returns whether space
+    /// was freed.
     fn share_room(&mut self) -> bool {
         let bytes = |queue: &DeliveryQueue<'_>| queue.spool.as_ref().map_or(0, Spool::bytes);
         let all: u64 = self.groups.values().map(bytes).sum();
@@ -184,7 +186,7 @@ impl<'a> DeliveryQueues<'a> {
         false
     }
 
-    /// How many more requests groups may have on their way.
+    /// How many more requests the group queues may start.
     fn room(&self) -> usize {
         let most = self.main.delivery.in_flight.max(UNDER_WAY);
         most.saturating_sub(self.groups.values().map(|queue| queue.under_way).sum())
@@ -208,7 +210,7 @@ impl<'a> DeliveryQueues<'a> {
         }
     }
 
-    /// An attempt of one queue has ended.
+    /// Passes the result of an attempt to its queue.
     pub(super) fn answered(
         &mut self,
         number: u64,
@@ -221,26 +223,26 @@ impl<'a> DeliveryQueues<'a> {
         }
     }
 
-    /// When something is to be done though nothing comes.
+    /// The earliest wakeup time of all queues.
     pub(super) fn due(&self, now: Instant) -> Instant {
         let has_room = self.room() > 0;
         let groups = self.groups.values().map(|queue| queue.due(now, has_room));
         groups.fold(self.main.due(now, true), Instant::min)
     }
 
-    /// Whether nothing waits any more, but in spools of what does not answer.
+    /// Whether no events are pending, except in the spools of failing queues.
     pub(super) fn is_done(&self) -> bool {
         self.main.delegated.is_empty()
             && self.main.is_done()
             && self.groups.values().all(DeliveryQueue::is_done)
     }
 
-    /// Why delivery stops with something left, if it does.
+    /// The reason to abort delivery with events pending, if any.
     pub(super) fn gives_up(&self) -> Option<String> {
         self.main.gives_up().or_else(|| self.groups.values().find_map(DeliveryQueue::gives_up))
     }
 
-    /// The end: what can be made durable is.
+    /// Persists as many pending events as possible and closes the sink.
     pub(super) async fn end(mut self, given_up: Option<String>) -> Delivered {
         self.exchange();
         let (mut spooled, mut left) = (0, false);
@@ -269,14 +271,14 @@ impl<'a> DeliveryQueues<'a> {
     }
 }
 
-/// The key of a group.
+/// Hashes a frame's request group and retry group into a group key.
 fn key(group: &str, piece: &RequestFrame<'_>, remote: &dyn crate::output::network_sink::NetworkSink) -> u64 {
     let within = remote.retry_group(piece);
     xxhash_rust::xxh3::xxh3_64_with_seed(group.as_bytes(), xxhash_rust::xxh3::xxh3_64(within))
 }
 
 impl<'a> DeliveryQueue<'a> {
-    /// A queue for a group of this one's events.
+    /// Creates the queue for one group.
     fn queue_for(&self, key: u64, name: String) -> DeliveryQueue<'a> {
         let spool = self.spool.as_ref();
         let place = super::DeliveryContext { yard: Arc::default(), ..self.place.clone() };
@@ -297,13 +299,13 @@ impl<'a> DeliveryQueue<'a> {
         queue
     }
 
-    /// Whether it has a spool or may open one.
+    /// Whether the queue has a spool or may open one.
     pub(super) fn may_spool(&self) -> bool {
         let may_open = |group: &GroupQueue| group.folder.is_some() && group.settings.max_size.0 > 0;
         self.spool.is_some() || self.group.as_ref().is_some_and(may_open)
     }
 
-    /// Opens the spool of a group's queue; does nothing for the main one, whose spool is opened before the run.
+    /// Opens a group queue's spool. Does nothing for the main queue, whose spool is opened at startup.
     pub(super) fn open_spool(&mut self) {
         let Some(GroupQueue { folder: Some(folder), settings, .. }) = &self.group else { return };
         if self.spool.is_some() {
@@ -323,27 +325,27 @@ impl<'a> DeliveryQueue<'a> {
         }
     }
 
-    /// Whether the group works again and has nothing left here.
+    /// Whether the group has recovered and its queue is empty.
     fn is_idle(&self) -> bool {
         let is_empty = self.spool.as_ref().map_or(!self.spooling, Spool::is_empty);
         is_empty && self.failures == 0 && self.under_way == 0 && self.released.is_empty() && self.is_done()
     }
 
-    /// Removes the folder of an empty queue.
+    /// Removes the spool directory of an empty queue.
     fn remove(mut self) {
         if self.spool.take().is_some()
             && let Some(folder) = self.group.and_then(|group| group.folder)
         {
-            // What cannot be removed is empty and does no harm.
+            // Errors are harmless: the spool is empty.
             let _ = fs::remove_dir_all(&folder);
             let _ = folder.parent().map(fs::remove_dir);
         }
     }
 
-    /// Makes dead letters of the oldest events in its spool, until that is smaller.
+    /// Dead-letters the oldest spooled events until the spool shrinks.
     fn give_up_oldest(&mut self) {
         let trouble = self.trouble().unwrap_or_default();
-        let reason = format!("its group has failed until the spool was full: {trouble}");
+        let reason = format!("the event's group kept failing until the spool was full: {trouble}");
         let refusal = Rejection::because(reason);
         let before = self.spool.as_ref().map_or(0, Spool::bytes);
         while let Some(spool) = &mut self.spool
@@ -365,7 +367,7 @@ impl<'a> DeliveryQueue<'a> {
         self.disk_again = None;
     }
 
-    /// Whether groups of events may get queues of their own here.
+    /// Whether this queue may move groups to their own queues.
     pub(super) fn may_separate(&self) -> bool {
         self.group.is_none() && self.remote.has_groups()
     }
@@ -376,7 +378,7 @@ impl<'a> DeliveryQueue<'a> {
         self.may_separate() && others.any(|(_, at)| request.sent.is_some_and(|sent| *at >= sent))
     }
 
-    /// Notes that a request of this group failed.
+    /// Records that the request's group failed.
     pub(super) fn note_failed_group(&mut self, request: &Request, reason: &str) {
         let is_known = self.failed_groups.iter().any(|failed| failed.group == request.group());
         if self.may_separate() && !is_known && self.failed_groups.len() < MOST {
@@ -385,7 +387,8 @@ impl<'a> DeliveryQueue<'a> {
         }
     }
 
-    /// A request of this group succeeded, in whole or in part: groups that failed before it are at fault themselves.
+    /// Records a full or partial success. It shows that the destination works, so other groups that failed earlier get
+    /// their own queues.
     pub(super) fn succeeded(&mut self, group: &str) {
         self.successes += 1;
         self.succeeded_at = Some(Instant::now());
@@ -410,7 +413,7 @@ impl<'a> DeliveryQueue<'a> {
         }
     }
 
-    /// The groups of these events get queues of their own, which send from `resume` on.
+    /// Moves the request's groups to their own queues, which start sending at `resume_at`.
     pub(super) fn separate(&mut self, request: Request, resume: Instant, reason: &str) {
         for piece in request.pieces() {
             self.route(request.group(), &piece, resume, reason);
@@ -423,7 +426,7 @@ impl<'a> DeliveryQueue<'a> {
         self.sort_again(now);
     }
 
-    /// Finds or makes the queue of an event's group.
+    /// Assigns a new or shared queue to the frame's group, unless it has one.
     fn route(&mut self, group: &str, piece: &RequestFrame<'_>, resume: Instant, reason: &str) {
         let key = key(group, piece, self.remote);
         if self.routes.contains_key(&key) || self.routes.len() >= MOST_SHARING {
@@ -445,7 +448,7 @@ impl<'a> DeliveryQueue<'a> {
         self.separated.push(GroupToSeparate { number, key, name, reason: reason.to_owned(), resume });
     }
 
-    /// Of a request, the events whose groups have no queue of their own; the others go there.
+    /// Moves the events of separated groups to their queues. Returns the rest of the request.
     pub(super) fn reroute(&mut self, request: Request) -> Option<Request> {
         if self.routes.is_empty() {
             return Some(request);
@@ -466,7 +469,7 @@ impl<'a> DeliveryQueue<'a> {
         }
     }
 
-    /// Hands over events whose groups have queues of their own. Returns the others.
+    /// Delegates the frames of separated groups to their queues. Returns the remaining ranges.
     fn delegate(&mut self, load: &Arc<InFlightBatch>, from: u32, to: u32) -> Vec<(u32, u32)> {
         let mut kept: Vec<(u32, u32)> = Vec::new();
         let mut routed: HashMap<u64, Vec<(u32, u32)>> = HashMap::new();
@@ -496,7 +499,7 @@ impl<'a> DeliveryQueue<'a> {
         kept
     }
 
-    /// Puts events in line, those of groups with queues of their own in theirs.
+    /// Queues frames for sending, delegating those of separated groups.
     pub(super) fn enqueue(&mut self, load: &Arc<InFlightBatch>, from: u32, to: u32, now: Instant) {
         if self.routes.is_empty() {
             return self.batcher.add(load, from, to, now);
@@ -506,7 +509,7 @@ impl<'a> DeliveryQueue<'a> {
         }
     }
 
-    /// Looks through everything that waits for events of groups that have got queues of their own.
+    /// Reroutes all pending events after a group was separated.
     fn sort_again(&mut self, now: Instant) {
         for request in std::mem::take(&mut self.again) {
             let rest = self.reroute(request);
@@ -517,7 +520,8 @@ impl<'a> DeliveryQueue<'a> {
         }
     }
 
-    /// Separates groups of which a request stored nothing while it stored others. Returns the other events that are busy.
+    /// After a partial success, separates the groups whose events all need a retry. Returns the remaining events to
+    /// retry.
     pub(super) fn separate_failing(
         &mut self,
         request: &Request,
@@ -540,7 +544,7 @@ impl<'a> DeliveryQueue<'a> {
             for at in part.from..part.to {
                 let piece = part.load.piece(at);
                 if !working.contains(&key(group, &piece, self.remote)) {
-                    let reason = refusal.as_ref().map_or("it is too busy for every event", |why| &why.reason);
+                    let reason = refusal.as_ref().map_or("the destination is too busy to accept any event", |why| &why.reason);
                     self.route(group, &piece, resume, reason);
                     found = true;
                 }
@@ -559,7 +563,7 @@ impl<'a> DeliveryQueue<'a> {
         kept
     }
 
-    /// Events that were delegated are delivered, dead letters, or in the spool of their queue.
+    /// Acknowledges delegated events that their group queue has delivered, dead-lettered or spooled.
     fn release(&mut self, delegated: super::Delegated) {
         let super::Delegated { load, frames, entry } = delegated;
         let is_done = load.undelegate(frames, entry.is_some());

@@ -1,9 +1,10 @@
-//! A load: the encoded events of one batch until each of them is settled.
+//! Tracks the encoded events of one batch until all are acknowledged.
 //!
-//! * Its receipt is settled when every frame is stored, a dead letter, or in the spool, and never otherwise.
-//! * Its share of the budget goes back at the same moment, though its bytes may stay until they are sent.
-//! * Frames of a group that has a queue of its own are delegated to it: that queue holds copies, and the load counts them as
-//!   settled once they are delivered, dead letters or in that queue's spool.
+//! * The receipt is acknowledged only when every frame is stored, dead-lettered or spooled.
+//! * The batch's share of the budget is freed at the same time, although its bytes may stay in memory until they are
+//!   sent.
+//! * Frames of a separated group are delegated (copied) to the group's queue. They count as acknowledged once that
+//!   queue has delivered, dead-lettered or spooled them.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -13,7 +14,7 @@ use crate::event::Lease;
 use crate::output::Chunk;
 use crate::output::network_sink::RequestFrame;
 
-/// Where emptied chunks go, and how many bytes are here now.
+/// Recycles used chunks and counts the bytes of live batches.
 #[derive(Default)]
 pub struct ChunkPool {
     bytes: AtomicUsize,
@@ -21,12 +22,12 @@ pub struct ChunkPool {
 }
 
 impl ChunkPool {
-    /// A yard that gives emptied chunks to `recycle`.
+    /// Creates a pool that passes used chunks to `recycle`.
     pub fn new(recycle: impl Fn(Chunk) + Send + Sync + 'static) -> Arc<ChunkPool> {
         Arc::new(ChunkPool { bytes: AtomicUsize::new(0), recycle: Some(Box::new(recycle)) })
     }
 
-    /// Bytes of the loads that are alive.
+    /// Total size of the live batches.
     pub fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
@@ -34,36 +35,36 @@ impl ChunkPool {
 
 impl std::fmt::Debug for ChunkPool {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Yard").field("bytes", &self.bytes()).finish_non_exhaustive()
+        f.debug_struct("ChunkPool").field("bytes", &self.bytes()).finish_non_exhaustive()
     }
 }
 
-/// What is owed when every frame of a load is settled.
+/// The upstream ack that is due once every frame of a batch is acknowledged.
 #[derive(Debug)]
 pub enum PendingAck {
-    /// The receipt of its batch, and the batch's share of the budget.
+    /// The batch's receipt and its share of the budget.
     Receipt(AckReceipt, Option<Arc<dyn Lease>>),
-    /// An entry of the spool, by its number.
+    /// A spool entry number.
     Spooled(u64),
-    /// Frames of a load of the main queue, which are copied here.
+    /// The frames in the main queue that this batch was copied from.
     Delegated(Delegated),
-    /// Nothing.
+    /// No ack is due.
     Nothing,
 }
 
-/// Frames of a load that a group's own queue has taken over. They are settled in the load once that queue has delivered
-/// them or has them in its spool.
+/// Frames delegated to a group queue. They are acknowledged in the original batch once that queue has delivered or
+/// spooled them.
 #[derive(Debug)]
 pub struct Delegated {
-    /// The load that they are from.
+    /// The original batch.
     pub load: Arc<InFlightBatch>,
-    /// How many they are.
+    /// Number of frames.
     pub frames: usize,
-    /// The spool's entry that has them, and their places in it.
+    /// The spool entry that contains the frames, and their ranges in it.
     pub entry: Option<(u64, Vec<(u32, u32)>)>,
 }
 
-/// See the module.
+/// An encoded batch with the ack state of each frame.
 #[derive(Debug)]
 pub struct InFlightBatch {
     chunk: Chunk,
@@ -74,22 +75,22 @@ pub struct InFlightBatch {
 #[derive(Debug)]
 struct BatchState {
     owes: PendingAck,
-    /// Frames that are neither settled nor delegated.
+    /// Number of frames that are neither acknowledged nor delegated.
     left: usize,
-    /// Which frames are settled or delegated, once some are and others not.
+    /// Per frame, whether it is acknowledged or delegated. Allocated on the first partial ack.
     settled: Vec<bool>,
-    /// Delegated frames whose receipt is here.
+    /// Number of delegated frames that the receipt waits for.
     delegated: usize,
-    /// Delegated frames that the spool's entry has.
+    /// Number of delegated frames that the spool entry waits for.
     delegated_spooled: usize,
-    /// The receipt of a load that is in the spool but for delegated frames.
+    /// The receipt of a spilled batch, while it waits for delegated frames.
     receipt: Option<(AckReceipt, Option<Arc<dyn Lease>>)>,
-    /// The frames that the spool's entry has, as ranges, each with the place of its first one there; empty where it has all.
+    /// Spilled frames as (from, to, start index in the spool entry). Empty if the entry contains the whole batch.
     shelved: Vec<(u32, u32, u32)>,
 }
 
 impl InFlightBatch {
-    /// The load of a chunk.
+    /// Starts tracking a chunk.
     pub fn new(chunk: Chunk, owes: PendingAck, yard: &Arc<ChunkPool>) -> Arc<InFlightBatch> {
         yard.bytes.fetch_add(chunk.bytes.len(), Ordering::Relaxed);
         let state = BatchState {
@@ -104,7 +105,7 @@ impl InFlightBatch {
         Arc::new(InFlightBatch { chunk, state: Mutex::new(state), yard: yard.clone() })
     }
 
-    /// A load that nobody waits for.
+    /// Creates a batch that needs no ack.
     pub fn loose(chunk: Chunk) -> Arc<InFlightBatch> {
         InFlightBatch::new(chunk, PendingAck::Nothing, &Arc::default())
     }
@@ -113,12 +114,12 @@ impl InFlightBatch {
         self.state.lock().unwrap_or_else(|e| e.into_inner())
     }
 
-    /// Its events.
+    /// The encoded events.
     pub fn chunk(&self) -> &Chunk {
         &self.chunk
     }
 
-    /// One frame.
+    /// The frame at index `at`.
     pub fn piece(&self, at: u32) -> RequestFrame<'_> {
         let at = at as usize;
         RequestFrame { frame: &self.chunk.frames[at], head: self.chunk.head(at), body: self.chunk.body(at) }
@@ -130,22 +131,22 @@ impl InFlightBatch {
         self.chunk.groups.get(group).map_or("", String::as_str)
     }
 
-    /// Heads and bodies of frames, one behind the other.
+    /// Concatenated headers and bodies of the frames `from..to`.
     pub fn bytes(&self, from: u32, to: u32) -> &[u8] {
         &self.chunk.bytes[self.chunk.start(from as usize)..self.chunk.start(to as usize)]
     }
 
-    /// How many bytes that are.
+    /// Size in bytes of the frames `from..to`.
     pub fn size(&self, from: u32, to: u32) -> usize {
         self.chunk.start(to as usize) - self.chunk.start(from as usize)
     }
 
-    /// Frames that are neither settled nor delegated.
+    /// Number of frames that are neither acknowledged nor delegated.
     pub fn left(&self) -> usize {
         self.lock().left
     }
 
-    /// Settles frames. Returns how many, and which ones of the spool's if they were owed to it.
+    /// Acknowledges frames. Returns their count and, if they are spooled, their range in the spool entry.
     pub fn settle(&self, from: u32, to: u32) -> AckedFrames {
         let mut state = self.lock();
         let now = state.take(from, to, self.chunk.frames.len());
@@ -159,7 +160,8 @@ impl InFlightBatch {
         AckedFrames { frames: now as u64, spooled, delegated: state.acknowledge() }
     }
 
-    /// Hands frames over to another queue, as a load of their own with copies of them; `None` if all are settled.
+    /// Copies frames into a new chunk for another queue and marks them as delegated. Returns `None` if all are already
+    /// acknowledged.
     pub fn delegate(self: &Arc<Self>, ranges: &[(u32, u32)]) -> Option<(Chunk, Delegated)> {
         let mut chunk = Chunk { groups: self.chunk.groups.clone(), ..Chunk::default() };
         let mut state = self.lock();
@@ -191,8 +193,8 @@ impl InFlightBatch {
         (frames > 0).then(|| (chunk, Delegated { load: self.clone(), frames, entry }))
     }
 
-    /// Another queue has settled frames that were delegated to it. Returns whether the spool's entry is done, if it has
-    /// them.
+    /// Records that another queue has acknowledged delegated frames. Returns whether their spool entry, if any, is
+    /// complete.
     pub fn undelegate(&self, frames: usize, is_spooled: bool) -> bool {
         let mut state = self.lock();
         if is_spooled {
@@ -200,12 +202,12 @@ impl InFlightBatch {
         } else {
             state.delegated -= frames;
         }
-        // Only loads of the main queue delegate, and those are never delegated themselves.
+        // Only batches of the main queue delegate, and they are never delegated themselves.
         let _ = state.acknowledge();
         state.left == 0 && state.delegated_spooled == 0
     }
 
-    /// Frames that are not settled, as ranges.
+    /// Ranges of unacknowledged frames.
     pub fn unsettled(&self) -> Vec<(u32, u32)> {
         let state = self.lock();
         let all = self.chunk.frames.len() as u32;
@@ -224,8 +226,8 @@ impl InFlightBatch {
         ranges
     }
 
-    /// From now on it is the spool that waits for the frames that are left, which are all that its entry has. What was owed
-    /// before is settled, but for a receipt that waits for delegated frames; a delegation is handed over.
+    /// Records that the spool entry `entry` contains exactly the remaining frames. Acknowledges the receipt unless it
+    /// waits for delegated frames. If this batch was delegated, returns the delegation to acknowledge.
     pub fn spill(&self, entry: u64) -> Option<Delegated> {
         let unsettled = self.unsettled();
         let mut state = self.lock();
@@ -245,7 +247,7 @@ impl InFlightBatch {
 }
 
 impl BatchState {
-    /// Marks frames as settled or delegated; returns how many were neither.
+    /// Marks frames as acknowledged or delegated. Returns how many were newly marked.
     fn take(&mut self, from: u32, to: u32, all: usize) -> usize {
         let mut now = 0;
         if from == 0 && to as usize == all && self.settled.is_empty() {
@@ -262,7 +264,7 @@ impl BatchState {
         now
     }
 
-    /// Settles the receipt if nothing holds it back; hands over a delegation that is done.
+    /// Acknowledges the receipt if no frame is pending. Returns the delegation if it is complete.
     fn acknowledge(&mut self) -> Option<Delegated> {
         if self.delegated > 0 {
             return None;
@@ -288,7 +290,7 @@ impl BatchState {
         }
     }
 
-    /// Where a frame is in the entry of the spool.
+    /// Index of a frame within the spool entry.
     fn place(&self, frame: u32) -> u32 {
         // The last range that begins at or before the frame.
         let behind = self.shelved.partition_point(|(from, ..)| *from <= frame);
@@ -310,26 +312,26 @@ impl Drop for InFlightBatch {
     }
 }
 
-/// What settling frames came to.
+/// Result of acknowledging frames.
 #[derive(Debug)]
 pub struct AckedFrames {
-    /// Frames that were not settled before.
+    /// Number of newly acknowledged frames.
     pub frames: u64,
-    /// They were the spool's.
+    /// Set if the frames were spooled.
     pub spooled: Option<SpooledFrames>,
-    /// They were the last ones that another queue waited for.
+    /// Set if the frames completed a delegation.
     pub delegated: Option<Delegated>,
 }
 
-/// Frames that were owed to the spool.
+/// A range of acknowledged frames in a spool entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SpooledFrames {
     /// Number of the entry.
     pub entry: u64,
-    /// The first one, by its place in the entry.
+    /// Index of the first frame in the entry.
     pub from: u32,
-    /// The one behind the last.
+    /// End index, exclusive.
     pub to: u32,
-    /// The entry has nothing left.
+    /// Whether the entry is fully acknowledged.
     pub is_done: bool,
 }

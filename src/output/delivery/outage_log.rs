@@ -1,43 +1,42 @@
-//! What the log says of a sink: one line when it goes, one a minute while it is gone, one when it is back. One that comes
-//! and goes is told once a minute too, with how often it went.
+//! Logs sink outages: one line at the start, one per minute during the outage, and one on recovery. A flapping sink is
+//! also logged once per minute, with the number of outages.
 
 use std::time::{Duration, Instant};
 
 use crate::telemetry::health::SinkHealth;
 
-/// How often an outage is told.
+/// Minimum time between log lines of the same kind.
 const EVERY: Duration = Duration::from_secs(60);
 
-/// Tells what happens to one sink.
+/// Rate-limited outage logging for one sink.
 #[derive(Debug, Default)]
 pub(super) struct OutageLog {
-    /// When it was told last that it fails.
+    /// When a failure was last logged.
     told: Option<Instant>,
-    /// It was not told since that it is back.
+    /// A failure was logged, and no recovery since.
     is_told_gone: bool,
-    /// How often it went since that was told.
+    /// Outages since the last logged failure.
     outages: u64,
-    /// Bytes in the spool when it was told last.
+    /// Spool size in bytes at the last logged failure.
     spooled: u64,
     disk: Option<Instant>,
     drops: Option<Instant>,
-    /// Events dropped since they were told.
+    /// Dropped events that have not been logged yet.
     dropped: u64,
-    /// Events dropped or damaged since it went.
+    /// Events dropped or damaged since the outage began.
     lost: u64,
-    /// Events delivered since it went.
+    /// Events delivered since the outage began.
     delivered: u64,
-    /// It answers again, after so long; told once what had piled up is delivered.
+    /// Duration of the outage that just ended; logged once the backlog is delivered.
     back: Option<Duration>,
 }
 
 impl OutageLog {
-    /// Events were delivered.
     pub(super) fn count(&mut self, events: u64) {
         self.delivered += events;
     }
 
-    /// A request failed.
+    /// Records a failed request. `first` marks the start of an outage.
     pub(super) fn fails(&mut self, name: &str, reason: &str, first: bool, health: &SinkHealth) {
         let now = Instant::now();
         self.outages += u64::from(first);
@@ -62,18 +61,18 @@ impl OutageLog {
         };
         let often = match std::mem::take(&mut self.outages) {
             0 | 1 => String::new(),
-            outages => format!(" ({outages} times since it was told last)"),
+            outages => format!(" ({outages} times since the last report)"),
         };
         tracing::warn!("{name} fails{often}: {reason}; {spool}");
         (self.told, self.spooled, self.is_told_gone) = (Some(now), bytes, true);
     }
 
-    /// It answers again.
+    /// Records the end of an outage.
     pub(super) fn works(&mut self, outage: Duration) {
         self.back = Some(outage);
     }
 
-    /// Nothing is left of what had piled up.
+    /// Logs the recovery. Called once the backlog is delivered.
     pub(super) fn caught_up(&mut self, name: &str) {
         if let Some(outage) = self.back.take()
             && std::mem::take(&mut self.is_told_gone)
@@ -86,12 +85,12 @@ impl OutageLog {
         }
     }
 
-    /// Events of a damaged spool.
+    /// Counts events lost to spool damage.
     pub(super) fn lost(&mut self, events: u64) {
         self.lost += events;
     }
 
-    /// The spool was full and dropped its oldest.
+    /// Counts events dropped from a full spool.
     pub(super) fn dropped(&mut self, name: &str, events: u64) {
         self.dropped += events;
         self.lost += events;
@@ -102,18 +101,18 @@ impl OutageLog {
         }
     }
 
-    /// Tells of what was dropped since it was told last.
+    /// Logs the number of events dropped since the last report.
     pub(super) fn tell_dropped(&mut self, name: &str) {
         let events = std::mem::take(&mut self.dropped);
         if events > 0 {
             tracing::error!(
-                "{name}: the spool is full; {events} events were dropped, the oldest of those that were not on their way, \
-                 as when_full: drop_oldest asks"
+                "{name}: the spool is full; {events} events were dropped, the oldest ones not in flight \
+                 (when_full: drop_oldest)"
             );
         }
     }
 
-    /// The disk failed.
+    /// Logs a disk error, rate-limited.
     pub(super) fn disk(&mut self, name: &str, reason: &str) {
         let now = Instant::now();
         if self.disk.is_none_or(|told| now >= told + EVERY) {
@@ -123,7 +122,7 @@ impl OutageLog {
     }
 }
 
-/// Bytes as people read them.
+/// Formats a byte count with a binary unit.
 fn amount(bytes: u64) -> String {
     let units = [("GiB", 1u64 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
     match units.iter().find(|(_, unit)| bytes >= *unit) {
@@ -133,7 +132,7 @@ fn amount(bytes: u64) -> String {
     }
 }
 
-/// A time as people say it.
+/// Formats a duration, rounded to one unit.
 fn about(seconds: f64) -> String {
     match seconds {
         s if s < 90.0 => format!("{s:.0} s"),

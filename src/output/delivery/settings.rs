@@ -1,40 +1,40 @@
-//! How requests are grouped, tried and kept: the settings `delivery:` and `spool:` of a sink.
+//! Batching, retry and spool settings: `delivery:` and `spool:` of a sink.
 
 use std::time::Duration;
 
 use crate::config::units::{Interval, Size};
 
-/// How a sink's events are put into requests, and how these are tried. Each kind of sink behind a network has defaults
-/// that suit it. A request that fails is sent again until it is stored; an event that is refused for good is a dead letter.
+/// Batching and retry settings of a network sink. Defaults depend on the kind of sink. Failed requests are retried
+/// until they succeed; permanently rejected events become dead letters.
 #[derive(
     Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
 )]
 #[serde(default, deny_unknown_fields)]
 pub struct DeliverySettings {
-    /// Events of one request, at most.
+    /// Maximum number of events per request.
     #[schemars(range(min = 1, max = 1_000_000))]
     pub events: Option<usize>,
-    /// Bytes of one request before it is packed, at most; a single larger event goes alone.
+    /// Maximum request size before compression. A larger event is sent in a request of its own.
     pub bytes: Option<Size>,
-    /// How long events wait for others before a request goes out that is not full.
+    /// How long to wait for more events before sending a request that is not full.
     pub linger: Option<Interval>,
-    /// Requests that may be on their way at the same time. With `1` events of one destination (tenant, address, index) arrive
-    /// in the order they were read.
+    /// Maximum number of concurrent requests. With `1`, events for one destination (tenant, address, index) arrive in
+    /// the order they were read.
     #[schemars(range(min = 1, max = 256))]
     pub in_flight: Option<usize>,
-    /// How long an answer may take before the request is sent again.
+    /// How long to wait for a response before retrying the request.
     pub timeout: Option<Interval>,
-    /// Longest wait before a failed request is sent again; waits begin short, double, and are drawn at random.
+    /// Maximum delay between retries. The delay starts short and doubles, with random jitter.
     pub retry_most: Option<Interval>,
 }
 
-/// Keeps events on the disk while a destination cannot take them.
+/// Buffer events on disk while the destination cannot accept them.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SpoolSettings {
-    /// Room on the disk.
+    /// Maximum size on disk.
     pub max_size: Size,
-    /// What happens when it is full: `block` stops reading, `drop_oldest` loses the oldest events, counted.
+    /// What to do when the spool is full: `block` stops reading, `drop_oldest` drops and counts the oldest events.
     pub when_full: WhenFull,
 }
 
@@ -44,49 +44,50 @@ impl Default for SpoolSettings {
     }
 }
 
-/// What happens when the spool is full.
+/// What to do when the spool is full.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum WhenFull {
-    /// Sources wait until there is room; nothing is lost.
+    /// Block the sources until there is space; nothing is lost.
     #[default]
     Block,
-    /// The oldest events go, counted as dropped.
+    /// Drop the oldest events and count them as dropped.
     DropOldest,
 }
 
-/// Keeps events on the disk while a destination behind a network cannot take them, and delivers them once it can, also
-/// after a restart. On by default with two or more sinks, and where events of one sink go to several tenants, addresses or
-/// indices, so that none holds up another; needs a data directory.
+/// Buffer events on disk while a network destination cannot accept them, and deliver them later, even after a restart.
+/// On by default if there are two or more sinks, or if one sink writes to several tenants, addresses or indices, so
+/// that none blocks another. Requires a data directory.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
 #[serde(untagged)]
 pub enum SpoolChoice {
-    /// `true`: as by default; `false`: none, once what an earlier run has left in it is delivered.
+    /// `true`: use the default settings. `false`: disable the spool, after delivering any events left by an earlier
+    /// run.
     Given(bool),
-    /// With these settings.
+    /// Enable the spool with these settings.
     Settings(SpoolSettings),
 }
 
-/// How a sink's requests are grouped and tried.
+/// Effective batching and retry options of a sink.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeliveryOptions {
-    /// Events of one request, at most.
+    /// Maximum events per request.
     pub events: usize,
-    /// Bytes of one request, at most.
+    /// Maximum bytes per request.
     pub bytes: usize,
-    /// How long a request waits to become full.
+    /// How long a partial request waits for more events.
     pub linger: Duration,
-    /// Requests on their way at the same time.
+    /// Maximum concurrent requests.
     pub in_flight: usize,
-    /// How long an answer may take.
+    /// Response timeout.
     pub timeout: Duration,
-    /// First wait after a failure.
+    /// Initial retry delay.
     pub retry_first: Duration,
-    /// Longest wait after a failure.
+    /// Maximum retry delay.
     pub retry_most: Duration,
-    /// How long an event that fails alone while others are stored is retried.
+    /// How long to retry a single event that fails while others succeed.
     pub give_up_after: Duration,
 }
 
@@ -106,7 +107,7 @@ impl Default for DeliveryOptions {
 }
 
 impl DeliveryOptions {
-    /// With what a file says instead.
+    /// Applies the overrides from the pipeline file.
     pub fn with(mut self, given: &DeliverySettings) -> DeliveryOptions {
         if let Some(events) = given.events {
             self.events = events.max(1);
@@ -130,8 +131,8 @@ impl DeliveryOptions {
         self
     }
 
-    /// How long to wait before the attempt that follows `failures` failures in a row: drawn between nothing and a bound
-    /// that doubles (full jitter), so that many senders do not come back at once.
+    /// Delay after `failures` consecutive failures: exponential backoff with full jitter, so that senders do not all
+    /// retry at once.
     pub fn backoff(&self, failures: u32, random: u64) -> Duration {
         let bound =
             self.retry_first.saturating_mul(1 << failures.saturating_sub(1).min(20)).min(self.retry_most);
@@ -145,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waits_double_up_to_the_longest_and_are_drawn_below_it() {
+    fn backoff_doubles_up_to_the_maximum_with_full_jitter() {
         let delivery = DeliveryOptions::default();
         for (failures, most) in [(1, 100), (2, 200), (5, 1_600), (30, 30_000), (u32::MAX, 30_000)] {
             let drawn: Vec<_> = (0..1000u64)

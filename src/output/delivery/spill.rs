@@ -1,4 +1,4 @@
-//! To the disk and back: when a sink's events go through its spool.
+//! Moves a delivery queue's events to the spool and back into memory.
 
 use crate::telemetry::error_chain;
 use std::collections::VecDeque;
@@ -11,18 +11,18 @@ use super::{
     SpoolSettings,
 };
 
-/// Requests that fail, beyond which no others are read from the disk to be tried beside them.
+/// Number of failing requests in memory at which reading from the spool pauses.
 const FAILING_AT_HAND: usize = 16;
 
 impl DeliveryContext<'_> {
-    /// Events are durable in the spool.
+    /// Counts events that became durable in the spool.
     fn to_spool(&self, events: u64) {
         let _moving = self.counters.moving();
         self.counters.in_flight.sub(events);
         self.counters.spooled.add(events);
     }
 
-    /// Events have gone from the spool.
+    /// Counts events dropped from the spool.
     fn drops(&self, events: u64) {
         let _moving = self.counters.moving();
         self.counters.spooled.sub(events);
@@ -31,9 +31,9 @@ impl DeliveryContext<'_> {
 }
 
 impl DeliveryQueue<'_> {
-    /// New chunks from the lanes.
+    /// Accepts new batches, into memory or into the spool.
     pub(super) fn take(&mut self, all: Vec<PendingBatch>) {
-        // An entry without events would never be settled.
+        // An empty spool entry would never be acknowledged.
         let (mut all, empty): (VecDeque<_>, VecDeque<_>) =
             all.into_iter().partition(|arrived| !arrived.chunk.frames.is_empty());
         empty.into_iter().for_each(|arrived| self.acknowledge(arrived.owes));
@@ -59,7 +59,7 @@ impl DeliveryQueue<'_> {
         }
     }
 
-    /// Nothing of a batch is left: settles what is owed for it.
+    /// Sends the upstream ack for a batch that is empty or spooled.
     fn acknowledge(&mut self, owes: PendingAck) {
         match owes {
             PendingAck::Receipt(receipt, lease) => {
@@ -71,7 +71,7 @@ impl DeliveryQueue<'_> {
         }
     }
 
-    /// Moves what is not settled to the spool, in the order it came. What is on its way stays on its way.
+    /// Writes all unacknowledged events to the spool in arrival order. In-flight requests continue.
     pub(super) fn spill(&mut self) {
         if self.spooling || !self.may_spool() || self.disk_again.is_some() {
             return;
@@ -91,7 +91,7 @@ impl DeliveryQueue<'_> {
         for (_, load) in &self.unsettled {
             match spool.append(load.chunk(), &load.unsettled(), &mut dropped) {
                 Ok(AppendResult::Entry(entry)) => {
-                    // It is at hand and need not be read again.
+                    // The batch is still in memory, so it need not be read back.
                     spool.skip(entry);
                     entries.push(entry);
                 }
@@ -107,7 +107,7 @@ impl DeliveryQueue<'_> {
         }
         let durable = spool.sync();
         if let (false, Err(error)) = (entries.is_empty(), durable) {
-            // Nobody waits for these entries; the loads keep their receipts.
+            // Discard the entries; the batches keep their receipts.
             for ((_, load), entry) in self.unsettled.iter().zip(entries) {
                 spool.settle_events(load.left() as u64);
                 spool.settle(entry)?;
@@ -115,7 +115,7 @@ impl DeliveryQueue<'_> {
             return Err(error);
         }
         self.spooling = true;
-        // Behind a full spool the rest keeps its receipts: its sources wait.
+        // Batches that did not fit keep their receipts, which blocks their sources.
         for ((_, load), entry) in self.unsettled.drain(..entries.len()).zip(entries) {
             let events = load.left() as u64;
             self.released.extend(load.spill(entry));
@@ -125,7 +125,7 @@ impl DeliveryQueue<'_> {
         written
     }
 
-    /// Appends chunks that wait for room or for a disk that failed; they are settled once they are durable.
+    /// Appends batches that were blocked by a full spool or a disk error, and acknowledges them once they are durable.
     pub(super) fn append_blocked(&mut self) {
         let waits = !self.blocked.is_empty() || (self.spooling && !self.unsettled.is_empty());
         if !waits || self.disk_again.is_some() {
@@ -137,7 +137,7 @@ impl DeliveryQueue<'_> {
     }
 
     fn try_append_blocked(&mut self) -> Result<(), SpoolError> {
-        // What came before the shelf had room goes first.
+        // Older batches that could not be spilled go first.
         if !self.unsettled.is_empty() {
             self.try_shelve()?;
             if !self.unsettled.is_empty() {
@@ -177,7 +177,7 @@ impl DeliveryQueue<'_> {
             self.place.to_spool(u64::from(frames));
             let load = InFlightBatch::new(chunk, PendingAck::Spooled(entry), &self.place.yard);
             let has_room = self.has_room_at_hand();
-            // Where nothing older waits on the disk it need not be read again.
+            // If no older entry is unread, send from memory instead of reading it back.
             if let Some(spool) = &mut self.spool
                 && spool.is_next(entry)
                 && has_room
@@ -198,7 +198,7 @@ impl DeliveryQueue<'_> {
         }
     }
 
-    /// Counts events of a damaged spool.
+    /// Counts events lost to spool damage.
     fn count_lost(&mut self) {
         let lost = self.spool.as_mut().map_or(0, Spool::take_lost);
         if lost > 0 {
@@ -208,20 +208,20 @@ impl DeliveryQueue<'_> {
         }
     }
 
-    /// Whether there is nothing at hand but requests that fail again and again, and not too many of these.
+    /// Whether the only queued requests are repeatedly failing ones, and their number is below the limit.
     fn is_short(&self) -> bool {
         let fails = self.again.iter().all(|request| request.attempts >= 2);
         self.batcher.is_empty() && fails && self.again.len() < FAILING_AT_HAND
     }
 
-    /// Whether more may be read from the disk. Batches that are in memory for the sake of events that fail alone do not
-    /// count: these hold nothing up.
+    /// Whether the memory limit allows reading more from the spool. Batches retained for suspects do not count, so that
+    /// suspects block nothing.
     fn has_room_at_hand(&self) -> bool {
         let bytes = self.place.yard.bytes();
         bytes < self.at_hand || bytes.saturating_sub(self.suspects.bytes()) < self.at_hand
     }
 
-    /// Reads what waits on the disk, as far as there is room at hand.
+    /// Reads entries from the spool, within the memory limit.
     pub(super) fn refill(&mut self, now: Instant) {
         if !self.spooling || self.read_again.is_some_and(|again| now < again) {
             return;
@@ -237,12 +237,12 @@ impl DeliveryQueue<'_> {
         }
     }
 
-    /// Puts in line what was read from the spool.
+    /// Queues an entry that was read from the spool.
     pub(super) fn read_entry(&mut self, entry: u64, chunk: Chunk, now: Instant) {
         let frames = chunk.frames.len() as u32;
         let load = InFlightBatch::new(chunk, PendingAck::Spooled(entry), &self.place.yard);
         let Some(spool) = &mut self.spool else { return };
-        // What an earlier process had settled.
+        // Skip frames that an earlier process acknowledged.
         for (from, to) in spool.settled_of(entry) {
             load.settle(from.min(frames), to.min(frames));
         }
@@ -262,7 +262,7 @@ impl DeliveryQueue<'_> {
         self.disk_failed(error);
     }
 
-    /// Goes to the spool where something waits too long, leaves it where it is empty, saves its cursor.
+    /// Starts spooling if a batch has waited too long, stops once the spool is empty, and saves the cursor.
     pub(super) fn look_after_spool(&mut self, now: Instant) {
         if self.disk_again.is_some_and(|again| now >= again) {
             self.disk_again = None;
@@ -287,7 +287,7 @@ impl DeliveryQueue<'_> {
         self.append_blocked();
         let Some(spool) = &mut self.spool else { return };
         if self.spooling && self.unsettled.is_empty() && spool.is_empty() && !self.blocked.is_empty() {
-            // Nothing older is on a disk that takes nothing: it is no reason to wait.
+            // The spool is unwritable but has no older events, so send from memory.
             self.spooling = false;
             let all = std::mem::take(&mut self.blocked);
             self.take_at_hand(all);
@@ -322,8 +322,8 @@ impl DeliveryQueue<'_> {
         self.reporter.disk(self.place.name, &text);
     }
 
-    /// Sources can only go back some way before the oldest event that is left. Where the destination has taken any, a spool for
-    /// what is left keeps those from coming twice.
+    /// Opens a fallback spool for unacknowledged events if others were delivered. Otherwise the sources would resume
+    /// before the oldest unacknowledged event and resend the delivered ones.
     fn spill_at_shutdown(&mut self) {
         let has_refuge = self.refuge.is_some() && self.spool.is_none();
         if !has_refuge || self.unsettled.is_empty() || self.place.counters.delivered.get() == 0 {
@@ -337,10 +337,10 @@ impl DeliveryQueue<'_> {
         self.disk_again = None;
     }
 
-    /// The end: makes durable what can be.
+    /// Persists as many pending events as possible at shutdown.
     pub(super) fn keep(&mut self, given_up: bool) {
         if given_up {
-            // No other queue takes events any more.
+            // The group queues have stopped accepting events.
             self.routes.clear();
             self.disk_again = None;
             self.write_letters(Instant::now() + DISK_AGAIN);
@@ -358,12 +358,12 @@ impl DeliveryQueue<'_> {
         }
     }
 
-    /// Whether events are left that are neither settled nor durable.
+    /// Whether any events are neither acknowledged nor durable.
     pub(super) fn has_left(&self) -> bool {
         !self.unsettled.is_empty() || !self.blocked.is_empty()
     }
 
-    /// Connections get a moment to say goodbye, no more.
+    /// Closes the sink's connections, with a short timeout.
     pub(super) async fn close(&self) {
         let _ = tokio::time::timeout(Duration::from_secs(5), self.remote.close()).await;
     }

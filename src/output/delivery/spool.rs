@@ -1,16 +1,16 @@
-//! The spool: encoded events on the disk until their destination has taken them.
+//! The spool: a disk buffer for encoded events that await delivery.
 //!
-//! * Segments that are only appended to, called after the number of their first entry; an entry is the load of one
-//!   batch: its length, its CRC32C, its frames. The last one that a kill left half written is cut off.
-//! * An entry that was broken since is told and its events are counted as lost. It is never sent and never the end of
-//!   everything behind it: where its length is wrong, the next whole entry is searched.
-//! * Entries may be settled in any order; the cursor is the number below which all are. A segment goes when the cursor
-//!   has passed it. The cursor is written down at every step and made durable now and then: after a kill only what was
-//!   under way is sent again, after a power cut some entries more, with the same ids. What is settled behind it is written
-//!   down too.
-//! * What [`Spool::append`] took is durable after [`Spool::sync`].
+//! * Segments are append-only files named after the number of their first entry. An entry contains one batch: length,
+//!   CRC32C and frames. A partial last entry left by a kill is truncated.
+//! * A damaged entry is logged and skipped, and its events are counted as lost. Later entries stay readable: if a
+//!   length is wrong, the reader searches for the next intact entry.
+//! * Entries may be acknowledged in any order; all entries below the cursor are. A segment is deleted once the cursor
+//!   has passed it. The cursor is written on every advance and synced periodically. After a kill only in-flight events
+//!   are resent; after a power failure a few more entries are, with the same ids. Acks beyond the cursor are persisted
+//!   too.
+//! * Data from [`Spool::append`] is durable after [`Spool::sync`].
 //!
-//! Everything here blocks for as long as the disk does.
+//! All I/O in this module is blocking.
 
 use std::collections::VecDeque;
 use std::fs::{self, File};
@@ -38,14 +38,14 @@ use error::{failed, refused, refused_or_newer};
 pub use inspect::{SegmentInfo, SpoolInfo};
 use segment::{HEAD, MAGIC, mend, scan, segments};
 
-/// One file of it.
+/// One segment file.
 #[derive(Debug)]
 struct SpoolSegment {
     /// Number of its first entry.
     first: u64,
-    /// Entries in it, broken ones too.
+    /// Number of entries, including damaged ones.
     entries: u64,
-    /// Events in it that were not settled when it was opened or written.
+    /// Number of events that were unacknowledged when the segment was opened or written.
     events: u64,
     bytes: u64,
     path: PathBuf,
@@ -57,12 +57,12 @@ impl SpoolSegment {
     }
 }
 
-/// What an append came to.
+/// Result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendResult {
-    /// It is entry number …
+    /// The number of the new entry.
     Entry(u64),
-    /// There is no room.
+    /// The spool is full.
     Full,
 }
 
@@ -71,30 +71,30 @@ pub enum AppendResult {
 pub struct Spool {
     folder: PathBuf,
     settings: SpoolSettings,
-    /// Bytes of its room that others have taken.
+    /// Bytes of the size limit that other spools use.
     reserved: u64,
     segments: VecDeque<SpoolSegment>,
-    /// The last segment, where it is being written.
+    /// The last segment, if it is open for writing.
     writer: Option<File>,
     dirty: bool,
     reader: Option<(u64, File)>,
-    /// Number of the entry that [`Spool::read`] gives next.
+    /// Number of the entry that [`Spool::read`] returns next.
     next: u64,
-    /// Every entry below is settled.
+    /// All entries below this number are acknowledged.
     cursor: u64,
     saved: u64,
-    /// Where the cursor is written, once it was.
+    /// Opened on the first write.
     noted: Option<File>,
     settled: AckedRanges,
-    /// Events of entries that are not settled.
+    /// Number of unacknowledged events.
     events: u64,
-    /// Of these, events of entries that cannot be read, until they are counted.
+    /// The part of `events` that is in damaged entries and not yet counted as lost.
     lost: u64,
     buffer: Vec<u8>,
 }
 
 impl Spool {
-    /// Opens the folder, makes it where missing, cuts what is half written, and counts what is there.
+    /// Opens or creates the spool directory, truncates a partial write, and counts the pending events.
     pub fn open(folder: &Path, settings: SpoolSettings) -> Result<Spool, SpoolError> {
         fs::create_dir_all(folder).map_err(|cause| failed(folder, cause))?;
         let saved = read_cursor(&folder.join("cursor"))?;
@@ -126,7 +126,7 @@ impl Spool {
                 continue;
             }
             if scanned.cursor < spool.cursor {
-                // Before the numbers change on the disk.
+                // Save the cursor before the repair renumbers entries on disk.
                 spool.cursor = scanned.cursor;
                 spool.save()?;
             }
@@ -147,9 +147,9 @@ impl Spool {
             spool.cursor = spool.cursor.min(last.end());
             spool.next = spool.cursor;
         }
-        // What a power cut took was never there.
+        // Discard acks of entries lost in a power failure: their numbers will be reused.
         spool.settled.forget(spool.end(), u64::MAX)?;
-        // Where a segment was dropped nothing is to be waited for.
+        // Treat the gaps left by deleted segments as acknowledged.
         let mut behind = spool.cursor;
         for segment in &spool.segments {
             if segment.first > behind {
@@ -162,37 +162,37 @@ impl Spool {
         Ok(spool)
     }
 
-    /// Events that wait in it.
+    /// Number of pending events.
     pub fn events(&self) -> u64 {
         self.events
     }
 
-    /// Bytes that it takes on the disk.
+    /// Size on disk.
     pub fn bytes(&self) -> u64 {
         self.segments.iter().map(|segment| segment.bytes).sum()
     }
 
-    /// Where it is.
+    /// The spool directory.
     pub fn folder(&self) -> &Path {
         &self.folder
     }
 
-    /// Bytes of its room that others have taken.
+    /// Bytes of the size limit that other spools use.
     pub fn reserved(&self) -> u64 {
         self.reserved
     }
 
-    /// Takes so many bytes of its room for others.
+    /// Sets how many bytes of the size limit other spools use.
     pub fn reserve(&mut self, bytes: u64) {
         self.reserved = bytes;
     }
 
-    /// Bytes that it may take on the disk.
+    /// Maximum size on disk.
     pub fn max_size(&self) -> u64 {
         self.settings.max_size.0
     }
 
-    /// Whether everything in it is settled.
+    /// Whether all entries are acknowledged.
     pub fn is_empty(&self) -> bool {
         self.cursor >= self.end()
     }
@@ -210,19 +210,19 @@ impl Spool {
         (self.settings.max_size.0 / 16).clamp(64 << 10, 64 << 20)
     }
 
-    /// Whether it has no size: it takes nothing, and is not needed any more once it is empty.
+    /// Whether the size limit is zero. Such a spool accepts no entries and is only kept until it is drained.
     pub fn is_closed(&self) -> bool {
         self.settings.max_size.0 == 0
     }
 
-    /// Whether an entry of so many bytes has room.
+    /// Whether an entry of `bytes` bytes fits.
     fn has_room(&self, bytes: u64) -> bool {
-        // An empty spool takes any entry: a limit below one batch must not stop everything.
+        // An empty spool accepts any entry, so that a limit smaller than one batch cannot stall delivery.
         self.bytes() + self.reserved + bytes <= self.settings.max_size.0 || self.segments.is_empty()
     }
 
-    /// Appends frames of a chunk, as ranges. Not durable before [`Spool::sync`]. If it is full and may drop, the oldest
-    /// events that nobody is sending go, and their number is added to `dropped`.
+    /// Appends the given frame ranges of a chunk. They are durable only after [`Spool::sync`]. With `drop_oldest`, a
+    /// full spool drops the oldest events that are not in flight and adds their number to `dropped`.
     pub fn append(
         &mut self,
         chunk: &Chunk,
@@ -275,7 +275,7 @@ impl Spool {
             file.write_all(rest)
         });
         if let Err(cause) = written {
-            // Half an entry would hide the next one.
+            // A partial entry would hide the next one.
             let _ = file.set_len(segment.bytes);
             let _ = file.seek(SeekFrom::Start(segment.bytes));
             return Err(failed(&segment.path, cause));
@@ -312,7 +312,7 @@ impl Spool {
         Ok(())
     }
 
-    /// Makes what was appended durable.
+    /// Syncs appended entries to disk.
     pub fn sync(&mut self) -> Result<(), SpoolError> {
         if let (true, Some(file), Some(segment)) = (self.dirty, &self.writer, self.segments.back()) {
             failpoint::point("spool-before-sync");
@@ -323,23 +323,23 @@ impl Spool {
         Ok(())
     }
 
-    /// So many events are settled.
+    /// Subtracts acknowledged events from the pending count.
     pub fn settle_events(&mut self, events: u64) {
         self.events = self.events.saturating_sub(events);
     }
 
-    /// Every event of an entry is settled.
+    /// Acknowledges a whole entry.
     pub fn settle(&mut self, number: u64) -> Result<(), SpoolError> {
         self.settle_range(number, number + 1)
     }
 
-    /// Some events of an entry are settled, as ranges of places in it, others are not.
+    /// Acknowledges index ranges of events within an entry.
     pub fn settle_parts(&mut self, number: u64, ranges: &[(u32, u32)]) {
-        // Where it cannot be written down they may come again.
+        // If the write fails, the events may be resent after a restart.
         let _ = self.settled.settle_events(number, ranges);
     }
 
-    /// Events of an entry that are settled though not all are, as ranges.
+    /// The acknowledged event ranges of a partly acknowledged entry.
     pub fn settled_of(&self, number: u64) -> impl Iterator<Item = (u32, u32)> {
         self.settled.events_of(number)
     }
@@ -353,7 +353,7 @@ impl Spool {
         let before = self.cursor;
         self.advance();
         self.forget()?;
-        // One that is too old is harmless; a disk that fails is told when it is saved.
+        // A stale cursor is harmless, and `save` reports disk errors.
         let _ = if self.cursor > before { self.note().map(drop) } else { self.settled.note(from, to) };
         Ok(())
     }
@@ -363,13 +363,13 @@ impl Spool {
         self.settled.pass(self.cursor);
     }
 
-    /// Removes segments in which nothing waits.
+    /// Deletes fully acknowledged segments.
     fn forget(&mut self) -> Result<(), SpoolError> {
         if self.segments.front().is_some_and(|first| first.end() <= self.cursor && first.entries > 0) {
-            // A cursor that is too old is harmless; a segment that is gone before the cursor says so is not.
+            // A stale cursor is harmless, but it must be saved before the segments it has passed are deleted.
             self.save()?;
         }
-        // The last one tells which number comes next, unless the cursor does.
+        // Keep the last segment until the cursor passes it: it determines the next entry number.
         let last = self.end();
         let is_done = |segment: &SpoolSegment| {
             let behind = self.settled.end_of(segment.first).unwrap_or(self.cursor);
@@ -400,7 +400,7 @@ impl Spool {
         }
     }
 
-    /// Drops what is oldest of what nobody is sending; `None` if there is nothing.
+    /// Drops the oldest events that are not in flight and returns their number, or `None` if there are none.
     fn drop_oldest(&mut self) -> Result<Option<u64>, SpoolError> {
         let Some(at) = self.segments.iter().position(|segment| segment.end() > self.next) else {
             return Ok(None);
@@ -412,7 +412,7 @@ impl Spool {
         let mut gone = 0;
         while self.next < end {
             if self.next <= first {
-                // Nobody has read anything of it.
+                // The whole segment is unread.
                 gone += self.segments[at].events;
                 self.next = end;
                 self.settle_range(first, end)?;
@@ -434,8 +434,8 @@ impl Spool {
         Ok(Some(gone))
     }
 
-    /// Writes the cursor where the next process finds it, and hands back the file. It is a few bytes in their place: there
-    /// is no moment in which half of them are on the disk.
+    /// Writes the cursor without syncing and returns its file. The write overwrites a few bytes in place, so it cannot
+    /// be torn.
     fn note(&mut self) -> io::Result<&File> {
         let file = match self.noted.take() {
             Some(file) => file,
@@ -472,7 +472,7 @@ fn sync_folder(folder: &Path) -> Result<(), SpoolError> {
 
 fn read_cursor(path: &Path) -> Result<u64, SpoolError> {
     let text = match fs::read_to_string(path) {
-        // It was made, and nothing in it was durable.
+        // The file was created, but its content never reached the disk.
         Ok(text) if text.is_empty() => return Ok(0),
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
@@ -480,7 +480,7 @@ fn read_cursor(path: &Path) -> Result<u64, SpoolError> {
     };
     let number = text.strip_prefix("mcpp spool cursor 1 ").and_then(|rest| rest.trim_end().parse().ok());
     number.ok_or_else(|| {
-        refused_or_newer(path, text.as_bytes(), "mcpp spool cursor ", "it is no cursor of mcpp")
+        refused_or_newer(path, text.as_bytes(), "mcpp spool cursor ", "not an mcpp cursor file")
     })
 }
 

@@ -1,11 +1,12 @@
-//! Events that fail alone while other requests succeed.
+//! Suspects: single events that fail while other requests succeed.
 //!
-//! * A request that fails again and again while others succeed is halved until one event stands alone; that one is a suspect.
-//! * Suspects are retried beside everything else and hold nothing up.
-//! * A suspect becomes a dead letter after [`TRIES_ALONE`] attempts over [`DeliveryOptions::give_up_after`]. An attempt counts only
-//!   if another request succeeded since the one before: while everything fails, nothing is given up.
+//! * A request that keeps failing while others succeed is bisected down to one event, the suspect.
+//! * Suspects are retried separately and block no other events.
+//! * A suspect becomes a dead letter after [`MAX_SUSPECT_ATTEMPTS`] attempts over [`DeliveryOptions::give_up_after`].
+//!   An attempt counts only if another request has succeeded since the previous one, so a full outage produces no dead
+//!   letters.
 //!
-//! Suspects stay in the load or spool entry that they are from, so a kill loses none; the next process restarts the count.
+//! Suspects stay in their original batch or spool entry, so they survive a kill. The next process restarts the count.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,34 +19,34 @@ use crate::output::network_sink::{FrameRange, Request};
 #[cfg(doc)]
 use super::DeliveryOptions;
 
-/// Attempts of a request of several events before some of them are tried apart from others.
+/// Failed attempts before a request is split.
 pub(super) const TRIES_TOGETHER: u32 = 3;
 
-/// Attempts of a single event before it is given up.
+/// Counted attempts before a suspect may be dead-lettered.
 const TRIES_ALONE: u32 = 10;
 
-/// Suspects at a time; each may hold a batch in memory.
+/// Maximum number of suspects. Each may retain a whole batch in memory.
 const MOST: usize = 1000;
 
-/// Bytes of batches that suspects may hold in memory beside those of others.
+/// Memory that suspects may retain on top of the queue's limit.
 const AT_HAND: usize = 128 << 20;
 
-/// What is known of an event that fails alone.
+/// Retry state of a suspect.
 #[derive(Clone, Copy, Debug)]
 pub struct SuspectState {
     since: Instant,
-    /// Attempts that count.
+    /// Attempts that count towards the limit.
     tries: u32,
-    /// Requests of its queue that had succeeded at the last one of these.
+    /// The queue's success count at the last counted attempt.
     successes: u64,
 }
 
-/// Suspects that wait for their next attempt, or are on their way.
+/// Suspects that are waiting for a retry or in flight.
 #[derive(Debug, Default)]
 pub(super) struct SuspectEvents {
     waiting: Vec<(Instant, Request)>,
     under_way: usize,
-    /// The last request was one of them.
+    /// Whether the last request sent was a suspect.
     was_last: bool,
 }
 
@@ -58,7 +59,7 @@ impl SuspectEvents {
         self.waiting.len() + self.under_way < MOST
     }
 
-    /// Bytes of the batches that are in memory for those that wait.
+    /// Size of the batches that waiting suspects retain in memory.
     pub(super) fn bytes(&self) -> usize {
         let parts = self.waiting.iter().flat_map(|(_, request)| &request.parts);
         let loads: HashMap<_, _> =
@@ -66,17 +67,18 @@ impl SuspectEvents {
         loads.values().sum::<usize>().min(AT_HAND)
     }
 
-    /// Whether another one may be on its way: they get half of the requests, so that they hold nothing up.
+    /// Whether another suspect may be sent. Suspects get half of the request slots, so that they do not block other
+    /// events.
     fn may_send(&self, in_flight: usize) -> bool {
         self.under_way < in_flight.div_ceil(2)
     }
 
-    /// When the next one is to be tried.
+    /// Time of the next retry.
     pub(super) fn due(&self, in_flight: usize) -> Option<Instant> {
         self.waiting.iter().map(|(next, _)| *next).min().filter(|_| self.may_send(in_flight))
     }
 
-    /// One whose time has come.
+    /// Removes and returns a suspect whose retry is due.
     pub(super) fn next(&mut self, now: Instant, in_flight: usize) -> Option<Request> {
         if std::mem::take(&mut self.was_last) || !self.may_send(in_flight) {
             return None;
@@ -87,12 +89,12 @@ impl SuspectEvents {
         Some(self.waiting.swap_remove(at).1)
     }
 
-    /// An attempt has ended, whatever became of it.
+    /// Records the end of an attempt, regardless of its result.
     pub(super) fn is_back(&mut self, request: &Request) {
         self.under_way -= usize::from(request.suspicion.is_some());
     }
 
-    /// Takes a request of one event, to be tried at `next`.
+    /// Schedules a single-event request for a retry at `retry_at`.
     pub(super) fn add(&mut self, mut request: Request, next: Instant, successes: u64) {
         let suspicion = SuspectState { since: Instant::now(), tries: request.attempts, successes };
         request.suspicion.get_or_insert(suspicion);
@@ -101,12 +103,12 @@ impl SuspectEvents {
 }
 
 impl DeliveryQueue<'_> {
-    /// Whether suspects wait for the next run: at the end nothing else is left, and they are in the spool.
+    /// Whether suspects are left for the next run: the input has ended, nothing else is pending, and they are spooled.
     pub(super) fn leaves_suspects(&self) -> bool {
         self.closing && self.is_done()
     }
 
-    /// A suspect has failed once more.
+    /// Reschedules or dead-letters a suspect after a failed attempt.
     pub(super) fn suspect_failed(&mut self, mut request: Request, refusal: Rejection, now: Instant) {
         let Some(suspicion) = &mut request.suspicion else { return };
         if self.successes > suspicion.successes {
@@ -119,12 +121,12 @@ impl DeliveryQueue<'_> {
             return self.write_letters(now);
         }
         let random = self.draw();
-        // Also attempts that do not count make the next one later.
+        // Uncounted attempts also increase the backoff.
         let wait = self.delivery.backoff(request.attempts, random);
         self.suspects.add(request, now + wait, self.successes);
     }
 
-    /// Makes suspects of events that the destination names as failing again and again. Returns the others.
+    /// Turns events for which the destination repeatedly reports errors into suspects. Returns the other events.
     pub(super) fn set_aside(
         &mut self,
         request: &Request,

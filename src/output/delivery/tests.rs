@@ -1,4 +1,4 @@
-//! Delivery against destinations that fail in every way, without a network.
+//! Tests of delivery against in-memory destinations with scripted failures.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,15 +17,15 @@ use crate::output::{Event, Frame, SendError};
 
 type Script = dyn Fn(usize, &[String]) -> Result<SinkResponse, RequestError> + Send + Sync;
 
-/// A destination whose answers a test decides, by the number of the attempt and the bodies.
+/// A mock destination that computes its response from the attempt number and the bodies.
 struct Scripted {
     script: Box<Script>,
     attempts: AtomicUsize,
-    /// Bodies it has stored, with how often.
+    /// Stored bodies with their counts.
     stored: Mutex<BTreeMap<String, usize>>,
-    /// How long an answer takes.
+    /// Response delay.
     slow: Duration,
-    /// What its events have before the first colon is their group: that of their requests, or one within them.
+    /// Whether the text before an event's first colon is its request group or its retry group.
     groups: Grouping,
 }
 
@@ -99,16 +99,16 @@ impl NetworkSink for Scripted {
     }
 }
 
-/// What one delivery came to.
+/// Result of one delivery run.
 struct Outcome {
     ended: Delivered,
     letters: Vec<(String, Option<u16>, String)>,
     counters: Arc<BranchCounters>,
-    /// Batches settled of those handed over.
+    /// Per submitted batch, whether it was acknowledged.
     settled: Vec<bool>,
 }
 
-/// What takes dead letters, by how often it was asked before.
+/// Mock dead letter writer. The argument is the number of earlier calls.
 type Letters = fn(usize) -> std::io::Result<()>;
 
 impl Outcome {
@@ -152,7 +152,7 @@ fn chunk(bodies: &[String], groups: Grouping) -> Chunk {
     chunk
 }
 
-/// Delivers batches; `stop` gives up after that time.
+/// Delivers batches, giving up after `stop`.
 fn deliver(
     remote: &Scripted,
     delivery: &DeliveryOptions,
@@ -202,16 +202,16 @@ fn deliver_keeping(
     deliver_timed(remote, delivery, disk, batches, Timing { stop, ..Timing::default() }, takes, keeps)
 }
 
-/// When a delivery gets its batches, and when it ends.
+/// Timing of input and shutdown in a test run.
 #[derive(Clone, Copy, Debug, Default)]
 struct Timing {
-    /// Time after each batch before the next one, or the end of the input.
+    /// Pause after each batch.
     pause: Duration,
-    /// Gives up after that time.
+    /// Give up after this time.
     stop: Option<Duration>,
-    /// Drops the delivery after that time, as a kill does.
+    /// Drop the delivery future after this time, to simulate a kill.
     kill: Option<Duration>,
-    /// The input ends of its own, and nobody has told the run to stop.
+    /// The input ends without a shutdown request.
     import: bool,
 }
 
@@ -299,7 +299,7 @@ fn rejected(why: &str) -> FrameResult {
 }
 
 #[test]
-fn everything_is_delivered_once_and_settled() {
+fn all_events_are_delivered_once_and_acked() {
     let remote = Scripted::new(|_, _| Ok(SinkResponse::AllStored));
     let all = batches(20, 100);
     let outcome = deliver(&remote, &DeliveryOptions { events: 64, ..quick() }, None, &all, None);
@@ -312,8 +312,8 @@ fn everything_is_delivered_once_and_settled() {
 }
 
 #[test]
-fn only_the_busy_come_again_and_only_the_rejected_are_dead_letters() {
-    // Of five the second is bad for good, and the fourth busy twice.
+fn only_busy_events_are_retried_and_only_rejected_ones_dead_lettered() {
+    // The second of five events is rejected permanently; the fourth is throttled twice.
     let remote = Scripted::new(|attempt, bodies| {
         let verdicts = bodies.iter().map(|body| match body.as_str() {
             "{\"n\":1}" => rejected("mapping"),
@@ -334,7 +334,7 @@ fn only_the_busy_come_again_and_only_the_rejected_are_dead_letters() {
 }
 
 #[test]
-fn a_refused_event_is_settled_only_once_its_letter_is_written() {
+fn rejected_event_is_acked_only_after_its_dead_letter_is_written() {
     let refuses = || {
         Scripted::new(|_, bodies| {
             Ok(SinkResponse::Each { verdicts: vec![rejected("no"); bodies.len()], after: None })
@@ -355,7 +355,7 @@ fn a_refused_event_is_settled_only_once_its_letter_is_written() {
         );
     assert_eq!((outcome.ended, outcome.letters.len(), outcome.settled), (Delivered::All, 3, vec![true]));
     assert_eq!(remote.attempts.load(Ordering::SeqCst), 1);
-    // A disk that stays full: nothing is settled, and the next run reads it again.
+    // If the disk stays full, nothing is acknowledged and the next run re-reads the input.
     let outcome =
         deliver_to(&refuses(), &quick(), None, &batches(1, 3), Some(Duration::from_millis(100)), |_| full());
     assert!(
@@ -368,7 +368,7 @@ fn a_refused_event_is_settled_only_once_its_letter_is_written() {
 }
 
 #[test]
-fn an_event_leaves_the_spool_only_for_a_letter_that_is_durable() {
+fn event_leaves_the_spool_only_after_its_dead_letter_is_synced() {
     let away = Scripted::new(|_, _| Err(later("away")));
     let refuses = || {
         Scripted::new(|_, bodies| {
@@ -389,7 +389,7 @@ fn an_event_leaves_the_spool_only_for_a_letter_that_is_durable() {
 }
 
 #[test]
-fn a_verdict_that_is_missing_is_no_verdict() {
+fn frame_without_a_result_is_retried() {
     let remote = Scripted::new(|attempt, bodies| {
         let known = if attempt == 0 { 2 } else { bodies.len() };
         Ok(SinkResponse::Each { verdicts: vec![FrameResult::Stored; known], after: None })
@@ -400,7 +400,7 @@ fn a_verdict_that_is_missing_is_no_verdict() {
 }
 
 #[test]
-fn trouble_is_waited_for_and_nothing_is_lost_or_refused() {
+fn transient_errors_are_retried_without_loss() {
     let remote = Scripted::new(|attempt, _| match attempt {
         0..3 => Err(later("connection refused")),
         3 => Err(RequestError::Denied { reason: "401".to_owned() }),
@@ -412,7 +412,7 @@ fn trouble_is_waited_for_and_nothing_is_lost_or_refused() {
 }
 
 #[test]
-fn an_answer_that_settles_nothing_is_a_failure() {
+fn response_that_acks_nothing_is_a_failure() {
     let remote = Scripted::new(|_, bodies| {
         Ok(SinkResponse::Each { verdicts: vec![FrameResult::Busy; bodies.len()], after: None })
     });
@@ -425,13 +425,13 @@ fn an_answer_that_settles_nothing_is_a_failure() {
 }
 
 #[test]
-fn silence_ends_with_the_time_out_and_the_request_comes_again() {
+fn request_is_retried_after_a_timeout() {
     let mut remote = Scripted::new(|_, _| Ok(SinkResponse::AllStored));
     remote.slow = Duration::from_secs(3600);
     let delivery = DeliveryOptions { timeout: Duration::from_millis(20), ..quick() };
     let outcome = deliver(&remote, &delivery, None, &batches(1, 2), Some(Duration::from_millis(300)));
     assert!(
-        matches!(&outcome.ended, Delivered::Left(why) if why.contains("no answer within 20ms")),
+        matches!(&outcome.ended, Delivered::Left(why) if why.contains("no response within 20ms")),
         "{:?}",
         outcome.ended
     );
@@ -440,7 +440,7 @@ fn silence_ends_with_the_time_out_and_the_request_comes_again() {
 }
 
 #[test]
-fn what_is_too_large_or_bad_as_a_whole_is_halved_until_the_culprit_stands_alone() {
+fn oversized_or_rejected_request_is_bisected_to_the_bad_event() {
     let bad = ["{\"n\":37}".to_owned(), "{\"n\":80}".to_owned()];
     let remote = Scripted::new({
         let bad = bad.clone();
@@ -461,10 +461,10 @@ fn what_is_too_large_or_bad_as_a_whole_is_halved_until_the_culprit_stands_alone(
 }
 
 #[test]
-fn one_request_at_a_time_keeps_the_order_whatever_is_refused_or_tried_again() {
+fn single_in_flight_request_preserves_order_across_rejections_and_retries() {
     let arrived = Arc::new(Mutex::new(Vec::new()));
     let order = arrived.clone();
-    // Bad as a whole, then busy for the first half.
+    // Reject the whole request, then throttle its first half.
     let remote = Scripted::new(move |attempt, bodies| match (attempt, bodies.len()) {
         (0, _) => Err(RequestError::Refused { status: Some(400), reason: "one is bad".into() }),
         (1, _) => Err(later("busy")),
@@ -479,7 +479,7 @@ fn one_request_at_a_time_keeps_the_order_whatever_is_refused_or_tried_again() {
 }
 
 #[test]
-fn with_a_spool_the_sources_are_free_while_the_destination_is_gone_and_the_next_run_delivers() {
+fn spool_unblocks_sources_during_an_outage_and_the_next_run_delivers() {
     let dir = tempfile::tempdir().unwrap();
     let gone = Scripted::new(|_, _| Err(later("connection refused")));
     let all = batches(200, 10);
@@ -502,7 +502,7 @@ fn with_a_spool_the_sources_are_free_while_the_destination_is_gone_and_the_next_
 }
 
 #[test]
-fn what_fails_for_a_moment_at_the_end_of_an_import_does_not_wait_for_a_next_run() {
+fn brief_failure_at_the_end_of_an_import_is_retried_in_the_same_run() {
     let dir = tempfile::tempdir().unwrap();
     let tries = AtomicUsize::new(0);
     let remote = Scripted::new(move |_, bodies| {
@@ -528,10 +528,10 @@ fn what_fails_for_a_moment_at_the_end_of_an_import_does_not_wait_for_a_next_run(
 }
 
 #[test]
-fn what_was_stored_behind_a_request_that_still_fails_is_not_sent_again_by_the_next_run() {
+fn events_stored_after_a_failing_request_are_not_resent_by_the_next_run() {
     let dir = tempfile::tempdir().unwrap();
     let all = batches(40, 50);
-    // The same event never passes; its neighbours of the same batch do.
+    // One event always fails; the others in its batch succeed.
     let stuck = "{\"n\":75}";
     let fails = move |bodies: &[String]| bodies.iter().any(|body| body == stuck);
     let remote = Scripted::new(
@@ -553,7 +553,7 @@ fn what_was_stored_behind_a_request_that_still_fails_is_not_sent_again_by_the_ne
 }
 
 #[test]
-fn without_a_spool_what_is_left_at_the_end_is_kept_only_where_something_behind_it_was_stored() {
+fn fallback_spool_is_used_only_if_later_events_were_stored() {
     let dir = tempfile::tempdir().unwrap();
     let refuge = dir.path().join("sink");
     let disk = || DeliveryStorage { spool: None, refuge: Some(refuge.clone()) };
@@ -564,7 +564,7 @@ fn without_a_spool_what_is_left_at_the_end_is_kept_only_where_something_behind_i
     };
     let gone = run(&Scripted::new(|_, _| Err(later("gone"))));
     assert!(matches!(gone.ended, Delivered::Left(_)) && !gone.settled.contains(&true) && !refuge.exists());
-    // The first request fails for ever; three others were on their way with it.
+    // The first request always fails; three others are in flight with it.
     let some = Scripted::new(|_, bodies| match bodies[0].as_str() {
         "{\"n\":0}" => Err(later("503")),
         _ => Ok(SinkResponse::AllStored),
@@ -576,7 +576,7 @@ fn without_a_spool_what_is_left_at_the_end_is_kept_only_where_something_behind_i
     assert_eq!(outcome.ended, Delivered::Spooled(left));
     assert!(outcome.settled.iter().all(|settled| *settled));
     outcome.assert_accounted(40);
-    // As the next run finds it, which wants none.
+    // Reopen it like a run that has the spool disabled.
     let closed =
         Spool::open(&refuge, SpoolSettings { max_size: Size(0), ..SpoolSettings::default() }).unwrap();
     let back = Scripted::new(|_, _| Ok(SinkResponse::AllStored));
@@ -586,13 +586,13 @@ fn without_a_spool_what_is_left_at_the_end_is_kept_only_where_something_behind_i
 }
 
 #[test]
-fn a_spool_that_is_not_wanted_any_more_is_emptied_first_and_takes_nothing() {
+fn disabled_spool_is_drained_first_and_accepts_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let gone = Scripted::new(|_, _| Err(later("gone")));
     let all = batches(20, 10);
     assert_eq!(deliver(&gone, &quick(), Some(dir.path()), &all[..10], None).ended, Delivered::Spooled(100));
     let closed = || Spool::open(dir.path(), SpoolSettings { max_size: Size(0), ..SpoolSettings::default() });
-    // While it fails, what is new waits at its source.
+    // While the destination fails, new events wait at their source.
     let stop = Some(Duration::from_millis(100));
     let outcome = deliver_with(&gone, &quick(), Some(closed().unwrap()), &all[10..], stop);
     assert!(matches!(outcome.ended, Delivered::Left(_)) && !outcome.settled.contains(&true));
@@ -610,7 +610,7 @@ fn a_spool_that_is_not_wanted_any_more_is_emptied_first_and_takes_nothing() {
 }
 
 #[test]
-fn after_an_outage_what_was_spooled_goes_out_in_the_order_it_came() {
+fn spooled_events_are_sent_in_order_after_an_outage() {
     let dir = tempfile::tempdir().unwrap();
     let order = Arc::new(Mutex::new(Vec::new()));
     let remote = Scripted::new({
@@ -627,7 +627,7 @@ fn after_an_outage_what_was_spooled_goes_out_in_the_order_it_came() {
     let delivery = DeliveryOptions { in_flight: 1, events: 30, ..quick() };
     let outcome = deliver(&remote, &delivery, Some(dir.path()), &all, None);
     let wanted: Vec<String> = all.concat();
-    // Given up only while it failed: then the rest waits in the spool.
+    // If delivery gave up during the outage, the rest is in the spool.
     let sent = order.lock().unwrap().clone();
     assert_eq!(sent, wanted[..sent.len()]);
     outcome.assert_accounted(350);
@@ -635,7 +635,7 @@ fn after_an_outage_what_was_spooled_goes_out_in_the_order_it_came() {
 }
 
 #[test]
-fn a_full_spool_blocks_or_drops_the_oldest_as_it_was_told() {
+fn full_spool_blocks_or_drops_oldest_as_configured() {
     let line = "x".repeat(1000);
     let all: Vec<Vec<String>> =
         (0..400).map(|n| (0..10).map(|m| format!("{{\"n\":\"{n}-{m}-{line}\"}}")).collect()).collect();
@@ -662,12 +662,12 @@ fn a_full_spool_blocks_or_drops_the_oldest_as_it_was_told() {
                 assert!(counters.dropped.get() > 2500, "{}", counters.dropped.get());
             }
         }
-        // What is left is delivered by the next run, and the newest is there.
+        // The next run delivers the rest, including the newest event.
         let back = Scripted::new(|_, _| Ok(SinkResponse::AllStored));
         let spool = Spool::open(dir.path(), settings).unwrap();
         let again = deliver_with(&back, &quick(), Some(spool), &[], None);
         assert_eq!(again.ended, Delivered::All);
-        // What was dropped out of the middle of a segment may still be found there.
+        // Events dropped from the middle of a segment may still be recovered.
         let (found, left) = (back.stored().len() as u64, counters.spooled.get());
         let more = if when_full == WhenFull::Block { 0 } else { 70 };
         assert!((left..=left + more).contains(&found), "{found} of {left}");
@@ -678,8 +678,8 @@ fn a_full_spool_blocks_or_drops_the_oldest_as_it_was_told() {
 }
 
 #[test]
-fn a_slow_destination_does_not_hold_up_its_sources() {
-    // One answer takes longer than a source should wait: what came meanwhile is settled by the spool.
+fn slow_destination_does_not_block_its_sources() {
+    // One response exceeds the spill timeout, so the spool acknowledges the batches that arrive meanwhile.
     let dir = tempfile::tempdir().unwrap();
     let mut remote = Scripted::new(|_, _| Ok(SinkResponse::AllStored));
     remote.slow = Duration::from_millis(2500);
@@ -692,7 +692,7 @@ fn a_slow_destination_does_not_hold_up_its_sources() {
     outcome.assert_accounted(10);
 }
 
-/// Batches in which each event of one group stands beside one of another.
+/// Batches that interleave the events of two groups.
 fn mixed(count: usize, each: usize) -> Vec<Vec<String>> {
     let of = |n: usize| [format!("red:{n}"), format!("blue:{n}")];
     (0..count).map(|batch| (batch * each..(batch + 1) * each).flat_map(of).collect()).collect()
@@ -703,7 +703,7 @@ fn of_group(stored: &[(String, usize)], group: &str) -> usize {
     stored.iter().filter(|(body, _)| body.starts_with(group)).count()
 }
 
-/// A destination that takes nothing of the group `red`.
+/// A destination that accepts no events of the group `red`.
 fn without_red(groups: Grouping) -> Scripted {
     let mut remote = Scripted::new(move |_, bodies| {
         let is_red = |body: &String| body.starts_with("red");
@@ -727,7 +727,7 @@ fn without_red(groups: Grouping) -> Scripted {
 }
 
 #[test]
-fn a_group_that_fails_holds_up_no_other_and_its_events_wait_in_order() {
+fn failing_group_blocks_no_other_and_keeps_its_order() {
     for (groups, first_in_flight) in
         [(Grouping::Requests, 1), (Grouping::Requests, 4), (Grouping::Events, 1), (Grouping::Events, 2)]
     {
@@ -742,7 +742,7 @@ fn a_group_that_fails_holds_up_no_other_and_its_events_wait_in_order() {
         let counters = &outcome.counters;
         assert_eq!((counters.unaccounted(), counters.spooled.get(), counters.in_flight.get()), (0, 400, 0));
         assert_eq!(Spool::inspect(dir.path()).unwrap().events, 400);
-        // The next run finds them, and they come before what is new of their group.
+        // The next run recovers them and sends them before the group's new events.
         let order = Arc::new(Mutex::new(Vec::new()));
         let seen = order.clone();
         let mut back = Scripted::new(move |_, bodies| {
@@ -767,7 +767,7 @@ fn a_group_that_fails_holds_up_no_other_and_its_events_wait_in_order() {
 }
 
 #[test]
-fn a_group_that_works_again_goes_on_as_all_others() {
+fn recovered_group_resumes_normal_delivery() {
     let mut remote = Scripted::new(|attempt, bodies| match bodies[0].starts_with("red") && attempt < 30 {
         true => Err(later("429")),
         false => Ok(SinkResponse::AllStored),
@@ -793,7 +793,7 @@ fn a_group_may_fill_half_of_the_spool_and_its_oldest_events_become_dead_letters(
     let all: Vec<Vec<String>> =
         (0..400).map(|n| vec![format!("red:{n}:{line}:"), format!("blue:{n}:{line}:")]).collect();
     let all: Vec<Vec<String>> = all.chunks(10).map(|ten| ten.concat()).collect();
-    // Three times as much as half of it holds.
+    // Three times the capacity of half the spool.
     let all: Vec<Vec<String>> = (0..8)
         .flat_map(|turn| {
             all.iter().map(move |batch| batch.iter().map(|body| format!("{body}{turn}")).collect())
@@ -806,7 +806,7 @@ fn a_group_may_fill_half_of_the_spool_and_its_oldest_events_become_dead_letters(
     let Delivered::Spooled(left) = outcome.ended else { panic!("{:?}", outcome.ended) };
     assert_eq!(left + outcome.letters.len() as u64, 3200);
     assert!((500..1100).contains(&left), "{left}");
-    // But for those that were on their way when it was full.
+    // Except for events that were in flight when the spool filled up.
     let first = outcome.letters[0].0.split(':').nth(1).unwrap().parse::<usize>().unwrap();
     assert!(first < 300 && outcome.letters[0].0.ends_with(":0"), "{first}");
     assert!(outcome.letters[0].2.contains("429 red is over its limit"), "{}", outcome.letters[0].2);
@@ -814,7 +814,7 @@ fn a_group_may_fill_half_of_the_spool_and_its_oldest_events_become_dead_letters(
 }
 
 #[test]
-fn an_event_that_fails_alone_becomes_a_dead_letter_and_holds_nothing_up() {
+fn poison_event_is_dead_lettered_and_blocks_nothing() {
     for in_flight in [1, 4] {
         let remote = Scripted::new(|_, bodies| match bodies.iter().any(|body| body == "{\"n\":123}") {
             true => Err(RequestError::Failed { status: 500, reason: "500: cannot digest this".into() }),
@@ -832,7 +832,7 @@ fn an_event_that_fails_alone_becomes_a_dead_letter_and_holds_nothing_up() {
 }
 
 #[test]
-fn one_request_that_holds_everything_is_split_too() {
+fn sole_request_is_also_bisected() {
     for bad in [vec![7], vec![3, 17], (0..20).collect()] {
         let is_bad = {
             let bad = bad.clone();
@@ -850,7 +850,7 @@ fn one_request_that_holds_everything_is_split_too() {
 }
 
 #[test]
-fn while_everything_fails_nothing_is_given_up() {
+fn full_outage_produces_no_dead_letters() {
     let fails = || RequestError::Failed { status: 500, reason: "500".into() };
     let delivery = |in_flight| DeliveryOptions {
         in_flight,
@@ -864,7 +864,7 @@ fn while_everything_fails_nothing_is_given_up() {
         let outcome = deliver(&remote, &delivery(in_flight), None, &batches(5, 10), stop);
         assert!(remote.attempts.load(Ordering::SeqCst) > 60);
         assert!(matches!(outcome.ended, Delivered::Left(_)) && outcome.letters.is_empty());
-        // Back after a long outage: everything in its order.
+        // After a long outage, all events arrive in order.
         let order = Arc::new(Mutex::new(Vec::new()));
         let seen = order.clone();
         let remote = Scripted::new(move |attempt, bodies| {
@@ -881,7 +881,7 @@ fn while_everything_fails_nothing_is_given_up() {
 }
 
 #[test]
-fn an_event_that_fails_alone_does_not_keep_others_in_the_spool_at_the_end() {
+fn poison_event_does_not_keep_others_in_the_spool_at_shutdown() {
     for in_flight in [1, 4] {
         let dir = tempfile::tempdir().unwrap();
         let delivery = DeliveryOptions { in_flight, events: 20, ..quick() };
@@ -898,7 +898,7 @@ fn an_event_that_fails_alone_does_not_keep_others_in_the_spool_at_the_end() {
 }
 
 #[test]
-fn events_go_to_a_spool_whose_disk_works_again_though_nothing_new_comes() {
+fn spilling_resumes_after_a_disk_error_without_new_input() {
     let dir = tempfile::tempdir().unwrap();
     let folder = dir.path().join("sink");
     let spool = Spool::open(&folder, SpoolSettings::default()).unwrap();
@@ -947,7 +947,7 @@ fn a_group_whose_spool_cannot_be_opened_at_first_is_delivered_later() {
 }
 
 #[test]
-fn events_that_fail_alone_do_not_keep_others_from_being_read_from_the_spool() {
+fn poison_events_do_not_block_spool_reads() {
     let dir = tempfile::tempdir().unwrap();
     let line = "x".repeat(10_000);
     let name = |batch: usize, n: usize| match n {
@@ -965,12 +965,12 @@ fn events_that_fail_alone_do_not_keep_others_from_being_read_from_the_spool() {
     let timing = Timing { pause: Duration::from_millis(50), ..Timing::default() };
     let outcome = deliver_timed(&remote, &delivery, spool, &all, timing, |_| Ok(()), || Ok(()));
     outcome.assert_accounted(300);
-    // Some of the last ones may stay in the spool, as nothing behind them shows that they fail alone.
+    // The last few may stay in the spool: no later success identifies the poison events among them.
     assert!(remote.stored().len() >= 200, "{}", remote.stored().len());
 }
 
 #[test]
-fn an_event_that_failed_alone_is_not_given_up_once_its_whole_group_fails() {
+fn suspect_is_not_dead_lettered_while_its_whole_group_fails() {
     let closed = Rejection { status: Some(503), reason: "shard".into() };
     let mut remote = Scripted::new(move |attempt, bodies| {
         let judge = |body: &String| match body == "red:0" || (attempt > 10 && body.starts_with("red")) {
@@ -992,7 +992,7 @@ fn an_event_that_failed_alone_is_not_given_up_once_its_whole_group_fails() {
 }
 
 #[test]
-fn events_of_a_group_leave_the_main_spool_only_for_letters_that_are_durable() {
+fn group_events_leave_the_main_spool_only_after_dead_letters_are_synced() {
     let dir = tempfile::tempdir().unwrap();
     let away = Scripted::new(|_, _| Err(later("away")));
     deliver(&away, &quick(), Some(dir.path()), &mixed(1, 5), None);
@@ -1018,7 +1018,7 @@ fn events_of_a_group_leave_the_main_spool_only_for_letters_that_are_durable() {
 }
 
 #[test]
-fn an_event_that_fails_alone_is_retried_ever_more_seldom_while_nothing_else_is_sent() {
+fn suspect_backoff_grows_while_nothing_else_is_sent() {
     let remote = Scripted::new(|_, bodies| match bodies.iter().any(|body| body == "{\"n\":3}") {
         true => Err(RequestError::Failed { status: 500, reason: "500".into() }),
         false => Ok(SinkResponse::AllStored),
@@ -1031,13 +1031,13 @@ fn an_event_that_fails_alone_is_retried_ever_more_seldom_while_nothing_else_is_s
     assert!(attempts < 50, "{attempts}");
 }
 
-/// A number that depends on all of these and nothing else.
+/// A deterministic pseudorandom number derived from `inputs`.
 fn drawn(of: &[u64], below: u64) -> u64 {
     let bytes: Vec<u8> = of.iter().flat_map(|number| number.to_le_bytes()).collect();
     xxhash_rust::xxh3::xxh3_64(&bytes) % below
 }
 
-/// A destination whose groups come and go, and whose answers are drawn.
+/// A destination with flapping groups and pseudorandom responses.
 fn unsteady(seed: u64, groups: Grouping) -> Scripted {
     let mut remote = Scripted::new(move |attempt, bodies| {
         let (attempt, turn) = (attempt as u64, attempt as u64 / 12);
@@ -1075,7 +1075,7 @@ fn unsteady(seed: u64, groups: Grouping) -> Scripted {
     remote
 }
 
-/// What waits in a spool and those of its groups.
+/// The pending bodies in a spool and its group spools.
 fn bodies_in(folder: &Path) -> Vec<String> {
     let mut bodies = Vec::new();
     let groups = std::fs::read_dir(folder.join("groups")).into_iter().flatten().flatten();
@@ -1091,7 +1091,7 @@ fn bodies_in(folder: &Path) -> Vec<String> {
     bodies
 }
 
-/// Runs one sink four times, the last time against a destination that works, and counts what became of every event.
+/// Runs one sink four times, the last time against a healthy destination, and accounts for every event.
 fn play(seed: u64) {
     let groups = [Grouping::None, Grouping::Requests, Grouping::Events][drawn(&[seed, 1], 3) as usize];
     let has_spool = drawn(&[seed, 2], 4) > 0;
@@ -1166,7 +1166,7 @@ fn play(seed: u64) {
         let fed = outcome.counters.read.get();
         let mut read = 0;
         for (batch, settled) in all.into_iter().zip(&outcome.settled) {
-            // A batch that was not handed over any more has no receipt.
+            // A batch that was never submitted has no receipt.
             let is_fed = read + batch.len() as u64 <= fed;
             read += batch.len() as u64;
             assert!(*settled || !is_fed || is_killed || !has_spool, "{at}");
@@ -1182,7 +1182,7 @@ fn play(seed: u64) {
 }
 
 #[test]
-fn every_event_is_stored_or_a_dead_letter_whatever_is_answered_and_whenever_it_ends() {
+fn every_event_is_stored_or_dead_lettered_under_random_faults() {
     std::thread::scope(|scope| {
         for seed in 0..16 {
             let name = format!("seed {seed}");
@@ -1192,7 +1192,7 @@ fn every_event_is_stored_or_a_dead_letter_whatever_is_answered_and_whenever_it_e
 }
 
 #[test]
-fn groups_that_wait_until_others_are_answered_cause_no_work() {
+fn groups_waiting_for_a_request_slot_do_not_spin() {
     let dir = tempfile::tempdir().unwrap();
     let of = |n: usize| "abcdefghx".chars().map(move |group| format!("{group}:{n}"));
     let closed = Rejection { status: Some(403), reason: "read-only".into() };
@@ -1206,7 +1206,7 @@ fn groups_that_wait_until_others_are_answered_cause_no_work() {
     remote.groups = Grouping::Events;
     let all = [(0..10).flat_map(of).collect()];
     assert_eq!(deliver(&remote, &quick(), Some(dir.path()), &all, None).ended, Delivered::Spooled(80));
-    // Eight groups, and room for four requests.
+    // Eight groups share four request slots.
     let mut remote = Scripted::new(|_, _| Err(later("503")));
     (remote.groups, remote.slow) = (Grouping::Events, Duration::from_millis(100));
     let delivery = DeliveryOptions { events: 3, ..quick() };
@@ -1245,7 +1245,7 @@ fn groups_that_wait_until_others_are_answered_cause_no_work() {
 }
 
 #[test]
-fn at_the_end_a_full_group_makes_room_for_others() {
+fn full_group_frees_space_for_others_at_shutdown() {
     let dir = tempfile::tempdir().unwrap();
     let line = "x".repeat(30_000);
     let mut remote = Scripted::new(|_, bodies| match bodies[0].starts_with("blue") {
@@ -1253,7 +1253,7 @@ fn at_the_end_a_full_group_makes_room_for_others() {
         false => Err(later("429")),
     });
     remote.groups = Grouping::Requests;
-    // The first group fills half of the spool; the second one has failed for less than a second at the end.
+    // The first group fills half of the spool; at shutdown the second has been failing for less than a second.
     let all: Vec<Vec<String>> = (0..100)
         .map(|n| vec![format!("blue:{n}"), format!("{}:{n}:{line}", if n < 25 { "green" } else { "red" })])
         .collect();

@@ -1,4 +1,4 @@
-//! Bodies of requests: bytes in pieces. What does not stand together need not be put together to be sent.
+//! Request bodies made of several buffers, which are sent without being concatenated.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -7,22 +7,22 @@ use std::task::{Context, Poll};
 
 use hyper::body::{Bytes, Frame, SizeHint};
 
-/// See the module.
+/// A request body of known length, stored as a sequence of buffers.
 #[derive(Clone, Debug, Default)]
 pub struct BoundedBody(VecDeque<Bytes>);
 
 impl BoundedBody {
-    /// How many bytes it has.
+    /// Length in bytes.
     pub fn len(&self) -> usize {
         self.0.iter().map(Bytes::len).sum()
     }
 
-    /// Whether it has none.
+    /// Whether the body is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// All of it in one piece: copied if there are more.
+    /// The body as one buffer. Copies only if there are several.
     pub fn whole(&self) -> Bytes {
         if let ([one], []) = self.0.as_slices() {
             return one.clone();

@@ -1,4 +1,4 @@
-//! Packing bodies.
+//! Request body compression.
 
 use std::io::Write as _;
 
@@ -6,21 +6,21 @@ use flate2::write::GzEncoder;
 
 use super::BoundedBody;
 
-/// How bodies are packed.
+/// Compression of request bodies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Compression {
-    /// Not at all.
+    /// No compression.
     #[default]
     None,
-    /// gzip, which nearly every server reads.
+    /// gzip, which nearly every server supports.
     Gzip,
-    /// Zstandard: less work for less bytes, where the server reads it.
+    /// Zstandard: faster and smaller, if the server supports it.
     Zstd,
 }
 
 impl Compression {
-    /// Its name in `Content-Encoding`; `None` for bodies that are not packed.
+    /// The `Content-Encoding` value; `None` without compression.
     pub fn name(self) -> Option<&'static str> {
         match self {
             Compression::None => None,
@@ -29,19 +29,19 @@ impl Compression {
         }
     }
 
-    /// Packs a body.
+    /// Compresses a body.
     pub fn pack(self, body: impl Into<BoundedBody>) -> Result<BoundedBody, String> {
         let body = body.into();
         let packed = match self {
             Compression::None => return Ok(body),
             Compression::Gzip => {
-                // Level 1: logs shrink to a tenth at any level, and the processor is the one of the servers watched.
+                // Level 1: logs shrink to a tenth at any level, and mcpp shares the CPU with the monitored servers.
                 let mut encoder =
                     GzEncoder::new(Vec::with_capacity(body.len() / 8), flate2::Compression::fast());
                 encoder.write_all(&body.whole()).and_then(|()| encoder.finish())
             }
             Compression::Zstd => zstd::bulk::compress(&body.whole(), 1),
         };
-        packed.map(BoundedBody::from).map_err(|error| format!("the body cannot be packed: {error}"))
+        packed.map(BoundedBody::from).map_err(|error| format!("cannot compress the body: {error}"))
     }
 }

@@ -1,4 +1,4 @@
-//! Addresses of destinations: read, checked, and shown without what is secret in them.
+//! Destination URLs: parsing, validation and display without secrets.
 
 use std::ops::Range;
 
@@ -15,14 +15,14 @@ use super::settings::{MaskedText, basic};
 pub struct EndpointAddress {
     /// The address, without credentials.
     pub url: Url,
-    /// The credentials that stood in it.
+    /// The credentials embedded in the URL, as a header.
     pub credentials: Option<(HeaderName, HeaderValue)>,
     /// The password of these credentials, to be masked.
     pub password: Option<MaskedText>,
 }
 
 impl EndpointAddress {
-    /// Reads an address that stands at `range`.
+    /// Parses a URL and reports errors at `range`.
     pub fn read(text: &str, range: Range<usize>, diags: &mut Diags) -> Option<EndpointAddress> {
         match parse(text) {
             Ok(endpoint) => Some(endpoint),
@@ -33,33 +33,33 @@ impl EndpointAddress {
         }
     }
 
-    /// The address for people.
+    /// The URL for messages, without secrets.
     pub fn shown(&self) -> String {
         shown(&self.url)
     }
 }
 
-/// What is wrong, and what to write. Never a part of the text: it may be a password.
+/// Errors are (message, help). They never quote the input, which may contain a password.
 fn parse(text: &str) -> Result<EndpointAddress, (String, String)> {
     let help = || "write http://HOST:PORT/PATH or https://…".to_owned();
-    let with_scheme = || Err(("an address begins with http:// or https://".to_owned(), help()));
+    let with_scheme = || Err(("the address must start with http:// or https://".to_owned(), help()));
     if !text.contains("://") {
         return with_scheme();
     }
-    let mut url = Url::parse(text).map_err(|why| (format!("this is no address: {why}"), help()))?;
+    let mut url = Url::parse(text).map_err(|why| (format!("invalid address: {why}"), help()))?;
     if !matches!(url.scheme(), "http" | "https") {
         return with_scheme();
     }
     if url.host_str().is_none_or(str::is_empty) {
-        return Err(("the address names no host".to_owned(), help()));
+        return Err(("the address has no host".to_owned(), help()));
     }
     if url.port() == Some(0) {
-        return Err(("nobody listens on port 0".to_owned(), help()));
+        return Err(("cannot connect to port 0".to_owned(), help()));
     }
     if url.fragment().is_some() {
         return Err((
-            "what stands behind # is never sent".to_owned(),
-            "write %23 for a # of the path".to_owned(),
+            "the fragment after # is never sent".to_owned(),
+            "write %23 for a # in the path".to_owned(),
         ));
     }
     let (mut credentials, mut secret) = (None, None);
@@ -73,12 +73,12 @@ fn parse(text: &str) -> Result<EndpointAddress, (String, String)> {
     Ok(EndpointAddress { url, credentials, password: secret })
 }
 
-/// Text of an address with its `%41` replaced.
+/// Percent-decodes text, replacing invalid UTF-8.
 fn plain(text: &str) -> String {
     String::from_utf8_lossy(&unescape(text)).into_owned()
 }
 
-/// The bytes of a text with its `%41` replaced: what [`escape_into`] was given.
+/// Percent-decodes text; the inverse of [`escape_into`].
 pub fn unescape(text: &str) -> Vec<u8> {
     let bytes = text.as_bytes();
     let mut out = Vec::with_capacity(bytes.len());
@@ -100,7 +100,7 @@ pub fn unescape(text: &str) -> Vec<u8> {
     out
 }
 
-/// Appends text as a part of a path: whatever is no letter, digit or one of `-._~` is written as `%41`.
+/// Appends text as a path segment, percent-encoding everything except letters, digits and `-._~`.
 pub fn escape_into(text: &[u8], out: &mut Vec<u8>) {
     for &byte in text {
         if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
@@ -114,17 +114,17 @@ pub fn escape_into(text: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// Reads `proxy`.
+/// Parses the `proxy` setting.
 pub(super) fn read_proxy(text: &str, given: &Settings<'_>, diags: &mut Diags) -> Option<Proxy> {
     let fits = Url::parse(text).is_ok_and(|url| {
         matches!(url.scheme(), "http" | "https" | "socks5" | "socks5h") && url.host_str().is_some()
     });
     match Proxy::all(text) {
-        // What the variable excepts is excepted here, too.
+        // `NO_PROXY` also applies to a configured proxy.
         Ok(proxy) if fits => Some(proxy.no_proxy(reqwest::NoProxy::from_env())),
         _ => {
             let help = Some("write http://HOST:PORT, https://… or socks5://…".to_owned());
-            diags.error(given.range_at(&["proxy"]), "this is no address of a proxy", "not an address", help);
+            diags.error(given.range_at(&["proxy"]), "invalid proxy address", "not an address", help);
             None
         }
     }

@@ -1,10 +1,10 @@
-//! Secrets that one sink sends, masked in everything that its destination answers.
+//! Masks a sink's secrets in the responses of its destination.
 //!
-//! * These are credentials, the query of an address, and what `${…}` put into a header, also where a field follows it.
-//! * A server may repeat a secret as it got it, percent-encoded, or escaped in JSON: each form is masked.
+//! * Secrets are credentials, URL queries, and `${…}` values in headers, even if a field follows them.
+//! * A server may echo a secret verbatim, percent-encoded or JSON-escaped; all three forms are masked.
 //!
-//! Values from variables are masked in every text of the program by [`secret_masking`], if they are long. Here short ones and those written
-//! in the file are masked too, because only texts of one destination are searched for them.
+//! [`secret_masking`] masks long variable values in all of the program's text. This module also masks short and literal
+//! secrets, which is safe because it only searches the responses of one destination.
 
 use std::fmt;
 
@@ -12,20 +12,20 @@ use crate::config::{Settings, secret_masking};
 
 use super::endpoint::escape_into;
 
-/// Shorter values are parts of ordinary words.
+/// Shorter values would match parts of ordinary words.
 const SHORTEST: usize = 4;
 
-/// What is shown instead of a secret.
+/// Replacement for a secret.
 const STARS: &str = "***";
 
-/// Parts of the names of headers and parameters that hold credentials.
+/// Substrings that mark a header or parameter name as a credential.
 const CREDENTIALS: [&str; 9] =
     ["auth", "cookie", "credential", "key", "pass", "secret", "session", "signature", "token"];
 
-/// Names of authentication schemes, which are no secrets.
+/// Authentication scheme names, which are not secret.
 const SCHEMES: [&str; 5] = ["apikey", "basic", "bearer", "digest", "token"];
 
-/// See the module.
+/// The secrets of one sink.
 #[derive(Clone, Default)]
 pub struct ResponseSecrets {
     /// Every form of every secret, longest first.
@@ -64,13 +64,13 @@ impl ResponseSecrets {
                 self.forms.push(form);
             }
         }
-        // A secret that contains another is masked whole.
+        // Longest first, so that a secret that contains another is fully masked.
         self.forms.sort_by_key(|form| std::cmp::Reverse(form.len()));
     }
 
-    /// Adds what replaced `${…}` in the text of a setting, where that begins at or behind a byte. `path` leads to the setting.
+    /// Adds the values substituted for `${…}` in the setting at `path`, if they start at or after byte `from`.
     pub fn add_expanded(&mut self, text: &str, from: usize, given: &Settings<'_>, path: &[&str]) {
-        // All bytes of a value that replaced `${…}` have one place in the file.
+        // All bytes of a substituted value map to the same location in the file.
         let places: Vec<usize> = (0..text.len()).map(|at| given.range_in(path, at..at + 1).start).collect();
         let mut start = 0;
         for run in places.chunk_by(|a, b| a == b) {
@@ -82,7 +82,7 @@ impl ResponseSecrets {
         }
     }
 
-    /// Adds the secrets of `headers: {NAME: TEXT}`, in which fields may stand in braces.
+    /// Adds the secrets of `headers: {NAME: TEXT}`. The text may contain fields in braces.
     pub fn add_header(&mut self, name: &str, text: &str, given: &Settings<'_>) {
         self.add_expanded(text, 0, given, &["headers", name]);
         if !is_credential(name) {
@@ -101,14 +101,15 @@ impl ResponseSecrets {
         }
     }
 
-    /// Adds a parameter of an address. Without a telling name a short value is taken for a setting such as `v=true`.
+    /// Adds a query parameter. Unless its name suggests a credential, a short value is treated as an option such as
+    /// `v=true`.
     pub fn add_parameter(&mut self, name: &str, value: &str) {
         if is_credential(name) || value.len() >= 2 * SHORTEST {
             self.add(value);
         }
     }
 
-    /// A text with every secret replaced, those of the whole program included.
+    /// Masks this sink's secrets and the global ones in `text`.
     pub fn mask(&self, text: &str) -> String {
         let mut masked = text.to_owned();
         for form in &self.forms {

@@ -1,4 +1,4 @@
-//! Settings that every sink behind HTTP has.
+//! Settings shared by all HTTP sinks.
 
 use std::fmt;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use reqwest::header::{AUTHORIZATION, HeaderName, HeaderValue};
 
 use crate::config::{Diags, Settings};
 
-/// Text that no message shows.
+/// A secret that never appears in messages.
 #[derive(Clone, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
 #[schemars(inline)]
 pub struct MaskedText(pub String);
@@ -20,21 +20,20 @@ impl fmt::Debug for MaskedText {
     }
 }
 
-/// How a destination is reached through TLS.
+/// TLS settings for the connection to the destination.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct TlsSettings {
-    /// PEM file with the certificates that the destination's is to be signed by; without it, those that this machine
-    /// trusts.
+    /// PEM file with the CA certificates used to verify the destination. Defaults to the system trust store.
     pub ca: Option<String>,
-    /// PEM file with the certificate that mcpp shows, and those between it and its root.
+    /// PEM file with the client certificate and its intermediates.
     pub cert: Option<String>,
-    /// PEM file with the key of `cert`.
+    /// PEM file with the private key for `cert`.
     pub key: Option<String>,
-    /// Whether the destination's certificate is checked at all. `false` lets anybody between read and change what is
-    /// sent, credentials included.
+    /// Verify the destination's certificate. With `false`, an attacker on the network can read and modify all traffic,
+    /// including credentials.
     pub verify: bool,
-    /// The name that the destination's certificate is to be for, where that is not the name in its address.
+    /// The name to expect in the destination's certificate, if it differs from the host in the address.
     pub server_name: Option<String>,
 }
 
@@ -44,23 +43,23 @@ impl Default for TlsSettings {
     }
 }
 
-/// Who mcpp says it is: user and password, or a bearer token, or an API key.
+/// Authentication: user and password, a bearer token, or an API key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct AuthSettings {
-    /// Name of the user.
+    /// User name.
     pub user: Option<String>,
-    /// The user's password; write `${NAME}` and keep it in a variable.
+    /// Password. Use `${NAME}` to read it from a variable.
     pub password: Option<MaskedText>,
     /// Token, sent as `Authorization: Bearer TOKEN`.
     pub bearer: Option<MaskedText>,
-    /// Key, sent as `Authorization: ApiKey KEY`. Elasticsearch's `ID:KEY` is encoded as it wants it.
+    /// API key, sent as `Authorization: ApiKey KEY`. An Elasticsearch `ID:KEY` pair is base64-encoded automatically.
     pub api_key: Option<MaskedText>,
-    /// Header that holds the API key alone instead, such as `X-Api-Key`.
+    /// Send the bare API key in this header instead, such as `X-Api-Key`.
     pub header: Option<String>,
 }
 
-/// The settings that make a client.
+/// The settings needed to build a client.
 #[derive(Clone, Copy, Debug)]
 pub struct ConnectionSettings<'a> {
     /// `tls`.
@@ -74,12 +73,12 @@ pub struct ConnectionSettings<'a> {
 }
 
 impl AuthSettings {
-    /// Everything in it that no message may show.
+    /// The values to mask in messages.
     pub(super) fn secrets(&self) -> impl Iterator<Item = &str> {
         [&self.password, &self.bearer, &self.api_key].into_iter().flatten().map(|secret| secret.0.as_str())
     }
 
-    /// The header that says it, checked.
+    /// Validates the settings and builds the authentication header.
     pub fn read(&self, given: &Settings<'_>, diags: &mut Diags) -> Option<(HeaderName, HeaderValue)> {
         let mut wrong = |key: &str, message: &str, help: &str| {
             let help = (!help.is_empty()).then(|| help.to_owned());
@@ -91,7 +90,7 @@ impl AuthSettings {
             0 => {
                 return wrong(
                     "",
-                    "nothing says who is to be let in",
+                    "no authentication method is set",
                     "write user and password, bearer, or api_key",
                 );
             }
@@ -99,7 +98,7 @@ impl AuthSettings {
             _ => {
                 return wrong(
                     "",
-                    "a request is let in by one thing only",
+                    "only one authentication method can be set",
                     "write user and password, bearer, or api_key",
                 );
             }
@@ -108,11 +107,11 @@ impl AuthSettings {
             return wrong("password", "a password without a user", "write user: and the name");
         }
         if self.header.is_some() && self.api_key.is_none() {
-            return wrong("header", "only an API key has a header of its own", "");
+            return wrong("header", "a custom header requires an API key", "");
         }
         if let Some(user) = &self.user {
             if user.contains(':') {
-                return wrong("user", "a user's name holds no colon", "");
+                return wrong("user", "the user name must not contain a colon", "");
             }
             let password = self.password.as_ref().map_or("", |secret| &secret.0);
             return Some((AUTHORIZATION, basic(user, password)));
@@ -120,29 +119,29 @@ impl AuthSettings {
         if let Some(MaskedText(token)) = &self.bearer {
             return match secret(&format!("Bearer {token}")) {
                 Some(value) => Some((AUTHORIZATION, value)),
-                None => wrong("bearer", "a token is one line without control characters", ""),
+                None => wrong("bearer", "the token must be one line without control characters", ""),
             };
         }
         let Some(MaskedText(key)) = &self.api_key else { return None };
         let (name, text) = match &self.header {
             Some(header) => match HeaderName::from_bytes(header.as_bytes()) {
                 Ok(name) => (name, key.clone()),
-                Err(_) => return wrong("header", "this is no name of a header", ""),
+                Err(_) => return wrong("header", "invalid header name", ""),
             },
             None if key.contains(':') => (AUTHORIZATION, format!("ApiKey {}", STANDARD.encode(key))),
             None => (AUTHORIZATION, format!("ApiKey {key}")),
         };
         match secret(&text) {
             Some(value) => Some((name, value)),
-            None => wrong("api_key", "a key is one line without control characters", ""),
+            None => wrong("api_key", "the key must be one line without control characters", ""),
         }
     }
 }
 
-/// The header of a user and a password.
+/// The header value for basic authentication.
 pub(super) fn basic(user: &str, password: &str) -> HeaderValue {
     let text = format!("Basic {}", STANDARD.encode(format!("{user}:{password}")));
-    secret(&text).expect("base64 holds nothing that a header does not take")
+    secret(&text).expect("base64 is valid in a header")
 }
 
 fn secret(text: &str) -> Option<HeaderValue> {

@@ -22,7 +22,7 @@ fn reply(status: u16, headers: &[(&str, &str)], body: &str) -> HttpResponse {
 }
 
 #[test]
-fn a_status_says_what_to_do() {
+fn status_maps_to_the_right_error() {
     let name = |status: u16| match reply(status, &[], "said").check("http://a") {
         Ok(()) => "ok",
         Err(RequestError::Later { .. } | RequestError::Failed { .. }) => "later",
@@ -47,7 +47,7 @@ fn a_status_says_what_to_do() {
 }
 
 #[test]
-fn an_answer_says_how_long_to_wait_in_seconds_or_by_date() {
+fn retry_after_accepts_seconds_or_a_date() {
     let now = UNIX_EPOCH + Duration::from_secs(1_445_412_470);
     let after = |text: &str| response::retry_after(&reply(429, &[("retry-after", text)], "").headers, now);
     assert_eq!(after("7"), Some(Duration::from_secs(7)));
@@ -59,7 +59,7 @@ fn an_answer_says_how_long_to_wait_in_seconds_or_by_date() {
 }
 
 #[test]
-fn what_was_said_is_short_and_on_one_line() {
+fn body_excerpt_is_short_and_on_one_line() {
     let Err(RequestError::Refused { reason, .. }) = reply(400, &[], "bad\n\x1b[31mline").check("http://a/b")
     else {
         panic!("400 is a refusal")
@@ -75,15 +75,15 @@ fn what_was_said_is_short_and_on_one_line() {
 }
 
 #[test]
-fn an_answer_415_names_the_setting_to_change() {
+fn status_415_names_the_setting_to_change() {
     for (headers, compression, part) in [
         (
             &[("accept-encoding", "gzip, br")][..],
             Compression::Zstd,
-            "packed with zstd, but gzip, br; change the setting `compression`",
+            "does not accept zstd, only gzip, br; change the setting `compression`",
         ),
         (&[], Compression::Gzip, "set `compression: none`, or change the setting `format`"),
-        (&[], Compression::None, "bodies of this form; change the setting `format`"),
+        (&[], Compression::None, "this body format; change the setting `format`"),
     ] {
         let Err(RequestError::Denied { reason }) =
             reply(415, headers, "").check_form("http://a", compression, "format")
@@ -98,8 +98,8 @@ fn an_answer_415_names_the_setting_to_change() {
 }
 
 #[test]
-fn an_answer_that_repeats_secrets_is_shown_without_them() {
-    // A value of a variable has one place for all of its bytes.
+fn echoed_secrets_are_masked() {
+    // All bytes of a variable's value map to one location.
     let (text, value) = (
         "url: 'http://me:passw%20rd@h/${T}/in?v=1&sig=0123'\nheaders: { X-Team: '${T}/{team}', X-Key: 'literal {n}' }",
         "va+l",
@@ -210,7 +210,7 @@ fn credentials_become_one_header() {
 }
 
 #[test]
-fn certificates_are_read_and_what_is_wrong_has_its_place() {
+fn certificates_are_loaded_and_errors_have_a_location() {
     let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/tls");
     let read = |text: &str| {
         let (node, mut diags) = (node(text), Diags::default());
@@ -236,7 +236,7 @@ fn certificates_are_read_and_what_is_wrong_has_its_place() {
         ("tls: { cert: client.pem }", "client.pem", "without its key"),
         ("tls: { cert: client.pem, key: ca.pem }", "ca.pem", "ca.pem"),
         ("tls: { cert: client.pem, key: server-key.pem }", "server-key.pem", "server-key.pem"),
-        ("tls: { ca: ca.pem, server_name: 'a b' }", "'a b'", "no name"),
+        ("tls: { ca: ca.pem, server_name: 'a b' }", "'a b'", "not a valid server name"),
     ] {
         let (found, message) = read(text).unwrap_or_else(|| panic!("{text} is good"));
         assert_eq!(found, place);
@@ -245,7 +245,7 @@ fn certificates_are_read_and_what_is_wrong_has_its_place() {
 }
 
 #[test]
-fn packed_bodies_are_read_back() {
+fn compressed_bodies_round_trip() {
     let body = b"{\"a\":1}\n".repeat(100);
     let gzip = Compression::Gzip.pack(body.clone()).unwrap().whole();
     let mut back = Vec::new();

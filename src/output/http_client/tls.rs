@@ -1,4 +1,4 @@
-//! TLS of a sink: whom it trusts and what it shows of itself.
+//! TLS configuration of a sink: trusted roots and client certificate.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::config::{Diags, Settings};
 use super::HttpVersion;
 use super::settings::TlsSettings;
 
-/// Makes the configuration of a client, or reports what is wrong at its place below `tls`.
+/// Builds the client configuration, or reports the error at its location under `tls`.
 pub(super) fn read(
     tls: &TlsSettings,
     version: HttpVersion,
@@ -30,7 +30,7 @@ pub(super) fn read(
     }
 }
 
-/// The setting and what is wrong with it.
+/// The setting's key and the error message.
 type TlsError = (&'static str, String);
 
 fn configure(
@@ -54,7 +54,7 @@ fn configure(
     let name = match &tls.server_name {
         Some(name) => Some(
             ServerName::try_from(name.clone())
-                .map_err(|_| ("server_name", format!("'{name}' is no name that a certificate can be for")))?,
+                .map_err(|_| ("server_name", format!("'{name}' is not a valid server name")))?,
         ),
         None => None,
     };
@@ -64,7 +64,7 @@ fn configure(
     let builder = if !tls.verify {
         builder.dangerous().with_custom_certificate_verifier(Arc::new(PinnedKeyVerifier(provider)))
     } else if let Some(name) = name {
-        // Without a root nobody is let in, whatever the name.
+        // Fails without root certificates, because no server could be verified.
         let inner = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider)
             .build()
             .map_err(|why| ("server_name", why.to_string()))?;
@@ -97,12 +97,12 @@ fn certificates(path: &str, given: &Settings<'_>) -> Result<Vec<CertificateDer<'
         .collect::<Result<_, _>>()
         .map_err(|why| format!("{path}: {why}"))?;
     if found.is_empty() {
-        return Err(format!("{path}: it holds no certificate"));
+        return Err(format!("{path}: no certificate found"));
     }
     Ok(found)
 }
 
-/// Lets in whoever holds the key of the certificate shown, whatever it says.
+/// Accepts any certificate. Only checks that the server has the matching private key.
 #[derive(Debug)]
 struct PinnedKeyVerifier(Arc<CryptoProvider>);
 
@@ -151,7 +151,7 @@ impl ServerCertVerifier for PinnedKeyVerifier {
     }
 }
 
-/// Wants a certificate for one name, whatever the address says.
+/// Verifies the certificate against a configured name instead of the URL's host.
 #[derive(Debug)]
 struct NamedVerifier {
     inner: Arc<WebPkiServerVerifier>,

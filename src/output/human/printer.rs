@@ -1,4 +1,4 @@
-//! Drafts as lines: times of day, names, levels, indented and wrapped.
+//! Renders drafts as indented, wrapped lines with time, name and level.
 
 use chrono::{Datelike, FixedOffset, Local, NaiveDate, Offset, SecondsFormat, TimeZone};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
@@ -8,16 +8,16 @@ use crate::event::{Level, NO_TIME, Nanos, SECOND};
 use super::short_names::KnownNames;
 use super::{Draft, label, mark};
 
-/// Text narrower than this is not put beside its head any more.
+/// With fewer columns left for text, continuation lines use a short indent instead of aligning after the header.
 const NARROW: usize = 24;
 
 const MINUTE: i64 = 60;
 const DAY: i64 = 24 * 60 * MINUTE;
 
-/// Which time of day is shown.
+/// The time zone for displayed times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DisplayZone {
-    /// The machine's.
+    /// The system time zone.
     Local,
     /// UTC.
     Utc,
@@ -25,47 +25,47 @@ pub enum DisplayZone {
     Fixed(i32),
 }
 
-/// Makes lines of drafts, in the order they are shown.
+/// Renders drafts as lines, in display order.
 #[derive(Debug)]
 pub struct Printer {
     zone: DisplayZone,
     colour: bool,
-    /// Whole times instead of times of day.
+    /// Show full timestamps instead of the time of day.
     full: bool,
     names: KnownNames,
-    /// Day of the last event, from the epoch in the zone.
+    /// Day of the last event in the display zone, counted from the Unix epoch.
     day: Option<i64>,
-    /// The offset found last, and the quarter of an hour that it holds for.
+    /// Cached UTC offset, as (quarter hour, offset).
     offset: Option<(i64, i32)>,
 }
 
-/// Where the text of a line may stand.
+/// The columns available for an event's text.
 struct TextArea {
-    /// Columns before the text of the first line, and before those that follow.
+    /// Start column of the first line; `indent` is that of the following lines.
     first: usize,
     indent: usize,
-    /// Columns of the terminal.
+    /// Terminal width.
     width: Option<usize>,
 }
 
-/// A time as RFC 3339 writes it, with nanoseconds; at most 35 columns.
+/// Formats a time as RFC 3339 with nanoseconds, in at most 35 columns.
 fn full_time(time: Nanos, offset: i32) -> String {
     let zone = FixedOffset::east_opt(offset).unwrap_or(FixedOffset::east_opt(0).expect("0 is an offset"));
     zone.timestamp_nanos(time).to_rfc3339_opts(SecondsFormat::Nanos, offset == 0)
 }
 
 impl Printer {
-    /// A printer that has shown nothing.
+    /// Creates a printer.
     pub fn new(zone: DisplayZone, colour: bool) -> Printer {
         Printer { zone, colour, full: false, names: KnownNames::default(), day: None, offset: None }
     }
 
-    /// With `full` date, nanoseconds and offset stand on every line.
+    /// If `full` is set, every line shows the date, nanoseconds and offset.
     pub fn with_full_times(self, full: bool) -> Printer {
         Printer { full, ..self }
     }
 
-    /// Takes note of a draft's deployment before it is its turn, so that names are told apart from the beginning.
+    /// Registers a draft's deployment before printing, so that short names are unique from the first line.
     pub fn announce(&mut self, draft: &[u8]) {
         if let Some(draft) = Draft::read(draft)
             && draft.kind != label::NONE
@@ -74,7 +74,7 @@ impl Printer {
         }
     }
 
-    /// Appends the lines of a draft. `width`: columns of the terminal, `None` where it is none.
+    /// Appends the lines of a draft. `width` is the terminal width, or `None` if the output is not a terminal.
     pub fn print(&mut self, draft: &[u8], time: Nanos, width: Option<usize>, out: &mut Vec<u8>) {
         let Some(draft) = Draft::read(draft) else { return };
         let mut columns = self.time(time, out);
@@ -107,14 +107,14 @@ impl Printer {
             _ => columns,
         };
         self.text(draft.text, &TextArea { first: columns, indent, width }, out);
-        // A head without text leaves no blanks behind.
+        // Trim the trailing spaces of a header without text.
         while out.last() == Some(&b' ') {
             out.pop();
         }
         out.push(b'\n');
     }
 
-    /// Appends the time of day, after the date where it is another day. Returns its columns.
+    /// Appends the time of day, preceded by a date line if the day changed. Returns the width in columns.
     fn time(&mut self, time: Nanos, out: &mut Vec<u8>) -> usize {
         let columns = if self.full { 36 } else { 13 };
         if time == NO_TIME {
@@ -159,7 +159,7 @@ impl Printer {
         columns
     }
 
-    /// Seconds east of UTC at a time. Clocks are changed at quarters of an hour.
+    /// The UTC offset in seconds at the given time. Cached, because offsets only change on quarter hours.
     fn offset(&mut self, seconds: i64) -> i32 {
         match self.zone {
             DisplayZone::Utc => 0,
@@ -181,7 +181,7 @@ impl Printer {
         }
     }
 
-    /// Appends text with its styles, lines behind the first indented, wrapped where there is a width.
+    /// Appends styled text, indenting continuation lines and wrapping if there is a width.
     fn text(&self, text: &str, room: &TextArea, out: &mut Vec<u8>) {
         let mut style = mark::PLAIN;
         for (number, line) in text.split('\n').enumerate() {
@@ -219,7 +219,7 @@ impl Printer {
         }
     }
 
-    /// Begins a line; a style does not colour the blanks before it.
+    /// Starts a new line, leaving the indentation unstyled.
     fn next_line(&self, style: u8, indent: usize, out: &mut Vec<u8>) {
         let mut now = style;
         self.set(mark::PLAIN, &mut now, out);
@@ -228,7 +228,7 @@ impl Printer {
         self.set(style, &mut now, out);
     }
 
-    /// Appends a piece of a line: marks become colours, or nothing.
+    /// Appends part of a line. Style markers become ANSI codes, or are dropped if colour is off.
     fn piece(&self, text: &str, style: &mut u8, out: &mut Vec<u8>) {
         let bytes = text.as_bytes();
         let mut done = 0;
@@ -257,17 +257,17 @@ impl Printer {
     }
 }
 
-/// Where to cut a line so that its first part fits: behind the last blank that fits, else behind the last character.
+/// The offset at which to wrap a line: after the last space that fits, else after the last character that fits.
 fn cut_at(line: &str, space: usize) -> usize {
     let (mut width, mut blank) = (0, None);
     for (at, c) in line.char_indices() {
         if c == ' ' {
-            // A blank may hang over the edge: it is not shown.
+            // A space may exceed the width, because it is trimmed.
             blank = Some(at + 1);
         }
         width += c.width().unwrap_or(0);
         if width > space && c != ' ' {
-            // At least one character, or it would never end.
+            // Take at least one character to guarantee progress.
             let here = if at == 0 { c.len_utf8() } else { at };
             return blank.filter(|&blank| blank > 0 && blank <= at).unwrap_or(here);
         }

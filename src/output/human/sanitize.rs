@@ -1,11 +1,11 @@
-//! Making the text of logs safe for a terminal.
+//! Sanitises log text for a terminal.
 
 use std::borrow::Cow;
 
-/// Text without anything that a terminal would obey.
+/// Removes or escapes everything that a terminal would interpret.
 ///
-/// Newlines stay, tabs too unless `terminal` is set; a carriage return before a newline and sequences that only set
-/// colours go; other controls are shown (`␛`, `\x9b`, `\u202e`); what is not UTF-8 is replaced.
+/// Keeps newlines, and tabs unless `terminal` is set. Removes colour sequences and a carriage return before a newline.
+/// Makes other control characters visible (`␛`, `\x9b`, `\u202e`) and replaces invalid UTF-8.
 pub fn clean(text: &[u8], terminal: bool) -> Cow<'_, str> {
     let harmless = text.iter().fold(true, |all, &b| all & (b == b'\n' || (32..127).contains(&b)));
     match std::str::from_utf8(text) {
@@ -48,7 +48,7 @@ fn colour(text: &str) -> Option<usize> {
     (inside.as_bytes().get(length) == Some(&b'm')).then_some(length + 2)
 }
 
-/// Bytes for a terminal that show everything else as it is: the raw and template forms.
+/// Like [`clean`], but keeps tabs and returns bytes. Used for the raw and template formats.
 pub fn clean_bytes(text: &[u8]) -> Vec<u8> {
     clean(text, false).into_owned().into_bytes()
 }

@@ -1,9 +1,9 @@
 //! Short names for deployments and files.
 //!
-//! * A name is at most [`WIDEST`] columns, and two deployments never have the same one.
-//! * A deployment that the platform has named is called by its template; where a template has several, by that and the end
-//!   of its name. Any other is called as it is; of a long name the middle is left out.
-//! * A name grows longer when it has to, and its colour never changes.
+//! * Short names are unique and at most [`MAX_WIDTH`] columns wide.
+//! * A deployment with a platform-generated name is shown as its template, plus the end of its name if the template has
+//!   several deployments. Other names are shown unchanged; long ones are elided in the middle.
+//! * A short name grows if needed to stay unique, but its colour never changes.
 
 use rustc_hash::FxHashMap;
 use std::collections::HashSet;
@@ -14,26 +14,26 @@ use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 use super::label;
 use crate::event::template_of;
 
-/// Columns of the widest name.
+/// Maximum width of a short name, in columns.
 pub(super) const WIDEST: usize = 16;
 
-/// More names than this are not told apart any more.
+/// Names beyond this count are not disambiguated.
 const MOST: usize = 2_000;
 
 /// Colours for names: no red, which means error, and no yellow, which means warning.
 pub(super) const COLOURS: [u8; 8] = [36, 32, 34, 35, 96, 92, 94, 95];
 
-/// One name.
+/// A full name with its short form and colour.
 #[derive(Debug)]
 pub(super) struct ShortName {
     kind: u8,
     full: String,
     base: String,
-    /// The full name is not shown: the base stands for it.
+    /// Whether `base` is an alias rather than the full name.
     stands_in: bool,
-    /// What is shown.
+    /// The displayed name.
     pub(super) short: String,
-    /// Number of the colour.
+    /// ANSI colour code.
     pub(super) colour: u8,
 }
 
@@ -43,12 +43,12 @@ pub(super) struct KnownNames {
     known: FxHashMap<String, usize>,
     names: Vec<ShortName>,
     last: usize,
-    /// Columns of the widest one.
+    /// Width of the widest short name.
     pub(super) width: usize,
 }
 
 impl KnownNames {
-    /// Takes note of a name; all short names may change. Returns its number.
+    /// Registers a name and returns its index. Any short name may change as a result.
     pub(super) fn add(&mut self, kind: u8, full: &str, template: &str) -> usize {
         if self.names.get(self.last).is_some_and(|name| name.full == full && name.kind == kind) {
             return self.last;
@@ -65,7 +65,7 @@ impl KnownNames {
             _ => (tail_of(full, 1), true),
         };
         let hash = BuildHasherDefault::<rustc_hash::FxHasher>::default().hash_one(full);
-        // The low bits of this hash are its weak ones.
+        // The low bits of this hash are poorly distributed.
         let colour = COLOURS[(hash >> 32) as usize % COLOURS.len()];
         let at = self.names.len();
         let short = cut(&base);
@@ -81,18 +81,18 @@ impl KnownNames {
         at
     }
 
-    /// A name by its number; `None` while there is nothing to tell apart.
+    /// The name at an index; `None` while the name column is hidden.
     pub(super) fn get(&self, at: usize) -> Option<&ShortName> {
         if self.width == 0 { None } else { self.names.get(at) }
     }
 
-    /// A lone file needs no name.
+    /// Width of the name column. A single file needs none.
     fn shown_width(&self) -> usize {
         let alone = self.names.len() < 2 && self.names.iter().all(|name| name.kind != label::DEPLOYMENT);
         if alone { 0 } else { self.names.iter().map(|name| name.short.width()).max().unwrap_or(0) }
     }
 
-    /// The short name for a full one that was added.
+    /// The short name of a registered full name.
     fn short(&self, full: &str) -> Option<&str> {
         self.known.get(full).map(|at| self.names[*at].short.as_str())
     }
@@ -115,7 +115,7 @@ impl KnownNames {
                 }
             }
         }
-        // Whatever is still equal gets a number; names that are shown as they are keep that.
+        // Number the remaining duplicates. Real names take precedence over aliases.
         let (mut taken, mut order) = (HashSet::new(), Vec::from_iter(0..shorts.len()));
         order.sort_by_key(|at| self.names[*at].stands_in);
         for at in order {
@@ -131,23 +131,23 @@ impl KnownNames {
     }
 }
 
-/// Short names for those who show deployments elsewhere: a table.
+/// Short names for use outside the printer, such as in tables.
 #[derive(Debug, Default)]
 pub struct ShortNames(KnownNames);
 
 impl ShortNames {
-    /// Takes note of a deployment, or of a file.
+    /// Registers a deployment or a file.
     pub fn add(&mut self, is_file: bool, full: &str, template: &str) {
         self.0.add(if is_file { label::FILE } else { label::DEPLOYMENT }, full, template);
     }
 
-    /// Its short name, once all are added.
+    /// The short name for `full`. Call this after all names are added.
     pub fn get(&self, full: &str) -> String {
         super::clean(self.0.short(full).unwrap_or(full).as_bytes(), true).replace('\n', "␤")
     }
 }
 
-/// A name with `more` of what tells it from others of its base.
+/// Extends a short name with the last `more` characters of the full name, or path components for a file.
 fn longer(name: &ShortName, more: usize) -> String {
     if name.kind == label::FILE {
         return cut_left(&tail_of(&name.full, more));
@@ -160,7 +160,7 @@ fn longer(name: &ShortName, more: usize) -> String {
     with_end(&name.base, '-', &end)
 }
 
-/// `BASE-END` in [`WIDEST`] columns; the base gives way.
+/// Formats `BASE-END` in [`MAX_WIDTH`] columns, truncating the base if needed.
 fn with_end(base: &str, joint: char, end: &str) -> String {
     let room = WIDEST.saturating_sub(end.width() + 1);
     if base.width() <= room {
@@ -176,7 +176,7 @@ fn with_end(base: &str, joint: char, end: &str) -> String {
     format!("{text}…{end}")
 }
 
-/// A name in [`WIDEST`] columns; the middle gives way.
+/// Shortens a name to [`MAX_WIDTH`] columns by eliding the middle.
 fn cut(base: &str) -> String {
     if base.width() <= WIDEST { base.to_owned() } else { with_end(base, '-', end_of(base, WIDEST / 2)) }
 }
@@ -185,13 +185,13 @@ fn cut_left(text: &str) -> String {
     if text.width() <= WIDEST { text.to_owned() } else { format!("…{}", end_of(text, WIDEST - 1)) }
 }
 
-/// As much of a text's end as these columns hold.
+/// The longest suffix that fits in `columns`.
 fn end_of(text: &str, columns: usize) -> &str {
     let starts = text.char_indices().rev().map(|(at, _)| &text[at..]);
     starts.take_while(|end| end.width() <= columns).last().unwrap_or("")
 }
 
-/// The last `parts` parts of a path, without what only says how it is stored.
+/// The last `parts` components of a path, without format and compression extensions.
 fn tail_of(path: &str, parts: usize) -> String {
     let mut path = path.trim_end_matches('/');
     for suffix in [".gz", ".zst", ".log", ".txt", ".json", ".ndjson", ".jsonl"] {
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deployment_is_called_by_its_template_while_it_is_the_only_one() {
+    fn only_deployment_of_a_template_is_shown_as_the_template() {
         assert_eq!(shorts(&[("mcp-demo-0127-164730-0a1b2c3d", "demo")]), ["demo"]);
         assert_eq!(shorts(&[("mcp-demo-0127-164730-0a1b2c3d", "")]), ["demo"]);
         assert_eq!(shorts(&[("my-server", "")]), ["my-server"]);
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_is_not_the_platforms_is_shown_as_it_is() {
+    fn custom_name_is_shown_unchanged() {
         assert_eq!(shorts(&[("audit4gh", "aaa")]), ["audit4gh"]);
         assert_eq!(
             shorts(&[("audit4-a-prod", "aaa"), ("audit4-a-stage", "aaa")]),
@@ -232,12 +232,12 @@ mod tests {
             shorts(&[("company-audit-server-prod", "aaa"), ("company-audit-server-stage", "aaa")]),
             ["company…ver-prod", "company…er-stage"]
         );
-        // The template of one is the name of another.
+        // One deployment's template is another's name.
         assert_eq!(shorts(&[("mcp-demo-0127-164730-0a1b2c3d", "demo"), ("demo", "x")]), ["demo-3d", "demo"]);
     }
 
     #[test]
-    fn several_of_one_template_get_as_much_of_their_hash_as_they_need() {
+    fn deployments_of_one_template_get_the_shortest_unique_suffix() {
         assert_eq!(
             shorts(&[
                 ("mcp-demo-0127-164730-0a1b2c3d", "demo"),
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_called_by_the_end_of_their_path() {
+    fn files_are_named_by_their_path_suffix() {
         let mut all = KnownNames::default();
         all.add(label::FILE, "logs/a/app.log.gz", "");
         assert_eq!((all.width, all.names[0].short.as_str()), (0, "app"));
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_colour_belongs_to_the_name() {
+    fn colour_depends_only_on_the_name() {
         let (mut one, mut other) = (KnownNames::default(), KnownNames::default());
         let first = one.add(label::DEPLOYMENT, "b", "");
         other.add(label::DEPLOYMENT, "a", "");

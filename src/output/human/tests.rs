@@ -15,7 +15,7 @@ fn lines(sample: &TestBatch, human: &Human, colour: bool, width: Option<usize>) 
     String::from_utf8(out).unwrap()
 }
 
-/// Without colours, into a pipe, without the date.
+/// Renders as for a pipe, without colours or the date line.
 fn plain(sample: &TestBatch) -> String {
     let all = lines(sample, &Human::default(), false, None);
     let (date, rest) = all.split_once('\n').unwrap();
@@ -43,7 +43,7 @@ fn an_event_is_a_line_of_time_name_level_message() {
 }
 
 #[test]
-fn a_call_whose_error_another_line_has_counted_did_not_go_well() {
+fn call_is_shown_as_failed_if_another_line_counted_its_error() {
     let mut sample = TestBatch::of("", "");
     for (message, end) in [
         ("Tool 'search' failed after 330ms: search index missing", "tool"),
@@ -65,7 +65,7 @@ fn a_call_whose_error_another_line_has_counted_did_not_go_well() {
 }
 
 #[test]
-fn the_date_stands_where_the_day_changes() {
+fn date_is_printed_when_the_day_changes() {
     let mut sample = TestBatch::of("", "");
     const HOUR: i64 = 3600 * crate::event::SECOND;
     for hours in [0, 6, 7] {
@@ -84,7 +84,7 @@ fn the_date_stands_where_the_day_changes() {
 }
 
 #[test]
-fn a_tool_event_stands_out() {
+fn tool_event_is_highlighted() {
     const MS: i64 = 1_000_000;
     for (message, name, call, error, duration, line) in [
         (
@@ -139,7 +139,7 @@ fn a_tool_event_stands_out() {
 }
 
 #[test]
-fn of_a_document_the_error_is_shown() {
+fn error_is_extracted_from_a_json_message() {
     let document = |fields: &[(&str, &str)]| {
         let mut sample = TestBatch::of("", "");
         let text =
@@ -157,12 +157,12 @@ fn of_a_document_the_error_is_shown() {
 }
 
 #[test]
-fn what_the_message_says_is_not_said_again() {
+fn message_content_is_not_repeated() {
     for (message, tool, expected) in [
         ("tool_call: find path=/a/1 n=2", "find", "→ find path=/a/1 n=2"),
         ("tool_call: find path=\"/a/1\"", "find", "→ find path=\"/a/1\" n=2"),
         ("looks in (path=/a/1, n=2)", "", "looks in (path=/a/1, n=2)"),
-        // These only look like it.
+        // These only resemble the fields.
         ("tool_call: find path=/a/12 n=2.5", "find", "→ find path=/a/12 n=2.5 path=/a/1 n=2"),
         ("tool_call: find xpath=/a/1 n = 2", "find", "→ find xpath=/a/1 n = 2 path=/a/1 n=2"),
     ] {
@@ -179,7 +179,7 @@ fn what_the_message_says_is_not_said_again() {
 }
 
 #[test]
-fn lengths_of_time_are_short() {
+fn durations_are_formatted_compactly() {
     for (ns, text) in [
         (0, "0 ms"),
         (999, "999 ns"),
@@ -199,7 +199,7 @@ fn lengths_of_time_are_short() {
 }
 
 #[test]
-fn own_fields_follow_the_message_unless_they_stand_in_it() {
+fn record_fields_follow_the_message_unless_it_contains_them() {
     let mut sample = TestBatch::of("", "");
     let row = sample.row(b"{\"msg\":\"took 17 s\"}");
     row.message = row.message.slice(8, 17);
@@ -216,7 +216,7 @@ fn own_fields_follow_the_message_unless_they_stand_in_it() {
 }
 
 #[test]
-fn what_a_notation_found_in_the_message_is_not_repeated() {
+fn fields_extracted_from_the_message_are_not_repeated() {
     let mut sample = TestBatch::of("", "");
     let row = sample.row(b"INFO: 10.0.0.1:470 - \"POST /mcp\" 200");
     row.message = row.message.slice(6, row.message.len());
@@ -235,7 +235,7 @@ fn what_a_notation_found_in_the_message_is_not_repeated() {
         plain(&sample),
         "17:47:30.124       10.0.0.1:470 - \"POST /mcp\" 200 http.bytes=20 level.text=INFO\n"
     );
-    // A number that a document gives a name says something of its own.
+    // A number with its own key in a JSON document is separate information.
     let mut sample = TestBatch::of("", "");
     let row = sample.row(b"{\"msg\":\"took 17 s\",\"n\":17}");
     row.message = row.message.slice(8, 17);
@@ -245,7 +245,7 @@ fn what_a_notation_found_in_the_message_is_not_repeated() {
 }
 
 #[test]
-fn nothing_reaches_a_terminal_as_a_control() {
+fn control_characters_never_reach_the_terminal() {
     for (text, shown) in [
         (&b"a\x1b[31mred\x1b[0m"[..], "ared"),
         (b"\x1b]0;title\x07", "␛]0;title␇"),
@@ -266,7 +266,7 @@ fn nothing_reaches_a_terminal_as_a_control() {
 }
 
 #[test]
-fn names_and_keys_are_made_safe_too() {
+fn names_and_keys_are_sanitized() {
     let mut sample = TestBatch::of("a\x1b[2J\nb", "");
     sample.row(b"m");
     assert_eq!(plain(&sample), "17:47:30.124 a␛[2J␤b       m\n");
@@ -278,7 +278,7 @@ fn names_and_keys_are_made_safe_too() {
 }
 
 #[test]
-fn red_means_error_and_nothing_else() {
+fn red_is_used_only_for_errors() {
     let human = Human { highlight: vec![Regex::new("quota").unwrap()], terminal: true };
     let mut sample = TestBatch::of("demo", "");
     for level in [Level::Trace, Level::Debug, Level::Info, Level::Warn] {
@@ -304,7 +304,7 @@ fn red_means_error_and_nothing_else() {
 }
 
 #[test]
-fn a_terminal_is_never_overrun_and_no_text_is_lost() {
+fn wrapping_fits_the_terminal_and_loses_no_text() {
     let message = "a rather long message that must be wrapped somewhere, with ein_wort_das_in_keine_zeile_passt_weil_es_so_lang_ist and 日本語の長い文章がここにあります end";
     for width in [30, 40, 60, 80] {
         let mut sample = TestBatch::of("demo", "");
@@ -348,7 +348,7 @@ fn matches_of_several_patterns_are_marked_once() {
 }
 
 #[test]
-fn a_json_record_that_is_cut_still_shows() {
+fn truncated_json_record_is_still_shown() {
     let mut sample = TestBatch::of("", "");
     sample.row(b"{\"half\":").flags.set(RowFlags::CUT);
     assert_eq!(plain(&sample), "17:47:30.124       {\"half\":\n");

@@ -1,4 +1,4 @@
-//! A record's own keys beside ours: which are written, and under which name.
+//! Resolves collisions between a record's keys and mcpp's keys.
 
 use std::collections::HashSet;
 
@@ -9,7 +9,7 @@ use crate::event::escape::unescape_into;
 use crate::event::{Batch, Field, RecordField, Value};
 use crate::output::Event;
 
-/// What decides whether a record's own key collides with one of ours.
+/// The context needed to detect key collisions in one event.
 pub(super) struct KeyCollisions<'a> {
     pub(super) event: &'a Event<'a>,
     pub(super) written: &'a OwnKeys,
@@ -19,7 +19,7 @@ pub(super) struct KeyCollisions<'a> {
 }
 
 impl KeyCollisions<'_> {
-    /// Whether a pair names the tool that is named already.
+    /// Whether the field repeats the tool name that was already written.
     pub(super) fn repeats(&self, pair: &RecordField) -> bool {
         let Event { batch, index } = *self.event;
         if self.written.reserved & bit("tool") == 0 || batch.text.stored(pair.key) != b"tool" {
@@ -52,9 +52,9 @@ impl KeyCollisions<'_> {
             })
     }
 
-    /// Whether the partition's or the line's origin says it.
+    /// Whether the origin of the partition or line provides this key.
     fn is_of_origin(&self, key: &[u8]) -> bool {
-        // Origins of a batch are few and the case is rare: every one of them counts.
+        // Check all origins of the batch: there are few, and this case is rare.
         self.event.batch.origins.iter().any(|shared| match key {
             b"deployment" => shared.origin.deployment.is_some(),
             b"template" => shared.origin.template.is_some(),
@@ -64,12 +64,12 @@ impl KeyCollisions<'_> {
     }
 }
 
-/// Whether `,"NAME":` is the name `key`.
+/// Whether the rendered `,"NAME":` matches `key`.
 fn is_name(rendered: &[u8], key: &[u8]) -> bool {
     rendered.len() == key.len() + 4 && &rendered[2..rendered.len() - 2] == key
 }
 
-/// A record's own keys, unescaped, where comparing spans is not enough.
+/// A record's unescaped keys, for cases in which comparing spans is not enough.
 pub(super) struct UnescapedKeys {
     plain: Vec<Vec<u8>>,
     last: Vec<bool>,
@@ -93,8 +93,8 @@ impl UnescapedKeys {
         self.last[at]
     }
 
-    /// Whether a key collides: with one of ours, or with what another own key becomes for such a reason, so that
-    /// `level` and `record.level` stay two.
+    /// Whether a key collides with one of mcpp's or with another record key after prefixing, so that `level` and
+    /// `record.level` stay distinct.
     pub(super) fn collides(&self, at: usize, own: &KeyCollisions<'_>) -> bool {
         let mut key = &self.plain[at][..];
         loop {
@@ -112,7 +112,7 @@ impl UnescapedKeys {
     }
 }
 
-/// A key as a reader of the line sees it.
+/// A key as it appears in the output, with invalid UTF-8 replaced.
 fn lossy_key(key: &[u8]) -> String {
     String::from_utf8_lossy(key).into_owned()
 }

@@ -13,7 +13,7 @@ fn line(sample: &TestBatch, index: usize) -> String {
     String::from_utf8(out).unwrap()
 }
 
-/// The keys in order and their values; panics where a key stands twice.
+/// Returns the keys in order and their values. Panics on a duplicate key.
 fn read(line: &str) -> (Vec<String>, Map<String, Json>) {
     let map: Map<String, Json> = serde_json::from_str(line).unwrap_or_else(|e| panic!("{e}: {line}"));
     let mut keys = Vec::new();
@@ -26,7 +26,7 @@ fn read(line: &str) -> (Vec<String>, Map<String, Json>) {
 }
 
 #[test]
-fn an_event_with_everything_has_the_keys_in_order() {
+fn keys_are_written_in_order() {
     let mut sample = TestBatch::of("mcp-demo-0127-164730-0a1b2c3d", "demo");
     sample.say(Level::Error, "Tool 'read_file' failed: \"quota\"\nsecond");
     let row = sample.batch.rows.last_mut().unwrap();
@@ -55,7 +55,7 @@ fn an_event_with_everything_has_the_keys_in_order() {
 }
 
 #[test]
-fn what_is_not_known_is_absent() {
+fn missing_values_are_omitted() {
     let mut sample = TestBatch::of("", "");
     let row = sample.row(b"");
     row.engine_time = NO_TIME;
@@ -68,7 +68,7 @@ fn what_is_not_known_is_absent() {
 }
 
 #[test]
-fn numbers_of_milliseconds_have_no_trailing_zeros() {
+fn milliseconds_have_no_trailing_zeros() {
     for (ns, text) in [
         (0, "0"),
         (1, "0.000001"),
@@ -87,7 +87,7 @@ fn numbers_of_milliseconds_have_no_trailing_zeros() {
 }
 
 #[test]
-fn own_fields_keep_their_text_and_the_last_of_equal_keys_wins() {
+fn record_fields_keep_their_text_and_the_last_duplicate_wins() {
     let mut sample = TestBatch::of("", "");
     sample.row(b"m");
     sample.own("a", "first");
@@ -103,7 +103,7 @@ fn own_fields_keep_their_text_and_the_last_of_equal_keys_wins() {
 }
 
 #[test]
-fn equal_keys_are_found_through_escapes() {
+fn duplicate_keys_are_detected_despite_escapes() {
     let mut sample = TestBatch::of("", "");
     sample.row(b"m");
     sample.own("name", "first");
@@ -115,7 +115,7 @@ fn equal_keys_are_found_through_escapes() {
 }
 
 #[test]
-fn own_keys_that_collide_are_kept_under_another_name() {
+fn colliding_record_keys_are_prefixed() {
     let mut sample = TestBatch::of("demo", "");
     sample.say(Level::Info, "m");
     for key in ["level", "record.level", "tool_call", "template", "host", "id", "record.free"] {
@@ -142,7 +142,7 @@ fn own_keys_that_collide_are_kept_under_another_name() {
 }
 
 #[test]
-fn our_own_export_read_again_keeps_its_names() {
+fn reread_export_keeps_its_keys() {
     let mut sample = TestBatch::of("demo", "");
     sample.say(Level::Info, "m").flags.set(RowFlags::EXTRACTED);
     for key in ["tool", "tool_call", "level", "deployment", "id"] {
@@ -156,7 +156,7 @@ fn our_own_export_read_again_keeps_its_names() {
 }
 
 #[test]
-fn no_byte_is_lost_where_text_is_not_utf8() {
+fn invalid_utf8_loses_no_bytes() {
     let mut sample = TestBatch::of("", "");
     let row = sample.row(b"INFO caf\xe9 \xff\x00");
     row.message = row.message.slice(5, 12);
@@ -174,7 +174,7 @@ fn no_byte_is_lost_where_text_is_not_utf8() {
 }
 
 #[test]
-fn what_is_no_inside_of_a_string_is_not_marked_escaped() {
+fn invalid_string_content_is_not_marked_escaped() {
     for broken in ["a\\", "a\"b", "a\u{1}b", r"\ud800", r"\x41", r"\u12"] {
         let mut sample = TestBatch::of("", "");
         let span = sample.row(broken.as_bytes()).message;
@@ -185,7 +185,7 @@ fn what_is_no_inside_of_a_string_is_not_marked_escaped() {
 }
 
 #[test]
-fn thousands_of_own_fields_take_no_quadratic_time() {
+fn thousands_of_record_fields_do_not_take_quadratic_time() {
     let mut sample = TestBatch::of("", "");
     sample.row(b"m");
     for n in 0..60_000u32 {

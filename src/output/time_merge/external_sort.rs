@@ -1,9 +1,11 @@
-//! Frames of very many partitions, sorted by time through a temporary file.
+//! External merge sort by time, for the frames of very many partitions.
 //!
-//! * What comes is gathered, sorted and written as a run; at the end the runs are merged, in rounds where they are many.
-//! * Memory is what is gathered, or while merging a window of each run that is merged; one file is open, two in a round.
-//! * The file has no name: it is gone with the process, however that ends.
-//! * Frames go out in the order of (time, partition, arrival), as they do from a merge that holds all partitions.
+//! * Frames are buffered, sorted and written as runs. At the end the runs are merged, in several passes if there are
+//!   many.
+//! * Memory use is the sort buffer, or one read buffer per run while merging. One file is open, two during an
+//!   intermediate pass.
+//! * The temporary file is unlinked, so it disappears however the process ends.
+//! * Frames are emitted by (time, partition, arrival), as in the in-memory merge.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -16,14 +18,14 @@ use std::path::{Path, PathBuf};
 use crate::event::{EventKey, Nanos};
 use crate::output::{Chunk, Frame};
 
-/// Limits of memory and files.
+/// Memory limits of the sort.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SortLimits {
-    /// Bytes that are gathered before they are written.
+    /// Bytes buffered before a run is written.
     pub(super) gathered: usize,
-    /// Runs that are merged at a time.
+    /// Maximum number of runs merged at once.
     pub(super) runs: usize,
-    /// Bytes of a run that are read at a time; a longer frame takes more.
+    /// Read buffer size per run; grows for a larger frame.
     pub(super) window: usize,
 }
 
@@ -33,7 +35,7 @@ impl Default for SortLimits {
     }
 }
 
-/// Where a frame stands in the order, its own time, and how long its body is.
+/// A frame's sort key, event time and body length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct FrameHeader {
     order: Nanos,
@@ -43,7 +45,7 @@ struct FrameHeader {
     length: u64,
 }
 
-/// Bytes of a head in a run.
+/// Encoded size of a [`FrameHeader`].
 const HEAD: usize = 5 * 8;
 
 impl FrameHeader {
@@ -76,13 +78,13 @@ impl FrameHeader {
     }
 }
 
-/// Frames that are sorted; see the module.
+/// Sorts frames, spilling to a temporary file.
 #[derive(Debug)]
 pub(super) struct ExternalSort {
     bounds: SortLimits,
-    /// Only so many of the last ones are wanted.
+    /// If set, only this many frames from the end are needed.
     last: Option<usize>,
-    /// Bodies, one behind the other, and whose they are.
+    /// Concatenated bodies; `headers` has their offsets.
     bytes: Vec<u8>,
     heads: Vec<(FrameHeader, usize)>,
     arrived: u64,
@@ -91,8 +93,8 @@ pub(super) struct ExternalSort {
 }
 
 impl ExternalSort {
-    /// Nothing yet. With `last` only so many frames, those with the highest order, are ever kept. Temporary files are made in
-    /// the folder for them, which the variable `TMPDIR` names.
+    /// Creates an empty sorter. With `last`, only that many of the latest frames are kept. Temporary files are created
+    /// in `TMPDIR`.
     pub(super) fn new(bounds: SortLimits, last: Option<usize>) -> ExternalSort {
         ExternalSort {
             bounds,
@@ -105,18 +107,18 @@ impl ExternalSort {
         }
     }
 
-    /// The same with another folder for temporary files.
+    /// Overrides the directory for temporary files.
     #[cfg(test)]
     pub(super) fn in_folder(self, folder: &Path) -> ExternalSort {
         ExternalSort { folder: folder.to_owned(), ..self }
     }
 
-    /// Where temporary files are made.
+    /// The directory for temporary files.
     pub(super) fn folder(&self) -> &Path {
         &self.folder
     }
 
-    /// Writes what is gathered if it is much. To be called before each [`ExternalSort::add`]; after an error it may be tried again.
+    /// Writes a run if the buffer is full. Call before each [`ExternalSort::add`]; can be retried after an error.
     pub(super) fn make_room(&mut self) -> io::Result<()> {
         if self.gathered() >= self.bounds.gathered {
             self.sort();
@@ -127,7 +129,7 @@ impl ExternalSort {
         Ok(())
     }
 
-    /// Takes a partition's frames.
+    /// Buffers a partition's frames.
     pub(super) fn add(&mut self, partition: usize, chunk: &Chunk) {
         for (at, frame) in chunk.frames.iter().enumerate() {
             let body = chunk.body(at);
@@ -144,7 +146,7 @@ impl ExternalSort {
         }
     }
 
-    /// Calls `each` for every frame, in order. Nothing is left then.
+    /// Emits all frames in order, leaving the sorter empty.
     pub(super) fn finish<E: From<io::Error>>(
         &mut self,
         mut each: impl FnMut(&Frame, &[u8]) -> Result<(), E>,
@@ -175,7 +177,7 @@ impl ExternalSort {
         self.bytes.len() + self.heads.len() * size_of::<(FrameHeader, usize)>()
     }
 
-    /// Sorts what is gathered, and forgets what is not among the last ones.
+    /// Sorts the buffer and drops frames beyond the `last` limit.
     fn sort(&mut self) {
         self.heads.sort_unstable();
         let Some(surplus) = self.last.and_then(|last| self.heads.len().checked_sub(last)) else { return };
@@ -189,7 +191,7 @@ impl ExternalSort {
         self.bytes = kept;
     }
 
-    /// Writes what is gathered, which is sorted, as a run.
+    /// Writes the sorted buffer as a run.
     fn spill(&mut self) -> io::Result<()> {
         if self.heads.is_empty() {
             return Ok(());
@@ -209,7 +211,6 @@ impl ExternalSort {
     }
 }
 
-/// Bytes that are written at a time.
 const WRITTEN: usize = 256 << 10;
 
 /// Runs in a temporary file.
@@ -217,7 +218,7 @@ const WRITTEN: usize = 256 << 10;
 struct SpilledRuns {
     file: File,
     runs: Vec<Range<u64>>,
-    /// Where the run under way begins, how far it is in the file, and what is not there yet.
+    /// `start..end` is the written part of the current run; `unwritten` is its buffered rest.
     start: u64,
     end: u64,
     unwritten: Vec<u8>,
@@ -229,7 +230,7 @@ impl SpilledRuns {
         Ok(SpilledRuns { file, runs: Vec::new(), start: 0, end: 0, unwritten: Vec::new() })
     }
 
-    /// Begins a run; what an attempt before has left behind the last one is overwritten.
+    /// Starts a run, overwriting any partial run from a failed attempt.
     fn begin(&mut self) {
         self.start = self.runs.last().map_or(0, |run| run.end);
         self.end = self.start;
@@ -255,7 +256,7 @@ impl SpilledRuns {
         Ok(())
     }
 
-    /// Calls `each` for every frame of some of the runs, in order.
+    /// Merges the given runs and emits their frames in order.
     fn merge<E: From<io::Error>>(
         &self,
         runs: &[Range<u64>],
@@ -276,7 +277,7 @@ impl SpilledRuns {
     }
 }
 
-/// What is left of a run.
+/// Buffered reader for one run.
 #[derive(Debug)]
 struct RunReader {
     left: Range<u64>,
@@ -289,7 +290,7 @@ impl RunReader {
         RunReader { left: run, held: Vec::new(), done: 0 }
     }
 
-    /// The next frame's head; its body is taken next.
+    /// Reads the next frame header. The caller must then read the body.
     fn next(&mut self, file: &File, window: usize) -> io::Result<Option<FrameHeader>> {
         if self.done == self.held.len() && self.left.is_empty() {
             return Ok(None);
@@ -298,7 +299,7 @@ impl RunReader {
         Ok(head.first_chunk().map(FrameHeader::read))
     }
 
-    /// The next bytes.
+    /// Consumes and returns the next `bytes` bytes.
     fn take(&mut self, file: &File, bytes: usize, window: usize) -> io::Result<&[u8]> {
         if self.held.len() - self.done < bytes {
             self.held.drain(..self.done);

@@ -1,8 +1,8 @@
-//! The last frames of a stream.
+//! Keeps the last N frames of a stream, for `--tail`.
 //!
-//! * Frames are counted. Those that belong to another one are not: they come and go with it.
-//! * What belongs to a frame may stand apart from it, with frames of other partitions between them.
-//! * What is new is none of them, and ends the tail.
+//! * Context frames do not count towards N; they are kept or dropped with their match.
+//! * Frames of other partitions may be interleaved between a match and its context.
+//! * A new frame is not part of the tail, and ends it.
 
 use std::collections::VecDeque;
 
@@ -10,25 +10,25 @@ use rustc_hash::FxHashSet;
 
 use super::Frame;
 
-/// What a frame is to a tail; it stands in [`Frame::group`].
+/// A frame's role in a tail, stored in [`Frame::group`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameRole {
-    /// It counts, and nothing belongs to it.
+    /// A counted frame without context.
     Alone,
-    /// It counts, and has this number.
+    /// A counted match with this number.
     Wanted(u32),
-    /// It stands in front of the one with this number.
+    /// Context before the match with this number.
     Before(u32),
-    /// It stands behind the one with this number.
+    /// Context after the match with this number.
     After(u32),
-    /// It stands behind that one, and perhaps in front of the one with the next number.
+    /// Context after this match, and possibly before the next one.
     Between(u32),
-    /// It came when the last ones of what there was were known.
+    /// A frame that arrived after the backlog.
     New,
 }
 
 impl FrameRole {
-    /// As a group of frames. Of a number only the lower 29 bits are kept.
+    /// Encodes the role as a group number. Only the low 29 bits of a match number are kept.
     pub fn to_group(self) -> u32 {
         match self {
             FrameRole::Alone => 0,
@@ -40,7 +40,7 @@ impl FrameRole {
         }
     }
 
-    /// From [`FrameRole::to_group`].
+    /// The inverse of [`FrameRole::to_group`].
     pub fn of(group: u32) -> FrameRole {
         match (group & 7, group >> 3) {
             (1, number) => FrameRole::Wanted(number),
@@ -60,19 +60,19 @@ pub struct LastFrames {
     frames: VecDeque<(Frame, Vec<u8>)>,
     bytes: usize,
     dropped: u64,
-    /// Numbers of the last wanted frames, in order.
+    /// Numbers of the retained matches, in order.
     wanted: VecDeque<u32>,
-    /// The same, and those of which only what stands in front has come.
+    /// The same numbers, plus those of matches for which only leading context has arrived.
     kept: FxHashSet<u32>,
-    /// Numbers behind which something stands that may belong to the next one, which has not come.
+    /// Matches whose trailing context may also belong to the next match, which has not arrived yet.
     open: FxHashSet<u32>,
 }
 
-/// Bytes that a tail keeps at most; then the first go, however few they are.
+/// Memory limit of a tail. Beyond it the oldest frames are dropped, even if fewer than requested remain.
 const TAIL_BYTES: usize = 64 << 20;
 
 impl LastFrames {
-    /// Keeps the last `most` frames.
+    /// Keeps the last `limit` frames.
     pub fn new(most: usize) -> LastFrames {
         LastFrames {
             most,
@@ -85,7 +85,7 @@ impl LastFrames {
         }
     }
 
-    /// Adds a frame; the first one goes if there are too many.
+    /// Adds a frame, evicting the oldest if there are too many.
     pub fn push(&mut self, frame: &Frame, body: &[u8]) {
         let role = FrameRole::of(frame.group);
         if self.most == 0 || matches!(role, FrameRole::After(number) if !self.kept.contains(&number)) {
@@ -115,7 +115,7 @@ impl LastFrames {
         }
     }
 
-    /// Forgets the first wanted frame if there are too many, and what belongs to it.
+    /// Evicts the oldest match and its context if there are too many matches.
     fn let_oldest_go(&mut self) {
         if self.wanted.len() <= self.most {
             return;
@@ -128,7 +128,7 @@ impl LastFrames {
         }
     }
 
-    /// Whether a frame may belong to one of the last once all have come.
+    /// Whether a frame may still be part of the final tail.
     fn may_keep(&self, frame: &Frame) -> bool {
         let is_open =
             matches!(FrameRole::of(frame.group), FrameRole::Between(number) if self.open.contains(&number));
@@ -142,7 +142,7 @@ impl LastFrames {
         Some(body)
     }
 
-    /// Whether a frame is one of the last, or belongs to one.
+    /// Whether a frame is in the tail or is context of a match in it.
     fn keeps(&self, frame: &Frame) -> bool {
         match FrameRole::of(frame.group) {
             FrameRole::Alone | FrameRole::New => true,
@@ -159,7 +159,7 @@ impl LastFrames {
         kept.map(|(frame, body)| (frame, &body[..]))
     }
 
-    /// How many came before them.
+    /// Number of frames dropped before the tail.
     pub fn dropped(&self) -> u64 {
         self.dropped
     }

@@ -1,29 +1,29 @@
-//! One partition's frames, in the order in which their records were read.
+//! Restores the read order of one partition's frames.
 //!
-//! * A record that may go on leaves its lane behind later ones of other streams. What was read behind it waits here.
-//! * No more than [`REACH`] records are waited for: what comes later than that goes in front of those that are left. So
-//!   what waits is bounded, and the order follows from the frames alone, not from how they were cut into chunks.
-//! * An event that is made of a record long gone stands where it came.
+//! * A lane buffers a record that may continue, so later records of other streams can overtake it. They wait here.
+//! * A record moves back by at most [`MAX_REORDER_DISTANCE`] records; if it arrives later, it goes before the frames
+//!   that are still buffered. This bounds the buffer and makes the order independent of chunk boundaries.
+//! * An event derived from a much older record keeps its arrival position.
 
 use std::time::Instant;
 
 use super::{Chunk, Frame, Nanos};
 
-/// Records that may come before one that was read before them: a busy container's second.
+/// How many records may overtake an earlier one: about one second of a busy container.
 pub(super) const REACH: u64 = 4096;
 
-/// Frames that wait for what was read before them.
+/// Frames that wait for earlier records.
 #[derive(Debug, Default)]
 pub(super) struct ReorderBuffer {
     bytes: Vec<u8>,
     frames: Vec<OrderedFrame>,
-    /// The last place that was given.
+    /// The highest position assigned so far.
     highest: u64,
 }
 
 #[derive(Debug)]
 struct OrderedFrame {
-    /// Number of its record, or of the one that it came behind.
+    /// Sequence number of the frame's record, or of the record that it arrived after.
     place: u64,
     frame: Frame,
     start: usize,
@@ -32,7 +32,7 @@ struct OrderedFrame {
 }
 
 impl ReorderBuffer {
-    /// Takes a chunk that came at `now`. `numbered`: else frames stand as they come.
+    /// Adds a chunk that arrived at `now`. Unless `numbered` is set, frames keep their arrival order.
     pub(super) fn add(&mut self, chunk: &Chunk, numbered: bool, now: Instant) {
         let before = self.bytes.len();
         for (at, frame) in chunk.frames.iter().enumerate() {
@@ -45,11 +45,12 @@ impl ReorderBuffer {
             self.frames.push(OrderedFrame { place, frame: *frame, start, end, came: now });
         }
         self.bytes.extend_from_slice(&chunk.bytes);
-        // Those of one place stay as they came.
+        // Stable sort: frames with equal positions keep their arrival order.
         self.frames.sort_by_key(|placed| placed.place);
     }
 
-    /// The frames that nothing can come before, if `held` is the first record that has not come.
+    /// Removes and returns the frames whose order is final, given that `first_missing` is the first record still to
+    /// arrive.
     pub(super) fn take(&mut self, held: u64) -> Chunk {
         let sure = self.frames.partition_point(|one| one.place < held || one.place + REACH <= self.highest);
         let rest = self.frames.split_off(sure);
@@ -68,7 +69,7 @@ impl ReorderBuffer {
         chunk
     }
 
-    /// Of the frames that wait: their times, and when they came.
+    /// The sort key and arrival time of each buffered frame.
     pub(super) fn waiting(&self) -> impl Iterator<Item = (Nanos, Instant)> {
         self.frames.iter().map(|placed| (placed.frame.order, placed.came))
     }

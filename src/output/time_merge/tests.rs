@@ -34,7 +34,7 @@ fn add(
     out
 }
 
-/// Frames of records with these numbers.
+/// A chunk whose frames have the given sequence numbers.
 fn numbered(frames: &[(u64, Nanos, &str)]) -> Chunk {
     let mut chunk = chunk(&frames.iter().map(|(_, order, body)| (*order, *body)).collect::<Vec<_>>());
     for (frame, (seq, ..)) in chunk.frames.iter_mut().zip(frames) {
@@ -43,7 +43,7 @@ fn numbered(frames: &[(u64, Nanos, &str)]) -> Chunk {
     chunk
 }
 
-/// Sends frames while the record `held` may go on.
+/// Sends frames while the lane still buffers the record `held`.
 fn send(
     merge: &mut TimeMerge,
     partition: usize,
@@ -58,7 +58,7 @@ fn send(
     out
 }
 
-/// The source of a partition has looked and found nothing more.
+/// Reports that the partition's source polled and found no new data.
 fn catch_up(merge: &mut TimeMerge, partition: usize, frontier: Nanos) -> String {
     let mut out = String::new();
     let from = ChunkOrigin {
@@ -83,7 +83,7 @@ fn open(partitions: usize) -> TimeMerge {
 }
 
 #[test]
-fn a_frame_goes_out_when_nothing_earlier_can_come() {
+fn frame_is_emitted_once_nothing_earlier_can_arrive() {
     let mut merge = open(2);
     assert_eq!(add(&mut merge, 0, 10, false, &[(5, "a"), (10, "b")]), "");
     assert_eq!(add(&mut merge, 1, 7, false, &[(6, "c")]), "ac");
@@ -94,7 +94,7 @@ fn a_frame_goes_out_when_nothing_earlier_can_come() {
 }
 
 #[test]
-fn with_a_window_what_is_new_waits_no_longer_and_comes_in_order() {
+fn window_orders_new_frames_and_bounds_their_delay() {
     let (window, begun) = (Duration::from_secs(300), Instant::now());
     let mut merge = open(3).with_window(window, 100);
     let look = |merge: &mut TimeMerge, now| {
@@ -103,29 +103,29 @@ fn with_a_window_what_is_new_waits_no_longer_and_comes_in_order() {
         out
     };
     assert_eq!(add(&mut merge, 0, 50, false, &[(50, "old")]), "");
-    assert!(merge.due().unwrap() >= begun + SILENT, "what is old waits until it is sure");
+    assert!(merge.due().unwrap() >= begun + SILENT, "the backlog waits until its order is certain");
     assert!(!merge.has_caught_up());
     assert_eq!(add(&mut merge, 0, 210, false, &[(205, "b"), (210, "c")]), "");
     let due = merge.due().unwrap();
     assert_eq!(look(&mut merge, due - window / 2), "");
-    assert_eq!(catch_up(&mut merge, 1, 0), "", "what an idle one brings is put in its place too");
+    assert_eq!(catch_up(&mut merge, 1, 0), "", "frames of an idle partition are ordered too");
     assert_eq!(add(&mut merge, 1, 220, false, &[(200, "a"), (220, "d")]), "");
     let ns = Duration::from_nanos;
-    assert_eq!(merge.due(), Some(due - ns(5)), "it goes by their own times, not by when they came");
-    assert_eq!(look(&mut merge, due + ns(5)), "oldabc", "the quiet third one is not waited for");
+    assert_eq!(merge.due(), Some(due - ns(5)), "deadlines use frame times, not arrival times");
+    assert_eq!(look(&mut merge, due + ns(5)), "oldabc", "the quiet third partition does not block");
     assert_eq!(merge.due(), Some(due + ns(15)));
     assert_eq!(look(&mut merge, due + ns(15)), "d");
     assert_eq!(merge.due(), None);
     let held = numbered(&[(3, 230, "f"), (4, 240, "g")]);
     assert_eq!(send(&mut merge, 0, 230, Some(2), &held), "");
     let due = merge.due().unwrap();
-    assert_eq!(look(&mut merge, due + ns(10)), "fg", "nor for a record of its own");
+    assert_eq!(look(&mut merge, due + ns(10)), "fg", "a buffered record of the same partition does not block");
     assert_eq!(send(&mut merge, 0, 240, Some(u64::MAX), &numbered(&[(2, 225, "e")])), "");
     assert_eq!(merge.due(), Some(due + ns(10)), "that is over");
 }
 
 #[test]
-fn what_is_new_waits_for_the_backlog_as_long_as_that_may_come() {
+fn new_frames_wait_while_the_backlog_may_still_arrive() {
     let start = || open(3).with_window(Duration::from_millis(300), 100);
     let look = |merge: &mut TimeMerge| {
         let (mut out, due) = (String::new(), merge.due().unwrap());
@@ -137,7 +137,7 @@ fn what_is_new_waits_for_the_backlog_as_long_as_that_may_come() {
         let now = Instant::now();
         assert_eq!(catch_up(&mut merge, 0, NO_TIME), "");
         assert_eq!(add(&mut merge, 1, 120, false, &[(50, "b"), (120, "c")]), "");
-        assert_eq!(send(&mut merge, 2, NO_TIME, Some(1), &chunk(&[])), "", "a record of it may go on");
+        assert_eq!(send(&mut merge, 2, NO_TIME, Some(1), &chunk(&[])), "", "a backlog record may continue");
         assert!(merge.due().unwrap() >= now + SILENT && !merge.has_caught_up());
         if comes {
             let from = ChunkOrigin {
@@ -151,18 +151,18 @@ fn what_is_new_waits_for_the_backlog_as_long_as_that_may_come() {
             };
             let (mut out, late) = (String::new(), numbered(&[(1, 40, "a")]));
             merge.add(&from, &late, |_, body| out.push_str(std::str::from_utf8(body).unwrap())).unwrap();
-            assert_eq!(out, "ab", "it stands where it was, though its source has caught up with it");
+            assert_eq!(out, "ab", "it keeps its position although its source has caught up");
             assert!(merge.has_caught_up());
             assert_eq!(look(&mut merge), "c");
         } else {
-            assert_eq!(look(&mut merge), "bc", "nobody waits for ever");
+            assert_eq!(look(&mut merge), "bc", "the wait times out");
             assert!(merge.has_caught_up());
         }
     }
 }
 
 #[test]
-fn a_record_that_came_late_stands_where_it_was_read() {
+fn late_record_is_restored_to_read_order() {
     let mut merge = open(2);
     assert_eq!(add(&mut merge, 1, 50, false, &[(45, "x"), (50, "y")]), "");
     let first = numbered(&[(3, 30, "a"), (5, 50, "c"), (6, 60, "d")]);
@@ -173,7 +173,7 @@ fn a_record_that_came_late_stands_where_it_was_read() {
 }
 
 #[test]
-fn more_records_than_can_be_held_are_not() {
+fn reorder_buffer_is_bounded() {
     let mut merge = open(1);
     let many: Vec<(u64, Nanos, &str)> = (2..=reorder_buffer::REACH + 3).map(|seq| (seq, 5, ".")).collect();
     assert_eq!(send(&mut merge, 0, 0, Some(1), &numbered(&many)), "..");
@@ -182,7 +182,7 @@ fn more_records_than_can_be_held_are_not() {
 }
 
 #[test]
-fn equal_times_go_by_partition() {
+fn equal_times_are_ordered_by_partition() {
     let mut merge = open(2);
     assert_eq!(add(&mut merge, 1, 5, true, &[(5, "x"), (5, "y")]), "");
     assert_eq!(add(&mut merge, 0, 5, false, &[(5, "a")]), "a", "another 5 of the first may come");
@@ -190,7 +190,7 @@ fn equal_times_go_by_partition() {
 }
 
 #[test]
-fn the_first_partition_goes_on_at_a_time_that_the_second_has_reached() {
+fn first_partition_is_not_blocked_by_an_equal_watermark() {
     let mut merge = open(2);
     assert_eq!(add(&mut merge, 1, 5, false, &[]), "");
     assert_eq!(add(&mut merge, 0, 5, false, &[(5, "a")]), "a");
@@ -203,10 +203,10 @@ fn coarse_times_never_reorder_a_partition() {
 }
 
 #[test]
-fn nobody_waits_for_a_partition_that_has_nothing() {
+fn idle_partition_does_not_block() {
     let mut merge = open(2);
     assert_eq!(add(&mut merge, 0, 10, false, &[(10, "a")]), "");
-    assert_eq!(add(&mut merge, 1, NO_TIME, false, &[]), "", "all that it brought was filtered out");
+    assert_eq!(add(&mut merge, 1, NO_TIME, false, &[]), "", "all of its events were filtered out");
     assert!(!merge.has_caught_up());
     assert_eq!(catch_up(&mut merge, 1, NO_TIME), "a");
     assert_eq!(add(&mut merge, 1, 4, false, &[(4, "late")]), "late");
@@ -214,7 +214,7 @@ fn nobody_waits_for_a_partition_that_has_nothing() {
 }
 
 #[test]
-fn what_is_left_goes_out_at_the_end() {
+fn remaining_frames_are_flushed_at_the_end() {
     let mut merge = open(3);
     assert_eq!(add(&mut merge, 0, 10, false, &[(10, "b")]), "");
     assert_eq!(add(&mut merge, 1, 9, false, &[(9, "a")]), "");
@@ -255,7 +255,7 @@ fn a_lease_is_held_as_long_as_a_frame_waits() {
 }
 
 #[test]
-fn a_tail_keeps_the_last() {
+fn tail_keeps_the_last_frames() {
     let mut tail = LastFrames::new(2);
     let chunk = chunk(&[(1, "a"), (2, "b"), (3, "c")]);
     for (at, frame) in chunk.frames.iter().enumerate() {
@@ -269,10 +269,10 @@ fn a_tail_keeps_the_last() {
 }
 
 proptest! {
-    /// A lane lets some records go later than others, and makes events of old ones; however that is cut into chunks, the
-    /// records stand as they were read and the others where they were made.
+    /// A lane flushes some records late and derives events from old ones. For any chunking, records are emitted in read
+    /// order and derived events keep their arrival position.
     #[test]
-    fn what_comes_late_is_put_in_its_place_whatever_the_cuts(
+    fn late_records_are_reordered_for_any_chunking(
         delays in proptest::collection::vec((0u64..9).prop_map(|n| n.saturating_sub(4)), 1..30),
         made in proptest::collection::vec(any::<bool>(), 30),
         cuts in proptest::collection::vec(any::<bool>(), 30),
@@ -306,9 +306,9 @@ proptest! {
         prop_assert_eq!(records, (1..=last).collect::<Vec<_>>());
     }
 
-    /// Whatever the cuts and the order of arrival: everything comes out once, in the one right order.
+    /// For any chunking and arrival order, every frame is emitted once and in the same order.
     #[test]
-    fn the_order_does_not_depend_on_the_cuts(
+    fn order_does_not_depend_on_chunking(
         parts in proptest::collection::vec(proptest::collection::vec(0i64..20, 0..12), 1..5),
         picks in proptest::collection::vec((0usize..5, 1usize..4), 0..80),
     ) {
@@ -346,7 +346,7 @@ proptest! {
 }
 
 #[test]
-fn what_stands_between_two_frames_of_a_tail_belongs_to_both() {
+fn context_between_two_matches_belongs_to_both() {
     use FrameRole::{After, Before, Between, Wanted};
     let stream = [
         (Wanted(1), "1"),
@@ -375,7 +375,7 @@ fn last_of(stream: &[(FrameRole, &str)], most: usize) -> String {
 }
 
 #[test]
-fn what_stands_beside_a_frame_of_a_tail_comes_and_goes_with_it() {
+fn context_is_kept_and_dropped_with_its_match() {
     use FrameRole::{After, Before, Wanted};
     let stream = [
         (Wanted(1), "1"),

@@ -1,9 +1,9 @@
-//! What is settled behind the cursor: whole entries, and events of entries that wait for others of theirs.
+//! Acks beyond the spool cursor, for whole entries and for events within an entry.
 //!
-//! Every step is also written to a file of the folder, so that after a kill the next process sends none of them again. A
-//! record of it stays true for ever, as no number comes twice; so it does not matter which of them a power cut has left,
-//! nor that the file is written anew in its place. It is 28 bytes, little endian: the first entry, the one behind the last,
-//! the first event and the one behind the last (both 0: all of them), CRC32C.
+//! Every ack is also written to the file `settled`, so that these events are not resent after a kill. Entry numbers are
+//! never reused, so a record stays valid. It is therefore safe to lose any records in a power failure, and to rewrite
+//! the file in place. A record is 28 bytes, little endian: entry range, event range (`0..0` for all events) and CRC32C.
+//! Range ends are exclusive.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -14,30 +14,30 @@ use std::path::{Path, PathBuf};
 use super::ranges::SequenceRanges;
 use super::{SpoolError, failed};
 
-/// What the file begins with; the number is the format's version.
+/// File signature, including the format version.
 const MAGIC: &[u8; 28] = b"mcpp spool settled 1\n\0\0\0\0\0\0\0";
 
 const RECORD: usize = 28;
 
-/// Size up to which the file is never written anew.
+/// The file is not compacted below this size.
 const SMALL: u64 = 64 << 10;
 
-/// See the module.
+/// The acknowledged entries and events beyond the cursor.
 #[derive(Debug, Default)]
 pub struct AckedRanges {
-    /// Entries of which everything is settled.
+    /// Fully acknowledged entries.
     entries: SequenceRanges,
-    /// Events that are settled, by the entries that are not.
+    /// Acknowledged events of partly acknowledged entries, by entry number.
     events: BTreeMap<u64, SequenceRanges>,
     path: PathBuf,
     file: Option<File>,
     size: u64,
-    /// Size from which on it is written anew.
+    /// File size that triggers compaction.
     most: u64,
 }
 
 impl AckedRanges {
-    /// What the file in a spool's folder says, if there is one.
+    /// Loads the ack file from a spool directory, if it exists.
     pub fn read(folder: &Path) -> Result<AckedRanges, SpoolError> {
         let path = folder.join("settled");
         let mut settled = AckedRanges { path, most: SMALL, ..AckedRanges::default() };
@@ -47,7 +47,7 @@ impl AckedRanges {
             Err(cause) => return Err(failed(&settled.path, cause)),
         };
         if !bytes.starts_with(MAGIC) {
-            // Without it some events come again, which is better than none coming.
+            // Ignore an invalid file: duplicates are better than no delivery.
             return Ok(settled);
         }
         for record in bytes.chunks_exact(RECORD).skip(1) {
@@ -65,23 +65,23 @@ impl AckedRanges {
         }
     }
 
-    /// Whether everything of an entry is settled.
+    /// Whether an entry is fully acknowledged.
     pub fn has(&self, entry: u64) -> bool {
         self.entries.end_of(entry).is_some()
     }
 
-    /// The end of the run of settled entries in which one stands.
+    /// The end of the acknowledged range that contains `entry`.
     pub fn end_of(&self, entry: u64) -> Option<u64> {
         self.entries.end_of(entry)
     }
 
-    /// Events of an entry that are settled though not all are, as ranges.
+    /// The acknowledged event ranges of a partly acknowledged entry.
     pub fn events_of(&self, entry: u64) -> impl Iterator<Item = (u32, u32)> {
         let events = self.events.get(&entry).into_iter().flat_map(SequenceRanges::iter);
         events.map(|(from, to)| (from as u32, to as u32))
     }
 
-    /// Entries are settled, or there are none of these numbers.
+    /// Marks the entries `first..end` as acknowledged, in memory only. Also used for gaps in the numbering.
     pub fn insert(&mut self, first: u64, end: u64) {
         self.entries.insert(first, end);
         while let Some(entry) = self.events.range(first..end).next().map(|(entry, _)| *entry) {
@@ -89,13 +89,13 @@ impl AckedRanges {
         }
     }
 
-    /// Forgets what is below the cursor.
+    /// Discards acks below the cursor.
     pub fn pass(&mut self, cursor: u64) {
         self.entries.remove(0, cursor);
         self.events = self.events.split_off(&cursor);
     }
 
-    /// Forgets what was said of entries that are not the ones they were: what comes next may have their numbers.
+    /// Discards the acks of lost or renumbered entries, because other entries may get their numbers.
     pub fn forget(&mut self, first: u64, end: u64) -> Result<(), SpoolError> {
         let before = self.entries.count() + self.events.len() as u64;
         self.entries.remove(first, end);
@@ -106,12 +106,12 @@ impl AckedRanges {
         self.write_anew().and_then(|()| self.open()?.sync_all()).map_err(|cause| failed(&self.path, cause))
     }
 
-    /// Writes down that entries are settled.
+    /// Writes an ack for the entries `first..end` to the file.
     pub fn note(&mut self, first: u64, end: u64) -> io::Result<()> {
         self.write(&record(first, end, 0, 0))
     }
 
-    /// Events of an entry are settled, others are not.
+    /// Acknowledges some events of an entry, in memory and in the file.
     pub fn settle_events(&mut self, entry: u64, ranges: &[(u32, u32)]) -> io::Result<()> {
         let mut records = Vec::with_capacity(ranges.len() * RECORD);
         for (from, to) in ranges {
@@ -132,7 +132,7 @@ impl AckedRanges {
     /// Appends records.
     fn write(&mut self, records: &[u8]) -> io::Result<()> {
         if self.size < RECORD as u64 || self.size >= self.most {
-            // What is new is in memory already.
+            // The new acks are already in memory, so compaction includes them.
             return self.write_anew();
         }
         let at = self.size - self.size % RECORD as u64;
@@ -141,7 +141,7 @@ impl AckedRanges {
         Ok(())
     }
 
-    /// Writes what still matters over what is there.
+    /// Overwrites the file with the acks in memory.
     fn write_anew(&mut self) -> io::Result<()> {
         let mut bytes = MAGIC.to_vec();
         for (first, end) in self.entries.iter() {

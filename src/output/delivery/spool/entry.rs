@@ -1,12 +1,12 @@
-//! A load as bytes: groups, frames, then heads and bodies as they are. All numbers are little endian.
+//! Encoding of a spool entry: groups, frame metadata, then the raw headers and bodies. All numbers are little endian.
 
 use crate::event::{EventId, EventKey, NO_TIME, Nanos};
 use crate::output::{Chunk, Frame};
 
-/// Bytes of a frame: sizes of head and body, group, two times, key, whether there is an id, the id.
+/// Size of a frame's metadata: header and body lengths, group, two timestamps, key, id flag, id.
 const FRAME: usize = 4 + 4 + 4 + 8 + 8 + 8 + 4 + 1 + 16;
 
-/// Appends frames of a chunk, as ranges.
+/// Encodes the given frame ranges of a chunk into `out`.
 pub fn write(chunk: &Chunk, ranges: &[(u32, u32)], out: &mut Vec<u8>) {
     let count: u32 = ranges.iter().map(|(from, to)| to - from).sum();
     out.extend_from_slice(&count.to_le_bytes());
@@ -35,13 +35,13 @@ pub fn write(chunk: &Chunk, ranges: &[(u32, u32)], out: &mut Vec<u8>) {
     }
 }
 
-/// How many events an entry holds; of a broken one, as far as what it says can be true.
+/// Number of events in an entry; 0 if the stored count is implausible.
 pub fn events(entry: &[u8]) -> u64 {
     let count = entry.first_chunk().map_or(0, |count| u32::from_le_bytes(*count) as usize);
     if count.saturating_mul(FRAME) < entry.len() { count as u64 } else { 0 }
 }
 
-/// Length of the entry that these bytes begin with, by its own numbers.
+/// Length of the entry at the start of `bytes`, computed from its contents.
 pub fn length(bytes: &[u8]) -> Option<usize> {
     let mut rest = bytes;
     let (count, groups) = (number(&mut rest)? as usize, number(&mut rest)? as usize);
@@ -70,7 +70,7 @@ pub fn times(entry: &[u8]) -> impl Iterator<Item = Nanos> {
             let length = number(&mut rest)? as usize;
             rest.split_off(..length)?;
         }
-        // Behind the sizes and the group.
+        // The time follows the two lengths and the group.
         let time =
             |at: usize| rest.get(at * FRAME + 12..)?.first_chunk().map(|time| Nanos::from_le_bytes(*time));
         Some([time(0), time(count.checked_sub(1)?)])
@@ -78,7 +78,7 @@ pub fn times(entry: &[u8]) -> impl Iterator<Item = Nanos> {
     ends().into_iter().flatten().flatten().filter(|time| *time != NO_TIME)
 }
 
-/// The load of an entry; `None` if it does not add up.
+/// Decodes an entry; `None` if it is malformed.
 pub fn read(entry: &[u8]) -> Option<Chunk> {
     let mut rest = entry;
     let count = number(&mut rest)? as usize;

@@ -1,14 +1,14 @@
-//! Why a spool cannot be used.
+//! Spool errors.
 
 use std::io;
 use std::path::Path;
 
 use crate::checkpoint::data_dir::version_behind;
 
-/// The newest version of a segment and of a cursor that is known.
+/// The newest supported format version of segments and cursors.
 const VERSION: u64 = 1;
 
-/// Why the spool cannot be used. Its files are left as they are.
+/// Why the spool cannot be used. Its files are left unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum SpoolError {
     /// Reading or writing failed.
@@ -16,28 +16,28 @@ pub enum SpoolError {
     Io {
         /// Path.
         path: String,
-        /// Why.
+        /// The underlying error.
         #[source]
         cause: io::Error,
     },
-    /// A newer mcpp wrote it.
+    /// The file was written by a newer mcpp.
     #[error("spool {path} has version {found}, and this mcpp knows version {known}; it is left as it is")]
     Newer {
         /// Path.
         path: String,
-        /// Its version.
+        /// The file's format version.
         found: u64,
-        /// The newest known one.
+        /// The newest supported version.
         known: u64,
     },
-    /// A file in its folder is not of mcpp, or broken.
+    /// A file in the spool directory is damaged or was not written by mcpp.
     #[error(
-        "spool {path} cannot be used: {why}; it is left as it is, and if it held events they are sent only from here"
+        "spool {path} cannot be used: {why}; it is left as it is and may contain the only copy of undelivered events"
     )]
     Refused {
         /// Path.
         path: String,
-        /// Why.
+        /// The reason.
         why: String,
     },
 }
@@ -50,7 +50,8 @@ pub(super) fn refused(path: &Path, why: &str) -> SpoolError {
     SpoolError::Refused { path: path.display().to_string(), why: why.to_owned() }
 }
 
-/// For a file that does not begin as it should: it may say `what` it is, in a newer version.
+/// The error for a file with an unexpected signature: `Newer` if it starts with `prefix` and a higher version, else
+/// `Invalid`.
 pub(super) fn refused_or_newer(path: &Path, file: &[u8], what: &str, why: &str) -> SpoolError {
     match version_behind(file, what) {
         Some(found) if found > VERSION => {

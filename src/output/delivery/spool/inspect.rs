@@ -1,4 +1,4 @@
-//! A spool's folder, looked at without changing it.
+//! Read-only inspection of a spool directory.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -7,22 +7,22 @@ use crate::event::Nanos;
 
 use super::{AckedRanges, Spool, SpoolError, read_cursor, scan, segments};
 
-/// What a spool's folder holds.
+/// Summary of a spool directory.
 #[derive(Clone, Debug)]
 pub struct SpoolInfo {
-    /// Every entry below this number is settled.
+    /// All entries below this number are acknowledged.
     pub cursor: u64,
-    /// Events that wait.
+    /// Number of pending events.
     pub events: u64,
-    /// Bytes on the disk.
+    /// Size on disk.
     pub bytes: u64,
-    /// Entries that cannot be read.
+    /// Number of damaged entries.
     pub broken: u64,
-    /// Earliest time of a waiting event; [`i64::MAX`] without one.
+    /// Earliest time of a pending event; [`i64::MAX`] if there is none.
     pub oldest: Nanos,
-    /// Latest time of a waiting event; [`i64::MIN`] without one.
+    /// Latest time of a pending event; [`i64::MIN`] if there is none.
     pub newest: Nanos,
-    /// Its files.
+    /// The segment files.
     pub segments: Vec<SegmentInfo>,
 }
 
@@ -33,26 +33,25 @@ impl Default for SpoolInfo {
     }
 }
 
-/// One file of a spool.
+/// Summary of one segment file.
 #[derive(Clone, Debug)]
 pub struct SegmentInfo {
-    /// Its path.
+    /// File path.
     pub file: PathBuf,
-    /// Entries in it.
+    /// Number of entries.
     pub entries: u64,
-    /// Events in it.
+    /// Number of events.
     pub events: u64,
-    /// Events of it that wait.
+    /// Number of pending events.
     pub unsettled: u64,
-    /// Its size.
+    /// File size.
     pub bytes: u64,
-    /// Entries of it that cannot be read.
+    /// Number of damaged entries.
     pub broken: u64,
 }
 
 impl Spool {
-    /// What a folder holds, with the spools of groups below it, read without changing anything; also while a running mcpp
-    /// writes to it.
+    /// Summarises a spool directory, including its group spools. Read-only, and safe while a running mcpp writes to it.
     pub fn inspect(folder: &Path) -> Result<SpoolInfo, SpoolError> {
         let mut all = Spool::inspect_one(folder)?;
         let groups = std::fs::read_dir(folder.join("groups")).into_iter().flatten().flatten();
@@ -60,7 +59,7 @@ impl Spool {
         groups.sort();
         for group in groups {
             let found = match Spool::inspect_one(&group) {
-                // Its events were delivered in the meantime.
+                // The group's spool was drained and deleted in the meantime.
                 Err(SpoolError::Io { cause, .. }) if cause.kind() == io::ErrorKind::NotFound => continue,
                 found => found?,
             };
@@ -82,7 +81,7 @@ impl Spool {
         let last = found.len();
         for (at, (first, path)) in found.into_iter().enumerate() {
             let scanned = match scan(&path, first, cursor, &settled, at + 1 == last) {
-                // It was done with in the meantime.
+                // The segment was delivered and deleted in the meantime.
                 Err(SpoolError::Io { cause, .. }) if cause.kind() == io::ErrorKind::NotFound => continue,
                 scanned => scanned?,
             };

@@ -1,13 +1,13 @@
-//! A set of numbers as ranges that neither overlap nor touch.
+//! A set of integers stored as disjoint, non-adjacent ranges.
 
 use std::collections::BTreeMap;
 
-/// See the module; the ends are the numbers behind the last ones.
+/// Maps the start of each range to its exclusive end.
 #[derive(Debug, Default)]
 pub struct SequenceRanges(BTreeMap<u64, u64>);
 
 impl SequenceRanges {
-    /// Adds the numbers from `from` up to and without `to`.
+    /// Adds `from..to`.
     pub fn insert(&mut self, mut from: u64, mut to: u64) {
         if from >= to {
             return;
@@ -21,7 +21,7 @@ impl SequenceRanges {
         self.0.insert(from, to);
     }
 
-    /// Takes numbers out.
+    /// Removes `from..to`.
     pub fn remove(&mut self, from: u64, to: u64) {
         while let Some((first, end)) = self.0.range(..to).next_back().map(|(first, end)| (*first, *end))
             && end > from
@@ -36,12 +36,12 @@ impl SequenceRanges {
         }
     }
 
-    /// The end of the range that holds a number.
+    /// The end of the range that contains `number`.
     pub fn end_of(&self, number: u64) -> Option<u64> {
         self.0.range(..=number).next_back().map(|(_, end)| *end).filter(|end| number < *end)
     }
 
-    /// How many numbers there are.
+    /// Number of integers in the set.
     pub fn count(&self) -> u64 {
         self.iter().map(|(from, to)| to - from).sum()
     }
@@ -57,8 +57,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_hold_what_single_numbers_would() {
-        // Every order of a few steps, against a plain list.
+    fn ranges_match_a_plain_set() {
+        // Compare every ordering of a few operations with a plain list.
         let steps = [
             (0, 3, true),
             (5, 6, true),

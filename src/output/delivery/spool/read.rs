@@ -1,4 +1,4 @@
-//! Reading what waits in a spool, in order.
+//! Reads pending spool entries in order.
 
 use std::fs::File;
 use std::io::{Seek as _, SeekFrom};
@@ -10,11 +10,11 @@ use super::segment::{DamagedEntry, EntryScan, MAGIC, mend, read_entry, scan, ski
 use super::{Spool, SpoolError, entry, failed};
 
 impl Spool {
-    /// The next entry that was not read; `None` at the end. Broken ones are passed over and settled.
+    /// Returns the next unread entry, or `None` at the end. Damaged entries are skipped and acknowledged.
     pub fn read(&mut self) -> Result<Option<(u64, Chunk)>, SpoolError> {
         loop {
             if self.next < self.cursor {
-                // An earlier process had settled what follows: the file stands before that.
+                // An earlier process acknowledged the next entries, so the file position is stale.
                 self.next = self.cursor;
                 self.reader = None;
             }
@@ -27,7 +27,7 @@ impl Spool {
                 self.next = first;
             }
             let io = |cause| failed(&path, cause);
-            // The file stands where the last read left it; after a skip it has to find its place again.
+            // Continue at the current file position, or seek to the entry after a skip.
             if self.reader.as_ref().is_none_or(|(at, _)| *at != first) {
                 let mut file = File::open(&path).map_err(io)?;
                 file.seek(SeekFrom::Start(MAGIC.len() as u64)).map_err(io)?;
@@ -55,7 +55,7 @@ impl Spool {
                     self.settle(number)?;
                 }
                 EntryScan::End => {
-                    // Damaged since it was opened: lengths do not lead to the next entry any more.
+                    // The segment was damaged after it was opened: a length does not point to the next entry.
                     let scanned = scan(&path, first, self.cursor, &self.settled, false)?;
                     self.settled.forget(scanned.sure, end)?;
                     if scanned.lengths.is_empty() {
@@ -70,12 +70,12 @@ impl Spool {
         }
     }
 
-    /// Whether an entry is the one that [`Spool::read`] would give.
+    /// Whether [`Spool::read`] would return this entry next.
     pub fn is_next(&self, number: u64) -> bool {
         self.next == number
     }
 
-    /// What was appended last need not be read: it is at hand.
+    /// Skips a newly appended entry whose batch is still in memory.
     pub fn skip(&mut self, number: u64) {
         if self.next == number {
             self.next = number + 1;
@@ -83,18 +83,19 @@ impl Spool {
         }
     }
 
-    /// Tells of entries that cannot be read; their events are lost.
+    /// Logs damaged entries and counts their events as lost.
     pub(super) fn damaged(&mut self, path: &Path, damage: &[DamagedEntry]) {
         let Some(first) = damage.first() else { return };
         let events: u64 = damage.iter().map(|damage| damage.events).sum();
         tracing::error!(
             file = %path.display(), offset = first.at, entries = damage.len(), events,
-            "the spool is damaged; these events are lost, as far as it still says how many they were"
+            "the spool is damaged; these events are lost (the count may be incomplete)"
         );
         self.lost += events;
     }
 
-    /// Events of entries that cannot be read, once each. What was not known of them is once all else is settled.
+    /// Returns and resets the number of events lost to damage. Events of entries with an unreadable count are included
+    /// once all other entries are acknowledged.
     pub fn take_lost(&mut self) -> u64 {
         let known = std::mem::take(&mut self.lost).min(self.events);
         let lost = if self.is_empty() { self.events } else { known };

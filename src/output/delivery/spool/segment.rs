@@ -1,4 +1,4 @@
-//! A segment's file: what it begins with, its entries, and what is half written or broken.
+//! Segment files: signature, entry framing, and recovery from partial writes and damage.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom};
@@ -10,19 +10,19 @@ use crate::event::Nanos;
 use super::acks::AckedRanges;
 use super::{SpoolError, entry, failed, refused, refused_or_newer};
 
-/// What every segment begins with; the number is the format's version.
+/// Segment signature, including the format version.
 pub(super) const MAGIC: &[u8; 16] = b"mcpp spool 1\n\0\0\0";
 
-/// Length and checksum before an entry.
+/// Size of an entry header: length and checksum.
 pub(super) const HEAD: usize = 8;
 
-/// Shortest entry: two numbers.
+/// An entry contains at least its frame count and group count.
 const LEAST: usize = 8;
 
-/// Longest entry that is believed: a batch with its longest record, doubled by escaping, with room.
+/// Largest plausible entry: a batch with a maximum-size record, doubled by escaping, plus a margin.
 const LONGEST: usize = 64 << 20;
 
-/// The segments of a folder in order.
+/// Lists the segments of a directory in order.
 pub(super) fn segments(folder: &Path) -> Result<Vec<(u64, PathBuf)>, SpoolError> {
     let mut found = Vec::new();
     let io = |cause| failed(folder, cause);
@@ -32,43 +32,43 @@ pub(super) fn segments(folder: &Path) -> Result<Vec<(u64, PathBuf)>, SpoolError>
             continue;
         }
         let number = path.file_stem().and_then(|stem| stem.to_str()).and_then(|stem| stem.parse().ok());
-        found.push((number.ok_or_else(|| refused(&path, "its name is no number"))?, path));
+        found.push((number.ok_or_else(|| refused(&path, "the file name is not a number"))?, path));
     }
     found.sort();
     Ok(found)
 }
 
-/// What a segment holds.
+/// Result of scanning a segment.
 pub(super) struct SegmentScan {
     pub(super) entries: u64,
     pub(super) events: u64,
-    /// Of these, events that are not settled.
+    /// Number of unacknowledged events.
     pub(super) unsettled: u64,
-    /// Bytes up to what is half written.
+    /// File size, excluding a partial last entry.
     pub(super) bytes: u64,
-    /// Number of the first entry that is not known to be settled.
+    /// Number of the first entry that is not known to be acknowledged.
     pub(super) cursor: u64,
-    /// From this entry on the numbers may have been others; [`u64::MAX`] where they are sure.
+    /// First entry that damage may have renumbered; [`u64::MAX`] if none.
     pub(super) sure: u64,
     pub(super) damage: Vec<DamagedEntry>,
-    /// Lengths that do not lead to the next entry: where they stand, and what they should be.
+    /// Length fields to repair, as (file offset, correct value).
     pub(super) lengths: Vec<(u64, u32)>,
-    /// Earliest and latest time of entries that wait.
+    /// Earliest and latest event time of pending entries.
     pub(super) oldest: Nanos,
     pub(super) newest: Nanos,
 }
 
 /// An entry that cannot be read.
 pub(super) struct DamagedEntry {
-    /// Its number.
+    /// Entry number.
     pub(super) number: u64,
-    /// Where it stands.
+    /// File offset.
     pub(super) at: u64,
-    /// Events in it, as far as is known.
+    /// Number of events, or 0 if unknown.
     pub(super) events: u64,
 }
 
-/// Looks through a segment without changing it. Only the last one may end with an entry that is half written.
+/// Scans a segment without changing it. Only the last segment may end with a partial entry.
 pub(super) fn scan(
     path: &Path,
     first: u64,
@@ -93,12 +93,12 @@ pub(super) fn scan(
         newest: Nanos::MIN,
     };
     if length < MAGIC.len() as u64 && is_last {
-        // A kill came before its first bytes.
+        // The process was killed before it wrote the signature.
         return Ok(scanned);
     }
     file.read_exact(&mut magic).map_err(io)?;
     if magic != *MAGIC {
-        return Err(refused_or_newer(path, &magic, "mcpp spool ", "it is no spool of mcpp"));
+        return Err(refused_or_newer(path, &magic, "mcpp spool ", "not an mcpp spool file"));
     }
     while scanned.bytes < length {
         let (at, number) = (scanned.bytes, first + scanned.entries);
@@ -108,7 +108,7 @@ pub(super) fn scan(
             file.seek(SeekFrom::Start(at)).and_then(|_| file.read_to_end(&mut rest)).map_err(io)?;
             let Some(NextEntry { size, is_sure }) = next(&rest, is_last) else { break };
             if !is_sure {
-                // Nobody knows how many entries there were: what follows may have other numbers than it had.
+                // The damaged region had an unknown number of entries, so later entries may be renumbered.
                 scanned.cursor = scanned.cursor.min(number);
                 scanned.sure = scanned.sure.min(number);
             }
@@ -144,7 +144,7 @@ pub(super) fn scan(
     Ok(scanned)
 }
 
-/// Makes lengths lead to the next entry again, and cuts what is half written behind `end`.
+/// Fixes length fields and truncates a partial entry after `end`.
 pub(super) fn mend(path: &Path, lengths: &[(u64, u32)], end: Option<u64>) -> Result<(), SpoolError> {
     let write = || {
         let file = File::options().write(true).open(path)?;
@@ -161,18 +161,18 @@ pub(super) fn mend(path: &Path, lengths: &[(u64, u32)], end: Option<u64>) -> Res
     write().map_err(|cause| failed(path, cause))
 }
 
-/// Where the entry after a broken one begins.
+/// Position of the entry after a damaged one.
 struct NextEntry {
-    /// What the length of the broken one should be.
+    /// Corrected length of the damaged entry.
     size: usize,
-    /// There is no other entry between.
+    /// Whether the damaged region is known to be exactly one entry.
     is_sure: bool,
 }
 
-/// Looks behind an entry that cannot be read, given everything from there on; `None` if it is half written.
+/// Finds the entry after the unreadable one at the start of `rest`. Returns `None` if that one is a partial write.
 fn next(rest: &[u8], is_last: bool) -> Option<NextEntry> {
     let payload = rest.get(HEAD..)?;
-    // Its length is said twice: the entry may be whole but for one of them.
+    // The payload also implies the length, so an entry with only a damaged length field is recoverable.
     if let Some(size) = entry::length(payload)
         && crc32c::crc32c(&payload[..size]) == checksum(rest)
     {
@@ -185,7 +185,7 @@ fn next(rest: &[u8], is_last: bool) -> Option<NextEntry> {
     found.or((!is_last).then_some(payload.len())).map(|size| NextEntry { size, is_sure: false })
 }
 
-/// Whether lengths lead from here to a whole entry or to the end.
+/// Whether following the length fields reaches an intact entry or the end of the file.
 fn leads_on(mut rest: &[u8]) -> bool {
     loop {
         let Some(behind) = size(rest).and_then(|size| rest.get(HEAD + size..)) else { return false };
@@ -196,29 +196,29 @@ fn leads_on(mut rest: &[u8]) -> bool {
     }
 }
 
-/// Whether these bytes begin with a whole entry.
+/// Whether `bytes` starts with an intact entry.
 fn is_whole(bytes: &[u8]) -> bool {
     let Some(payload) = size(bytes).and_then(|size| bytes.get(HEAD..HEAD + size)) else { return false };
     entry::length(payload) == Some(payload.len()) && crc32c::crc32c(payload) == checksum(bytes)
 }
 
-/// The length in an entry's head, if it can be one.
+/// The length in an entry header, if plausible.
 fn size(entry: &[u8]) -> Option<usize> {
     let size = u32::from_le_bytes(*entry.first_chunk()?) as usize;
     (LEAST..=LONGEST).contains(&size).then_some(size)
 }
 
-/// The checksum in an entry's head.
+/// The checksum in an entry header.
 fn checksum(entry: &[u8]) -> u32 {
     entry.get(4..).and_then(|rest| rest.first_chunk()).map_or(0, |sum| u32::from_le_bytes(*sum))
 }
 
-/// What stands where an entry should.
+/// Result of reading one entry.
 pub(super) enum EntryScan {
     Entry(Vec<u8>),
-    /// Its checksum is wrong; the file stands behind it. With its events, as far as is known.
+    /// Checksum mismatch, with the number of events if known. The file is positioned after the entry.
     Broken(u64),
-    /// No whole entry follows.
+    /// No complete entry follows.
     End,
 }
 
@@ -229,7 +229,7 @@ fn judge(payload: Vec<u8>, checksum: u32) -> EntryScan {
     EntryScan::Broken(entry::events(&payload))
 }
 
-/// Reads the entry where the file stands.
+/// Reads the entry at the current file position.
 pub(super) fn read_entry(file: &mut File, length: u64) -> io::Result<EntryScan> {
     let mut head = [0; HEAD];
     let at = file.stream_position()?;
@@ -245,7 +245,7 @@ pub(super) fn read_entry(file: &mut File, length: u64) -> io::Result<EntryScan> 
     Ok(judge(payload, checksum(&head)))
 }
 
-/// Passes over an entry.
+/// Seeks past one entry.
 pub(super) fn skip_entry(file: &mut File, length: u64) -> io::Result<()> {
     let at = file.stream_position()?;
     let mut head = [0; 4];

@@ -1,4 +1,4 @@
-//! The spool: what it keeps, what it finds again, what a damaged disk costs.
+//! Tests of spool persistence, recovery and damage handling.
 
 use super::*;
 use crate::config::Size;
@@ -41,7 +41,7 @@ fn read_all(spool: &mut Spool) -> Vec<(u64, String)> {
 }
 
 #[test]
-fn an_entry_comes_back_as_it_was() {
+fn entry_round_trips() {
     let before = chunk(&["a", "", "ccc"]);
     let mut bytes = Vec::new();
     entry::write(&before, &[(0, 1), (2, 3)], &mut bytes);
@@ -62,7 +62,7 @@ fn an_entry_comes_back_as_it_was() {
 }
 
 #[test]
-fn what_is_settled_is_gone_and_the_rest_is_found_again() {
+fn only_unacked_events_are_recovered() {
     let dir = tempfile::tempdir().unwrap();
     let mut spool = Spool::open(dir.path(), settings(1 << 20)).unwrap();
     let entries: Vec<u64> = (0..5).map(|n| append(&mut spool, &[&n.to_string(), "x"])).collect();
@@ -72,10 +72,10 @@ fn what_is_settled_is_gone_and_the_rest_is_found_again() {
         spool.settle_events(2);
         spool.settle(entry).unwrap();
     }
-    // One event of another.
+    // One event of another entry.
     spool.settle_events(1);
     spool.settle_parts(entries[4], &[(1, 2)]);
-    // Nobody saves anything: it is killed.
+    // Simulate a kill: drop without saving.
     drop(spool);
     let mut spool = Spool::open(dir.path(), settings(1 << 20)).unwrap();
     assert_eq!((spool.events(), Spool::inspect(dir.path()).unwrap().events), (3, 3));
@@ -86,7 +86,7 @@ fn what_is_settled_is_gone_and_the_rest_is_found_again() {
 }
 
 #[test]
-fn what_a_power_cut_took_is_not_settled_when_its_numbers_come_again() {
+fn entry_numbers_reused_after_power_failure_are_not_acked() {
     let dir = tempfile::tempdir().unwrap();
     let mut spool = Spool::open(dir.path(), settings(1 << 20)).unwrap();
     let entries: Vec<u64> = (0..4).map(|n| append(&mut spool, &[&n.to_string(), "x"])).collect();
@@ -95,7 +95,7 @@ fn what_a_power_cut_took_is_not_settled_when_its_numbers_come_again() {
     spool.settle(entries[2]).unwrap();
     spool.settle_parts(entries[3], &[(0, 1)]);
     drop(spool);
-    // Of the same size each, behind the magic bytes.
+    // The entries after the signature all have the same size.
     let size = (all - MAGIC.len() as u64) / 4;
     File::options().write(true).open(&file).unwrap().set_len(all - 2 * size).unwrap();
     let mut spool = Spool::open(dir.path(), settings(1 << 20)).unwrap();
@@ -108,7 +108,7 @@ fn what_a_power_cut_took_is_not_settled_when_its_numbers_come_again() {
 }
 
 #[test]
-fn one_entry_that_waits_for_ever_holds_neither_the_disk_nor_the_list_behind_it() {
+fn stuck_entry_retains_neither_later_segments_nor_their_acks() {
     let dir = tempfile::tempdir().unwrap();
     let mut spool = Spool::open(dir.path(), settings(1 << 20)).unwrap();
     let text = "x".repeat(1000);
@@ -116,7 +116,7 @@ fn one_entry_that_waits_for_ever_holds_neither_the_disk_nor_the_list_behind_it()
     for at in 0..20_000 {
         let entry = append(&mut spool, &[&text, "x"]);
         spool.settle_events(2);
-        // Every other one leaves something behind for a while.
+        // Every second entry stays partly unacknowledged for a while.
         spool.settle_parts(entry, &[(0, 1)]);
         if at % 2 == 0 {
             spool.settle(entry).unwrap();
@@ -133,7 +133,7 @@ fn one_entry_that_waits_for_ever_holds_neither_the_disk_nor_the_list_behind_it()
 }
 
 #[test]
-fn entries_larger_than_a_segment_are_dropped_and_nothing_of_them_stays() {
+fn entries_larger_than_a_segment_are_dropped_completely() {
     let dir = tempfile::tempdir().unwrap();
     let settings = SpoolSettings { max_size: Size(1 << 20), when_full: WhenFull::DropOldest };
     let mut spool = Spool::open(dir.path(), settings).unwrap();
@@ -144,7 +144,7 @@ fn entries_larger_than_a_segment_are_dropped_and_nothing_of_them_stays() {
         let appended = spool.append(&chunk(&texts), &[(0, 2)], &mut dropped).unwrap();
         assert!(matches!(appended, AppendResult::Entry(_)), "{at}");
         if at < 2 {
-            // On its way meanwhile, it cannot be dropped.
+            // An in-flight entry cannot be dropped.
             spool.read().unwrap().unwrap();
         }
         assert!(spool.bytes() <= 1 << 20);
@@ -162,7 +162,7 @@ fn entries_larger_than_a_segment_are_dropped_and_nothing_of_them_stays() {
 }
 
 #[test]
-fn a_kill_in_the_middle_of_an_entry_costs_only_that_entry() {
+fn kill_during_append_loses_only_that_entry() {
     let dir = tempfile::tempdir().unwrap();
     let mut spool = Spool::open(dir.path(), settings(1 << 20)).unwrap();
     append(&mut spool, &["one"]);
@@ -187,7 +187,7 @@ fn a_kill_in_the_middle_of_an_entry_costs_only_that_entry() {
 }
 
 #[test]
-fn a_broken_entry_is_skipped_and_counted_and_what_follows_is_not_lost() {
+fn damaged_entry_is_skipped_and_counted_and_later_entries_survive() {
     let dir = tempfile::tempdir().unwrap();
     let mut spool = Spool::open(dir.path(), settings(1 << 20)).unwrap();
     for text in ["one", "two", "three"] {
@@ -199,7 +199,7 @@ fn a_broken_entry_is_skipped_and_counted_and_what_follows_is_not_lost() {
     let at = memchr::memmem::find(&bytes, b"two").unwrap();
     bytes[at] = b'T';
     fs::write(&path, &bytes).unwrap();
-    // While it runs, and at the next start.
+    // Both while running and after a restart.
     assert_eq!(read_all(&mut spool).len(), 2);
     for entry in [0, 2] {
         spool.settle_events(1);
@@ -215,7 +215,7 @@ fn a_broken_entry_is_skipped_and_counted_and_what_follows_is_not_lost() {
     assert_eq!(read_all(&mut spool).len(), 2);
 }
 
-/// A segment of six entries of two events each, and where each begins.
+/// Writes a segment with six entries of two events each. Returns its path, bytes and entry offsets.
 fn six(dir: &Path) -> (PathBuf, Vec<u8>, Vec<usize>) {
     let mut spool = Spool::open(dir, settings(1 << 20)).unwrap();
     let mut starts = vec![MAGIC.len()];
@@ -227,7 +227,7 @@ fn six(dir: &Path) -> (PathBuf, Vec<u8>, Vec<usize>) {
     (path.clone(), fs::read(&path).unwrap(), starts)
 }
 
-/// Events of each entry that are found after a start, and how many are said to be lost.
+/// Reopens the spool. Returns the events recovered per entry and the number reported as lost.
 fn found(dir: &Path) -> (Vec<usize>, u64) {
     let mut spool = Spool::open(dir, settings(1 << 20)).unwrap();
     let lost = spool.take_lost();
@@ -239,7 +239,7 @@ fn found(dir: &Path) -> (Vec<usize>, u64) {
 }
 
 #[test]
-fn a_flipped_bit_costs_one_entry_at_most_and_what_it_costs_is_told() {
+fn bit_flip_loses_at_most_one_entry_and_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     let (path, whole, starts) = six(dir.path());
     for at in starts[0]..whole.len() {
@@ -249,21 +249,21 @@ fn a_flipped_bit_costs_one_entry_at_most_and_what_it_costs_is_told() {
         let entry = starts.partition_point(|start| *start <= at) - 1;
         let in_entry = at - starts[entry];
         let mut wanted = vec![2; 6];
-        // An entry whose length alone is wrong is whole.
+        // An entry with only a damaged length is recovered.
         wanted[entry] = if in_entry < 4 { 2 } else { 0 };
         let (found, lost) = found(dir.path());
         assert_eq!(found, wanted, "byte {in_entry} of entry {entry}");
-        // Where the number of its events itself was hit nobody knows it.
+        // If the event count itself is damaged, the loss is unknown.
         if !(HEAD..HEAD + 4).contains(&in_entry) {
             assert_eq!(lost, 2 - wanted[entry] as u64, "byte {in_entry} of entry {entry}");
         }
-        // Once mended it stays so.
+        // The repair is persistent.
         assert_eq!(self::found(dir.path()).0, wanted);
     }
 }
 
 #[test]
-fn behind_a_block_that_is_gone_the_next_entry_is_found_and_nothing_is_taken_for_settled() {
+fn entries_after_a_lost_block_are_found_and_not_treated_as_acked() {
     for settled in 0..6 {
         let dir = tempfile::tempdir().unwrap();
         let (path, mut bytes, starts) = six(dir.path());
@@ -283,7 +283,7 @@ fn behind_a_block_that_is_gone_the_next_entry_is_found_and_nothing_is_taken_for_
 }
 
 #[test]
-fn a_length_that_breaks_while_it_is_read_hides_nothing() {
+fn length_damaged_while_open_hides_no_entries() {
     let dir = tempfile::tempdir().unwrap();
     let (path, mut bytes, starts) = six(dir.path());
     let mut spool = Spool::open(dir.path(), settings(1 << 20)).unwrap();
@@ -294,7 +294,7 @@ fn a_length_that_breaks_while_it_is_read_hides_nothing() {
 }
 
 #[test]
-fn segments_go_when_they_are_done_and_numbers_never_come_again() {
+fn acked_segments_are_deleted_and_numbers_are_not_reused() {
     let dir = tempfile::tempdir().unwrap();
     let text = "x".repeat(40_000);
     let mut last = 0;
@@ -316,11 +316,11 @@ fn segments_go_when_they_are_done_and_numbers_never_come_again() {
 }
 
 #[test]
-fn what_is_not_ours_is_refused_and_left_as_it_is() {
+fn foreign_files_are_rejected_and_left_unchanged() {
     for (name, text, why) in [
-        ("cursor", "dear diary", "no cursor"),
-        ("00000000000000000000.spool", "dear diary, today it rained", "no spool"),
-        ("notes.spool", "x", "no number"),
+        ("cursor", "dear diary", "not an mcpp cursor"),
+        ("00000000000000000000.spool", "dear diary, today it rained", "not an mcpp spool"),
+        ("notes.spool", "x", "not a number"),
     ] {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join(name), text).unwrap();
@@ -331,7 +331,7 @@ fn what_is_not_ours_is_refused_and_left_as_it_is() {
 }
 
 #[test]
-fn entries_keep_their_numbers_where_an_earlier_process_settled_some_between() {
+fn entries_keep_their_numbers_after_out_of_order_acks_and_restart() {
     let dir = tempfile::tempdir().unwrap();
     let mut spool = Spool::open(dir.path(), settings(1 << 20)).unwrap();
     for text in ["a", "b", "c", "d"] {
@@ -346,7 +346,7 @@ fn entries_keep_their_numbers_where_an_earlier_process_settled_some_between() {
 }
 
 #[test]
-fn spools_of_groups_move_with_that_of_their_sink() {
+fn group_spools_move_with_the_main_spool() {
     let dir = tempfile::tempdir().unwrap();
     let (folder, other) = (dir.path().join("new"), dir.path().join("old"));
     let open = |folder: &Path| Spool::open(folder, settings(1 << 20)).unwrap();

@@ -37,11 +37,11 @@ fn finish(runs: &mut ExternalSort) -> Vec<(Nanos, String)> {
     out
 }
 
-/// So little of everything that runs, windows and rounds are many.
+/// Tiny limits that force many runs, reads and merge passes.
 const SMALL: SortLimits = SortLimits { gathered: 400, runs: 3, window: 50 };
 
 #[test]
-fn frames_of_a_thousand_partitions_come_out_in_order_through_rounds() {
+fn thousand_partitions_are_sorted_in_several_passes() {
     let folder = tempfile::tempdir().unwrap();
     let mut runs = ExternalSort::new(SMALL, None).in_folder(folder.path());
     let mut expected = Vec::new();
@@ -63,7 +63,7 @@ fn frames_of_a_thousand_partitions_come_out_in_order_through_rounds() {
 }
 
 #[test]
-fn of_a_tail_only_the_last_frames_are_kept_and_nothing_is_written() {
+fn tail_limit_keeps_only_the_last_frames_without_spilling() {
     let folder = tempfile::tempdir().unwrap();
     let mut runs = ExternalSort::new(SortLimits { gathered: 4000, ..SMALL }, Some(2))
         .in_folder(&folder.path().join("none"));
@@ -89,9 +89,9 @@ fn a_failed_attempt_can_be_repeated() {
 }
 
 proptest! {
-    /// Whatever comes in whatever pieces: the same as sorting it all.
+    /// For any input and chunking, the result equals an in-memory sort.
     #[test]
-    fn the_order_is_that_of_sorting(
+    fn order_matches_an_in_memory_sort(
         pieces in proptest::collection::vec((0usize..6, proptest::collection::vec((0i64..9, 0usize..200), 0..6)), 0..40),
         gathered in 1usize..3000,
         runs in 2usize..5,
