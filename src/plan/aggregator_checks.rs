@@ -1,4 +1,4 @@
-//! Where stages that end events may stand, and which sinks take what they make.
+//! Validates the placement of aggregators and that sinks accept their output.
 
 use std::net::SocketAddr;
 
@@ -9,7 +9,7 @@ use crate::config::{Diags, suggest};
 use crate::output::AnySink;
 use crate::stages::Stage;
 
-/// A stage that ends events stands in a sink's own stages, and there is one of them.
+/// Checks that an aggregator is in a sink's own stages and is the only one there.
 pub(super) fn check_place(
     kind: &str,
     entry: &Component,
@@ -19,19 +19,19 @@ pub(super) fn check_place(
 ) {
     let (message, help) = match other {
         _ if for_all => {
-            let help = "write it into the `stages:` of the sink that takes what it makes";
+            let help = "move it to the `stages:` of the sink that receives its output";
             (format!("`{kind}` leaves no events for the other sinks"), help)
         }
         Some(other) => {
-            let help = "leave one out, or give each a sink of its own";
-            (format!("`{kind}` cannot stand behind `{other}`"), help)
+            let help = "remove one, or give each its own sink";
+            (format!("`{kind}` cannot follow `{other}`"), help)
         }
         None => return,
     };
-    diags.error(entry.place.clone(), message, "not at this place", Some(help.into()));
+    diags.error(entry.place.clone(), message, "not allowed here", Some(help.into()));
 }
 
-/// For each sink, which other one's late events it gets: what `late: { to: NAME }` of a stage says. Reports names that cannot be meant.
+/// Resolves `late: { to: NAME }`: for each sink, returns the sink whose late events it receives. Reports invalid names.
 pub(super) fn late_of(entries: &[Component], diags: &mut Diags) -> Vec<Option<usize>> {
     let mut all = vec![None; entries.len()];
     let stages = entries.iter().enumerate().flat_map(|(at, entry)| entry.stages.iter().map(move |s| (at, s)));
@@ -42,11 +42,11 @@ pub(super) fn late_of(entries: &[Component], diags: &mut Diags) -> Vec<Option<us
             || entries.iter().map(|entry| entry.name.as_str()).filter(|name| *name != entries[at].name);
         let (message, help) = match entries.iter().position(|entry| entry.name == *text) {
             None => (
-                format!("`{text}` is no sink of this pipeline"),
+                format!("`{text}` is not a sink of this pipeline"),
                 suggest::help(text, others().collect::<Vec<_>>()),
             ),
             Some(to) if to == at => {
-                (format!("`{text}` gets the windows"), Some("name another sink".to_owned()))
+                (format!("`{text}` already receives the windows"), Some("name another sink".to_owned()))
             }
             Some(to) => match all[to] {
                 None => {
@@ -54,8 +54,8 @@ pub(super) fn late_of(entries: &[Component], diags: &mut Diags) -> Vec<Option<us
                     continue;
                 }
                 Some(other) => (
-                    format!("`{text}` gets the late events of `{}` already", entries[other].name),
-                    Some("give each a sink of its own".to_owned()),
+                    format!("`{text}` already receives the late events of `{}`", entries[other].name),
+                    Some("give each its own sink".to_owned()),
                 ),
             },
         };
@@ -64,7 +64,7 @@ pub(super) fn late_of(entries: &[Component], diags: &mut Diags) -> Vec<Option<us
     all
 }
 
-/// Whether a sink cannot get late events; that is reported.
+/// Reports an error and returns `true` if the sink cannot receive late events.
 pub(super) fn check_late(
     entry: &Component,
     fold: Option<&PlannedStage>,
@@ -76,14 +76,14 @@ pub(super) fn check_late(
         (None, AnySink::Metrics(_) | AnySink::Fold(_)) => crate::sinks::KINDS[entry.kind].name,
         (None, AnySink::Sink(_) | AnySink::Remote(_)) => return false,
     };
-    let message = format!("`{}` gets late events, and `{kind}` cannot count those", entry.name);
-    let help = Some("send them to a sink that keeps events, such as `file`".into());
-    diags.error(entry.place.clone(), message, "not for these", help);
+    let message = format!("`{}` receives late events, which `{kind}` cannot count", entry.name);
+    let help = Some("send them to a sink that stores events, such as `file`".into());
+    diags.error(entry.place.clone(), message, "cannot receive late events", help);
     true
 }
 
-/// Whether the sink and what stands before it fit, where one of them is about metrics. If they do not, that is reported, but not
-/// where `unsure` what stands before it.
+/// Checks that a metrics or summary sink is compatible with its stages. Returns `true` if the sink needs no further
+/// check. Mismatches are not reported if the pipeline is `incomplete` due to earlier errors.
 pub(super) fn check(
     entry: &Component,
     fold: Option<&PlannedStage>,
@@ -99,33 +99,33 @@ pub(super) fn check(
     };
     let (message, help) = match (fold, sink) {
         (None, AnySink::Metrics(_)) => (
-            format!("`{kind}` takes metrics, and these are events"),
-            "write `stages: [ { metrics: tools } ]` beside it",
+            format!("`{kind}` expects metrics but receives events"),
+            "add `stages: [ { metrics: tools } ]` to this sink",
         ),
         (Some(fold), AnySink::Metrics(_)) if !makes_metrics(fold) => (
-            format!("`{kind}` takes metrics, and `{}` makes events", fold.kind),
-            "use the stage `metrics` instead, or let another sink follow",
+            format!("`{kind}` expects metrics, but `{}` emits events", fold.kind),
+            "use the stage `metrics` instead, or another kind of sink",
         ),
         (Some(fold), AnySink::Metrics(_)) => match behind.first() {
             None => return true,
             Some(behind) => (
-                format!("`{}` changes events, and `{kind}` gets metrics from `{}`", behind.kind, fold.kind),
+                format!("`{}` processes events, but `{kind}` receives metrics from `{}`", behind.kind, fold.kind),
                 "put it before that stage",
             ),
         },
         (Some(fold), AnySink::Fold(_)) => (
-            format!("`{kind}` counts what was read, and `{}` leaves nothing of it", fold.kind),
-            "leave the stage out",
+            format!("`{kind}` counts input events, but `{}` consumes them all", fold.kind),
+            "remove the stage",
         ),
         (_, _) => return false,
     };
     if !unsure {
-        diags.error(entry.place.clone(), message, "cannot take these", Some(help.into()));
+        diags.error(entry.place.clone(), message, "incompatible input", Some(help.into()));
     }
     true
 }
 
-/// Reports a sink that listens where another one does, or the endpoint of mcpp itself.
+/// Reports sinks whose listen address conflicts with another sink or with mcpp's API.
 pub(super) fn check_addresses(
     entries: &[Component],
     branches: &[Branch],
@@ -140,14 +140,14 @@ pub(super) fn check_addresses(
             && let Some(entry) = entries.iter().find(|entry| entry.name == branch.name)
         {
             let place = entry.settings().range_at(&["listen"]);
-            let help = Some("give each an address of its own".into());
-            diags.error(place, format!("{other} listens on {address} too"), "taken", help);
+            let help = Some("give each its own address".into());
+            diags.error(place, format!("{other} listens on {address} too"), "already in use", help);
         }
         taken.push((address, format!("sink `{}`", branch.name)));
     }
 }
 
-/// Whether one of two addresses takes the other's place.
+/// Whether two listen addresses conflict.
 fn meet(a: SocketAddr, b: SocketAddr) -> bool {
     let any = a.ip().is_unspecified() || b.ip().is_unspecified();
     a.port() == b.port() && a.port() != 0 && (a.ip() == b.ip() || any)

@@ -1,7 +1,7 @@
-//! From a document to a plan: read, walk, build, check, decide what is searched before parsing.
+//! Turns a document into a plan: parse, validate, build, check, and decide on pushdown.
 //!
-//! * Nothing is opened or connected; files that settings name are read by their kinds through [`Settings`].
-//! * Every step goes on behind mistakes, so that one run shows all of them; a plan comes out only if there are none.
+//! * Nothing is opened or connected; components read files named in their settings through [`Settings`].
+//! * Every step continues after errors, so that one run reports them all. A plan is returned only if there are none.
 //!
 //! [`Settings`]: crate::config::Settings
 
@@ -30,13 +30,13 @@ use crate::output::AnySink;
 use crate::output::delivery::{DeliverySettings, SpoolChoice};
 use crate::stages::{self, Stage};
 
-/// Largest pipeline file; real ones have a few hundred lines.
+/// Maximum size of a pipeline file; real ones have a few hundred lines.
 const LARGEST: u64 = 4 << 20;
 
 /// Smallest `memory:`; a batch and an unfinished record must fit.
 const LEAST_MEMORY: u64 = 1 << 20;
 
-/// Smallest spool: segments are a sixteenth of it, and a batch must fit into what may be dropped.
+/// Minimum spool size: a batch must fit in one segment, the unit of dropping, which is a sixteenth of the spool.
 const LEAST_SPOOL: u64 = 4 << 20;
 
 /// A pipeline file's text.
@@ -44,18 +44,19 @@ const LEAST_SPOOL: u64 = 4 << 20;
 pub struct PipelineText {
     /// Its name in messages.
     pub name: String,
-    /// The folder that relative paths in it start from.
+    /// The base directory for relative paths.
     pub folder: PathBuf,
-    /// What it says.
+    /// The file's contents.
     pub text: String,
 }
 
-/// What a file is checked with.
+/// Options for checking a pipeline.
 #[derive(Clone, Copy)]
 pub struct CheckOptions<'a> {
-    /// Where `${VAR}` comes from.
+    /// Resolves `${VAR}`.
     pub variables: VariableLookup<'a>,
-    /// Whether literals are searched before parsing. Off gives the same events, slower; for tests.
+    /// Whether to prefilter by required literals before parsing. Tests disable it: the events are the same, only
+    /// slower.
     pub pushdown: bool,
 }
 
@@ -65,34 +66,34 @@ impl Default for CheckOptions<'_> {
     }
 }
 
-/// What came of checking a pipeline.
+/// The result of checking a pipeline.
 pub struct CheckedPipeline {
     /// The plan, if there was no error.
     pub plan: Option<Plan>,
-    /// What was found.
+    /// Errors and warnings.
     pub report: Report,
-    /// What is known of the plan, for `check --explain`.
+    /// The plan's description, for `check --explain`.
     pub explain: PlanExplanation,
 }
 
 /// Why a pipeline file could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
-    /// There is none.
-    #[error("no pipeline file: neither mcpp.yaml nor /etc/mcpp/*.yaml is there")]
+    /// No file was given and no default file exists.
+    #[error("no pipeline file: neither mcpp.yaml nor /etc/mcpp/*.yaml exists")]
     NotFound,
-    /// One of them cannot be read.
+    /// A file cannot be read.
     #[error("cannot read {path}")]
     Unreadable {
-        /// Which one.
+        /// The file's path.
         path: String,
-        /// Why.
+        /// The I/O error.
         #[source]
         cause: std::io::Error,
     },
 }
 
-/// The files that are read if none is named: `./mcpp.yaml`, else `/etc/mcpp/*.yaml` in the order of their names.
+/// Returns the default pipeline files: `./mcpp.yaml`, else `/etc/mcpp/*.yaml` sorted by name.
 pub fn default_files() -> Vec<PathBuf> {
     let here = PathBuf::from("mcpp.yaml");
     if here.is_file() {
@@ -105,7 +106,7 @@ pub fn default_files() -> Vec<PathBuf> {
     found
 }
 
-/// Reads pipeline files; `-` is standard input. Without names, the [`default_files`].
+/// Reads pipeline files, or the [`default_files`] if `paths` is empty. `-` is standard input.
 pub fn read_files(paths: &[PathBuf]) -> Result<Vec<PipelineText>, LoadError> {
     let found;
     let paths = if paths.is_empty() {
@@ -133,7 +134,7 @@ fn read_file(path: &Path) -> Result<PipelineText, LoadError> {
             .map_err(failed)?;
     }
     if bytes.len() as u64 > LARGEST {
-        return Err(failed(std::io::Error::other("it is larger than 4MiB, and no pipeline file")));
+        return Err(failed(std::io::Error::other("it is larger than 4MiB, the limit for a pipeline file")));
     }
     let text = String::from_utf8(bytes)
         .map_err(|_| failed(std::io::Error::new(std::io::ErrorKind::InvalidData, "it is not UTF-8 text")))?;
@@ -141,7 +142,7 @@ fn read_file(path: &Path) -> Result<PipelineText, LoadError> {
     Ok(PipelineText { name: path.display().to_string(), folder, text })
 }
 
-/// The kinds, as far as the file's shape goes.
+/// Returns the names and settings schemas of all component kinds.
 pub fn kinds() -> pipeline_file::ComponentKinds {
     let kind = |name, summary, schema| pipeline_file::ComponentKind { name, summary, schema };
     pipeline_file::ComponentKinds {
@@ -149,12 +150,12 @@ pub fn kinds() -> pipeline_file::ComponentKinds {
         stages: stages::KINDS.iter().map(|k| kind(k.name, k.summary, k.schema)).collect(),
         sinks: crate::sinks::KINDS.iter().map(|k| kind(k.name, k.summary, k.schema)).collect(),
         beside_sinks: vec![
-            kind("delivery", "requests to a destination behind a network", || {
+            kind("delivery", "request settings of a network sink", || {
                 schemars::schema_for!(DeliverySettings)
             }),
             kind(
                 "spool",
-                "keeps events on the disk while a destination behind a network cannot take them",
+                "buffers events on disk while a network destination is unavailable",
                 || schemars::schema_for!(SpoolChoice),
             ),
         ],
@@ -163,7 +164,7 @@ pub fn kinds() -> pipeline_file::ComponentKinds {
 }
 
 impl Plan {
-    /// Reads pipeline files and checks them; each is a pipeline of its own, and no two may have one name.
+    /// Reads and checks pipeline files. Each is a separate pipeline and must have a unique name.
     pub fn load(paths: &[PathBuf], options: &CheckOptions<'_>) -> Result<Vec<CheckedPipeline>, LoadError> {
         let mut all: Vec<CheckedPipeline> = Vec::new();
         for document in read_files(paths)? {
@@ -172,7 +173,7 @@ impl Plan {
             if let Some(other) = all.iter().find(|other| other.explain.name() == name) {
                 let first = other.report.files.all().first().map_or("", |file| file.name.as_str());
                 let message = format!("{first} is called `{name}` too");
-                let help = Some("positions belong to the name: write name: and another one".into());
+                let help = Some("positions are saved by pipeline name; set a unique `name:`".into());
                 checked.report.add_error(0..0, message, "this pipeline", help);
                 checked.plan = None;
             }
@@ -181,13 +182,13 @@ impl Plan {
         Ok(all)
     }
 
-    /// Checks a pipeline that stands in a text; its name in messages is `name`, relative paths start from here.
+    /// Checks a pipeline given as text. Messages call it `name`; paths are relative to the working directory.
     pub fn from_text(name: &str, text: &str, options: &CheckOptions<'_>) -> CheckedPipeline {
         let document = PipelineText { name: name.to_owned(), folder: PathBuf::new(), text: text.to_owned() };
         Plan::build(&document, options)
     }
 
-    /// Checks a pipeline that is made of flags. What was typed is text: no variable stands in it.
+    /// Checks a pipeline built from flags. Their values are literal: variables are not expanded.
     pub fn from_flags(
         name: &str,
         pipeline: &Value,
@@ -200,7 +201,7 @@ impl Plan {
         found.build(Some(root), Path::new(""), name.to_owned(), options)
     }
 
-    /// Makes a plan of a document.
+    /// Builds a plan from a document.
     pub fn build(document: &PipelineText, options: &CheckOptions<'_>) -> CheckedPipeline {
         let mut found = PipelineFacts::default();
         found.files.add(&document.name, &document.folder, document.text.clone());
@@ -214,7 +215,7 @@ impl Plan {
     }
 }
 
-/// What is known of a pipeline beside its tree.
+/// The source files, secrets and diagnostics that accompany a pipeline's tree.
 #[derive(Default)]
 struct PipelineFacts {
     files: SourceFiles,
@@ -223,7 +224,7 @@ struct PipelineFacts {
 }
 
 impl PipelineFacts {
-    /// Makes a plan of a tree; `stem` is its name where it does not say one.
+    /// Builds a plan from a tree. `stem` is the default pipeline name.
     fn build(
         self,
         root: Option<Node>,
@@ -252,17 +253,17 @@ impl PipelineFacts {
     }
 }
 
-/// The schemas in front of the stages of a path.
+/// The input schemas of a sequence of stages.
 pub(super) struct StageInputs {
-    /// One for each stage, and the one behind the last.
+    /// One per stage, followed by the last stage's output schema.
     pub schemas: Vec<Schema>,
 }
 
 struct PlanBuilder<'a> {
     diags: &'a mut Diags,
-    /// Something could not be built: what comes behind may have any field.
+    /// Set if a component failed to build; later components then assume that any field may exist.
     hurt: bool,
-    /// Of the stages of all, then of each branch.
+    /// Schemas of the shared stages, then of each branch.
     inputs: Vec<StageInputs>,
 }
 
@@ -271,7 +272,7 @@ impl PlanBuilder<'_> {
         let (sources, schema) = self.sources(&shape.sources);
         let (stages, schema) = self.stages("main", &shape.stages, schema);
         let late_of = aggregator_checks::late_of(&shape.sinks, self.diags);
-        // What gets late events is checked with what is known of those.
+        // Build late-event sinks last, because they need the schema of the originating branch.
         let mut order: Vec<usize> = (0..shape.sinks.len()).collect();
         order.sort_by_key(|at| late_of[*at].is_some());
         let mut built: Vec<(usize, Branch, StageInputs)> = Vec::new();
@@ -296,7 +297,7 @@ impl PlanBuilder<'_> {
         Plan { name, sources, stages, branches, run }
     }
 
-    /// A sink with its own stages. What is known before those is the last of `inputs`.
+    /// Builds a sink with its own stages and pushes their schemas onto `inputs`.
     fn branch(&mut self, entry: &Component, input: Schema, gets_late: bool) -> Option<Branch> {
         let (mut stages, schema) = self.stages(&entry.name, &entry.stages, input);
         let folds = stages.iter().position(|planned| matches!(planned.stage, Stage::Fold(_)));
@@ -320,14 +321,14 @@ impl PlanBuilder<'_> {
         Some(Branch { name, kind, stages, fold, behind, late_of: None, delivery, spool, sink })
     }
 
-    /// `delivery:` and `spool:` of a sink; one of this machine has neither.
+    /// Parses a sink's `delivery:` and `spool:` settings. Local sinks support neither.
     fn delivery(&mut self, entry: &Component, sink: &AnySink) -> (DeliverySettings, Option<SpoolChoice>) {
         let mut read = (DeliverySettings::default(), None);
         for (key, range, value) in &entry.beside {
             if !matches!(sink, AnySink::Remote(_)) {
                 let kind = crate::sinks::KINDS[entry.kind].name;
-                let message = format!("`{kind}` writes on this machine and has no `{key}`");
-                self.diags.error(range.clone(), message, "only for sinks behind a network", None);
+                let message = format!("`{kind}` is a local sink and does not support `{key}`");
+                self.diags.error(range.clone(), message, "only for network sinks", None);
                 continue;
             }
             let known = match key.as_str() {
@@ -344,13 +345,13 @@ impl PlanBuilder<'_> {
         };
         if read.0.timeout.is_some_and(|timeout| timeout.0.is_zero()) {
             let help = Some("write `timeout: 30s`".into());
-            self.diags.error(range("delivery"), "no answer comes within no time", "`timeout` is 0", help);
+            self.diags.error(range("delivery"), "the timeout must be greater than zero", "`timeout` is 0", help);
         }
         if let Some(SpoolChoice::Settings(spool)) = &read.1
             && spool.max_size.0 < LEAST_SPOOL
         {
-            let message = format!("{} is too little for a spool", spool.max_size);
-            self.diags.error(range("spool"), message, "too small", Some("write at least 4MiB".into()));
+            let message = format!("{} is too small for a spool", spool.max_size);
+            self.diags.error(range("spool"), message, "too small", Some("use at least 4MiB".into()));
         }
         read
     }
@@ -360,15 +361,15 @@ impl PlanBuilder<'_> {
         if let Some(memory) = given.memory
             && memory.0 < LEAST_MEMORY
         {
-            let help = Some("write at least 1MiB".into());
-            self.diags.error(shape.place_of("memory"), format!("{memory} is too little"), "too small", help);
+            let help = Some("use at least 1MiB".into());
+            self.diags.error(shape.place_of("memory"), format!("{memory} is too little memory"), "too small", help);
         }
         let api = given.api.as_ref().and_then(|api| {
             let parsed = units::parse_listen(&api.listen);
             if parsed.is_none() {
-                let help = Some("write an address and a port, such as 127.0.0.1:9600".into());
-                let message = format!("`{}` is no address to listen on", api.listen);
-                self.diags.error(shape.place_of("api"), message, "this", help);
+                let help = Some("use an address and a port, such as 127.0.0.1:9600".into());
+                let message = format!("`{}` is not a valid listen address", api.listen);
+                self.diags.error(shape.place_of("api"), message, "invalid address", help);
             }
             parsed
         });
@@ -382,7 +383,7 @@ impl PlanBuilder<'_> {
         }
     }
 
-    /// Builds an entry whose settings have no mistake.
+    /// Builds a component if its settings are valid.
     fn built<T>(
         &mut self,
         entry: &Component,
@@ -395,7 +396,7 @@ impl PlanBuilder<'_> {
         if built.is_none() {
             self.hurt = true;
             if entry.good && !self.diags.failed() {
-                self.diags.error(entry.place.clone(), "this cannot be built", "these settings", None);
+                self.diags.error(entry.place.clone(), "cannot build this component", "these settings", None);
             }
         }
         built
@@ -416,12 +417,12 @@ impl PlanBuilder<'_> {
                 None => own,
             });
             if kind.name == "stdin" && sources.iter().any(|other: &PlannedSource| other.kind == "stdin") {
-                let message = "there is one standard input: two readers would tear its lines";
+                let message = "only one source can read standard input: two would split its lines";
                 self.diags.error(
                     entry.settings().range(),
                     message,
-                    "the second one",
-                    Some("leave it out".into()),
+                    "second stdin source",
+                    Some("remove it".into()),
                 );
             }
             sources.push(PlannedSource { name: entry.name.clone(), kind: kind.name, source });
@@ -466,14 +467,14 @@ impl PlanBuilder<'_> {
     }
 }
 
-/// A file's name as the name of a pipeline: folders are called so.
+/// Converts a file stem to a pipeline name, which must be usable as a directory name.
 fn as_name(stem: &str) -> String {
     let name: String =
         stem.chars().map(|c| if pipeline_file::fits_name(c) { c } else { '_' }).take(64).collect();
     if name.trim_matches('.').is_empty() { "pipeline".to_owned() } else { name }
 }
 
-/// Behind something that could not be built events may have any field; nothing that follows is to be blamed for it.
+/// Allows any field after a component that failed to build, to avoid follow-up errors.
 fn assume_anything(schema: &mut Schema) {
     schema.open = true;
     schema.set_labels("?");
@@ -485,7 +486,7 @@ fn assume_anything(schema: &mut Schema) {
     }
 }
 
-/// What is known of events that come from one of two places.
+/// Returns the schema of events that come from either of two sources.
 fn either(a: &Schema, b: &Schema) -> Schema {
     let mut both = Schema::default();
     both.open = a.open || b.open;

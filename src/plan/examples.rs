@@ -1,6 +1,6 @@
-//! Shows how settings are written, where a mistake in them has no better answer.
+//! Adds usage examples to settings errors that have no more specific hint.
 //!
-//! The examples are those of the manual: `KIND: …` or `SETTING: …` in the doc comments of the settings' types.
+//! The examples come from the manual: `KIND: …` or `SETTING: …` in the doc comments of the settings types.
 
 use std::ops::Range;
 
@@ -11,7 +11,7 @@ use crate::config::diagnostic::Severity;
 use crate::config::document::{Node, NodeValue};
 use crate::config::pipeline_file::{Component, ComponentKind, ComponentKinds, PipelineFile};
 
-/// The example of a kind, or of one of its settings, that shows most.
+/// Returns the longest example for a kind or one of its settings.
 pub(super) fn example(kind: &ComponentKind, key: &str) -> Option<String> {
     let mut texts = Vec::new();
     descriptions(&(kind.schema)().to_value(), &mut texts);
@@ -33,7 +33,7 @@ fn descriptions(schema: &Value, texts: &mut Vec<String>) {
     }
 }
 
-/// Adds examples to findings in the settings of entries that cannot be built.
+/// Adds examples to the findings of components with invalid settings.
 pub(super) fn add(shape: &PipelineFile, kinds: &ComponentKinds, diags: &mut Diags) {
     let of_sinks = shape.sinks.iter().flat_map(|sink| &sink.stages);
     let stages = shape.stages.iter().chain(of_sinks).map(|entry| (entry, &kinds.stages));
@@ -46,9 +46,9 @@ pub(super) fn add(shape: &PipelineFile, kinds: &ComponentKinds, diags: &mut Diag
     }
 }
 
-/// The first finding that says at most which keys there are gets the example: one is enough.
+/// Adds an example only to the first error whose hint is missing or just lists the valid keys.
 fn add_to(entry: &Component, kind: &ComponentKind, diags: &mut Diags) {
-    let is_open = |help: &Option<String>| help.as_ref().is_none_or(|help| help.starts_with("there are: "));
+    let is_open = |help: &Option<String>| help.as_ref().is_none_or(|help| help.starts_with("expected one of: "));
     let finding = diags.findings.iter_mut().find(|finding| {
         let is_open = finding.severity == Severity::Error && is_open(&finding.help);
         is_open && holds(&entry.settings.range, &finding.range)
@@ -61,11 +61,12 @@ fn add_to(entry: &Component, kind: &ComponentKind, diags: &mut Diags) {
     }
 }
 
-/// The example of the innermost setting around a place; one of an outer setting only if it shows the inner ones.
+/// Returns the example for the innermost setting around `location`. An outer setting's example must contain the inner
+/// keys.
 fn nearest(entry: &Component, kind: &ComponentKind, place: &Range<usize>) -> Option<String> {
     let mut path = vec![kind.name];
     keys_to(&entry.settings, place, &mut path);
-    // Inside a kind only nested settings need one.
+    // Within a kind, only nested settings need an example.
     let shows = |at: usize, example: &String| at == 0 || example.contains(['{', '[']);
     let found = path
         .iter()
@@ -76,7 +77,7 @@ fn nearest(entry: &Component, kind: &ComponentKind, place: &Range<usize>) -> Opt
     path[at + 1..].iter().all(|key| example.contains(&format!("{key}:"))).then_some(example)
 }
 
-/// The keys whose values hold a place, outermost first.
+/// Collects the keys whose values contain `location`, outermost first.
 fn keys_to<'a>(node: &'a Node, place: &Range<usize>, path: &mut Vec<&'a str>) {
     match &node.value {
         NodeValue::Map(entries) => {

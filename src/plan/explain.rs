@@ -1,4 +1,4 @@
-//! A plan in words, for `check --explain`.
+//! Describes a plan for `check --explain`.
 
 use std::fmt::Write as _;
 
@@ -10,7 +10,7 @@ use super::pushdown::PushdownPlan;
 use crate::config::expand::Secrets;
 use crate::event::{Presence, Schema};
 
-/// What is known of a plan.
+/// A plan's components, schemas and pushdown decision.
 #[derive(Clone, Debug, Default)]
 pub struct PlanExplanation {
     name: String,
@@ -24,7 +24,7 @@ pub struct PlanExplanation {
 /// Stages with the schemas between them.
 #[derive(Clone, Debug, Default)]
 struct StagePath {
-    /// The sink whose late events come here, and no others.
+    /// The sink whose late events are this path's only input.
     late_of: Option<String>,
     stages: Vec<&'static str>,
     schemas: Vec<Schema>,
@@ -66,7 +66,7 @@ impl PlanExplanation {
         &self.name
     }
 
-    /// For people.
+    /// Renders the explanation as text.
     pub fn to_text(&self) -> String {
         let mut out = String::new();
         let _ = writeln!(out, "pipeline {}", self.name);
@@ -92,7 +92,7 @@ impl PlanExplanation {
         out
     }
 
-    /// For programs.
+    /// Renders the explanation as JSON.
     pub fn to_json(&self) -> Value {
         let way = |way: &StagePath| -> Vec<Value> {
             way.stages
@@ -138,7 +138,7 @@ fn write_stages(out: &mut String, indent: &str, way: &StagePath) {
     }
 }
 
-/// Whether events have the same fields, as far as this shows them.
+/// Whether two schemas are equal for display purposes.
 fn is_same(before: &Schema, after: &Schema) -> bool {
     (before.open, before.sifted) == (after.open, after.sifted) && before.iter().eq(after.iter())
 }

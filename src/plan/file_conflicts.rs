@@ -1,4 +1,4 @@
-//! Files that sinks write: each by one sink, and none that a source of the pipeline reads.
+//! Checks that each output file has only one sink and is not read by a source of the same pipeline.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use crate::config::canonical_path::location;
 use crate::config::pipeline_file::Component;
 use crate::output::{AnySink, Sink};
 
-/// Reports sinks that write what another one writes, or what is read.
+/// Reports sinks whose files another sink writes or a source reads.
 pub(super) fn check(
     entries: &[Component],
     sources: &[PlannedSource],
@@ -24,27 +24,27 @@ pub(super) fn check(
         let place = entry.settings().range_at(&["path"]);
         let reads = |path: &PathBuf| sources.iter().find_map(|planned| planned.source.reads(path));
         if let Some(pattern) = files.iter().find_map(reads) {
-            let message = format!("what is written here is read again, by `{pattern}`");
-            let help = "write to another file, or leave this one out of what is read";
-            diags.error(place.clone(), message, "read, too", Some(help.into()));
+            let message = format!("this output file is also read as input by `{pattern}`");
+            let help = "write to another file, or exclude this one from the source";
+            diags.error(place.clone(), message, "also an input", Some(help.into()));
         }
         let files: Vec<PathBuf> = files.iter().map(|path| location(path)).collect();
         if let Some((_, other)) = written.iter().find(|(path, _)| files.contains(path)) {
-            let help = Some("give each a file of its own".into());
-            diags.error(place, format!("sink `{other}` writes to this file too"), "taken", help);
+            let help = Some("give each its own file".into());
+            diags.error(place, format!("sink `{other}` writes to this file too"), "already in use", help);
         }
         written.extend(files.into_iter().map(|path| (path, branch.name.as_str())));
     }
 }
 
-/// What a sink writes, as far as it is files.
+/// Returns the regular files that a sink writes.
 fn files_of(sink: &dyn Sink) -> Vec<PathBuf> {
     let mut files = sink.writes();
     files.retain(|path| may_be_file(path));
     files
 }
 
-/// What is wrong with pipelines that are to run together: two sinks write one file.
+/// Returns an error message if two sinks of these pipelines write to the same file.
 pub fn written_twice(plans: &[Plan]) -> Option<String> {
     let mut taken: HashMap<PathBuf, (&str, &str)> = HashMap::new();
     for plan in plans {
@@ -56,7 +56,7 @@ pub fn written_twice(plans: &[Plan]) -> Option<String> {
                     continue;
                 };
                 return Some(format!(
-                    "sink `{}` of pipeline `{}` and sink `{other}` of pipeline `{pipeline}` write to {}: give each a file of its own",
+                    "sink `{}` of pipeline `{}` and sink `{other}` of pipeline `{pipeline}` write to {}: give each its own file",
                     branch.name,
                     plan.name,
                     path.display()
@@ -67,7 +67,7 @@ pub fn written_twice(plans: &[Plan]) -> Option<String> {
     None
 }
 
-/// Whether a path is that of a file, or may become it; not of a device or pipe, which many may write to.
+/// Whether a path is, or may become, a regular file. Devices and pipes can have several writers.
 fn may_be_file(path: &Path) -> bool {
     path.metadata().map_or(true, |there| there.is_file())
 }

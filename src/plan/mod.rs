@@ -23,15 +23,15 @@ pub use file_conflicts::written_twice;
 
 /// A pipeline that has passed every check.
 pub struct Plan {
-    /// Name that positions belong to: `name:` of the file, else its stem.
+    /// The name under which positions are saved: the file's `name:`, else its stem.
     pub name: String,
-    /// Where lines come from.
+    /// The sources, in file order.
     pub sources: Vec<PlannedSource>,
-    /// What happens to every event, in order.
+    /// The stages shared by all branches, in order.
     pub stages: Vec<PlannedStage>,
-    /// Where events go; each is a branch with positions of its own.
+    /// One branch per sink, each with its own positions.
     pub branches: Vec<Branch>,
-    /// Settings of the run that the file may hold.
+    /// Top-level settings from the file.
     pub run: RunSettings,
 }
 
@@ -51,41 +51,41 @@ pub struct PlannedStage {
     pub kind: &'static str,
     /// Key of its state: path (`main` or the sink's name), kind, ordinal of that kind in the path, hash of its settings.
     pub key: String,
-    /// Built.
+    /// The built stage.
     pub stage: Stage,
-    /// What is known of the events behind it.
+    /// The schema of its output.
     pub schema: Schema,
 }
 
-/// A sink of a plan, with the stages only it has.
+/// A sink of a plan, with its own stages.
 pub struct Branch {
     /// Its name in the file.
     pub name: String,
     /// Its kind.
     pub kind: &'static str,
-    /// Stages between the pipeline's and this sink.
+    /// The branch's stages up to the aggregator, if any.
     pub stages: Vec<PlannedStage>,
-    /// The one behind them that ends events, if there is one: then the sink gets what it makes.
+    /// The aggregator that consumes the events; the sink then receives its output.
     pub fold: Option<PlannedStage>,
-    /// Stages behind that one; they see the events that it makes.
+    /// Stages after the aggregator, which process its emitted events.
     pub behind: Vec<PlannedStage>,
-    /// The sink whose late events are all that this one gets; none of what is read comes here.
+    /// If set, this branch receives only the late events of the named sink, and nothing from the sources.
     pub late_of: Option<String>,
-    /// What the file says about requests, for a sink behind a network.
+    /// Request settings of a network sink.
     pub delivery: DeliverySettings,
-    /// What the file says about its spool.
+    /// Spool settings, if configured.
     pub spool: Option<SpoolChoice>,
     /// Built, not started.
     pub sink: AnySink,
 }
 
 impl Branch {
-    /// Every stage between the pipeline's and this sink that sees what was read, in order.
+    /// Iterates in order over the stages that see source events, including the aggregator.
     pub fn way(&self) -> impl Iterator<Item = &PlannedStage> {
         self.stages.iter().chain(&self.fold)
     }
 
-    /// What counts the events, if anything does.
+    /// Returns the branch's aggregator, if any.
     pub fn fold(&self) -> Option<&dyn DynAggregator> {
         match &self.fold.as_ref()?.stage {
             Stage::Fold(fold) => Some(fold.as_ref()),
@@ -94,20 +94,20 @@ impl Branch {
     }
 }
 
-/// Settings of a run that a pipeline file may hold.
+/// Top-level settings of a pipeline file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RunSettings {
-    /// Begin at the end of what there is (`start: now`) where no position is saved.
+    /// Start at the end of the input if no position is saved (`start: now`).
     pub from_now: bool,
-    /// Bytes in flight.
+    /// Maximum bytes in flight.
     pub memory: usize,
     /// Lanes; by default one per core.
     pub lanes: Option<usize>,
     /// How long a drain may take.
     pub shutdown: Duration,
-    /// How long it is kept how containers were doing; zero: that is not noted.
+    /// Retention of container trend samples; zero disables recording.
     pub trends: Duration,
-    /// Where the process answers questions about itself.
+    /// Listen address of the health and metrics API.
     pub api: Option<SocketAddr>,
 }
 

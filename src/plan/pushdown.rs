@@ -1,7 +1,8 @@
-//! What is searched in raw text before it is parsed, and why not more.
+//! Predicate pushdown: finds required literals for prefiltering raw text, and explains conditions that cannot be pushed
+//! down.
 //!
-//! * Only what cannot change the answer: a record without the needles would be dropped on every way anyhow.
-//! * A stage that may look at every record ends the search for needles; so does a sink that takes every event.
+//! * Pushdown never changes the output: every branch would drop a record without the literals anyway.
+//! * A stage that may need every record blocks pushdown, as does a sink that receives every event.
 
 use std::collections::HashMap;
 
@@ -11,16 +12,16 @@ use crate::event::Schema;
 use crate::output::EventInterest;
 use crate::stages::prefilter::{PushdownHint, RequiredLiterals};
 
-/// What was decided for a plan.
+/// The pushdown decision for a plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PushdownPlan {
-    /// The stage that searches (its number in the pipeline, from 0) and what.
+    /// The zero-based index of the prefiltering stage, and its literals.
     pub guarded: Option<(usize, RequiredLiterals)>,
-    /// Why some conditions are not searched for.
+    /// Why other conditions are not pushed down.
     pub reasons: Vec<String>,
 }
 
-/// Looks for needles behind each stage of the pipeline and hands them to the first that makes use of them.
+/// Derives the literals required after each shared stage and passes them to the first stage that can use them.
 pub(super) fn decide(plan: &mut Plan, inputs: &[StageInputs]) -> PushdownPlan {
     let mut decision = PushdownPlan::default();
     let Some((main, branches)) = inputs.split_first() else { return decision };
@@ -44,7 +45,7 @@ pub(super) fn decide(plan: &mut Plan, inputs: &[StageInputs]) -> PushdownPlan {
         if plan.stages[at].stage.guard(&needles) {
             return PushdownPlan { guarded: Some((at, needles)), reasons };
         }
-        // The first stage that could not make use of what is known of its input tells why not more.
+        // Report only the first stage that could not use the literals.
         if decision.reasons.is_empty() {
             decision.reasons.push(format!("{}: does not search for {needles}", plan.stages[at].kind));
         }
@@ -55,7 +56,7 @@ pub(super) fn decide(plan: &mut Plan, inputs: &[StageInputs]) -> PushdownPlan {
     decision
 }
 
-/// The needles of all branches, if each has some.
+/// Returns the union of all branches' required literals, or `None` if a branch has none.
 fn in_every_branch(plan: &Plan, inputs: &[StageInputs], path: &PushdownPath) -> Option<RequiredLiterals> {
     let mut all = RequiredLiterals::default();
     // Late events have passed another branch's stages.
@@ -78,20 +79,20 @@ fn in_every_branch(plan: &Plan, inputs: &[StageInputs], path: &PushdownPath) -> 
 }
 
 enum PushdownStep {
-    /// Every record without these is dropped.
+    /// Every record without these literals is dropped.
     Found(RequiredLiterals),
-    /// Nothing more can be said.
+    /// A stage prevents further analysis.
     Blocked,
-    /// The end is reached; nothing is dropped.
+    /// All stages were passed without finding required literals.
     Through,
 }
 
-/// What is known on the way behind a stage.
+/// Analysis state along the stages that follow a candidate stage.
 #[derive(Clone, Default)]
 struct PushdownPath {
-    /// Records that have one of these may be changed on the way.
+    /// Records containing one of these literals may be modified along the path.
     passed: RequiredLiterals,
-    /// The same by kind of stage, for fields that it makes.
+    /// The same literals by stage kind, for conditions on the fields that the stage adds.
     made: HashMap<&'static str, RequiredLiterals>,
     reasons: Vec<String>,
 }
@@ -124,7 +125,7 @@ impl PushdownPath {
         PushdownStep::Through
     }
 
-    /// The reasons, with those of the branches.
+    /// Returns this path's reasons followed by those of the branches.
     fn reasons_with(mut self, plan: &Plan, inputs: &[StageInputs]) -> Vec<String> {
         let before = self.reasons.len();
         let ways = plan.branches.iter().zip(inputs).filter(|(branch, _)| branch.late_of.is_none());

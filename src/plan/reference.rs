@@ -1,4 +1,4 @@
-//! The reference of every kind and the JSON Schema of the file, made from the types' doc comments.
+//! Generates the component reference and the pipeline file's JSON Schema from the types' doc comments.
 
 use std::fmt::Write as _;
 
@@ -7,13 +7,13 @@ use serde_json::{Map, Value, json};
 use super::build::kinds;
 use crate::config::pipeline_file::{ComponentKind, RunOptions};
 
-/// The JSON Schema of a pipeline file: for editors that complete and check.
+/// Returns the JSON Schema of a pipeline file, for completion and validation in editors.
 pub fn json_schema() -> Value {
     let kinds = kinds();
     let mut definitions = Map::new();
     let stages = entries("stage", &kinds.stages, &Map::new(), &mut definitions);
     let list = json!({
-        "description": "What happens to every event, in order.",
+        "description": "Stages applied to every event, in order.",
         "type": "array",
         "items": { "oneOf": stages },
     });
@@ -35,12 +35,12 @@ pub fn json_schema() -> Value {
             "additionalProperties": { "oneOf": entries },
         })
     };
-    properties.insert("sources".to_owned(), named("Where lines come from, by name.", sources));
+    properties.insert("sources".to_owned(), named("Sources, by name.", sources));
     properties.insert("stages".to_owned(), list);
-    properties.insert("sinks".to_owned(), named("Where events go, by name.", sinks));
+    properties.insert("sinks".to_owned(), named("Sinks, by name.", sinks));
     json!({
         "$schema": "https://json-schema.org/draft/2020-12/schema",
-        "title": "A pipeline of mcpp",
+        "title": "mcpp pipeline",
         "type": "object",
         "required": ["sources", "sinks"],
         "properties": properties,
@@ -50,7 +50,7 @@ pub fn json_schema() -> Value {
     })
 }
 
-/// A key that may stand beside a sink's kind.
+/// Registers the schema of a setting common to sinks, such as `spool`, and returns a reference to it.
 fn beside(key: &ComponentKind, definitions: &mut Map<String, Value>) -> Value {
     let schema = (key.schema)().to_value();
     let mut own = schema.as_object().cloned().unwrap_or_default();
@@ -93,7 +93,7 @@ fn entries(
     entries
 }
 
-/// Moves the definitions of a part to those of the whole, under names that cannot meet.
+/// Moves a subschema's definitions to the root, prefixing their names to avoid collisions.
 fn lift(schema: &Value, prefix: &str, part: &mut Map<String, Value>, definitions: &mut Map<String, Value>) {
     let own = schema["$defs"].as_object().cloned().unwrap_or_default();
     let mut whole = Value::Object(std::mem::take(part));
@@ -126,7 +126,7 @@ fn point_at(value: &mut Value, prefix: &str) {
     }
 }
 
-/// The reference: settings of the run, then every kind of source, stage and sink.
+/// Renders the Markdown reference: top-level settings, then every kind of source, stage and sink.
 pub fn reference() -> String {
     let kinds = kinds();
     let mut out = String::from(
@@ -147,7 +147,7 @@ pub fn reference() -> String {
             write_kind(&mut out, what, kind);
         }
     }
-    out.push_str("### Beside a sink's kind\n\n`stages:` holds stages that only this sink has.\n\n");
+    out.push_str("### Beside a sink's kind\n\n`stages:` lists stages that apply only to this sink.\n\n");
     for key in &kinds.beside_sinks {
         let schema = (key.schema)().to_value();
         let text = schema["description"].as_str().map_or_else(|| sentence(key.summary), one_line);
@@ -174,7 +174,7 @@ fn write_kind(out: &mut String, what: &str, kind: &ComponentKind) {
     write_settings(out, &schema, &schema);
 }
 
-/// The table of a map's settings; for alternatives, one after the other.
+/// Writes the table of a map's settings, or one section per alternative.
 fn write_settings(out: &mut String, schema: &Value, root: &Value) {
     let schema = resolve(schema, root);
     let alternatives = alternatives(schema);
@@ -223,7 +223,7 @@ fn write_settings(out: &mut String, schema: &Value, root: &Value) {
     }
 }
 
-/// The settings of a setting that is a map itself.
+/// Writes the tables of a setting's nested maps.
 fn write_nested(out: &mut String, name: &str, property: &Value, root: &Value) {
     let own = resolve(property, root);
     let mut maps: Vec<(&Value, &str)> = Vec::new();
@@ -231,7 +231,7 @@ fn write_nested(out: &mut String, name: &str, property: &Value, root: &Value) {
         let candidate = resolve(candidate, root);
         let items = resolve(&candidate["items"], root);
         let values = resolve(&candidate["additionalProperties"], root);
-        for (map, how) in [(candidate, ""), (items, " (each of the list)"), (values, " (each of the map)")] {
+        for (map, how) in [(candidate, ""), (items, " (each list item)"), (values, " (each map value)")] {
             if map["properties"].as_object().is_some_and(|properties| !properties.is_empty()) {
                 maps.push((map, how));
             }
@@ -239,7 +239,7 @@ fn write_nested(out: &mut String, name: &str, property: &Value, root: &Value) {
     }
     for (map, how) in maps {
         let _ = writeln!(out, "In `{name}`{how}:\n");
-        // One line says no more than the setting does.
+        // A one-paragraph description would only repeat the setting's own.
         if let Some(text) = map["description"].as_str().filter(|text| text.contains("\n\n")) {
             let _ = writeln!(out, "{}\n", text.trim());
         }
@@ -260,7 +260,7 @@ fn resolve<'a>(schema: &'a Value, root: &'a Value) -> &'a Value {
     }
 }
 
-/// What a setting takes, for the table.
+/// Describes the values that a setting accepts.
 fn describe(schema: &Value, root: &Value) -> String {
     let schema = resolve(schema, root);
     if let Some(word) = schema["const"].as_str() {
@@ -319,7 +319,7 @@ fn one_line(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// Text as a cell of a table.
+/// Escapes text for a Markdown table cell.
 fn cell(text: &str) -> String {
     one_line(text).replace('|', "\\|")
 }

@@ -57,7 +57,7 @@ sinks:
 }
 
 #[test]
-fn the_key_of_a_memory_changes_with_the_settings_only() {
+fn state_key_changes_only_with_the_settings() {
     let key = |text: &str| good(text).plan.unwrap().stages[0].key.clone();
     let first = key(&with_stages("[ { filter: message contains 'abc' } ]"));
     assert_eq!(
@@ -68,7 +68,7 @@ fn the_key_of_a_memory_changes_with_the_settings_only() {
 }
 
 #[test]
-fn without_a_name_the_files_is_taken() {
+fn name_defaults_to_the_file_stem() {
     let text = with_stages("[]");
     assert_eq!(good(&text).plan.unwrap().name, "test");
     let document = |name: &str| PipelineText { name: name.into(), folder: "".into(), text: text.clone() };
@@ -79,7 +79,7 @@ fn without_a_name_the_files_is_taken() {
 }
 
 #[test]
-fn two_files_of_one_name_are_refused() {
+fn duplicate_pipeline_names_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let text = format!("name: same\n{}", with_stages("[]"));
     let paths = ["a.yaml", "b.yaml"].map(|name| dir.path().join(name));
@@ -92,7 +92,7 @@ fn two_files_of_one_name_are_refused() {
 }
 
 #[test]
-fn pipelines_that_run_together_write_files_of_their_own() {
+fn pipelines_cannot_share_an_output_file() {
     let dir = tempfile::tempdir().unwrap();
     let plan = |(name, out): (&str, &str)| {
         let sinks = format!("sinks: {{ kept: {{ file: {{ path: {out} }} }} }}\n");
@@ -109,7 +109,7 @@ fn pipelines_that_run_together_write_files_of_their_own() {
 }
 
 #[test]
-fn a_file_that_cannot_be_read_is_an_error_of_its_own() {
+fn unreadable_file_is_a_load_error() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("bytes.yaml");
     std::fs::write(&path, [0xff, 0xfe]).unwrap();
@@ -120,7 +120,7 @@ fn a_file_that_cannot_be_read_is_an_error_of_its_own() {
 }
 
 #[test]
-fn only_what_cannot_change_the_answer_is_searched_before_parsing() {
+fn pushdown_applies_only_if_output_is_unchanged() {
     let tools = "{ parse: auto }, { extract: tools }";
     for (stages, searched) in [
         ("{ parse: auto }, { filter: message contains 'quota exceeded' }", Some("\"quota exceeded\"")),
@@ -144,7 +144,7 @@ fn only_what_cannot_change_the_answer_is_searched_before_parsing() {
         assert_eq!(plan["searched"]["needles"].as_str(), searched, "{stages}: {plan:#}");
         assert!(searched.is_some() || !plan["not_searched"].as_array().unwrap().is_empty(), "{stages}");
     }
-    // What `extract` may make is searched beside the text.
+    // The literals of `extract` are searched in addition to the filter's.
     let checked = good(&with_stages(&format!(
         "[ {tools}, {{ filter: message contains 'abc' or exists(tool.name) }} ]"
     )));
@@ -153,7 +153,7 @@ fn only_what_cannot_change_the_answer_is_searched_before_parsing() {
 }
 
 #[test]
-fn filters_of_all_sinks_together_are_searched() {
+fn pushdown_combines_the_filters_of_all_sinks() {
     let text = format!(
         "{HEAD}stages: [ {{ parse: auto }} ]\nsinks:
   a: {{ stages: [ {{ filter: message contains 'alpha' }} ], blackhole: {{}} }}
@@ -168,7 +168,7 @@ fn filters_of_all_sinks_together_are_searched() {
 }
 
 #[test]
-fn explanations_hide_what_variables_hold() {
+fn explanations_mask_variable_values() {
     let checked = good(&with_stages("[ { parse: auto }, { filter: \"message contains '${NEEDLE}'\" } ]"));
     let text = checked.explain.to_text();
     assert!(text.contains("searched before parsing, by stage 1 (parse): \"${NEEDLE}\""), "{text}");
@@ -197,7 +197,7 @@ sinks:\n  out:\n    stages:\n      - {example}\n    blackhole: {{}}\n"
 }
 
 #[test]
-fn a_mistake_in_nested_settings_is_answered_with_an_example() {
+fn error_in_nested_settings_includes_an_example() {
     for (stage, shown) in [
         ("metrics: { counter: log_events_total }", "metrics: { own: [ { counter:"),
         ("metrics: { own: [ { counter: { name: x_total } } ] }", "metrics: { own: [ { counter:"),
@@ -218,7 +218,7 @@ fn a_mistake_in_nested_settings_is_answered_with_an_example() {
 }
 
 #[test]
-fn conditions_that_drop_more_than_they_say_are_warned_of() {
+fn conditions_that_drop_more_than_intended_cause_a_warning() {
     for (stages, warnings) in [
         ("{ parse: auto }, { filter: 'path != \"/healthz\"' }", vec!["every event without `path`"]),
         ("{ parse: auto }, { filter: exists(path) }, { filter: 'path != \"/healthz\"' }", vec![]),
@@ -247,13 +247,13 @@ fn conditions_that_drop_more_than_they_say_are_warned_of() {
         let said: Vec<&str> = checked.report.findings.iter().map(|found| found.message.as_str()).collect();
         assert_eq!(said.len(), warnings.len(), "{stages}: {said:?}");
         assert!(said.iter().zip(&warnings).all(|(said, part)| said.contains(part)), "{stages}: {said:?}");
-        // A label is in no line, so none is left out for lack of it.
+        // Labels are not part of the line, so they must not be used for prefiltering.
         assert!(!stages.contains("core-platform") || checked.explain.to_json()["searched"].is_null());
     }
 }
 
 #[test]
-fn what_comes_behind_a_bad_stage_is_not_blamed() {
+fn invalid_stage_causes_no_follow_up_errors() {
     let checked = build(&with_stages("[ { prase: auto }, { filter: level >= WARN and tool.call } ]"));
     assert_eq!(checked.report.findings.len(), 1, "{}", checked.report.to_text(ReportStyle::default()));
 }
