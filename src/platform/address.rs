@@ -1,29 +1,29 @@
-//! Addresses of container engines, as `DOCKER_HOST` and `--host` write them.
+//! Container engine addresses, in the syntax of `DOCKER_HOST` and `--host`.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-/// Port of an engine on plain TCP.
+/// Default port for plain TCP.
 const PLAIN_PORT: u16 = 2375;
 
-/// Port of an engine behind TLS.
+/// Default port for TLS.
 const TLS_PORT: u16 = 2376;
 
-/// Where an engine listens.
+/// The address of a container engine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Address {
     /// A unix socket.
     Unix(PathBuf),
     /// Plain TCP.
     Tcp {
-        /// Name or address; an IPv6 address without brackets.
+        /// Host name or IP address; IPv6 without brackets.
         host: String,
         /// Port.
         port: u16,
     },
     /// TCP with TLS.
     Tls {
-        /// Name or address, which the certificate must be for.
+        /// Host name or IP address; must match the certificate.
         host: String,
         /// Port.
         port: u16,
@@ -32,17 +32,17 @@ pub enum Address {
     },
 }
 
-/// Files with certificates, each in PEM.
+/// Paths of PEM certificate files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// Who signs the engine's certificate; `None` = those that this machine trusts.
+    /// CA for the engine's certificate; `None` uses the system trust store.
     pub ca: Option<PathBuf>,
-    /// Our own certificate and its key, where the engine asks for one.
+    /// Client certificate and key, if the engine requires them.
     pub client: Option<(PathBuf, PathBuf)>,
 }
 
 impl TlsFiles {
-    /// `ca.pem`, `cert.pem` and `key.pem` of a folder, those that are there.
+    /// Uses whichever of `ca.pem`, `cert.pem` and `key.pem` exist in a directory.
     pub fn in_folder(folder: &Path) -> TlsFiles {
         let there = |name: &str| Some(folder.join(name)).filter(|path| path.exists());
         TlsFiles { ca: there("ca.pem"), client: there("cert.pem").zip(there("key.pem")) }
@@ -50,8 +50,8 @@ impl TlsFiles {
 }
 
 impl Address {
-    /// Reads `unix:///path`, `/path`, `tcp://host:port`, `host:port`, `http://…`, `https://…`. With `tls` a TCP address
-    /// is one behind TLS. The error is a sentence.
+    /// Parses `unix:///path`, `/path`, `tcp://host:port`, `host:port`, `http://…` or `https://…`. If `tls` is set, a
+    /// TCP address uses TLS. The error is a user-facing message.
     pub fn parse(text: &str, tls: Option<TlsFiles>) -> Result<Address, String> {
         let text = text.trim();
         if text.starts_with('/') {
@@ -61,7 +61,7 @@ impl Address {
         match scheme {
             "unix" if rest.starts_with('/') => Ok(Address::Unix(PathBuf::from(rest))),
             "unix" => {
-                Err(format!("'{text}' is no unix socket: write unix:///run/docker.sock, with three slashes"))
+                Err(format!("'{text}' is not a unix socket address: use unix:///run/docker.sock, with three slashes"))
             }
             "tcp" | "http" => match tls {
                 Some(files) => to_tls(text, rest, files),
@@ -72,12 +72,12 @@ impl Address {
             },
             "https" => to_tls(text, rest, tls.unwrap_or_default()),
             "ssh" => Err(format!(
-                "'{text}' goes through SSH, which mcpp does not speak: forward the socket \
+                "'{text}' uses SSH, which mcpp does not support: forward the socket \
                  (ssh -nNT -L /tmp/engine.sock:/var/run/docker.sock HOST) and use unix:///tmp/engine.sock"
             )),
-            "npipe" => Err(format!("'{text}' is a named pipe of Windows, which mcpp does not read")),
+            "npipe" => Err(format!("'{text}' is a Windows named pipe, which mcpp does not support")),
             _ => Err(format!(
-                "'{text}' is no address of an engine: write unix:///path, tcp://host:port or https://host:port"
+                "'{text}' is not a container engine address: use unix:///path, tcp://host:port or https://host:port"
             )),
         }
     }
@@ -90,9 +90,9 @@ fn to_tls(text: &str, rest: &str, files: TlsFiles) -> Result<Address, String> {
 
 fn host_and_port(text: &str, rest: &str, default: u16) -> Result<(String, u16), String> {
     let rest = rest.strip_suffix('/').unwrap_or(rest);
-    let wrong = |what: &str| format!("'{text}' is no address of an engine: {what}");
+    let wrong = |what: &str| format!("'{text}' is not a container engine address: {what}");
     if rest.contains('/') {
-        return Err(wrong("it has a path behind the port"));
+        return Err(wrong("it has a path after the port"));
     }
     let (host, port) = if let Some(inside) = rest.strip_prefix('[') {
         let (host, port) = inside.split_once(']').ok_or_else(|| wrong("`]` is missing"))?;
@@ -105,12 +105,12 @@ fn host_and_port(text: &str, rest: &str, default: u16) -> Result<(String, u16), 
     };
     let port = match port {
         None => default,
-        Some(port) => port.parse().map_err(|_| wrong("its port is no number up to 65535"))?,
+        Some(port) => port.parse().map_err(|_| wrong("the port must be a number up to 65535"))?,
     };
-    // tcp://:2375 is this machine.
+    // `tcp://:2375` means localhost.
     let host = if host.is_empty() { "localhost" } else { host };
     if host.contains(|c: char| c.is_whitespace() || c.is_control()) {
-        return Err(wrong("it has blanks"));
+        return Err(wrong("it contains whitespace"));
     }
     Ok((host.to_owned(), port))
 }
@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_read_as_docker_writes_them() {
+    fn parses_docker_address_syntax() {
         for (text, tls, shown) in [
             ("unix:///var/run/docker.sock", false, "unix:///var/run/docker.sock"),
             ("/run/x.sock", false, "unix:///run/x.sock"),
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address_says_why() {
+    fn invalid_address_reports_the_reason() {
         for (text, part) in [
             ("ssh://me@host", "forward the socket"),
             ("npipe:////./pipe/x", "Windows"),
@@ -161,7 +161,7 @@ mod tests {
             ("tcp://a:99999", "port"),
             ("tcp://a:1/b", "path"),
             ("tcp://[::1", "`]`"),
-            ("tcp://a b:1", "blanks"),
+            ("tcp://a b:1", "whitespace"),
             ("ftp://x", "unix:///path"),
         ] {
             let error = Address::parse(text, None).unwrap_err();

@@ -1,4 +1,4 @@
-//! What an engine answers, as far as we read it: every field may be missing.
+//! The subset of container engine API responses that mcpp reads. Every field is optional.
 
 use serde::Deserialize;
 
@@ -18,7 +18,7 @@ pub(super) struct VersionInfo {
     pub(super) components: Vec<EngineComponent>,
 }
 
-/// A part of an engine.
+/// A component listed by `/version`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct EngineComponent {
@@ -26,26 +26,26 @@ pub(super) struct EngineComponent {
     pub(super) name: Option<String>,
 }
 
-/// `/info`: the engine's machine.
+/// `/info`: the container engine's host.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct SystemInfo {
-    /// Name of the machine.
+    /// Host name.
     #[serde(deserialize_with = "lenient::text")]
     pub name: Option<String>,
-    /// Memory of the machine in bytes.
+    /// Total memory in bytes.
     #[serde(rename = "MemTotal", deserialize_with = "lenient::number")]
     pub memory: Option<i64>,
-    /// Processors of the machine.
+    /// Number of CPUs.
     #[serde(rename = "NCPU", deserialize_with = "lenient::number")]
     pub cpus: Option<i64>,
-    /// Its clock, as RFC 3339.
+    /// System time, as RFC 3339.
     #[serde(rename = "SystemTime", deserialize_with = "lenient::text")]
     pub time: Option<String>,
-    /// Folder that the engine keeps everything in, containers' logs too.
+    /// The engine's data directory, which also holds container logs.
     #[serde(rename = "DockerRootDir", deserialize_with = "lenient::text")]
     pub folder: Option<String>,
-    /// Driver of logs where a container names none.
+    /// Default log driver.
     #[serde(rename = "LoggingDriver", deserialize_with = "lenient::text")]
     pub log_driver: Option<String>,
 }
@@ -60,7 +60,7 @@ pub(super) struct ContainerSummary {
     pub(super) names: Vec<String>,
     #[serde(deserialize_with = "lenient::text")]
     pub(super) image: Option<String>,
-    /// Seconds since the epoch; Podman's own API writes a text.
+    /// Seconds since the epoch; Podman's native API returns a string.
     #[serde(deserialize_with = "lenient::number")]
     pub(super) created: Option<i64>,
     #[serde(deserialize_with = "lenient::text")]
@@ -215,7 +215,7 @@ pub(super) struct NetworkSettings {
     pub(super) networks: Vec<(String, Network)>,
 }
 
-/// A container's place in a network.
+/// A container's endpoint in a network.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub(super) struct Network {

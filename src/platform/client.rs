@@ -1,10 +1,10 @@
-//! Talking to a container engine: HTTP/1.1 over a unix socket, TCP or TLS.
+//! Container engine client: HTTP/1.1 over a unix socket, TCP or TLS.
 //!
-//! * The version of the API is agreed once, from `/version`: the newest that both sides speak.
-//! * Connecting is limited in time; so is silence of an answer, except of one that is followed.
-//! * Answers that are read whole are limited in size; the others are handed over piece by piece.
-//! * Every request has a connection of its own, which is closed when its answer is dropped.
-//! * Nothing is tried again here: whoever asks knows whether that makes sense.
+//! * The API version is negotiated once from `/version`: the newest that both sides support.
+//! * Connecting has a timeout. So does reading, except for followed responses.
+//! * Buffered responses have a size limit; all others are streamed.
+//! * Each request has its own connection, closed when the response is dropped.
+//! * Retries are up to the caller.
 
 mod chunked;
 mod connect;
@@ -25,40 +25,40 @@ pub(super) use connect::tls_config;
 pub use error::ClientError;
 pub(crate) use error::to_reason;
 
-/// Oldest version of the API that we speak.
+/// Oldest supported API version.
 const OLDEST: ApiVersion = ApiVersion { major: 1, minor: 24 };
 
-/// Newest version of the API whose answers we know.
+/// Newest API version with known response formats.
 const NEWEST: ApiVersion = ApiVersion { major: 1, minor: 47 };
 
-/// Largest `/version` and `/info`.
+/// Size limit for `/version` and `/info` responses.
 const SMALL: usize = 1 << 20;
 
-/// Largest text of an error.
+/// Size limit for an error body.
 const COMPLAINT: usize = 16 << 10;
 
-/// How long things may take.
+/// Client timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timeouts {
-    /// Until a connection stands, TLS included.
+    /// Connect timeout, including the TLS handshake.
     pub connect: Duration,
-    /// Until an answer begins, and between two pieces of it.
+    /// Maximum wait for the start of a response and between two reads.
     pub silence: Duration,
 }
 
 impl Default for Timeouts {
     fn default() -> Self {
-        // An engine under load lists thousands of containers in seconds, sizes of layers in tens of them.
+        // A busy engine takes seconds to list thousands of containers, and tens of seconds with layer sizes.
         Timeouts { connect: Duration::from_secs(5), silence: Duration::from_secs(60) }
     }
 }
 
-/// Whether an answer may be silent.
+/// Whether the read timeout applies to a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SilencePolicy {
-    /// It comes as soon as the engine can: silence of [`Timeouts::silence`] is an error.
+    /// An ordinary response: fails after [`Timeouts::read`] without data.
     Answer,
-    /// It is followed (`follow=1`, `/events`) and may be silent for ever, before its head too.
+    /// A followed response (`follow=1`, `/events`): may idle indefinitely, even before its headers.
     Endless,
 }
 
@@ -72,7 +72,7 @@ pub struct ApiVersion {
 }
 
 impl ApiVersion {
-    /// Reads `1.41`.
+    /// Parses a version such as `1.41`.
     pub fn parse(text: &str) -> Option<ApiVersion> {
         let (major, minor) = text.trim().trim_start_matches('v').split_once('.')?;
         Some(ApiVersion { major: major.parse().ok()?, minor: minor.parse().ok()? })
@@ -85,17 +85,17 @@ impl fmt::Display for ApiVersion {
     }
 }
 
-/// Whose engine it is.
+/// The container engine implementation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EngineProduct {
-    /// Docker, or what looks like it.
+    /// Docker or a compatible engine.
     Docker,
     /// Podman.
     Podman,
 }
 
 impl EngineProduct {
-    /// As flags and output write it.
+    /// The name used in flags and output.
     pub fn as_str(self) -> &'static str {
         match self {
             EngineProduct::Docker => "docker",
@@ -113,7 +113,7 @@ impl fmt::Display for EngineProduct {
     }
 }
 
-/// A connection to one engine. Cloning is cheap; all methods may run at the same time.
+/// A client for one container engine. Cheap to clone; all methods may run concurrently.
 #[derive(Clone)]
 pub struct Client {
     inner: Arc<ClientState>,
@@ -134,7 +134,7 @@ impl fmt::Debug for Client {
 }
 
 impl Client {
-    /// Reaches an engine and agrees on a version of the API. Runs inside a tokio runtime, as all methods here.
+    /// Connects and negotiates the API version. Like all requests, this needs a tokio runtime.
     pub async fn connect(address: &Address, patience: Timeouts) -> Result<Client, ClientError> {
         let dialer = Dialer::new(address)?;
         let answer = ask(&dialer, patience, "/version", SilencePolicy::Answer).await?.checked().await?;
@@ -142,7 +142,7 @@ impl Client {
         let said: VersionInfo = decode(&answer.read_all(SMALL).await?, &host, &asked)?;
         let no_engine = |why: &str| ClientError::Garbage { host, asked, why: why.to_owned() };
         let api = said.api_version.as_deref().and_then(ApiVersion::parse);
-        let Some(api) = api else { return Err(no_engine("it names no version of the API")) };
+        let Some(api) = api else { return Err(no_engine("the API version is missing")) };
         let least = said.min_api_version.as_deref().and_then(ApiVersion::parse).unwrap_or(OLDEST);
         let Some(api) = agree(api, least) else {
             return Err(ClientError::Version { host: address.to_string(), theirs: api, oldest: OLDEST });
@@ -157,12 +157,12 @@ impl Client {
         Ok(Client { inner: Arc::new(inner), patience })
     }
 
-    /// The same engine with other time-outs.
+    /// Returns the client with different timeouts.
     pub fn with_patience(self, patience: Timeouts) -> Client {
         Client { patience, ..self }
     }
 
-    /// Where the engine is.
+    /// The engine's address.
     pub fn address(&self) -> &Address {
         self.inner.dialer.address()
     }
@@ -177,33 +177,33 @@ impl Client {
         &self.inner.version
     }
 
-    /// The version of the API that is spoken.
+    /// The negotiated API version.
     pub fn api(&self) -> ApiVersion {
         self.inner.api
     }
 
-    /// Asks for a path such as `/containers/ID/logs?stdout=1`, without the version. The answer may have any status; see
-    /// [`Response::checked`].
+    /// Requests a path without the version prefix, such as `/containers/ID/logs?stdout=1`. The response may have any
+    /// status; see [`Response::error_for_status`].
     pub async fn get(&self, path: &str, wait: SilencePolicy) -> Result<Response, ClientError> {
         let path = format!("/v{}{path}", self.inner.api);
         ask(&self.inner.dialer, self.patience, &path, wait).await
     }
 
-    /// Asks for a path and decodes the answer, of at most `limit` bytes.
+    /// Requests a path and decodes a JSON response of at most `limit` bytes.
     pub async fn get_json<T: DeserializeOwned>(&self, path: &str, limit: usize) -> Result<T, ClientError> {
         let answer = self.get(path, SilencePolicy::Answer).await?.checked().await?;
         let (asked, host) = (answer.body.asked.clone(), answer.body.host.clone());
         decode(&answer.read_all(limit).await?, &host, &asked)
     }
 
-    /// What the engine says of its machine.
+    /// Fetches information about the engine's host.
     pub async fn info(&self) -> Result<SystemInfo, ClientError> {
         self.get_json("/info", SMALL).await
     }
 }
 
-/// The newest version that both sides speak, if any. An engine that has become too new for us is spoken to in the
-/// oldest version that it still knows: what we read has been the same in all of them.
+/// The newest version that both sides support, if any. If the engine has dropped all known versions, uses its oldest:
+/// the fields mcpp reads have been stable across versions.
 fn agree(theirs: ApiVersion, least: ApiVersion) -> Option<ApiVersion> {
     (theirs >= OLDEST).then(|| theirs.min(NEWEST).max(least))
 }
@@ -215,7 +215,7 @@ fn decode<T: DeserializeOwned>(bytes: &[u8], host: &str, asked: &str) -> Result<
         why: cause.to_string(),
     };
     if let Err(first) = std::str::from_utf8(bytes) {
-        tracing::debug!(asked, at = first.valid_up_to(), "the engine's answer is not all UTF-8");
+        tracing::debug!(asked, at = first.valid_up_to(), "container engine response contains invalid UTF-8");
         return serde_json::from_str(&String::from_utf8_lossy(bytes)).map_err(garbage);
     }
     serde_json::from_slice(bytes).map_err(garbage)
@@ -229,7 +229,7 @@ async fn ask(
 ) -> Result<Response, ClientError> {
     let (host, asked) = (dialer.address().to_string(), path.to_owned());
     if path.bytes().any(|byte| !byte.is_ascii_graphic()) {
-        return Err(ClientError::Garbage { host, asked, why: "it cannot be asked".to_owned() });
+        return Err(ClientError::Garbage { host, asked, why: "the request path contains invalid characters".to_owned() });
     }
     let connection = dialer.dial(patience.connect).await?;
     let silence = (wait == SilencePolicy::Answer).then_some(patience.silence);
@@ -248,16 +248,16 @@ async fn limited<T>(limit: Option<Duration>, future: impl Future<Output = T>) ->
     }
 }
 
-/// An engine's answer.
+/// A response from the container engine.
 pub struct Response {
     /// The HTTP status.
     pub status: u16,
-    /// What follows the head.
+    /// The response body.
     pub body: ResponseBody,
 }
 
 impl Response {
-    /// The answer if its status is one of success, else the error it stands for, with the engine's message.
+    /// Turns a non-2xx response into the matching error, with the engine's message.
     pub async fn checked(self) -> Result<Response, ClientError> {
         if (200..300).contains(&self.status) {
             return Ok(self);
@@ -281,7 +281,7 @@ impl Response {
         Ok(all)
     }
 
-    /// The beginning of the body, as far as it comes.
+    /// Reads up to `limit` bytes of the body, stopping at the first error.
     pub async fn read_start(mut self, limit: usize) -> Vec<u8> {
         let mut all = Vec::new();
         while all.len() < limit && self.body.read(&mut all).await.unwrap_or(false) {}
@@ -290,7 +290,7 @@ impl Response {
     }
 }
 
-/// The body of an answer, as it comes. Dropping it closes the connection.
+/// A streamed response body. Dropping it closes the connection.
 pub struct ResponseBody {
     stream: response::BodyStream,
     silence: Option<Duration>,
@@ -299,7 +299,7 @@ pub struct ResponseBody {
 }
 
 impl ResponseBody {
-    /// Waits until more has come and appends it to `out`; `false`: that was all. May be cancelled.
+    /// Waits for data and appends it to `out`. Returns `false` at the end of the body. Cancel safe.
     pub async fn read(&mut self, out: &mut Vec<u8>) -> Result<bool, ClientError> {
         match limited(self.silence, self.stream.read(out)).await {
             Some(more) => more.map_err(|cause| ClientError::from_http(&self.host, &self.asked, cause)),
@@ -310,13 +310,13 @@ impl ResponseBody {
         }
     }
 
-    /// Whether so much has come lately that it is not worth being woken for each piece.
+    /// Whether recent throughput is high enough that polling is cheaper than a wakeup per chunk.
     pub fn is_flood(&self) -> bool {
         self.stream.is_flood
     }
 
-    /// Appends what else comes within `time` to `out`, until that holds `limit` bytes; `false`: that was all. If it is
-    /// cancelled nothing more can be read.
+    /// Appends data to `out` until `time` has passed or `out` holds `limit` bytes. Returns `false` at the end of the
+    /// body. Not cancel safe: cancelling makes the body unreadable.
     pub async fn gather(
         &mut self,
         out: &mut Vec<u8>,
@@ -328,7 +328,7 @@ impl ResponseBody {
     }
 }
 
-/// A text as a segment or a value of a query: what is not unreserved is percent-encoded.
+/// Percent-encodes all but unreserved characters, for a path segment or query value.
 pub fn to_url(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for byte in text.bytes() {

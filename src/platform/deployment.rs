@@ -1,8 +1,8 @@
-//! Deployments: containers as the engine lists and inspects them, in plain words.
+//! Deployments: containers, normalised from the container engine's list and inspect responses.
 //!
-//! * A deployment is a container, and its name is the container's.
-//! * What the engine does not say, or says in a way that is not understood, is `None`; nothing else suffers for it.
-//! * A list alone fills the first part; [`Client::inspect`] fills the rest.
+//! * A deployment is a container and has the container's name.
+//! * A missing or malformed field is `None` and does not affect other fields.
+//! * Listing fills the basic fields; [`Client::inspect`] adds the details.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -13,13 +13,13 @@ use super::api_types::{ContainerDetails, ContainerSummary, PortSummary};
 use super::client::{Client, ClientError, to_url};
 use super::events::ContainerEvent;
 
-/// Largest list: ten thousand containers with every label take a tenth of it.
+/// Size limit for the container list. Ten thousand fully labelled containers use a tenth of it.
 const LIST: usize = 256 << 20;
 
-/// Largest answer about one container.
+/// Size limit for an inspect response.
 const ONE: usize = 8 << 20;
 
-/// The variables of [`Details::variables`].
+/// Allowlist for [`Details::variables`].
 const TELLING: [&str; 10] = [
     "COLUMNS",
     "GOLANG_VERSION",
@@ -36,49 +36,49 @@ const TELLING: [&str; 10] = [
 /// Label that holds the template.
 pub const TEMPLATE: &str = "template";
 
-/// A container, under the name that people know it by.
+/// A container and its metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Deployment {
     /// Full id of the container.
     pub id: String,
-    /// Its name, without the slash that engines put before it; the short id where it has none.
+    /// Container name without the leading slash, or the short id if it has none.
     pub name: String,
-    /// The label `template`, else what a name of the platform's shape says.
+    /// The `template` label, or else the template derived from a platform-style name.
     pub template: Option<String>,
-    /// The image as the container was made from it.
+    /// The image the container was created from.
     pub image: Option<String>,
     /// Labels in the engine's order.
     pub labels: Vec<(String, String)>,
-    /// Project of compose.
+    /// Compose project.
     pub project: Option<String>,
-    /// Service of compose.
+    /// Compose service.
     pub service: Option<String>,
-    /// What it does.
+    /// Lifecycle state.
     pub state: ContainerState,
-    /// The engine's sentence about it, such as `Up 5 minutes (healthy)`.
+    /// The engine's status text, such as `Up 5 minutes (healthy)`.
     pub status: Option<String>,
-    /// What its health check says; `None` where it has none or nothing is known.
+    /// Health check status; `None` if unknown or if there is no check.
     pub health: Option<HealthCheck>,
-    /// When it was made, in ns since the epoch.
+    /// Creation time, in ns since the epoch.
     pub created: Option<Nanos>,
     /// Ports.
     pub ports: Vec<Port>,
-    /// Its own addresses in the engine's networks.
+    /// IP addresses in the engine's networks.
     pub addresses: Vec<IpAddr>,
-    /// Bytes that it has written to its own layer, where they were asked for.
+    /// Size of the writable layer in bytes, if requested.
     pub written: Option<u64>,
-    /// How its last run ended; 0 also while it runs.
+    /// Exit code of the last run; also 0 while running.
     pub exit_code: Option<i64>,
-    /// What only [`Client::inspect`] tells.
+    /// Fields that only [`Client::inspect`] provides.
     pub details: Option<Box<Details>>,
 }
 
-/// What an engine tells of one container only.
+/// Container fields that require an inspect request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Details {
-    /// How often the engine has started it again by its restart policy.
+    /// Number of restarts by the restart policy.
     pub restarts: Option<u64>,
-    /// Whether its last run was ended for want of memory.
+    /// Whether the last run was OOM-killed.
     pub out_of_memory: bool,
     /// Why it could not be started.
     pub error: Option<String>,
@@ -86,67 +86,68 @@ pub struct Details {
     pub started: Option<Nanos>,
     /// When its last run ended, in ns since the epoch.
     pub finished: Option<Nanos>,
-    /// Whether it writes to a terminal: one stream, without frames.
+    /// Whether it has a TTY, which makes its log a single unframed stream.
     pub tty: bool,
-    /// Whether its standard input is open: a server that speaks over it.
+    /// Whether stdin is open, which indicates a stdio server.
     pub open_stdin: bool,
-    /// Whether it is removed at its end, with its log.
+    /// Whether it is removed on exit, along with its log.
     pub auto_remove: bool,
-    /// Driver of its log, such as `json-file`.
+    /// Log driver, such as `json-file`.
     pub log_driver: Option<String>,
-    /// File of its log on the engine's machine.
+    /// Path of the log file on the engine's host.
     pub log_path: Option<String>,
-    /// Size in bytes behind which the engine begins a new file of its log, where the container's options say so.
+    /// Log rotation size in bytes, if set in the container's log options.
     pub log_rotates_at: Option<u64>,
-    /// Limit of memory in bytes; `None` = the machine's.
+    /// Memory limit in bytes; `None` if unlimited.
     pub memory_limit: Option<u64>,
-    /// Processors that it may use, in billionths of one; `None` = the machine's.
+    /// CPU limit in billionths of a CPU; `None` if unlimited.
     pub nano_cpus: Option<u64>,
     /// Environment variable `MCP_TRANSPORT`.
     pub transport: Option<String>,
-    /// Environment variables that say how it logs and what its image is for. No others: they may hold secrets.
+    /// Environment variables that describe logging and the language runtime. Others are omitted because they may hold
+    /// secrets.
     pub variables: Vec<(String, String)>,
-    /// Networks that it is in.
+    /// Attached networks.
     pub networks: Vec<String>,
-    /// What the last runs of its health check printed, the latest last.
+    /// Output of recent health checks, oldest first.
     pub checks: Vec<String>,
 }
 
 impl Details {
-    /// A moment between its last run and the one before that, where there was one. The engine takes note of a container's first lines
-    /// before it says that it has started, and of its last ones after it has ended.
+    /// The midpoint between the previous run and the latest one, if the container was restarted. The engine timestamps
+    /// a run's first lines before its start time and its last lines after its finish time.
     pub fn last_turn(&self) -> Option<Nanos> {
         let (ended, began) = (self.finished?, self.started?);
         (0 < ended && ended < began).then_some(ended + (began - ended) / 2)
     }
 }
 
-/// What a container does.
+/// A container's lifecycle state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum ContainerState {
-    /// It was made and never ran.
+    /// Created but never started.
     Created,
-    /// It runs.
+    /// Running.
     Running,
-    /// It is frozen.
+    /// Paused.
     Paused,
-    /// It ended and is being started again.
+    /// Exited and being restarted.
     Restarting,
-    /// It is being removed.
+    /// Being removed.
     Removing,
-    /// It ended.
+    /// Exited.
     Exited,
-    /// It could not be removed, and cannot be started.
+    /// Removal failed; cannot be started.
     Dead,
-    /// Anything else, as the engine writes it.
+    /// Any other state, verbatim.
     Other(String),
-    /// The engine does not say.
+    /// Not reported.
     #[default]
     Unknown,
 }
 
 impl ContainerState {
-    /// Whether something runs in the container, or is about to again.
+    /// Whether the container has running processes or is about to restart.
     pub fn runs(&self) -> bool {
         !matches!(
             self,
@@ -157,7 +158,7 @@ impl ContainerState {
         )
     }
 
-    /// Reads Docker's words and Podman's.
+    /// Parses a Docker or Podman state name.
     pub fn parse(text: &str) -> ContainerState {
         match text {
             "created" | "configured" | "initialized" => ContainerState::Created,
@@ -172,7 +173,7 @@ impl ContainerState {
         }
     }
 
-    /// Docker's word for it.
+    /// Docker's name for the state.
     pub fn as_str(&self) -> &str {
         match self {
             ContainerState::Created => "created",
@@ -194,21 +195,21 @@ impl fmt::Display for ContainerState {
     }
 }
 
-/// What a health check says.
+/// Health check status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HealthCheck {
-    /// It has not run often enough to say.
+    /// Too few checks have run for a result.
     Starting,
-    /// All is well.
+    /// The check passes.
     Healthy,
-    /// Something is wrong.
+    /// The check fails.
     Unhealthy,
-    /// Anything else, as the engine writes it.
+    /// Any other status, verbatim.
     Other(String),
 }
 
 impl HealthCheck {
-    /// Reads an engine's word; no check is `None`.
+    /// Parses a health status; `None` if there is no check.
     pub fn parse(text: &str) -> Option<HealthCheck> {
         match text {
             "" | "none" => None,
@@ -219,7 +220,7 @@ impl HealthCheck {
         }
     }
 
-    /// The engine's word for it.
+    /// The engine's name for the status.
     pub fn as_str(&self) -> &str {
         match self {
             HealthCheck::Starting => "starting",
@@ -229,7 +230,7 @@ impl HealthCheck {
         }
     }
 
-    /// Reads `Up 5 minutes (health: starting)`.
+    /// Parses a status such as `Up 5 minutes (health: starting)`.
     fn from_status(status: &str) -> Option<HealthCheck> {
         let inside = status.strip_suffix(')')?.rsplit_once('(')?.1;
         let word = inside.strip_prefix("health: ").unwrap_or(inside);
@@ -240,11 +241,11 @@ impl HealthCheck {
 /// A port of a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Port {
-    /// Inside.
+    /// Port inside the container.
     pub inside: u16,
     /// `tcp` or `udp`.
     pub protocol: String,
-    /// Outside, with the address it listens at, if it is open there.
+    /// Host address and port, if published.
     pub outside: Option<(String, u16)>,
 }
 
@@ -270,24 +271,24 @@ impl Deployment {
         self.labels.iter().find(|(k, _)| k == key).map(|(_, value)| value.as_str())
     }
 
-    /// Whether it ended with an error, and nothing starts it again.
+    /// Whether the container is dead, or exited with an error and is not restarting.
     pub fn has_failed(&self) -> bool {
         let with_error = self.exit_code.is_some_and(|code| code != 0);
         self.state == ContainerState::Exited && with_error || self.state == ContainerState::Dead
     }
 
-    /// The word for its state: the engine's, with `failed` for an end with an error.
+    /// The engine's state name, or `failed` for a failed container.
     pub fn state_word(&self) -> &str {
         if self.has_failed() { "failed" } else { self.state.as_str() }
     }
 
-    /// Since when it runs, if it does and the engine told.
+    /// Start time, if the container is running and the time is known.
     pub fn running_since(&self) -> Option<Nanos> {
         let runs = matches!(self.state, ContainerState::Running | ContainerState::Paused);
         self.details.as_ref()?.started.filter(|_| runs)
     }
 
-    /// What an event of this container carries.
+    /// The metadata attached to this container's events.
     pub fn to_origin(&self) -> Origin {
         Origin {
             deployment: Some(self.name.clone()),
@@ -298,13 +299,13 @@ impl Deployment {
         }
     }
 
-    /// What a list says; `None` without an id, by which alone it can be asked about.
+    /// Converts a list entry. Returns `None` without an id, since all further requests need it.
     fn from_listed(listed: ContainerSummary) -> Option<Deployment> {
         let id = listed.id?;
         let status = listed.status;
         let networks = listed.network_settings.networks;
         let mut deployment = Deployment {
-            // A container has further names, `/other/alias`, where legacy links point to it.
+            // Legacy links give a container additional names, such as `/other/alias`.
             name: own_name(&listed.names, &id),
             image: listed.image,
             state: ContainerState::parse(listed.state.as_deref().unwrap_or_default()),
@@ -325,7 +326,7 @@ impl Deployment {
         Some(deployment)
     }
 
-    /// What is told of a container with something that happens to it: name, image and labels.
+    /// Builds a deployment from the name, image and labels in a container event.
     pub fn from_happening(happening: &ContainerEvent) -> Deployment {
         let mut deployment = Deployment {
             name: own_name(happening.name.as_slice(), &happening.id),
@@ -333,17 +334,17 @@ impl Deployment {
             id: happening.id.clone(),
             ..Deployment::default()
         };
-        // What else is told stands among the labels.
+        // The attributes mix labels with the event's own fields.
         let told = |key: &str| matches!(key, "name" | "image" | "exitCode" | "containerExitCode" | "signal");
         let labels = happening.attributes.iter().filter(|(key, _)| !told(key)).cloned();
         deployment.set_labels(labels.collect());
         deployment
     }
 
-    /// Takes over another name, as the engine tells it.
+    /// Applies a rename reported by the engine.
     pub fn rename(&mut self, name: &str) {
         self.name = own_name(&[name.to_owned()], &self.id);
-        // The template may come of the name.
+        // The template may be derived from the name.
         let labels = std::mem::take(&mut self.labels);
         self.set_labels(labels);
     }
@@ -360,7 +361,7 @@ impl Deployment {
         (self.template, self.project, self.service) = (template, project, service);
     }
 
-    /// Takes over what inspecting says; what it leaves out stays as it was.
+    /// Merges an inspect response; missing fields keep their values.
     fn take(&mut self, seen: ContainerDetails) {
         if let Some(name) = &seen.name {
             self.name = own_name(std::slice::from_ref(name), &self.id);
@@ -403,7 +404,7 @@ impl Deployment {
                 .options
                 .iter()
                 .find_map(|(key, size)| if key == "max-size" { size_in(size) } else { None }),
-            // Podman's file is not the `LogPath` of Docker.
+            // Podman does not report its log file in `LogPath`.
             log_path: seen.log_path.or(host.log_config.path),
             memory_limit: positive(host.memory),
             nano_cpus: positive(host.nano_cpus).or_else(quota).or_else(set),
@@ -423,13 +424,13 @@ fn own_name(names: &[String], id: &str) -> String {
     names.iter().find_map(plain).unwrap_or_else(|| id.get(..12).unwrap_or(id).to_owned())
 }
 
-/// Reads `Exited (137) 5 minutes ago`; a restarting container has ended too.
+/// Parses a status such as `Exited (137) 5 minutes ago`. A restarting container has an exit code too.
 fn exit_code_in(status: &str) -> Option<i64> {
     let rest = status.strip_prefix("Exited (").or_else(|| status.strip_prefix("Restarting ("))?;
     rest.split_once(')')?.0.parse().ok()
 }
 
-/// A time of the engine's; the year 1 stands for none.
+/// Parses an API timestamp; year 1 means unset.
 fn read_time(text: &str) -> Option<Nanos> {
     if text.starts_with("0001-") {
         return None;
@@ -437,7 +438,7 @@ fn read_time(text: &str) -> Option<Nanos> {
     time::parse_rfc3339(text.as_bytes())
 }
 
-/// Reads a size as Docker writes it: `1048576`, `10m`, `1.5g`, `20MB`.
+/// Parses a Docker size: `1048576`, `10m`, `1.5g`, `20MB`.
 fn size_in(text: &str) -> Option<u64> {
     let text = text.trim().to_ascii_lowercase();
     let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
@@ -450,12 +451,12 @@ fn size_in(text: &str) -> Option<u64> {
         Some(_) => return None,
     };
     let number: f64 = digits.trim_end().parse().ok()?;
-    // Thousands, not 1024: rather too early than too late.
+    // Use 1000 rather than 1024: it is safer to expect a rotation too early.
     let size = number * 1000f64.powi(power);
     (size >= 1.0).then_some(size as u64)
 }
 
-/// How many processors `0-3,7` names.
+/// Counts the CPUs in a cpuset such as `0-3,7`.
 fn cpus_in(set: &str) -> Option<u64> {
     let mut count = 0u64;
     for part in set.split(',') {
@@ -467,7 +468,7 @@ fn cpus_in(set: &str) -> Option<u64> {
 }
 
 impl Client {
-    /// Every container, running or not; with `sizes` the engine also adds up what each has written, which takes it long.
+    /// Lists all containers, running or not. `sizes` includes writable layer sizes, which is slow.
     pub async fn containers(&self, sizes: bool) -> Result<Vec<Deployment>, ClientError> {
         #[derive(Default)]
         struct All(Vec<ContainerSummary>);
@@ -481,7 +482,7 @@ impl Client {
         Ok(listed.into_iter().filter_map(Deployment::from_listed).collect())
     }
 
-    /// One container, by id or name, with all details. One that is gone is [`ClientError::NotFound`].
+    /// Inspects a container by id or name. A removed container yields [`ClientError::NotFound`].
     pub async fn inspect(&self, id: &str) -> Result<Deployment, ClientError> {
         let seen: ContainerDetails = self.get_json(&format!("/containers/{}/json", to_url(id)), ONE).await?;
         let id = seen.id.clone().unwrap_or_else(|| id.to_owned());
@@ -490,7 +491,7 @@ impl Client {
         Ok(deployment)
     }
 
-    /// Fills in the details of a listed container; with `size` also what it has written, which takes the engine long.
+    /// Fills in the details of a listed container. `size` includes the writable layer size, which is slow.
     pub async fn inspect_into(&self, deployment: &mut Deployment, size: bool) -> Result<(), ClientError> {
         let size = if size { "?size=1" } else { "" };
         let path = format!("/containers/{}/json{size}", to_url(&deployment.id));

@@ -1,7 +1,7 @@
-//! Finding a container engine: the places where one may be, in order, and what is there.
+//! Container engine discovery: tries candidate addresses in order.
 //!
-//! * Who chooses an engine gets that one or an error: only where nobody chose are the usual places tried in turn.
-//! * The error names every place that was tried, why nothing came of it, and what to do.
+//! * An explicitly chosen engine has no fallback. The default sockets are tried only if none was chosen.
+//! * The error lists every address tried, why it failed, and what to do.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,29 +13,29 @@ use super::address::{Address, TlsFiles};
 use super::client::{Client, ClientError, EngineProduct, Timeouts};
 use super::docker_context;
 
-/// How long an engine may take to say who it is; a person waits for it.
+/// Timeouts for probing a candidate; short because a user is waiting.
 const PATIENCE: Timeouts = Timeouts { connect: Duration::from_secs(2), silence: Duration::from_secs(5) };
 
-/// What the user asks for.
+/// The user's choice of container engine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EngineChoice {
-    /// An address, as `DOCKER_HOST` writes it.
+    /// An address in `DOCKER_HOST` syntax.
     pub host: Option<String>,
     /// Only an engine of this product.
     pub product: Option<EngineProduct>,
 }
 
-/// What the surroundings say: variables, folders, the user.
+/// The process environment used for discovery.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Environment {
     /// Environment variables.
     pub variables: BTreeMap<String, String>,
-    /// The user's number.
+    /// User id.
     pub user: Option<u32>,
 }
 
 impl Environment {
-    /// Those of this process.
+    /// The environment of this process.
     pub fn here() -> Environment {
         let variables = std::env::vars_os()
             .filter_map(|(key, value)| Some((key.into_string().ok()?, value.into_string().ok()?)));
@@ -47,13 +47,13 @@ impl Environment {
         self.variables.get(key).map(String::as_str).filter(|value| !value.is_empty())
     }
 
-    /// Docker's folder of settings.
+    /// Docker's config directory.
     fn docker_folder(&self) -> Option<PathBuf> {
         let told = self.get("DOCKER_CONFIG").map(PathBuf::from);
         told.or_else(|| self.get("HOME").map(|home| Path::new(home).join(".docker")))
     }
 
-    /// The folder of the user's sockets.
+    /// The user's runtime directory, which holds rootless sockets.
     fn runtime_folder(&self) -> Option<PathBuf> {
         let told = self.get("XDG_RUNTIME_DIR").map(PathBuf::from);
         told.or_else(|| {
@@ -61,7 +61,7 @@ impl Environment {
         })
     }
 
-    /// The certificates for TCP, if TLS is asked for.
+    /// The certificates for TCP, if TLS is enabled.
     fn tls(&self) -> Option<TlsFiles> {
         self.get("DOCKER_TLS_VERIFY")?;
         let folder = self.get("DOCKER_CERT_PATH").map(PathBuf::from).or_else(|| self.docker_folder());
@@ -69,18 +69,18 @@ impl Environment {
     }
 }
 
-/// Who named a place.
+/// Where the candidate addresses came from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ChosenBy {
     /// The argument `--host`, or the setting `host`.
     Host,
     /// The variable `DOCKER_HOST`.
     DockerHost,
-    /// A context of Docker's, chosen by the variable `DOCKER_CONTEXT`.
+    /// The Docker context named by `DOCKER_CONTEXT`.
     DockerContext(String),
     /// Docker's current context.
     CurrentContext(String),
-    /// Nobody: one usually is there.
+    /// No explicit choice: the default socket paths.
     Usual,
 }
 
@@ -91,36 +91,36 @@ impl fmt::Display for ChosenBy {
             ChosenBy::DockerHost => f.write_str("DOCKER_HOST"),
             ChosenBy::DockerContext(name) => write!(f, "DOCKER_CONTEXT={name}"),
             ChosenBy::CurrentContext(name) => write!(f, "Docker's current context '{name}'"),
-            ChosenBy::Usual => f.write_str("the usual places"),
+            ChosenBy::Usual => f.write_str("the default sockets"),
         }
     }
 }
 
-/// A place that was tried, and why nothing came of it.
+/// An address that was tried and failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FailedCandidate {
-    /// Its address, or what was written instead of one.
+    /// The address, or the original text if it is invalid.
     pub place: String,
-    /// Why not, for people.
+    /// User-facing reason.
     pub why: String,
-    /// What can be done about it.
+    /// Suggested fix.
     pub advice: Option<String>,
 }
 
-/// No engine answered.
+/// No container engine responded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct NotFound {
-    /// Who named the places.
+    /// Where the addresses came from.
     pub by: ChosenBy,
-    /// Every place that was tried, in order.
+    /// Every address tried, in order.
     pub tried: Vec<FailedCandidate>,
 }
 
 impl fmt::Display for NotFound {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.by {
-            ChosenBy::Usual => f.write_str("no container engine answers")?,
-            by => write!(f, "the container engine that {by} names does not answer")?,
+            ChosenBy::Usual => f.write_str("cannot reach a container engine")?,
+            by => write!(f, "cannot reach the container engine set by {by}")?,
         }
         for FailedCandidate { place, why, .. } in &self.tried {
             write!(f, "\n  {place}: {why}")?;
@@ -138,7 +138,7 @@ impl fmt::Display for NotFound {
     }
 }
 
-/// The places to try, first choice first, and who named them.
+/// The addresses to try, in order of preference, and where they came from.
 pub fn places(
     wanted: &EngineChoice,
     around: &Environment,
@@ -155,7 +155,7 @@ pub fn places(
         }
     }
     if let Some(folder) = around.docker_folder() {
-        // `default` is what holds without contexts.
+        // The `default` context is the same as no context.
         let told = around.get("DOCKER_CONTEXT");
         if let Some(name) = told.filter(|name| *name != "default") {
             return one(
@@ -177,7 +177,7 @@ pub fn places(
     (ChosenBy::Usual, paths.into_iter().map(|path| Ok(Address::Unix(path))).collect())
 }
 
-/// The first engine that answers. Runs inside a tokio runtime.
+/// Connects to the first container engine that responds. Needs a tokio runtime.
 pub async fn find(wanted: &EngineChoice, around: &Environment) -> Result<Client, NotFound> {
     let (by, places) = places(wanted, around);
     let mut tried = Vec::new();
@@ -195,7 +195,7 @@ pub async fn find(wanted: &EngineChoice, around: &Environment) -> Result<Client,
                 match wanted.product {
                     Some(other) if other != product => tried.push(FailedCandidate {
                         place: address.to_string(),
-                        why: format!("{product} answers there, not {other}"),
+                        why: format!("found {product}, expected {other}"),
                         advice: None,
                     }),
                     _ => return Ok(client.with_patience(Timeouts::default())),
@@ -220,7 +220,7 @@ fn explain(address: &Address, error: &ClientError) -> FailedCandidate {
         (Address::Unix(_), true, false) => "sudo systemctl start podman.socket",
         (Address::Unix(_), false, true) => "systemctl --user start docker",
         (Address::Unix(_), false, false) => "sudo systemctl start docker",
-        _ => "ask who runs that engine, or name another one with --host",
+        _ => "contact the engine's administrator, or choose another engine with --host",
     };
     match error {
         ClientError::Unreachable { cause, .. } => {
@@ -235,15 +235,15 @@ fn explain(address: &Address, error: &ClientError) -> FailedCandidate {
             tried(why, Some(advice))
         }
         ClientError::Silent { after, .. } => {
-            tried(format!("it takes the connection and says nothing for {} s", after.as_secs()), Some(start))
+            tried(format!("connected, but no response within {} s", after.as_secs()), Some(start))
         }
         ClientError::Garbage { why, .. } => {
-            tried(format!("what answers is no container engine: {why}"), None)
+            tried(format!("not a container engine: {why}"), None)
         }
-        ClientError::Cut { .. } => tried("it cuts the connection".to_owned(), Some(start)),
+        ClientError::Cut { .. } => tried("connection closed unexpectedly".to_owned(), Some(start)),
         ClientError::Certificates { why, .. } => tried(why.clone(), None),
         ClientError::Version { theirs, oldest, .. } => {
-            tried(format!("it speaks API {theirs}, and mcpp needs {oldest} or later"), None)
+            tried(format!("supports API {theirs}, but mcpp needs {oldest} or later"), None)
         }
         other => tried(other.to_string(), None),
     }

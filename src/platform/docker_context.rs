@@ -1,4 +1,4 @@
-//! Docker's contexts: named addresses in the folder `~/.docker`.
+//! Docker contexts: named addresses stored in `~/.docker`.
 
 use std::io::Read;
 use std::path::Path;
@@ -7,17 +7,16 @@ use serde_json::Value;
 
 use super::address::{Address, TlsFiles};
 
-/// Largest file that is read.
 const LARGEST: u64 = 1 << 20;
 
-/// The context that `docker context use` chose, if it is another than the default one.
+/// The context selected by `docker context use`, unless it is the default.
 pub fn current(folder: &Path) -> Option<String> {
     let config = read_json(&folder.join("config.json")).ok()?;
     let name = config.get("currentContext")?.as_str()?;
     (!name.is_empty() && name != "default").then(|| name.to_owned())
 }
 
-/// The address of a context. The error is a sentence.
+/// The address of a context. The error is a user-facing message.
 pub fn address(folder: &Path, name: &str) -> Result<Address, String> {
     let contexts = folder.join("contexts");
     let all = contexts.join("meta");
@@ -33,11 +32,11 @@ pub fn address(folder: &Path, name: &str) -> Result<Address, String> {
         }
         let endpoint = &meta["Endpoints"]["docker"];
         let Some(host) = endpoint["Host"].as_str() else {
-            return Err(format!("the context '{name}' names no host"));
+            return Err(format!("the context '{name}' has no host"));
         };
         if endpoint["SkipTLSVerify"].as_bool() == Some(true) {
             return Err(format!(
-                "the context '{name}' does not verify the engine's certificate, which mcpp insists on"
+                "the context '{name}' does not verify the engine's certificate, which mcpp requires"
             ));
         }
         let certificates = contexts.join("tls").join(entry.file_name()).join("docker");
@@ -45,7 +44,7 @@ pub fn address(folder: &Path, name: &str) -> Result<Address, String> {
         return Address::parse(host, tls).map_err(|why| format!("the context '{name}': {why}"));
     }
     names.sort();
-    let there = if names.is_empty() { String::new() } else { format!("; there are: {}", names.join(", ")) };
+    let there = if names.is_empty() { String::new() } else { format!("; available: {}", names.join(", ")) };
     Err(format!("there is no context '{name}'{there}"))
 }
 
@@ -87,11 +86,11 @@ mod tests {
         assert_eq!(address(dir.path(), "local"), Ok(Address::Unix("/run/x.sock".into())));
         assert!(address(dir.path(), "lax").unwrap_err().contains("does not verify"));
         let missing = address(dir.path(), "x").unwrap_err();
-        assert_eq!(missing, "there is no context 'x'; there are: lax, local, prod");
+        assert_eq!(missing, "there is no context 'x'; available: lax, local, prod");
     }
 
     #[test]
-    fn without_a_folder_there_is_no_current_context() {
+    fn no_current_context_without_config_directory() {
         assert_eq!(current(Path::new("/nonexistent")), None);
         assert!(address(Path::new("/nonexistent"), "x").is_err());
     }

@@ -1,28 +1,27 @@
-//! What happens to containers, as the engine tells it.
+//! The container engine's event stream.
 //!
-//! * A line that is not understood is skipped, never the end of the stream.
-//! * The stream ends with the engine; going on where it stopped is its reader's work (`since`).
+//! * A malformed line is skipped and never ends the stream.
+//! * The stream ends when the engine stops; the caller resumes it with `since`.
 
 use crate::event::Nanos;
 
 use super::api_types::EventLine;
 use super::client::{Client, ClientError, Response, ResponseBody, SilencePolicy, to_url};
 
-/// Longest line that is read.
 const LONGEST: usize = 1 << 20;
 
-/// Something that happened to a container.
+/// A container lifecycle event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ContainerEvent {
     /// Full id of the container.
     pub id: String,
-    /// Name of the container, if told.
+    /// Container name, if reported.
     pub name: Option<String>,
     /// What happened.
     pub action: ContainerAction,
-    /// When, by the engine's clock, in ns since the epoch.
+    /// Event time by the engine's clock, in ns since the epoch.
     pub time: Option<Nanos>,
-    /// Everything else that the engine tells: labels, `exitCode`, `signal`.
+    /// All other attributes: labels, `exitCode`, `signal`.
     pub attributes: Vec<(String, String)>,
 }
 
@@ -32,7 +31,7 @@ impl ContainerEvent {
         self.attributes.iter().find(|(k, _)| k == key).map(|(_, value)| value.as_str())
     }
 
-    /// The exit code, where one is told.
+    /// The exit code, if reported.
     pub fn exit_code(&self) -> Option<i64> {
         self.get("exitCode").or_else(|| self.get("containerExitCode"))?.parse().ok()
     }
@@ -41,7 +40,7 @@ impl ContainerEvent {
         let line: EventLine = match serde_json::from_slice(line) {
             Ok(line) => line,
             Err(cause) => {
-                tracing::debug!(%cause, "a line of the engine's events is not understood");
+                tracing::debug!(%cause, "cannot parse a container engine event");
                 return None;
             }
         };
@@ -60,39 +59,39 @@ impl ContainerEvent {
     }
 }
 
-/// What can happen to a container.
+/// The type of a container event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ContainerAction {
-    /// It is there, and does not run yet.
+    /// Created, but not started yet.
     Create,
-    /// It runs.
+    /// Started.
     Start,
-    /// It ended; the attribute `exitCode` says how.
+    /// Exited; see the `exitCode` attribute.
     Die,
-    /// The machine killed one of its processes for want of memory.
+    /// One of its processes was OOM-killed.
     OutOfMemory,
-    /// It was stopped on purpose; `die` comes before.
+    /// Stopped on request; follows `die`.
     Stop,
-    /// It was stopped and started on purpose; `die` and `start` come before.
+    /// Restarted on request; follows `die` and `start`.
     Restart,
-    /// A signal was sent to it; the attribute `signal` says which.
+    /// Received a signal; see the `signal` attribute.
     Kill,
-    /// It is frozen.
+    /// Paused.
     Pause,
-    /// It goes on.
+    /// Resumed.
     Unpause,
-    /// It has another name.
+    /// Renamed.
     Rename,
-    /// Its health check says something else: `healthy`, `unhealthy`, `starting`.
+    /// Health status changed to `healthy`, `unhealthy` or `starting`.
     Health(String),
-    /// It is gone, with its log.
+    /// Removed, along with its log.
     Destroy,
-    /// Anything else, as the engine writes it.
+    /// Any other action, verbatim.
     Other(String),
 }
 
 impl ContainerAction {
-    /// Reads Docker's words and Podman's.
+    /// Parses a Docker or Podman action name.
     pub fn parse(text: &str) -> ContainerAction {
         if let Some(health) = text.strip_prefix("health_status") {
             let health = health.trim_start_matches(':').trim();
@@ -115,18 +114,18 @@ impl ContainerAction {
     }
 }
 
-/// The engine's events, one after another. Dropping it ends them.
+/// A stream of container events. Dropping it closes the connection.
 pub struct ContainerEvents {
     body: ResponseBody,
     pending: Vec<u8>,
-    /// How much of `pending` has been looked through for an end of line.
+    /// Bytes of `pending` already searched for a newline.
     looked: usize,
-    /// The line is longer than [`LONGEST`]; the rest of it is skipped.
+    /// The current line exceeds [`MAX_LINE_BYTES`] and is being skipped.
     skipping: bool,
 }
 
 impl ContainerEvents {
-    /// The next one; `None` when the engine ends the stream. May be cancelled.
+    /// The next event, or `None` when the engine ends the stream. Cancel safe.
     pub async fn next(&mut self) -> Result<Option<ContainerEvent>, ClientError> {
         loop {
             if let Some(end) = memchr::memchr(b'\n', &self.pending[self.looked..]) {
@@ -156,8 +155,8 @@ impl ContainerEvents {
 }
 
 impl Client {
-    /// What happens to containers from `since` on (ns since the epoch; `None` = from now), up to `until` or for ever. The
-    /// engine keeps some hundreds of past events.
+    /// Streams container events from `since` (ns since the epoch; default: the current time) to `until` (default:
+    /// unbounded). The engine retains a few hundred past events.
     pub async fn events(
         &self,
         since: Option<Nanos>,
@@ -175,7 +174,7 @@ impl Client {
     }
 }
 
-/// A time as engines take it: seconds and nanoseconds.
+/// Formats a time for the API, as `seconds.nanoseconds`.
 pub fn to_seconds(time: Nanos) -> String {
     let second = crate::event::SECOND;
     format!("{}.{:09}", time.div_euclid(second), time.rem_euclid(second))
@@ -186,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_of_both_engines_are_read() {
+    fn parses_docker_and_podman_events() {
         let docker = br#"{"status":"die","id":"ab","from":"busybox","Type":"container","Action":"die","Actor":{"ID":"ab","Attributes":{"exitCode":"137","image":"busybox","name":"x","template":"demo"}},"scope":"local","time":1700000000,"timeNano":1700000000123456789}"#;
         let died = ContainerEvent::from_line(docker).unwrap();
         assert_eq!((died.id.as_str(), died.name.as_deref(), died.exit_code()), ("ab", Some("x"), Some(137)));
@@ -199,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn odd_lines_are_skipped_and_odd_actions_are_kept() {
+    fn skips_malformed_lines_and_keeps_unknown_actions() {
         for odd in [
             "",
             "[]",
@@ -221,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn times_go_out_as_seconds_and_nanoseconds() {
+    fn formats_times_as_seconds_and_nanoseconds() {
         assert_eq!(to_seconds(1_700_000_000_000_000_042), "1700000000.000000042");
         assert_eq!(to_seconds(-1), "-1.999999999");
     }

@@ -1,16 +1,16 @@
-//! How a deployment is doing, from the worst of its signs.
+//! Deployment health, determined by the worst indicator.
 //!
-//! | health | signs |
+//! | health | indicators |
 //! |---|---|
-//! | `critical` | ended with an error, out of memory, dead, restarted 3 times in 10 minutes, its health check says unhealthy |
-//! | `warning` | over 60 % of the processors or 80 % of the memory it may have, for a minute; restarted in the last 10 minutes; its health check is still starting; over 10 % of tool calls failing in 5 minutes |
-//! | `healthy` | it runs, and none of these |
-//! | `unknown` | paused, never started, ended without an error, or the engine does not say |
+//! | `critical` | exited with an error, out of memory, dead, restarted 3 times in 10 minutes, health check unhealthy |
+//! | `warning` | over 60 % of its CPU limit or 80 % of its memory limit for a minute; restarted in the last 10 minutes; health check still starting; over 10 % of tool calls failing in 5 minutes |
+//! | `healthy` | running, and none of the above |
+//! | `unknown` | paused, never started, exited without an error, or state not reported |
 //!
-//! * All figures are in [`Thresholds`], and can be set.
-//! * "For a minute" means: in every sample of the last minute that there is. Who looks once has one sample, of a second.
-//! * Restarts are counted from what the engine remembers: its events (Docker keeps the last 256 of everything), and the
-//!   count of restarts together with the time of the last one. A restart that both have forgotten is not known.
+//! * All figures are configurable in [`Thresholds`].
+//! * "For a minute" means in every available sample of the last minute. A one-off check has a single one-second sample.
+//! * Restarts are counted from the container engine's events (Docker retains the last 256 in total) and from the
+//!   restart count and last restart time. A restart that appears in neither is missed.
 
 use crate::event::{Nanos, SECOND};
 
@@ -18,21 +18,21 @@ use super::deployment::{ContainerState, Deployment, Details, HealthCheck};
 use super::events::{ContainerAction, ContainerEvent};
 use super::resource_usage::Usage;
 
-/// How a deployment is doing.
+/// A deployment's health level, from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum HealthLevel {
-    /// It runs, and nothing is wrong.
+    /// Running without problems.
     Healthy,
-    /// Nobody can say.
+    /// Cannot be determined.
     Unknown,
-    /// Somebody should look.
+    /// Needs attention.
     Warning,
-    /// It is down or about to be.
+    /// Down or about to go down.
     Critical,
 }
 
 impl HealthLevel {
-    /// The word for it in output.
+    /// The name used in output.
     pub fn as_str(self) -> &'static str {
         match self {
             HealthLevel::Healthy => "healthy",
@@ -43,25 +43,25 @@ impl HealthLevel {
     }
 }
 
-/// A level, and what it comes from.
+/// A health level and its reasons.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Health {
-    /// The worst sign's.
+    /// The level of the worst finding.
     pub level: HealthLevel,
-    /// Every sign that is as bad, in plain words.
+    /// Descriptions of all findings at that level.
     pub reasons: Vec<String>,
 }
 
-/// From where on a sign counts. All of them are flags of `mcpp status`.
+/// Health thresholds. Each is a flag of `mcpp status`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Thresholds {
-    /// Percent of the processors that it may use.
+    /// Percent of the CPU limit.
     pub cpu: f64,
-    /// Percent of the memory that it may use.
+    /// Percent of the memory limit.
     pub memory: f64,
-    /// How long it must use that much, in ns.
+    /// How long usage must stay above the threshold, in ns.
     pub sustained: Nanos,
-    /// Restarts in the window that are critical.
+    /// Number of restarts within the window that counts as critical.
     pub restarts: u32,
     /// The window for restarts, in ns.
     pub restart_window: Nanos,
@@ -85,19 +85,19 @@ impl Default for Thresholds {
     }
 }
 
-/// Processors and memory at one moment, as shares of what it may use.
+/// CPU and memory usage at one moment, relative to the limits.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct UsageSample {
-    /// When, in ns since the epoch.
+    /// Sample time, in ns since the epoch.
     pub time: Nanos,
-    /// Percent of the processors that it may use.
+    /// Percent of the CPU limit.
     pub cpu: Option<f64>,
-    /// Percent of the memory that it may use.
+    /// Percent of the memory limit.
     pub memory: Option<f64>,
 }
 
 impl UsageSample {
-    /// Of what a deployment uses. `machine` has the machine's processors and memory.
+    /// Relates `usage` to the deployment's limits, or to the capacity of `machine` if it has none.
     pub fn of(deployment: &Deployment, usage: &Usage, machine: Machine, time: Nanos) -> UsageSample {
         let cpus = allowance(deployment, usage, machine);
         let cpu = usage.cpu_percent.zip(cpus).map(|(percent, cpus)| percent / cpus);
@@ -107,43 +107,43 @@ impl UsageSample {
     }
 }
 
-/// The engine's machine.
+/// Capacity of the container engine's host.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Machine {
-    /// Processors.
+    /// Number of CPUs.
     pub cpus: Option<u32>,
     /// Memory in bytes.
     pub memory: Option<u64>,
 }
 
-/// Processors that a deployment may use.
+/// Number of CPUs a deployment may use.
 pub fn allowance(deployment: &Deployment, usage: &Usage, machine: Machine) -> Option<f64> {
     let own = deployment.details.as_ref().and_then(|details| details.nano_cpus);
     let own = own.map(|nano| nano as f64 / 1e9);
     own.or_else(|| usage.cpus.or(machine.cpus).map(f64::from)).filter(|cpus| *cpus > 0.0)
 }
 
-/// Bytes of memory that a deployment may use: its limit, or the machine's memory where it has none. Never 0.
+/// A deployment's memory limit in bytes, or the host's memory if it has none. Never 0.
 pub fn memory_limit(deployment: &Deployment, usage: Option<&Usage>, machine: Machine) -> Option<u64> {
     let own = deployment.details.as_ref().and_then(|details| details.memory_limit);
     let limit = own.or_else(|| usage.and_then(|usage| usage.memory_limit)).or(machine.memory)?;
-    // No limit is written as a number beyond every machine.
+    // The engine reports "unlimited" as a huge number.
     Some(limit.min(machine.memory.unwrap_or(u64::MAX))).filter(|limit| *limit > 0)
 }
 
-/// What happened to a deployment lately, from the engine's events.
+/// Summary of a deployment's recent container events.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecentEvents {
-    /// Times of restarts: starts behind an end, by policy or by hand.
+    /// Times of restarts, automatic or manual: each start that follows an exit.
     pub restarts: Vec<Nanos>,
-    /// When one of its processes was killed for want of memory.
+    /// Time of the last OOM kill.
     pub out_of_memory: Option<Nanos>,
-    /// It ended, and has not started since.
+    /// The container exited and has not started since.
     ended: bool,
 }
 
 impl RecentEvents {
-    /// Adds an event; they come in the order of time.
+    /// Adds an event. Events must be added in time order.
     pub fn add(&mut self, happening: &ContainerEvent) {
         let Some(time) = happening.time else { return };
         match happening.action {
@@ -155,31 +155,30 @@ impl RecentEvents {
     }
 }
 
-/// Tool calls of a deployment in the window for them, as its log shows them.
+/// A deployment's logged tool calls within the tool call window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ToolCalls {
     /// Calls.
     pub calls: u64,
-    /// Those that failed.
+    /// Failed calls.
     pub errors: u64,
 }
 
-/// Everything that health is judged by.
+/// The inputs of a health evaluation.
 #[derive(Clone, Copy, Debug)]
 pub struct HealthSigns<'a> {
-    /// The deployment, with its details where they are known.
+    /// The deployment, with details if available.
     pub deployment: &'a Deployment,
-    /// What it used, oldest first; empty where nothing was measured.
+    /// Usage samples, oldest first; may be empty.
     pub samples: &'a [UsageSample],
-    /// What happened to it in the window for restarts; `None` where the engine does not say.
+    /// Events within the restart window; `None` if unavailable.
     pub lately: Option<&'a RecentEvents>,
-    /// Its tool calls; `None` where nobody read its log.
+    /// Tool calls; `None` if the log was not read.
     pub tools: Option<ToolCalls>,
     /// Now, in ns since the epoch.
     pub now: Nanos,
 }
 
-/// Signs found so far.
 struct HealthFindings(Vec<(HealthLevel, String)>);
 
 impl HealthFindings {
@@ -188,7 +187,7 @@ impl HealthFindings {
     }
 }
 
-/// How a deployment is doing.
+/// Evaluates a deployment's health.
 pub fn judge(signs: &HealthSigns<'_>, limits: &Thresholds) -> Health {
     let deployment = signs.deployment;
     let mut found = HealthFindings(Vec::new());
@@ -211,12 +210,12 @@ fn is_alive(state: &ContainerState) -> bool {
 fn judge_state(deployment: &Deployment, found: &mut HealthFindings) {
     match &deployment.state {
         ContainerState::Running => found.add(HealthLevel::Healthy, ""),
-        // How bad that is depends on how often it happened.
+        // The severity depends on the restart count, which is checked separately.
         ContainerState::Restarting => found.add(
             HealthLevel::Warning,
             match deployment.exit_code {
-                Some(code) if code != 0 => format!("ended with {} and is being started again", exit(code)),
-                _ => "is being started again".to_owned(),
+                Some(code) if code != 0 => format!("ended with {} and is restarting", exit(code)),
+                _ => "is restarting".to_owned(),
             },
         ),
         ContainerState::Dead => {
@@ -225,7 +224,7 @@ fn judge_state(deployment: &Deployment, found: &mut HealthFindings) {
         ContainerState::Exited => match deployment.exit_code {
             Some(0) => found.add(HealthLevel::Unknown, "ended without an error"),
             Some(code) => found.add(HealthLevel::Critical, format!("ended with {}", exit(code))),
-            None => found.add(HealthLevel::Unknown, "ended; the engine does not say how"),
+            None => found.add(HealthLevel::Unknown, "ended; exit code unknown"),
         },
         ContainerState::Created => {
             match deployment.details.as_ref().and_then(|details| details.error.as_deref()) {
@@ -235,12 +234,12 @@ fn judge_state(deployment: &Deployment, found: &mut HealthFindings) {
         }
         ContainerState::Paused => found.add(HealthLevel::Unknown, "paused"),
         ContainerState::Removing => found.add(HealthLevel::Unknown, "being removed"),
-        ContainerState::Other(word) => found.add(HealthLevel::Unknown, format!("the engine says '{word}'")),
-        ContainerState::Unknown => found.add(HealthLevel::Unknown, "the engine does not say what it does"),
+        ContainerState::Other(word) => found.add(HealthLevel::Unknown, format!("the container engine reports '{word}'")),
+        ContainerState::Unknown => found.add(HealthLevel::Unknown, "the container engine reports no state"),
     }
 }
 
-/// An exit code, with the signal that it stands for.
+/// Formats an exit code, with the corresponding signal.
 fn exit(code: i64) -> String {
     let signal = match code {
         129 => " (SIGHUP)",
@@ -277,17 +276,17 @@ fn judge_check(deployment: &Deployment, found: &mut HealthFindings) {
 
 fn judge_usage(signs: &HealthSigns<'_>, limits: &Thresholds, found: &mut HealthFindings) {
     let since = signs.now.saturating_sub(limits.sustained);
-    // A little earlier than a minute ago is a minute ago: samples come when they come.
+    // Samples arrive irregularly, so they need not cover the whole window.
     let recent: Vec<&UsageSample> = signs.samples.iter().filter(|sample| sample.time >= since).collect();
     let Some(last) = recent.last() else { return };
     let over = |read: fn(&UsageSample) -> Option<f64>, limit: f64| {
         recent.iter().all(|sample| read(sample).is_some_and(|value| value > limit))
     };
     if let Some(cpu) = last.cpu.filter(|_| over(|sample| sample.cpu, limits.cpu)) {
-        found.add(HealthLevel::Warning, format!("uses {cpu:.0} % of the processors that it may use"));
+        found.add(HealthLevel::Warning, format!("uses {cpu:.0} % of its CPU limit"));
     }
     if let Some(memory) = last.memory.filter(|_| over(|sample| sample.memory, limits.memory)) {
-        found.add(HealthLevel::Warning, format!("uses {memory:.0} % of the memory that it may use"));
+        found.add(HealthLevel::Warning, format!("uses {memory:.0} % of its memory limit"));
     }
 }
 
@@ -319,20 +318,20 @@ fn judge_past(signs: &HealthSigns<'_>, limits: &Thresholds, found: &mut HealthFi
     found.add(level, format!("{times} in the last {minutes} minutes"));
 }
 
-/// Restarts that are known to have happened since a time.
+/// Number of known restarts since `since`.
 pub fn restarts_since(signs: &HealthSigns<'_>, since: Nanos) -> u32 {
     let told = signs.lately.map_or(0, |lately| lately.restarts.iter().filter(|time| **time >= since).count());
     let details = signs.deployment.details.as_deref();
     let counted = details.and_then(|details| {
         let count = details.restarts?;
         if signs.deployment.created.is_some_and(|created| created >= since) {
-            // All of them are younger than the container.
+            // The container was created within the window, so all its restarts count.
             return Some(count);
         }
         Some(u64::from(count > 0 && details.started.is_some_and(|started| started >= since)))
     });
     let counted = counted.and_then(|count| u32::try_from(count).ok()).unwrap_or(0);
-    // Whatever the engine has forgotten, the last one shows.
+    // Even without events, the start and finish times reveal the last restart.
     let is_last = |details: &Details| details.last_turn().is_some() && details.finished >= Some(since);
     let last = u32::from(details.is_some_and(is_last));
     u32::try_from(told).unwrap_or(u32::MAX).max(counted).max(last)

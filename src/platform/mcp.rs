@@ -1,10 +1,8 @@
-//! A client of MCP servers over streamable HTTP that asks which tools they offer, and calls none.
+//! An MCP client over streamable HTTP that lists a server's tools and never calls them.
 //!
-//! * Everything ends by a given time, and all answers together have a limit of size, as the pages of a list have one of
-//!   number.
-//! * What we ask for is the same in every version of the protocol that begins with a handshake: whichever of them the
-//!   server chooses is spoken.
-//! * A session that a server has opened is closed, whatever came of it.
+//! * Total time, total response size and the number of pages are limited.
+//! * The requests are identical in all protocol versions with a handshake, so the server may choose any of them.
+//! * An MCP session opened by the server is always closed, even after an error.
 
 mod sse;
 
@@ -28,40 +26,40 @@ use super::lenient;
 
 use sse::EventParser;
 
-/// The newest version of the protocol that begins with a handshake.
+/// The newest protocol version that begins with a handshake.
 const PROTOCOL: &str = "2025-11-25";
 
-/// Bytes of all answers together: a thousand tools with long descriptions take half of it.
+/// Size limit for all responses combined. A thousand tools with long descriptions use half of it.
 const LARGEST: usize = 4 << 20;
 
-/// Pages of a list.
+/// Maximum number of `tools/list` pages.
 const PAGES: usize = 100;
 
-/// How long a connection may take: servers are near, and there may be another address.
+/// Short, because servers are nearby and there may be other addresses to try.
 const CONNECT: Duration = Duration::from_secs(1);
 
-/// How long the end of a session may take.
+/// Timeout for closing an MCP session.
 const FAREWELL: Duration = Duration::from_millis(500);
 
-/// What the server calls the session.
+/// Header with the server-assigned session id.
 const SESSION: HeaderName = HeaderName::from_static("mcp-session-id");
 
-/// The version of the protocol that was agreed on.
+/// Header with the negotiated protocol version.
 const VERSION: HeaderName = HeaderName::from_static("mcp-protocol-version");
 
-/// JSON-RPC's code for a method that a server does not have.
+/// JSON-RPC error code.
 const NO_METHOD: i64 = -32601;
 
-/// What a server says of itself.
+/// A server's tools and identity.
 #[derive(Debug)]
 pub struct ServerOffer {
-    /// Its tools, in its order.
+    /// Tools, in the server's order.
     pub tools: Vec<ToolInfo>,
-    /// Its name and version, as far as it says them.
+    /// Server name and version, if reported.
     pub server: ServerInfo,
-    /// The version of the protocol that it chose.
+    /// The protocol version the server chose.
     pub protocol: String,
-    /// How long it took, from the first connection to the last tool.
+    /// Time from the first connection to the last page.
     pub took: Duration,
 }
 
@@ -82,14 +80,14 @@ pub struct ServerInfo {
 pub struct ToolInfo {
     /// Its name.
     pub name: String,
-    /// What it is for.
+    /// Its description.
     pub description: Option<String>,
-    /// Everything else as the server wrote it, such as `inputSchema`; nothing is `null`.
+    /// All other non-null members, verbatim, such as `inputSchema`.
     pub more: BTreeMap<String, Box<RawValue>>,
 }
 
 impl ToolInfo {
-    /// One without a name is none.
+    /// Returns `None` for a tool without a name.
     fn from_members(mut members: BTreeMap<String, Box<RawValue>>) -> Option<ToolInfo> {
         let mut text = |key: &str| serde_json::from_str(members.remove(key)?.get()).ok();
         let (name, description) = (text("name")?, text("description"));
@@ -97,7 +95,7 @@ impl ToolInfo {
         Some(ToolInfo { name, description, more: members })
     }
 
-    /// The names of its arguments in the server's order, and whether they must be given.
+    /// Argument names in the server's order, and whether each is required.
     pub fn arguments(&self) -> Vec<(String, bool)> {
         #[derive(Default, Deserialize)]
         #[serde(default)]
@@ -117,39 +115,39 @@ impl ToolInfo {
     }
 }
 
-/// Why a server did not say which tools it offers. Reads on behind its address.
+/// Failure to list a server's tools. The message is worded to follow the server's address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum McpError {
-    /// No connection came about, or it broke off: it may be there at another address.
+    /// The connection failed or broke; another address may work.
     #[error("cannot be reached: {0}")]
     Unreachable(String),
-    /// It says nothing, or never comes to an end.
-    #[error("does not answer in time")]
+    /// The deadline passed.
+    #[error("timed out")]
     Silent,
-    /// What it answers is longer than any list that makes sense.
-    #[error("answers more than {} MiB", LARGEST >> 20)]
+    /// The responses exceed the size limit.
+    #[error("returned more than {} MiB", LARGEST >> 20)]
     TooLarge,
-    /// Behind every page of its list comes another one.
-    #[error("lists tools without an end: more than {PAGES} pages")]
+    /// The list exceeds the page limit.
+    #[error("returned more than {PAGES} pages of tools")]
     Endless,
-    /// An HTTP status that is none of success; a redirect is not followed.
-    #[error("answers {status}{}", behind(said))]
+    /// A non-2xx status. Redirects are not followed.
+    #[error("returned {status}{}", behind(said))]
     Status {
         /// The status.
         status: StatusCode,
-        /// The beginning of what it said with it.
+        /// The start of the error message or body.
         said: String,
     },
-    /// An error of the protocol.
-    #[error("answers with an error: {message}")]
+    /// A JSON-RPC error.
+    #[error("returned an error: {message}")]
     Refused {
         /// JSON-RPC's code.
         code: i64,
         /// The server's message.
         message: String,
     },
-    /// It is none, or a broken one.
-    #[error("does not answer as an MCP server does: {0}")]
+    /// Not an MCP server, or a broken one.
+    #[error("returned an invalid MCP response: {0}")]
     Garbage(String),
 }
 
@@ -165,21 +163,21 @@ impl McpError {
     }
 }
 
-/// A client for any number of servers. They are asked directly: no proxy of the environment lies in between.
+/// An HTTP client for any number of servers. It ignores proxy environment variables.
 pub fn client() -> Result<Client, McpError> {
     let tls = tls_config(&TlsFiles::default()).map_err(McpError::Unreachable)?;
     let built = http_defaults::client()
         .no_proxy()
         .http1_only()
         .connect_timeout(CONNECT)
-        // A server closes what is idle after seconds; a connection is for one session.
+        // Servers close idle connections within seconds, and a connection serves only one MCP session.
         .pool_idle_timeout(Duration::from_secs(1))
         .tls_backend_preconfigured(tls)
         .build();
     built.map_err(broken)
 }
 
-/// Asks a server for its tools, until a time at the latest.
+/// Lists a server's tools, timing out at `deadline`.
 pub async fn ask(client: &Client, url: &Url, until: Instant) -> Result<ServerOffer, McpError> {
     let mut session = McpSession { client, url, headers: HeaderMap::new(), room: LARGEST, asked: 0 };
     let listed = timeout_at(until, session.list()).await;
@@ -187,18 +185,18 @@ pub async fn ask(client: &Client, url: &Url, until: Instant) -> Result<ServerOff
     listed.unwrap_or(Err(McpError::Silent))
 }
 
-/// What one server is asked, one thing after the other.
+/// A sequence of requests to one server.
 struct McpSession<'a> {
     client: &'a Client,
     url: &'a Url,
-    /// What the server wants to see with every request: its name for the session, the version of the protocol.
+    /// Sent with every request: the session id and the protocol version.
     headers: HeaderMap,
-    /// Bytes that may still come.
+    /// Remaining response size budget.
     room: usize,
     asked: u32,
 }
 
-/// A message of JSON-RPC, as far as it answers something.
+/// The response members of a JSON-RPC message.
 #[derive(Deserialize)]
 struct RpcResponse {
     result: Option<Box<RawValue>>,
@@ -243,7 +241,7 @@ impl McpSession<'_> {
         let InitializeResult { protocol_version: protocol, server_info: server } =
             self.call("initialize", hello).await?;
         let version =
-            HeaderValue::from_str(&protocol).map_err(|_| garbage("its version of the protocol is none"))?;
+            HeaderValue::from_str(&protocol).map_err(|_| garbage("invalid protocol version"))?;
         self.headers.insert(VERSION, version);
         self.send(&json!({ "jsonrpc": "2.0", "method": "notifications/initialized" })).await?;
         let mut tools = Vec::new();
@@ -251,7 +249,7 @@ impl McpSession<'_> {
         for _ in 0..PAGES {
             let page: ToolsPage = match self.call("tools/list", params).await {
                 Ok(page) => page,
-                // It has other things than tools.
+                // The server does not support tools.
                 Err(McpError::Refused { code: NO_METHOD, .. }) => ToolsPage { tools: Vec::new(), next: None },
                 Err(error) => return Err(error),
             };
@@ -278,7 +276,7 @@ impl McpSession<'_> {
         serde_json::from_str(result).map_err(|why| garbage(format!("{method}: {why}")))
     }
 
-    /// Sends a message; the answer has a status of success.
+    /// Sends a message; a non-2xx status is an error.
     async fn send(&mut self, message: &Value) -> Result<Response, McpError> {
         let request = self
             .client
@@ -295,7 +293,7 @@ impl McpSession<'_> {
         if status.is_success() {
             return Ok(response);
         }
-        // Most say with an error of JSON-RPC what they do not like.
+        // Most servers explain the rejection in a JSON-RPC error.
         let body = self.read_all(response).await.unwrap_or_default();
         let complaint =
             serde_json::from_slice::<RpcResponse>(&body).ok().and_then(|message| message.error?.message);
@@ -304,7 +302,7 @@ impl McpSession<'_> {
         Err(McpError::Status { status, said })
     }
 
-    /// The answer to the one request that is under way: alone, or in a stream of events among other messages.
+    /// Reads the response to the in-flight request from a JSON body, or from an SSE stream with other messages.
     async fn read(&mut self, mut response: Response) -> Result<RpcResponse, McpError> {
         let kind = response.headers().get(CONTENT_TYPE).map_or(&b""[..], HeaderValue::as_bytes);
         if !kind.to_ascii_lowercase().starts_with(b"text/event-stream") {
@@ -323,7 +321,7 @@ impl McpSession<'_> {
                 return Ok(answer);
             }
         }
-        Err(garbage("its events end without an answer"))
+        Err(garbage("the event stream ended without a response"))
     }
 
     async fn read_all(&mut self, mut response: Response) -> Result<Vec<u8>, McpError> {
@@ -340,7 +338,7 @@ impl McpSession<'_> {
         Ok(())
     }
 
-    /// Ends the session, if there is one. A server may refuse that, and forgets it sooner or later.
+    /// Closes the MCP session, if any. A server may reject this and expire it later.
     async fn close(self) {
         if self.headers.contains_key(SESSION) {
             let request = self.client.delete(self.url.clone()).headers(self.headers);
@@ -349,7 +347,7 @@ impl McpSession<'_> {
     }
 }
 
-/// The reason may hold what the server wrote, however long.
+/// Truncates the reason, which may quote server output of any length.
 fn garbage(why: impl std::fmt::Display) -> McpError {
     McpError::Garbage(http_defaults::said(why.to_string().as_bytes()))
 }
@@ -371,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tool_keeps_what_the_server_wrote_of_it() {
+    fn tool_keeps_extra_members_verbatim() {
         let schema =
             r#"{"type": "object", "required": ["z"], "properties": {"z": {"default": null}, "a": true}}"#;
         let read = tool(&format!(

@@ -1,17 +1,17 @@
-//! Whether a container that says so nowhere looks like an MCP server.
+//! Heuristics for detecting an unlabelled MCP server.
 
 use std::time::Duration;
 
 use super::client::{Client, SilencePolicy, to_url};
 use super::deployment::Deployment;
 
-/// Lines that are looked at.
+/// Log lines to scan.
 const LINES: usize = 50;
 
-/// Bytes that are looked at.
+/// Maximum bytes to scan.
 const BYTES: usize = 64 * 1024;
 
-/// What only MCP servers print: names of the protocol, of its methods and of its libraries.
+/// Strings specific to MCP servers: names of the protocol, its methods and its libraries.
 const MARKS: &[&str] = &[
     "Model Context Protocol",
     "FastMCP",
@@ -33,7 +33,7 @@ pub fn of_name(deployment: &Deployment) -> bool {
     has(&deployment.name) || deployment.image.as_deref().is_some_and(has)
 }
 
-/// Whether its last lines look like it. What cannot be read within `patience` does not.
+/// Whether the container's last log lines contain an MCP marker. `false` if they cannot be read within `timeout`.
 pub async fn of_lines(client: &Client, id: &str, patience: Duration) -> bool {
     let path = format!("/containers/{}/logs?stdout=1&stderr=1&tail={LINES}", to_url(id));
     let read = async {

@@ -1,9 +1,8 @@
-//! What the container engine knows: where it is, what runs there, and how that is doing.
+//! Container engine access: discovery, deployments and their health.
 //!
-//! * [`discovery::find`] gives a [`Client`]; everything that an engine is asked goes through one.
-//! * [`deployment`] is the one model of what runs; it is filled from whatever an engine answers and never fails over a
-//!   field that is missing or new.
-//! * [`probe`] asks the servers themselves which tools they offer, over [`mcp`].
+//! * [`discovery::find`] returns a [`Client`], which makes all requests to the engine.
+//! * [`deployment`] is the shared container model. Decoding tolerates missing and unknown fields.
+//! * [`probe`] lists the tools of the servers themselves, over [`mcp`].
 
 pub mod address;
 mod api_types;

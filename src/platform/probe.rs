@@ -1,9 +1,9 @@
-//! Where deployments listen, and which tools they offer there.
+//! Finds a deployment's MCP endpoint and lists its tools.
 //!
-//! * Who says where a deployment listens is believed, and nothing else is tried. Otherwise all its ports are asked at the
-//!   same time, and the first that answers as an MCP server does is it.
-//! * A port is asked where it is published, then at the container's own address, which only the engine's machine reaches.
-//! * All of it together takes no longer than the prober's patience.
+//! * An explicit endpoint has no fallback. Without one, all ports are probed concurrently and the first valid MCP
+//!   response wins.
+//! * Each port is tried at its published address, then at the container's IP, which only the engine's host can reach.
+//! * One timeout covers the whole probe.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -20,75 +20,75 @@ use super::client::Client;
 use super::deployment::{ContainerState, Deployment};
 use super::mcp::{self, McpError, ServerOffer};
 
-/// Label that says where a deployment listens, as [`Prober::ask`] reads it.
+/// Label that sets a deployment's endpoint; see [`Prober::list_tools`] for the syntax.
 pub const LABEL: &str = "mcpp.url";
 
-/// Paths that are tried where nobody names one.
+/// Paths to try if none is configured.
 const PATHS: [&str; 2] = ["/mcp", "/mcp/"];
 
-/// Ports of a deployment that are asked.
+/// Maximum ports probed per deployment.
 const PORTS: usize = 16;
 
-/// Asks deployments of one engine.
+/// Probes the deployments of one container engine.
 #[derive(Clone, Debug)]
 pub struct Prober {
     http: reqwest::Client,
-    /// Where the engine's machine is.
+    /// The container engine's host.
     host: String,
-    /// That is this machine.
+    /// Whether that host is this machine.
     is_here: bool,
     patience: Duration,
 }
 
-/// How many tools a deployment offers, and how long it took to say so.
+/// The result of a successful probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Probe {
-    /// How many.
+    /// Number of tools.
     pub tools: usize,
-    /// How long.
+    /// Probe duration.
     pub took: Duration,
 }
 
-/// An address that was tried, and what came of it.
+/// An address that was tried and failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{url} {error}")]
 pub struct FailedAddress {
-    /// The address, without anything secret.
+    /// The URL, with secrets removed.
     pub url: String,
-    /// What came of it.
+    /// The error.
     pub error: McpError,
 }
 
-/// Why it is not known which tools a deployment offers.
+/// Failure to list a deployment's tools.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProbeError {
-    /// Only what runs can be asked.
-    #[error("it does not run: {0}")]
+    /// The deployment is not running.
+    #[error("it is not running: {0}")]
     NotRunning(String),
-    /// It speaks over standard input, or only others reach it.
-    #[error("it has no port that can be asked from here; a server that speaks over standard input has none")]
+    /// A stdio server, or no port is reachable from this host.
+    #[error("it has no port reachable from here; stdio servers have none")]
     NoPort,
-    /// What says where it listens does not. It is not shown: a password may stand in it.
+    /// The configured endpoint is invalid. It is not shown because it may contain a password.
     #[error(
-        "what --url or its label {LABEL} says is no place: write http://HOST:PORT/PATH, :PORT/PATH or /PATH"
+        "invalid endpoint in --url or the label {LABEL}: use http://HOST:PORT/PATH, :PORT/PATH or /PATH"
     )]
     NoPlace,
-    /// Nobody answered as an MCP server does.
+    /// No address returned a valid MCP response.
     #[error("{}", .0.iter().map(FailedAddress::to_string).collect::<Vec<_>>().join("; "))]
     Tried(Vec<FailedAddress>),
 }
 
-/// What is asked of one deployment.
+/// The endpoints to probe for one deployment.
 #[derive(Debug, PartialEq, Eq)]
 struct ProbeTargets {
-    /// For each port the addresses where it may be reached.
+    /// Candidate addresses for each port.
     ports: Vec<Vec<String>>,
     /// Tried at each address.
     paths: Vec<String>,
 }
 
 impl Prober {
-    /// For the deployments of an engine; each may take so long.
+    /// Creates a prober. `timeout` applies to each deployment.
     pub fn new(engine: &Client, patience: Duration) -> Result<Prober, McpError> {
         Prober::at(engine.address(), patience)
     }
@@ -104,8 +104,8 @@ impl Prober {
         Ok(Prober { http: mcp::client()?, host: host.to_owned(), is_here, patience })
     }
 
-    /// Asks a deployment for its tools, and says at which address it answered. `told`: where it listens, else what its
-    /// label [`LABEL`] says: a whole address, or `:PORT`, `:PORT/PATH` or `/PATH` of its own.
+    /// Lists a deployment's tools and returns the URL that responded. `endpoint` overrides the label [`LABEL`]. Both
+    /// take a full URL, or `:PORT`, `:PORT/PATH` or `/PATH` on the container.
     pub async fn ask(
         &self,
         deployment: &Deployment,
@@ -128,8 +128,8 @@ impl Prober {
         if tried.is_empty() { Err(ProbeError::NoPort) } else { Err(ProbeError::Tried(tried)) }
     }
 
-    /// The figures of `mcp_deployment_tools` and `mcp_deployment_probe_seconds`; `None` for a deployment that does not run
-    /// or has no port.
+    /// Measures `mcp_deployment_tools` and `mcp_deployment_probe_seconds`. `None` if the deployment is not running or
+    /// has no port.
     pub async fn measure(&self, deployment: &Deployment) -> Option<Result<Probe, ProbeError>> {
         match self.ask(deployment, None).await {
             Ok((_, offer)) => Some(Ok(Probe { tools: offer.tools.len(), took: offer.took })),
@@ -164,7 +164,7 @@ impl Prober {
                     break 'addresses;
                 }
             }
-            // Whoever answers here is who answers at its other addresses.
+            // The port's other addresses lead to the same server.
             break;
         }
         Err(tried)
@@ -201,7 +201,7 @@ impl Prober {
         })
     }
 
-    /// Where a port of a container may be reached.
+    /// Candidate addresses for a container port.
     fn addresses(&self, deployment: &Deployment, port: u16) -> Vec<String> {
         let open = deployment.ports.iter().filter(|open| open.inside == port && open.protocol == "tcp");
         let published = open.filter_map(|open| {
@@ -218,7 +218,7 @@ impl Prober {
         for (host, port) in published.chain(own) {
             let host = if host.contains(':') { format!("[{host}]") } else { host };
             let address = format!("http://{host}:{port}");
-            // IPv4 and IPv6 are two entries of one port.
+            // The engine lists a port twice, for IPv4 and IPv6.
             if !all.contains(&address) {
                 all.push(address);
             }
@@ -256,11 +256,11 @@ mod tests {
     }
 
     #[test]
-    fn ports_are_reached_where_they_are_published_then_inside() {
+    fn published_address_is_tried_before_container_ip() {
         let usual = "/mcp /mcp/".to_owned();
         let here = ["127.0.0.1:7071 172.17.0.2:8000", "127.0.0.1:9001 172.17.0.2:9000", "172.17.0.2:9090"];
         assert_eq!(places("/run/x.sock", None), Ok((here.map(str::to_owned).to_vec(), usual.clone())));
-        // What is open for the engine's own machine only is not open for us.
+        // Addresses local to a remote engine's host are unreachable.
         let away = ["engine:7071", "", ""].map(str::to_owned).to_vec();
         assert_eq!(places("tcp://engine:2375", None), Ok((away, usual.clone())));
         let six = places("tcp://[fd00::1]", None).unwrap().0;
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn who_says_where_it_listens_is_believed() {
+    fn explicit_endpoint_overrides_discovery() {
         let told =
             |text: &str| places("/run/x.sock", Some(text)).map(|(ports, paths)| (ports.join(","), paths));
         let is = |ports: &str, paths: &str| Ok((ports.to_owned(), paths.to_owned()));

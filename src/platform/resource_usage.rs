@@ -1,7 +1,7 @@
-//! What a container uses: processors, memory, network, its own layer.
+//! Container resource usage: CPU, memory, network and disk.
 //!
-//! * Every figure is computed as Docker's own client does it, so that both show the same.
-//! * A figure that the engine does not give is `None`; no figure is guessed.
+//! * Figures are computed like the Docker CLI's, so that both agree.
+//! * A figure that the engine does not report is `None`, never estimated.
 
 use std::time::Duration;
 
@@ -9,22 +9,22 @@ use bollard::models::{ContainerCpuStats, ContainerMemoryStats, ContainerStatsRes
 
 use super::client::{Client, ClientError, to_url};
 
-/// Largest answer: every network and block device of one container.
+/// Size limit for a stats response, which lists all networks and block devices of a container.
 const LARGEST: usize = 4 << 20;
 
-/// Between two samples where the engine gives only one.
+/// Delay between two samples if the engine returns only one per request.
 const BETWEEN: Duration = Duration::from_secs(1);
 
-/// What a container used when it was looked at.
+/// A snapshot of a container's resource usage.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Usage {
-    /// Share of one processor in percent: 200 is two of them, fully used.
+    /// Percent of one CPU: 200 is two fully used CPUs.
     pub cpu_percent: Option<f64>,
-    /// Processors of the machine that it may run on.
+    /// Number of online CPUs.
     pub cpus: Option<u32>,
-    /// Memory in bytes, without what the system can take back at once (files read and not used).
+    /// Memory in bytes, excluding inactive page cache.
     pub memory: Option<u64>,
-    /// Limit of memory in bytes, as the engine says it; the machine's where the container has none.
+    /// Memory limit in bytes as reported; the host's memory if the container has no limit.
     pub memory_limit: Option<u64>,
     /// Bytes received over all networks.
     pub received: Option<u64>,
@@ -39,7 +39,7 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// Of a sample and the one before it, which the engine usually sends along.
+    /// Computes usage from a sample and the previous one, which the engine usually includes.
     fn of(now: &ContainerStatsResponse, before: Option<&ContainerCpuStats>) -> Usage {
         let memory = now.memory_stats.as_ref();
         let networks = now.networks.as_ref();
@@ -77,8 +77,8 @@ fn online_cpus(stats: &ContainerCpuStats) -> Option<u32> {
     stats.online_cpus.filter(|count| *count > 0).or_else(listed)
 }
 
-/// Docker's client, `calculateCPUPercentUnix`: the container's share of what the machine did in between, times the
-/// number of processors.
+/// Like the Docker CLI's `calculateCPUPercentUnix`: the container's share of system CPU time between the samples, times
+/// the number of CPUs.
 fn cpu_percent(now: Option<&ContainerCpuStats>, before: Option<&ContainerCpuStats>) -> Option<f64> {
     let (now, before) = (now?, before?);
     let total = |stats: &ContainerCpuStats| stats.cpu_usage.as_ref().and_then(|usage| usage.total_usage);
@@ -90,8 +90,8 @@ fn cpu_percent(now: Option<&ContainerCpuStats>, before: Option<&ContainerCpuStat
     Some(used / system * f64::from(online_cpus(now)?) * 100.0)
 }
 
-/// Docker's client, `calculateMemUsageUnixNoCache`: what is used, without inactive files, which are `total_inactive_file`
-/// in the first version of control groups and `inactive_file` in the second.
+/// Like the Docker CLI's `calculateMemUsageUnixNoCache`: usage minus `total_inactive_file` (cgroup v1) or
+/// `inactive_file` (cgroup v2).
 fn used_memory(stats: &ContainerMemoryStats) -> Option<u64> {
     let used = stats.usage?;
     let stat = |key: &str| stats.stats.as_ref().and_then(|all| all.get(key)).copied();
@@ -102,7 +102,7 @@ fn used_memory(stats: &ContainerMemoryStats) -> Option<u64> {
 }
 
 impl Client {
-    /// What a running container uses now. Takes a second or two, since processors are measured between two samples.
+    /// A running container's current usage. Takes a second or two, because CPU usage needs two samples.
     pub async fn usage(&self, id: &str) -> Result<Usage, ClientError> {
         let path = format!("/containers/{}/stats?stream=false", to_url(id));
         let first: ContainerStatsResponse = self.get_json(&path, LARGEST).await?;
@@ -112,7 +112,7 @@ impl Client {
         if has_before(&first) {
             return Ok(Usage::of(&first, first.precpu_stats.as_ref()));
         }
-        // Podman sends one sample; the second makes a rate of it.
+        // Podman returns a single sample, so take a second one to get a rate.
         tokio::time::sleep(BETWEEN).await;
         let second: ContainerStatsResponse = self.get_json(&path, LARGEST).await?;
         Ok(Usage::of(&second, first.cpu_stats.as_ref()))
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn processors_are_the_share_of_what_the_machine_did() {
+    fn cpu_percent_is_share_of_system_time() {
         let stats = sample(
             r#"{"read":"2026-11-23T00:04:24.690191222Z","preread":"0001-01-01T00:00:00Z",
             "cpu_stats":{"cpu_usage":{"total_usage":3940097027,"percpu_usage":[1,2]},"system_cpu_usage":27292520000000,"online_cpus":2},
@@ -138,19 +138,19 @@ mod tests {
         let percent = usage.cpu_percent.unwrap();
         assert!((percent - 49.943_938).abs() < 0.001, "{percent}");
         assert_eq!(usage.cpus, Some(2));
-        // Without a count, as many as are listed.
+        // Without `online_cpus`, count the per-CPU entries.
         let listed = sample(
             r#"{"cpu_stats":{"cpu_usage":{"total_usage":2,"percpu_usage":[1,1,1,1]},"system_cpu_usage":8}}"#,
         );
         let before = sample(r#"{"cpu_stats":{"cpu_usage":{"total_usage":0},"system_cpu_usage":0}}"#);
         assert_eq!(Usage::of(&listed, before.cpu_stats.as_ref()).cpu_percent, Some(100.0));
-        // A counter that falls, as after a restart, is no use.
+        // A counter that decreases, as after a restart, yields zero usage.
         assert_eq!(Usage::of(&before, listed.cpu_stats.as_ref()).cpu_percent, Some(0.0));
         assert_eq!(Usage::of(&listed, None).cpu_percent, None);
     }
 
     #[test]
-    fn memory_is_without_inactive_files() {
+    fn memory_excludes_inactive_files() {
         for (stats, used) in [
             (r#""total_inactive_file":100,"inactive_file":7"#, 900),
             (r#""inactive_file":7,"file":1"#, 993),

@@ -1,9 +1,9 @@
-//! Choosing deployments: by name, id, template, label and project.
+//! Selects deployments by name, id, template, label and project.
 //!
-//! * An exact name wins over an id, and that over a template; a name is never matched by its beginning.
-//! * A target may say what it is: `name:github`, `id:3f4e5d`, `template:github`.
-//! * Targets and `--all` add up; labels and projects narrow what they choose, or choose alone.
-//! * The container that this process runs in is never chosen.
+//! * An exact name takes precedence over an id, and an id over a template. Names never match by prefix.
+//! * A target may be qualified: `name:github`, `id:3f4e5d`, `template:github`.
+//! * Targets and `--all` form a union. Labels and projects filter it, or select on their own.
+//! * This process's own container is never selected.
 
 use std::fmt;
 
@@ -16,24 +16,24 @@ mod unmatched;
 
 pub use unmatched::Unmatched;
 
-/// What is asked for.
+/// Selection criteria as the user gave them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Selection {
     /// Every MCP deployment: labelled `managed-by=mcp-template`, or `template`, or `mcpp.collect=true`.
     pub all: bool,
-    /// Names, globs of names, ids, the beginnings of ids, templates.
+    /// Names, name globs, ids, id prefixes or templates.
     pub targets: Vec<String>,
-    /// Labels that all must be there: with a value (`K=V`) or with any (`K`).
+    /// Required labels, with a given value (`K=V`) or any value (`K`).
     pub labels: Vec<LabelFilter>,
-    /// Projects of compose, one of which it must be in.
+    /// Compose projects; a deployment must be in one of them.
     pub projects: Vec<String>,
-    /// Names, globs of names, ids, templates that are left out.
+    /// Names, name globs, ids or templates to exclude.
     pub exclude: Vec<String>,
-    /// A pattern may also mean what is yet to come.
+    /// Accept globs without a match, since matching containers may appear later.
     pub later: bool,
 }
 
-/// A label that must be there.
+/// A required label.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LabelFilter {
     /// Its name.
@@ -43,12 +43,12 @@ pub struct LabelFilter {
 }
 
 impl LabelFilter {
-    /// Reads each of these labels; an empty text asks for none.
+    /// Parses each filter, ignoring empty strings.
     pub fn parse_all(texts: &[String]) -> Vec<LabelFilter> {
         texts.iter().filter(|text| !text.is_empty()).map(|text| LabelFilter::parse(text)).collect()
     }
 
-    /// Reads `K=V` or `K`; the value may hold `=`, commas and newlines.
+    /// Parses `K=V` or `K`; the value may contain `=`, commas and newlines.
     pub fn parse(text: &str) -> LabelFilter {
         match text.split_once('=') {
             Some((key, value)) => LabelFilter { key: key.to_owned(), value: Some(value.to_owned()) },
@@ -62,26 +62,26 @@ impl LabelFilter {
     }
 }
 
-/// Whether a deployment is one of the platform's, or asks to be collected.
+/// Whether a deployment belongs to the platform or has opted in to collection.
 pub fn is_mcp(deployment: &Deployment) -> bool {
     deployment.label("managed-by") == Some("mcp-template")
         || deployment.label(TEMPLATE).is_some_and(|template| !template.is_empty())
         || deployment.label("mcpp.collect") == Some("true")
 }
 
-/// One target that names something.
+/// A parsed target.
 #[derive(Clone, Debug)]
 enum Target {
     Name(String),
     Glob(glob::Pattern),
     Id(String),
     Template(String),
-    /// Not looked up: any of them.
+    /// Unresolved: matches a name, template or id.
     Word(String),
 }
 
 impl fmt::Display for Target {
-    /// As [`Target::told`] reads it.
+    /// The syntax that [`Target::parse_qualified`] accepts.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Target::Name(name) => write!(f, "name:{name}"),
@@ -94,7 +94,7 @@ impl fmt::Display for Target {
 }
 
 impl Target {
-    /// A target that says what it is: `name:github`, `id:3f4e5d`, `template:github`.
+    /// Parses a qualified target: `name:github`, `id:3f4e5d`, `template:github`.
     fn told(text: &str) -> Option<Target> {
         let (kind, word) = text.split_once(':').filter(|(_, word)| !word.is_empty())?;
         match kind {
@@ -119,7 +119,7 @@ impl Target {
         }
     }
 
-    /// A target of which it is not known whether anything of that name runs.
+    /// Parses a target without checking it against existing containers.
     fn loosely(text: &str) -> Target {
         let glob = || to_glob(text).map(Target::Glob);
         Target::told(text).or_else(glob).unwrap_or_else(|| Target::Word(text.to_owned()))
@@ -137,7 +137,7 @@ fn is_hex(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'))
 }
 
-/// A selection whose targets are known to name something, or are not asked to.
+/// A selection with parsed targets, ready for matching.
 #[derive(Clone, Debug)]
 pub struct ResolvedSelection {
     all: bool,
@@ -148,12 +148,12 @@ pub struct ResolvedSelection {
 }
 
 impl ResolvedSelection {
-    /// The targets, each saying what it is: whatever appears later, they choose the same.
+    /// The targets in qualified form, so that containers appearing later cannot change their meaning.
     pub fn to_targets(&self) -> Vec<String> {
         self.targets.iter().map(Target::to_string).collect()
     }
 
-    /// Whether a deployment is chosen; asked for those that appear later, too.
+    /// Whether a deployment is selected. Also valid for deployments that appear later.
     pub fn fits(&self, deployment: &Deployment) -> bool {
         if self_container::is_own(&deployment.id) || self.exclude.iter().any(|target| target.fits(deployment))
         {
@@ -172,21 +172,21 @@ impl ResolvedSelection {
     }
 }
 
-/// A target that names nothing, or too much.
+/// A target that matches nothing or is ambiguous.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnmatchedTarget {
-    /// Nothing has that name.
+    /// No deployment matches.
     Nothing {
-        /// What was asked for.
+        /// The target as given.
         target: String,
-        /// What may have been meant, and what that does: `2 running`.
+        /// A similar name and its state, such as `2 running`.
         near: Option<(String, String)>,
     },
-    /// The beginning of more than one id.
+    /// A prefix of more than one id.
     Several {
-        /// What was asked for.
+        /// The target as given.
         target: String,
-        /// Names of those that fit.
+        /// Names of matching deployments.
         names: Vec<String>,
     },
 }
@@ -198,23 +198,23 @@ impl fmt::Display for UnmatchedTarget {
                 write!(f, "no deployment '{target}'")?;
                 match near {
                     Some((near, doing)) => write!(f, "; did you mean '{near}' ({doing})?"),
-                    None => f.write_str("; `mcpp list` shows those that there are"),
+                    None => f.write_str("; `mcpp list` shows the available deployments"),
                 }
             }
             UnmatchedTarget::Several { target, names } => {
-                write!(f, "'{target}' is the beginning of {} ids: {}", names.len(), names.join(", "))
+                write!(f, "'{target}' is a prefix of {} ids: {}", names.len(), names.join(", "))
             }
         }
     }
 }
 
 impl Selection {
-    /// Whether nothing is asked for at all.
+    /// Whether no criteria are given.
     pub fn is_empty(&self) -> bool {
         !self.all && self.targets.is_empty() && self.labels.is_empty() && self.projects.is_empty()
     }
 
-    /// Looks every target up among what is there now; the error has all that are not.
+    /// Resolves each target against existing deployments. The error lists all targets that failed.
     pub fn resolve(&self, all: &[Deployment]) -> Result<ResolvedSelection, Vec<UnmatchedTarget>> {
         let (mut targets, mut misses) = (Vec::new(), Vec::new());
         for text in &self.targets {
@@ -235,8 +235,8 @@ impl Selection {
         Ok(ResolvedSelection { targets, ..self.to_choice() })
     }
 
-    /// Takes targets as they are, whether or not anything of that name runs yet: a name, a template, or at least twelve
-    /// digits of an id.
+    /// Parses targets without requiring a match. A bare target is a name, a template, or at least twelve digits of an
+    /// id.
     pub fn to_choice(&self) -> ResolvedSelection {
         ResolvedSelection {
             all: self.all,
@@ -288,8 +288,8 @@ fn look_up(text: &str, all: &[Deployment]) -> Result<Target, UnmatchedTarget> {
     Err(UnmatchedTarget::Nothing { target: text.to_owned(), near })
 }
 
-/// Whether this is the short name that stands before a deployment's lines: its template or the beginning of its name, and
-/// the end of that.
+/// Whether `text` is the abbreviated name that prefixes a deployment's log lines: its template or the start of its
+/// name, followed by the end of its name.
 fn is_shown_as(deployment: &Deployment, text: &str) -> bool {
     let template = deployment.template.as_deref().unwrap_or_default();
     match text.split_once('…') {
@@ -303,7 +303,7 @@ fn is_shown_as(deployment: &Deployment, text: &str) -> bool {
     }
 }
 
-/// What the deployments of a name or template do: `running`, `2 running`, `2 of 3 running`.
+/// Summarises the state of a name's or template's deployments: `running`, `2 running`, `2 of 3 running`.
 fn doing(word: &str, all: &[Deployment]) -> String {
     if let Some(one) = all.iter().find(|deployment| deployment.name == word) {
         return one.state_word().to_owned();

@@ -1,14 +1,13 @@
-//! The container that this process runs in, which must never read its own output.
+//! Identifies this process's own container, so that mcpp never reads its own output.
 
 use std::path::Path;
 use std::sync::OnceLock;
 
-/// What is known of our own container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct SelfContainer {
     /// Its full id.
     id: Option<String>,
-    /// The beginning of its id, as its hostname.
+    /// Its hostname, if that looks like a short id.
     hostname: Option<String>,
 }
 
@@ -25,7 +24,7 @@ impl SelfContainer {
     }
 
     fn from(mounts: &str, cgroup: &str, hostname: &str, inside: bool) -> SelfContainer {
-        // The engine mounts the container's own hostname from its folder, `…/containers/ID/hostname`.
+        // The container engine mounts the hostname file from `…/containers/ID/hostname`.
         let mounts = mounts.lines().filter(|line| line.contains("/hostname "));
         let mut words = mounts.chain(cgroup.lines()).flat_map(|line| line.split(['/', ' ', '-', '.']));
         let id = words.find(|word| is_full_id(word)).map(str::to_owned);
@@ -46,7 +45,7 @@ fn is_full_id(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|b| b.is_ascii_hexdigit())
 }
 
-/// Whether a full id is that of the container that this process runs in.
+/// Whether a full id belongs to this process's container.
 pub fn is_own(id: &str) -> bool {
     static OWN: OnceLock<SelfContainer> = OnceLock::new();
     OWN.get_or_init(SelfContainer::here).is(id)
@@ -57,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn our_own_container_is_known_by_its_mounts_its_group_or_its_hostname() {
+    fn detects_own_container_by_mounts_cgroup_or_hostname() {
         let id = "0123456789ab".to_owned() + &"c".repeat(52);
         let mounts = format!(
             "612 600 0:1 / / rw - overlay overlay rw\n\
@@ -77,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn outside_of_containers_nothing_is_ours() {
+    fn no_own_container_on_the_host() {
         let own = SelfContainer::from(
             "22 1 8:1 / / rw - ext4 /dev/sda rw\n",
             "0::/user.slice\n",

@@ -1,7 +1,7 @@
-//! Looking at deployments, once or again and again: details, use, what happened lately, health.
+//! Collects deployment status, once or periodically: details, resource usage, recent events and health.
 //!
-//! * A container that goes away meanwhile is left out; one that cannot be looked at closer keeps what the list said.
-//! * What was measured stays for as long as a sign must last, so that who looks again knows more.
+//! * A container removed during collection is omitted. One that cannot be inspected keeps its list data.
+//! * Usage samples are retained for the sustained-usage window, so repeated collection is more accurate.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -21,34 +21,34 @@ use super::health::{
 use super::probe::{Probe, ProbeError, Prober};
 use super::resource_usage::Usage;
 
-/// Containers that are looked at at the same time. Most of that is waiting for a second sample.
+/// Containers queried concurrently. Most of the time is spent waiting for a second sample.
 const AT_ONCE: usize = 256;
 
-/// How long past events are read; a clock that runs before the engine's would make that endless.
+/// Timeout for reading past events. The stream stays open if the local clock is ahead of the engine's.
 const EVENTS: Duration = Duration::from_secs(3);
 
-/// How long one container may keep everybody waiting.
+/// Limits how long one container can delay the collection.
 pub const PATIENCE: Timeouts = Timeouts { connect: Duration::from_secs(5), silence: Duration::from_secs(10) };
 
-/// Clocks that differ by less are the same.
+/// Clock offsets below this are ignored.
 const SAME_CLOCK: Nanos = 2 * SECOND;
 
-/// A deployment that was looked at.
+/// The collected status of a deployment.
 #[derive(Clone, Debug)]
 pub struct DeploymentStatus {
-    /// What it is.
+    /// The deployment.
     pub deployment: Deployment,
-    /// What it uses, if it runs and the engine says.
+    /// Resource usage, if it is running and the engine reports it.
     pub usage: Option<Usage>,
-    /// The same as shares of what it may use.
+    /// Usage relative to its limits.
     pub sample: Option<UsageSample>,
-    /// How it is doing.
+    /// Evaluated health.
     pub health: Health,
-    /// What it says of its tools, if it was asked and there is a port to ask.
+    /// Tool probe result, if probing is enabled and it has a port.
     pub probe: Option<Result<Probe, ProbeError>>,
     /// Restarts in the window of [`Thresholds`].
     pub restarts_lately: u32,
-    /// When it was looked at, by the engine's clock, in ns since the epoch.
+    /// Collection time by the engine's clock, in ns since the epoch.
     pub at: Nanos,
 }
 
@@ -59,23 +59,23 @@ impl DeploymentStatus {
     }
 }
 
-/// Looks at deployments of one engine.
+/// Collects the status of one container engine's deployments.
 pub struct StatusCollector {
     client: Client,
     limits: Thresholds,
     machine: Machine,
-    /// What to add to our clock to get the engine's, in ns.
+    /// The engine's clock minus the local clock, in ns.
     clock: Nanos,
     history: HashMap<String, Vec<UsageSample>>,
     prober: Option<Prober>,
 }
 
 impl StatusCollector {
-    /// Asks the engine about its machine.
+    /// Fetches the host's capacity and clock from the container engine.
     pub async fn start(client: &Client, limits: Thresholds) -> StatusCollector {
         let client = client.clone().with_patience(PATIENCE);
         let info = client.info().await.unwrap_or_else(|cause| {
-            tracing::warn!(%cause, "the engine says nothing of its machine");
+            tracing::warn!(%cause, "cannot get host information from the container engine");
             super::SystemInfo::default()
         });
         let theirs = info.time.as_deref().and_then(|text| time::parse_rfc3339(text.as_bytes()));
@@ -88,18 +88,18 @@ impl StatusCollector {
         StatusCollector { client, limits, machine, clock, history: HashMap::new(), prober: None }
     }
 
-    /// From now on deployments are also asked which tools they offer.
+    /// Enables probing deployments for their tools.
     pub fn with_prober(self, prober: Prober) -> StatusCollector {
         StatusCollector { prober: Some(prober), ..self }
     }
 
-    /// The engine's machine.
+    /// Capacity of the container engine's host.
     pub fn machine(&self) -> Machine {
         self.machine
     }
 
-    /// Looks at the deployments of a list; with `sizes` also at what they have written to their own layers. `tools`: their
-    /// tool calls by id, once it is known who made some; who is missing there made none.
+    /// Collects the status of the listed deployments; `sizes` includes writable layer sizes. `tools` resolves to tool
+    /// calls by container id, where a missing id means no calls.
     pub async fn look(
         &mut self,
         listed: Vec<Deployment>,
@@ -136,7 +136,7 @@ impl StatusCollector {
     }
 }
 
-/// What happened to every container between two times; `None` where the engine does not say.
+/// Events per container between two times; `None` if the request fails.
 async fn lately(client: &Client, since: Nanos, now: Nanos) -> Option<HashMap<String, RecentEvents>> {
     let mut all: HashMap<String, RecentEvents> = HashMap::new();
     let read = async {
@@ -148,23 +148,23 @@ async fn lately(client: &Client, since: Nanos, now: Nanos) -> Option<HashMap<Str
     };
     match tokio::time::timeout(EVENTS, read).await {
         Ok(Err(cause)) => {
-            tracing::warn!(%cause, "the engine does not say what happened lately");
+            tracing::warn!(%cause, "cannot get recent events from the container engine");
             None
         }
         Ok(Ok(())) | Err(_) => Some(all),
     }
 }
 
-/// What came of looking at one container.
+/// The data collected for one container.
 struct CollectedStatus {
-    /// In the list.
+    /// Index in the input list.
     place: usize,
     deployment: Deployment,
     usage: Option<Usage>,
     probe: Option<Result<Probe, ProbeError>>,
 }
 
-/// Details and use of many containers, in the order of the list.
+/// Fetches details and usage concurrently, preserving list order.
 async fn look_at(
     client: &Client,
     prober: Option<&Prober>,
@@ -176,11 +176,11 @@ async fn look_at(
     for (place, mut deployment) in listed.into_iter().enumerate() {
         let (client, limit, prober) = (client.clone(), limit.clone(), prober.cloned());
         tasks.spawn(async move {
-            let _turn = limit.acquire().await.expect("nobody closes it");
+            let _turn = limit.acquire().await.expect("the semaphore is never closed");
             match client.inspect_into(&mut deployment, sizes).await {
                 Ok(()) => {}
                 Err(ClientError::NotFound { .. }) => return None,
-                Err(cause) => tracing::warn!(deployment = deployment.name, %cause, "cannot look closer"),
+                Err(cause) => tracing::warn!(deployment = deployment.name, %cause, "cannot inspect the container"),
             }
             if !matches!(deployment.state, ContainerState::Running | ContainerState::Paused) {
                 return Some(CollectedStatus { place, deployment, usage: None, probe: None });
@@ -188,7 +188,7 @@ async fn look_at(
             let probe = async { prober.as_ref()?.measure(&deployment).await };
             let (usage, probe) = tokio::join!(client.usage(&deployment.id), probe);
             let usage = usage.inspect_err(|cause| {
-                tracing::info!(deployment = deployment.name, %cause, "what it uses is not known");
+                tracing::info!(deployment = deployment.name, %cause, "cannot get resource usage");
             });
             Some(CollectedStatus { place, usage: usage.ok(), probe, deployment })
         });

@@ -1,29 +1,29 @@
-//! The chunked transfer coding of HTTP/1.1 (RFC 9112, section 7.1), taken apart wherever it is cut.
+//! Incremental decoder for HTTP/1.1 chunked transfer coding (RFC 9112, section 7.1).
 
 use std::fmt;
 
-/// Digits of a chunk's size that fit into 64 bits.
+/// Hex digits of a chunk size that fit into 64 bits.
 const DIGITS: u32 = 16;
 
-/// Where in the coding the next byte stands.
+/// Decoder state before the next byte.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum ChunkState {
-    /// In a size, with what it is so far and its digits.
+    /// In a chunk size, with the value and digit count so far.
     Size { size: u64, digits: u32 },
-    /// Behind a size: an extension, which nobody reads, up to the end of the line.
+    /// After a size: skipping the chunk extension up to the end of the line.
     Extension { size: u64 },
-    /// In a chunk, with so many bytes to come.
+    /// In a chunk, with `left` bytes remaining.
     Data { left: u64 },
-    /// Behind a chunk.
+    /// Between chunks.
     #[default]
     Between,
-    /// Behind the last chunk, in trailers; `empty`: nothing stands in this line yet.
+    /// In the trailers after the last chunk; `empty` if the current line has no text yet.
     Trailers { empty: bool },
-    /// Behind all.
+    /// The body is complete.
     End,
 }
 
-/// It is no chunked body.
+/// An invalid byte in a chunk size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ChunkError(u8);
 
@@ -31,13 +31,12 @@ impl std::error::Error for ChunkError {}
 
 impl fmt::Display for ChunkError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the size of a chunk holds {:?}", char::from(self.0))
+        write!(f, "chunk size contains {:?}", char::from(self.0))
     }
 }
 
 impl ChunkState {
-    /// Takes the coding out of what stands in `bytes` from `from` on, so that only data is left there; returns how many
-    /// chunks have begun.
+    /// Decodes `bytes[from..]` in place, leaving only the data. Returns the number of chunks started.
     pub(super) fn take(&mut self, bytes: &mut Vec<u8>, from: usize) -> Result<usize, ChunkError> {
         let (mut at, mut to, mut begun) = (from, from, 0);
         let mut wrong = None;
@@ -93,14 +92,14 @@ impl ChunkState {
         wrong.map_or(Ok(begun), Err)
     }
 
-    /// Behind the line with a size.
+    /// The state after a size line.
     fn behind(size: u64) -> ChunkState {
         if size == 0 { ChunkState::Trailers { empty: true } } else { ChunkState::Data { left: size } }
     }
 }
 
-/// What nearly always stands between two chunks, whole: the end of a line, a size of a few digits and the end of its line.
-/// Returns the size, which is not 0, and how long that was; `None`: look at byte for byte.
+/// Fast path for a complete chunk separator: CRLF, a short size, CRLF. Returns the non-zero size and the bytes
+/// consumed, or `None` to fall back to bytewise decoding.
 fn usual_size(bytes: &[u8]) -> Option<(u64, usize)> {
     let line = bytes.strip_prefix(b"\r\n").unwrap_or(bytes);
     let mut size = 0;
@@ -124,7 +123,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn wherever_it_is_cut_the_data_is_the_same(
+        fn decoding_is_independent_of_input_splits(
             data in prop::collection::vec(prop::collection::vec(any::<u8>(), 1..40), 0..12),
             cuts in prop::collection::vec(1_usize..30, 1..60),
         ) {
@@ -155,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_size_is_refused() {
+    fn invalid_chunk_size_is_rejected() {
         for wrong in ["x\r\n", ";\r\n", "11112222333344445\r\n", "-1\r\n"] {
             let mut bytes = format!("clean{wrong}").into_bytes();
             assert!(ChunkState::default().take(&mut bytes, 5).is_err(), "{wrong:?}");

@@ -25,14 +25,14 @@ pub(super) enum EngineConnection {
     Tls(Box<TlsStream<TcpStream>>),
 }
 
-/// A connection that tokio does not watch; reading from it never waits.
+/// A socket that is not registered with tokio. Reads never block.
 pub(super) enum BlockingSocket {
     Unix(std::os::unix::net::UnixStream),
     Tcp(std::net::TcpStream),
 }
 
 impl EngineConnection {
-    /// Reads once into `buffer`; 0: it has ended.
+    /// Reads once into `buffer`; returns 0 at EOF.
     pub(super) fn poll_read(&mut self, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
         let mut read = ReadBuf::new(buffer);
         let polled = match self {
@@ -54,7 +54,7 @@ impl EngineConnection {
         }
     }
 
-    /// The socket itself, where nothing lies between it and what is read.
+    /// Deregisters the socket from tokio. A TLS connection is returned unchanged as `Err`.
     pub(super) fn into_socket(self) -> Result<io::Result<BlockingSocket>, EngineConnection> {
         match self {
             EngineConnection::Unix(stream) => Ok(stream.into_std().map(BlockingSocket::Unix)),
@@ -65,7 +65,7 @@ impl EngineConnection {
 }
 
 impl BlockingSocket {
-    /// Appends what has come to `out`, but at most `most` bytes; `false`: it has ended.
+    /// Appends up to `limit` available bytes to `out`. Returns `false` at EOF.
     pub(super) fn read(&mut self, out: &mut Vec<u8>, most: usize) -> io::Result<bool> {
         let read = match self {
             BlockingSocket::Unix(stream) => stream.take(most as u64).read_to_end(out),
@@ -78,7 +78,7 @@ impl BlockingSocket {
         }
     }
 
-    /// Watched again.
+    /// Registers the socket with tokio again.
     pub(super) fn into_connection(self) -> io::Result<EngineConnection> {
         match self {
             BlockingSocket::Unix(stream) => UnixStream::from_std(stream).map(EngineConnection::Unix),
@@ -94,13 +94,13 @@ pub(super) struct Dialer {
 }
 
 impl Dialer {
-    /// Reads the certificates; opens nothing.
+    /// Loads the certificates without connecting.
     pub(super) fn new(address: &Address) -> Result<Dialer, ClientError> {
         let tls = match address {
             Address::Tls { host, files, .. } => {
                 let made = tls_config(files).and_then(|config| {
                     let name = ServerName::try_from(host.clone())
-                        .map_err(|_| format!("'{host}' is no name that a certificate can be for"))?;
+                        .map_err(|_| format!("'{host}' is not a valid TLS server name"))?;
                     Ok((TlsConnector::from(Arc::new(config)), name))
                 });
                 Some(made.map_err(|why| ClientError::Certificates { host: address.to_string(), why })?)
@@ -114,7 +114,7 @@ impl Dialer {
         &self.address
     }
 
-    /// Opens a connection, within a time.
+    /// Opens a connection, timing out after `limit`.
     pub(super) async fn dial(&self, limit: Duration) -> Result<EngineConnection, ClientError> {
         let opened = tokio::time::timeout(limit, self.open()).await;
         opened
@@ -128,7 +128,7 @@ impl Dialer {
             Address::Tcp { host, port } => Ok(EngineConnection::Tcp(tcp(host, *port).await?)),
             Address::Tls { host, port, .. } => {
                 let stream = tcp(host, *port).await?;
-                let (connector, name) = self.tls.as_ref().expect("made with the address");
+                let (connector, name) = self.tls.as_ref().expect("a TLS address has a connector");
                 Ok(EngineConnection::Tls(Box::new(connector.connect(name.clone(), stream).await?)))
             }
         }
@@ -141,7 +141,7 @@ async fn tcp(host: &str, port: u16) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// Whom to trust and what to show.
+/// Builds the TLS config from the trust roots and the client certificate.
 pub(in crate::platform) fn tls_config(files: &TlsFiles) -> Result<ClientConfig, String> {
     let mut roots = RootCertStore::empty();
     match &files.ca {
@@ -178,7 +178,7 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let found: Vec<_> =
         CertificateDer::pem_file_iter(path).map_err(wrong)?.collect::<Result<_, _>>().map_err(wrong)?;
     if found.is_empty() {
-        return Err(format!("{}: it holds no certificate", path.display()));
+        return Err(format!("{}: no certificate found", path.display()));
     }
     Ok(found)
 }

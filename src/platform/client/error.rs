@@ -1,19 +1,19 @@
-//! Why an engine did not answer.
+//! Errors of the container engine client.
 
 use std::io;
 use std::time::Duration;
 
 use super::ApiVersion;
 
-/// Why an engine did not do what it was asked.
+/// A failed request to a container engine.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// No connection came about.
+    /// Connecting failed.
     #[error("cannot reach {host}: {}", to_reason(cause))]
     Unreachable {
         /// The engine's address.
         host: String,
-        /// Why.
+        /// The underlying error.
         cause: io::Error,
     },
     /// The certificates cannot be used.
@@ -21,96 +21,96 @@ pub enum ClientError {
     Certificates {
         /// The engine's address.
         host: String,
-        /// Which file, and why.
+        /// The file and the reason.
         why: String,
     },
-    /// It took the connection or the request, and says nothing.
-    #[error("{host} said nothing for {after:?} when asked for {asked}")]
+    /// The engine accepted the connection, but a read timed out.
+    #[error("{host} timed out after {after:?} on {asked}")]
     Silent {
         /// The engine's address.
         host: String,
-        /// What was asked for.
+        /// The requested path.
         asked: String,
-        /// How long was waited.
+        /// The timeout that expired.
         after: Duration,
     },
-    /// The connection was cut before the answer was complete.
-    #[error("{host} cut the connection when asked for {asked}")]
+    /// The connection closed before the response was complete.
+    #[error("{host} closed the connection during the request for {asked}")]
     Cut {
         /// The engine's address.
         host: String,
-        /// What was asked for.
+        /// The requested path.
         asked: String,
-        /// Why.
+        /// The underlying error.
         #[source]
         cause: io::Error,
     },
-    /// What came is not what an engine answers.
-    #[error("what {host} answers when asked for {asked} is not understood: {why}")]
+    /// The response is not a valid API response.
+    #[error("invalid response from {host} for {asked}: {why}")]
     Garbage {
         /// The engine's address.
         host: String,
-        /// What was asked for.
+        /// The requested path.
         asked: String,
-        /// What is wrong with it.
+        /// The reason.
         why: String,
     },
-    /// The answer is longer than any that makes sense.
-    #[error("the answer of {host} to {asked} is longer than {limit} bytes")]
+    /// The response exceeds the size limit.
+    #[error("the response from {host} for {asked} is longer than {limit} bytes")]
     TooLarge {
         /// The engine's address.
         host: String,
-        /// What was asked for.
+        /// The requested path.
         asked: String,
         /// The limit in bytes.
         limit: usize,
     },
     /// The engine is too old.
-    #[error("{host} speaks API {theirs}, and mcpp needs {oldest} or later")]
+    #[error("{host} supports API {theirs}, but mcpp needs {oldest} or later")]
     Version {
         /// The engine's address.
         host: String,
-        /// What it speaks.
+        /// The engine's API version.
         theirs: ApiVersion,
-        /// What we need.
+        /// The oldest version that mcpp supports.
         oldest: ApiVersion,
     },
-    /// There is no such thing (404): a container that is gone.
-    #[error("{host} knows nothing of {asked}: {message}")]
+    /// Status 404, such as for a removed container.
+    #[error("{host}: {asked} not found: {message}")]
     NotFound {
         /// The engine's address.
         host: String,
-        /// What was asked for.
+        /// The requested path.
         asked: String,
         /// The engine's message.
         message: String,
     },
-    /// It is in a state that does not allow this (409).
-    #[error("{host} cannot do {asked} now: {message}")]
+    /// Status 409: the container's state does not allow the request.
+    #[error("{host} reports a conflict for {asked}: {message}")]
     Conflict {
         /// The engine's address.
         host: String,
-        /// What was asked for.
+        /// The requested path.
         asked: String,
         /// The engine's message.
         message: String,
     },
-    /// It cannot do this ever (501): a log driver that cannot be read.
-    #[error("{host} cannot do {asked}: {message}")]
+    /// Status 501, such as for a log driver that does not support reading.
+    #[error("{host} does not support {asked}: {message}")]
     Unsupported {
         /// The engine's address.
         host: String,
-        /// What was asked for.
+        /// The requested path.
         asked: String,
         /// The engine's message.
         message: String,
     },
     /// Any other status.
-    #[error("{host} answered {status} when asked for {asked}: {message}")]
+    #[error("{host} returned {status} for {asked}: {message}")]
     Refused {
         /// The engine's address.
         host: String,
-        /// What was asked for.
+        /// The requested path.
         asked: String,
         /// The HTTP status.
         status: u16,
@@ -122,7 +122,7 @@ pub enum ClientError {
 impl ClientError {
     pub(super) fn from_status(host: String, asked: String, status: u16, message: String) -> ClientError {
         match status {
-            // Podman says so of one that goes while it is looked at.
+            // Podman returns this for a container that is removed during the request.
             500 if message.contains("no such container") => ClientError::NotFound { host, asked, message },
             404 => ClientError::NotFound { host, asked, message },
             409 => ClientError::Conflict { host, asked, message },
@@ -134,12 +134,12 @@ impl ClientError {
     pub(super) fn from_http(host: &str, asked: &str, cause: io::Error) -> ClientError {
         let (host, asked) = (host.to_owned(), asked.to_owned());
         if cause.kind() == io::ErrorKind::InvalidData {
-            return ClientError::Garbage { host, asked, why: format!("it is no HTTP ({cause})") };
+            return ClientError::Garbage { host, asked, why: format!("not valid HTTP ({cause})") };
         }
         ClientError::Cut { host, asked, cause }
     }
 
-    /// The engine's own words, if it said some.
+    /// The engine's error message, if any.
     pub fn message(&self) -> Option<&str> {
         match self {
             ClientError::NotFound { message, .. }
@@ -150,7 +150,7 @@ impl ClientError {
         }
     }
 
-    /// Whether the engine itself is away, so that asking again later makes sense: not what it refused for good.
+    /// Whether the error is temporary, so that a retry may succeed.
     pub fn is_passing(&self) -> bool {
         match self {
             ClientError::Unreachable { .. } | ClientError::Silent { .. } | ClientError::Cut { .. } => true,
@@ -160,13 +160,13 @@ impl ClientError {
     }
 }
 
-/// A few words for the usual reasons.
+/// A short description of common connection errors.
 pub(crate) fn to_reason(cause: &io::Error) -> String {
     match cause.kind() {
         io::ErrorKind::NotFound => "no such socket".to_owned(),
         io::ErrorKind::PermissionDenied => "permission denied".to_owned(),
-        io::ErrorKind::ConnectionRefused => "nobody listens there".to_owned(),
-        io::ErrorKind::TimedOut => "no connection in time".to_owned(),
+        io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),
+        io::ErrorKind::TimedOut => "connection timed out".to_owned(),
         _ => cause.to_string(),
     }
 }

@@ -1,10 +1,10 @@
-//! One question to an engine and its answer as it comes: the head, then the body in its framing (chunks, a length, or up to
-//! the end of the connection).
+//! Sends one request to a container engine and streams the response: the headers, then a body delimited by chunks, a
+//! length or connection close.
 //!
-//! * An engine writes every line of a log as a chunk of its own and wakes its reader for each. So the body is taken from the
-//!   socket in large pieces, and while much comes nobody waits for it: [`BodyStream::gather`] looks at the socket now and then.
-//! * A body that ends before its framing says so is an error, never an end.
-//! * An answer that is silent holds no buffers.
+//! * The engine writes each log line as its own chunk, waking the reader every time. Reads are therefore large, and at
+//!   high volume [`BodyStream::read_coalesced`] polls the socket instead of waiting for readiness.
+//! * A truncated body is an error, never a normal end.
+//! * An idle response holds no buffers.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -15,24 +15,23 @@ use std::time::{Duration, Instant};
 use super::chunked::ChunkState;
 use super::connect::{BlockingSocket, EngineConnection};
 
-/// Largest head of an answer.
+/// Size limit for the status line and headers.
 const HEAD: usize = 64 << 10;
 
-/// Headers of an answer.
 const HEADERS: usize = 64;
 
-/// Bytes taken from a socket at once.
+/// Bytes per socket read.
 const PIECE: usize = 64 << 10;
 
-/// Bytes within a few milliseconds that come only from a container whose lines are not worth being woken for one by one.
+/// Receiving this many bytes within a few milliseconds switches from wakeups to polling.
 const FLOOD: usize = 8 << 10;
 
-/// Between two looks at a socket that is being filled. A look costs as much as reading some tens of lines, so it should
-/// find much; but whoever writes waits where the socket is full.
+/// Minimum and maximum poll interval. A poll costs as much as reading tens of lines, so it should find plenty of data,
+/// but the writer blocks once the socket is full.
 const PAUSE: (Duration, Duration) = (Duration::from_micros(100), Duration::from_millis(3));
 
-/// What a look should find: two thirds of the memory that a unix socket may take, of which each write takes about so much
-/// beside its bytes.
+/// Target bytes per poll: two thirds of a unix socket's buffer, in which each write takes about `WRITE_OVERHEAD` extra
+/// bytes.
 const LOOK: usize = 140 << 10;
 const WRITE: usize = 1 << 10;
 
@@ -40,24 +39,24 @@ thread_local! {
     static SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; PIECE]);
 }
 
-/// A body that is being read, and the connection that it comes over.
+/// A response body and its connection.
 pub(super) struct BodyStream {
     way: Transport,
     framed: FramedBody,
-    /// What came with the head.
+    /// Body bytes read along with the headers.
     early: Vec<u8>,
-    /// So much has come lately.
+    /// Whether recent throughput was high enough for polling.
     pub(super) is_flood: bool,
-    /// The last pause between two looks.
+    /// The current, adaptive poll interval.
     pause: Duration,
 }
 
 enum Transport {
-    /// Whoever reads is woken by what comes.
+    /// Registered with tokio: incoming data wakes the reader.
     Watched(EngineConnection),
-    /// Somebody looks at it now and then.
+    /// Polled periodically.
     Looked(BlockingSocket),
-    /// It broke while it was read elsewhere.
+    /// The socket was lost while switching modes or while another thread was reading it.
     Broken,
 }
 
@@ -69,7 +68,7 @@ struct FramedBody {
     writes: usize,
 }
 
-/// How the end of a body is known.
+/// How the body is delimited.
 #[derive(Debug, PartialEq, Eq)]
 enum BodyFraming {
     Chunks(ChunkState),
@@ -77,9 +76,9 @@ enum BodyFraming {
     Connection,
 }
 
-/// Asks for a path; returns the status once the head has come, and the body.
+/// Sends a GET request. Returns the status and the body stream once the headers have arrived.
 pub(super) async fn ask(mut connection: EngineConnection, path: &str) -> io::Result<(u16, BodyStream)> {
-    // Engines do not look at the host, but HTTP wants one.
+    // Engines ignore the host header, but HTTP requires it.
     let question = format!(
         "GET {path} HTTP/1.1\r\nhost: engine\r\nuser-agent: mcpp/{}\r\nconnection: close\r\n\r\n",
         env!("CARGO_PKG_VERSION")
@@ -97,7 +96,7 @@ pub(super) async fn ask(mut connection: EngineConnection, path: &str) -> io::Res
             return Ok((status, BodyStream { way, framed, early, is_flood: false, pause: PAUSE.0 }));
         }
         if early.len() > HEAD {
-            return Err(garbage(format!("its head is longer than {HEAD} bytes")));
+            return Err(garbage(format!("the headers are longer than {HEAD} bytes")));
         }
     }
 }
@@ -106,19 +105,19 @@ fn garbage(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Erro
     io::Error::new(ErrorKind::InvalidData, why)
 }
 
-/// Status, framing and length of a head; `None` while it is not complete.
+/// Returns the status, body framing and header length, or `None` if the headers are incomplete.
 fn read_head(bytes: &[u8]) -> io::Result<Option<(u16, BodyFraming, usize)>> {
     let mut headers = [httparse::EMPTY_HEADER; HEADERS];
     let mut head = httparse::Response::new(&mut headers);
     let httparse::Status::Complete(length) = head.parse(bytes).map_err(garbage)? else { return Ok(None) };
     let status = head.code.unwrap_or_default();
     if status < 200 {
-        // It only says that the answer follows.
+        // Skip the informational response.
         let rest = read_head(&bytes[length..])?;
         return Ok(rest.map(|(status, framing, more)| (status, framing, length + more)));
     }
     if matches!(status, 204 | 304) {
-        // Whatever length is named.
+        // These have no body, regardless of `Content-Length`.
         return Ok(Some((status, BodyFraming::Length(0), length)));
     }
     let mut framing = BodyFraming::Connection;
@@ -130,13 +129,13 @@ fn read_head(bytes: &[u8]) -> io::Result<Option<(u16, BodyFraming, usize)>> {
         }
         if header.name.eq_ignore_ascii_case("content-length") {
             let length = std::str::from_utf8(value).ok().and_then(|value| value.parse().ok());
-            framing = BodyFraming::Length(length.ok_or_else(|| garbage("its length is no number"))?);
+            framing = BodyFraming::Length(length.ok_or_else(|| garbage("Content-Length is not a number"))?);
         }
     }
     Ok(Some((status, framing, length)))
 }
 
-/// Reads once from a connection and hands on what came; 0 at its end. May be cancelled.
+/// Reads once and passes the data to `on_data`. Returns 0 at EOF. Cancel safe.
 async fn read_piece(connection: &mut EngineConnection, mut take: impl FnMut(&[u8])) -> io::Result<usize> {
     poll_fn(|cx| {
         SCRATCH.with_borrow_mut(|scratch| match connection.poll_read(cx, scratch) {
@@ -151,7 +150,7 @@ async fn read_piece(connection: &mut EngineConnection, mut take: impl FnMut(&[u8
 }
 
 impl FramedBody {
-    /// Takes the framing out of what stands in `out` from `from` on: what came.
+    /// Strips the framing from the newly read bytes in `out[from..]`.
     fn take(&mut self, out: &mut Vec<u8>, from: usize) -> io::Result<()> {
         match &mut self.framing {
             BodyFraming::Chunks(chunks) => {
@@ -169,13 +168,13 @@ impl FramedBody {
         Ok(())
     }
 
-    /// The connection has ended.
+    /// Handles EOF; fails if the body is incomplete.
     fn close(&mut self) -> io::Result<()> {
         self.ended |= self.framing == BodyFraming::Connection;
         if self.ended { Ok(()) } else { Err(ErrorKind::UnexpectedEof.into()) }
     }
 
-    /// Appends what has come to `out`, as long as that has less than `limit` bytes.
+    /// Appends available data to `out`, up to a total of `limit` bytes.
     fn look(&mut self, socket: &mut BlockingSocket, out: &mut Vec<u8>, limit: usize) -> io::Result<()> {
         let before = out.len();
         let open = socket.read(out, limit.saturating_sub(before));
@@ -185,7 +184,7 @@ impl FramedBody {
 }
 
 impl BodyStream {
-    /// Waits until more of the body has come and appends it to `out`; `false`: the body has ended. May be cancelled.
+    /// Waits for data and appends it to `out`. Returns `false` at the end of the body. Cancel safe.
     pub(super) async fn read(&mut self, out: &mut Vec<u8>) -> io::Result<bool> {
         let before = out.len();
         out.append(&mut self.early);
@@ -223,7 +222,7 @@ impl BodyStream {
         Ok(())
     }
 
-    /// The socket itself while much comes, if nothing lies between it and the body.
+    /// Takes the socket for polling, if the volume is high and the connection is not TLS.
     fn unwatch(&mut self) -> io::Result<Option<BlockingSocket>> {
         if !self.is_flood {
             return Ok(None);
@@ -241,7 +240,8 @@ impl BodyStream {
         }
     }
 
-    /// Appends what else comes within `time` to `out`, until that has `limit` bytes; `false`: the body has ended.
+    /// Appends data to `out` until `time` has passed or `out` holds `limit` bytes. Returns `false` at the end of the
+    /// body.
     pub(super) async fn gather(
         &mut self,
         out: &mut Vec<u8>,
@@ -262,7 +262,7 @@ impl BodyStream {
         Ok(!self.framed.ended)
     }
 
-    /// The same in a thread of its own: one that sleeps between its looks costs less than being woken for every line.
+    /// Polls the socket on a blocking thread: sleeping between polls is cheaper than a wakeup per line.
     async fn gather_apart(
         &mut self,
         mut socket: BlockingSocket,

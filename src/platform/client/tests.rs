@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn the_newest_version_that_both_speak_is_agreed_on() {
+fn negotiates_newest_common_version() {
     let api = |text: &str| ApiVersion::parse(text).unwrap();
     for (theirs, least, agreed) in [
         ("1.41", "1.12", Some("1.41")),
@@ -24,7 +24,7 @@ fn versions_are_numbers_not_text() {
 }
 
 #[test]
-fn text_in_an_address_is_encoded() {
+fn url_components_are_percent_encoded() {
     assert_eq!(to_url("mcp-a_b.c~1"), "mcp-a_b.c~1");
     assert_eq!(to_url("../a b/ü?&"), "..%2Fa%20b%2F%C3%BC%3F%26");
 }

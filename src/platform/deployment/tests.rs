@@ -5,7 +5,7 @@ fn listed(json: &str) -> Deployment {
 }
 
 #[test]
-fn a_list_says_who_and_how() {
+fn list_entry_provides_identity_and_state() {
     let one = listed(
         r#"{"Id":"bc0e605ab123ffff","Names":["/other/alias","/mcp-demo-1122-120001-1a2b3c4d"],"Image":"demo:latest",
         "Created":1700000000,"State":"running","Status":"Up 5 minutes (health: starting)",
@@ -28,7 +28,7 @@ fn a_list_says_who_and_how() {
 }
 
 #[test]
-fn what_a_list_leaves_out_or_gets_wrong_is_not_known() {
+fn missing_or_malformed_fields_are_unknown() {
     let one = listed(
         r#"{"Id":"bc0e605ab123ffff","State":"quantum","Names":null,"Labels":[1],"Ports":"x","Created":"now"}"#,
     );
@@ -39,7 +39,7 @@ fn what_a_list_leaves_out_or_gets_wrong_is_not_known() {
 }
 
 #[test]
-fn an_end_with_an_error_is_a_failure() {
+fn nonzero_exit_is_a_failure() {
     for (state, status, failed) in [
         ("exited", "Exited (0) 5 minutes ago", false),
         ("exited", "Exited (137) 5 minutes ago", true),
@@ -73,7 +73,7 @@ fn inspecting_adds_the_details() {
 }
 
 #[test]
-fn processors_are_counted_in_a_set() {
+fn counts_cpus_in_a_cpuset() {
     for (set, count) in [("0-3,7", Some(5)), ("1", Some(1)), ("", None), ("3-1", None), ("x", None)] {
         assert_eq!(cpus_in(set), count, "{set}");
     }

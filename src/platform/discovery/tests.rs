@@ -15,7 +15,7 @@ fn shown(wanted: &EngineChoice, around: &Environment) -> (String, Vec<String>) {
 }
 
 #[test]
-fn who_chooses_an_engine_gets_only_that_one() {
+fn explicit_engine_has_no_fallback() {
     let dir = tempfile::tempdir().unwrap();
     let folder = dir.path().join("contexts/meta/aa");
     std::fs::create_dir_all(&folder).unwrap();
@@ -39,11 +39,11 @@ fn who_chooses_an_engine_gets_only_that_one() {
     let (_, wrong) = shown(&nobody, &around(&[config, ("DOCKER_CONTEXT", "nowhere")]));
     assert_eq!(wrong, ["nowhere: there is no context 'nowhere'; there are: prod"]);
     let (by, usual) = shown(&nobody, &around(&[config, ("DOCKER_CONTEXT", "default")]));
-    assert_eq!((by.as_str(), usual.len()), ("the usual places", 4));
+    assert_eq!((by.as_str(), usual.len()), ("the default sockets", 4));
 }
 
 #[test]
-fn the_usual_places_come_in_order() {
+fn default_sockets_are_tried_in_order() {
     let (_, usual) = shown(&EngineChoice::default(), &around(&[]));
     let expected = [
         "unix:///var/run/docker.sock",
@@ -59,7 +59,7 @@ fn the_usual_places_come_in_order() {
 }
 
 #[test]
-fn tls_is_used_where_the_variables_ask_for_it() {
+fn environment_variables_enable_tls() {
     let dir = tempfile::tempdir().unwrap();
     for name in ["ca.pem", "cert.pem", "key.pem"] {
         std::fs::write(dir.path().join(name), "").unwrap();
@@ -75,7 +75,7 @@ fn tls_is_used_where_the_variables_ask_for_it() {
 }
 
 #[test]
-fn the_error_names_every_place_why_not_and_what_to_do_once() {
+fn error_lists_each_address_and_deduplicates_advice() {
     let address = |path: &str| Address::Unix(path.into());
     let unreachable =
         |kind: std::io::ErrorKind| ClientError::Unreachable { host: String::new(), cause: kind.into() };
@@ -90,7 +90,7 @@ fn the_error_names_every_place_why_not_and_what_to_do_once() {
         ],
     };
     let expected = "\
-no container engine answers
+cannot reach a container engine
   unix:///var/run/docker.sock: permission denied
   unix:///run/podman/podman.sock: no such socket
   unix:///run/user/1000/podman/podman.sock: no such socket

@@ -37,7 +37,7 @@ fn with(change: impl FnOnce(&mut Details)) -> Deployment {
 }
 
 #[test]
-fn states_and_checks_are_signs() {
+fn state_and_health_check_determine_the_level() {
     let check = |check| Deployment { health: Some(check), ..running() };
     let state = |state| Deployment { state, ..running() };
     let table = [
@@ -52,21 +52,21 @@ fn states_and_checks_are_signs() {
         (state(ContainerState::Dead), "critical", "dead: the engine can neither start nor remove it"),
         (state(ContainerState::Paused), "unknown", "paused"),
         (state(ContainerState::Created), "unknown", "never started"),
-        (state(ContainerState::Restarting), "warning", "is being started again"),
-        (state(ContainerState::Other("quantum".into())), "unknown", "the engine says 'quantum'"),
-        (state(ContainerState::Unknown), "unknown", "the engine does not say what it does"),
+        (state(ContainerState::Restarting), "warning", "is restarting"),
+        (state(ContainerState::Other("quantum".into())), "unknown", "the container engine reports 'quantum'"),
+        (state(ContainerState::Unknown), "unknown", "the container engine reports no state"),
         (with(|details| details.out_of_memory = true), "critical", "ran out of memory"),
     ];
     for (deployment, level, reasons) in table {
         assert_eq!(judged(&alone(&deployment)), (level, reasons.to_owned()), "{deployment:?}");
     }
-    // What a check said before the end is not its state now.
+    // The last health check result does not apply after an exit.
     let gone = Deployment { health: Some(HealthCheck::Unhealthy), ..ended(0) };
     assert_eq!(judged(&alone(&gone)).0, "unknown");
 }
 
 #[test]
-fn the_worst_sign_decides_and_says_why() {
+fn worst_finding_sets_level_and_reasons() {
     let mut deployment =
         with(|details| details.checks = vec!["ok".into(), "\n connection refused \n".into()]);
     deployment.health = Some(HealthCheck::Unhealthy);
@@ -77,7 +77,7 @@ fn the_worst_sign_decides_and_says_why() {
 }
 
 #[test]
-fn use_counts_when_it_lasts() {
+fn only_sustained_usage_counts() {
     let deployment = running();
     let sample = |seconds: i64, cpu: f64, memory: f64| UsageSample {
         time: NOW - seconds * SECOND,
@@ -86,11 +86,11 @@ fn use_counts_when_it_lasts() {
     };
     let table: [(&[UsageSample], &str); 6] = [
         (&[sample(0, 60.0, 80.0)], ""),
-        (&[sample(0, 61.0, 80.0)], "uses 61 % of the processors that it may use"),
-        (&[sample(0, 1.0, 81.0)], "uses 81 % of the memory that it may use"),
+        (&[sample(0, 61.0, 80.0)], "uses 61 % of its CPU limit"),
+        (&[sample(0, 1.0, 81.0)], "uses 81 % of its memory limit"),
         (&[sample(30, 10.0, 10.0), sample(0, 99.0, 99.0)], ""),
-        // What was before the minute does not count.
-        (&[sample(90, 10.0, 10.0), sample(0, 99.0, 10.0)], "uses 99 % of the processors that it may use"),
+        // Samples older than a minute are ignored.
+        (&[sample(90, 10.0, 10.0), sample(0, 99.0, 10.0)], "uses 99 % of its CPU limit"),
         (&[sample(90, 99.0, 99.0)], ""),
     ];
     for (samples, reason) in table {
@@ -116,7 +116,7 @@ fn restarts_count_in_their_window() {
         (&old, lately(&[40, 30, 20]), "healthy", ""),
         (&old, lately(&[9, 5]), "warning", "restarted 2 times in the last 10 minutes"),
         (&old, lately(&[20, 9, 5, 1]), "critical", "restarted 3 times in the last 10 minutes"),
-        // The engine forgot its events: a young container's count is all in the window, an old one's last is.
+        // With events expired, all restarts of a young container count, but only the last of an old one.
         (&young, lately(&[1]), "critical", "restarted 4 times in the last 10 minutes"),
         (&again, lately(&[]), "warning", "restarted in the last 10 minutes"),
         (&calm, lately(&[]), "healthy", ""),
@@ -128,7 +128,7 @@ fn restarts_count_in_their_window() {
 }
 
 #[test]
-fn a_start_behind_an_end_is_a_restart_and_the_first_start_is_none() {
+fn only_a_start_after_an_exit_is_a_restart() {
     let happening = |action: ContainerAction, minutes: i64| ContainerEvent {
         id: "ab".into(),
         name: None,
@@ -157,7 +157,7 @@ fn a_start_behind_an_end_is_a_restart_and_the_first_start_is_none() {
 }
 
 #[test]
-fn failing_tool_calls_are_a_sign_where_they_are_known() {
+fn failing_tool_calls_cause_a_warning() {
     let deployment = running();
     for (calls, errors, level) in
         [(0, 0, "healthy"), (10, 1, "healthy"), (100, 11, "warning"), (1, 1, "warning")]
@@ -168,7 +168,7 @@ fn failing_tool_calls_are_a_sign_where_they_are_known() {
 }
 
 #[test]
-fn shares_are_of_what_a_container_may_use() {
+fn usage_is_relative_to_container_limits() {
     let machine = Machine { cpus: Some(4), memory: Some(1000) };
     let usage = Usage { cpu_percent: Some(50.0), cpus: Some(2), memory: Some(100), ..Usage::default() };
     let free = running();

@@ -1,6 +1,6 @@
-//! Server-sent events, as pieces of them come.
+//! Incremental parser for server-sent events.
 
-/// What has come of an event that is not complete.
+/// Buffers an incomplete event.
 #[derive(Debug, Default)]
 pub(super) struct EventParser {
     line: Vec<u8>,
@@ -8,7 +8,7 @@ pub(super) struct EventParser {
 }
 
 impl EventParser {
-    /// Adds a piece; gives the data of every event that it completes.
+    /// Adds input and returns the data of each event it completes.
     pub(super) fn add(&mut self, piece: &[u8]) -> Vec<Vec<u8>> {
         let mut complete = Vec::new();
         for part in piece.split_inclusive(|byte| *byte == b'\n') {
@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_are_whole_however_their_stream_is_cut() {
+    fn parsing_is_independent_of_input_splits() {
         let stream = b": ping\r\n\r\nevent: message\r\nid: 1\r\ndata: {\"a\":\r\ndata: 1}\r\n\r\ndata:[]\n\nretry: 5\n\ndata: lost";
         for length in 1..stream.len() {
             let mut events = EventParser::default();

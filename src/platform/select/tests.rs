@@ -44,7 +44,7 @@ fn a_target_is_a_name_an_id_or_a_template() {
     for (target, expected) in [
         ("mcp-filesystem-1", &["mcp-filesystem-1"] as &[&str]),
         ("filesystem", &["mcp-filesystem-1", "mcp-filesystem-10"]),
-        // A name wins over a template of the same word.
+        // A name takes precedence over an identical template.
         ("github", &["github"]),
         ("aa11bb", &["mcp-filesystem-1"]),
         ("AA11BB22CC33DD", &["mcp-filesystem-1"]),
@@ -53,7 +53,7 @@ fn a_target_is_a_name_an_id_or_a_template() {
         ("template:github", &["x"]),
         ("name:github", &["github"]),
         ("id:AA11BB", &["mcp-filesystem-1"]),
-        // As `logs` calls them.
+        // The abbreviated names that `logs` prints.
         ("filesystem-10", &["mcp-filesystem-10"]),
         ("filesy…-10", &["mcp-filesystem-10"]),
     ] {
@@ -62,13 +62,13 @@ fn a_target_is_a_name_an_id_or_a_template() {
 }
 
 #[test]
-fn what_is_not_there_says_what_may_have_been_meant() {
+fn unknown_target_suggests_a_similar_name() {
     for (target, expected) in [
         ("filesytem", "no deployment 'filesytem'; did you mean 'filesystem' (2 running)?"),
         ("gihtub", "no deployment 'gihtub'; did you mean 'github' (running)?"),
         ("mcp-filesystem-", "no deployment 'mcp-filesystem-'; did you mean 'filesystem' (2 running)?"),
-        ("quite-another", "no deployment 'quite-another'; `mcpp list` shows those that there are"),
-        ("aa11", "'aa11' is the beginning of 2 ids: mcp-filesystem-1, mcp-filesystem-10"),
+        ("quite-another", "no deployment 'quite-another'; `mcpp list` shows the available deployments"),
+        ("aa11", "'aa11' is a prefix of 2 ids: mcp-filesystem-1, mcp-filesystem-10"),
     ] {
         let misses = targets(&[target]).resolve(&there()).unwrap_err();
         let said = misses[0].to_string();
@@ -78,7 +78,7 @@ fn what_is_not_there_says_what_may_have_been_meant() {
             assert_eq!(said, expected);
         }
     }
-    // A pattern may mean what is yet to come.
+    // A glob may match containers that appear later.
     let later = |word| Selection { later: true, ..targets(&[word]) }.resolve(&there());
     assert!(later("next-*").unwrap().fits(&deployment("ee", "next-1", None, &[])));
     assert!(later("next-1").is_err() && targets(&["next-*"]).resolve(&there()).is_err());
@@ -86,7 +86,7 @@ fn what_is_not_there_says_what_may_have_been_meant() {
 }
 
 #[test]
-fn all_is_what_the_platform_made_or_what_asks_for_it() {
+fn all_selects_platform_and_opted_in_containers() {
     let all = Selection { all: true, ..Selection::default() };
     assert_eq!(chosen(&all), ["mcp-filesystem-1", "mcp-filesystem-10", "github", "x"]);
     let more = Selection { all: true, ..targets(&["web"]) };
@@ -96,7 +96,7 @@ fn all_is_what_the_platform_made_or_what_asks_for_it() {
 }
 
 #[test]
-fn what_was_looked_up_chooses_the_same_when_it_is_passed_on() {
+fn resolved_targets_round_trip() {
     let all = there();
     for target in ["github", "filesystem", "aa11bb", "mcp-*-1", "template:github"] {
         let looked_up = targets(&[target]).resolve(&all).unwrap();
@@ -109,7 +109,7 @@ fn what_was_looked_up_chooses_the_same_when_it_is_passed_on() {
 }
 
 #[test]
-fn labels_and_projects_narrow_or_choose_alone() {
+fn labels_and_projects_filter_or_select() {
     let label = |text: &str| Selection { labels: vec![LabelFilter::parse(text)], ..Selection::default() };
     assert_eq!(chosen(&label("note=a,b\nc=d")), ["web"]);
     assert_eq!(chosen(&label("template")), ["mcp-filesystem-1", "mcp-filesystem-10"]);
@@ -122,17 +122,17 @@ fn labels_and_projects_narrow_or_choose_alone() {
 }
 
 #[test]
-fn what_is_not_there_yet_can_be_waited_for() {
+fn unresolved_targets_match_future_containers() {
     let choice = targets(&["filesystem", "aa11bb22cc33"]).to_choice();
     let fitting = there().iter().filter(|one| choice.fits(one)).count();
     assert_eq!(fitting, 2);
-    // A short word of hex digits is no id unless it is looked up.
+    // A short hex string is an id prefix only when resolved.
     let choice = targets(&["aa11"]).to_choice();
     assert!(!there().iter().any(|one| choice.fits(one)));
 }
 
 #[test]
-fn a_selection_without_containers_names_those_that_run_most_similar_first() {
+fn unmatched_selection_lists_running_containers_by_similarity() {
     let mut all = there();
     for (selection, expected) in [
         (targets(&["mcp-filesystem-1", "mcp-*", "tools"]), None),
@@ -153,7 +153,7 @@ fn a_selection_without_containers_names_those_that_run_most_similar_first() {
             Selection { labels: vec![LabelFilter::parse("team=a")], ..Selection::default() },
             Some("no container matches; running: github, mcp-filesystem-1, mcp-filesystem-10, web, x"),
         ),
-        // One that is left out is not matched either.
+        // An excluded container does not count as a match.
         (
             Selection { exclude: vec!["web".to_owned()], ..targets(&["web"]) },
             Some("no container matches 'web'; running: web, github, mcp-filesystem-1, mcp-filesystem-10, x"),

@@ -6,7 +6,7 @@ use std::fmt;
 use super::{ContainerState, Deployment, ResolvedSelection, Selection};
 use crate::platform::self_container;
 
-/// Names of running containers that the warning shows.
+/// Maximum number of running containers listed in the warning.
 const SHOWN: usize = 5;
 
 /// A selection, or targets of one, that no container matches; displayed as a warning.
@@ -14,14 +14,14 @@ const SHOWN: usize = 5;
 pub struct Unmatched {
     /// The targets as they were written; none if the selection has none.
     targets: Vec<String>,
-    /// The selection takes every MCP deployment, and nothing else.
+    /// The selection is just "all MCP deployments".
     only_all: bool,
-    /// Names of the containers that run, most similar to the targets first.
+    /// Names of running containers, most similar to the targets first.
     running: Vec<String>,
 }
 
 impl Selection {
-    /// What of the selection matches none of these containers; `None` if every target matches one.
+    /// The parts of the selection that match none of these containers; `None` if every target matches one.
     pub fn unmatched(&self, all: &[Deployment]) -> Option<Unmatched> {
         let choice = self.to_choice();
         let matches = |choice: &ResolvedSelection| all.iter().any(|deployment| choice.fits(deployment));
@@ -64,7 +64,7 @@ impl fmt::Display for Unmatched {
         if self.running.is_empty() {
             return f.write_str("; none is running");
         }
-        // An engine's answer is foreign text: nothing of it may steer a terminal.
+        // Names are untrusted: escape terminal control characters.
         let shown: Vec<String> =
             self.running.iter().take(SHOWN).map(|name| name.escape_debug().to_string()).collect();
         write!(f, "; running: {}", shown.join(", "))?;

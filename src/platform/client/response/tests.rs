@@ -3,14 +3,14 @@ use std::os::unix::net::UnixStream;
 
 use super::*;
 
-/// Answers a question with `pieces`, one after the other, and closes the connection.
+/// Responds to a request by writing `pieces` in order, then closes the connection.
 async fn answered(pieces: Vec<Vec<u8>>) -> io::Result<(u16, BodyStream)> {
     let (ours, mut theirs) = UnixStream::pair().unwrap();
     ours.set_nonblocking(true).unwrap();
     std::thread::spawn(move || {
         let _question = theirs.read(&mut [0; 1000]).unwrap();
         for piece in pieces {
-            // Whoever reads may have heard enough.
+            // The client may have disconnected.
             if theirs.write_all(&piece).is_err() {
                 return;
             }
@@ -28,7 +28,7 @@ async fn whole(pieces: &[&str]) -> io::Result<(u16, String)> {
 }
 
 #[tokio::test]
-async fn a_body_ends_where_its_framing_says() {
+async fn framing_determines_end_of_body() {
     for (pieces, status, text) in [
         (&["HTTP/1.1 200 OK\r\nContent-Le", "ngth: 4\r\n\r\nab", "cd"][..], 200, "abcd"),
         (
@@ -46,7 +46,7 @@ async fn a_body_ends_where_its_framing_says() {
 }
 
 #[tokio::test]
-async fn a_body_that_is_cut_is_an_error_and_no_end() {
+async fn truncated_body_is_an_error() {
     for (pieces, kind) in [
         (&["HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nab"][..], ErrorKind::UnexpectedEof),
         (&["HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n"], ErrorKind::UnexpectedEof),
@@ -60,7 +60,7 @@ async fn a_body_that_is_cut_is_an_error_and_no_end() {
 }
 
 #[tokio::test]
-async fn what_comes_in_a_flood_is_whole_and_in_order() {
+async fn high_volume_body_is_complete_and_ordered() {
     let lines: Vec<String> = (0..40_000).map(|number| format!("line {number}\n")).collect();
     let mut pieces = vec![b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n".to_vec()];
     pieces.extend(lines.iter().map(|line| format!("{:x}\r\n{line}\r\n", line.len()).into_bytes()));
