@@ -1,8 +1,7 @@
-//! `blackhole`: events are counted and gone. For measuring, and for trying a pipeline out.
+//! `blackhole`: counts and discards events, for benchmarks and for testing a pipeline.
 //!
-//! * Of every event the time, the stream and the message are looked at and summed, so that a measurement measures a
-//!   pipeline that finds them.
-//! * No text is copied. A message's length is that of its text as the source wrote it: escapes are not undone.
+//! * It reads each event's time, stream and message, so that a benchmark includes the cost of extracting them.
+//! * No text is copied. Message length is measured as the source wrote it, without unescaping.
 
 use std::sync::Mutex;
 
@@ -13,51 +12,51 @@ use crate::event::{BoxFuture, NO_TIME, OutputStream, Schema};
 
 use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, Event, SendError, Sink, SinkKind, settings};
 
-/// Its line in the list of kinds.
+/// Registry entry for this sink.
 pub const KIND: SinkKind = SinkKind {
     name: "blackhole",
-    summary: "counts events and throws them away",
+    summary: "counts and discards events",
     schema: || schemars::schema_for!(BlackholeSettings),
     build: |given, diags| Some(AnySink::Sink(Box::new(Blackhole::new(settings::read(given, diags)?)))),
 };
 
-/// Counts events, the bytes of their messages and how many have a time and a stream, then throws them away.
+/// Discards events after counting them, their message bytes, and how many have a time and a stream.
 #[derive(Clone, Debug, Default, serde::Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct BlackholeSettings {
-    /// Print the sums to standard error at the end.
+    /// Print the totals to standard error on exit.
     pub print: bool,
 }
 
-/// See the module.
+/// The `blackhole` sink.
 #[derive(Debug)]
 pub struct Blackhole {
     settings: BlackholeSettings,
     sums: Mutex<Sums>,
 }
 
-/// What a blackhole has swallowed.
+/// Totals over the discarded events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sums {
-    /// Events.
+    /// Number of events.
     pub events: u64,
-    /// Bytes of their messages, as stored.
+    /// Message bytes, as stored.
     pub message_bytes: u64,
     /// Events with a time.
     pub with_time: u64,
-    /// Events of standard output.
+    /// Events from standard output.
     pub stdout: u64,
-    /// Events of standard error.
+    /// Events from standard error.
     pub stderr: u64,
 }
 
 impl Blackhole {
-    /// A blackhole that has swallowed nothing.
+    /// Creates the sink with all totals at zero.
     pub fn new(settings: BlackholeSettings) -> Blackhole {
         Blackhole { settings, sums: Mutex::default() }
     }
 
-    /// What it has swallowed so far.
+    /// Returns the current totals.
     pub fn sums(&self) -> Sums {
         *self.sums.lock().unwrap_or_else(|e| e.into_inner())
     }
@@ -114,7 +113,7 @@ mod tests {
     use crate::output::test_batch::TestBatch;
 
     #[test]
-    fn what_is_swallowed_is_counted() {
+    fn discarded_events_are_counted() {
         let sink = Blackhole::new(BlackholeSettings::default());
         let mut sample = TestBatch::of("demo", "");
         sample.row(b"four");

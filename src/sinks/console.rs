@@ -1,8 +1,8 @@
-//! `console`: events on standard output, for people and for pipes.
+//! `console`: prints events to standard output, for terminals and pipes.
 //!
-//! * Nothing that a log says reaches a terminal as a control, in any format; a pipe gets JSON and raw text byte by byte.
-//! * A reader that has gone (`mcpp … | head`) ends the sink quietly.
-//! * What could not be written is kept and written first: a repeated attempt shows nothing twice.
+//! * Control characters from a log never reach a terminal, in any format. A pipe gets JSON and raw text byte for byte.
+//! * A closed pipe (`mcpp … | head`) stops the sink silently.
+//! * Unwritten output stays buffered and is written first, so a retry prints nothing twice.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -27,7 +27,7 @@ use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, Event, Frame, Send
 mod settings;
 pub use settings::{ColorChoice, ConsoleSettings, ConsoleStream, OutputOrder, StreamReader};
 
-/// Its line in the list of kinds.
+/// Registry entry for this sink.
 pub const KIND: SinkKind = SinkKind {
     name: "console",
     summary: "shows events on standard output",
@@ -38,9 +38,9 @@ pub const KIND: SinkKind = SinkKind {
 /// How a console sink writes events.
 #[derive(Debug)]
 pub enum ConsoleFormat {
-    /// For people.
+    /// Human-readable output.
     Human,
-    /// Lines of another kind.
+    /// JSON, raw or templated lines.
     Line(LineFormat),
 }
 
@@ -52,11 +52,11 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     };
     let mut highlight = Vec::new();
     for (at, pattern) in settings.highlight.iter().enumerate() {
-        // The GNU spelling of "or" is taken too, as filters take it.
+        // Accept GNU-style alternation, as filters do.
         match Regex::new(&pattern.replace("\\|", "|")) {
             Ok(regex) => highlight.push(regex),
             Err(error) => {
-                // As filters say it: a pattern that is given to both is reported once.
+                // Same message as in filters, so that a pattern given to both is reported once.
                 let (message, help) = regex_error(&error);
                 let range = given.range_at(&["highlight", &at.to_string()]);
                 diags.error(range, message, "this pattern", help);
@@ -69,22 +69,22 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     Some(AnySink::Sink(Box::new(Console::new(&settings, format?, highlight, given.folder))))
 }
 
-/// Bytes that wait to be written at the end, when much may come at once.
+/// Buffered bytes that trigger a write while the merge is drained on close.
 const WRITTEN: usize = 256 << 10;
 
-/// What a console knows of the end of its stream.
+/// Whether the output is a terminal, and where its width comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ScreenState {
-    /// No terminal: nothing is wrapped.
+    /// Not a terminal: lines are not wrapped.
     None,
-    /// A terminal; its width is asked for at every chunk.
+    /// A terminal; its width is queried for every chunk.
     Live(ConsoleStream),
-    /// Of a fixed width.
+    /// A terminal with a fixed width.
     #[cfg(test)]
     Fixed(usize),
 }
 
-/// See the module.
+/// The `console` sink.
 pub struct Console {
     format: ConsoleFormat,
     human: Human,
@@ -93,7 +93,7 @@ pub struct Console {
     merges: bool,
     screen: ScreenState,
     destination: String,
-    /// The file to write, if it is none of the process's own streams.
+    /// Output file, used instead of a standard stream.
     path: Option<PathBuf>,
     state: Mutex<ConsoleState>,
 }
@@ -104,12 +104,12 @@ struct ConsoleState {
     merge: TimeMerge,
     tail: Option<LastFrames>,
     printer: Printer,
-    /// What could not be written yet.
+    /// Output that has not been written yet.
     unwritten: Vec<u8>,
 }
 
 impl Console {
-    /// A console on a stream of this process, or on a file. `folder` is where a relative path starts.
+    /// Creates a console that writes to a standard stream or a file. A relative path is resolved against `base_dir`.
     pub fn new(
         settings: &ConsoleSettings,
         format: ConsoleFormat,
@@ -180,14 +180,14 @@ impl Console {
         }
     }
 
-    /// Why nothing goes out, with `folder` for temporary files.
+    /// Converts a merge failure into a send error. `temp_dir` holds the merge's temporary files.
     fn stuck(&self, folder: Option<PathBuf>, stuck: Blocked) -> SendError {
         match stuck {
             Blocked::Taker(cause) => self.error(cause),
             Blocked::Temporary(cause) => {
                 let folder = folder.unwrap_or_default();
                 let destination =
-                    format!("a temporary file in {} (TMPDIR names another folder)", folder.display());
+                    format!("a temporary file in {} (TMPDIR selects another directory)", folder.display());
                 SendError::Unreachable { destination, cause }
             }
         }
@@ -207,7 +207,7 @@ impl ConsoleState {
         self.merge.folder().map(Path::to_owned)
     }
 
-    /// Shows what a chunk brings, as far as it is its turn.
+    /// Adds a chunk to the merge and renders the frames that are ready.
     fn show(
         &mut self,
         human: bool,
@@ -226,14 +226,14 @@ impl ConsoleState {
         Ok(())
     }
 
-    /// Shows what has waited long enough.
+    /// Renders the frames whose merge window has expired.
     fn look(&mut self, human: bool, width: Option<usize>) {
         let ConsoleState { merge, tail, printer, unwritten, .. } = self;
         merge.look(Instant::now(), |frame, body| put(tail, printer, human, width, frame, body, unwritten));
         self.end_tail_in_time(human, width);
     }
 
-    /// Shows the last of what there was once they are known.
+    /// Renders the tail once the backlog has been read.
     fn end_tail_in_time(&mut self, human: bool, width: Option<usize>) {
         if self.tail.is_some() && self.merge.has_caught_up() {
             end_tail(&mut self.tail, &mut self.printer, human, width, &mut self.unwritten);
@@ -255,7 +255,7 @@ impl ConsoleState {
     }
 }
 
-/// Writes what is unwritten; what could not be written is left.
+/// Writes `unwritten`, leaving in it the bytes that could not be written.
 fn write(out: &mut dyn Write, reader: StreamReader, unwritten: &mut Vec<u8>) -> io::Result<()> {
     let _alone = if unwritten.is_empty() { None } else { reader.make_room() };
     let mut done = 0;
@@ -278,7 +278,7 @@ fn write(out: &mut dyn Write, reader: StreamReader, unwritten: &mut Vec<u8>) -> 
     result
 }
 
-/// Shows a frame, or keeps it while only the last ones of what there was are wanted.
+/// Renders a frame, or buffers it while the tail of the backlog is being collected.
 fn put(
     tail: &mut Option<LastFrames>,
     printer: &mut Printer,
@@ -324,7 +324,7 @@ fn render(
     }
 }
 
-/// Makes a line of JSON safe for a terminal: the controls that JSON does not escape become escapes.
+/// Makes a JSON line safe for a terminal by escaping the control characters that JSON leaves unescaped.
 fn escape_controls(line: &mut Vec<u8>) {
     if !line.iter().any(|&b| b == 0x7f || b == 0xc2 || b == 0xe2) {
         return;
@@ -398,7 +398,7 @@ impl Sink for Console {
     ) -> BoxFuture<'a, Result<ChunkResult, SendError>> {
         Box::pin(async move {
             let mut state = self.lock();
-            // Something unwritten: this chunk was taken in already, and only writing it failed.
+            // Unwritten output means this is a retry: the chunk is already merged and only the write failed.
             if state.unwritten.is_empty() {
                 let shown =
                     state.show(matches!(self.format, ConsoleFormat::Human), self.width(), from, chunk);

@@ -1,14 +1,14 @@
-//! `file`: events as lines of a file, with rotation by size and time.
+//! `file`: writes events as lines to a file, with rotation by size and time.
 //!
-//! * What was answered as stored has been written. About once a second its length is asked, and it is made durable
-//!   before the positions that rely on it are written.
-//! * After a kill nothing stands twice (JSON with ids): a torn last line is cut, the ids behind the saved length are
-//!   read, over every rotation since, and events with these ids are skipped once when they come again. Those that have
-//!   not come again yet are saved with the length: the next kill may come before they do.
-//! * A chunk that does not fit on the disk leaves no half a line behind.
-//! * A rotated file is `PATH.N`, `PATH.N.gz` once packed; `N` only grows. The current file is always `PATH`.
+//! * An acknowledged event has been written. The file length is sampled about once a second, and the file is synced
+//!   before the positions that depend on it are saved.
+//! * With JSON and ids, a kill causes no duplicates. On restart the sink truncates a torn last line, reads the ids
+//!   after the saved length (across rotations) and skips each of them once during the replay. Ids not yet replayed are
+//!   saved with the length, in case of another kill.
+//! * A full disk leaves no partial line.
+//! * Rotated files are `PATH.N`, or `PATH.N.gz` once compressed; `N` only grows. The current file is always `PATH`.
 //!
-//! Without ids (`id: false`, `format: raw`, a template) events that came after the last save are written again after a kill.
+//! Without ids (`id: false`, `format: raw`, a template), a kill duplicates the events written after the last save.
 
 use std::collections::HashSet;
 use std::fs::{self, File};
@@ -38,13 +38,15 @@ mod rotated_files;
 use mode::{FileMode, open};
 use rotated_files::RotatedFiles;
 
-/// Ids to be skipped that are saved one by one; more are found again by reading the file from where this run found them.
+/// Maximum ids to skip that are saved individually. With more, the startup state is saved again, so the next run
+/// rescans the file from there.
 const AGAIN: usize = 10_000;
 
-/// More ids than [`AGAIN`] that have not come again behind so many bytes are of text that cannot be read again.
+/// A skip set larger than [`MAX_SAVED_SKIP_IDS`] is dropped after this many bytes without a match: its input cannot be
+/// replayed.
 const FORGET: u64 = 256 << 20;
 
-/// Its line in the list of kinds.
+/// Registry entry for this sink.
 pub const KIND: SinkKind = SinkKind {
     name: "file",
     summary: "writes events to a file, with rotation",
@@ -52,44 +54,45 @@ pub const KIND: SinkKind = SinkKind {
     build,
 };
 
-/// Writes events to a file, one a line. Relative paths start from the pipeline file's folder; folders are made.
+/// Writes events to a file, one per line. Relative paths are resolved against the pipeline file's directory; missing
+/// directories are created.
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FileSettings {
-    /// The file to write, one that no other sink writes and no source reads. Rotated files stand beside it as `PATH.1`,
+    /// The file to write. No other sink may write it and no source may read it. Rotated files are named `PATH.1`,
     /// `PATH.2`, …
     pub path: String,
-    /// `json` (a JSON object a line), `raw` (the record as it was read), or a template such as
+    /// Line format: `json` (one object per line), `raw` (the record as it was read), or a template such as
     /// `"{timestamp} {level} {message}"`.
     #[serde(default = "json_format")]
     pub format: String,
-    /// Write the event's id as the last key `id` of the JSON. By these ids an event that comes again after a kill is
-    /// recognised and not written twice; without them duplicates are possible then.
+    /// Append the event id to JSON output as the last key, `id`. The ids deduplicate events replayed after a kill;
+    /// without them, duplicates are possible.
     #[serde(default = "yes")]
     pub id: bool,
-    /// Go on behind what the file holds. `false` empties the file at the start, unless an earlier run is resumed.
+    /// Append to an existing file. `false` truncates it at startup, unless an earlier run is resumed.
     #[serde(default = "yes")]
     pub append: bool,
     /// Permissions of the file and its rotated files, in octal as for `chmod`: `"0640"` lets the group read. Default: the umask
     /// decides.
     #[serde(default)]
     pub mode: Option<FileMode>,
-    /// When to begin a new file. Without this the file grows.
+    /// When to rotate the file. If unset, it grows without limit.
     #[serde(default)]
     pub rotate: Rotate,
 }
 
-/// When a new file begins.
+/// Rotation settings.
 #[derive(Clone, Debug, Default, serde::Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Rotate {
-    /// Before the file would grow beyond this size, such as `100MiB`.
+    /// Rotate before the file exceeds this size, such as `100MiB`.
     pub size: Option<Size>,
-    /// At every multiple of this time in UTC: `1h` is the full hour, `1d` midnight.
+    /// Rotate at every multiple of this interval in UTC: `1h` on the hour, `1d` at midnight.
     pub interval: Option<Interval>,
-    /// Pack rotated files with gzip.
+    /// Compress rotated files with gzip.
     pub gzip: bool,
-    /// How many rotated files to keep; all of them if not set.
+    /// Number of rotated files to keep. If unset, all are kept.
     pub keep: Option<u32>,
 }
 
@@ -102,7 +105,7 @@ fn yes() -> bool {
 }
 
 impl FileSettings {
-    /// Settings for a path, everything else as by default.
+    /// Default settings for a path.
     pub fn new(path: impl Into<String>) -> FileSettings {
         let rotate = Rotate::default();
         FileSettings { path: path.into(), format: json_format(), id: true, append: true, mode: None, rotate }
@@ -113,14 +116,14 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let settings: FileSettings = settings::read(given, diags)?;
     let line = LineFormat::read(&settings.format, given, "", diags);
     if settings.path.is_empty() || settings.path.ends_with('/') {
-        diags.error(given.range_at(&["path"]), "this is no file", "names a folder", None);
+        diags.error(given.range_at(&["path"]), "the path must name a file", "this is a directory", None);
         return None;
     }
     if let Some(part) = placeholder(&settings.path) {
         let help =
-            "give each deployment a sink with a `filter`; `rotate: { interval: 1d }` begins a file each day";
-        let message = "a file's path is the same for all events";
-        diags.error(given.range_in(&["path"], part), message, "not filled in", Some(help.to_owned()));
+            "give each deployment a sink with a `filter`; `rotate: { interval: 1d }` starts a new file each day";
+        let message = "the file path does not support placeholders";
+        diags.error(given.range_in(&["path"], part), message, "not expanded", Some(help.to_owned()));
         return None;
     }
     if let Some(Err(message)) = settings.mode.as_ref().map(FileMode::to_bits) {
@@ -129,18 +132,19 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         return None;
     }
     if settings.rotate.size == Some(Size(0)) {
-        diags.error(given.range_at(&["rotate", "size"]), "a file needs room", "nothing fits", None);
+        diags.error(given.range_at(&["rotate", "size"]), "the rotation size must be greater than 0", "zero size", None);
         return None;
     }
     if settings.rotate.interval.is_some_and(|every| every.0.as_secs() == 0) {
-        let help = Some("write 1s or more".to_owned());
-        diags.error(given.range_at(&["rotate", "interval"]), "too short an interval", "under a second", help);
+        let help = Some("use 1s or more".to_owned());
+        diags.error(given.range_at(&["rotate", "interval"]), "the rotation interval is too short", "under a second", help);
         return None;
     }
     Some(AnySink::Sink(Box::new(FileSink::new(settings, line?, given.folder))))
 }
 
-/// The first part of a path that other sinks would fill in: `{deployment}`, `%Y`. In values of variables it is text.
+/// Finds the first placeholder that other sinks would expand: `{deployment}`, `%Y`. Text substituted from variables is
+/// literal.
 fn placeholder(path: &str) -> Option<Range<usize>> {
     let given = SettingValues::of_dated(path);
     let field = || given.find(path, 0, &['{']).and_then(|at| Some(at..given.find(path, at, &['}'])? + 1));
@@ -151,14 +155,14 @@ fn placeholder(path: &str) -> Option<Range<usize>> {
     field().or_else(date)
 }
 
-/// See the module.
+/// The `file` sink.
 #[derive(Debug)]
 pub struct FileSink {
     settings: FileSettings,
     line: LineFormat,
     path: PathBuf,
     mode: Option<u32>,
-    /// Whether events are told apart by id.
+    /// Whether replayed events are deduplicated by id.
     by_id: bool,
     state: Mutex<Option<OpenOutput>>,
 }
@@ -167,25 +171,25 @@ pub struct FileSink {
 #[derive(Debug)]
 struct OpenOutput {
     file: Arc<File>,
-    /// A real file: not a device, not a pipe.
+    /// A regular file, not a device or pipe.
     regular: bool,
     length: u64,
     generation: u64,
-    /// Number of the interval that its events belong to.
+    /// Index of the rotation interval that the file belongs to.
     period: u64,
-    /// Ids that stand behind the saved length: to be skipped once.
+    /// Ids already written after the saved length; each is skipped once.
     skip: HashSet<u128>,
-    /// Bytes written since one was skipped.
+    /// Bytes written since the last skipped event.
     since_skip: u64,
-    /// What was saved when this run began.
+    /// The saved state that this run started from.
     begun: Option<Value>,
     packing: Option<JoinHandle<()>>,
-    /// Something was written since the last sync.
+    /// Written since the last sync.
     dirty: bool,
 }
 
 impl FileSink {
-    /// A sink that has opened nothing. `folder` is where a relative path starts.
+    /// Creates the sink without opening the file. A relative path is resolved against `base_dir`.
     pub fn new(settings: FileSettings, line: LineFormat, folder: &Path) -> FileSink {
         let path = folder.join(&settings.path);
         let by_id = settings.id && line == LineFormat::Json;
@@ -224,7 +228,7 @@ impl FileSink {
         if regular {
             let whole = rotated_files::end_of_lines(&file, length)?;
             match saved {
-                // What stands behind the last newline was torn by a kill: it will come again.
+                // Bytes after the last newline are a write torn by a kill; the event will be replayed.
                 Some(_) if whole < length => {
                     file.set_len(whole)?;
                     length = whole;
@@ -266,7 +270,8 @@ impl FileSink {
         time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs() / every.0.as_secs().max(1))
     }
 
-    /// Writes what is to be written; returns how many frames are done, and why not all.
+    /// Writes a chunk, rotating and skipping duplicates as needed. Returns the number of frames completed and any
+    /// error.
     fn write(&self, current: &mut OpenOutput, chunk: &Chunk) -> (usize, io::Result<()>) {
         if !self.is_in_place(current)
             && let Err(error) = self.begin_anew(current)
@@ -282,7 +287,7 @@ impl FileSink {
         }
         current.period = period;
         let limit = self.settings.rotate.size.map_or(u64::MAX, |size| size.0);
-        // Frames `first..at` are to be written together; those before `first` are done.
+        // Frames `first..at` go into one write; those before `first` are done.
         let (mut first, mut run) = (0, 0..0usize);
         for (at, frame) in chunk.frames.iter().enumerate() {
             let (start, end) = (run.end, frame.end as usize);
@@ -319,18 +324,18 @@ impl FileSink {
         }
     }
 
-    /// Whether the file that is written still stands at its path.
+    /// Whether the path still refers to the open file.
     fn is_in_place(&self, current: &OpenOutput) -> bool {
         let of = |found: io::Result<fs::Metadata>| found.map(|found| (found.dev(), found.ino()));
         !current.regular
             || matches!((of(fs::metadata(&self.path)), of(current.file.metadata())), (Ok(a), Ok(b)) if a == b)
     }
 
-    /// Somebody has moved the file away or removed it.
+    /// Opens a new file after the current one was moved or deleted externally.
     fn begin_anew(&self, current: &mut OpenOutput) -> io::Result<()> {
         current.file.sync_data()?;
         let (file, regular) = open(&self.path, self.mode)?;
-        tracing::warn!(path = %self.path.display(), "the file was moved away or removed: a new one begins");
+        tracing::warn!(path = %self.path.display(), "the file was moved or deleted; starting a new one");
         current.length = if regular { file.metadata()?.len() } else { 0 };
         (current.file, current.regular) = (file, regular);
         current.generation += 1;
@@ -342,7 +347,7 @@ impl FileSink {
             return Ok(());
         }
         if let Some(packing) = current.packing.take() {
-            // One at a time: packing that is slower than writing slows writing down.
+            // Compress one file at a time, so that slow compression applies backpressure.
             drop(packing.join());
         }
         current.file.sync_data()?;
@@ -350,7 +355,7 @@ impl FileSink {
         failpoint::point("file-before-rotation");
         match fs::rename(&self.path, &old) {
             Ok(()) => {}
-            // Taken away by somebody, or by us before a new one could be opened: begin a new one.
+            // Removed externally, or renamed by an earlier attempt that could not open the new file.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
         }
@@ -365,7 +370,7 @@ impl FileSink {
         if self.settings.rotate.gzip {
             let packed = old.clone();
             let packing = std::thread::Builder::new().spawn(move || rotated_files::pack(&packed));
-            // Without a thread writing waits for it.
+            // If no thread can be spawned, compress inline.
             current.packing = packing.map_err(|_| rotated_files::pack(&old)).ok();
         }
         if let Some(keep) = self.settings.rotate.keep {
@@ -375,7 +380,7 @@ impl FileSink {
     }
 }
 
-/// Writes bytes as a whole or not at all.
+/// Appends all of the bytes, or none of them.
 fn put(current: &mut OpenOutput, bytes: &[u8]) -> io::Result<()> {
     if bytes.is_empty() {
         return Ok(());
@@ -403,7 +408,7 @@ fn put(current: &mut OpenOutput, bytes: &[u8]) -> io::Result<()> {
             if current.regular
                 && let Err(cause) = current.file.set_len(current.length)
             {
-                tracing::error!(%cause, "cannot take back a half-written line");
+                tracing::error!(%cause, "cannot truncate a partially written line");
             }
             Err(error)
         }
@@ -491,7 +496,7 @@ impl Sink for FileSink {
             }
             _ => return Ok(()),
         };
-        // Not under the lock: writing goes on meanwhile.
+        // Sync outside the lock, so that writes can continue.
         let synced = file.sync_data();
         failpoint::point("file-synced");
         synced.map_err(|cause| {

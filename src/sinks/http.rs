@@ -1,11 +1,11 @@
-//! `http`: events as JSON to any server that takes them.
+//! `http`: sends events as JSON to any HTTP server.
 //!
-//! * A body is lines of our NDJSON, an array of the same objects, or one such object; each has its `id` as the last key,
-//!   the same however often it is sent.
-//! * Only an answer 2xx that was read to its end means that a request is stored.
-//! * Requests that differ in address or headers, because fields stand in them, are different groups.
-//! * A request that is sent again has the `Idempotency-Key` it had. An answer 409 to it means that the server still works on an earlier
-//!   attempt: it is sent again, until the answer is about the events.
+//! * A body is NDJSON, an array of the same objects, or a single object. Each object ends with an `id` key that is
+//!   stable across retries.
+//! * A request counts as stored only after a 2xx response has been read completely.
+//! * Events whose fields produce different URLs or headers form different groups.
+//! * A retry keeps its `Idempotency-Key`. A 409 response to a retry means that the server is still processing an
+//!   earlier attempt, so retries continue until a final response.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
@@ -31,7 +31,7 @@ mod target;
 
 use target::{TargetValues, UrlTemplate, write_group};
 
-/// Its line in the list of kinds.
+/// Registry entry for this sink.
 pub const KIND: SinkKind = SinkKind {
     name: "http",
     summary: "sends events to an HTTP server as JSON",
@@ -39,38 +39,38 @@ pub const KIND: SinkKind = SinkKind {
     build,
 };
 
-/// Sends events as JSON to an HTTP server. An answer 2xx means stored; 408, 425, 429 and 5xx are tried again, after the time
-/// that `Retry-After` asks for, and so is 409 to a request that is sent again, which the server is still working on; 401, 403, 404, 415
-/// and redirects pause and are told; what is refused otherwise is a dead letter.
+/// Sends events as JSON to an HTTP server. A 2xx response means stored. 408, 425, 429 and 5xx are retried, honouring
+/// `Retry-After`, as is a 409 for a retry that the server is still processing. 401, 403, 404, 415 and redirects pause
+/// delivery and are logged. Events rejected with any other status become dead letters.
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct HttpSettings {
-    /// Where to: `https://host/path`. Fields in braces stand for their values, but not in the name of the host:
+    /// Destination URL: `https://host/path`. Fields in braces are replaced by their values, except in the host name:
     /// `https://host/logs/{deployment}`.
     pub url: String,
-    /// Method of the requests.
+    /// HTTP method.
     #[serde(default)]
     pub method: HttpMethod,
-    /// What stands in a body.
+    /// Request body format.
     #[serde(default)]
     pub format: BodyFormat,
-    /// Headers of the requests. Fields in braces stand for their values: `X-Deployment: "{deployment}"`; events of different
-    /// values go in different requests.
+    /// Request headers. Fields in braces are replaced by their values: `X-Deployment: "{deployment}"`. Events with
+    /// different values are sent in separate requests.
     #[serde(default)]
     pub headers: std::collections::BTreeMap<String, String>,
-    /// How bodies are packed.
+    /// Request body compression.
     #[serde(default)]
     pub compression: Compression,
-    /// Who mcpp says it is.
+    /// Authentication credentials.
     #[serde(default)]
     pub auth: Option<AuthSettings>,
-    /// Certificates.
+    /// TLS settings.
     #[serde(default)]
     pub tls: TlsSettings,
-    /// Proxy to go through; without it, what `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` say.
+    /// Proxy URL. If unset, `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` apply.
     #[serde(default)]
     pub proxy: Option<String>,
-    /// How long opening a connection may take.
+    /// Timeout for opening a connection.
     #[serde(default = "connect_timeout")]
     #[schemars(default = "connect_timeout")]
     pub connect_timeout: Interval,
@@ -80,57 +80,57 @@ fn connect_timeout() -> Interval {
     Interval(Duration::from_secs(10))
 }
 
-/// Method of the requests.
+/// HTTP method.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum HttpMethod {
-    /// As by default.
+    /// Send POST requests.
     #[default]
     Post,
-    /// Where the server wants it.
+    /// Send PUT requests.
     Put,
-    /// Where the server wants it.
+    /// Send PATCH requests.
     Patch,
 }
 
-/// What stands in a body.
+/// Request body format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum BodyFormat {
-    /// A JSON object a line.
+    /// One JSON object per line.
     #[default]
     Ndjson,
     /// One JSON array of objects.
     JsonArray,
-    /// One JSON object: a request for each event.
+    /// One JSON object, with one request per event.
     Event,
 }
 
-/// A header of the requests, which may differ from event to event.
+/// A request header whose value may depend on the event.
 #[derive(Debug)]
 struct Header {
     name: HeaderName,
-    /// As it stands in the file.
+    /// The name as spelled in the pipeline file.
     written: String,
     value: UrlTemplate,
-    /// The value, where no field stands in it.
+    /// The value, if it references no fields.
     constant: Option<HeaderValue>,
 }
 
-/// See the module.
+/// The `http` sink.
 #[derive(Debug)]
 pub struct HttpSink {
     method: Verb,
     format: BodyFormat,
     compression: Compression,
-    /// The address, where no field stands in it.
+    /// The URL, if it references no fields.
     url: Option<Url>,
     pattern: UrlTemplate,
     headers: Vec<Header>,
-    /// Fields that stand in address and headers.
+    /// Fields referenced by the URL and headers.
     fields: Vec<Field>,
     unanswered: UnansweredKeys,
-    /// The address for people.
+    /// The URL as shown in messages.
     shown: String,
     wire: HttpClient,
 }
@@ -160,7 +160,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     }
     let pattern = UrlTemplate::new(template);
     let url = pattern.as_constant().is_some().then_some(endpoint.url.clone());
-    // People are told the host where the path differs from event to event.
+    // If the path depends on the event, messages show only the host.
     let shown = match &url {
         Some(url) => wire.shown(url),
         None => endpoint.url.origin().ascii_serialization(),
@@ -197,7 +197,7 @@ fn read_template(text: &str, given: &Settings<'_>, path: &[&str], diags: &mut Di
     }
 }
 
-/// The address, with `x` for each field; fields may stand behind its host only.
+/// Parses the URL with `x` substituted for each field. Fields are allowed only after the host.
 fn read_url(
     text: &str,
     template: &Template,
@@ -212,12 +212,12 @@ fn read_url(
     let path = text[host..].find('/').map_or(text.len(), |at| host + at);
     let (before, behind) = text.split_at(path);
     if before.contains(['{', '}', '@']) {
-        let message = "an address with fields in it has them behind the host, and holds no credentials";
-        let help = Some("write auth: for user and password".to_owned());
+        let message = "a URL template can have fields only after the host and cannot contain credentials";
+        let help = Some("use auth: for user and password".to_owned());
         diags.error(range, message, "here", help);
         return None;
     }
-    // What the address looks like with every field in it; braces that stand for themselves are rare enough.
+    // Build a sample URL with every field substituted. Literal braces are rare enough to ignore.
     let mut sample = before.to_owned();
     let mut inside = false;
     for letter in behind.chars() {
@@ -238,7 +238,7 @@ fn read_header(name: &str, value: &str, given: &Settings<'_>, diags: &mut Diags)
     let path = ["headers", name];
     let mut wrong = |message: &str| diags.error(given.range_at(&path), message, "here", None);
     let Ok(known) = HeaderName::from_bytes(name.as_bytes()) else {
-        wrong(&format!("`{name}` is no name of a header"));
+        wrong(&format!("`{name}` is not a valid header name"));
         return None;
     };
     if matches!(
@@ -250,7 +250,7 @@ fn read_header(name: &str, value: &str, given: &Settings<'_>, diags: &mut Diags)
             | "host"
             | "idempotency-key"
     ) {
-        wrong(&format!("`{name}` is written by mcpp itself"));
+        wrong(&format!("`{name}` is set by mcpp itself"));
         return None;
     }
     let template = read_template(value, given, &path, diags)?;
@@ -260,7 +260,7 @@ fn read_header(name: &str, value: &str, given: &Settings<'_>, diags: &mut Diags)
             Some(value)
         }
         Some(Err(_)) => {
-            let message = format!("the value of `{name}` is more than a line of plain text");
+            let message = format!("the value of `{name}` must be a single line of plain text");
             diags.error(given.range_at(&path), message, "here", None);
             return None;
         }
@@ -269,20 +269,21 @@ fn read_header(name: &str, value: &str, given: &Settings<'_>, diags: &mut Diags)
     Some(Header { name: known, written: name.to_owned(), value: UrlTemplate::new(template), constant })
 }
 
-/// Appends a value as a part of a header: on one line.
+/// Appends a value to a header, replacing control characters with spaces.
 fn header_text(value: &[u8], out: &mut Vec<u8>) {
     out.extend(value.iter().map(|&byte| if byte < b' ' || byte == 0x7f { b' ' } else { byte }));
 }
 
-/// Keys of requests that may be under way on the server: those that got no answer yet, or one that is no verdict on their events.
+/// Idempotency keys of requests that the server may still be processing, because they have had no final response.
 #[derive(Debug, Default)]
 struct UnansweredKeys(Mutex<VecDeque<u128>>);
 
 impl UnansweredKeys {
-    /// How many keys are remembered. Those of requests that are never sent again, because their events were grouped otherwise, are forgotten.
+    /// Maximum keys remembered. The limit evicts keys of requests that are never retried because their events were
+    /// regrouped.
     const MOST: usize = 4096;
 
-    /// Notes that a request is sent; returns whether it was sent before.
+    /// Records an attempt; returns whether it is a retry.
     fn begin(&self, key: u128) -> bool {
         let mut keys = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let is_repeated = keys.contains(&key);
@@ -295,18 +296,18 @@ impl UnansweredKeys {
         is_repeated
     }
 
-    /// Notes that the answer was about the events.
+    /// Removes a key after a final response.
     fn end(&self, key: u128) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|known| *known != key);
     }
 }
 
 impl HttpSink {
-    /// The address of a request and its headers.
+    /// Builds a request's URL and headers.
     fn head(&self, request: &Request) -> Result<(Url, HeaderMap), RequestError> {
         let refused = |what: &str| RequestError::Refused {
             status: None,
-            reason: format!("no request can be made of this event: {what}"),
+            reason: format!("cannot build a request for this event: {what}"),
         };
         let mut values = TargetValues::of(request);
         let url = match &self.url {
@@ -314,7 +315,7 @@ impl HttpSink {
             None => {
                 let text = values.fill(&self.pattern, endpoint::escape_into)?;
                 Url::parse(&String::from_utf8_lossy(&text))
-                    .map_err(|why| refused(&format!("its address is none: {why}")))?
+                    .map_err(|why| refused(&format!("invalid URL: {why}")))?
             }
         };
         let mut headers = HeaderMap::new();
@@ -330,7 +331,7 @@ impl HttpSink {
                 None => {
                     let text = values.fill(&header.value, header_text)?;
                     let mut value = HeaderValue::from_bytes(text.trim_ascii())
-                        .map_err(|_| refused(&format!("the header {} does not take it", header.name)))?;
+                        .map_err(|_| refused(&format!("invalid value for header {}", header.name)))?;
                     value.set_sensitive(true);
                     value
                 }
@@ -359,7 +360,7 @@ impl HttpSink {
                      same Idempotency-Key{}{said}",
                     if said.is_empty() { "" } else { ": " }
                 );
-                // Zero: parts of the request would be other requests.
+                // A zero delay prevents splitting, which would change the idempotency key.
                 Err(RequestError::Later { reason, after: reply.retry_after().or(Some(Duration::ZERO)) })
             }
             false => reply.check_form(&self.shown, self.compression, "format"),
@@ -371,8 +372,8 @@ impl HttpSink {
     }
 }
 
-/// Whether an answer says that the server still works on an earlier attempt of the same request, as the draft "The Idempotency-Key HTTP
-/// Header Field" has it (2.6). After a restart only the text of the answer shows that there was one.
+/// Whether the response means that an earlier attempt of this request is still being processed, per section 2.6 of the
+/// draft "The Idempotency-Key HTTP Header Field". After a restart, only the response text reveals the earlier attempt.
 fn in_progress(reply: &HttpResponse, is_repeated: bool) -> bool {
     reply.status.as_u16() == 409 && (is_repeated || reply.said().to_ascii_lowercase().contains("idempoten"))
 }
@@ -403,7 +404,7 @@ impl NetworkSink for HttpSink {
 
     fn delivery(&self) -> DeliveryOptions {
         match self.format {
-            // One event a request: what one request lacks in events is made up for by requests.
+            // Compensate for single-event requests with more concurrency.
             BodyFormat::Event => DeliveryOptions { events: 1, in_flight: 16, ..DeliveryOptions::default() },
             _ => DeliveryOptions::default(),
         }
@@ -429,8 +430,8 @@ impl NetworkSink for HttpSink {
                 body.push(b']');
                 BoundedBody::from(body)
             }
-            // Halved until it is one; more come only where `delivery: {events: N}` says so.
-            BodyFormat::Event if request.len() > 1 => return Err("a request holds one event".to_owned()),
+            // Occurs only with `delivery: {events: N}`; the error halves the request until it holds one event.
+            BodyFormat::Event if request.len() > 1 => return Err("a request can hold only one event".to_owned()),
             BodyFormat::Event => request.frames().whole().trim_ascii_end().to_vec().into(),
         };
         self.compression.pack(body)
@@ -453,7 +454,7 @@ impl NetworkSink for HttpSink {
                 }
             }
             let reply = self.wire.exchange(request, &self.shown, SHORT).await?;
-            // Servers that only take events do not know HEAD; that they answer is what is asked.
+            // Ingest-only servers may not support HEAD; a response is enough to show that they are reachable.
             match reply.status.as_u16() {
                 401 | 403 | 407 | 300..=399 | 500.. => reply.check(&self.shown)?,
                 _ => {}

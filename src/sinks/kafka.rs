@@ -1,15 +1,15 @@
-//! `kafka`: events as records of Kafka topics.
+//! `kafka`: writes events as records to Kafka topics.
 //!
-//! * A record is stored once in a session of the producer, in the order its partition was read; what fails for now is
-//!   sent again without being written twice. That needs a broker that knows the session: one that was killed has forgotten
-//!   those whose last record is, by its own time, older than `producer.id.expiration.ms` (a day).
-//! * Headers tell who reads the topic what came before: `mcpp-id` is the event's id; `mcpp-origin`, `mcpp-epoch` and
-//!   `mcpp-seq` are its number in the log it comes from, so that the `kafka` source drops what a sender that was killed
-//!   sends again. A number is told only if nothing below it can still come.
-//! * A full queue or a broker that moves its partitions is a reason to wait, never to lose.
-//! * A broker takes or refuses whole batches. It compares `message.max.bytes`, or the topic's own `max.message.bytes`, with a
-//!   batch as it arrives, which is after compression. A batch that is refused is sent again in smaller ones, and only a
-//!   record that is refused alone is a dead letter. Later batches may be stored by then: so what is sent again tells no number.
+//! * Within a producer session, each record is stored once, in the order its source partition was read; retries create
+//!   no duplicates. This needs the broker's producer state: a killed broker forgets producers whose last record
+//!   timestamp is older than `producer.id.expiration.ms` (one day).
+//! * Headers let consumers deduplicate. `mcpp-id` is the event id. `mcpp-origin`, `mcpp-epoch` and `mcpp-seq` give its
+//!   sequence number in the source log, so that the `kafka` source can drop records resent after a kill. A sequence
+//!   number is attached only if no lower one can still follow.
+//! * A full queue or a partition reassignment causes backpressure, never loss.
+//! * A broker accepts or rejects whole batches, comparing their compressed size with `message.max.bytes` or the topic's
+//!   `max.message.bytes`. A rejected batch is resent in smaller ones; only a record rejected on its own becomes a dead
+//!   letter. Later batches may already be stored by then, so resent records carry no sequence number.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -43,19 +43,19 @@ mod transaction;
 use producer::{MessageResult, ProducerSession};
 use record_header::SequenceSource;
 
-/// Bytes that wait in the library, at most, and so that a request always fits.
+/// Size of librdkafka's queue, large enough for any request.
 const QUEUE: u64 = 64 << 20;
 
-/// Bytes of a batch, before compression, unless the settings say otherwise: the library's own default.
+/// Default uncompressed batch size, the same as librdkafka's.
 const BATCH: usize = 1_000_000;
 
-/// The smallest size that batches are reduced to: the default of Java's producer, which every topic is expected to take.
+/// Lower limit when shrinking batches: the Java producer's default, which every topic should accept.
 const LEAST_BATCH: usize = 16 << 10;
 
-/// How long a check of the connection may take.
+/// Timeout for the connection check.
 const PROBE: Duration = Duration::from_secs(10);
 
-/// Its line in the list of kinds.
+/// Registry entry for this sink.
 pub const KIND: SinkKind = SinkKind {
     name: "kafka",
     summary: "writes events to Kafka topics",
@@ -63,43 +63,44 @@ pub const KIND: SinkKind = SinkKind {
     build,
 };
 
-/// Writes events to Kafka, one record an event, as JSON. Each record has the event's id in the header `mcpp-id`.
+/// Writes events to Kafka as JSON, one record per event. The `mcpp-id` header holds the event id.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct KafkaSettings {
-    /// Brokers to begin with, such as `["kafka-1:9092", "kafka-2:9092"]`; they know the others.
+    /// Bootstrap brokers, such as `["kafka-1:9092", "kafka-2:9092"]`.
     #[schemars(length(min = 1))]
     pub brokers: Vec<String>,
-    /// The topic; fields in braces, as in `mcp-{deployment}`. What a topic's name cannot hold becomes `_`.
+    /// Topic name, with optional fields in braces: `mcp-{deployment}`. Invalid characters become `_`.
     pub topic: String,
-    /// The key: events of one key stay in order. Fields in braces; an empty key lets Kafka choose a partition.
+    /// Record key, with optional fields in braces. Events with the same key stay in order; an empty key lets Kafka
+    /// choose the partition.
     #[serde(default = "deployment")]
     pub key: String,
-    /// Which partition a key belongs to. Choose `murmur2_random` where Java programs write or join the same keys.
+    /// How keys map to partitions. Use `murmur2_random` if Java programs write or join the same keys.
     #[serde(default)]
     pub partitioner: Partitioner,
-    /// Further headers of every record; fields in braces.
+    /// Additional record headers. Values may contain fields in braces.
     #[serde(default)]
     pub headers: BTreeMap<String, String>,
-    /// How records are packed.
+    /// Compression codec.
     #[serde(default)]
     pub compression: KafkaCompression,
-    /// Largest record before compression; a larger event is a dead letter. Brokers limit whole batches after compression
-    /// (`message.max.bytes`, and `max.message.bytes` of a topic), by default to 1 MiB. A batch that is too large for them is
-    /// sent again in smaller ones.
+    /// Maximum uncompressed record size; a larger event becomes a dead letter. Brokers limit whole batches after
+    /// compression (`message.max.bytes`, or a topic's `max.message.bytes`), by default to 1 MiB. A batch over that
+    /// limit is resent in smaller ones.
     #[serde(default = "largest")]
     pub largest: Size,
-    /// Sends every request in a transaction under this id, which no other running sink may have: whoever reads only
-    /// what is committed sees all of a request or nothing. Costs time.
+    /// Send each request in a transaction with this id, which must be unique among running sinks. `read_committed`
+    /// consumers then see all of a request or none of it. Slows delivery.
     pub transactional_id: Option<String>,
     /// Name of this client in the brokers' logs.
     #[serde(default = "client_id")]
     pub client_id: String,
     /// TLS: `true`, or certificates.
     pub tls: Option<TlsChoice>,
-    /// User name and password.
+    /// SASL user name and password.
     pub sasl: Option<Sasl>,
-    /// Options of Kafka's library that have no setting here, as its own manual names them.
+    /// Additional librdkafka options, named as in its documentation.
     #[serde(default)]
     pub librdkafka: BTreeMap<String, serde_json::Value>,
 }
@@ -115,19 +116,19 @@ pub enum Partitioner {
     Murmur2Random,
 }
 
-/// How records are packed.
+/// Compression codec.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum KafkaCompression {
-    /// Not at all.
+    /// No compression.
     None,
-    /// Everybody reads it.
+    /// Supported by all clients.
     Gzip,
-    /// Cheap.
+    /// Low CPU cost.
     Snappy,
-    /// Cheap.
+    /// Low CPU cost.
     Lz4,
-    /// Small and cheap; brokers since 2.1.
+    /// Good ratio at low CPU cost; requires Kafka 2.1 or later.
     #[default]
     Zstd,
 }
@@ -144,10 +145,10 @@ fn largest() -> Size {
     Size(1 << 20)
 }
 
-/// A template with the setting that it stands in.
+/// A template and the name of its setting.
 type NamedTemplate = (&'static str, Template);
 
-/// See the module.
+/// The `kafka` sink.
 pub struct KafkaSink {
     topic: NamedTemplate,
     key: NamedTemplate,
@@ -155,10 +156,10 @@ pub struct KafkaSink {
     config: ClientConfig,
     transactional: bool,
     address: String,
-    /// Part of the origin: what tells this sink from others of the pipeline and the machine.
+    /// Identifies this sink by machine and location in the pipeline file; hashed into `mcpp-origin`.
     place: u128,
     session: Mutex<Option<Arc<ProducerSession>>>,
-    /// Largest batch before compression.
+    /// Current limit on the uncompressed batch size.
     batch: AtomicUsize,
 }
 
@@ -179,11 +180,11 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         .map(|(name, text)| Some((name.clone(), template(&["headers", name], "headers", text)?)))
         .collect();
     if settings.topic.is_empty() {
-        diags.error(given.range_at(&["topic"]), "a topic has a name", "no name", None);
+        diags.error(given.range_at(&["topic"]), "the topic name is empty", "no name", None);
         return None;
     }
     if settings.brokers.iter().any(|broker| broker.trim().is_empty()) || settings.brokers.is_empty() {
-        diags.error(given.range_at(&["brokers"]), "a broker has an address", "no address", None);
+        diags.error(given.range_at(&["brokers"]), "a broker address is missing", "no address", None);
         return None;
     }
     let config = configure(&settings, given, diags)?;
@@ -202,7 +203,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     })))
 }
 
-/// The library's options, each of which it knows.
+/// Builds and validates the librdkafka configuration.
 fn configure(settings: &KafkaSettings, given: &Settings<'_>, diags: &mut Diags) -> Option<ClientConfig> {
     let cluster = ClusterSettings {
         brokers: &settings.brokers,
@@ -234,7 +235,7 @@ fn configure(settings: &KafkaSettings, given: &Settings<'_>, diags: &mut Diags) 
     config.set("linger.ms", "5");
     match &settings.transactional_id {
         Some(id) => config.set("transactional.id", id).set("transaction.timeout.ms", "60000"),
-        // A message given up after a time would be written twice, or behind those that came after it.
+        // No timeout: a message that timed out and was resent could be duplicated or reordered.
         None => config.set("message.timeout.ms", "0"),
     };
     for (key, value) in cluster.own_options() {
@@ -250,14 +251,14 @@ fn configure(settings: &KafkaSettings, given: &Settings<'_>, diags: &mut Diags) 
                         | "delivery.timeout.ms"
                 ) =>
             {
-                "without it events could be lost or written twice".to_owned()
+                "changing it could lose or duplicate events".to_owned()
             }
             Ok(()) => {
                 config.set(key, value);
                 continue;
             }
             Err(KafkaError::ClientConfig(_, _, _, _)) => {
-                "Kafka's library has no such option, or it cannot have this value".to_owned()
+                "librdkafka has no such option, or the value is invalid".to_owned()
             }
             Err(error) => error.to_string(),
         };
@@ -269,7 +270,7 @@ fn configure(settings: &KafkaSettings, given: &Settings<'_>, diags: &mut Diags) 
 }
 
 impl KafkaSink {
-    /// The session, begun if there is none.
+    /// Returns the producer session, creating it if necessary.
     fn session(&self) -> Result<Arc<ProducerSession>, RequestError> {
         let mut session = self.session.lock().unwrap_or_else(|e| e.into_inner());
         if let Some(session) = &*session {
@@ -286,7 +287,7 @@ impl KafkaSink {
         ProducerSession::new(&config).map(Arc::new)
     }
 
-    /// Replaces a session that is over, or whose batches are too large. Nothing of it may be under way.
+    /// Replaces a producer session that has failed or whose batches are too large. It must have no messages in flight.
     fn replace(&self, over: Arc<ProducerSession>) {
         let mut session = self.session.lock().unwrap_or_else(|e| e.into_inner());
         if session.as_ref().is_some_and(|session| Arc::ptr_eq(session, &over)) {
@@ -297,11 +298,11 @@ impl KafkaSink {
             }
         }
         drop(session);
-        // Ends the library's threads, which takes a moment.
+        // Dropping blocks until librdkafka's threads exit.
         tokio::task::spawn_blocking(move || drop(over));
     }
 
-    /// Makes batches smaller if a broker has refused some for their size. Returns whether they are.
+    /// Reduces the batch size if a broker rejected batches as too large. Returns whether it changed.
     fn shrink(&self, request: &Request, fates: &[MessageResult]) -> bool {
         let is_refused = |fate: &MessageResult| matches!(fate, MessageResult::InBatch { is_size: true, .. });
         let refused = request.pieces().zip(fates).filter(|(_, fate)| is_refused(fate));
@@ -320,7 +321,7 @@ impl KafkaSink {
         true
     }
 
-    /// What became of a request, from what became of its messages.
+    /// Combines per-message results into the response for a request.
     fn answer(
         session: &ProducerSession,
         request: &Request,
@@ -348,7 +349,7 @@ impl KafkaSink {
             MessageResult::InBatch { refusal, .. } => Some(refusal),
             _ => None,
         });
-        // One alone was a batch of its own. Of several, which is bad shows when the request is sent in halves.
+        // A single rejected message was alone in its batch. With several, splitting the request finds the bad one.
         let several = in_batches
             .next()
             .and(in_batches.next())
@@ -363,19 +364,20 @@ impl KafkaSink {
     }
 }
 
-/// What a message is known by until its request is answered.
+/// The id that tracks a message until its request completes.
 fn id_of(piece: &RequestFrame<'_>) -> EventId {
     piece.frame.id.unwrap_or_else(|| EventId(xxh3_128(piece.body)))
 }
 
-/// A frame as the library takes it, with its number unless later ones are stored; `None`: its head is broken.
+/// Converts a frame to a librdkafka record, without its sequence number if later ones are already stored. Returns
+/// `None` if the frame header is corrupt.
 fn record<'p>(piece: &RequestFrame<'p>, is_overtaken: bool) -> Option<FutureRecord<'p, [u8], [u8]>> {
     let head = record_header::read(piece.head)?;
     let mut headers = OwnedHeaders::new_with_capacity(head.headers.len() + 4);
     let text = |key, value: &str| (key, value.to_owned());
     let id = piece.frame.id.map(|id| text("mcpp-id", &id.to_string()));
     let key = piece.frame.key;
-    // An event without a place in a log that can be read again has no number.
+    // Events without a position in a replayable log have no sequence number.
     let numbering =
         head.numbering.filter(|_| key.seq > 0 && !is_overtaken).map(|SequenceSource { origin, epoch }| {
             [
@@ -401,7 +403,7 @@ fn record<'p>(piece: &RequestFrame<'p>, is_overtaken: bool) -> Option<FutureReco
 }
 
 impl NetworkSink for KafkaSink {
-    /// The broker's client has an answer for each record.
+    /// librdkafka reports a result for each record.
     fn may_fail_at_one_event(&self) -> bool {
         false
     }
@@ -428,7 +430,7 @@ impl NetworkSink for KafkaSink {
         }
         let length = chunk.bytes.len() - start;
         ndjson::encode(&event, None, &mut chunk.bytes);
-        // A record needs no line's end.
+        // Drop the trailing newline.
         chunk.bytes.pop();
         let group = chunk.group("");
         chunk.end_frame_with(&event, Some(event.id()), length, group);
@@ -441,7 +443,7 @@ impl NetworkSink for KafkaSink {
     }
 
     fn delivery(&self) -> DeliveryOptions {
-        // One after the other: records of a partition stay in their order whatever fails.
+        // One request at a time keeps each partition in order across failures.
         DeliveryOptions { in_flight: 1, timeout: Duration::from_secs(60), ..DeliveryOptions::default() }
     }
 
@@ -464,7 +466,7 @@ impl NetworkSink for KafkaSink {
             let Some(records) = records.collect::<Option<Vec<_>>>() else {
                 return Err(RequestError::Refused {
                     status: None,
-                    reason: "its topic cannot be read".to_owned(),
+                    reason: "cannot decode the record's topic".to_owned(),
                 });
             };
             let records = ids.zip(records);
@@ -473,13 +475,13 @@ impl NetworkSink for KafkaSink {
                 transaction::send(&session, records).await
             } else {
                 let fates = session.send(records).await;
-                // One that other requests use as well goes on, and the next refusal tries again.
+                // Keep a producer that other requests still use; the next rejection shrinks the batches.
                 let is_ours = Arc::strong_count(&session) <= 2;
                 is_over = is_ours && fates.as_ref().is_ok_and(|fates| self.shrink(request, fates));
                 fates.and_then(|fates| KafkaSink::answer(&session, request, &fates))
             };
             if let Some(reason) = session.fatal() {
-                tracing::warn!(sink = "kafka", "the producer begins a new session: {reason}");
+                tracing::warn!(sink = "kafka", "restarting the producer: {reason}");
                 is_over = true;
             }
             if is_over {
@@ -517,7 +519,7 @@ impl NetworkSink for KafkaSink {
     fn close(&self) -> BoxFuture<'_, ()> {
         let session = self.session.lock().unwrap_or_else(|e| e.into_inner()).take();
         Box::pin(async move {
-            // Its end waits for the library's threads.
+            // Dropping blocks until librdkafka's threads exit.
             drop(tokio::task::spawn_blocking(move || drop(session)).await);
         })
     }

@@ -1,4 +1,4 @@
-//! The kinds of sinks, by their names in the pipeline file. Their shared contract and machinery are in [`crate::output`].
+//! The sink kinds, by their names in the pipeline file. Shared traits and delivery code are in [`crate::output`].
 
 pub mod blackhole;
 pub mod console;
@@ -15,7 +15,7 @@ pub mod summary;
 
 use crate::output::SinkKind;
 
-/// The kinds of sinks.
+/// Registry of all sink kinds.
 #[rustfmt::skip]
 pub const KINDS: &[SinkKind] = &[
     blackhole::KIND,

@@ -1,8 +1,8 @@
-//! `prometheus`: shows metrics to whoever scrapes them.
+//! `prometheus`: exposes metrics for scraping.
 //!
-//! * It shows the last metrics that are saved, at most about a second old.
-//! * It answers until the pipeline has ended; what was saved last is there while it drains.
-//! * Nothing that a scraper does or leaves undone holds anything up: connections are bounded, and every wait has an end.
+//! * It serves the last checkpointed metrics, at most about a second old.
+//! * It keeps serving them while the pipeline drains.
+//! * A scraper cannot block the pipeline: connections and waits are bounded.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -31,35 +31,35 @@ use crate::output::http_client::compression::Compression;
 use crate::output::metric_sink::MetricSink;
 use crate::output::{AnySink, SendError, SinkKind, settings};
 
-/// Its line in the list of kinds.
+/// Registry entry for this sink.
 pub const KIND: SinkKind = SinkKind {
     name: "prometheus",
-    summary: "shows metrics to Prometheus, at an address that it scrapes",
+    summary: "exposes metrics for Prometheus to scrape",
     schema: || schemars::schema_for!(PrometheusSettings),
     build,
 };
 
-/// Connections at the same time; the next one waits in the system's queue.
+/// Maximum concurrent connections; further ones wait in the listen backlog.
 const CONNECTIONS: usize = 64;
 
-/// How long a connection may say nothing. Scrapers come every minute at the latest, or connect anew.
+/// Idle timeout for a connection. Scrapers poll at least once a minute, or reconnect.
 const SILENCE: Duration = Duration::from_secs(90);
 
-/// How long an answer under way may take once the pipeline has ended.
+/// Time allowed for in-flight responses at shutdown.
 const FAREWELL: Duration = Duration::from_secs(2);
 
-/// How long to wait after the system could not give a connection.
+/// Delay after a failed `accept`.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
 
-/// Shows the metrics that stand before it to whoever asks: `stages: [ { metrics: tools } ]`. Prometheus gets the format that
-/// it likes best: text, OpenMetrics with exemplars, or messages with native histograms. What is shown is saved: no counter
-/// falls when mcpp is killed and started again.
+/// Exposes the metrics of its stages for scraping: `stages: [ { metrics: tools } ]`. The format is negotiated: text,
+/// OpenMetrics with exemplars, or protobuf with native histograms. Only checkpointed values are exposed, so counters
+/// never decrease after a kill and restart.
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct PrometheusSettings {
-    /// Address and port; `0.0.0.0:9598` for every interface. Nobody is asked who they are.
+    /// Address and port to listen on; `0.0.0.0:9598` for all interfaces. There is no authentication.
     pub listen: String,
-    /// Where the metrics are.
+    /// URL path of the metrics.
     pub path: String,
 }
 
@@ -73,12 +73,12 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let PrometheusSettings { listen, path } = settings::read(given, diags)?;
     if !path.starts_with('/') || path.contains(['?', '#', ' ']) {
         let help = Some("write a path, such as /metrics".into());
-        diags.error(given.range_at(&["path"]), format!("`{path}` is no path"), "this", help);
+        diags.error(given.range_at(&["path"]), format!("`{path}` is not a valid URL path"), "this", help);
         return None;
     }
     let Some(listen) = units::parse_listen(&listen) else {
         let help = Some("write an address and a port, such as 127.0.0.1:9598".into());
-        let message = format!("`{listen}` is no address to listen on");
+        let message = format!("`{listen}` is not a valid listen address");
         diags.error(given.range_at(&["listen"]), message, "this", help);
         return None;
     };
@@ -92,10 +92,10 @@ struct Prometheus {
     server: Mutex<Option<(watch::Sender<bool>, JoinHandle<()>)>>,
 }
 
-/// What is shown, and where.
+/// The metrics endpoint: its path and latest snapshot.
 struct ScrapePage {
     path: String,
-    /// Nothing until the first metrics are there.
+    /// `None` until the first snapshot.
     last: Mutex<Option<Arc<MetricsSnapshot>>>,
 }
 
@@ -125,7 +125,7 @@ impl MetricSink for Prometheus {
         Box::pin(async move {
             if let Some((stop, server)) = server {
                 stop.send_replace(true);
-                // It ends by itself; a panic in it has been told.
+                // The task exits on its own; a panic in it has already been logged.
                 drop(server.await);
             }
             Ok(())
@@ -133,7 +133,7 @@ impl MetricSink for Prometheus {
     }
 }
 
-/// Serves until it is told to stop, then lets answers under way finish.
+/// Serves until stopped, then lets in-flight responses finish.
 async fn serve(listener: TcpListener, page: Arc<ScrapePage>, mut stopped: watch::Receiver<bool>) {
     let room = Arc::new(Semaphore::new(CONNECTIONS));
     let mut connections = JoinSet::new();
@@ -153,19 +153,19 @@ async fn serve(listener: TcpListener, page: Arc<ScrapePage>, mut stopped: watch:
                 });
             }
             Err(error) => {
-                tracing::warn!("cannot take a connection: {error}");
+                tracing::warn!("cannot accept a connection: {error}");
                 tokio::time::sleep(ACCEPT_AGAIN).await;
             }
         }
     }
     drop(listener);
     let finish = async { while connections.join_next().await.is_some() {} };
-    // Whoever reads too slowly now gets half an answer.
+    // A client that reads too slowly gets a truncated response.
     drop(tokio::time::timeout(FAREWELL, finish).await);
 }
 
 async fn stop(stopped: &mut watch::Receiver<bool>) {
-    // Whoever could say so is gone: that is a stop too.
+    // A dropped sender also means stop.
     let _ = stopped.wait_for(|stop| *stop).await;
 }
 
@@ -206,7 +206,7 @@ impl ScrapePage {
             return say(StatusCode::NOT_FOUND, format!("the metrics are at {}\n", self.path));
         }
         if method != Method::GET && method != Method::HEAD {
-            let mut answer = say(StatusCode::METHOD_NOT_ALLOWED, "read them with GET\n".to_owned());
+            let mut answer = say(StatusCode::METHOD_NOT_ALLOWED, "use GET to read the metrics\n".to_owned());
             answer.headers_mut().insert(ALLOW, "GET, HEAD".parse().expect("a constant"));
             return answer;
         }
@@ -231,7 +231,7 @@ impl ScrapePage {
             Ok(body) => answer.header(CONTENT_ENCODING, packing).body(body.into()),
             Err(reason) => return say(StatusCode::INTERNAL_SERVER_ERROR, reason),
         };
-        answer.expect("constant headers are good")
+        answer.expect("constant headers are valid")
     }
 }
 
@@ -254,7 +254,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn gzip_is_for_those_who_take_it() {
+    fn gzip_follows_accept_encoding() {
         for (accepted, takes) in
             [("gzip", true), ("br, gzip;q=0.5", true), ("", false), ("gzip;q=0", false), ("identity", false)]
         {
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn before_the_first_metrics_there_are_none() {
+    fn metrics_are_unavailable_before_the_first_snapshot() {
         let page = ScrapePage { path: "/metrics".to_owned(), last: Mutex::default() };
         let ask =
             |method: Method, path: &str| page.answer(&method, path, &HeaderMap::new()).status().as_u16();

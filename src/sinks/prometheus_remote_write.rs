@@ -1,12 +1,13 @@
-//! `prometheus_remote_write`: writes metrics to Prometheus and its kin, where nobody scrapes.
+//! `prometheus_remote_write`: pushes metrics to Prometheus and compatible servers, for setups without scraping.
 //!
-//! * Only what is saved is written: no counter falls when mcpp is killed and started again.
-//! * While nobody takes it, samples wait, in their order and up to [`MOST`] bytes; then the oldest go, which is told. Counters
-//!   lose nothing by that but the steps between.
-//! * As the specification of remote write asks, only 5xx, 429 and failed connections are retried. Samples that are refused with
-//!   another status are left out and logged: the next ones say the same and more.
-//! * At a clean stop series end with a stale marker, as where Prometheus loses a target: without one queries would show their last
-//!   value for five more minutes. A series that is written at the end for the first time has none, or no query would find it.
+//! * Only checkpointed values are written, so counters never decrease after a kill and restart.
+//! * During an outage, samples queue in order up to [`MAX_PENDING_BYTES`]; then the oldest are dropped with a warning.
+//!   Counters lose only intermediate values.
+//! * As the remote write specification requires, only 5xx, 429 and connection failures are retried. Samples rejected
+//!   with another status are dropped and logged; later samples supersede them.
+//! * A clean shutdown ends each series with a stale marker, as when Prometheus loses a target; otherwise queries would
+//!   show the last value for five more minutes. A series first written at shutdown gets no marker, which would hide it
+//!   from queries.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{BuildHasher as _, RandomState};
@@ -33,7 +34,7 @@ use crate::output::metric_sink::MetricSink;
 use crate::output::network_sink::RequestError;
 use crate::output::{AnySink, SendError, SinkKind, settings};
 
-/// Its line in the list of kinds.
+/// Registry entry for this sink.
 pub const KIND: SinkKind = SinkKind {
     name: "prometheus_remote_write",
     summary: "writes metrics to Prometheus, Mimir, Thanos and others",
@@ -41,45 +42,46 @@ pub const KIND: SinkKind = SinkKind {
     build,
 };
 
-/// Where Prometheus takes samples.
+/// Path of Prometheus' remote write endpoint.
 const PATH: &str = "/api/v1/write";
 
-/// Packed samples that wait, in bytes.
+/// Size limit for queued, compressed samples.
 const MOST: usize = 16 << 20;
 
-/// A year: the clock takes no longer interval.
+/// Caps the write interval at a year, so that the timer cannot overflow.
 const LONGEST: Duration = Duration::from_secs(365 * 24 * 3_600);
 
-/// How long the last samples may take once the pipeline has ended.
+/// Time allowed for sending the final samples at shutdown.
 const FAREWELL: Duration = Duration::from_secs(5);
 
-/// Writes the metrics that stand before it (`stages: [ { metrics: tools } ]`) to a server that takes Prometheus' remote write:
-/// Prometheus with `--web.enable-remote-write-receiver`, Mimir, Thanos, VictoriaMetrics. While the server is away samples wait
-/// in memory, up to 16 MiB; samples that it refuses (4xx but 429) are left out. What is written is saved: no counter falls when mcpp is
-/// killed and started again. A clean stop ends all series at once, but for those that are written then for the first time.
+/// Sends the metrics of its stages (`stages: [ { metrics: tools } ]`) to a Prometheus remote write receiver: Prometheus
+/// with `--web.enable-remote-write-receiver`, Mimir, Thanos or VictoriaMetrics. While the server is unavailable, up to
+/// 16 MiB of samples are buffered in memory; rejected samples (4xx except 429) are dropped. Only checkpointed values
+/// are written, so counters never decrease after a kill and restart. A clean shutdown marks all series stale, except
+/// those first written at shutdown.
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RemoteWriteSettings {
-    /// Where the server is: `http://prometheus:9090`; `/api/v1/write` follows unless the address has a path.
+    /// Server URL: `http://prometheus:9090`. `/api/v1/write` is appended unless the URL has a path.
     pub url: String,
-    /// How often to write.
+    /// Interval between writes.
     #[serde(default = "every")]
     #[schemars(default = "every")]
     pub every: Interval,
-    /// Labels of every series. `job` is `mcpp` and `instance` the name of this machine unless they stand here; an empty value
-    /// leaves a label out.
+    /// Labels added to every series. By default `job` is `mcpp` and `instance` is the host name. An empty value removes
+    /// a label.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
-    /// Who mcpp says it is.
+    /// Authentication credentials.
     #[serde(default)]
     pub auth: Option<AuthSettings>,
-    /// Certificates.
+    /// TLS settings.
     #[serde(default)]
     pub tls: TlsSettings,
-    /// Proxy to go through; without it, what `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` say.
+    /// Proxy URL. If unset, `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` apply.
     #[serde(default)]
     pub proxy: Option<String>,
-    /// How long opening a connection may take.
+    /// Timeout for opening a connection.
     #[serde(default = "connect_timeout")]
     #[schemars(default = "connect_timeout")]
     pub connect_timeout: Interval,
@@ -105,13 +107,13 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let wire = HttpClient::read(&connection, given, diags);
     let mut good = true;
     for name in settings.labels.keys().filter(|name| !is_label(name)) {
-        let help = Some("letters, digits and _, no digit in front and no __".into());
-        diags.error(given.range_at(&["labels", name]), format!("`{name}` is no label"), "here", help);
+        let help = Some("use letters, digits and _; do not start with a digit or __".into());
+        diags.error(given.range_at(&["labels", name]), format!("`{name}` is not a valid label name"), "here", help);
         good = false;
     }
     if settings.every.0 < Duration::from_secs(1) {
-        let help = Some("write 1s or more: metrics change once a second".into());
-        diags.error(given.range_at(&["every"]), "too often".to_owned(), "this", help);
+        let help = Some("use 1s or more: metrics change once a second".into());
+        diags.error(given.range_at(&["every"]), "the write interval is too short".to_owned(), "this", help);
         good = false;
     }
     let (mut endpoint, mut wire) = (endpoint?, wire?);
@@ -143,7 +145,7 @@ struct RemoteWrite {
 
 struct SampleWriter {
     url: Url,
-    /// The address for people.
+    /// The URL as shown in messages.
     shown: String,
     wire: HttpClient,
     every: Duration,
@@ -152,22 +154,22 @@ struct SampleWriter {
     last: Mutex<Option<Arc<MetricsSnapshot>>>,
 }
 
-/// Samples on their way.
+/// The queue of unsent write requests and its retry state.
 #[derive(Default)]
 struct PendingSamples {
     messages: VecDeque<Bytes>,
     bytes: usize,
-    /// What the newest of them say.
+    /// The most recently queued snapshot.
     newest: Arc<MetricsSnapshot>,
-    /// Their time.
+    /// Its sample timestamp.
     time: Nanos,
-    /// Failures in a row.
+    /// Consecutive failures.
     failures: u32,
-    /// Not before.
+    /// Earliest time of the next attempt.
     again: Option<Instant>,
-    /// Messages that went because there were too many.
+    /// Messages dropped because the queue was full.
     dropped: u64,
-    /// Messages that were refused, and the last reason.
+    /// Number of rejected messages, and the last reason.
     refused: (u64, String),
 }
 
@@ -188,7 +190,7 @@ impl MetricSink for RemoteWrite {
         Box::pin(async move {
             if let Some((stop, task)) = task {
                 stop.send_replace(true);
-                // It ends by itself; a panic in it has been told.
+                // The task exits on its own; a panic in it has already been logged.
                 drop(task.await);
             }
             Ok(())
@@ -198,7 +200,7 @@ impl MetricSink for RemoteWrite {
 
 impl SampleWriter {
     async fn run(self: Arc<Self>, mut stopped: watch::Receiver<bool>) {
-        // Not at once: a run that is over by then writes what it has counted, and that is all.
+        // Delay the first tick, so that a short run writes only its final counts.
         let every = self.every.min(LONGEST);
         let mut ticks = tokio::time::interval_at(Instant::now() + every, every);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -212,7 +214,7 @@ impl SampleWriter {
                 }
             };
             tokio::select! {
-                // Whoever could say so is gone: that is a stop too.
+                // A dropped sender also means stop.
                 _ = stopped.wait_for(|stop| *stop) => break,
                 _ = ticks.tick() => self.take(&mut waiting),
                 () = retry => {}
@@ -236,7 +238,7 @@ impl SampleWriter {
         }
     }
 
-    /// Makes samples of the newest metrics.
+    /// Queues samples for the latest snapshot.
     fn take(&self, waiting: &mut PendingSamples) {
         let last = self.last.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if let Some(last) = last {
@@ -244,28 +246,28 @@ impl SampleWriter {
         }
     }
 
-    /// Makes samples of these metrics, and stale markers for the series that they no longer have.
+    /// Queues samples for a snapshot, and stale markers for series that have disappeared from it.
     fn write(&self, waiting: &mut PendingSamples, metrics: Arc<MetricsSnapshot>) {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let now = Nanos::try_from(now.as_nanos()).unwrap_or(Nanos::MAX);
-        // A series takes one sample a millisecond.
+        // A series accepts at most one sample per millisecond.
         waiting.time = now.max(waiting.time.saturating_add(1_000_000));
         for message in remote_write::encode(&metrics, &waiting.newest, waiting.time, &self.labels) {
             match snap::raw::Encoder::new().compress_vec(&message) {
                 Ok(packed) => waiting.push(packed.into()),
-                Err(error) => tracing::error!("metrics cannot be packed: {error}"),
+                Err(error) => tracing::error!("cannot compress metrics: {error}"),
             }
         }
         waiting.newest = metrics;
     }
 
-    /// Sends what waits, until there is nothing or it fails.
+    /// Sends queued messages until the queue is empty or a retry is needed.
     async fn send(&self, waiting: &mut PendingSamples) {
         while let Some(message) = waiting.messages.front() {
             match self.post(message.clone()).await {
                 Ok(()) => {
                     if std::mem::take(&mut waiting.failures) > 0 {
-                        tracing::info!("{} takes metrics again", self.shown);
+                        tracing::info!("{} accepts metrics again", self.shown);
                     }
                 }
                 Err(RequestError::Later { reason, after }) => return self.wait(waiting, &reason, after),
@@ -293,7 +295,7 @@ impl SampleWriter {
         let reply = self.wire.exchange(request, &self.shown, SHORT).await?;
         let status = reply.status;
         reply.check(&self.shown).map_err(|trouble| match trouble {
-            // Others count 408 and 425 among what may be sent again.
+            // Other sinks retry 408 and 425; remote write must not.
             RequestError::Later { reason, .. }
                 if status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS =>
             {
@@ -305,7 +307,7 @@ impl SampleWriter {
 
     fn wait(&self, waiting: &mut PendingSamples, reason: &str, after: Option<Duration>) {
         if waiting.failures == 0 {
-            tracing::warn!("metrics wait: {reason}");
+            tracing::warn!("cannot send metrics, retrying: {reason}");
         }
         waiting.failures = waiting.failures.saturating_add(1);
         let drawn = DeliveryOptions::default().backoff(waiting.failures, RandomState::new().hash_one(0));
@@ -321,16 +323,16 @@ impl PendingSamples {
             self.pop();
             self.dropped += 1;
             if self.dropped.is_power_of_two() {
-                tracing::warn!(dropped = self.dropped, "too many metrics wait: the oldest are left out");
+                tracing::warn!(dropped = self.dropped, "the metrics queue is full; dropping the oldest samples");
             }
         }
     }
 
-    /// Counts a message that is not sent again. A reason that comes again and again is logged ever less often.
+    /// Counts a rejected message. A repeated reason is logged at exponentially growing intervals.
     fn refuse(&mut self, reason: String) {
         self.refused.0 += 1;
         if self.refused.0.is_power_of_two() || self.refused.1 != reason {
-            tracing::warn!(requests = self.refused.0, "metrics are refused and left out: {reason}");
+            tracing::warn!(requests = self.refused.0, "dropping rejected metrics: {reason}");
             self.refused.1 = reason;
         }
     }
@@ -345,7 +347,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_oldest_go_where_too_many_wait() {
+    fn full_queue_drops_the_oldest_messages() {
         let mut waiting = PendingSamples::default();
         for number in 0..5u8 {
             waiting.push(vec![number; MOST / 3].into());

@@ -1,9 +1,11 @@
-//! `summary`: the closing table of tools and of levels.
+//! `summary`: prints tables of tools and levels when the run ends.
 //!
-//! * Counting is a plain sum of what `extract: tools` found: calls, errors and durations stand each on exactly one event.
-//! * What a deployment's output cannot show is unknown, a dash, and never 0. `extract` says what it shows; of an export calls and
-//!   durations are known once it has one, errors also once it has a call that was closed with its outcome on the same line.
-//! * Keys are bounded: beyond [`MOST`] of them the rest is summed up in one row.
+//! * Counts are plain sums over the fields from `extract: tools`, which puts each call, error and duration on exactly
+//!   one event.
+//! * A value that a deployment's logs cannot show is printed as a dash, never 0. `extract` reports what they show. For
+//!   an export, calls and durations are known once one occurs; errors also once a single line ends a call with its
+//!   outcome.
+//! * Cardinality is bounded: keys beyond [`MAX_ROWS`] are summed in one row.
 
 use std::io;
 
@@ -18,7 +20,7 @@ use crate::output::{AnySink, EventInterest, SendError, SinkKind, SummarySink, se
 
 mod table;
 
-/// Its line in the list of kinds.
+/// Registry entry for this sink.
 pub const KIND: SinkKind = SinkKind {
     name: "summary",
     summary: "prints a table of tools and levels at the end",
@@ -26,19 +28,19 @@ pub const KIND: SinkKind = SinkKind {
     build: |given, diags| Some(AnySink::Fold(Box::new(Summary::new(settings::read(given, diags)?)))),
 };
 
-/// Prints, at the end, how often each tool was called, failed and how long it took, and how many events of each level
-/// there were. Needs `extract: tools` for the tools and `parse` for the levels.
+/// When the run ends, prints calls, errors and durations per tool, and event counts per level. Requires
+/// `extract: tools` for the tools and `parse` for the levels.
 #[derive(Clone, Copy, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SummarySettings {
-    /// The table of tools: calls, errors, and the percentiles of their durations. A dash is what the deployment's
-    /// output does not show.
+    /// Print the tools table: calls, errors and duration percentiles. A dash marks a value that the deployment's logs
+    /// do not show.
     pub tools: bool,
-    /// The table of levels.
+    /// Print the levels table.
     pub levels: bool,
-    /// `table` for people, `json` for programs.
+    /// Output format: `table` or `json`.
     pub format: SummaryFormat,
-    /// Where to print it.
+    /// Stream to print to.
     pub output: ConsoleStream,
 }
 
@@ -57,62 +59,62 @@ impl Default for SummarySettings {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum SummaryFormat {
-    /// Columns for people.
+    /// Human-readable columns.
     #[default]
     Table,
-    /// One JSON object; what is not known is absent.
+    /// One JSON object; unknown values are omitted.
     Json,
 }
 
-/// Deployments, and tools of all deployments together, that have a row of their own.
+/// Maximum deployments, and maximum tools across all deployments, that get their own row.
 pub const MOST: usize = 1_000;
 
-/// Name of the row for the rest.
+/// Name of the overflow row.
 const OTHERS: &str = "(others)";
 
-/// Places for names that are remembered within a batch, as a power of two.
+/// Log2 of the number of slots in the per-batch tool name cache.
 const KNOWN: u32 = 6;
 
-/// Bytes of a tool's name that tell it from others.
+/// Tool names are truncated to this length.
 const LONGEST: usize = 256;
 
-/// See the module.
+/// The `summary` sink.
 #[derive(Clone, Copy, Debug)]
 pub struct Summary {
     settings: SummarySettings,
 }
 
-/// What was counted: by deployment, then by tool.
+/// Counts by deployment, then by tool.
 #[derive(Debug, Default)]
 pub struct SummaryCounts {
     deployments: Vec<DeploymentCounts>,
     index: FxHashMap<Box<str>, usize>,
-    /// Tools of all deployments.
+    /// Number of tools across all deployments.
     tools: usize,
 }
 
-/// One deployment, or what has no deployment's name: a file.
+/// Counts for one deployment, or for a file without a deployment name.
 #[derive(Debug, Default)]
 struct DeploymentCounts {
     name: Box<str>,
     template: Box<str>,
     is_file: bool,
-    /// Something was read of it since it was last emptied.
+    /// Has had input since it was last drained.
     seen: bool,
     /// By [`Level`](crate::event::Level); 0: no level.
     levels: [u64; 7],
     tools: Vec<ToolCounts>,
     index: FxHashMap<Box<[u8]>, usize>,
-    /// Success and failure can be told apart.
+    /// Its logs distinguish success from failure.
     shows_outcome: bool,
-    /// `extract` says whether that is so; of exports nobody does.
+    /// `shows_outcome` was reported by `extract`; for exports it is inferred.
     is_told: bool,
 }
 
 /// One tool of a deployment.
 #[derive(Debug, Default)]
 struct ToolCounts {
-    /// Empty: calls whose lines do not name their tool.
+    /// Empty for calls whose lines do not name the tool.
     name: Box<[u8]>,
     calls: u64,
     errors: u64,
@@ -126,7 +128,7 @@ impl ToolCounts {
 }
 
 impl SummaryCounts {
-    /// The place of a deployment.
+    /// Returns a deployment's index, inserting it if necessary.
     fn deployment(&mut self, name: &str, template: &str, is_file: bool) -> usize {
         let full = self.deployments.len() >= MOST;
         let at = match self.index.get(name) {
@@ -148,7 +150,7 @@ impl SummaryCounts {
         at
     }
 
-    /// The place of the deployment that a line is from.
+    /// Returns the deployment index for one of a batch's origins.
     fn place(&mut self, batch: &Batch, origin: usize) -> usize {
         let origin = &batch.origins[origin].origin;
         let template = origin.template.as_deref().unwrap_or("");
@@ -158,7 +160,7 @@ impl SummaryCounts {
         }
     }
 
-    /// The place of a tool within a deployment.
+    /// Returns a tool's index within a deployment, inserting it if necessary.
     fn tool(&mut self, deployment: usize, name: &[u8]) -> usize {
         let full = self.tools >= MOST;
         let deployment = &mut self.deployments[deployment];
@@ -175,7 +177,7 @@ impl SummaryCounts {
         }
     }
 
-    /// Adds another's counts and empties it. Its names stay, so that the next batch finds them without an allocation.
+    /// Adds the counts of `from` and resets them. Its keys stay, so that the next batch does not allocate.
     fn take(&mut self, from: &mut SummaryCounts) {
         for theirs in from.deployments.iter_mut().filter(|theirs| theirs.seen) {
             theirs.seen = false;
@@ -198,12 +200,12 @@ impl SummaryCounts {
 }
 
 impl Summary {
-    /// A summary that prints as the settings say.
+    /// Creates the sink from its settings.
     pub fn new(settings: SummarySettings) -> Summary {
         Summary { settings }
     }
 
-    /// What it would print.
+    /// Renders the summary in the configured format.
     pub fn text(&self, total: &SummaryCounts, colour: bool) -> String {
         match self.settings.format {
             SummaryFormat::Table => table::as_table(total, &self.settings, colour),
@@ -221,7 +223,7 @@ impl Summary {
     }
 }
 
-/// Calls `f` for every living row that has a value in a column.
+/// Calls `f` for every row that is not dropped and has a value in the field's column.
 fn each(batch: &Batch, field: Field, mut f: impl FnMut(u32, &Row, Cell)) {
     let Some((_, Column::Sparse(cells))) = batch.columns().iter().find(|(name, _)| *name == field) else {
         return;
@@ -244,7 +246,7 @@ impl SummarySink for Summary {
             let help = Some("add the stage 'extract: tools', or set 'tools: false'".to_owned());
             diags.warning(
                 given.range(),
-                "no event here says anything of a tool",
+                "no event here has tool call fields",
                 "the table stays empty",
                 help,
             );
@@ -263,7 +265,7 @@ impl SummarySink for Summary {
         if self.settings.levels {
             self.absorb_levels(scratch, batch);
         } else if !batch.rows.is_empty() || batch.tally.read > 0 {
-            // What has no tools is named too: its output shows none.
+            // List deployments without tool calls too.
             for origin in 0..batch.origins.len() {
                 scratch.place(batch, origin);
             }
@@ -279,7 +281,7 @@ impl SummarySink for Summary {
         }
         let mut plain = Vec::new();
         let mut places = vec![None; batch.origins.len()];
-        // Stages write a name once a batch: where it stands says which one it is, and where it may be remembered.
+        // Stages write each name once per batch, so its span serves as the cache key.
         let mut known = [(0, Span::EMPTY, (0, 0)); 1 << KNOWN];
         let mut find = |counts: &mut SummaryCounts, names: &mut Cursor<'_>, number: u32, row: &Row| {
             let span = match names.at(number) {

@@ -1,4 +1,4 @@
-//! Settings of the console: what is shown, where, in which order.
+//! Console settings: output format, destination and order.
 
 use std::fs::File;
 use std::io::{self, IsTerminal as _, Write};
@@ -9,34 +9,37 @@ use std::sync::MutexGuard;
 use crate::config::units::Interval;
 use crate::telemetry::follow_status::{Terminal, take_terminal};
 
-/// Shows events on standard output: readable, as JSON, or as they were.
+/// Prints events to standard output as readable text, JSON or raw records.
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ConsoleSettings {
-    /// `human` (time, deployment, level, message), `json` (a JSON object a line), `raw` (the record as it was read), or
-    /// a template such as `"{timestamp} {level} {message}"`.
+    /// Output format: `human` (time, deployment, level, message), `json` (one object per line), `raw` (the record as it
+    /// was read), or a template such as `"{timestamp} {level} {message}"`.
     pub format: String,
-    /// Whether to use colours. `auto`: on a terminal, unless `NO_COLOR` is set; `CLICOLOR_FORCE` turns them on elsewhere.
+    /// When to use colours. `auto`: on a terminal, unless `NO_COLOR` is set; `CLICOLOR_FORCE` enables them for other
+    /// outputs.
     pub color: ColorChoice,
-    /// Show times in UTC instead of the machine's zone.
+    /// Show times in UTC instead of the local time zone.
     pub utc: bool,
-    /// Show whole times, to the nanosecond: in the human form instead of times of day, before each `raw` record that of
-    /// the container engine.
+    /// Show full timestamps with nanoseconds. In `human` they replace the time of day; in `raw` each record is prefixed
+    /// with the container engine's timestamp.
     pub timestamps: bool,
-    /// Where to write.
+    /// Stream to write to.
     pub stream: ConsoleStream,
-    /// Write to this file instead; what it held before is gone. For a file that goes on growing see `file`.
+    /// Write to this file instead, overwriting it. To append, use the `file` sink.
     pub path: Option<String>,
-    /// `arrival`: as events come, each partition in its own order. `time`: all partitions merged by time.
+    /// Output order. `arrival`: as events arrive, in order within each partition. `time`: all partitions merged by
+    /// time.
     pub order: OutputOrder,
-    /// With `order: time`: how old a new event becomes at most while it waits for earlier ones of others, such as `300ms`.
-    /// Without it, it waits until it is sure that none comes, which takes a second or two where others are quiet.
+    /// With `order: time`: maximum age up to which a new event waits for earlier events from other partitions, such as
+    /// `300ms`. If unset, it waits until no earlier event can arrive, which takes a second or two if other partitions
+    /// are idle.
     pub window: Option<Interval>,
-    /// Show only the last so many events of what there is, then whatever comes.
+    /// Show only the last N existing events, then all new ones.
     pub tail: Option<usize>,
-    /// Regular expressions whose matches are highlighted in the human form.
+    /// Regular expressions to highlight in the `human` format.
     pub highlight: Vec<String>,
-    /// Write the event's id as the last key `id` of the JSON.
+    /// Append the event id to JSON output as the last key, `id`.
     pub id: bool,
 }
 
@@ -58,20 +61,20 @@ impl Default for ConsoleSettings {
     }
 }
 
-/// Whether to use colours.
+/// When to use colours.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ColorChoice {
     /// On a terminal.
     #[default]
     Auto,
-    /// Yes.
+    /// Always use colours.
     Always,
-    /// No.
+    /// Never use colours.
     Never,
 }
 
-/// Where a sink that talks to people writes.
+/// The standard stream that a sink prints to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ConsoleStream {
@@ -83,7 +86,7 @@ pub enum ConsoleStream {
 }
 
 impl ConsoleStream {
-    /// Whether a terminal is at its end.
+    /// Whether the stream is a terminal.
     pub fn is_terminal(self) -> bool {
         match self {
             ConsoleStream::Stdout => io::stdout().is_terminal(),
@@ -91,7 +94,7 @@ impl ConsoleStream {
         }
     }
 
-    /// Who reads it.
+    /// Detects whether the stream is a terminal, a pipe or a file.
     pub fn reader(self) -> StreamReader {
         if self.is_terminal() {
             return StreamReader::Terminal;
@@ -106,7 +109,7 @@ impl ConsoleStream {
         }
     }
 
-    /// Columns of the terminal at its end, now.
+    /// Current terminal width in columns.
     pub(super) fn width(self) -> Option<usize> {
         let size = match self {
             ConsoleStream::Stdout => terminal_size::terminal_size_of(io::stdout()),
@@ -115,7 +118,7 @@ impl ConsoleStream {
         size.map(|(width, _)| usize::from(width.0)).filter(|width| *width > 0)
     }
 
-    /// The stream itself.
+    /// Returns a writer for the stream.
     pub fn writer(self) -> Box<dyn Write + Send> {
         match self {
             ConsoleStream::Stdout => Box::new(io::stdout()),
@@ -132,20 +135,20 @@ impl ConsoleStream {
     }
 }
 
-/// Who reads what is written to a stream, as it is written.
+/// The live consumer of a stream, if any.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StreamReader {
-    /// A person.
+    /// A terminal.
     Terminal,
-    /// Another program, which may show it to the same person.
+    /// A pipe to another program, which may print to the same terminal.
     Program,
-    /// It goes into a file.
+    /// A file, which has no live consumer.
     Nobody,
 }
 
 impl StreamReader {
-    /// Takes away how far the work is, where lines that follow would stand beside it. On a terminal nobody else writes
-    /// while the guard lives; a program may be slow to read, and nobody waits for it.
+    /// Clears the progress line if output could mix with it. For a terminal, the returned guard locks out other
+    /// writers. A pipe gets no guard, because a slow reader would block them.
     pub fn make_room(self) -> Option<MutexGuard<'static, Terminal>> {
         match self {
             StreamReader::Terminal => Some(take_terminal()),
@@ -158,11 +161,11 @@ impl StreamReader {
     }
 }
 
-/// In which order events of several partitions are shown.
+/// Output order of events from several partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum OutputOrder {
-    /// As they come.
+    /// In order of arrival.
     #[default]
     Arrival,
     /// By time.
@@ -170,7 +173,7 @@ pub enum OutputOrder {
 }
 
 impl ColorChoice {
-    /// Whether to use colours, given where the output goes and what the environment says.
+    /// Whether to use colours, given the output type and the environment variables.
     pub fn is_on(self, terminal: bool, env: impl Fn(&str) -> Option<String>) -> bool {
         let set = |name| env(name).is_some_and(|value| !value.is_empty());
         match self {

@@ -8,7 +8,7 @@ use crate::output::Backlog;
 use crate::output::settings::wait;
 use crate::output::test_batch::{TIME, TestBatch};
 
-/// What was written, and how often writing fails first.
+/// The bytes written, and the errors to return before writes succeed.
 #[derive(Clone, Default)]
 struct Pipe(Arc<Mutex<(Vec<u8>, Vec<io::ErrorKind>)>>);
 
@@ -18,7 +18,7 @@ impl Write for Pipe {
         if let Some(kind) = pipe.1.pop() {
             return Err(kind.into());
         }
-        // A pipe that takes little at a time.
+        // Simulate short writes.
         let taken = bytes.len().min(10);
         pipe.0.extend_from_slice(&bytes[..taken]);
         Ok(taken)
@@ -77,7 +77,7 @@ fn says(deployment: &str, times: &[i64]) -> TestBatch {
 }
 
 #[test]
-fn events_of_two_deployments_are_merged_and_told_apart() {
+fn events_of_two_deployments_are_merged_and_labelled() {
     let (console, pipe) =
         console(ConsoleFormat::Human, ScreenState::None, |settings| settings.order = OutputOrder::Time);
     for partition in 0..2 {
@@ -100,7 +100,7 @@ fn events_of_two_deployments_are_merged_and_told_apart() {
 }
 
 #[test]
-fn a_tail_shows_the_last_events_once_and_then_what_comes() {
+fn tail_shows_the_last_events_once_then_new_ones() {
     let (console, pipe) =
         console(ConsoleFormat::Line(LineFormat::Raw), ScreenState::None, |settings| settings.tail = Some(2));
     send(&console, 0, NO_TIME, &Chunk::default()).unwrap();
@@ -126,8 +126,8 @@ fn a_tail_shows_the_last_events_once_and_then_what_comes() {
 }
 
 #[test]
-fn what_is_new_never_counts_for_a_tail() {
-    // Records of a file, some with times that lie ahead, and some without any.
+fn new_events_do_not_count_towards_tail() {
+    // File records with future timestamps, and without timestamps.
     for time in [NO_TIME, unix_now() + 3_600_000_000_000] {
         for (order, window) in [(OutputOrder::Time, Some("300ms")), (OutputOrder::Arrival, None)] {
             let (console, pipe) =
@@ -181,7 +181,7 @@ fn a_tail_is_shown_at_the_end_of_input() {
 }
 
 #[test]
-fn a_reader_that_has_gone_is_told_as_closed() {
+fn broken_pipe_is_reported_as_closed() {
     let (console, pipe) = console(ConsoleFormat::Line(LineFormat::Json), ScreenState::None, |_| {});
     pipe.0.lock().unwrap().1.push(io::ErrorKind::BrokenPipe);
     let chunk = chunk(&console, &says("a", &[1]));
@@ -189,7 +189,7 @@ fn a_reader_that_has_gone_is_told_as_closed() {
 }
 
 #[test]
-fn a_repeated_attempt_shows_nothing_twice() {
+fn retry_prints_nothing_twice() {
     let (console, pipe) = console(ConsoleFormat::Line(LineFormat::Raw), ScreenState::None, |_| {});
     let chunk = chunk(&console, &says("a", &[1_000_000, 2_000_000, 3_000_000]));
     pipe.0.lock().unwrap().1 =
@@ -229,7 +229,7 @@ fn a_terminal_gets_no_controls_in_any_format_and_a_pipe_gets_every_byte() {
 }
 
 #[test]
-fn a_file_takes_the_place_of_the_stream() {
+fn path_redirects_output_to_a_file() {
     let folder = tempfile::tempdir().unwrap();
     let settings = ConsoleSettings { path: Some("out.txt".to_owned()), ..ConsoleSettings::default() };
     std::fs::write(folder.path().join("out.txt"), "old").unwrap();

@@ -1,8 +1,8 @@
-//! Bulk requests and their answers.
+//! Bulk requests and responses.
 //!
-//! * Where all is well an answer is only counted: no tree is built.
-//! * A document that is refused for the state of its index or cluster is to be sent again, whatever the status.
-//! * An answer that is not whole, or judges another number of documents than were sent, is no answer.
+//! * If a response has no errors, its items are only counted; no JSON tree is built.
+//! * A document rejected because of index or cluster state is retried, whatever the status.
+//! * A response that is truncated or has the wrong number of items is invalid, and the request is retried.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -14,13 +14,14 @@ use super::Operation;
 use crate::output::network_sink::{RequestError, RequestFrame, SinkResponse};
 use crate::output::{ChunkResult, FrameResult, Rejection, ndjson};
 
-/// What of an answer is asked for: it shrinks from hundreds of bytes a document to a few.
+/// The `filter_path` parameter. It shrinks the response from hundreds of bytes per document to a few.
 pub(super) const FILTER: &str = "errors,items.*.status,items.*.error";
 
-/// Bytes of an action, roughly.
+/// Approximate size of an action line.
 const ACTION: usize = 100;
 
-/// A body of `count` documents, of `size` bytes together: each is an action (index and id) and the document with its newline.
+/// Builds the body for `count` documents totalling `size` bytes: an action line (index and id), then the document line,
+/// for each.
 pub(super) fn body<'a>(
     documents: impl Iterator<Item = (RequestFrame<'a>, Cow<'a, [u8]>)>,
     (count, size): (usize, usize),
@@ -46,7 +47,7 @@ pub(super) fn body<'a>(
     body
 }
 
-/// The short look: is there any error, and how many documents were judged.
+/// First parsing pass: the error flag and the item count.
 #[derive(Deserialize)]
 struct BulkSummary {
     errors: bool,
@@ -54,7 +55,7 @@ struct BulkSummary {
     items: usize,
 }
 
-/// How many items an array has.
+/// Counts the items of an array.
 fn count<'de, D: Deserializer<'de>>(deserializer: D) -> Result<usize, D::Error> {
     struct Counter;
     impl<'de> Visitor<'de> for Counter {
@@ -111,31 +112,32 @@ struct FailureReason<'a> {
     caused_by: Option<Box<FailureReason<'a>>>,
 }
 
-/// Refusals with status 400 that are about the index or the cluster, as beginnings of `TYPE: REASON`. Elasticsearch and
-/// OpenSearch use the same words.
+/// Prefixes of `TYPE: REASON` for status 400 rejections caused by index or cluster state. Elasticsearch and OpenSearch
+/// use the same texts.
 const STATES: [&str; 8] = [
     "index_closed_exception: ",
-    // An index cannot be created: the limit of shards is reached, or its template has settings that do not fit.
+    // The index cannot be created: the shard limit is reached, or its template has invalid settings.
     "validation_exception: ",
-    // The index wants a routing for each document.
+    // The index requires a routing value for each document.
     "routing_missing_exception: ",
     "illegal_argument_exception: no write index is defined for alias [",
     "illegal_argument_exception: pipeline with id [",
     "illegal_argument_exception: only write ops with an op_type of create are allowed in data streams",
-    // 2 billion documents in a shard. Lucene says `cannot`, the engine above it `can't`.
+    // The limit of 2 billion documents per shard. Lucene writes `cannot`, the server `can't`.
     "illegal_argument_exception: number of documents in the index can",
     "illegal_argument_exception: Number of documents in the index can",
 ];
 
-/// Reads an answer to a request of `sent` documents. `ours` says that ids were given by us: one that is there already is ours.
+/// Parses the response to a request of `sent` documents. With `with_id`, mcpp assigned the ids, so a conflict means
+/// already stored.
 pub(super) fn judge(body: &[u8], sent: usize, ours: bool, to: &str) -> Result<ChunkResult, RequestError> {
     let unclear = |why: String| RequestError::Later {
-        reason: format!("{to} gave an answer that says nothing: {why}"),
+        reason: format!("{to} returned an invalid bulk response: {why}"),
         after: None,
     };
     let short: BulkSummary = serde_json::from_slice(body).map_err(|error| unclear(error.to_string()))?;
     if short.items != sent {
-        return Err(unclear(format!("{} documents were judged of {sent} sent", short.items)));
+        return Err(unclear(format!("{} results for {sent} documents", short.items)));
     }
     if !short.errors {
         return Ok(ChunkResult::AllStored);
@@ -148,7 +150,7 @@ pub(super) fn judge(body: &[u8], sent: usize, ours: bool, to: &str) -> Result<Ch
         }
         let refusal = Rejection { status: Some(status), reason: told(item.error.as_ref()) };
         match status {
-            // Rights, an index that cannot be created, a full disk, a queue: not the document's fault.
+            // Not caused by the document: permissions, an index that cannot be created, a full disk or queue.
             401 | 403 | 404 | 408 | 425 | 429 | 500.. => FrameResult::Retry(refusal),
             _ if is_state(&refusal) => FrameResult::Retry(refusal),
             _ => FrameResult::Rejected(refusal),
@@ -157,23 +159,23 @@ pub(super) fn judge(body: &[u8], sent: usize, ours: bool, to: &str) -> Result<Ch
     Ok(ChunkResult::Each(long.items.into_iter().map(verdict).collect()))
 }
 
-/// Whether the index or the cluster is in a state in which it refuses any document.
+/// Whether the index or cluster is in a state that rejects every document.
 fn is_state(refusal: &Rejection) -> bool {
     STATES.iter().any(|state| refusal.reason.starts_with(state))
 }
 
-/// Whether a node or the whole cluster has no room now, or did not answer at all: that says nothing about the index.
+/// Whether a node or the cluster is overloaded or did not respond. Neither is specific to an index.
 fn is_overload(refusal: &Rejection) -> bool {
     match refusal.status {
-        // OpenSearch blocks indices of a full disk with this status.
+        // OpenSearch also uses this status for indices blocked by a full disk.
         Some(429) => !refusal.reason.starts_with("cluster_block_exception"),
         Some(408 | 425) | None => true,
         _ => false,
     }
 }
 
-/// The answer for all documents of a request. Where none is settled, the request has failed and the first reason says why;
-/// but if documents go to several indices (`has_groups`) and the reason is one index, each document has its verdict.
+/// Combines per-document results into a response. If every document needs a retry, the request fails with the first
+/// reason, unless the sink writes to several indices (`has_groups`) and the cause is specific to an index.
 pub(super) fn conclude(
     mut verdicts: Vec<FrameResult>,
     after: Option<Duration>,
@@ -186,7 +188,8 @@ pub(super) fn conclude(
         .collect();
     if refusals.len() < verdicts.len() {
         for verdict in &mut verdicts {
-            // Others were stored. Some shards may be away or full for long, which is no fault of this document.
+            // Other documents were stored. Some shards may stay unavailable or full for a long time, so do not blame
+            // this document.
             if matches!(verdict, FrameResult::Retry(refusal) if is_overload(refusal) || refusal.status > Some(500))
             {
                 *verdict = FrameResult::Busy;
@@ -202,7 +205,7 @@ pub(super) fn conclude(
         Some(status) => format!("{to} answered {status} for a document: {}", first.reason),
         None => first.reason.clone(),
     };
-    // The cluster takes none of them until its settings or state change.
+    // The cluster rejects all of them until its settings or state change.
     let is_locked =
         |refusal: &&Rejection| matches!(refusal.status, Some(401 | 403 | 404)) || is_state(refusal);
     match refusals.iter().all(is_locked) {
@@ -211,7 +214,7 @@ pub(super) fn conclude(
     }
 }
 
-/// What a failure says, causes included, on one line.
+/// Formats a failure and its causes on one line.
 fn told(failure: Option<&BulkFailure<'_>>) -> String {
     let text = match failure {
         Some(BulkFailure::Told(told)) => {
@@ -250,14 +253,14 @@ mod tests {
     }
 
     #[test]
-    fn where_all_is_well_it_is_said_so() {
+    fn response_without_errors_means_all_stored() {
         let body =
             r#"{"took":3,"errors":false,"items":[{"create":{"status":201}},{"index":{"status":200}}]}"#;
         assert_eq!(read(body, 2), Ok(ChunkResult::AllStored));
     }
 
     #[test]
-    fn every_document_has_its_verdict() {
+    fn each_document_gets_its_own_result() {
         let body = r#"{"errors":true,"items":[
             {"create":{"status":201}},
             {"create":{"status":409,"error":{"type":"version_conflict_engine_exception","reason":"exists"}}},
@@ -287,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_whole_is_no_answer() {
+    fn incomplete_response_is_invalid() {
         for body in [
             "",
             "{}",
@@ -300,7 +303,7 @@ mod tests {
         }
     }
 
-    /// What becomes of a request of one document that is refused so, with its reason.
+    /// Outcome of a single-document request that is rejected with this status, type and reason.
     fn refused(status: u16, kind: &str, reason: &str) -> Result<SinkResponse, RequestError> {
         let item = serde_json::json!({ "status": status, "error": { "type": kind, "reason": reason } });
         let body = serde_json::json!({ "errors": true, "items": [{ "create": item }] }).to_string();
@@ -311,15 +314,15 @@ mod tests {
     }
 
     #[test]
-    fn what_only_rights_stop_is_denied_and_dropped_by_nobody() {
+    fn permission_errors_are_denied_not_dropped() {
         let denied =
             RequestError::Denied { reason: "http://a answered 403 for a document: security: no".into() };
         assert_eq!(refused(403, "security", "no"), Err(denied));
     }
 
     #[test]
-    fn a_state_of_the_cluster_is_no_fault_of_a_document() {
-        // As OpenSearch 2.19 and Elasticsearch 7.10 answer, except for the last two: those are their sources' words.
+    fn cluster_state_errors_are_not_blamed_on_documents() {
+        // Responses of OpenSearch 2.19 and Elasticsearch 7.10; the last two are from their source code.
         for (kind, reason) in [
             (
                 "validation_exception",
@@ -362,7 +365,7 @@ mod tests {
             assert_eq!(conclude(&verdicts), Ok(SinkResponse::Each { verdicts, after: None }));
         }
         assert!(matches!(conclude(&[full.clone(), full.clone()]), Err(RequestError::Later { .. })));
-        // Beside documents that are stored, only those with a reason of their own keep it.
+        // If some documents are stored, only rejections with a specific cause keep their reason.
         let verdicts = vec![FrameResult::Stored, closed.clone(), FrameResult::Busy, FrameResult::Busy];
         assert_eq!(
             conclude(&[FrameResult::Stored, closed, away, full]),
@@ -371,8 +374,8 @@ mod tests {
     }
 
     #[test]
-    fn an_index_that_takes_no_document_fails_and_says_why() {
-        // OpenSearch with a full disk, as it answers each document.
+    fn blocked_index_fails_with_its_reason() {
+        // OpenSearch's per-document response when its disk is full.
         let reason = "index [a] blocked by: [TOO_MANY_REQUESTS/12/disk usage exceeded flood-stage watermark]";
         let told = format!("http://a answered 429 for a document: cluster_block_exception: {reason}");
         let busy = RequestError::Later { reason: told, after: None };

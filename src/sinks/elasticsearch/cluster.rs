@@ -1,9 +1,9 @@
-//! The nodes of a cluster: which one is asked next, which are left alone, which others there are.
+//! Cluster nodes: selection, backoff and discovery.
 //!
-//! * Every request goes to another node, in turn, but to none that owes an answer for long while another does not; one that
-//!   does not answer is left alone for a while, and for longer if it has cost long.
-//! * Where all are left alone, the one that was asked the longest ago is asked.
-//! * What sniffing finds is asked beside what the file names, and forgotten when the cluster does.
+//! * Requests are distributed round-robin, skipping nodes with a stalled request if possible. A node that does not
+//!   respond is put in backoff; the longer the failed request took, the longer the backoff.
+//! * If all nodes are in backoff, the least recently used one is chosen.
+//! * Sniffed nodes are used alongside the configured ones, and removed when they leave the cluster.
 
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
@@ -15,28 +15,28 @@ use crate::config::http_defaults;
 use crate::output::http_client::{EndpointAddress, HttpClient, HttpResponse};
 use crate::output::network_sink::RequestError;
 
-/// How long a node is left alone at first; doubles up to [`LONGEST`].
+/// Initial backoff for a node; doubles up to [`MAX_BACKOFF`].
 const FIRST: Duration = Duration::from_secs(1);
 const LONGEST: Duration = Duration::from_secs(60);
 
-/// A node that owes an answer for so long gets no further request while another can take it.
+/// A node with a request pending this long gets no more requests while another node is available.
 const LONG: Duration = Duration::from_secs(1);
 
-/// How often other nodes are looked for.
+/// Interval between node discoveries.
 const SNIFF_EVERY: Duration = Duration::from_secs(300);
 
-/// Bytes of an answer about nodes or a version.
+/// Size limit for node list and version responses.
 const ABOUT: usize = 4 << 20;
 
 #[derive(Clone, Debug)]
 struct ClusterNode {
     url: Url,
-    /// Named by the file, not found.
+    /// Listed in the settings rather than sniffed.
     named: bool,
     failures: u32,
     rests_until: Option<Instant>,
     asked: u64,
-    /// When it was asked what it has not answered yet.
+    /// Start times of its in-flight requests.
     owes: Vec<Instant>,
 }
 
@@ -46,7 +46,7 @@ impl ClusterNode {
     }
 }
 
-/// See the module.
+/// An HTTP client that balances requests over a cluster's nodes.
 #[derive(Debug)]
 pub(super) struct Cluster {
     wire: HttpClient,
@@ -61,17 +61,17 @@ struct Nodes {
     sniff_at: Option<Instant>,
 }
 
-/// Which product answers, and its version.
+/// The server's product and version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ServerProduct {
     pub(super) is_opensearch: bool,
     pub(super) major: u32,
     pub(super) minor: u32,
-    /// For people: `OpenSearch 2.19.1`.
+    /// Display name, such as `OpenSearch 2.19.1`.
     pub(super) name: String,
 }
 
-/// A node that is being asked; if it is dropped without an answer, the node gave none in time.
+/// Guard for an in-flight request. Dropping it without a response counts as a node failure.
 struct NodeRequest<'a> {
     cluster: &'a Cluster,
     url: Url,
@@ -99,7 +99,7 @@ impl Cluster {
         self.nodes.lock().unwrap_or_else(|e| e.into_inner())
     }
 
-    /// The node that is asked now.
+    /// Selects the node for the next request and records the request as in flight.
     fn next(&self, now: Instant) -> Option<Url> {
         let mut nodes = self.lock();
         nodes.turn += 1;
@@ -114,7 +114,7 @@ impl Cluster {
         Some(node.url.clone())
     }
 
-    /// A request has ended, whatever became of it.
+    /// Records the end of a request, whatever its outcome.
     fn ended(&self, url: &Url, since: Instant) {
         let mut nodes = self.lock();
         if let Some(node) = nodes.all.iter_mut().find(|node| node.url == *url)
@@ -124,7 +124,7 @@ impl Cluster {
         }
     }
 
-    /// A node has failed, which has cost so long.
+    /// Puts a node in backoff after a failed request that took `elapsed`.
     fn failed(&self, url: &Url, cost: Duration) {
         let mut nodes = self.lock();
         if let Some(node) = nodes.all.iter_mut().find(|node| node.url == *url) {
@@ -146,8 +146,8 @@ impl Cluster {
         self.lock().all.len()
     }
 
-    /// Sends a request to a node, and to another if the first cannot be reached. `most`: bytes of the answer. Gives the answer
-    /// and the node's address for people.
+    /// Sends a request, failing over to the next node if one is unreachable. `max_bytes` limits the response. Returns
+    /// the response and the node's display address.
     pub(super) async fn ask(
         &self,
         method: Method,
@@ -165,7 +165,7 @@ impl Cluster {
             match self.wire.exchange(request, &to, most).await {
                 Ok(reply) => {
                     asked.answered = true;
-                    // A node that cannot work is passed over next time; what it says of the request stands.
+                    // Skip an unhealthy node next time, but still return its response.
                     match reply.status.as_u16() {
                         502..=504 => self.failed(&url, Duration::ZERO),
                         _ => self.works(&url),
@@ -175,10 +175,10 @@ impl Cluster {
                 Err(trouble) => last = Some(trouble),
             }
         }
-        Err(last.unwrap_or(RequestError::Denied { reason: "no node is named".to_owned() }))
+        Err(last.unwrap_or(RequestError::Denied { reason: "no nodes are configured".to_owned() }))
     }
 
-    /// What answers.
+    /// Fetches the server's product and version.
     pub(super) async fn product(&self) -> Result<(ServerProduct, String), RequestError> {
         let (reply, to) = self.ask(Method::GET, "", |request| request, ABOUT).await?;
         reply.check(&to)?;
@@ -193,13 +193,13 @@ impl Cluster {
         let name = format!("{} {number}", if is_opensearch { "OpenSearch" } else { "Elasticsearch" });
         if !is_opensearch && major < 7 {
             return Err(RequestError::Denied {
-                reason: format!("{to} is {name}; mcpp writes to version 7 and later"),
+                reason: format!("{to} is {name}; mcpp requires version 7 or later"),
             });
         }
         Ok((ServerProduct { is_opensearch, major, minor, name }, to))
     }
 
-    /// Looks for other nodes if it is time; what is not found is told and does not matter.
+    /// Discovers other nodes when due. A failure is only logged.
     pub(super) async fn sniff_if_due(&self) {
         if !self.sniffs {
             return;
@@ -214,7 +214,7 @@ impl Cluster {
         }
         match self.sniff().await {
             Ok(found) => self.found(found),
-            Err(trouble) => tracing::warn!("cannot look for other nodes: {trouble}"),
+            Err(trouble) => tracing::warn!("cannot discover cluster nodes: {trouble}"),
         }
     }
 
@@ -224,7 +224,7 @@ impl Cluster {
         let about: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
         let scheme = self.lock().all.first().map_or("http".to_owned(), |node| node.url.scheme().to_owned());
         let nodes = about["nodes"].as_object().into_iter().flatten();
-        // Nodes that only manage the cluster hold no documents and are not asked.
+        // Skip dedicated cluster managers: they hold no documents.
         let useful = nodes.filter(|(_, node)| {
             let roles: Vec<&str> =
                 node["roles"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
@@ -249,17 +249,17 @@ impl Cluster {
     }
 }
 
-/// An address as nodes publish it: `10.0.0.1:9200`, `host/10.0.0.1:9200`, `[::1]:9200`.
+/// Parses a node's publish address: `10.0.0.1:9200`, `host/10.0.0.1:9200`, `[::1]:9200`.
 fn published(scheme: &str, text: &str) -> Option<Url> {
     let host = match text.split_once('/') {
-        // Certificates are for names.
+        // Prefer the host name, because certificates are issued for names.
         Some((name, address)) if !name.is_empty() => format!("{name}:{}", address.rsplit_once(':')?.1),
         _ => text.trim_start_matches('/').to_owned(),
     };
     Url::parse(&format!("{scheme}://{host}/")).ok()
 }
 
-/// A path below an address that may have a path itself.
+/// Appends a path and query to a URL that may have its own.
 pub(super) fn join(url: &Url, path: &str) -> Url {
     let mut whole = url.clone();
     let (path, query) = path.split_once('?').unwrap_or((path, ""));
@@ -276,7 +276,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_stand_below_the_address() {
+    fn paths_are_appended_to_the_base_url() {
         for (url, path, want) in [
             ("http://a:9200", "_bulk?x=1", "http://a:9200/_bulk?x=1"),
             ("http://a/es/", "_bulk", "http://a/es/_bulk"),
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn published_addresses_are_read() {
+    fn publish_addresses_are_parsed() {
         for (text, want) in [
             ("10.0.0.1:9200", Some("https://10.0.0.1:9200/")),
             ("es1.local/10.0.0.1:9200", Some("https://es1.local:9200/")),

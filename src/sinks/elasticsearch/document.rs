@@ -1,11 +1,11 @@
-//! Events as documents of an index.
+//! Encodes events as index documents.
 //!
-//! * `flat`: the keys of our NDJSON, with `@timestamp` for `timestamp`. A record's own field whose path begins as one of ours
-//!   does goes into the object `record`, whatever else the document holds: a name means the same in every document.
-//! * `ecs`: nested as the Elastic Common Schema has it, by the names of the table of fields; a record's own fields go below
+//! * `flat`: mcpp's NDJSON keys, with `@timestamp` for `timestamp`. A record field whose first path segment matches a
+//!   built-in field's always goes into the `record` object, so that a name has the same meaning in every document.
+//! * `ecs`: nested per the Elastic Common Schema, using the names in the field table. Record fields go under
 //!   `mcp.fields`.
-//! * No name stands twice; keys that an index would not take are rewritten; the dots of labels become `_`.
-//! * A field of ours has one type in all documents.
+//! * Keys are unique, keys that an index would reject are rewritten, and dots in label names become `_`.
+//! * A built-in field has the same type in all documents.
 
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -20,29 +20,29 @@ use crate::event::time::TimeWriter;
 use crate::event::{Batch, EventId, Field, FieldType, NO_TIME, Nanos, Row, RowFlags, Value};
 use crate::output::{Event, ndjson};
 
-/// How documents are shaped.
+/// Document layout.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum DocumentFormat {
     /// The keys of the NDJSON export, and `@timestamp`.
     #[default]
     Flat,
-    /// Nested, by the names of the Elastic Common Schema; a record's own fields stand below `mcp.fields`.
+    /// Nested Elastic Common Schema fields, with the record's own fields under `mcp.fields`.
     Ecs,
 }
 
-/// Object of the flat shape that holds a record's own fields where their names are reserved.
+/// Object in the flat format that holds record fields with reserved names.
 pub(super) const RECORD: &str = "record";
 
-/// Text of a reduced document that holds the members left out of it: of the flat shape, and below `mcp` of the other.
+/// String field that holds the members removed from a reduced document, in the flat format.
 pub(super) const RECORD_JSON: &str = "record_json";
-/// See [`RECORD_JSON`].
+/// The ECS counterpart of [`RECORD_JSON`], under `mcp`.
 pub(super) const FIELDS_JSON: &str = "fields_json";
 
-/// Names of the flat shape that the table of fields does not have.
+/// Reserved names of the flat format that are not in the field table.
 const ALSO_FLAT: [&str; 5] = ["@timestamp", "cut", "raw_base64", RECORD, RECORD_JSON];
 
-/// A part of the Elastic Common Schema: a field, or an object with parts.
+/// A node of the Elastic Common Schema: a field, or an object with children.
 #[derive(Debug, Default)]
 pub(super) struct EcsField {
     pub(super) key: &'static str,
@@ -50,14 +50,14 @@ pub(super) struct EcsField {
     pub(super) parts: Vec<EcsField>,
 }
 
-/// The schema as a tree, from the table of fields.
+/// The schema as a tree, built from the field table.
 pub(super) fn schema() -> &'static [EcsField] {
     static SCHEMA: OnceLock<Vec<EcsField>> = OnceLock::new();
     SCHEMA.get_or_init(|| {
         let mut root = EcsField::default();
         for known in KNOWN {
             let field = Field::named(known.name);
-            // The whole record again would double every document.
+            // Including the raw record would double the size of every document.
             if known.ecs.is_empty() || field == Field::RAW {
                 continue;
             }
@@ -75,7 +75,7 @@ pub(super) fn schema() -> &'static [EcsField] {
     })
 }
 
-/// Appends an event as a document and a newline; an event without any time gets `now`.
+/// Appends an event as a document line. An event without a time gets `now`.
 pub fn encode(
     event: &Event<'_>,
     id: EventId,
@@ -100,7 +100,7 @@ pub fn encode(
         DocumentFormat::Flat => writer.flat(out),
         DocumentFormat::Ecs => writer.ecs(out),
     }
-    // Every member brings its comma; the first comma becomes the brace.
+    // Every member starts with a comma; replace the first one with the opening brace.
     out[start] = b'{';
     out.extend_from_slice(b"}\n");
 }
@@ -114,7 +114,7 @@ struct DocumentWriter<'a> {
     times: TimeWriter,
     /// Some text was not UTF-8.
     lossy: bool,
-    /// Fields of the table that were taken from the record's own, as bits.
+    /// Bit set of the built-in fields that were filled from record fields.
     used: u64,
 }
 
@@ -205,7 +205,7 @@ impl<'a> DocumentWriter<'a> {
         close(begun, out);
     }
 
-    /// A field of the table.
+    /// Writes a built-in field.
     fn known(&mut self, at: usize, field: Field, key: &str, flat: bool, out: &mut Vec<u8>) {
         let batch = self.batch;
         let mut value = match field {
@@ -219,7 +219,7 @@ impl<'a> DocumentWriter<'a> {
             Field::TIMESTAMP => Value::Time(self.time),
             field => batch.made_value(self.event.index, field),
         };
-        // Our own export, read again, has them under the export's names.
+        // When mcpp's own export is read back, built-in fields appear as record fields under their export names.
         if value == Value::Missing && self.row.flags.has(RowFlags::EXTRACTED) && !KNOWN[at].json.is_empty() {
             let own = batch.own_value(self.row, KNOWN[at].json.as_bytes());
             if is_of(KNOWN[at].ty, own) {
@@ -244,8 +244,8 @@ impl<'a> DocumentWriter<'a> {
         }
     }
 
-    /// The record's own fields; of equal keys the last wins. `taken`: names that the document has already. Members of
-    /// [`RECORD`] are appended to `record`.
+    /// Writes the record's own fields; for duplicate keys the last wins. `taken` lists the names already in the
+    /// document. Members of [`RECORD`] are appended to `record`.
     fn own(
         &mut self,
         shape: DocumentFormat,
@@ -266,7 +266,7 @@ impl<'a> DocumentWriter<'a> {
         }
         let mut seen: HashSet<&str> = HashSet::with_capacity(keys.len());
         let mut own = Vec::with_capacity(keys.len());
-        // Names that an index takes as they are; no other key may end up as one of them.
+        // Names that are valid unchanged; no rewritten key may collide with them.
         let mut names: HashSet<DocumentField<'_>> = HashSet::with_capacity(keys.len());
         for (pair, key) in pairs.iter().zip(&keys).rev() {
             let at = KNOWN.iter().position(|known| known.json == key);
@@ -285,14 +285,14 @@ impl<'a> DocumentWriter<'a> {
         for (at, (pair, name, is_rewritten)) in own.into_iter().rev().enumerate() {
             let is_taken = taken.iter().any(|other| name.clashes(other));
             let name = if is_taken || name.is_below(&names) || is_rewritten && names.contains(&name) {
-                // A name that is a value and an object in one document is refused; in this one it is another name.
+                // An index rejects a name that is both a value and an object, so rename it in this document.
                 let mut other = DocumentField::of(name.key.replace('.', "_").into(), shape);
                 other.is_inside |= name.is_inside;
                 if names.contains(&other) || taken.contains(&other) {
                     other.key.to_mut().push('_');
                 }
                 while names.contains(&other) || taken.contains(&other) {
-                    // Another number for every field, so that few names are tried.
+                    // Each field uses a different suffix, which keeps the number of attempts low.
                     other.key.to_mut().push_str(&at.to_string());
                 }
                 names.insert(other.clone());
@@ -306,7 +306,7 @@ impl<'a> DocumentWriter<'a> {
         }
     }
 
-    /// A member, unless it has no value.
+    /// Writes a member unless it has no value.
     fn member(&mut self, key: &str, value: Value<'_>, out: &mut Vec<u8>) {
         match value {
             Value::Missing | Value::Time(NO_TIME) | Value::Json(b"null" | b"") => return,
@@ -332,7 +332,7 @@ impl<'a> DocumentWriter<'a> {
                 out.push(b'"');
             }
             Value::Json(json) => {
-                // Between tokens a newline is only white space; inside a string it cannot stand.
+                // A raw newline can only be whitespace between tokens, never part of a string.
                 out.extend(json.iter().map(|&b| if matches!(b, b'\n' | b'\r') { b' ' } else { b }));
             }
             Value::Level(level) => out.extend_from_slice(format!("\"{level}\"").as_bytes()),
@@ -350,7 +350,7 @@ impl<'a> DocumentWriter<'a> {
         }
     }
 
-    /// The whole record, where text of it had to be replaced.
+    /// Writes the whole record as Base64, for records in which invalid UTF-8 was replaced.
     fn raw(&self, out: &mut Vec<u8>) {
         let mut scratch = Vec::new();
         let raw = self.batch.text.plain(self.row.raw, &mut scratch);
@@ -361,8 +361,8 @@ impl<'a> DocumentWriter<'a> {
     }
 }
 
-/// `tool.duration`: milliseconds with a fraction in the flat shape, else whole nanoseconds; `exported` is one that was written
-/// in milliseconds.
+/// Writes `tool.duration`: fractional milliseconds in the flat format, else integer nanoseconds. With `exported`, a
+/// numeric input is in milliseconds.
 fn duration(value: Value<'_>, key: &str, flat: bool, exported: bool, out: &mut Vec<u8>) {
     let nanos = match value {
         Value::Duration(nanos) => nanos,
@@ -384,7 +384,8 @@ fn duration(value: Value<'_>, key: &str, flat: bool, exported: bool, out: &mut V
     }
 }
 
-/// Milliseconds, always with a fraction: what is a whole number first makes an index take whole numbers only.
+/// Writes milliseconds, always with a fraction: if the first value were an integer, the index would map the field as
+/// one.
 fn milliseconds(nanos: i64, out: &mut Vec<u8>) {
     let start = out.len();
     ndjson::milliseconds(nanos, out);
@@ -399,14 +400,14 @@ pub(super) fn member_key(key: &str, out: &mut Vec<u8>) {
     out.extend_from_slice(b"\":");
 }
 
-/// Begins an object; returns where, and where its inside begins.
+/// Begins an object; returns the offsets of its key and its contents.
 pub(super) fn open(key: &str, out: &mut Vec<u8>) -> (usize, usize) {
     let start = out.len();
     member_key(key, out);
     (start, out.len())
 }
 
-/// Ends an object; one without members never was.
+/// Ends an object, or removes it if it is empty.
 pub(super) fn close((start, inside): (usize, usize), out: &mut Vec<u8>) {
     if out.len() == inside {
         out.truncate(start);
@@ -416,7 +417,7 @@ pub(super) fn close((start, inside): (usize, usize), out: &mut Vec<u8>) {
     out.push(b'}');
 }
 
-/// Whether a value of our own export is of the type that a field has.
+/// Whether a value from mcpp's own export matches a field's type.
 fn is_of(ty: FieldType, value: Value<'_>) -> bool {
     match ty {
         FieldType::Text | FieldType::Level | FieldType::Time => {
@@ -428,7 +429,7 @@ fn is_of(ty: FieldType, value: Value<'_>) -> bool {
     }
 }
 
-/// Whether a user's name for a field of a stage can stand at the top of a document of the Elastic Common Schema.
+/// Whether a user-named stage field can be at the top level of an ECS document.
 fn is_free(name: &str) -> bool {
     let clashes = schema().iter().any(|part| part.key == name);
     let taken =
@@ -441,20 +442,20 @@ fn is_free(name: &str) -> bool {
         && is_path(name)
 }
 
-/// Whether a path leads below another: `a.b` below `a`.
+/// Whether `path` is nested under `parent`, as `a.b` is under `a`.
 fn is_below(path: &str, above: &str) -> bool {
     path.strip_prefix(above).is_some_and(|rest| rest.starts_with('.'))
 }
 
-/// Parts of a key that is a path, at most. By default an index takes 20 levels of objects.
+/// Maximum segments in a dotted key. By default an index allows 20 levels of objects.
 const MOST_PARTS: usize = 16;
 
-/// Whether an index takes a key as a path.
+/// Whether an index accepts the key as a path.
 fn is_path(key: &str) -> bool {
     key.split('.').all(|part| !part.trim().is_empty()) && key.split('.').nth(MOST_PARTS).is_none()
 }
 
-/// A record's own key as an index takes it.
+/// Rewrites a record key, if necessary, so that an index accepts it.
 fn plain_key(key: &str) -> Cow<'_, str> {
     if is_path(key) {
         return Cow::Borrowed(key);
@@ -463,7 +464,7 @@ fn plain_key(key: &str) -> Cow<'_, str> {
     Cow::Owned(if key.trim().is_empty() { "_".to_owned() } else { key })
 }
 
-/// Where a field that is not one of ours is in a document.
+/// Location of a custom (not built-in) field in a document.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct DocumentField<'a> {
     key: Cow<'a, str>,
@@ -472,7 +473,7 @@ struct DocumentField<'a> {
 }
 
 impl<'a> DocumentField<'a> {
-    /// The place of a key that an index takes.
+    /// Determines the location for a sanitized key.
     fn of(key: Cow<'a, str>, shape: DocumentFormat) -> DocumentField<'a> {
         let head = key.split('.').next().unwrap_or_default();
         let ours =
@@ -482,13 +483,13 @@ impl<'a> DocumentField<'a> {
         DocumentField { key, is_inside }
     }
 
-    /// Whether both cannot be in one document: they are equal, or one is above the other.
+    /// Whether the two cannot share a document: they are equal, or one is nested under the other.
     fn clashes(&self, other: &DocumentField<'_>) -> bool {
         self.is_inside == other.is_inside
             && (self.key == other.key || is_below(&self.key, &other.key) || is_below(&other.key, &self.key))
     }
 
-    /// Whether one of these is above it: `a` above `a.b`.
+    /// Whether it is nested under one of `names`, as `a.b` is under `a`.
     fn is_below(&self, names: &HashSet<DocumentField<'_>>) -> bool {
         let above =
             |at: usize| DocumentField { key: Cow::Borrowed(&self.key[..at]), is_inside: self.is_inside };

@@ -1,8 +1,8 @@
-//! Names of indices: text, parts of the event's time in UTC, fields.
+//! Index name templates: literal text, parts of the event time in UTC, and fields.
 //!
-//! * `%Y.%m.%d` as strftime writes it, and `%{+yyyy.MM.dd}` as Filebeat and Logstash do.
-//! * `{deployment}` and other fields; what an index's name does not take becomes `-`, capitals become small.
-//! * One event has one name, however often it is read.
+//! * Dates use strftime syntax (`%Y.%m.%d`) or Filebeat and Logstash syntax (`%{+yyyy.MM.dd}`).
+//! * Values of fields such as `{deployment}` are lowercased, and invalid characters become `-`.
+//! * An event gets the same name every time it is read.
 
 use std::cell::RefCell;
 use std::fmt::Write as _;
@@ -16,29 +16,29 @@ use crate::event::{Field, NO_TIME, Nanos};
 use crate::output::Event;
 use crate::output::template::write_field;
 
-/// Bytes of a name, at most: the servers' own limit.
+/// The servers' length limit for an index name.
 const LONGEST: usize = 255;
 
-/// Times are written anew for each hour; no date of an index's name is finer.
+/// Formatted dates are cached per hour, the finest unit in an index name.
 const HOUR: Nanos = 3_600_000_000_000;
 
-/// A parsed name.
+/// A parsed index name template.
 #[derive(Clone, Debug, PartialEq)]
 pub struct IndexName {
     parts: Vec<IndexNamePart>,
-    /// Tells names apart in the memory of a thread.
+    /// Identifies this template in the thread-local date cache.
     mark: u64,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 enum IndexNamePart {
     Text(String),
-    /// Of the event's time, as strftime writes it.
+    /// A strftime format for the event time.
     Date(String),
     Field(Field, Range<usize>),
 }
 
-/// The dates of one hour, as a thread wrote them last.
+/// The formatted dates for the hour that this thread used last.
 #[derive(Default)]
 struct CachedDates {
     mark: u64,
@@ -53,7 +53,7 @@ thread_local! {
 type IndexNameError = (Range<usize>, String);
 
 impl IndexName {
-    /// Reads a name; the error says what is wrong with which bytes of it.
+    /// Parses a template. The error holds the offending byte range and a message.
     pub fn parse(text: &str) -> Result<IndexName, IndexNameError> {
         let given = SettingValues::of_dated(text);
         let mut parts = Vec::new();
@@ -62,7 +62,7 @@ impl IndexName {
         while let Some(mark) = given.find(text, at, &['%', '{', '}']) {
             plain.push_str(&text[at..mark]);
             let (part, end) = match text.as_bytes()[mark] {
-                b'}' => return Err((mark..mark + 1, "a brace is closed that was not opened".to_owned())),
+                b'}' => return Err((mark..mark + 1, "unmatched closing brace".to_owned())),
                 b'{' => field(text, mark)?,
                 _ => date(text, mark)?,
             };
@@ -83,19 +83,19 @@ impl IndexName {
             offset = place + text_part.len();
             if let Some((n, letter)) = text_part.char_indices().find(|(_, c)| !fits(*c)) {
                 let place = place + n..place + n + letter.len_utf8();
-                return Err((place, format!("the name of an index does not take `{letter}`")));
+                return Err((place, format!("an index name cannot contain `{letter}`")));
             }
         }
         if text.starts_with(['-', '_', '+', '.']) {
-            return Err((0..1, "the name of an index does not begin so".to_owned()));
+            return Err((0..1, "an index name cannot start with this character".to_owned()));
         }
         if parts.is_empty() {
-            return Err((0..0, "an index needs a name".to_owned()));
+            return Err((0..0, "the index name is empty".to_owned()));
         }
         Ok(IndexName { parts, mark: xxhash_rust::xxh3::xxh3_64(text.as_bytes()) })
     }
 
-    /// The fields it names, with their place in the text.
+    /// The referenced fields and their byte ranges in the template.
     pub fn fields(&self) -> impl Iterator<Item = (Field, Range<usize>)> {
         self.parts.iter().filter_map(|part| match part {
             IndexNamePart::Field(field, range) => Some((*field, range.clone())),
@@ -103,12 +103,12 @@ impl IndexName {
         })
     }
 
-    /// Whether it holds parts of a time.
+    /// Whether it contains date placeholders.
     pub fn has_dates(&self) -> bool {
         self.parts.iter().any(|part| matches!(part, IndexNamePart::Date(_)))
     }
 
-    /// A pattern for every name that it makes: `mcp-platform-*`.
+    /// A wildcard pattern that matches every generated name: `mcp-platform-*`.
     pub fn pattern(&self) -> String {
         let mut pattern = String::new();
         for part in &self.parts {
@@ -118,14 +118,14 @@ impl IndexName {
                 _ => pattern.push('*'),
             }
         }
-        // A date that is taken apart is one star.
+        // Collapse a multi-part date into one wildcard.
         while let Some(at) = pattern.find("*.*") {
             pattern.replace_range(at..at + 3, "*");
         }
         pattern
     }
 
-    /// Appends the name for an event; `now` stands for the time of one that has none.
+    /// Appends the name for an event. An event without a time uses `now`.
     pub fn write(&self, event: &Event<'_>, now: impl Fn() -> Nanos, out: &mut Vec<u8>) {
         let start = out.len();
         let row = event.row();
@@ -163,7 +163,7 @@ impl IndexName {
         for part in &self.parts {
             if let IndexNamePart::Date(format) = part {
                 let mut text = String::new();
-                // Checked when it was read; a year that cannot be written is left out.
+                // The format was validated when parsed; a year that cannot be formatted is omitted.
                 let _ = write!(text, "{}", time.format(format));
                 dates.written.push(text);
             }
@@ -171,30 +171,30 @@ impl IndexName {
     }
 }
 
-/// `{name}`.
+/// Parses `{name}`.
 fn field(text: &str, mark: usize) -> Result<(IndexNamePart, usize), IndexNameError> {
     let Some(end) = text[mark..].find('}').map(|n| mark + n) else {
-        return Err((mark..text.len(), "a brace is opened and not closed".to_owned()));
+        return Err((mark..text.len(), "unclosed brace".to_owned()));
     };
     let name = text[mark + 1..end].trim();
     if name.is_empty() {
-        return Err((mark..end + 1, "the name of a field is missing".to_owned()));
+        return Err((mark..end + 1, "missing field name".to_owned()));
     }
     Ok((IndexNamePart::Field(Field::named(name), mark + 1..end), end + 1))
 }
 
-/// `%Y` or `%{+yyyy}`.
+/// Parses `%Y` or `%{+yyyy}`.
 fn date(text: &str, mark: usize) -> Result<(IndexNamePart, usize), IndexNameError> {
     if text[mark..].starts_with("%{") {
         let Some(end) = text[mark..].find('}').map(|n| mark + n) else {
-            return Err((mark..text.len(), "a brace is opened and not closed".to_owned()));
+            return Err((mark..text.len(), "unclosed brace".to_owned()));
         };
         let Some(pattern) = text[mark + 2..end].strip_prefix('+') else {
             let name = text[mark + 2..end].trim_matches(['[', ']']);
-            return Err((mark..end + 1, format!("a field is written {{{name}}}, a date %{{+yyyy.MM.dd}}")));
+            return Err((mark..end + 1, format!("write a field as {{{name}}} and a date as %{{+yyyy.MM.dd}}")));
         };
         let format = from_joda(pattern).ok_or_else(|| {
-            (mark + 3..end, "only yyyy, yy, MM, dd, HH, DDD, xxxx and ww stand in such a date".to_owned())
+            (mark + 3..end, "only yyyy, yy, MM, dd, HH, DDD, xxxx and ww are supported in this date format".to_owned())
         })?;
         return Ok((IndexNamePart::Date(format), end + 1));
     }
@@ -204,12 +204,12 @@ fn date(text: &str, mark: usize) -> Result<(IndexNamePart, usize), IndexNameErro
     let format = &text[mark..end];
     let fits = known && !StrftimeItems::new(format).any(|item| matches!(item, Item::Error));
     if !fits {
-        return Err((mark..end, "no part of a date; there are %Y %m %d %H %j %y %G %V %F".to_owned()));
+        return Err((mark..end, "unknown date specifier; use one of %Y %m %d %H %j %y %G %V %F".to_owned()));
     }
     Ok((IndexNamePart::Date(format.to_owned()), end))
 }
 
-/// A pattern of Filebeat's dates for strftime.
+/// Converts a Filebeat (Joda) date pattern to strftime.
 fn from_joda(pattern: &str) -> Option<String> {
     let mut out = String::new();
     let mut rest = pattern;
@@ -237,7 +237,7 @@ fn from_joda(pattern: &str) -> Option<String> {
     (!out.is_empty()).then_some(out)
 }
 
-/// Whether the name of an index takes it.
+/// Whether the character is allowed in an index name.
 fn fits(letter: char) -> bool {
     !letter.is_uppercase()
         && !letter.is_whitespace()
@@ -245,7 +245,7 @@ fn fits(letter: char) -> bool {
         && !r#"\/*?"<>|,#:"#.contains(letter)
 }
 
-/// Appends a value as a part of a name.
+/// Appends a field value, sanitized for an index name.
 fn named(value: &[u8], first: bool, out: &mut Vec<u8>) {
     let text = String::from_utf8_lossy(value);
     let mut any = false;
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn names_hold_dates_in_both_spellings_and_fields() {
+    fn names_support_both_date_syntaxes_and_fields() {
         let before_new_year = 1_767_225_599_999_999_999; // 2025-12-31T23:59:59.999999999Z
         for (index, time, want) in [
             ("mcp-platform-%Y.%m.%d", TIME, "mcp-platform-2026.01.27"),
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_name_is_refused_with_its_place() {
+    fn invalid_name_is_rejected_with_its_range() {
         for (text, range) in [
             ("Logs", 0..1),
             ("a b", 1..2),
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_fits_every_name() {
+    fn pattern_matches_every_generated_name() {
         for (text, pattern) in [
             ("mcp-platform-%Y.%m.%d", "mcp-platform-*"),
             ("mcp-platform-%{+yyyy.MM.dd}", "mcp-platform-*"),

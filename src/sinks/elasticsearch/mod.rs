@@ -1,10 +1,11 @@
-//! `elasticsearch`: events as documents, through `_bulk`, into Elasticsearch 7 to 9 and OpenSearch 1 to 3.
+//! `elasticsearch`: indexes events through `_bulk` in Elasticsearch 7 to 9 and OpenSearch 1 to 3.
 //!
-//! * A document's `_id` is the event's id and it is only created, so an event that is sent again is not stored again: that it
-//!   is there already (409) means stored.
-//! * Every document has its own verdict. One that is refused for its fields is sent once more in a form that any mapping
-//!   takes ([`reduced_document`]); if the index refuses that too, it is a dead letter.
-//! * A refusal that is no fault of the document (rights, a full disk, a closed index, the limit of shards) is waited out.
+//! * Documents use the event id as `_id` and the `create` operation, so retries are idempotent: a conflict (409) counts
+//!   as stored.
+//! * Each document has its own result. One rejected because of its fields is resent in a form that any mapping accepts
+//!   ([`reduced_document`]); if that is rejected too, it becomes a dead letter.
+//! * Rejections not caused by the document (permissions, full disk, closed index, shard limit) are retried until they
+//!   clear.
 
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -42,7 +43,7 @@ use document::DocumentFormat;
 use index_name::IndexName;
 use reduced_document::ReductionLevel;
 
-/// Its line in the list of kinds.
+/// Registry entry for this sink.
 pub const KIND: SinkKind = SinkKind {
     name: "elasticsearch",
     summary: "indexes events in Elasticsearch or OpenSearch",
@@ -50,67 +51,68 @@ pub const KIND: SinkKind = SinkKind {
     build,
 };
 
-/// Bytes of an answer for each document that it judges, at most.
+/// Response size allowed per document.
 const ANSWER_OF_ONE: usize = 8 << 10;
 
-/// How often a reason quotes a key or value of a document, at most: in the reason and in its causes, with escapes.
+/// Upper bound on how many times an error repeats a document's key or value, counting causes and escaping.
 const QUOTES: usize = 8;
 
-/// How often reduced documents are logged, at most.
+/// Minimum interval between warnings about reduced documents.
 const REPORT_EVERY: Duration = Duration::from_secs(60);
 
-/// Indexes events in Elasticsearch (7 to 9) or OpenSearch (1 to 3). A document's `_id` is the event's id and documents are
-/// only created, so what is sent again after a failure or a kill is not stored twice; across two indices (a data stream that has
-/// rolled over meanwhile) it may be. A document that the index refuses, such as for a value that does not fit its mapping, is
-/// stored with the record's own fields as one text, `record_json` (`mcp.fields_json` in the format `ecs`). If the index
-/// refuses that too, the event is a dead letter with the index's reason. While an index is closed, full or read-only, its
-/// documents are sent again.
+/// Indexes events in Elasticsearch (7 to 9) or OpenSearch (1 to 3). Documents use the event id as `_id` and the
+/// `create` operation, so resending after a failure or a kill creates no duplicates, except across two indices (a data
+/// stream that rolled over in between). A document that the index rejects, for example for a mapping conflict, is
+/// stored with the record's own fields in one string, `record_json` (`mcp.fields_json` in the `ecs` format). If that is
+/// rejected too, the event becomes a dead letter with the index's reason. While an index is closed, full or read-only,
+/// its documents are retried.
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ElasticsearchSettings {
-    /// Addresses of nodes: `[http://host:9200]`. Requests go to each in turn; one that does not answer is left alone for a
-    /// while.
+    /// Node URLs: `[http://host:9200]`. Requests are distributed round-robin; a node that does not respond is skipped
+    /// for a while.
     #[schemars(length(min = 1))]
     pub endpoints: Vec<String>,
-    /// Name of the index, alias or data stream. Dates are of the event's own time in UTC: `mcp-platform-%Y.%m.%d`, or as
-    /// Filebeat writes it `mcp-platform-%{+yyyy.MM.dd}`. Fields in braces stand for their values: `mcp-{deployment}`.
+    /// Name of the index, alias or data stream. Dates use the event's own time in UTC: `mcp-platform-%Y.%m.%d`, or in
+    /// Filebeat syntax `mcp-platform-%{+yyyy.MM.dd}`. Fields in braces are replaced by their values:
+    /// `mcp-{deployment}`.
     #[serde(default = "index_name")]
     pub index: String,
-    /// The name is that of a data stream.
+    /// Treat `index` as the name of a data stream.
     #[serde(default)]
     pub data_stream: bool,
-    /// `create` stores an event once; `index` replaces a document of the same id.
+    /// `create` stores an event once; `index` replaces a document with the same id.
     #[serde(default)]
     pub operation: Operation,
-    /// Give documents the event's id. Without ids the index makes its own, and what is sent again is stored again.
+    /// Use the event id as the document id. Otherwise the index generates ids, and resent events are duplicated.
     #[serde(default = "yes")]
     pub id: bool,
-    /// How documents are shaped.
+    /// Document layout.
     #[serde(default)]
     pub format: DocumentFormat,
-    /// Ingest pipeline that documents go through.
+    /// Ingest pipeline to apply to documents.
     #[serde(default)]
     pub pipeline: Option<String>,
-    /// Install an index template for the names above, with the types of mcpp's fields. A template of that name is replaced
-    /// only if mcpp has made it; changes that were made to it since are kept.
+    /// Install an index template for `index` with the types of mcpp's fields. An existing template of the same name is
+    /// replaced only if mcpp created it; later changes to it are preserved.
     #[serde(default)]
     pub template: bool,
-    /// Ask the cluster for its other nodes, and send to them too.
+    /// Discover the cluster's other nodes and send to them too.
     #[serde(default)]
     pub sniff: bool,
-    /// How bodies are packed: `none` or `gzip`.
+    /// Request body compression: `none` or `gzip`.
     #[serde(default)]
     pub compression: Compression,
-    /// Who mcpp says it is.
+    /// Authentication credentials.
     #[serde(default)]
     pub auth: Option<AuthSettings>,
-    /// Certificates.
+    /// TLS settings.
     #[serde(default)]
     pub tls: TlsSettings,
-    /// Proxy to go through; without it, what `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` say.
+    /// Proxy URL. If unset, `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` apply.
     #[serde(default)]
     pub proxy: Option<String>,
-    /// How long opening a connection may take.
+    /// Timeout for opening a connection.
     #[serde(default = "connect_timeout")]
     pub connect_timeout: Interval,
 }
@@ -127,18 +129,18 @@ fn connect_timeout() -> Interval {
     Interval(Duration::from_secs(10))
 }
 
-/// What becomes of a document.
+/// The bulk operation used for documents.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Operation {
-    /// It is stored unless one of its id is there.
+    /// Store the document unless its id already exists.
     #[default]
     Create,
-    /// It replaces one of its id.
+    /// Replace any document with the same id.
     Index,
 }
 
-/// See the module.
+/// The `elasticsearch` sink.
 #[derive(Debug)]
 pub struct Elasticsearch {
     index: IndexName,
@@ -150,16 +152,16 @@ pub struct Elasticsearch {
     /// `_bulk` with its query.
     path: String,
     cluster: Cluster,
-    /// The template is there, and what answers is what we can talk to.
+    /// Set once the server version is checked and the template installed, or if no template is needed.
     is_ready: AtomicBool,
     reduced: Mutex<ReducedReport>,
 }
 
-/// Documents that were stored in a reduced form, for the log.
+/// Rate-limiting state for the warning about reduced documents.
 #[derive(Debug, Default)]
 struct ReducedReport {
     logged: Option<Instant>,
-    /// Documents since then.
+    /// Documents reduced since the last warning.
     documents: usize,
 }
 
@@ -181,25 +183,25 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         diags.error(given.range_at(&[key]), message, "here", Some(help.to_owned()));
     };
     if settings.compression == Compression::Zstd {
-        wrong("compression", "these servers do not read Zstandard", "write gzip");
+        wrong("compression", "Elasticsearch and OpenSearch do not support Zstandard", "use gzip");
     }
     if settings.operation == Operation::Index && settings.data_stream {
-        wrong("operation", "documents of a data stream are only created", "write create");
+        wrong("operation", "data streams support only the create operation", "use create");
     }
     if settings.operation == Operation::Index && !settings.id {
-        wrong("operation", "without an id there is nothing to replace", "leave id: false out");
+        wrong("operation", "the index operation requires document ids", "remove id: false");
     }
     if let Some(index) = &index {
         if settings.data_stream && index.has_dates() {
             wrong(
                 "index",
-                "a data stream has no date in its name: it rolls over by itself",
-                "leave the date out",
+                "a data stream name cannot contain a date: it rolls over automatically",
+                "remove the date",
             );
         }
         if settings.template && index.pattern().starts_with('*') {
-            let help = "begin the name with text: mcp-{deployment}";
-            wrong("index", "a template for these names would be one for every index", help);
+            let help = "start the name with a fixed prefix: mcp-{deployment}";
+            wrong("index", "a template for this name would match every index", help);
         }
     }
     let connection = ConnectionSettings {
@@ -252,7 +254,7 @@ impl Elasticsearch {
         bulk::conclude(verdicts, after, self.has_groups(), &bulk.to)
     }
 
-    /// Sends a body of `documents` documents that has `size` bytes before it is packed.
+    /// Sends a bulk body of `documents` documents and `size` uncompressed bytes.
     async fn bulk(
         &self,
         body: &BoundedBody,
@@ -277,8 +279,8 @@ impl Elasticsearch {
         }
     }
 
-    /// Sends refused documents once more in this form, and changes their verdicts. Returns how long the server asks to be
-    /// left alone.
+    /// Resends rejected documents at this reduction level and updates their results. Returns the server's
+    /// `Retry-After`.
     async fn send_refused(
         &self,
         request: &Request,
@@ -312,7 +314,7 @@ impl Elasticsearch {
             }
             Ok(BulkResult { verdicts: ChunkResult::Each(again), after, .. }) => (again, after),
             Err(RequestError::Later { reason, after }) => (retry(reason), after),
-            // The next request is without the documents that are stored already.
+            // The retry will be smaller, because it omits the documents already stored.
             Err(RequestError::TooLarge { reason }) if verdicts.contains(&FrameResult::Stored) => {
                 (retry(reason), None)
             }
@@ -354,7 +356,7 @@ impl Elasticsearch {
         Ok(after)
     }
 
-    /// Logs that documents were stored in a reduced form, unless that was logged a moment ago.
+    /// Logs a rate-limited warning that documents were stored in reduced form.
     fn report_reduced(&self, documents: usize, reason: &str) {
         let mut report = self.reduced.lock().unwrap_or_else(PoisonError::into_inner);
         report.documents += documents;
@@ -368,17 +370,17 @@ impl Elasticsearch {
         let count = std::mem::take(&mut report.documents);
         report.logged = Some(Instant::now());
         tracing::warn!(
-            "refused documents stored with the record's fields as one text, `{text}`: {count}; for example: {reason}"
+            "rejected documents stored with the record's fields in one string, `{text}`: {count}; for example: {reason}"
         );
     }
 }
 
-/// The answer to one bulk request.
+/// The response to one bulk request.
 struct BulkResult {
     verdicts: ChunkResult,
-    /// How long the server asks to be left alone.
+    /// The server's `Retry-After`.
     after: Option<Duration>,
-    /// The node's address for people.
+    /// The node's display address.
     to: String,
 }
 
@@ -408,7 +410,7 @@ impl NetworkSink for Elasticsearch {
     }
 
     fn delivery(&self) -> DeliveryOptions {
-        // Larger requests are slower there and no cheaper.
+        // Larger requests are slower on the server and no more efficient.
         DeliveryOptions {
             events: 5_000,
             bytes: 5 << 20,
@@ -425,7 +427,7 @@ impl NetworkSink for Elasticsearch {
         Some(format!("index {}", String::from_utf8_lossy(piece.head)))
     }
 
-    /// The index: one that is closed, read-only or full says nothing about the others.
+    /// Groups by index: a closed, read-only or full index does not affect the others.
     fn retry_group<'a>(&self, piece: &RequestFrame<'a>) -> &'a [u8] {
         piece.head
     }
@@ -452,7 +454,7 @@ impl NetworkSink for Elasticsearch {
     }
 }
 
-const _: () = assert!(crate::event::field::KNOWN.len() <= 64, "fields are bits of a word in document.rs");
+const _: () = assert!(crate::event::field::KNOWN.len() <= 64, "document.rs tracks fields in a u64 bit set");
 
 #[cfg(test)]
 mod tests;

@@ -1,10 +1,11 @@
-//! Refused documents in a form that their index takes.
+//! Reduces rejected documents to a form that their index accepts.
 //!
-//! * One that may have lost a race for the type of a new field is tried once more as it is.
-//! * Fields of ours keep their places. Fields whose names or types others decide (a record's own, those of stages, labels)
-//!   become one JSON text, which no mapping can refuse and which the template does not index.
-//! * An index that takes no new field gets only time and message, with everything else as text behind the message.
-//! * No value of the document is lost.
+//! * A document that may have lost a dynamic mapping race is retried once unchanged.
+//! * Built-in fields stay in place. Fields whose names or types mcpp does not control (record fields, stage fields,
+//!   labels) move into one JSON string, which cannot cause a mapping conflict and which the template does not index.
+//! * An index that accepts no new fields gets only the time and the message, with everything else appended to the
+//!   message.
+//! * No value is lost.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -16,44 +17,44 @@ use super::document::{DocumentFormat, EcsField, FIELDS_JSON, RECORD_JSON, close,
 use crate::event::field::KNOWN;
 use crate::event::{Field, FieldType};
 
-/// Bytes of one term, at most: a limit of Lucene.
+/// Lucene's size limit for one term.
 const LONGEST_TERM: usize = 32_766;
 
-/// The home of our fields in the Elastic Common Schema.
+/// The namespace of mcpp's fields in the Elastic Common Schema.
 const MCP: &str = "mcp";
 
-/// What two requests meet that bring a new field at the same time, with values of different types. The one that comes second
-/// is refused; sent again its values may well fit what the first one has made of the field.
+/// Errors seen when two concurrent requests introduce a field with different types. The second is rejected, but on a
+/// retry its values may fit the mapping that the first created.
 const RACE: [&str; 2] = ["cannot be changed from type", "of different type, current_type"];
 
-/// How much of a document is left as it was.
+/// How much of a document stays unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReductionLevel {
     /// Everything.
     Whole,
-    /// All fields of ours.
+    /// All built-in fields.
     OurFields,
     /// Time and message.
     Message,
 }
 
 impl ReductionLevel {
-    /// The forms in which a refused document is sent, one after the other until it is taken.
+    /// The levels tried for a rejected document, in order, until one is accepted.
     pub(super) const ALL: [ReductionLevel; 4] =
         [ReductionLevel::Whole, ReductionLevel::Whole, ReductionLevel::OurFields, ReductionLevel::Message];
 
-    /// Whether a document that was refused for this reason may be taken in this form.
+    /// Whether this level may fix a rejection with this reason.
     pub(super) fn may_help(self, reason: &str) -> bool {
         match self {
             ReductionLevel::Whole => RACE.iter().any(|race| reason.contains(race)),
             ReductionLevel::OurFields => true,
-            // "Limit of total fields [1000] has been exceeded": a text of ours would be a new field too.
+            // "Limit of total fields [1000] has been exceeded": the JSON string would be a new field too.
             ReductionLevel::Message => reason.contains("Limit of total fields"),
         }
     }
 }
 
-/// The members of an object, as they are written.
+/// The members of an object, in order and with unparsed values.
 struct ObjectMembers<'a>(Vec<(String, &'a RawValue)>);
 
 impl<'de: 'a, 'a> Deserialize<'de> for ObjectMembers<'a> {
@@ -76,16 +77,16 @@ impl<'de: 'a, 'a> Deserialize<'de> for ObjectMembers<'a> {
     }
 }
 
-/// What a document is taken apart into; every member brings its comma.
+/// A document split into retained and moved members. Every member starts with a comma.
 struct ReducedDocument {
     kept: Vec<u8>,
-    /// Members that are left out, with their paths as keys.
+    /// Members moved into the JSON string, keyed by their full paths.
     left: Vec<u8>,
-    /// The refusal was for a term that is too long.
+    /// The document was rejected for an oversized term.
     is_too_long: bool,
 }
 
-/// A refused document, newline included, in another form. `None`: there is nothing to leave out.
+/// Reduces a rejected document; the result ends with a newline. Returns `None` if there is nothing to move out.
 pub(super) fn reduce<'a>(
     document: &'a [u8],
     shape: DocumentFormat,
@@ -149,7 +150,7 @@ pub(super) fn reduce<'a>(
 }
 
 impl ReducedDocument {
-    /// Members of an object of the Elastic Common Schema that has these parts.
+    /// Splits the members of an ECS object whose schema children are `parts`.
     fn nested(&mut self, members: Vec<(String, &RawValue)>, parts: &[EcsField], path: &str) {
         for (key, value) in members {
             let whole = format!("{path}{key}");
@@ -175,7 +176,7 @@ impl ReducedDocument {
         }
     }
 
-    /// A field of ours.
+    /// Retains a built-in field, unless it holds JSON or an oversized term.
     fn ours(&mut self, key: &str, ty: FieldType, path: &str, value: &RawValue) {
         if ty == FieldType::Json {
             return self.leave(path, value);
@@ -201,7 +202,7 @@ impl ReducedDocument {
         self.left.extend_from_slice(value.get().as_bytes());
     }
 
-    /// What is left out, as one object.
+    /// Takes the moved members as one JSON object.
     fn left_as_object(&mut self) -> Option<Vec<u8>> {
         *self.left.first_mut()? = b'{';
         self.left.push(b'}');
@@ -209,7 +210,7 @@ impl ReducedDocument {
     }
 }
 
-/// Appends a member that is a text.
+/// Appends a string member.
 fn text(key: &str, value: &[u8], out: &mut Vec<u8>) {
     member_key(key, out);
     out.push(b'"');
@@ -230,13 +231,13 @@ mod tests {
         Some(serde_json::from_slice(&text).unwrap())
     }
 
-    /// A text of the document, read as JSON.
+    /// Parses a string field of the document as JSON.
     fn inner(document: &Value, path: &str) -> Value {
         serde_json::from_str(document.pointer(path).and_then(Value::as_str).unwrap()).unwrap()
     }
 
     #[test]
-    fn a_records_own_fields_become_one_text_and_ours_stay() {
+    fn record_fields_move_into_one_string_and_builtin_fields_stay() {
         let document = json!({
             "@timestamp": "2026-01-27T16:47:30Z", "level": "WARN", "message": "slow \"x\"\n", "tool_call": true,
             "event.kind": "tool_call", "labels": { "a": "1" }, "user": { "": 1 }, "record": { "host": [1, "a"] },
@@ -256,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn the_common_schema_keeps_its_objects() {
+    fn ecs_format_keeps_its_objects() {
         let document = json!({
             "@timestamp": "2026-01-27T16:47:30Z", "message": "slow", "environment": "test",
             "container": { "id": "0", "labels": { "a": "1" } }, "service": { "name": "demo" },
@@ -275,14 +276,14 @@ mod tests {
                 "service": { "name": "demo" }, "mcp": { "tool": { "call": true }, "cut": true, "fields_json": text },
             })
         );
-        // Without an object of ours in the document there is a place for the text.
+        // The `mcp` object is created for the string if the document has none.
         let document = json!({ "message": "a", "environment": "test" });
         let ecs = reduced(&document, DocumentFormat::Ecs, ReductionLevel::OurFields, "").unwrap();
         assert_eq!(inner(&ecs, "/mcp/fields_json"), json!({ "environment": "test" }));
     }
 
     #[test]
-    fn an_index_without_room_for_a_field_gets_a_message() {
+    fn field_limit_reduces_the_document_to_its_message() {
         let document = json!({ "@timestamp": "2026-01-27T16:47:30Z", "message": "a\"", "tool": "t", "x": 1 });
         let want =
             json!({ "@timestamp": "2026-01-27T16:47:30Z", "message": "a\"\n{\"tool\":\"t\",\"x\":1}" });
@@ -291,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_that_is_too_long_for_a_term_is_cut_and_kept_whole_beside() {
+    fn oversized_term_is_truncated_and_preserved_in_the_json_string() {
         let long = "é".repeat(40_000);
         let document = json!({ "message": long, "id": "1" });
         assert_eq!(reduced(&document, DocumentFormat::Flat, ReductionLevel::OurFields, "no date"), None);
@@ -303,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_have_lost_a_race_is_sent_again_as_it_is() {
+    fn mapping_race_is_retried_unchanged() {
         let race = "illegal_argument_exception: mapper [n] cannot be changed from type [long] to [text]";
         assert!(
             ReductionLevel::Whole.may_help(race)
@@ -314,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn a_document_of_ours_alone_cannot_be_reduced() {
+    fn document_with_only_builtin_fields_cannot_be_reduced() {
         let document = json!({ "@timestamp": "2026-01-27T16:47:30Z", "message": "a", "id": "1" });
         assert_eq!(reduced(&document, DocumentFormat::Flat, ReductionLevel::OurFields, ""), None);
         let document =

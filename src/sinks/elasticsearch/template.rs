@@ -1,9 +1,9 @@
-//! The index template that mcpp installs where it is asked to.
+//! The index template installed by `template: true`.
 //!
-//! * Text of ours is searchable as words, names are keywords, the duration is a number; no string becomes a date.
-//! * A template of that name without mcpp's mark is the user's and stays as it is.
-//! * An older template of mcpp gains the fields that it lacks. Everything else in it may have been changed since and stays.
-//! * A server that refuses a setting or a type gets the template without it.
+//! * The message is full text, names are keywords and the duration is a number. Date detection is off.
+//! * A template of the same name without mcpp's marker belongs to the user and is not changed.
+//! * An older mcpp template gains its missing fields. The rest is preserved, because the user may have edited it.
+//! * If the server rejects a setting or type, the template is installed without it.
 
 use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
@@ -16,7 +16,7 @@ use crate::event::{Field, FieldType};
 use crate::output::http_client::SHORT;
 use crate::output::network_sink::RequestError;
 
-/// Number of the template's contents; one of a lower number gains what it lacks.
+/// Template version; an installed template with a lower version is upgraded.
 const VERSION: u64 = 2;
 
 /// Members of an installed template that can be written back; servers add others, such as dates.
@@ -31,10 +31,10 @@ const WRITABLE: [&str; 8] = [
     "allow_auto_create",
 ];
 
-/// The types for objects whose keys others choose: OpenSearch's and Elasticsearch's.
+/// Field types for objects with arbitrary keys, in OpenSearch and in Elasticsearch.
 const FLATTENED: [&str; 2] = ["flat_object", "flattened"];
 
-/// Installs the template for the indices of a pattern, unless it is there.
+/// Installs the template for an index pattern, unless it is already up to date.
 pub(super) async fn install(
     cluster: &Cluster,
     product: &ServerProduct,
@@ -58,7 +58,7 @@ pub(super) async fn install(
         let found =
             found.pointer_mut("/index_templates/0/index_template").map(Value::take).unwrap_or_default();
         let Some(version) = found["_meta"]["mcpp"].as_u64() else {
-            tracing::warn!("{to}: the index template {name} was not made by mcpp and stays unchanged");
+            tracing::warn!("{to}: the index template {name} was not created by mcpp and is left unchanged");
             return Ok(());
         };
         let lacks_stream = data_stream && found["data_stream"].is_null();
@@ -82,10 +82,10 @@ pub(super) async fn install(
         }
     };
     match written {
-        // Indices are created with the older template, as before.
+        // New indices keep using the older template.
         Err(RequestError::Refused { reason, .. } | RequestError::Denied { reason }) if found.is_some() => {
             tracing::warn!(
-                "the index template {name} stays as it is, it cannot be brought up to date: {reason}"
+                "cannot update the index template {name}, keeping the installed version: {reason}"
             );
             Ok(())
         }
@@ -97,7 +97,7 @@ pub(super) async fn install(
     }
 }
 
-/// Takes out of our template what a refusal names; `false`: there is nothing more to take out.
+/// Removes the rejected settings or types from the template. Returns `false` if there is nothing left to remove.
 fn give_way(template: &mut Value, refusal: &str) -> bool {
     // "Settings [index.auto_expand_replicas] are not available when running in serverless mode"
     if let Some(settings) = template["template"]["settings"].as_object_mut() {
@@ -107,11 +107,11 @@ fn give_way(template: &mut Value, refusal: &str) -> bool {
             return true;
         }
     }
-    // A build without that type does not always name it.
+    // A server build that lacks the flattened type does not always name it in the error.
     without_flattened(&mut template["template"]["mappings"]["properties"])
 }
 
-/// Makes ordinary objects of flattened ones; says whether there were any.
+/// Converts flattened fields to ordinary objects; returns whether there were any.
 fn without_flattened(properties: &mut Value) -> bool {
     let mut any = false;
     for property in properties.as_object_mut().into_iter().flat_map(Map::values_mut) {
@@ -125,7 +125,7 @@ fn without_flattened(properties: &mut Value) -> bool {
     any
 }
 
-/// Whether a template of mcpp is for documents of the other format.
+/// Whether an mcpp template was written for the other document format.
 fn is_of_other_shape(template: &Value, shape: DocumentFormat) -> bool {
     let has = |key: &str| template["template"]["mappings"]["properties"].get(key).is_some();
     let is_flat = has("deployment") || has(RECORD);
@@ -135,7 +135,7 @@ fn is_of_other_shape(template: &Value, shape: DocumentFormat) -> bool {
     }
 }
 
-/// An installed template of mcpp with what it lacks.
+/// Adds the missing parts of `desired` to an installed mcpp template.
 fn raised(mut found: Value, ours: &Value, shape: DocumentFormat) -> Value {
     if let Some(members) = found.as_object_mut() {
         members.retain(|name, _| WRITABLE.contains(&name.as_str()));
@@ -146,7 +146,7 @@ fn raised(mut found: Value, ours: &Value, shape: DocumentFormat) -> Value {
     let is_other = is_of_other_shape(&found, shape);
     let mappings = member(member(&mut found, "template"), "mappings");
     if is_other {
-        // Documents of the other format fit none of its fields.
+        // Its field mappings do not apply to this format.
         mappings["properties"] = json!({});
     }
     add_missing(member(mappings, "properties"), &ours["template"]["mappings"]["properties"]);
@@ -154,7 +154,7 @@ fn raised(mut found: Value, ours: &Value, shape: DocumentFormat) -> Value {
     found
 }
 
-/// A member that is an object; made one where it is not.
+/// Returns the member `key`, replacing it with an empty object if it is not an object.
 fn member<'a>(object: &'a mut Value, key: &str) -> &'a mut Value {
     if !object.is_object() {
         *object = json!({});
@@ -166,7 +166,7 @@ fn member<'a>(object: &'a mut Value, key: &str) -> &'a mut Value {
     member
 }
 
-/// Adds fields, and parameters of fields that have the same type.
+/// Adds missing fields, and missing parameters of fields whose type is unchanged.
 fn add_missing(properties: &mut Value, ours: &Value) {
     for (key, ours) in ours.as_object().into_iter().flatten() {
         let Some(found) = properties.get_mut(key) else {
@@ -236,7 +236,7 @@ fn template(pattern: &str, shape: DocumentFormat, data_stream: bool, flattened: 
             "settings": {
                 "index.mapping.ignore_malformed": true,
                 "index.mapping.total_fields.limit": 2000,
-                // One node is enough for a start, and more than one keeps a copy.
+                // No replica on a single node, one replica otherwise.
                 "index.auto_expand_replicas": "0-1",
             },
             "mappings": {
@@ -255,17 +255,17 @@ fn template(pattern: &str, shape: DocumentFormat, data_stream: bool, flattened: 
     whole
 }
 
-/// An object whose keys others choose.
+/// Mapping for an object with arbitrary keys.
 fn object(flattened: Option<&str>) -> Value {
     match flattened {
-        // A longer value would be refused with its document. OpenSearch has no such parameter.
+        // Without `ignore_above`, a longer value gets the document rejected. OpenSearch has no such parameter.
         Some("flattened") => json!({ "type": "flattened", "ignore_above": 8191 }),
         Some(name) => json!({ "type": name }),
         None => json!({ "type": "object" }),
     }
 }
 
-/// Puts a field at its place.
+/// Inserts a field mapping at a path.
 fn set(properties: &mut Value, path: &[&str], ty: Value) {
     let Some((key, rest)) = path.split_first() else { return };
     if rest.is_empty() {
@@ -283,7 +283,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_of_ours_have_their_types() {
+    fn builtin_fields_have_their_types() {
         let flat = template("a-*", DocumentFormat::Flat, false, None);
         let properties = &flat["template"]["mappings"]["properties"];
         assert_eq!(properties["@timestamp"]["type"], "date");
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_template_is_written_without_what_is_refused() {
+    fn rejected_template_is_retried_without_unsupported_parts() {
         let mut ours = template("a-*", DocumentFormat::Ecs, false, Some("flattened"));
         let serverless = r#"{"error":{"reason":"Settings [index.auto_expand_replicas] are not available when running in serverless mode"}}"#;
         assert!(give_way(&mut ours, serverless));
@@ -325,9 +325,9 @@ mod tests {
     }
 
     #[test]
-    fn an_older_template_gains_fields_and_keeps_what_was_changed() {
+    fn upgrade_adds_fields_and_preserves_user_changes() {
         let ours = template("a-*", DocumentFormat::Flat, false, Some("flattened"));
-        // As Elasticsearch shows it: settings nested and as texts.
+        // As Elasticsearch returns it: settings are nested and their values are strings.
         let found = json!({
             "index_patterns": ["a-*"], "priority": 300, "_meta": { "mcpp": 1, "team": "x" }, "created_date": 1,
             "template": {
@@ -346,7 +346,7 @@ mod tests {
         assert_eq!(raised["template"]["settings"], found["template"]["settings"]);
         assert_eq!(raised["_meta"], json!({ "mcpp": VERSION, "team": "x" }));
         assert_eq!((&raised["priority"], raised.get("created_date")), (&json!(300), None));
-        // Documents of the other format do not fit fields of this one.
+        // Field mappings of one format do not apply to the other.
         let ecs =
             super::raised(found, &template("a-*", DocumentFormat::Ecs, true, None), DocumentFormat::Ecs);
         assert_eq!(ecs["template"]["mappings"]["properties"].get("deployment"), None);

@@ -23,7 +23,7 @@ fn sample() -> TestBatch {
     sample
 }
 
-/// The documents of a batch, with every name of every object once.
+/// Encodes a batch as documents and asserts that no object has duplicate keys.
 fn documents(sample: &TestBatch, shape: DocumentFormat) -> Vec<Value> {
     let mut all = Vec::new();
     for index in 0..sample.batch.rows.len() {
@@ -32,7 +32,7 @@ fn documents(sample: &TestBatch, shape: DocumentFormat) -> Vec<Value> {
         document::encode(&event, event.id(), shape, || TIME, &mut out);
         let value: Value =
             serde_json::from_slice(&out).unwrap_or_else(|e| panic!("{e}: {}", String::from_utf8_lossy(&out)));
-        // Reading keeps the last of equal names: writing again is shorter if there were any.
+        // Parsing keeps the last duplicate, so the reserialized text would have fewer keys.
         let names = |text: &str| text.matches("\":").count();
         assert_eq!(names(&value.to_string()), names(std::str::from_utf8(&out).unwrap()));
         all.push(value);
@@ -56,7 +56,7 @@ fn a_flat_document_has_the_keys_of_the_export() {
 }
 
 #[test]
-fn a_document_of_the_common_schema_is_nested() {
+fn ecs_document_is_nested() {
     let document = documents(&sample(), DocumentFormat::Ecs).remove(0);
     let id = document["event"]["id"].clone();
     let created = document["event"]["created"].clone();
@@ -73,7 +73,7 @@ fn a_document_of_the_common_schema_is_nested() {
 }
 
 #[test]
-fn own_fields_never_stand_where_ours_do() {
+fn record_fields_never_collide_with_builtin_fields() {
     let mut sample = TestBatch::of("demo", "");
     sample.row(b"x");
     for (key, value) in [
@@ -119,7 +119,7 @@ fn own_fields_never_stand_where_ours_do() {
 }
 
 #[test]
-fn keys_that_an_index_does_not_take_lose_no_value() {
+fn rewriting_invalid_keys_loses_no_value() {
     let keys =
         ["", " ", ".", "..", "_", "__", "a.", "a_", "a..b", "a._b", "a", "a.b", "a_b", "raw", "raw.base64"];
     let mut sample = TestBatch::of("demo", "");
@@ -133,7 +133,7 @@ fn keys_that_an_index_does_not_take_lose_no_value() {
     sample.own("made", "above");
     sample.own("made.b.c", "below");
     for shape in [DocumentFormat::Flat, DocumentFormat::Ecs] {
-        // Reading the document finds equal names.
+        // `documents` checks for duplicate keys.
         let document = documents(&sample, shape).remove(0).to_string();
         for value in (0..keys.len())
             .map(|at| format!("value {at}"))
@@ -145,7 +145,7 @@ fn keys_that_an_index_does_not_take_lose_no_value() {
 }
 
 #[test]
-fn bytes_that_are_no_text_are_kept_beside_it() {
+fn invalid_utf8_is_preserved_as_base64() {
     let mut sample = TestBatch::of("demo", "");
     sample.row(b"caf\xe9");
     for (shape, place) in [(DocumentFormat::Flat, "/raw_base64"), (DocumentFormat::Ecs, "/mcp/raw_base64")] {
@@ -156,7 +156,7 @@ fn bytes_that_are_no_text_are_kept_beside_it() {
 }
 
 #[test]
-fn a_body_is_actions_and_documents() {
+fn bulk_body_alternates_actions_and_documents() {
     let sink =
         read("endpoints: [http://a:9200]\nindex: 'logs-{deployment}-%Y'").unwrap_or_else(|e| panic!("{e:?}"));
     let (sample, mut chunk) = (sample(), Chunk::default());
@@ -172,22 +172,22 @@ fn a_body_is_actions_and_documents() {
     assert_eq!(lines[0], json!({ "create": { "_index": "logs-demo-2026", "_id": format!("{id:032x}") } }));
     assert_eq!((lines.len(), &lines[1]["message"]), (2, &json!("slow")));
     assert!(body.ends_with(b"}\n"));
-    // A dead letter is the document.
+    // A dead letter holds only the document.
     let piece = request.pieces().next().unwrap();
     assert_eq!(serde_json::from_slice::<Value>(&sink.letter(&piece)).unwrap(), lines[1]);
 }
 
 #[test]
-fn what_cannot_work_is_said_with_its_place() {
+fn invalid_settings_are_reported_with_their_location() {
     for (text, place, part) in [
-        ("endpoints: [localhost]", "localhost", "begins with http://"),
-        ("endpoints: [http://a]\nindex: Logs", "L", "does not take `L`"),
-        ("endpoints: [http://a]\nindex: 'a-%{[x]}'", "%{[x]}", "written {x}"),
+        ("endpoints: [localhost]", "localhost", "must start with http://"),
+        ("endpoints: [http://a]\nindex: Logs", "L", "cannot contain `L`"),
+        ("endpoints: [http://a]\nindex: 'a-%{[x]}'", "%{[x]}", "field as {x}"),
         ("endpoints: [http://a]\ncompression: zstd", "zstd", "Zstandard"),
-        ("endpoints: [http://a]\nindex: a\ndata_stream: true\noperation: index", "index", "only created"),
+        ("endpoints: [http://a]\nindex: a\ndata_stream: true\noperation: index", "index", "only the create"),
         ("endpoints: [http://a]\ndata_stream: true\nindex: a-%Y", "a-%Y", "rolls over"),
         ("endpoints: [http://a]\ntemplate: true\nindex: '{deployment}'", "'{deployment}'", "every index"),
-        ("endpoints: [http://a]\noperation: index\nid: false", "index", "nothing to replace"),
+        ("endpoints: [http://a]\noperation: index\nid: false", "index", "requires document ids"),
     ] {
         let findings = read(text).err().unwrap_or_else(|| panic!("{text} is good"));
         assert_eq!(findings[0].0, place, "{findings:?}");

@@ -42,7 +42,7 @@ impl FileMode {
     ///
     /// # Errors
     ///
-    /// It is no mode, or one without access for the owner.
+    /// The mode is invalid or does not let the owner read and write.
     pub(super) fn to_bits(&self) -> Result<u32, String> {
         let octal = match self {
             FileMode::Number(number) => {
@@ -87,7 +87,7 @@ mod tests {
     use crate::config::document::{NodeValue, resolve_plain};
 
     #[test]
-    fn a_mode_is_read_as_people_write_it() {
+    fn common_mode_spellings_are_parsed() {
         let read = |text: &str| {
             let mode = match resolve_plain(text) {
                 Some(NodeValue::Int(number)) => FileMode::Number(number),

@@ -16,7 +16,7 @@ pub(super) struct RotatedFiles {
     pub(super) files: BTreeMap<u64, PathBuf>,
 }
 
-/// The path of a rotated file before it is packed.
+/// The path of a rotated file before compression.
 pub(super) fn path_of(path: &Path, number: u64) -> PathBuf {
     with_suffix(path, &format!(".{number}"))
 }
@@ -28,7 +28,8 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 }
 
 impl RotatedFiles {
-    /// Finds them. Where a file stands both plain and packed the packed one is whole and counts.
+    /// Lists the rotated files. If both a plain and a compressed copy exist, the compressed one is complete and is
+    /// used.
     pub(super) fn list(path: &Path) -> io::Result<RotatedFiles> {
         let mut files = BTreeMap::new();
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -49,12 +50,12 @@ impl RotatedFiles {
         Ok(RotatedFiles { files })
     }
 
-    /// The highest number, 0 without any.
+    /// The highest number, or 0 if there are no files.
     pub(super) fn newest(&self) -> u64 {
         self.files.last_key_value().map_or(0, |(number, _)| *number)
     }
 
-    /// Reads the ids in `first` behind `from` and in all later ones.
+    /// Reads the ids in file number `first` after offset `from`, and in all later files.
     pub(super) fn read_ids(&self, first: u64, from: u64, ids: &mut HashSet<u128>) -> io::Result<()> {
         for (number, path) in self.files.range(first..) {
             read_ids(path, if *number == first { from } else { 0 }, ids)?;
@@ -62,7 +63,7 @@ impl RotatedFiles {
         Ok(())
     }
 
-    /// Packs those that are not packed yet: a kill came between.
+    /// Finishes any compression that a kill interrupted.
     pub(super) fn pack_all(&self) {
         for path in self.files.values() {
             if path.extension().is_none_or(|extension| extension != "gz") {
@@ -75,7 +76,7 @@ impl RotatedFiles {
         }
     }
 
-    /// Removes those below a number.
+    /// Removes the files numbered below `number`.
     pub(super) fn remove_below(&self, number: u64) {
         for path in self.files.range(..number).map(|(_, path)| path) {
             remove(path);
@@ -89,10 +90,10 @@ fn remove(path: &Path) {
     }
 }
 
-/// Packs a rotated file. Until the packed one is whole and durable the plain one stays.
+/// Compresses a rotated file. The original is removed only once the compressed copy is complete and synced.
 pub(super) fn pack(path: &Path) {
     if let Err(cause) = try_pack(path) {
-        tracing::warn!(path = %path.display(), %cause, "cannot pack a rotated file; it stays as it is");
+        tracing::warn!(path = %path.display(), %cause, "cannot compress a rotated file; keeping it uncompressed");
     }
 }
 
@@ -101,7 +102,7 @@ fn try_pack(path: &Path) -> io::Result<()> {
     let mut plain = File::open(path)?;
     let rights = plain.metadata()?.permissions();
     let packed = File::options().write(true).create(true).truncate(true).mode(0o600).open(&part)?;
-    // The packed file gets the permissions of the plain one. File systems without permissions refuse this.
+    // Copy the original's permissions. This fails on file systems that have none.
     drop(packed.set_permissions(rights));
     let mut encoder = GzEncoder::new(BufWriter::new(packed), flate2::Compression::default());
     io::copy(&mut plain, &mut encoder)?;
@@ -113,7 +114,7 @@ fn try_pack(path: &Path) -> io::Result<()> {
     fs::remove_file(path)
 }
 
-/// Reads the ids of the lines behind `from` bytes of (unpacked) text.
+/// Reads the ids of the lines after the uncompressed offset `from`.
 pub(super) fn read_ids(path: &Path, from: u64, ids: &mut HashSet<u128>) -> io::Result<()> {
     let mut file = File::open(path)?;
     if path.extension().is_some_and(|extension| extension == "gz") {
@@ -136,7 +137,7 @@ fn ids_of(mut lines: impl BufRead, ids: &mut HashSet<u128>) -> io::Result<()> {
     }
 }
 
-/// The id that ends a line: `,"id":"32 digits"}`.
+/// Parses the id at the end of a line: `,"id":"32 digits"}`.
 fn id_of(line: &[u8]) -> Option<u128> {
     let head = line.strip_suffix(b"\n")?.strip_suffix(b"\"}")?;
     let (head, digits) = head.split_at_checked(head.len().checked_sub(32)?)?;
@@ -144,7 +145,7 @@ fn id_of(line: &[u8]) -> Option<u128> {
     u128::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()
 }
 
-/// Where the last whole line of a file ends.
+/// The offset just after the last complete line.
 pub(super) fn end_of_lines(mut file: &File, length: u64) -> io::Result<u64> {
     const STEP: u64 = 64 * 1024;
     let mut end = length;

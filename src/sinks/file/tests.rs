@@ -81,8 +81,8 @@ fn events_are_lines_with_their_id_last() {
 }
 
 #[test]
-fn after_a_kill_nothing_is_missing_and_nothing_stands_twice() {
-    // The kill comes behind every possible byte of what was written after the save.
+fn kill_causes_no_loss_and_no_duplicates() {
+    // Simulate a kill at every byte written after the save.
     for kill_at in 0..40 {
         let folder = tempfile::tempdir().unwrap();
         let first = sink(folder.path(), |_| {});
@@ -130,7 +130,7 @@ fn ids_are_found_across_rotations_since_the_save() {
 }
 
 #[test]
-fn a_second_kill_before_everything_has_come_again_writes_nothing_twice() {
+fn second_kill_during_replay_causes_no_duplicates() {
     for (count, shows) in [(8, true), (AGAIN as u64 + 8, false)] {
         let folder = tempfile::tempdir().unwrap();
         let first = sink(folder.path(), |_| {});
@@ -146,7 +146,7 @@ fn a_second_kill_before_everything_has_come_again_writes_nothing_twice() {
         let third = sink(folder.path(), |_| {});
         third.open(saved.as_ref()).unwrap();
         send(&third, &chunk(&third, 3, count + 2)).unwrap();
-        // Behind a place from before the second run stand the three that it did not wait for either.
+        // Rescanning from an offset before the second run also finds the three ids that it had already skipped.
         let again = third.save().unwrap().get("again").map_or(0, |again| again.as_array().unwrap().len());
         assert_eq!(again, if shows { 0 } else { 3 });
         assert_eq!(written(folder.path()), events(0..count + 2));
@@ -168,7 +168,7 @@ fn an_id_is_skipped_only_once() {
 }
 
 #[test]
-fn a_file_never_grows_beyond_its_size_and_old_ones_go() {
+fn rotation_enforces_size_and_retention() {
     let folder = tempfile::tempdir().unwrap();
     let sink = sink(folder.path(), |settings| {
         settings.rotate = Rotate { size: Some(Size(500)), keep: Some(2), ..Rotate::default() };
@@ -187,7 +187,7 @@ fn a_file_never_grows_beyond_its_size_and_old_ones_go() {
 }
 
 #[test]
-fn numbers_go_on_after_a_restart() {
+fn numbering_continues_after_a_restart() {
     let folder = tempfile::tempdir().unwrap();
     let small = |settings: &mut FileSettings| {
         settings.rotate = Rotate { size: Some(Size(1)), ..Rotate::default() };
@@ -222,7 +222,7 @@ fn a_new_interval_begins_a_new_file() {
 }
 
 #[test]
-fn a_full_disk_is_told_with_its_path() {
+fn full_disk_is_reported_with_the_path() {
     let sink = sink(Path::new("/"), |settings| settings.path = "dev/full".to_owned());
     sink.open(None).unwrap();
     let error = send(&sink, &chunk(&sink, 0, 1)).unwrap_err();
@@ -234,7 +234,7 @@ fn a_full_disk_is_told_with_its_path() {
 }
 
 #[test]
-fn a_file_of_someone_else_is_not_cut() {
+fn foreign_file_is_not_truncated() {
     let folder = tempfile::tempdir().unwrap();
     fs::create_dir(folder.path().join("out")).unwrap();
     let path = folder.path().join("out/log.ndjson");
@@ -246,7 +246,7 @@ fn a_file_of_someone_else_is_not_cut() {
 }
 
 #[test]
-fn a_file_that_is_not_to_be_appended_to_begins_empty_unless_a_run_is_resumed() {
+fn append_false_truncates_unless_resuming() {
     let folder = tempfile::tempdir().unwrap();
     let anew = |settings: &mut FileSettings| settings.append = false;
     let first = sink(folder.path(), anew);

@@ -1,9 +1,9 @@
-//! Address and headers of a request, in which fields of its events may stand.
+//! Request URLs and headers that reference event fields.
 //!
-//! * The group of an event names the values of these fields and nothing else. So a token beside a field is neither in the spool nor in a
-//!   dead letter, and events that wait there are sent to the address and with the headers that the file has now.
-//! * A field that the file did not name when the group was written is taken from the events themselves.
-//! * A group of the first release is the finished text of each part, one a line. It is still read.
+//! * An event's group holds only the values of these fields. A token next to a field therefore never reaches the spool
+//!   or a dead letter, and stored events are sent with the currently configured URL and headers.
+//! * A field that was not configured when the group was written is read from the events themselves.
+//! * The first release's group format, one rendered URL or header per line, is also accepted.
 
 use std::collections::HashMap;
 
@@ -13,24 +13,24 @@ use crate::output::http_client::endpoint::{escape_into, unescape};
 use crate::output::network_sink::{Request, RequestError};
 use crate::output::template::{Template, TemplatePiece, write_field};
 
-/// Text with fields in it.
+/// A URL or header value that may reference fields.
 #[derive(Debug)]
 pub(super) struct UrlTemplate {
     pub(super) template: Template,
 }
 
 impl UrlTemplate {
-    /// The pattern of a template.
+    /// Wraps a parsed template.
     pub(super) fn new(template: Template) -> UrlTemplate {
         UrlTemplate { template }
     }
 
-    /// Its text, if no field stands in it.
+    /// The text, if it references no fields.
     pub(super) fn as_constant(&self) -> Option<&str> {
         self.template.as_constant()
     }
 
-    /// Appends the fields that stand in it.
+    /// Appends the referenced fields that are not yet in `all`.
     pub(super) fn add_fields(&self, all: &mut Vec<Field>) {
         for (field, _) in self.template.fields() {
             if !all.contains(&field) {
@@ -55,16 +55,16 @@ pub(super) fn write_group(event: &Event<'_>, fields: &[Field], out: &mut Vec<u8>
     }
 }
 
-/// The values of fields of one request.
+/// The field values for one request.
 pub(super) enum TargetValues<'a> {
-    /// By name.
+    /// Values by field name.
     Named { values: HashMap<Vec<u8>, Vec<u8>>, request: &'a Request },
-    /// The finished parts of a group of the first release that are not taken yet.
+    /// The remaining rendered lines of a group in the first release's format.
     Finished(std::str::Split<'a, char>),
 }
 
 impl<'a> TargetValues<'a> {
-    /// Reads the group of a request.
+    /// Parses a request's group.
     pub(super) fn of(request: &'a Request) -> TargetValues<'a> {
         let group = request.group();
         if group.contains('\n') {
@@ -75,7 +75,7 @@ impl<'a> TargetValues<'a> {
         TargetValues::Named { values, request }
     }
 
-    /// The text of the next part. `escape` is applied to what fields hold.
+    /// Renders the URL or the next header, applying `escape` to field values.
     pub(super) fn fill(
         &mut self,
         pattern: &UrlTemplate,
@@ -99,7 +99,7 @@ impl<'a> TargetValues<'a> {
     }
 }
 
-/// The value of a field that all events of a request have in common. If they differ the request is refused, so that it is sent in halves.
+/// The field value shared by all events of a request. If values differ, the request is rejected so that it gets split.
 fn common_value(request: &Request, field: Field) -> Result<String, RequestError> {
     let key = field.known().map(|known| known.json).filter(|name| !name.is_empty()).unwrap_or(field.name());
     let mut common: Option<String> = None;
@@ -111,7 +111,7 @@ fn common_value(request: &Request, field: Field) -> Result<String, RequestError>
             other => other.to_string(),
         };
         if common.as_ref().is_some_and(|common| *common != value) {
-            let reason = format!("its events differ in the field {key}, which address or headers contain");
+            let reason = format!("the events differ in the field {key}, which the URL or a header uses");
             return Err(RequestError::Refused { status: None, reason });
         }
         common = Some(value);

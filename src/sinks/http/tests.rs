@@ -5,7 +5,7 @@ use crate::config::document;
 use crate::event::Level;
 use crate::output::test_batch::TestBatch;
 
-/// The sink that settings make, or what is wrong with them and where.
+/// Builds a sink from settings, or returns the errors with their locations.
 fn read(text: &str) -> Result<Box<dyn NetworkSink>, Vec<(String, String)>> {
     let node = document::parse(text, 0, &mut Diags::default()).unwrap();
     let mut diags = Diags::default();
@@ -63,7 +63,7 @@ fn bodies_are_lines_or_an_array_or_one_event() {
     assert!(sink.finish(&requests[2]).is_err());
 }
 
-/// What a pattern of an address and one of a header become for a request.
+/// Renders a URL template and a header template for a request.
 fn filled(request: &Request, url: &str, header: &str) -> Result<(String, String), RequestError> {
     let pattern = |text: &str| UrlTemplate::new(Template::parse(text).unwrap());
     let mut values = TargetValues::of(request);
@@ -73,13 +73,13 @@ fn filled(request: &Request, url: &str, header: &str) -> Result<(String, String)
 }
 
 #[test]
-fn fields_make_groups_and_cannot_leave_their_place() {
+fn fields_define_groups_and_are_escaped() {
     let (url, header) = ("http://a/t0ken/{deployment}?u={user}", "t0ken/{user}{{}}");
     let sink = read(&format!("url: '{url}'\nheaders: {{ X-User: '{header}', X-Same: same }}"))
         .unwrap_or_else(|e| panic!("{e:?}"));
     let requests = request(sink.as_ref(), &two());
     assert_eq!(requests.len(), 2, "two groups");
-    // What stands beside a field is not stored with the events.
+    // Literal text around a field is not stored with the events.
     assert_eq!(requests[0].group(), "deployment=a%20b%2F%C3%A9&user=x%0D%0AEvil%3A%201");
     assert_eq!(requests[1].group(), "deployment=a%20b%2F%C3%A9&user=");
     assert_eq!(
@@ -92,7 +92,7 @@ fn fields_make_groups_and_cannot_leave_their_place() {
 }
 
 #[test]
-fn events_that_wait_are_sent_as_the_file_says_now() {
+fn spooled_events_use_the_current_settings() {
     let chunk = |group: &str, bodies: &[&str]| {
         let mut chunk = Chunk { groups: vec![group.to_owned()], ..Chunk::default() };
         for body in bodies {
@@ -111,13 +111,13 @@ fn events_that_wait_are_sent_as_the_file_says_now() {
         Request::of(chunk)
     };
     let (a, b) = (r#"{"tool":"a","n":1}"#, r#"{"tool":"b","n":1}"#);
-    // The first release wrote the finished parts.
+    // The first release's format holds the rendered URL and headers.
     let old = chunk("http://a/x%20y\nu=1\n", &[a]);
     assert_eq!(
         filled(&old, "http://b/{user}", "{user}"),
         Ok(("http://a/x%20y".to_owned(), "u=1".to_owned()))
     );
-    // A field that the file did not name before is that of the events, which are parted where they differ.
+    // A newly configured field is read from the events; the request is split if they differ.
     let new = "http://b/{tool.name}/{user}";
     assert_eq!(filled(&chunk("user=1", &[a]), new, "{n}"), Ok(("http://b/a/1".to_owned(), "1".to_owned())));
     assert!(matches!(
@@ -131,16 +131,16 @@ fn events_that_wait_are_sent_as_the_file_says_now() {
 }
 
 #[test]
-fn what_cannot_work_is_said_with_its_place() {
+fn invalid_settings_are_reported_with_their_location() {
     for (text, place, part) in [
-        ("url: logs.example.com", "logs.example.com", "begins with http://"),
-        ("url: 'http://{host}/a'", "'http://{host}/a'", "behind the host"),
-        ("url: 'http://u:secret@a/{host}'", "'http://u:secret@a/{host}'", "no credentials"),
+        ("url: logs.example.com", "logs.example.com", "must start with http://"),
+        ("url: 'http://{host}/a'", "'http://{host}/a'", "after the host"),
+        ("url: 'http://u:secret@a/{host}'", "'http://u:secret@a/{host}'", "cannot contain credentials"),
         ("url: 'http://a/{'", "{", "not closed"),
-        ("url: http://a\nheaders: { 'a b': c }", "c", "no name of a header"),
+        ("url: http://a\nheaders: { 'a b': c }", "c", "not a valid header name"),
         ("url: http://a\nheaders: { Content-Length: '1' }", "'1'", "mcpp itself"),
-        ("url: http://a\nheaders: { X: \"a\\nb\" }", "\"a\\nb\"", "a line of plain text"),
-        ("url: http://a\nproxy: nowhere", "nowhere", "no address of a proxy"),
+        ("url: http://a\nheaders: { X: \"a\\nb\" }", "\"a\\nb\"", "a single line of plain text"),
+        ("url: http://a\nproxy: nowhere", "nowhere", "invalid proxy address"),
         ("url: http://a\ntls: { ca: none.pem }", "none.pem", "cannot read"),
     ] {
         let findings = read(text).err().unwrap_or_else(|| panic!("{text} is good"));

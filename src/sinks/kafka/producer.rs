@@ -1,9 +1,10 @@
-//! One session of the idempotent producer: messages in their order, each stored once, and what is under way.
+//! One idempotent producer session: ordered delivery without duplicates, and tracking of in-flight messages.
 //!
-//! * A message handed to the library stays there until it is stored or refused: a request that is given up and sent
-//!   again finds its messages under way, by their ids, and waits for the same answers instead of writing twice.
-//! * The library keeps the order of a partition; messages enter it in the order of the requests.
-//! * Where a broker refuses a batch and stores the next one, what is sent again comes behind later records: [`ProducerSession::is_overtaken`].
+//! * A message stays in librdkafka until it is stored or rejected. The retry of an abandoned request finds its
+//!   in-flight messages by id and awaits their delivery reports instead of producing them again.
+//! * librdkafka preserves order within a partition; messages are enqueued in request order.
+//! * If a broker rejects a batch and stores the next, the resent records land after later ones: see
+//!   [`ProducerSession::is_overtaken`].
 
 use std::collections::{HashMap, HashSet};
 use std::pin::Pin;
@@ -23,16 +24,16 @@ use crate::telemetry::librdkafka;
 
 use super::transaction::TransactionState;
 
-/// How long to wait before a message is offered again to a library whose queue is full.
+/// Delay before enqueuing again when librdkafka's queue is full.
 const FULL: Duration = Duration::from_millis(5);
 
-/// How often the state of the brokers is looked at while no answer comes.
+/// Interval between checks for a broker outage while awaiting a delivery report.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// The producer as this sink uses it.
+/// The producer type of this sink.
 pub type Producer = FutureProducer<ProducerCallbacks>;
 
-/// Hears what the library says of the brokers.
+/// Receives librdkafka's log and error callbacks and tracks broker outages.
 #[derive(Clone, Debug, Default)]
 pub struct ProducerCallbacks {
     down: Arc<Mutex<BrokerOutage>>,
@@ -42,7 +43,7 @@ pub struct ProducerCallbacks {
 struct BrokerOutage {
     /// Why the last connection failed.
     last: Option<String>,
-    /// No broker can be reached, or none lets us in.
+    /// Set while all brokers are unreachable or authentication fails.
     trouble: Option<RequestError>,
 }
 
@@ -51,12 +52,12 @@ impl ProducerCallbacks {
         self.down.lock().unwrap_or_else(|e| e.into_inner())
     }
 
-    /// What keeps every message from being sent, as far as is known.
+    /// The known error that blocks all messages, if any.
     pub fn trouble(&self) -> Option<RequestError> {
         self.lock().trouble.clone()
     }
 
-    /// A broker has answered.
+    /// Clears the outage after a broker has responded.
     pub fn works(&self) {
         *self.lock() = BrokerOutage::default();
     }
@@ -73,7 +74,7 @@ impl ClientContext for ProducerCallbacks {
         match error.rdkafka_error_code() {
             Some(RDKafkaErrorCode::AllBrokersDown) => {
                 let reason = down.last.clone().unwrap_or(reason);
-                // Credentials that are refused close connections too, and say more.
+                // Keep an authentication error: it also closes connections, and is more specific.
                 if !matches!(down.trouble, Some(RequestError::Denied { .. })) {
                     down.trouble = Some(RequestError::Later { reason, after: None });
                 }
@@ -86,8 +87,8 @@ impl ClientContext for ProducerCallbacks {
     }
 }
 
-/// The library's words without its own names and clocks: `sasl_plaintext://127.0.0.1:1/bootstrap: Connect to … failed:
-/// Connection refused (after 0ms in state CONNECT)`.
+/// Strips internal names and timings from a librdkafka message such as
+/// `sasl_plaintext://127.0.0.1:1/bootstrap: Connect to … failed: Connection refused (after 0ms in state CONNECT)`.
 fn readable(reason: &str) -> String {
     let reason = reason.split(" (after ").next().unwrap_or(reason);
     let reason = reason
@@ -100,54 +101,54 @@ fn readable(reason: &str) -> String {
     reason.replacen("/bootstrap: ", ": ", 1)
 }
 
-/// What is known of a message that was handed over.
+/// State of a message that an earlier attempt enqueued.
 enum MessageState {
     UnderWay(DeliveryFuture),
     Stored,
 }
 
-/// A session.
+/// A producer and its delivery state.
 pub struct ProducerSession {
-    /// The library's producer.
+    /// The librdkafka producer.
     pub producer: Producer,
-    /// What it says of the brokers.
+    /// Its callbacks, which track broker outages.
     pub voice: ProducerCallbacks,
-    /// Messages of requests that were given up before their answer.
+    /// Messages from abandoned or failed requests, kept for the retry.
     left: Mutex<HashMap<EventId, MessageState>>,
-    /// Messages that are not stored, while later ones are.
+    /// Messages that are not stored yet although later ones are.
     overtaken: Mutex<HashSet<EventId>>,
-    /// Messages enter the library in the order of their requests.
+    /// Held while enqueuing, so that messages keep request order.
     turn: tokio::sync::Mutex<()>,
-    /// How far the transactions are.
+    /// Transaction state.
     pub transaction: tokio::sync::Mutex<TransactionState>,
-    /// Each record is a batch of its own, as the settings ask.
+    /// `batch.num.messages` is 1, so each record is its own batch.
     has_single_batches: bool,
 }
 
-/// What became of one message.
+/// The delivery result of one message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MessageResult {
-    /// It is stored.
+    /// Stored by the broker.
     Stored,
-    /// Refused for good.
+    /// Permanently rejected.
     Refused(Rejection),
-    /// The broker has refused its whole batch, and does not say for which record.
+    /// The broker rejected the whole batch without naming a record.
     InBatch {
-        /// Why.
+        /// The broker's reason.
         refusal: Rejection,
-        /// The batch is larger than the topic takes: each record of it may fit.
+        /// The batch exceeds the topic's size limit; each record may fit on its own.
         is_size: bool,
     },
-    /// Not now.
+    /// A transient failure.
     Busy(String),
-    /// Not before settings change.
+    /// Fails until settings or permissions change.
     Denied(String),
-    /// The session is over.
+    /// The producer must be replaced.
     Over(String),
 }
 
 impl MessageResult {
-    /// The verdict on its frame.
+    /// The result for the message's frame.
     pub fn verdict(&self) -> FrameResult {
         match self {
             MessageResult::Stored => FrameResult::Stored,
@@ -158,7 +159,7 @@ impl MessageResult {
         }
     }
 
-    /// What a broker's answer means: that is one for a batch.
+    /// Classifies a delivery report error, which applies to a whole batch.
     fn answered(error: &KafkaError, has_single_batches: bool) -> MessageResult {
         use RDKafkaErrorCode::{MessageBatchTooLarge, MessageSizeTooLarge};
         match fate(error) {
@@ -172,7 +173,7 @@ impl MessageResult {
 }
 
 impl ProducerSession {
-    /// Makes a producer; connects when there is something to say.
+    /// Creates a producer, which connects lazily.
     pub fn new(config: &ClientConfig) -> Result<ProducerSession, KafkaError> {
         let voice = ProducerCallbacks::default();
         let producer = config.create_with_context(voice.clone())?;
@@ -191,8 +192,8 @@ impl ProducerSession {
         self.left.lock().unwrap_or_else(|e| e.into_inner())
     }
 
-    /// Sends records in order and waits for what becomes of each. Dropped before its end it leaves the messages under way
-    /// to the next call with the same ids.
+    /// Sends records in order and awaits each result. If cancelled, the next call with the same ids takes over the
+    /// in-flight messages.
     pub async fn send<'r>(
         &self,
         records: impl Iterator<Item = (EventId, FutureRecord<'r, [u8], [u8]>)>,
@@ -227,7 +228,7 @@ impl ProducerSession {
         waiting.ended = true;
         let fates = waiting.all.drain(..).map(|(_, state)| match state {
             SessionState::Ended(fate) => fate,
-            SessionState::UnderWay(_) => unreachable!("each was waited for"),
+            SessionState::UnderWay(_) => unreachable!("every delivery was awaited"),
         });
         Ok(fates.collect())
     }
@@ -236,7 +237,7 @@ impl ProducerSession {
         self.overtaken.lock().unwrap_or_else(|e| e.into_inner())
     }
 
-    /// Notes, from what became of the messages of a request, which of them will be stored behind later ones.
+    /// Records, from a request's results, which messages will be stored after later ones.
     pub fn note_order(&self, ids: &[EventId], fates: &[MessageResult]) {
         let in_batches = fates.iter().filter(|fate| matches!(fate, MessageResult::InBatch { .. })).count();
         let (mut overtaken, mut is_behind) = (self.overtaken(), false);
@@ -255,12 +256,12 @@ impl ProducerSession {
         }
     }
 
-    /// Whether later messages than this one are stored.
+    /// Whether any later message is already stored.
     pub fn is_overtaken(&self, id: EventId) -> bool {
         self.overtaken().contains(&id)
     }
 
-    /// Takes over what an earlier session knows of messages that will be sent again. Nothing is under way there.
+    /// Takes over the retry state of an earlier producer, which must have no messages in flight.
     pub fn inherit(&self, earlier: &ProducerSession) {
         let stored =
             earlier.left().drain().filter(|(_, message)| matches!(message, MessageState::Stored)).collect();
@@ -268,17 +269,17 @@ impl ProducerSession {
         *self.overtaken() = std::mem::take(&mut *earlier.overtaken());
     }
 
-    /// Remembers, after an answer that does not count for all, what is stored.
+    /// Remembers the stored messages of a failed request, so that its retry skips them.
     pub fn remember(&self, stored: impl Iterator<Item = EventId>) {
         self.left().extend(stored.map(|id| (id, MessageState::Stored)));
     }
 
-    /// Nothing that was under way is stored: its transaction was aborted.
+    /// Forgets carried-over messages after their transaction was aborted.
     pub fn forget(&self) {
         self.left().clear();
     }
 
-    /// Why no message of this session will be stored any more, if that is so.
+    /// The producer's fatal error, if any.
     pub fn fatal(&self) -> Option<String> {
         self.producer.client().fatal_error().map(|(_, reason)| reason)
     }
@@ -297,7 +298,7 @@ enum SessionState {
 }
 
 impl PendingMessages<'_> {
-    /// Waits for one answer, as long as brokers can be reached.
+    /// Awaits one delivery report, or fails on a broker outage.
     async fn wait(&mut self, at: usize) -> Result<(), RequestError> {
         loop {
             let SessionState::UnderWay(future) = &mut self.all[at].1 else { return Ok(()) };
@@ -313,7 +314,7 @@ impl PendingMessages<'_> {
                     MessageResult::Stored
                 }
                 Ok(Err((error, _))) => MessageResult::answered(&error, self.session.has_single_batches),
-                Err(_) => MessageResult::Over("the producer has ended".to_owned()),
+                Err(_) => MessageResult::Over("the producer has shut down".to_owned()),
             };
             self.all[at].1 = SessionState::Ended(fate);
         }
@@ -336,7 +337,7 @@ impl Drop for PendingMessages<'_> {
     }
 }
 
-/// A future that is only looked at, and goes on if that ends.
+/// Polls a delivery future by reference, so that a timeout does not cancel it.
 struct Answered<'f>(&'f mut DeliveryFuture);
 
 impl Future for Answered<'_> {
@@ -351,7 +352,7 @@ fn code(error: &KafkaError) -> Option<RDKafkaErrorCode> {
     error.rdkafka_error_code()
 }
 
-/// What an error means for a message.
+/// Maps an error to a message result.
 pub fn fate(error: &KafkaError) -> MessageResult {
     use RDKafkaErrorCode as Code;
     let Some(code) = code(error) else { return MessageResult::Busy(error.to_string()) };
@@ -385,7 +386,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_are_told_apart_by_what_helps() {
+    fn errors_are_classified_by_recovery_action() {
         let of = |code| fate(&KafkaError::MessageProduction(code));
         assert!(matches!(of(RDKafkaErrorCode::MessageSizeTooLarge), MessageResult::Refused(_)));
         assert!(matches!(of(RDKafkaErrorCode::TopicAuthorizationFailed), MessageResult::Denied(_)));
@@ -396,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_broker_refuses_is_a_batch() {
+    fn broker_rejections_apply_to_the_whole_batch() {
         let of = |code| MessageResult::answered(&KafkaError::MessageProduction(code), false);
         assert!(matches!(
             of(RDKafkaErrorCode::MessageSizeTooLarge),
@@ -406,7 +407,7 @@ mod tests {
             of(RDKafkaErrorCode::InvalidTimestamp),
             MessageResult::InBatch { is_size: false, .. }
         ));
-        // The library knows that another record of the batch was bad.
+        // librdkafka reports that another record of the batch was invalid.
         assert!(matches!(of(RDKafkaErrorCode::InvalidDifferentRecord), MessageResult::Busy(_)));
     }
 
@@ -420,14 +421,14 @@ mod tests {
         let overtaken = |session: &ProducerSession| ids.map(|id| session.is_overtaken(id));
         session.note_order(&ids, &[MessageResult::Stored, refused(), MessageResult::Stored, refused()]);
         assert_eq!(overtaken(&session), [false, true, false, false]);
-        // Sent again alone, it is still the older one.
+        // It stays overtaken when retried alone.
         session.note_order(&ids[1..2], &[MessageResult::Busy("no leader".to_owned())]);
         let next = ProducerSession::new(&config).unwrap();
         next.inherit(&session);
         assert_eq!(overtaken(&next), [false, true, false, false]);
         next.note_order(&ids[1..2], &[MessageResult::Stored]);
         assert_eq!(overtaken(&next), [false; 4]);
-        // One that is a dead letter is forgotten.
+        // A message that becomes a dead letter is forgotten.
         next.note_order(&ids, &[refused(), refused(), MessageResult::Stored, MessageResult::Stored]);
         assert_eq!(overtaken(&next), [true, true, false, false]);
         for id in &ids[..2] {
@@ -437,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_library_says_is_cut_to_what_helps() {
+    fn librdkafka_messages_are_simplified() {
         for (said, told) in [
             (
                 "127.0.0.1:1/bootstrap: Connect to ipv4#127.0.0.1:1 failed: Connection refused (after 0ms in state CONNECT)",

@@ -1,46 +1,46 @@
-//! What a frame carries to Kafka beside its body: topic, key, and where the event comes from.
+//! The header of a Kafka frame: topic, key, record headers and the event's origin.
 //!
-//! * The first byte says whether the event's number may be told: whoever reads the topic drops a number that is not
-//!   above the last one of its origin, so a number is told only if nothing below it can still come.
+//! * The first byte flags whether the sequence number may be sent. Consumers drop a record whose number is not above
+//!   the last one from its origin, so a number is sent only if no lower one can still follow.
 
 use crate::event::EventKey;
 
-/// Bytes of the longest topic that Kafka takes.
+/// Kafka's length limit for a topic name.
 const TOPIC: usize = 249;
 
-/// The number is told.
+/// Flag: send the sequence number.
 const TOLD: u8 = 1;
 
-/// Where an event comes from: a partition, in one of its numberings.
+/// The scope of a sequence number: a source partition and its epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SequenceSource {
     /// Hash of sink and partition.
     pub origin: u128,
-    /// Drawn with the partition's state; 0: nobody can go back, and no number is told.
+    /// Generated with the partition's state. 0 means the source cannot replay, and no sequence number is sent.
     pub epoch: u64,
 }
 
-/// A head, read back.
+/// A decoded frame header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordHeader<'a> {
-    /// Its numbering, if its number may be told.
+    /// Origin and epoch, if the sequence number may be sent.
     pub numbering: Option<SequenceSource>,
     /// The topic.
     pub topic: &'a str,
-    /// The key; empty: none.
+    /// The key; empty if there is none.
     pub key: &'a [u8],
-    /// Further headers.
+    /// User-defined record headers.
     pub headers: Vec<(&'a str, &'a [u8])>,
 }
 
-/// Writes a head at the end of `out`, piece by piece.
+/// Appends a frame header to `out`, field by field.
 pub struct HeaderWriter<'o> {
     out: &'o mut Vec<u8>,
     length_at: usize,
 }
 
 impl<'o> HeaderWriter<'o> {
-    /// Begins.
+    /// Writes the flag, origin and epoch.
     pub fn new(numbering: SequenceSource, out: &'o mut Vec<u8>) -> HeaderWriter<'o> {
         out.push(if numbering.epoch == 0 { 0 } else { TOLD });
         out.extend_from_slice(&numbering.origin.to_le_bytes());
@@ -48,7 +48,7 @@ impl<'o> HeaderWriter<'o> {
         HeaderWriter { length_at: out.len(), out }
     }
 
-    /// Writes a piece: the topic, the key, then names and values of headers.
+    /// Writes a length-prefixed field. The order is topic, key, then header names and values.
     pub fn piece(&mut self, write: impl FnOnce(&mut Vec<u8>)) -> &mut [u8] {
         self.length_at = self.out.len();
         self.out.extend_from_slice(&[0; 4]);
@@ -59,8 +59,8 @@ impl<'o> HeaderWriter<'o> {
         &mut self.out[start..]
     }
 
-    /// Writes the topic, which may hold only letters, digits, `.`, `_` and `-`: anything else becomes `_`, and it is cut
-    /// at the longest that Kafka takes.
+    /// Writes the topic, truncated to Kafka's limit. Characters other than letters, digits, `.`, `_` and `-` become
+    /// `_`.
     pub fn topic(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
         let text = self.piece(write);
         for byte in text.iter_mut() {
@@ -68,7 +68,7 @@ impl<'o> HeaderWriter<'o> {
                 *byte = b'_';
             }
         }
-        // What Kafka keeps for itself.
+        // Kafka reserves these names.
         if matches!(&*text, b"." | b"..") {
             text.fill(b'_');
         }
@@ -82,7 +82,7 @@ impl<'o> HeaderWriter<'o> {
     }
 }
 
-/// Reads a head.
+/// Decodes a frame header.
 pub fn read(bytes: &[u8]) -> Option<RecordHeader<'_>> {
     let (told, rest) = bytes.split_first()?;
     let (origin, rest) = rest.split_first_chunk::<16>()?;
@@ -114,9 +114,9 @@ pub fn read(bytes: &[u8]) -> Option<RecordHeader<'_>> {
     })
 }
 
-/// Takes back the numbers, in the heads of one batch in order, of events behind which a lower one may still come: from
-/// `owed` on (keys that are held), or later in the same batch; and of late ones, which come behind higher numbers.
-/// `frames` are key and offset of the head.
+/// Clears the sequence flag of events that a lower number may still follow, from `first_pending` (the lowest buffered
+/// key) or from later in the batch, and of late events, which follow higher numbers. `frames` holds each frame's key
+/// and header offset, in order.
 pub fn tell_only_rising(frames: &[(EventKey, usize)], owed: Option<EventKey>, bytes: &mut [u8]) {
     let mut least = owed;
     for (key, at) in frames.iter().rev() {
@@ -145,20 +145,20 @@ mod tests {
     }
 
     #[test]
-    fn a_head_is_read_as_it_was_written() {
+    fn header_round_trips() {
         let bytes = written("mcp-a");
         let head = read(&bytes).unwrap();
         assert_eq!((head.numbering, head.topic, head.key), (Some(NUMBERING), "mcp-a", &b"key"[..]));
         assert_eq!(head.headers, [("name", &b""[..])]);
         for cut in 0..bytes.len() {
-            // Cut at a piece's end it may be one with fewer headers; it must not panic.
+            // Truncation at a field boundary may decode with fewer headers; it must not panic.
             let _ = read(&bytes[..cut]);
         }
         assert_eq!(read(&[]), None);
     }
 
     #[test]
-    fn topics_hold_only_what_kafka_takes() {
+    fn topic_names_are_sanitized() {
         let long = "x".repeat(300);
         for (given, topic) in
             [("a/b c", "a_b_c"), ("", "_"), (".", "_"), ("..", "__"), ("é.1", "__.1"), (&long, &long[..249])]
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_is_told_only_if_nothing_below_it_can_still_come() {
+    fn sequence_number_is_sent_only_if_no_lower_one_can_follow() {
         let key = |seq, index| EventKey { seq, index };
         for (keys, owed, told) in [
             (&[key(1, 0), key(2, 0), key(3, 0)][..], None, &[true, true, true][..]),

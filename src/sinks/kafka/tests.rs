@@ -62,7 +62,7 @@ fn a_record_has_topic_key_headers_time_and_json() {
 }
 
 #[test]
-fn numbers_are_told_only_where_they_mean_something() {
+fn sequence_numbers_are_sent_only_when_meaningful() {
     let sink = built("{brokers: ['b:1'], topic: t}").unwrap();
     for (epoch, owed, told) in [
         (5, None, [true, true]),
@@ -80,7 +80,7 @@ fn numbers_are_told_only_where_they_mean_something() {
 }
 
 #[test]
-fn a_record_behind_later_ones_tells_no_number() {
+fn overtaken_record_has_no_sequence_number() {
     let sink = built("{brokers: ['b:1'], topic: t}").unwrap();
     let request = Request::of(chunk(sink.as_ref(), 5, None));
     let names: Vec<String> =
@@ -89,7 +89,7 @@ fn a_record_behind_later_ones_tells_no_number() {
 }
 
 #[test]
-fn what_a_broker_refuses_as_a_batch_is_sent_in_halves_until_a_record_stands_alone() {
+fn rejected_batch_is_split_until_one_record_remains() {
     let sink = built("{brokers: ['b:1'], topic: t}").unwrap();
     let request = Request::of(chunk(sink.as_ref(), 5, None));
     let session = ProducerSession::new(ClientConfig::new().set("bootstrap.servers", "127.0.0.1:1")).unwrap();
@@ -104,14 +104,14 @@ fn what_a_broker_refuses_as_a_batch_is_sent_in_halves_until_a_record_stands_alon
 }
 
 #[test]
-fn settings_that_cannot_work_are_refused() {
+fn invalid_settings_are_rejected() {
     for (settings, part) in [
-        ("{brokers: [], topic: t}", "a broker has an address"),
-        ("{brokers: ['b:1'], topic: ''}", "a topic has a name"),
-        ("{brokers: ['b:1'], topic: 'a{b'}", "a brace is opened"),
+        ("{brokers: [], topic: t}", "a broker address is missing"),
+        ("{brokers: ['b:1'], topic: ''}", "the topic name is empty"),
+        ("{brokers: ['b:1'], topic: 'a{b'}", "a brace is not closed"),
         ("{brokers: ['b:1'], topic: t, librdkafka: {linger.mss: 5}}", "no such option"),
         ("{brokers: ['b:1'], topic: t, librdkafka: {linger.ms: soon}}", "no such option"),
-        ("{brokers: ['b:1'], topic: t, librdkafka: {acks: 1}}", "lost or written twice"),
+        ("{brokers: ['b:1'], topic: t, librdkafka: {acks: 1}}", "lose or duplicate"),
         ("{brokers: ['b:1'], topic: t, partitioner: murmur3}", "murmur3"),
     ] {
         let said = built(settings).err().unwrap_or_default().join("; ");
@@ -122,7 +122,7 @@ fn settings_that_cannot_work_are_refused() {
 }
 
 #[test]
-fn settings_become_options_of_the_library() {
+fn settings_map_to_librdkafka_options() {
     let text = "{brokers: ['b:1'], topic: t, largest: 2MiB, compression: lz4, sasl: {mechanism: plain, user: u, password: p}, \
                 tls: {ca: ca.pem}, librdkafka: {linger.ms: 50}}";
     let mut diags = Diags::default();

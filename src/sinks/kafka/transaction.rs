@@ -1,10 +1,10 @@
-//! A request as a transaction: all of its records become visible together, or none.
+//! Sends a request as a transaction: all of its records become visible together, or none do.
 //!
-//! * One transaction at a time. Whatever fails aborts it, and the whole request is sent again.
-//! * A request that was given up halfway leaves a transaction open; the next one aborts it first.
-//! * The library goes on with a call that took too long, and takes no other before the same was called again and has
-//!   answered. So a commit, once begun, is called until it answers, also for a request that was given up meanwhile:
-//!   what it has stored is not sent again.
+//! * One transaction runs at a time. Any failure aborts it, and the whole request is retried.
+//! * An abandoned request leaves its transaction open; the next request aborts it first.
+//! * librdkafka continues a timed-out call in the background and accepts no other until that call is repeated and
+//!   completes. A started commit is therefore repeated to completion, even for an abandoned request, and its records
+//!   are not resent.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -19,10 +19,10 @@ use crate::output::network_sink::{RequestError, SinkResponse};
 
 use super::producer::{MessageResult, ProducerSession, fate};
 
-/// How long a call waits before it is looked whether brokers can be reached at all.
+/// Timeout of one blocking call, after which the sink checks for a broker outage.
 const STEP: Duration = Duration::from_secs(1);
 
-/// A call that waits for brokers.
+/// A blocking call of the transaction API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum BrokerCall {
     Init,
@@ -31,21 +31,21 @@ enum BrokerCall {
     Commit,
 }
 
-/// A thread that waits in a call.
+/// The thread that runs a blocking call.
 type CallThread = JoinHandle<Result<(), KafkaError>>;
 
-/// How far the transactions of a session are.
+/// Transaction state of a producer session.
 #[derive(Debug, Default)]
 pub struct TransactionState {
-    /// Older sessions of the same id are fenced off.
+    /// `init_transactions` has succeeded, fencing older producers with the same id.
     begun: bool,
-    /// One is open.
+    /// A transaction is open.
     open: bool,
-    /// The call that has not answered, and the thread that waits in it, if one does.
+    /// The unfinished call, and the thread running it, if any.
     call: Option<(BrokerCall, Option<CallThread>)>,
-    /// What the open transaction holds once it is being committed.
+    /// Ids in the transaction that is being committed.
     committing: Vec<EventId>,
-    /// What was committed and not yet told.
+    /// Ids that are committed but not yet acknowledged.
     committed: HashSet<EventId>,
 }
 
@@ -77,14 +77,14 @@ pub async fn send<'r>(
             stage.call(session, BrokerCall::Abort).await?;
             return Err(match failed {
                 MessageResult::Denied(reason) => RequestError::Denied { reason },
-                // Which one it was shows when the request is sent in halves.
+                // Splitting the request finds the bad record.
                 MessageResult::Refused(refusal) | MessageResult::InBatch { refusal, .. } => {
                     RequestError::Refused { status: refusal.status, reason: refusal.reason }
                 }
                 MessageResult::Busy(reason) | MessageResult::Over(reason) => {
                     RequestError::Later { reason, after: None }
                 }
-                MessageResult::Stored => unreachable!("it failed"),
+                MessageResult::Stored => unreachable!("only failed messages are selected"),
             });
         }
         stage.committing = sent;
@@ -96,7 +96,7 @@ pub async fn send<'r>(
     Ok(SinkResponse::AllStored)
 }
 
-/// Why a transaction failed. One record that is refused takes the others along: their errors say only that.
+/// The root cause of a failed transaction. One rejected record fails the others with secondary errors.
 fn cause(fates: Vec<MessageResult>) -> Option<MessageResult> {
     let failed = fates.into_iter().filter(|fate| *fate != MessageResult::Stored);
     failed.min_by_key(|fate| match fate {
@@ -112,7 +112,7 @@ impl TransactionState {
         self.answer(session).await
     }
 
-    /// Waits for the call that has not answered, if there is one. Dropped before its end it leaves it to the next.
+    /// Completes the unfinished call, if any. If cancelled, the next caller resumes it.
     async fn answer(&mut self, session: &Arc<ProducerSession>) -> Result<(), RequestError> {
         while let Some((call, thread)) = &mut self.call {
             let (call, own) = (*call, session.clone());
@@ -178,7 +178,7 @@ mod tests {
     use crate::output::Rejection;
 
     #[test]
-    fn the_record_that_was_refused_is_the_cause_and_not_those_that_it_took_along() {
+    fn rejected_record_is_the_root_cause_not_secondary_failures() {
         let refused = MessageResult::Refused(Rejection::because("too large"));
         let others = || MessageResult::Over("purged".to_owned());
         assert_eq!(cause(vec![MessageResult::Stored, others(), refused.clone(), others()]), Some(refused));

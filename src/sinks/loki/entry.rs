@@ -1,8 +1,8 @@
-//! Events as entries of Loki's streams: `logproto.PushRequest` and its parts, as Loki publishes them.
+//! Encodes events as Loki stream entries, following Loki's `logproto.PushRequest` definition.
 //!
-//! * A frame's head is the stream: its labels as a JSON object, names in order. Its body is one `EntryAdapter`, so that a
-//!   request is put together by copying; JSON is made of the same bytes.
-//! * Entries of a stream stand in a request in the order they came.
+//! * A frame's header identifies the stream: its labels as a JSON object, sorted by name. Its body is one
+//!   `EntryAdapter`, so a protobuf request is assembled by copying; JSON requests are converted from the same bytes.
+//! * Within a request, a stream's entries keep their arrival order.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -38,7 +38,7 @@ pub struct LokiLabel {
 /// A line with its time: `logproto.EntryAdapter`.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct LokiEntry {
-    /// When it happened.
+    /// The event time.
     #[prost(message, optional, tag = "1")]
     pub timestamp: Option<LokiTimestamp>,
     /// The line.
@@ -50,13 +50,13 @@ pub struct LokiEntry {
 }
 
 impl LokiEntry {
-    /// Its time.
+    /// The timestamp in nanoseconds.
     pub fn time(&self) -> Nanos {
         let Some(at) = self.timestamp else { return 0 };
         at.seconds.saturating_mul(time::SECOND).saturating_add(i64::from(at.nanos))
     }
 
-    /// Bytes that Loki's limit on structured metadata counts.
+    /// Size as counted against Loki's structured metadata limit.
     pub fn metadata_size(&self) -> usize {
         self.metadata.iter().map(|pair| pair.name.len() + pair.value.len()).sum()
     }
@@ -81,10 +81,10 @@ pub struct PushRequest {
     pub streams: Vec<LokiStream>,
 }
 
-/// The tag of a piece of structured metadata in an encoded entry.
+/// Protobuf tag of a structured metadata pair in an entry.
 pub const METADATA: u8 = 0x1a;
 
-/// Appends an entry to bytes; the same that [`LokiEntry`] encodes to, without its allocations.
+/// Appends an entry in the encoding of [`LokiEntry`], without its allocations.
 pub struct EntryWriter<'a> {
     out: &'a mut Vec<u8>,
 }
@@ -132,7 +132,7 @@ fn varint_len(n: u64) -> usize {
     (64 - (n | 1).leading_zeros() as usize).div_ceil(7)
 }
 
-/// The frames of a request by stream: the head, and the places of its frames in the request.
+/// Groups a request's frames by stream: each frame header with the indices of its frames.
 pub fn streams(request: &Request) -> Vec<(&[u8], Vec<usize>)> {
     let mut found: Vec<(&[u8], Vec<usize>)> = Vec::new();
     let mut places: HashMap<&[u8], usize> = HashMap::new();
@@ -146,12 +146,12 @@ pub fn streams(request: &Request) -> Vec<(&[u8], Vec<usize>)> {
     found
 }
 
-/// The labels of a head.
+/// Parses the labels in a frame header.
 fn labels(head: &[u8]) -> Map<String, Json> {
     serde_json::from_slice(head).unwrap_or_default()
 }
 
-/// A head as Loki writes a set of labels: `{a="b", c="d"}`.
+/// Formats a frame header in Loki's label syntax: `{a="b", c="d"}`.
 pub fn label_text(head: &[u8]) -> String {
     let mut text = String::from("{");
     for (name, value) in &labels(head) {
@@ -177,7 +177,7 @@ pub fn label_text(head: &[u8]) -> String {
     text
 }
 
-/// A request as `PushRequest`, not yet packed. `bodies` are the entries of its frames.
+/// Encodes an uncompressed `PushRequest`. `bodies` holds the entry of each frame.
 pub fn protobuf(request: &Request, bodies: &[Cow<'_, [u8]>]) -> Vec<u8> {
     let mut out = Vec::with_capacity(request.size() + request.len() * 4);
     let mut stream = Vec::new();
@@ -192,7 +192,7 @@ pub fn protobuf(request: &Request, bodies: &[Cow<'_, [u8]>]) -> Vec<u8> {
     out
 }
 
-/// The same as JSON.
+/// Encodes the request as JSON.
 pub fn json(request: &Request, bodies: &[Cow<'_, [u8]>]) -> Result<Vec<u8>, String> {
     let mut all = Vec::new();
     for (head, places) in streams(request) {
@@ -211,12 +211,12 @@ pub fn json(request: &Request, bodies: &[Cow<'_, [u8]>]) -> Result<Vec<u8>, Stri
     Ok(serde_json::json!({ "streams": all }).to_string().into_bytes())
 }
 
-/// An entry of a frame.
+/// Decodes the entry in a frame body.
 pub fn read(body: &[u8]) -> Result<LokiEntry, String> {
-    LokiEntry::decode(body).map_err(|error| format!("its entry cannot be read: {error}"))
+    LokiEntry::decode(body).map_err(|error| format!("cannot decode the Loki entry: {error}"))
 }
 
-/// A frame as JSON with the names of the export where they are known, for dead letters.
+/// Renders a frame as JSON for a dead letter, using the export's key names where known.
 pub fn letter<'a>(piece: &RequestFrame<'a>) -> Cow<'a, [u8]> {
     let Ok(entry) = read(piece.body) else { return Cow::Borrowed(b"{}") };
     let mut event = Map::new();

@@ -1,13 +1,13 @@
-//! Loki's limits on the structured metadata of an entry, and entries changed to respect them.
+//! Loki's limits on structured metadata, and rewriting of entries to fit them.
 //!
-//! * Loki refuses an entry whole if structured metadata is switched off or exceeds a limit. So the fields that do not fit are moved into
-//!   the line: as `name=value` behind the message, where `| logfmt` gives them the names that they have as structured metadata, or as
-//!   members of a line that is a JSON object, for `| json`. That is how logs were written for Loki before it had structured metadata,
-//!   and a label for each would make a stream of each value.
-//! * A raw line stays as it was read.
-//! * A line never exceeds Loki's limit because of its fields: they are shortened.
-//! * The limits are Loki's defaults until an answer names others. Each tenant has its own. They are forgotten after an hour, so that
-//!   structured metadata is used again soon after it was switched on.
+//! * Loki rejects a whole entry if structured metadata is disabled or exceeds a limit. Excess fields therefore move
+//!   into the line: as `name=value` after the message, which `| logfmt` extracts under the same names, or as members of
+//!   a JSON line, for `| json`. This is the convention for Loki without structured metadata; labels would create a
+//!   stream per value.
+//! * A raw line is never changed.
+//! * Moved fields are truncated so that the line stays within Loki's limit.
+//! * Limits start at Loki's defaults and are learned per tenant from responses. They expire after an hour, so that
+//!   structured metadata is used again soon after it is enabled.
 
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
@@ -19,21 +19,21 @@ use serde::de::IgnoredAny;
 
 use super::entry::{self, LokiLabel};
 
-/// How long the limits of an answer hold.
+/// Lifetime of learned limits.
 const VALID: Duration = Duration::from_secs(3600);
 
-/// TenantLimits whose limits are remembered.
+/// Maximum tenants whose limits are cached.
 const MOST_TENANTS: usize = 10_000;
 
-/// In Loki's answers from 2.9 on.
+/// Error text of Loki 2.9 and later when structured metadata is disabled.
 pub const DISALLOWED: &str = "includes structured metadata, but this feature is disallowed";
 const TOO_LARGE: &str = "structured metadata too large";
 const TOO_MANY: &str = "too many structured metadata labels";
 
-/// What Loki takes of one entry.
+/// Loki's limits for one entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EntryLimits {
-    /// Pieces of structured metadata: `max_structured_metadata_entries_count`; 0 where it is switched off.
+    /// Number of structured metadata pairs: `max_structured_metadata_entries_count`; 0 if the feature is disabled.
     pub entries: usize,
     /// Bytes of their names and values: `max_structured_metadata_size`.
     pub size: usize,
@@ -49,12 +49,12 @@ impl Default for EntryLimits {
 }
 
 impl EntryLimits {
-    /// Whether Loki takes structured metadata at all.
+    /// Whether Loki accepts structured metadata.
     pub fn has_metadata(self) -> bool {
         self.entries > 0
     }
 
-    /// These limits with those that an answer names; `None` if it names none.
+    /// Applies the limits reported in a response; `None` if it reports none.
     fn with_answer(mut self, text: &str) -> Option<EntryLimits> {
         let mut is_limit = text.contains(DISALLOWED);
         if is_limit {
@@ -73,25 +73,25 @@ impl EntryLimits {
     }
 }
 
-/// The number behind `before`, which follows `topic` in a text.
+/// Parses the number after the first `before` that follows `topic` in the text.
 pub fn number_after(text: &str, topic: &str, before: &str) -> Option<usize> {
     let rest = text.split_once(topic)?.1.split_once(before)?.1;
     rest[..rest.find(|c: char| !c.is_ascii_digit())?].parse().ok()
 }
 
-/// The limits that answers have named, by tenant.
+/// Limits learned from responses, by tenant.
 #[derive(Debug, Default)]
 pub struct TenantLimits(Mutex<HashMap<String, (EntryLimits, Instant)>>);
 
 impl TenantLimits {
-    /// The limits of a tenant, as far as they are known.
+    /// A tenant's learned limits, or the defaults.
     pub fn limits(&self, tenant: &str) -> EntryLimits {
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let valid = known.get(tenant).filter(|(_, since)| since.elapsed() < VALID);
         valid.map_or_else(EntryLimits::default, |(limits, _)| *limits)
     }
 
-    /// Remembers the limits that an answer names; returns whether it names any.
+    /// Caches the limits reported in a response; returns whether it reported any.
     pub fn learn(&self, tenant: &str, answer: &str) -> bool {
         let Some(limits) = self.limits(tenant).with_answer(answer) else { return false };
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -105,18 +105,19 @@ impl TenantLimits {
     }
 }
 
-/// Where fields go that do not fit into the structured metadata.
+/// Handling of fields that do not fit in the structured metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Overflow {
-    /// Into the line. With `false` an `id` among them is left out: it only serves to recognise an event, and would make every line long.
+    /// Move them into the line. `id: false` omits the `id` field, which only identifies the event and would lengthen
+    /// every line.
     Line { id: bool },
-    /// Nowhere: the line is the record as it was read.
+    /// Drop them, because the line is the raw record.
     Dropped,
 }
 
-/// The body of an entry that respects the limits: the same one where it does already.
+/// Rewrites an encoded entry to fit the limits, or borrows it if it already fits.
 pub fn fit<'a>(body: &'a [u8], limits: EntryLimits, overflow: Overflow) -> Cow<'a, [u8]> {
-    // All of an entry is larger than its metadata: most need not be read.
+    // Fast path: the entry's size bounds its metadata size, so most entries need no decoding.
     if body.len() <= limits.size && count_metadata(body) <= limits.entries {
         return Cow::Borrowed(body);
     }
@@ -142,7 +143,7 @@ pub fn fit<'a>(body: &'a [u8], limits: EntryLimits, overflow: Overflow) -> Cow<'
     Cow::Owned(entry.encode_to_vec())
 }
 
-/// How many pieces of structured metadata an encoded entry has. Each of its parts is a tag, a length and as many bytes.
+/// Counts the structured metadata pairs of an encoded entry. All of its protobuf fields are length-delimited.
 fn count_metadata(body: &[u8]) -> usize {
     let (mut rest, mut count) = (body, 0);
     while let Some((tag, mut more)) = rest.split_first() {
@@ -153,9 +154,9 @@ fn count_metadata(body: &[u8]) -> usize {
     count
 }
 
-/// Adds fields to a line of at most `most` bytes.
+/// Adds fields to a line, keeping it within `max_bytes`.
 fn add_fields(line: &mut String, fields: &[LokiLabel], most: usize) {
-    // `| json` makes the same names of these keys.
+    // Normalize the keys as `| json` does.
     let members: Option<HashSet<String>> = line
         .starts_with('{')
         .then(|| serde_json::from_str::<HashMap<String, IgnoredAny>>(line).ok())
@@ -184,7 +185,7 @@ fn add_fields(line: &mut String, fields: &[LokiLabel], most: usize) {
     line.insert_str(end, &added);
 }
 
-/// A value as logfmt has it.
+/// Quotes a value for logfmt if necessary.
 fn logfmt(value: &str) -> Cow<'_, str> {
     let is_plain = |c: char| !c.is_whitespace() && !c.is_control() && !matches!(c, '"' | '=' | '\\');
     match !value.is_empty() && value.chars().all(is_plain) {
@@ -193,13 +194,13 @@ fn logfmt(value: &str) -> Cow<'_, str> {
     }
 }
 
-/// What `write` makes of a value, of which as much is kept as fits into `room` bytes; `None` if nothing of it does.
+/// Formats a value with `write`, truncating it so that the result fits in `capacity` bytes; `None` if no prefix fits.
 fn shorten(value: &str, room: usize, write: impl Fn(&str) -> String) -> Option<String> {
     let whole = write(value);
     if whole.len() <= room {
         return Some(whole);
     }
-    // Escapes make a text longer, by how much depends on its letters: so the length is searched for.
+    // Binary search, because the escaping overhead depends on the content.
     let (mut fitting, mut low, mut high) = (None, 1, room.min(value.len()));
     while low <= high {
         let length = low.midpoint(high);
@@ -238,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_that_loki_does_not_take_are_in_the_line() {
+    fn fields_move_into_the_line_without_structured_metadata() {
         let off = EntryLimits { entries: 0, ..EntryLimits::default() };
         let fields = [("id", "12"), ("tool", "read_file"), ("why", "no \"such\" file"), ("none", "")];
         let is_off = |line: &str, overflow| {
@@ -258,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_exceeds_a_limit_is_moved() {
+    fn only_fields_over_a_limit_are_moved() {
         let limits = EntryLimits { entries: 3, size: 20, line: 40 };
         let four = [("a", "1"), ("b", "2"), ("c", "3"), ("d", "4")];
         let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
@@ -275,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_are_those_of_the_tenants_last_answer() {
+    fn limits_follow_the_tenants_last_response() {
         let tenants = TenantLimits::default();
         let named = |text: &str| {
             assert!(tenants.learn("a", text), "{text}");
@@ -289,7 +290,7 @@ mod tests {
         assert!(!named(&format!("stream '{{}}' {DISALLOWED}. Please see")).has_metadata());
         assert!(!tenants.learn("a", "entry for stream '{}' has timestamp too new"));
         assert_eq!(tenants.limits("b"), EntryLimits::default());
-        // The limits of Loki may have been changed since.
+        // Learned limits expire, because Loki may have been reconfigured.
         tenants.0.lock().unwrap().get_mut("a").unwrap().1 = Instant::now().checked_sub(VALID).unwrap();
         assert_eq!(tenants.limits("a"), EntryLimits::default());
     }

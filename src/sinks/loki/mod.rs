@@ -1,13 +1,12 @@
-//! `loki`: events as entries of Grafana Loki's streams, through its push API.
+//! `loki`: sends events to Grafana Loki through its push API.
 //!
-//! * A stream is a set of labels: few, and with few values each. Everything else of an event is structured metadata.
-//! * One request at a time by default, so that a stream's entries arrive in the order they were read; within a request they
-//!   always do.
-//! * What Loki says it ignored is a dead letter with its reason; what it does not speak of is sent again where it may not
-//!   be stored: Loki keeps one of equal entries.
-//! * Structured metadata that Loki does not take is moved into the line, see [`limits`].
+//! * A stream is identified by a few low-cardinality labels. All other fields are structured metadata.
+//! * By default one request is in flight, so a stream's entries arrive in read order. Within a request they always do.
+//! * Entries that Loki reports as ignored become dead letters with its reason. Entries with an unknown outcome are
+//!   resent; Loki deduplicates them.
+//! * Structured metadata that Loki does not accept moves into the line; see [`limits`].
 //!
-//! It does not number entries: two events of one stream with one time and one line are one entry to Loki.
+//! Entries have no sequence numbers: Loki stores two events with the same stream, time and line as one.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -44,7 +43,7 @@ mod response;
 pub(super) use limits::DISALLOWED;
 use limits::TenantLimits;
 
-/// Its line in the list of kinds.
+/// Registry entry for this sink.
 pub const KIND: SinkKind = SinkKind {
     name: "loki",
     summary: "pushes events to Grafana Loki",
@@ -52,13 +51,13 @@ pub const KIND: SinkKind = SinkKind {
     build,
 };
 
-/// Where Loki takes entries.
+/// Path of the push API.
 const PUSH: &str = "/loki/api/v1/push";
 
 /// The header that names the tenant.
 const TENANT: HeaderName = HeaderName::from_static("x-scope-orgid");
 
-/// Labels of every stream, unless the file names others.
+/// Default stream labels.
 const LABELS: &[(&str, &str)] = &[
     ("deployment", "{deployment}"),
     ("level", "{level}"),
@@ -67,7 +66,7 @@ const LABELS: &[(&str, &str)] = &[
     ("template", "{template}"),
 ];
 
-/// Structured metadata of every entry, unless the file names other.
+/// Default structured metadata.
 const METADATA: &[(&str, &str)] = &[
     ("id", "{id}"),
     ("container", "{container}"),
@@ -81,64 +80,66 @@ const METADATA: &[(&str, &str)] = &[
     ("image", "{image}"),
 ];
 
-/// The label of events that have none of the others: Loki takes no stream without labels, and calls a service so that nobody
-/// has named.
+/// Label for events that have no other, because Loki requires at least one. The value is Loki's own default service
+/// name.
 const NAMELESS: (&str, &str) = ("service_name", "unknown_service");
 
-/// Fields with a value, or nearly, for each event.
+/// Fields whose value is unique, or nearly, per event.
 const COUNTLESS: [Field; 6] =
     [Field::ID, Field::MESSAGE, Field::RAW, Field::TIMESTAMP, Field::ENGINE_TIME, Field::TOOL_DURATION];
 
-/// Pushes events to Grafana Loki. An entry that Loki ignores (too old, too far behind its stream, too long) is a dead letter
-/// with Loki's reason and the others are stored; rate limits (429) and 5xx are tried again, after the time that
-/// `Retry-After` asks for. Loki keeps one of several entries with the same labels, time and line: what is sent again after
-/// a failure is not stored twice, and equal lines of one nanosecond are one.
+/// Pushes events to Grafana Loki. An entry that Loki ignores (too old, too far behind its stream, too long) becomes a
+/// dead letter with Loki's reason; the others are stored. Rate limits (429) and 5xx are retried, honouring
+/// `Retry-After`. Loki deduplicates entries with the same labels, time and line, so retries create no duplicates, and
+/// identical lines in the same nanosecond are stored once.
 ///
-/// Loki before version 3, or with a schema before v13, takes no structured metadata (`allow_structured_metadata`), and later ones take 128
-/// pieces or 64 KB of it with each entry. What it does not take follows the message in the line as `name=value`, where `| logfmt` finds it
-/// under the same name; a line that is a JSON object gets it as members, for `| json`.
+/// Loki before version 3, or with a schema before v13, accepts no structured metadata (`allow_structured_metadata`);
+/// later versions accept 128 pairs or 64 KB per entry. Excess fields are appended to the line as `name=value`, which
+/// `| logfmt` extracts under the same names. If the line is a JSON object, they are added as members, for `| json`.
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LokiSettings {
-    /// Where Loki is: `http://loki:3100`; `/loki/api/v1/push` follows unless the address has a path.
+    /// Loki URL: `http://loki:3100`. `/loki/api/v1/push` is appended unless the URL has a path.
     pub url: String,
-    /// Tenant, sent as `X-Scope-OrgID`. Fields in braces stand for their values: `"{template}"`; events of different tenants go in
-    /// different requests.
+    /// Tenant, sent as `X-Scope-OrgID`. Fields in braces are replaced by their values: `"{template}"`. Each tenant gets
+    /// separate requests.
     #[serde(default)]
     pub tenant: Option<String>,
-    /// Labels of the streams: names, and values in which fields in braces stand for theirs. A label without a value is left out.
-    /// Each set of values is a stream of its own: name fields of few values only. Without it `deployment`, `level`, `service_name`
-    /// (the deployment), `stream` and `template`.
+    /// Stream labels. Values may contain fields in braces; empty labels are omitted. Each combination of values creates
+    /// a stream, so use only low-cardinality fields. Default: `deployment`, `level`, `service_name` (the deployment),
+    /// `stream` and `template`.
     #[serde(default)]
     pub labels: Option<BTreeMap<String, String>>,
-    /// Structured metadata of an entry, written like labels; any number of values is no harm. Without it `id`, `container`, `tool`,
-    /// `tool_call`, `tool_error`, `tool_duration_ms`, `event_kind`, `logger`, `host` and `image`, where an event has them.
+    /// Structured metadata, in the same syntax as `labels`; high cardinality is fine here. Default: `id`, `container`,
+    /// `tool`, `tool_call`, `tool_error`, `tool_duration_ms`, `event_kind`, `logger`, `host` and `image`, if the event
+    /// has them.
     #[serde(default)]
     pub metadata: Option<BTreeMap<String, String>>,
-    /// Put the record's own fields, such as `trace_id`, and those that stages made into the structured metadata, too. Letters that
-    /// Loki does not take in names become `_`. By default `true` unless `format` is `json` or `raw`, which hold them already.
+    /// Also add the record's own fields, such as `trace_id`, and fields set by stages to the structured metadata.
+    /// Invalid characters in names become `_`. Default: `true`, unless `format` is `json` or `raw`, which already
+    /// contain them.
     #[serde(default)]
     pub fields: Option<bool>,
-    /// What an entry's line is: a template such as `"{message}"`, `json` (the event as `mcpp logs --format json` shows it) or `raw`
+    /// Line format: a template such as `"{message}"`, `json` (the event as `mcpp logs --format json` shows it) or `raw`
     /// (the record as it was read).
     #[serde(default = "message")]
     pub format: String,
-    /// How a request is written.
+    /// Request encoding.
     #[serde(default)]
     pub encoding: PushEncoding,
-    /// How JSON is packed: `none` or `gzip`. Protobuf is always packed with snappy.
+    /// Compression of JSON requests: `none` or `gzip`. Protobuf is always compressed with snappy.
     #[serde(default)]
     pub compression: Compression,
-    /// Who mcpp says it is.
+    /// Authentication credentials.
     #[serde(default)]
     pub auth: Option<AuthSettings>,
-    /// Certificates.
+    /// TLS settings.
     #[serde(default)]
     pub tls: TlsSettings,
-    /// Proxy to go through; without it, what `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` say.
+    /// Proxy URL. If unset, `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` apply.
     #[serde(default)]
     pub proxy: Option<String>,
-    /// How long opening a connection may take.
+    /// Timeout for opening a connection.
     #[serde(default = "connect_timeout")]
     #[schemars(default = "connect_timeout")]
     pub connect_timeout: Interval,
@@ -152,43 +153,43 @@ fn connect_timeout() -> Interval {
     Interval(Duration::from_secs(10))
 }
 
-/// How a request is written.
+/// Request encoding.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PushEncoding {
-    /// Protobuf, packed with snappy: least work for both sides.
+    /// Snappy-compressed protobuf: the cheapest for both sides.
     #[default]
     Protobuf,
-    /// JSON, for what stands between and reads it.
+    /// JSON, for proxies that inspect requests.
     Json,
 }
 
-/// A label or a piece of metadata.
+/// A label or structured metadata pair with a templated value.
 #[derive(Debug)]
 struct LabelTemplate {
     name: String,
     template: Template,
 }
 
-/// See the module.
+/// The `loki` sink.
 #[derive(Debug)]
 pub struct Loki {
     url: Url,
-    /// The address for people.
+    /// The URL as shown in messages.
     shown: String,
     tenant: Option<Template>,
-    /// In the order of their names.
+    /// Sorted by name.
     labels: Vec<LabelTemplate>,
     metadata: Vec<LabelTemplate>,
     fields: bool,
     line: LineFormat,
     encoding: PushEncoding,
     compression: Compression,
-    /// Which of them the file has: their fields are checked.
+    /// Whether `labels` and `metadata`, respectively, were set explicitly; only then are their fields checked.
     written: [bool; 2],
-    /// Limits that Loki has named.
+    /// Limits learned from Loki's responses.
     tenants: TenantLimits,
-    /// It was logged that Loki takes no structured metadata, and that an event has too much of it.
+    /// Whether each warning was logged: structured metadata is disabled; an event has too much of it.
     logged: [AtomicBool; 2],
     wire: HttpClient,
 }
@@ -205,12 +206,12 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         diags.error(given.range_at(&[key]), message, "here", Some(help.to_owned()));
     };
     match (settings.encoding, settings.compression) {
-        (_, Compression::Zstd) => wrong("compression", "Loki does not read Zstandard", "write gzip"),
+        (_, Compression::Zstd) => wrong("compression", "Loki does not support Zstandard", "use gzip"),
         (PushEncoding::Protobuf, Compression::Gzip) => {
             wrong(
                 "compression",
-                "protobuf is packed with snappy already",
-                "leave it out, or write encoding: json",
+                "protobuf is already compressed with snappy",
+                "remove this setting, or use encoding: json",
             );
         }
         _ => {}
@@ -259,7 +260,7 @@ fn template(text: &str, given: &Settings<'_>, path: &[&str], diags: &mut Diags) 
     }
 }
 
-/// Names and their templates, in the order of the names; mistakes are reported.
+/// Parses name-template pairs, sorted by name, and reports errors.
 fn named_templates(
     written: Option<&BTreeMap<String, String>>,
     default: &[(&str, &str)],
@@ -277,8 +278,8 @@ fn named_templates(
     for (name, text) in written {
         let path = [key, name.as_str()];
         if !is_name(name) || name.starts_with("__") {
-            let message = format!("Loki takes no name '{name}'");
-            let help = Some("letters, digits and _, no digit in front and no __".to_owned());
+            let message = format!("invalid Loki label name '{name}'");
+            let help = Some("use letters, digits and _; do not start with a digit or __".to_owned());
             diags.error(given.range_at(&path), message, "here", help);
             continue;
         }
@@ -286,10 +287,10 @@ fn named_templates(
         if key == "labels" {
             for (field, bytes) in template.fields().filter(|(field, _)| COUNTLESS.contains(field)) {
                 let message = format!(
-                    "'{}' has another value in every event: each would be a stream of its own",
+                    "'{}' has too many values for a label: each event would create a new stream",
                     field.name()
                 );
-                let help = Some("write it below metadata:".to_owned());
+                let help = Some("move it under metadata:".to_owned());
                 diags.error(given.range_in(&path, bytes), message, "here", help);
             }
         }
@@ -305,7 +306,7 @@ fn is_name(name: &str) -> bool {
 }
 
 impl Loki {
-    /// Writes the stream of an event: its labels as a JSON object. Returns the names that are taken.
+    /// Writes an event's stream labels as a JSON object and adds their names to `taken`.
     fn head<'s>(&'s self, event: &Event<'_>, taken: &mut Vec<Cow<'s, str>>, out: &mut Vec<u8>) {
         let start = out.len();
         let mut value = Vec::new();
@@ -334,7 +335,7 @@ fn member(name: &str, value: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
 }
 
-/// A name in letters that Loki takes; its parsers change names in the same way.
+/// Replaces characters that are invalid in a name, as Loki's parsers do.
 fn plain_name(name: &str) -> String {
     let mut plain: String = name.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect();
     if plain.is_empty() || plain.starts_with(|c: char| c.is_ascii_digit()) {
@@ -343,7 +344,7 @@ fn plain_name(name: &str) -> String {
     plain
 }
 
-/// A name that Loki takes and that is not taken.
+/// Returns a valid name that is not in `taken`.
 fn free_name(name: &str, taken: &[Cow<'_, str>]) -> String {
     let mut free = plain_name(name);
     if taken.iter().any(|known| *known == free) {
@@ -427,8 +428,8 @@ impl NetworkSink for Loki {
     }
 
     fn delivery(&self) -> DeliveryOptions {
-        // One after the other: a stream takes nothing that is an hour behind its newest entry. A megabyte is what Loki's own
-        // agents send.
+        // One request at a time, because a stream rejects entries an hour behind its newest. Loki's own agents also
+        // send 1 MiB.
         DeliveryOptions {
             bytes: 1 << 20,
             in_flight: 1,

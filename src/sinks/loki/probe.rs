@@ -1,9 +1,9 @@
-//! What `mcpp check --connect` finds out about a Loki: whether it accepts pushes, and whether it takes structured metadata.
+//! The `mcpp check --connect` probe: whether Loki accepts pushes and structured metadata.
 //!
-//! * A push without streams shows address, credentials and tenant.
-//! * Loki's own configuration says whether structured metadata is switched on, where `/config` can be reached.
-//! * Elsewhere an entry is pushed that exceeds the limit on structured metadata, so that Loki refuses it either way and says for which
-//!   reason. Only a Loki that has no such limit stores it, in a stream of its own.
+//! * An empty push verifies the URL, credentials and tenant.
+//! * If `/config` is reachable, it shows whether structured metadata is enabled.
+//! * Otherwise the probe pushes an entry over the structured metadata limit. Loki rejects it either way, and the reason
+//!   shows whether the feature is enabled. Only a Loki without that limit stores the entry, in a dedicated stream.
 
 use prost::Message as _;
 use reqwest::Method;
@@ -17,22 +17,22 @@ use crate::output::template::Template;
 use super::limits::{DISALLOWED, EntryLimits};
 use super::{Loki, PUSH, entry};
 
-/// Bytes of `/config` that are read; it has about 50,000.
+/// Read limit for `/config`, which is about 50 kB.
 const CONFIG: usize = 1 << 20;
 
-/// The stream of the entry that is to be refused.
+/// The stream of the test entry.
 const STREAM: &str = "{service_name=\"mcpp-check\"}";
 
-/// See the module.
+/// Probes Loki and returns a one-line summary.
 pub(super) async fn probe(loki: &Loki) -> Result<String, RequestError> {
     let tenant = loki.tenant.as_ref().map_or(Some(""), Template::as_constant);
     let pushed = push(loki, tenant, "application/json", br#"{"streams":[]}"#.to_vec()).await?;
     let answers = format!("{} answers {}", loki.shown, pushed.status);
     match pushed.status.as_u16() {
-        // It wants at least one stream, and says so in one way or another.
+        // Loki rejects an empty push with either status.
         400 | 422 => {}
         401 if tenant.is_none() && pushed.said().contains("no org id") => {
-            return Ok(format!("{answers}: it wants a tenant, which each event names"));
+            return Ok(format!("{answers}: it requires a tenant, which is set per event"));
         }
         _ => pushed.check(&loki.shown)?,
     }
@@ -42,23 +42,23 @@ pub(super) async fn probe(loki: &Loki) -> Result<String, RequestError> {
         None => tried(loki, tenant).await,
     };
     Ok(match metadata {
-        Some(MetadataSupport::Taken) => format!("{answers} and takes structured metadata"),
+        Some(MetadataSupport::Taken) => format!("{answers} and accepts structured metadata"),
         Some(MetadataSupport::Stored) => {
             format!(
-                "{answers} and takes structured metadata: it has stored one test entry, in the stream {STREAM}"
+                "{answers} and accepts structured metadata: it stored one test entry in the stream {STREAM}"
             )
         }
         Some(MetadataSupport::Refused) => {
-            format!("{answers} and refuses structured metadata: {}", loki.without_metadata())
+            format!("{answers} and rejects structured metadata: {}", loki.without_metadata())
         }
         None => answers,
     })
 }
 
-/// What Loki does with structured metadata.
+/// Whether Loki accepts structured metadata.
 enum MetadataSupport {
     Taken,
-    /// The entry that was to be refused is stored.
+    /// Enabled, and the test entry was stored.
     Stored,
     Refused,
 }
@@ -73,7 +73,7 @@ async fn push(
     loki.wire.exchange(asked.header(CONTENT_TYPE, kind).body(body), &loki.shown, SHORT).await
 }
 
-/// What Loki's configuration says, if it can be read.
+/// Whether `/config` enables structured metadata, if it can be read.
 async fn configured(loki: &Loki, tenant: Option<&str>) -> Option<bool> {
     let mut url = loki.url.clone();
     let path = format!("{}/config", url.path().strip_suffix(PUSH)?);
@@ -83,7 +83,7 @@ async fn configured(loki: &Loki, tenant: Option<&str>) -> Option<bool> {
     reply.status.is_success().then(|| is_allowed(&String::from_utf8_lossy(&reply.body))).flatten()
 }
 
-/// Whether a configuration switches structured metadata on. Loki leaves settings out that are `false`.
+/// Whether a configuration enables structured metadata. Loki omits settings that are `false`.
 fn is_allowed(config: &str) -> Option<bool> {
     let mut lines = config.lines().skip_while(|line| !line.starts_with("limits_config:"));
     lines.next()?;
@@ -91,12 +91,12 @@ fn is_allowed(config: &str) -> Option<bool> {
     Some(limits.any(|line| line.trim() == "allow_structured_metadata: true"))
 }
 
-/// What Loki says of an entry with too much structured metadata; `None` if it speaks of something else.
+/// Pushes an entry with too much structured metadata; `None` if the response is inconclusive.
 async fn tried(loki: &Loki, tenant: Option<&str>) -> Option<MetadataSupport> {
     let mut body = Vec::new();
     let line = "sent by mcpp check --connect to find out whether Loki takes structured metadata";
     let mut writer = entry::EntryWriter::new(unix_now(), line.as_bytes(), &mut body);
-    // One name, so that a Loki without a limit stores one piece.
+    // Repeat one name, so that a Loki without the limit stores only one pair.
     (0..=EntryLimits::default().entries).for_each(|_| writer.metadata(b"check", b"1"));
     let entries = entry::read(&body).into_iter().collect();
     let push_request =
@@ -117,7 +117,7 @@ mod tests {
     use super::is_allowed;
 
     #[test]
-    fn a_configuration_says_whether_structured_metadata_is_on() {
+    fn structured_metadata_support_is_read_from_the_config() {
         let config = |limits: &str| {
             format!("target: all\nlimits_config:\n  max_line_size: 256KB\n{limits}\nruler:\n  a: 1\n")
         };

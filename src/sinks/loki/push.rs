@@ -1,4 +1,4 @@
-//! Pushing a request, within the limits that Loki names.
+//! Pushes requests within the limits that Loki reports.
 
 use std::borrow::Cow;
 use std::sync::atomic::Ordering;
@@ -13,11 +13,11 @@ use crate::output::network_sink::{Request, RequestError, SinkResponse};
 use super::limits::{self, EntryLimits, Overflow};
 use super::{Loki, PushEncoding, TENANT, entry, response};
 
-/// How often one request is changed because of the limits that an answer names: one for each limit.
+/// Maximum times a request is rewritten for newly learned limits: once per limit.
 const ROUNDS: usize = 4;
 
 impl Loki {
-    /// Makes the body of a request, within the limits that are known.
+    /// Builds a request body within the known limits.
     pub(super) fn to_body(&self, request: &Request) -> Result<BoundedBody, String> {
         let (limits, overflow) = (self.tenants.limits(request.group()), self.overflow());
         let bodies: Vec<Cow<'_, [u8]>> =
@@ -28,13 +28,13 @@ impl Loki {
         match self.encoding {
             PushEncoding::Protobuf => {
                 let packed = snap::raw::Encoder::new().compress_vec(&entry::protobuf(request, &bodies));
-                packed.map(BoundedBody::from).map_err(|error| format!("the body cannot be packed: {error}"))
+                packed.map(BoundedBody::from).map_err(|error| format!("cannot compress the request body: {error}"))
             }
             PushEncoding::Json => self.compression.pack(entry::json(request, &bodies)?),
         }
     }
 
-    /// A request of a tenant, with credentials.
+    /// Starts an authenticated request for a tenant.
     pub(super) fn new_request(
         &self,
         method: Method,
@@ -47,12 +47,12 @@ impl Loki {
         }
         let tenant = HeaderValue::from_str(tenant).map_err(|_| RequestError::Refused {
             status: None,
-            reason: "its tenant is more than a line of plain text".to_owned(),
+            reason: "the tenant must be a single line of plain text".to_owned(),
         })?;
         Ok(request.header(TENANT, tenant))
     }
 
-    /// Pushes a request. If Loki names a limit that it exceeds, it is changed and pushed again at once.
+    /// Pushes a request. If Loki reports an exceeded limit, rewrites the request and retries immediately.
     pub(super) async fn send_once(&self, request: &Request) -> Result<SinkResponse, RequestError> {
         let kind = match self.encoding {
             PushEncoding::Protobuf => "application/x-protobuf",
@@ -63,13 +63,13 @@ impl Loki {
         loop {
             let mut asked = self.new_request(Method::POST, self.url.clone(), request.group())?;
             asked = asked.header(CONTENT_TYPE, kind);
-            // Snappy is part of the protobuf form and has no header.
+            // Snappy is implied by the protobuf encoding and needs no header.
             if let Some(packed) = self.compression.name() {
                 asked = asked.header(CONTENT_ENCODING, packed);
             }
             let reply = self.wire.exchange(asked.body(body.clone()), &self.shown, SHORT).await?;
             rounds += 1;
-            // The body may be older than the limits that another answer has named.
+            // The body may predate limits learned from another response.
             if reply.status.as_u16() == 400
                 && rounds <= ROUNDS
                 && self.tenants.learn(request.group(), &String::from_utf8_lossy(&reply.body))
@@ -86,7 +86,7 @@ impl Loki {
         }
     }
 
-    /// Where fields go that Loki does not take as structured metadata.
+    /// How to handle fields that Loki does not accept as structured metadata.
     fn overflow(&self) -> Overflow {
         match self.line {
             LineFormat::Raw => Overflow::Dropped,
@@ -94,7 +94,7 @@ impl Loki {
         }
     }
 
-    /// What becomes of structured metadata that Loki refuses, and how to switch it on there.
+    /// Describes the fallback when structured metadata is disabled, and how to enable it.
     pub(super) fn without_metadata(&self) -> String {
         let fields = match self.line {
             LineFormat::Raw => {
@@ -109,18 +109,18 @@ impl Loki {
             }
         };
         format!(
-            "{fields}. To switch it on, set `allow_structured_metadata: true` below `limits_config` in Loki, which needs an index of schema \
+            "{fields}. To enable it, set `allow_structured_metadata: true` under `limits_config` in Loki, which needs an index of schema \
              v13 and type tsdb"
         )
     }
 
-    /// Logs once that structured metadata is changed, and why.
+    /// Logs once that structured metadata is being rewritten, and why.
     fn log_limits(&self, limits: EntryLimits) {
         if self.logged[usize::from(limits.has_metadata())].swap(true, Ordering::Relaxed) {
             return;
         }
         if !limits.has_metadata() {
-            tracing::warn!("{} refuses structured metadata; {}", self.shown, self.without_metadata());
+            tracing::warn!("{} rejects structured metadata; {}", self.shown, self.without_metadata());
             return;
         }
         let place = match self.overflow() {
@@ -128,8 +128,8 @@ impl Loki {
             Overflow::Dropped => "are left out, because the line is raw",
         };
         tracing::warn!(
-            "{} takes {} pieces or {} bytes of structured metadata with an event; more fields than that {place}. To store all of them as \
-             structured metadata, raise `max_structured_metadata_entries_count` and `max_structured_metadata_size` below `limits_config` in \
+            "{} accepts {} pairs or {} bytes of structured metadata per event; excess fields {place}. To store all of them as \
+             structured metadata, raise `max_structured_metadata_entries_count` and `max_structured_metadata_size` under `limits_config` in \
              Loki",
             self.shown,
             limits.entries,

@@ -1,10 +1,10 @@
-//! What Loki's answers say of single entries.
+//! Derives per-entry results from Loki's responses.
 //!
-//! * Loki stores what is good of a request and refuses the rest in one sentence. Of one stream it lists what it ignored, the
-//!   first ten with their times, and says of how many in all; of limits it says which one was passed.
-//! * What the sentence is about is rejected or, for a rate, busy. What it proves to be stored is stored. Everything else is busy
-//!   and sent again at once, without what was refused: Loki keeps one of equal entries.
-//! * An answer that cannot be understood is a refusal of the whole request, which is halved until it is clear.
+//! * Loki stores the valid entries of a request and rejects the rest with one error message. That message either names
+//!   an exceeded limit, or lists one stream's first ten ignored entries with their times, and the total.
+//! * Entries that the message identifies are rejected, or busy if rate-limited. Entries that it proves stored are
+//!   stored. The rest are busy and resent immediately; Loki deduplicates them.
+//! * An unrecognized message rejects the whole request, which is then split until the cause is isolated.
 
 use std::time::Duration;
 
@@ -16,14 +16,14 @@ use crate::output::{FrameResult, Rejection};
 use super::entry;
 use super::limits::number_after;
 
-/// In the answer to a tenant whose ingestion is blocked for some time. Its status is a setting of Loki's, and may be 400.
+/// Error text for a tenant whose ingestion is temporarily blocked. The status is configurable in Loki and may be 400.
 const BLOCKED: &str = "ingestion blocked for user";
 
-/// What an answer means. `to` is the address for people.
+/// Interprets a response. `to` is the display address.
 pub(super) fn judge(reply: &HttpResponse, request: &Request, to: &str) -> Result<SinkResponse, RequestError> {
     match reply.status.as_u16() {
         200 | 204 => return Ok(SinkResponse::AllStored),
-        // Whoever blocks a tenant may choose this status for it; nothing was stored.
+        // An operator may configure such a status for blocked tenants; nothing was stored.
         status @ 201..=299 => {
             let reason = format!("{to} answered {status}, which does not mean stored: {}", reply.said());
             return Err(RequestError::Denied { reason });
@@ -47,7 +47,7 @@ pub(super) fn judge(reply: &HttpResponse, request: &Request, to: &str) -> Result
         None => None,
     };
     match verdicts {
-        // A round that brings nothing further is no answer to be acted upon at once.
+        // Retry immediately only if this attempt made progress.
         Some(verdicts) if verdicts.iter().any(|verdict| *verdict != FrameResult::Busy) => {
             let slow = status == 429;
             let after = if slow { reply.retry_after() } else { Some(Duration::ZERO) };
@@ -60,7 +60,7 @@ pub(super) fn judge(reply: &HttpResponse, request: &Request, to: &str) -> Result
     }
 }
 
-/// An entry that the answer lists.
+/// An ignored entry listed in the response.
 struct RejectedEntry<'a> {
     at: Nanos,
     reason: &'a str,
@@ -95,7 +95,7 @@ fn of_listed(text: &str, request: &Request, reply: &HttpResponse) -> Option<Vec<
     let mut cutoff = None;
     let whole = places.len() == of;
     for told in &listed {
-        // They are listed in the order they stand in; what stands between was not ignored.
+        // The list is in request order, so entries between listed ones were not ignored.
         for place in entries.by_ref() {
             if pieces[*place].frame.time == told.at {
                 marked += 1;
@@ -111,7 +111,7 @@ fn of_listed(text: &str, request: &Request, reply: &HttpResponse) -> Option<Vec<
     if marked < listed.len() || marked > ignored {
         return None;
     }
-    // The oldest time that is taken never falls: what is older still and comes later was ignored too.
+    // The cutoff never decreases, so subsequent entries older than it were ignored too.
     let rest: Vec<usize> = entries.copied().collect();
     for place in &rest {
         if let Some((oldest, reason)) = cutoff
@@ -132,7 +132,7 @@ fn of_listed(text: &str, request: &Request, reply: &HttpResponse) -> Option<Vec<
     Some(verdicts)
 }
 
-/// What a reason means for its entry.
+/// Maps Loki's reason to the entry's result.
 fn said(reason: &str, reply: &HttpResponse) -> FrameResult {
     if reason.to_ascii_lowercase().contains("rate limit") {
         return FrameResult::Busy;
@@ -142,7 +142,7 @@ fn said(reason: &str, reply: &HttpResponse) -> FrameResult {
     FrameResult::Rejected(Rejection { status: Some(status), reason: reply.quote(reason) })
 }
 
-/// Reads the limits that single entries pass, and finds the entries that do.
+/// Parses per-entry limits from the response and rejects the entries that exceed them.
 fn of_limit(text: &str, request: &Request, reply: &HttpResponse) -> Option<Vec<FrameResult>> {
     let refusal = || FrameResult::Rejected(Rejection { status: Some(400), reason: reply.quote(text) });
     let lower = text.to_ascii_lowercase();
@@ -162,14 +162,14 @@ fn of_limit(text: &str, request: &Request, reply: &HttpResponse) -> Option<Vec<F
     Some(verdicts)
 }
 
-/// The time behind `oldest acceptable timestamp is: `, in whole seconds.
+/// Parses the time, in whole seconds, after `oldest acceptable timestamp is: `.
 fn oldest_acceptable(text: &str) -> Option<Nanos> {
     let rest = text.split_once("oldest acceptable timestamp is: ")?.1;
     let end = rest.find(|c: char| !(c.is_ascii_alphanumeric() || "-:.+".contains(c))).unwrap_or(rest.len());
     time::parse_rfc3339(rest[..end].trim_end_matches('.').as_bytes())
 }
 
-/// A time as Go shows it: `2026-01-27 16:47:30.124550668 +0000 UTC`.
+/// Parses Go's default time format: `2026-01-27 16:47:30.124550668 +0000 UTC`.
 fn go_time(text: &str) -> Option<Nanos> {
     let mut words = text.split(' ');
     let (day, clock, zone) = (words.next()?, words.next()?, words.next()?);
@@ -187,7 +187,7 @@ mod tests {
 
     const START: Nanos = 1_769_532_450_000_000_000;
 
-    /// A request of entries of the streams `{a="N"}`, by seconds behind a beginning.
+    /// A request with entries in the streams `{a="N"}`; times are seconds after a base time.
     fn request(entries: &[(u32, i64, &str)]) -> Request {
         let mut chunk = Chunk { groups: vec![String::new()], ..Chunk::default() };
         for (stream, seconds, line) in entries {
@@ -207,7 +207,7 @@ mod tests {
         HttpResponse { status, body: Bytes::from(body.to_owned()), ..HttpResponse::default() }
     }
 
-    /// `s`tored, `b`usy or `r`ejected for each entry; else what trouble it is.
+    /// `s`tored, `b`usy or `r`ejected for each entry, or the kind of request error.
     fn read(status: u16, body: &str, request: &Request) -> String {
         match judge(&reply(status, body), request, "loki") {
             Ok(SinkResponse::AllStored) => "all".to_owned(),
@@ -230,15 +230,15 @@ mod tests {
         timestamp is: 2026-01-27T16:47:31Z, oldest acceptable timestamp is: 2026-01-27T16:47:35Z',\n";
 
     #[test]
-    fn what_is_listed_is_refused_and_the_rest_of_its_stream_is_stored() {
+    fn listed_entries_are_rejected_and_the_rest_of_the_stream_is_stored() {
         let five = request(&[(1, 10, "a"), (1, 1, "b"), (1, 11, "c"), (1, 2, "d"), (1, 12, "e")]);
         let second = BEHIND.replace("16:47:31", "16:47:32");
         let total =
             |ignored| format!("user 'fake', total ignored: {ignored} out of 5 for stream: {{a=\"1\"}}");
         assert_eq!(read(400, &format!("{BEHIND}{second}{}", total(2)), &five), "srsrs");
-        // Only the first is listed: the other is known by its time.
+        // Only the first is listed; the other is identified by its time.
         assert_eq!(read(400, &format!("{BEHIND}{}", total(2)), &five), "srsrs");
-        // More were ignored than can be told: what stands behind the last that is known comes again.
+        // More were ignored than can be identified, so unidentified entries after the last listed one are retried.
         assert_eq!(read(400, &format!("{BEHIND}{}", total(3)), &five), "srbrb");
         let Ok(SinkResponse::Each { verdicts, after }) =
             judge(&reply(400, &format!("{BEHIND}{}", total(1))), &five, "loki")
@@ -254,17 +254,17 @@ mod tests {
     }
 
     #[test]
-    fn streams_that_an_answer_does_not_speak_of_come_again() {
+    fn unmentioned_streams_are_retried() {
         let all = request(&[(1, 10, "a"), (2, 1, "b"), (1, 1, "c"), (2, 2, "d")]);
         let text = format!("{BEHIND}user 'fake', total ignored: 1 out of 2 for stream: {{a=\"1\"}}");
         assert_eq!(read(400, &text, &all), "sbrb");
-        // A stream that nobody sent, or another number of entries: nothing is taken for stored.
+        // With an unknown stream or a different entry count, nothing counts as stored.
         assert_eq!(read(400, &text.replace("a=\"1\"", "a=\"3\""), &all), "refused");
         assert_eq!(read(400, &text.replace("of 2", "of 7"), &all), "bbrb");
     }
 
     #[test]
-    fn a_rate_is_waited_for_and_what_passed_it_comes_again() {
+    fn rate_limited_entries_are_retried_after_a_delay() {
         let text = "entry with timestamp 2026-01-27 16:47:31.000000000 +0000 UTC ignored, reason: 'Per stream rate limit exceeded \
             (limit: 3MB/sec) while attempting to ingest for stream '{a=\"1\"}' totaling 1kB, consider splitting a stream via \
             additional labels',\nuser 'fake', total ignored: 1 out of 2 for stream: {a=\"1\"}";
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn who_passes_a_limit_is_found() {
+    fn entries_over_a_limit_are_identified() {
         let all = request(&[(1, -100, "a"), (1, 0, "bbbbbbbb"), (2, 1, "c")]);
         for (text, means) in [
             (

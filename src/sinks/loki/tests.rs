@@ -34,7 +34,7 @@ fn metadata(entry: &entry::LokiEntry) -> Vec<(&str, &str)> {
 }
 
 #[test]
-fn events_are_entries_of_the_stream_of_their_labels_in_order() {
+fn events_are_grouped_into_streams_in_order() {
     let loki = read("url: http://loki:3100").unwrap();
     let mut sample = TestBatch::of("demo", "tools \"x\"");
     sample.say(Level::Info, "one").timestamp = TIME;
@@ -76,7 +76,7 @@ fn events_are_entries_of_the_stream_of_their_labels_in_order() {
 }
 
 #[test]
-fn written_by_hand_an_entry_is_what_its_type_says() {
+fn entry_writer_matches_the_protobuf_type() {
     for (at, line) in [(TIME, "line"), (0, ""), (-1, "é"), (i64::MAX, &"x".repeat(300)[..])] {
         let mut out = Vec::new();
         entry::EntryWriter::new(at, line.as_bytes(), &mut out).metadata(b"name", line.as_bytes());
@@ -86,7 +86,7 @@ fn written_by_hand_an_entry_is_what_its_type_says() {
 }
 
 #[test]
-fn the_same_as_json() {
+fn requests_can_be_encoded_as_json() {
     let loki = read(
         "{ url: 'http://loki:3100/', encoding: json, labels: { app: '{deployment}-x' }, metadata: {}, format: json }",
     );
@@ -104,7 +104,7 @@ fn the_same_as_json() {
 }
 
 #[test]
-fn an_event_of_nobody_has_a_label_and_no_byte_is_lost() {
+fn unlabelled_event_gets_a_fallback_label_and_loses_no_bytes() {
     let loki = read("url: http://loki:3100").unwrap();
     let mut sample = TestBatch::of("", "");
     sample.row(b"caf\xe9").stream = crate::event::OutputStream::None;
@@ -115,7 +115,7 @@ fn an_event_of_nobody_has_a_label_and_no_byte_is_lost() {
 }
 
 #[test]
-fn a_dead_letter_is_the_event_again() {
+fn dead_letter_reconstructs_the_event() {
     let loki = read("url: http://loki:3100").unwrap();
     let mut sample = TestBatch::of("demo", "");
     sample.say(Level::Warn, "one").timestamp = TIME;
@@ -130,12 +130,12 @@ fn a_dead_letter_is_the_event_again() {
 }
 
 #[test]
-fn what_loki_would_not_take_is_told_before() {
+fn settings_that_loki_would_reject_fail_validation() {
     for (text, part) in [
-        ("url: loki:3100", "begins with http"),
-        ("{ url: 'http://a', labels: { a-b: x } }", "no name 'a-b'"),
-        ("{ url: 'http://a', metadata: { __x: x } }", "no name '__x'"),
-        ("{ url: 'http://a', labels: { a: '{id}' } }", "a stream of its own"),
+        ("url: loki:3100", "must start with http"),
+        ("{ url: 'http://a', labels: { a-b: x } }", "label name 'a-b'"),
+        ("{ url: 'http://a', metadata: { __x: x } }", "label name '__x'"),
+        ("{ url: 'http://a', labels: { a: '{id}' } }", "a new stream"),
         ("{ url: 'http://a', labels: { a: '{level' } }", "not closed"),
         ("{ url: 'http://a', compression: gzip }", "snappy"),
         ("{ url: 'http://a', encoding: json, compression: zstd }", "Zstandard"),

@@ -1,9 +1,9 @@
-//! Where requests over HTTP go.
+//! URL resolution for OTLP over HTTP.
 //!
-//! * As with `OTEL_EXPORTER_OTLP_ENDPOINT`, `/v1/logs` or `/v1/traces` is appended to the path of an address. One that ends in it already
-//!   is used as it is, as with `OTEL_EXPORTER_OTLP_LOGS_ENDPOINT`.
-//! * A receiver may also have a path of its own, such as `/ingest`. No address shows which of the two it is, so the address as it is
-//!   written is tried where the other one does not exist. What answers is used from then on.
+//! * As with `OTEL_EXPORTER_OTLP_ENDPOINT`, `/v1/logs` or `/v1/traces` is appended to the URL's path. A URL that
+//!   already ends in it is used unchanged, as with `OTEL_EXPORTER_OTLP_LOGS_ENDPOINT`.
+//! * A receiver may instead have a custom path, such as `/ingest`. The URL alone cannot show this, so the configured
+//!   URL is the fallback if the extended one does not exist. The one that works is used from then on.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -14,15 +14,15 @@ use crate::output::http_client::{HttpClient, HttpResponse};
 
 use super::OtlpSignal;
 
-/// One address.
+/// A candidate URL.
 #[derive(Debug)]
 pub(super) struct EndpointUrl {
     pub(super) url: Url,
-    /// The address for people.
+    /// The URL as shown in messages.
     pub(super) shown: String,
 }
 
-/// The address of a receiver, and another one that it may have.
+/// A receiver's primary URL and an optional fallback.
 #[derive(Debug)]
 pub(super) struct ReceiverEndpoint {
     first: EndpointUrl,
@@ -31,19 +31,19 @@ pub(super) struct ReceiverEndpoint {
 }
 
 impl ReceiverEndpoint {
-    /// An endpoint of one address.
+    /// An endpoint without a fallback.
     pub(super) fn only(target: EndpointUrl) -> ReceiverEndpoint {
         ReceiverEndpoint { first: target, other: None, uses_other: AtomicBool::new(false) }
     }
 
-    /// The endpoint that an address means for a signal.
+    /// Resolves the configured URL for a signal.
     pub(super) fn of(written: Url, signal: OtlpSignal, wire: &HttpClient) -> ReceiverEndpoint {
         let target = |url: Url| EndpointUrl { shown: wire.shown(&url), url };
         let path = written.path().trim_end_matches('/').to_owned();
         if path.ends_with(signal.path()) {
             return ReceiverEndpoint::only(target(written));
         }
-        // The address of another signal has the same base.
+        // Another signal's URL has the same base.
         let others = ["/v1/logs", "/v1/traces", "/v1/metrics"];
         let base = others.iter().find_map(|other| path.strip_suffix(other)).unwrap_or(&path);
         let mut appended = written.clone();
@@ -60,18 +60,18 @@ impl ReceiverEndpoint {
         }
     }
 
-    /// Uses one of its addresses from now on.
+    /// Uses `target` for subsequent requests.
     pub(super) fn prefer(&self, target: &EndpointUrl) {
         self.uses_other.store(!std::ptr::eq(target, &self.first), Ordering::Relaxed);
     }
 }
 
-/// Whether an answer shows that no receiver has this address. Some gateways answer 403 to every path that they do not know.
+/// Whether the response means that no receiver is at this URL. Some gateways return 403 for unknown paths.
 pub(super) fn is_missing(reply: &HttpResponse) -> bool {
     matches!(reply.status.as_u16(), 403 | 404 | 405 | 410) || is_page(reply)
 }
 
-/// Whether an answer is a web page: servers of applications answer so to every path, and have stored nothing.
+/// Whether the response is an HTML page. Web applications return one for any path, without storing anything.
 pub(super) fn is_page(reply: &HttpResponse) -> bool {
     let kind = reply.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
     reply.status.is_success()
@@ -86,7 +86,7 @@ mod tests {
     use crate::output::http_client::{ConnectionSettings, TlsSettings};
 
     #[test]
-    fn an_address_means_its_path_with_the_signal_behind_it() {
+    fn signal_path_is_appended_to_the_url() {
         let node = document::parse("{}", 0, &mut Diags::default()).unwrap();
         let given = Settings { node: &node, folder: std::path::Path::new(".") };
         let (tls, connect_timeout) = (TlsSettings::default(), std::time::Duration::from_secs(1));

@@ -1,8 +1,8 @@
-//! `otlp`: events as log records of OpenTelemetry, or tool calls as its spans, to a Collector or whoever takes its protocol.
+//! `otlp`: sends events as OpenTelemetry log records, or tool calls as spans, to a Collector or another OTLP receiver.
 //!
-//! * Over HTTP or gRPC the same request: resources, scopes and records, by the names of `docs/fields.md`; [`trace_span`] says what
-//!   calls are.
-//! * Nothing is stored twice by us, but a record that is sent again after a failure comes twice: `log.record.uid` tells.
+//! * HTTP and gRPC carry the same request: resources, scopes and records, named as in `docs/fields.md`. [`trace_span`]
+//!   maps calls to spans.
+//! * A record resent after a failure may arrive twice; `log.record.uid` identifies the duplicates.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -33,27 +33,27 @@ mod trace_span;
 
 use endpoint::{EndpointUrl, ReceiverEndpoint};
 
-/// Its line in the list of kinds.
+/// Registry entry for this sink.
 pub const KIND: SinkKind = SinkKind {
     name: "otlp",
-    summary: "sends events as OpenTelemetry logs, or tool calls as its traces",
+    summary: "sends events as OpenTelemetry logs, or tool calls as traces",
     schema: || schemars::schema_for!(OtlpSettings),
     build,
 };
 
-/// What is sent.
+/// The OpenTelemetry signal to send.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum OtlpSignal {
     /// Every event as a log record.
     #[default]
     Logs,
-    /// Every tool call that is over as a span.
+    /// Every finished tool call as a span.
     Traces,
 }
 
 impl OtlpSignal {
-    /// Where it goes over HTTP.
+    /// The HTTP path.
     fn path(self) -> &'static str {
         match self {
             OtlpSignal::Logs => "/v1/logs",
@@ -61,7 +61,7 @@ impl OtlpSignal {
         }
     }
 
-    /// And over gRPC.
+    /// The gRPC method path.
     fn export(self) -> &'static str {
         match self {
             OtlpSignal::Logs => "/opentelemetry.proto.collector.logs.v1.LogsService/Export",
@@ -69,7 +69,7 @@ impl OtlpSignal {
         }
     }
 
-    /// What it is called.
+    /// Plural name of the signal's items, for messages.
     fn words(self) -> &'static str {
         match self {
             OtlpSignal::Logs => "log records",
@@ -78,52 +78,54 @@ impl OtlpSignal {
     }
 }
 
-/// Sends events as OpenTelemetry log records (OTLP), to a Collector or whoever takes them. What the protocol calls retryable, and
-/// any 5xx, is sent again, after the time that `Retry-After` or `RetryInfo` asks for; a request that is refused is sent in
-/// halves until one record is left, which is a dead letter. A partial success does not say which records it refused and must not be
-/// sent again: all records of that request become dead letters that say so.
+/// Sends events as OpenTelemetry log records to a Collector or another OTLP receiver. Errors that OTLP defines as
+/// retryable, and any 5xx, are retried, honouring `Retry-After` or `RetryInfo`. A rejected request is halved until one
+/// record remains, which becomes a dead letter. A partial success does not identify the rejected records and must not
+/// be retried, so all records of that request become dead letters with that reason.
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct OtlpSettings {
-    /// Where to: `http://collector:4318` for HTTP, `http://collector:4317` for gRPC. Over HTTP `/v1/logs` or `/v1/traces` is appended, also
-    /// to a path such as that of `http://loki:3100/otlp`, unless the address ends in it. If the receiver does not have that path, the
-    /// address is used as it is written.
+    /// Receiver URL: `http://collector:4318` for HTTP, `http://collector:4317` for gRPC. Over HTTP, `/v1/logs` or
+    /// `/v1/traces` is appended unless already present, even after a path as in `http://loki:3100/otlp`. If the
+    /// receiver does not have the resulting path, the URL is used unchanged.
     pub url: String,
-    /// What is sent. With `traces` each tool call that is over is one span, `tools/call NAME`, with the attributes that
-    /// OpenTelemetry's conventions for MCP have; all other events are dropped as `filtered`. A span ends at the time of the line that
-    /// tells of the call's end, and begins its duration earlier: where the output does not tell how long calls take, spans have no
-    /// length, and where nobody knows when a call was there is none. A trace is what the line names as one (`trace_id`), else the calls of a session (`session_id`), else one call.
-    /// The stage `extract` must come before it. Of records that mcpp itself has exported, each that has a duration is a span.
+    /// Signal to send. With `traces`, each finished tool call becomes one span, `tools/call NAME`, with the attributes
+    /// of OpenTelemetry's MCP conventions; all other events are dropped as `filtered`. A span ends at the time of the
+    /// line that logs the call's end and starts one duration earlier. A call without a duration gets a zero-length
+    /// span; one without a time gets no span. Spans are grouped into traces by the line's `trace_id`, else by
+    /// `session_id`, else one trace per call. Requires an earlier `extract` stage. In mcpp's own exports, every record
+    /// with a duration becomes a span.
     #[serde(default)]
     pub signal: OtlpSignal,
-    /// How.
+    /// Transport protocol.
     #[serde(default)]
     pub protocol: OtlpProtocol,
-    /// How requests are packed: `gzip` or `none`; over HTTP also `zstd`.
+    /// Request compression: `gzip` or `none`; over HTTP also `zstd`.
     #[serde(default = "gzip")]
     #[schemars(default = "gzip")]
     pub compression: Compression,
-    /// More headers of the requests, such as a vendor's key.
+    /// Additional request headers, such as a vendor's API key.
     #[serde(default)]
     pub headers: BTreeMap<String, String>,
-    /// More attributes of the resource, or others: `deployment.environment.name: production`. Fields in braces stand for their
-    /// values; an attribute without a value is left out. The resource has `service.name` (the deployment), `container.id`,
-    /// `container.name`, `mcp.template`, `host.name`, `container.image.name` and `container.label.NAME`, where they are known.
+    /// Resource attributes to add or override: `deployment.environment.name: production`. Fields in braces are replaced
+    /// by their values; empty attributes are omitted. By default the resource has `service.name` (the deployment),
+    /// `container.id`, `container.name`, `mcp.template`, `host.name`, `container.image.name` and
+    /// `container.label.NAME`, if known.
     #[serde(default)]
     pub resource: BTreeMap<String, String>,
-    /// Add the whole record as it was read, as `log.record.original`. Records that are not UTF-8 always have it.
+    /// Add the raw record as `log.record.original`. Always added for records that are not valid UTF-8.
     #[serde(default)]
     pub original: bool,
-    /// Who mcpp says it is.
+    /// Authentication credentials.
     #[serde(default)]
     pub auth: Option<AuthSettings>,
-    /// Certificates.
+    /// TLS settings.
     #[serde(default)]
     pub tls: TlsSettings,
-    /// Proxy to go through; without it, what `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` say.
+    /// Proxy URL. If unset, `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` apply.
     #[serde(default)]
     pub proxy: Option<String>,
-    /// How long opening a connection may take.
+    /// Timeout for opening a connection.
     #[serde(default = "connect_timeout")]
     #[schemars(default = "connect_timeout")]
     pub connect_timeout: Interval,
@@ -137,7 +139,7 @@ fn connect_timeout() -> Interval {
     Interval(Duration::from_secs(10))
 }
 
-/// How requests are sent; the names are those of `OTEL_EXPORTER_OTLP_PROTOCOL`.
+/// Transport protocol, named as in `OTEL_EXPORTER_OTLP_PROTOCOL`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
 pub enum OtlpProtocol {
     /// Protobuf over HTTP/1.1.
@@ -152,7 +154,7 @@ pub enum OtlpProtocol {
     Grpc,
 }
 
-/// See the module.
+/// The `otlp` sink.
 #[derive(Debug)]
 pub struct Otlp {
     endpoint: ReceiverEndpoint,
@@ -181,8 +183,8 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     }
     let is_grpc = settings.protocol == OtlpProtocol::Grpc;
     if is_grpc && settings.compression == Compression::Zstd {
-        let help = Some("write gzip".to_owned());
-        diags.error(given.range_at(&["compression"]), "few read Zstandard over gRPC", "here", help);
+        let help = Some("use gzip".to_owned());
+        diags.error(given.range_at(&["compression"]), "few receivers support Zstandard over gRPC", "here", help);
     }
     let connection = ConnectionSettings {
         tls: &settings.tls,
@@ -207,7 +209,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     }
     let endpoint = if is_grpc {
         let shown = wire.shown(&endpoint.url);
-        // Who puts a service behind a path means what stands before its name.
+        // A configured path is a prefix for the gRPC method path.
         let path = format!("{}{}", endpoint.url.path().trim_end_matches('/'), settings.signal.export());
         endpoint.url.set_path(&path);
         ReceiverEndpoint::only(EndpointUrl { url: endpoint.url, shown })
@@ -233,14 +235,14 @@ fn read_headers(all: &BTreeMap<String, String>, given: &Settings<'_>, diags: &mu
         let mut wrong =
             |message: String| diags.error(given.range_at(&["headers", name]), message, "here", None);
         match (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_str(value.trim())) {
-            (Err(_), _) => wrong(format!("`{name}` is no name of a header")),
-            (_, Err(_)) => wrong(format!("the value of `{name}` is more than a line of plain text")),
+            (Err(_), _) => wrong(format!("`{name}` is not a valid header name")),
+            (_, Err(_)) => wrong(format!("the value of `{name}` must be a single line of plain text")),
             (Ok(known), _)
                 if OURS.contains(&known.as_str())
                     || known.as_str().starts_with("content-")
                     || known.as_str().starts_with("grpc-") =>
             {
-                wrong(format!("`{name}` is written by mcpp itself"));
+                wrong(format!("`{name}` is set by mcpp itself"));
             }
             (Ok(known), Ok(mut value)) => {
                 value.set_sensitive(true);
@@ -252,7 +254,7 @@ fn read_headers(all: &BTreeMap<String, String>, given: &Settings<'_>, diags: &mu
 }
 
 impl Otlp {
-    /// A message as its protocol has it.
+    /// Converts a protobuf message to JSON if the protocol requires it.
     fn form(&self, message: Vec<u8>) -> Result<Vec<u8>, String> {
         match (self.protocol, self.signal) {
             (OtlpProtocol::Json, OtlpSignal::Logs) => request::json::<ExportLogsServiceRequest>(&message),
@@ -261,7 +263,7 @@ impl Otlp {
         }
     }
 
-    /// Packs a request, and puts it into the form of its protocol.
+    /// Compresses a body and, for gRPC, adds the message prefix.
     fn pack(&self, body: Vec<u8>) -> Result<BoundedBody, String> {
         let packed = self.compression.pack(body)?;
         match self.protocol {
@@ -272,7 +274,7 @@ impl Otlp {
         }
     }
 
-    /// Sends the body of a request of `count` records once; says what took it.
+    /// Sends a body of `count` records once; returns the response and the URL that gave it.
     async fn post(&self, body: BoundedBody, count: usize) -> Result<(SinkResponse, &str), RequestError> {
         let (target, other) = self.endpoint.targets();
         if self.protocol == OtlpProtocol::Grpc {
@@ -281,7 +283,7 @@ impl Otlp {
         let reply = self.exchange(target, body.clone()).await?;
         let answer = self.read(&reply, count, target);
         if let Some(other) = other.filter(|_| endpoint::is_missing(&reply)) {
-            // What the other one answers counts only if it exists.
+            // Use the fallback's response only if that URL exists.
             if let Ok(reply) = self.exchange(other, body).await
                 && !endpoint::is_missing(&reply)
             {
@@ -293,7 +295,7 @@ impl Otlp {
                 answer => return Ok((answer?, &target.shown)),
             };
             return Err(RequestError::Denied {
-                reason: format!("{reason}; nor does {} take {}", other.shown, self.signal.words()),
+                reason: format!("{reason}; {} does not accept {} either", other.shown, self.signal.words()),
             });
         }
         Ok((answer?, &target.shown))
@@ -311,7 +313,7 @@ impl Otlp {
         self.wire.exchange(asked, &target.shown, SHORT).await
     }
 
-    /// Reads an answer over HTTP.
+    /// Interprets an HTTP response.
     fn read(
         &self,
         reply: &HttpResponse,
@@ -357,7 +359,7 @@ impl NetworkSink for Otlp {
             let help = Some("put the stage `extract: tools` before it".to_owned());
             diags.error(
                 given.range_at(&["signal"]),
-                "no event here tells of a tool call",
+                "no event here has tool call fields",
                 "sends nothing",
                 help,
             );
@@ -390,7 +392,7 @@ impl NetworkSink for Otlp {
     }
 
     fn delivery(&self) -> DeliveryOptions {
-        // Far below the 4 MiB that a gRPC server takes by default; what a partial success makes dead letters of is one request.
+        // Well below gRPC's default limit of 4 MiB. Also bounds the dead letters from one partial success.
         DeliveryOptions { events: 2_000, bytes: 1 << 20, ..DeliveryOptions::default() }
     }
 
@@ -408,11 +410,11 @@ impl NetworkSink for Otlp {
 
     fn probe(&self) -> BoxFuture<'_, Result<String, RequestError>> {
         Box::pin(async {
-            // A request for nothing, which whoever takes records takes, too.
+            // Every receiver accepts an empty request.
             let body = self.form(Vec::new()).and_then(|body| self.pack(body));
             let body = body.map_err(|reason| RequestError::Refused { status: None, reason })?;
             let (_, shown) = self.post(body, 0).await?;
-            Ok(format!("{shown} takes {}", self.signal.words()))
+            Ok(format!("{shown} accepts {}", self.signal.words()))
         })
     }
 

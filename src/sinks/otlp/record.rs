@@ -1,10 +1,10 @@
-//! Events as log records of OpenTelemetry: what goes to the resource, the scope and the record, by the names of the table of
-//! fields.
+//! Maps events to OpenTelemetry resources, scopes and log records, using the names in the field table.
 //!
-//! * A resource is the deployment and where it runs, a scope is the logger; events that have both in common stand together.
-//! * A name stands once. A record's own field of a name that is taken is `record.NAME`.
-//! * Numbers, truth values, arrays and objects keep their types. Text that is not UTF-8 is shown with replacement characters, and
-//!   the bytes of the whole record are `log.record.original`.
+//! * The resource describes the deployment and where it runs; the scope is the logger. Events that share both are
+//!   grouped.
+//! * Attribute names are unique. A record field whose name is taken becomes `record.NAME`.
+//! * Numbers, booleans, arrays and objects keep their types. Invalid UTF-8 gets replacement characters, and the raw
+//!   record's bytes go into `log.record.original`.
 
 use opentelemetry_proto::tonic::common::v1::any_value::Value as Any;
 use opentelemetry_proto::tonic::common::v1::{
@@ -17,10 +17,10 @@ use crate::event::{EventId, Field, Level, NO_TIME, Nanos, RowFlags, Value, time}
 use crate::output::template::{Template, write_value};
 use crate::output::{Event, event_fields};
 
-/// Fields that describe where an event comes from.
+/// Fields that become resource attributes.
 const RESOURCE: [Field; 3] = [Field::TEMPLATE, Field::HOST, Field::IMAGE];
 
-/// Fields that are attributes of the record.
+/// Fields that become log record attributes.
 const RECORD: [Field; 6] = [
     Field::STREAM,
     Field::TOOL_NAME,
@@ -30,9 +30,9 @@ const RECORD: [Field; 6] = [
     Field::EVENT_KIND,
 ];
 
-/// Own fields that are the record's trace, as tracing libraries write them.
+/// Record fields in which tracing libraries write the trace id.
 pub const TRACE_ID: [&str; 5] = ["trace_id", "traceId", "trace.id", "otelTraceID", "traceid"];
-/// And the span in it.
+/// Record fields in which tracing libraries write the span id.
 pub const SPAN_ID: [&str; 5] = ["span_id", "spanId", "span.id", "otelSpanID", "spanid"];
 const TRACE_FLAGS: [&str; 2] = ["trace_flags", "traceFlags"];
 
@@ -47,29 +47,29 @@ pub fn level(severity: i32) -> Option<Level> {
     Level::ALL.get(at).copied()
 }
 
-/// A text as a value.
+/// Creates a string value.
 pub fn text(text: impl Into<String>) -> AnyValue {
     AnyValue { value: Some(Any::StringValue(text.into())) }
 }
 
-/// An attribute.
+/// Creates an attribute.
 pub fn pair(key: impl Into<String>, value: AnyValue) -> KeyValue {
     KeyValue { key: key.into(), value: Some(value), ..KeyValue::default() }
 }
 
-/// The name of a field of the table.
+/// The OTLP name of a built-in field.
 pub fn name(field: Field) -> &'static str {
     field.known().map_or("", |known| known.otlp)
 }
 
-/// A field of the table as text; empty where there is none.
+/// A built-in field as text; empty if it is missing.
 pub fn text_of(event: &Event<'_>, field: Field) -> String {
     let mut bytes = Vec::new();
     write_value(event_fields::known(event, field), &mut bytes);
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// Where an event comes from; `more` are attributes that the settings add.
+/// Builds an event's resource. `extra` holds the configured attributes, which take precedence.
 pub fn resource(event: &Event<'_>, more: &[(String, Template)]) -> Resource {
     let mut attributes = Vec::with_capacity(8 + more.len());
     let deployment = text_of(event, Field::DEPLOYMENT);
@@ -87,7 +87,7 @@ pub fn resource(event: &Event<'_>, more: &[(String, Template)]) -> Resource {
             attributes.push(pair(name, text(value)));
         }
     };
-    // A service has a name by all means; this is the one of those that nobody has named.
+    // `service.name` is required; this is OpenTelemetry's default for it.
     let service = if deployment.is_empty() { "unknown_service".to_owned() } else { deployment.clone() };
     add(name(Field::DEPLOYMENT), service);
     if !container.is_empty() {
@@ -113,13 +113,13 @@ pub fn resource(event: &Event<'_>, more: &[(String, Template)]) -> Resource {
     Resource { attributes, ..Resource::default() }
 }
 
-/// Who wrote an event.
+/// The instrumentation scope: the event's logger, if any.
 pub fn scope(event: &Event<'_>) -> Option<InstrumentationScope> {
     let name = text_of(event, Field::LOGGER);
     (!name.is_empty()).then(|| InstrumentationScope { name, ..InstrumentationScope::default() })
 }
 
-/// The event itself. One that has no time at all gets none; `original` adds the whole record.
+/// Builds the log record. Its time stays unset if the event has none; `original` adds the raw record.
 pub fn record(event: &Event<'_>, id: EventId, original: bool) -> LogRecord {
     let row = event.row();
     let nanos = |time: Nanos| if time == NO_TIME { 0 } else { u64::try_from(time).unwrap_or(0) };
@@ -173,7 +173,7 @@ pub fn record(event: &Event<'_>, id: EventId, original: bool) -> LogRecord {
     record
 }
 
-/// Takes an own field as the trace or span that the record belongs to, if it is one.
+/// Sets the trace id, span id or trace flags from a record field; returns whether the field was used.
 fn take_trace(key: &str, value: Value<'_>, record: &mut LogRecord) -> bool {
     let mut bytes = Vec::new();
     if TRACE_ID.contains(&key) && record.trace_id.is_empty() {
@@ -188,7 +188,7 @@ fn take_trace(key: &str, value: Value<'_>, record: &mut LogRecord) -> bool {
     }
     if TRACE_FLAGS.contains(&key) && record.flags == 0 {
         write_value(value, &mut bytes);
-        // Two digits of W3C's Trace Context.
+        // Two hex digits, as in W3C Trace Context.
         if let Some(flags) = hex(&bytes, 1) {
             record.flags = u32::from(flags[0]);
             return true;
@@ -197,7 +197,7 @@ fn take_trace(key: &str, value: Value<'_>, record: &mut LogRecord) -> bool {
     false
 }
 
-/// So many bytes of hexadecimal digits; all zeros are none, but for one byte.
+/// Parses exactly `count` bytes from hex digits. All zeros is invalid unless `count` is 1.
 pub fn hex(digits: &[u8], count: usize) -> Option<Vec<u8>> {
     if digits.len() != count * 2 {
         return None;
@@ -208,7 +208,7 @@ pub fn hex(digits: &[u8], count: usize) -> Option<Vec<u8>> {
     bytes.filter(|bytes| count == 1 || bytes.iter().any(|byte| *byte != 0))
 }
 
-/// A value; `None` where there is none.
+/// Converts a value; `None` if it is missing.
 fn any(value: Value<'_>, lossy: &mut bool) -> Option<AnyValue> {
     let value = match value {
         Value::Missing | Value::Time(NO_TIME) => return None,
@@ -241,7 +241,7 @@ fn any(value: Value<'_>, lossy: &mut bool) -> Option<AnyValue> {
     Some(AnyValue { value: Some(value) })
 }
 
-/// JSON with its types; `None` for null.
+/// Converts JSON, keeping its types; `None` for null.
 fn of_json(value: serde_json::Value) -> Option<AnyValue> {
     use serde_json::Value as Json;
     let value = match value {
@@ -280,7 +280,7 @@ pub fn to_json(value: &AnyValue) -> serde_json::Value {
     }
 }
 
-/// Names and values as JSON.
+/// Converts attributes to JSON members.
 pub fn members(pairs: &[KeyValue]) -> impl Iterator<Item = (String, serde_json::Value)> {
     pairs.iter().map(|pair| (pair.key.clone(), pair.value.as_ref().map_or(serde_json::Value::Null, to_json)))
 }

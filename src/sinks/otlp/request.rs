@@ -1,8 +1,8 @@
-//! Requests, put together by copying, and events made of frames again.
+//! Assembles requests by copying encoded frames, and decodes frames for dead letters.
 //!
-//! * A frame's head is the encoded resource, its length before it, and the encoded scope; its body is one encoded `LogRecord` or
-//!   `Span`. `ExportLogsServiceRequest` and `ExportTraceServiceRequest` hold them under the same tags.
-//! * Records that have resource and scope in common stand together, in the order they came.
+//! * A frame's header is the length-prefixed resource followed by the scope; its body is one encoded `LogRecord` or
+//!   `Span`. `ExportLogsServiceRequest` and `ExportTraceServiceRequest` use the same tags for them.
+//! * Records with the same resource and scope are grouped, in arrival order.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -20,7 +20,7 @@ use crate::output::network_sink::{Request, RequestFrame};
 use super::record;
 use super::trace_span::{TraceSpan, to_hex};
 
-/// Appends a head.
+/// Appends a frame header.
 pub fn write_head(resource: &Resource, scope: Option<&InstrumentationScope>, out: &mut Vec<u8>) {
     out.extend_from_slice(&(resource.encoded_len() as u32).to_le_bytes());
     append(resource, out);
@@ -31,24 +31,24 @@ pub fn write_head(resource: &Resource, scope: Option<&InstrumentationScope>, out
 
 /// Appends a message.
 fn append(message: &impl prost::Message, out: &mut Vec<u8>) {
-    message.encode(out).expect("a Vec takes every byte");
+    message.encode(out).expect("writing to a Vec cannot fail");
 }
 
-/// Appends a body.
+/// Appends a frame body.
 pub fn write_body(body: &impl prost::Message, out: &mut Vec<u8>) {
     append(body, out);
 }
 
-/// Resource and scope of a head.
+/// Splits a frame header into resource and scope.
 fn split(head: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = head.split_first_chunk()?;
     rest.split_at_checked(u32::from_le_bytes(*length) as usize)
 }
 
-/// A scope and the records of it.
+/// A scope and its records.
 type ScopeLogs<'a> = (&'a [u8], Vec<&'a [u8]>);
 
-/// A resource and the scopes of it.
+/// A resource and its scopes.
 type ResourceLogs<'a> = (&'a [u8], Vec<ScopeLogs<'a>>);
 
 /// The records of a request by resource and scope, in order of first appearance.
@@ -61,7 +61,7 @@ fn sorted(request: &Request) -> Result<Vec<ResourceLogs<'_>>, String> {
             found[resource].1[scope].1.push(piece.body);
             continue;
         }
-        let (resource, scope) = split(piece.head).ok_or("its head cannot be read")?;
+        let (resource, scope) = split(piece.head).ok_or("cannot decode the frame header")?;
         let at = *resources.entry(resource).or_insert_with(|| {
             found.push((resource, Vec::new()));
             found.len() - 1
@@ -72,7 +72,7 @@ fn sorted(request: &Request) -> Result<Vec<ResourceLogs<'_>>, String> {
     Ok(found)
 }
 
-/// A request as a message, not yet packed.
+/// Encodes a request as uncompressed protobuf.
 pub fn protobuf(request: &Request) -> Result<Vec<u8>, String> {
     let mut out = Vec::with_capacity(request.size() + 64);
     let (mut logs, mut records) = (Vec::new(), Vec::new());
@@ -94,26 +94,26 @@ pub fn protobuf(request: &Request) -> Result<Vec<u8>, String> {
     Ok(out)
 }
 
-/// Appends bytes under a tag.
+/// Appends a length-delimited protobuf field.
 fn part(tag: u8, bytes: &[u8], out: &mut Vec<u8>) {
     out.push(tag);
     prost::encoding::encode_varint(bytes.len() as u64, out);
     out.extend_from_slice(bytes);
 }
 
-/// A message as JSON, as the protocol has it.
+/// Converts a protobuf message to OTLP JSON.
 pub fn json<M: prost::Message + Default + serde::Serialize>(message: &[u8]) -> Result<Vec<u8>, String> {
     let read = M::decode(message).map_err(|error| error.to_string())?;
     serde_json::to_vec(&read).map_err(|error| error.to_string())
 }
 
-/// The name that the export of `mcpp logs` has for one of OpenTelemetry.
+/// Maps an OpenTelemetry name to its key in the `mcpp logs` export.
 fn exported(name: &str) -> &str {
     let known = KNOWN.iter().find(|known| known.otlp == name && !known.json.is_empty());
     known.map_or(name, |known| known.json)
 }
 
-/// The frame of a span as JSON with the names of the export, for dead letters.
+/// Renders a span frame as JSON for a dead letter, using the export's keys.
 pub fn letter_of_span<'a>(piece: &RequestFrame<'a>) -> Cow<'a, [u8]> {
     let resource = split(piece.head).and_then(|(resource, _)| Resource::decode(resource).ok());
     let Some((resource, span)) = resource.zip(TraceSpan::decode(piece.body).ok()) else {
@@ -133,7 +133,7 @@ pub fn letter_of_span<'a>(piece: &RequestFrame<'a>) -> Cow<'a, [u8]> {
     Cow::Owned(Json::Object(event).to_string().into_bytes())
 }
 
-/// A frame as JSON with the names of the export, for dead letters.
+/// Renders a log record frame as JSON for a dead letter, using the export's keys.
 pub fn letter<'a>(piece: &RequestFrame<'a>) -> Cow<'a, [u8]> {
     let parts = split(piece.head).and_then(|(resource, scope)| {
         let resource = Resource::decode(resource).ok()?;
@@ -152,7 +152,7 @@ pub fn letter<'a>(piece: &RequestFrame<'a>) -> Cow<'a, [u8]> {
     }
     set("body", record.body.as_ref().map_or_else(|| "".into(), record::to_json));
     for (name, value) in record::members(&resource.attributes) {
-        // Nobody has named it.
+        // Skip the placeholder service name.
         if value != "unknown_service" {
             set(&name, value);
         }
@@ -163,7 +163,7 @@ pub fn letter<'a>(piece: &RequestFrame<'a>) -> Cow<'a, [u8]> {
     let duration = Field::TOOL_DURATION.known().map_or("", |known| known.otlp);
     for (name, value) in record::members(&record.attributes) {
         match value.as_i64().filter(|_| name == duration) {
-            // The export has milliseconds.
+            // The export uses milliseconds.
             Some(nanos) => set(&name, (nanos as f64 / 1e6).into()),
             None => set(&name, value),
         }

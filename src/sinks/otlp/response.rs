@@ -1,10 +1,10 @@
-//! What the answers of a collector mean.
+//! Interprets OTLP responses.
 //!
-//! * What the protocol calls retryable is sent again, after the time that the answer asks for. So is an HTTP 500, which the
-//!   protocol would drop: sent twice is better than lost.
-//! * What it refuses as a whole is halved until one record is left, which is a dead letter.
-//! * A partial success must not be sent again and does not say which records it refused: all of the request become dead
-//!   letters, which say how many of them were refused.
+//! * Errors that OTLP defines as retryable are retried after the requested delay. So is HTTP 500, which OTLP would
+//!   drop: duplicates are preferable to loss.
+//! * A rejected request is halved until one record remains, which becomes a dead letter.
+//! * A partial success must not be retried and does not identify the rejected records, so all of the request's records
+//!   become dead letters that state how many were rejected.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::output::network_sink::{RequestError, SinkResponse};
 use crate::output::{FrameResult, Rejection};
 use crate::sinks::loki::DISALLOWED;
 
-/// `google.rpc.Status`, in answers that are errors.
+/// `google.rpc.Status`, the body of error responses.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct RpcStatus {
     #[prost(int32, tag = "1")]
@@ -56,15 +56,15 @@ pub(super) struct RetryDelay {
     pub(super) nanos: i32,
 }
 
-/// Longest time that a collector can ask to be left alone.
+/// Cap on the retry delay that a collector can request.
 const LONGEST: Duration = Duration::from_secs(3600);
 
-/// An answer over HTTP to a request of `sent` records. `to` is the address for people.
+/// Interprets the HTTP response to a request of `sent` records. `to` is the display address.
 pub(super) fn of_http(reply: &HttpResponse, sent: usize, to: &str) -> Result<SinkResponse, RequestError> {
     let kind = reply.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let is_json = kind.starts_with("application/json");
     if !reply.status.is_success() {
-        // Loki does not say that its errors are protobuf, and makes structured metadata of attributes.
+        // Loki sends protobuf errors without that content type, and stores attributes as structured metadata.
         let told = match is_json {
             false => RpcStatus::decode(&reply.body[..]).ok().map(|status| status.message),
             true => serde_json::from_slice::<serde_json::Value>(&reply.body)
@@ -81,17 +81,17 @@ pub(super) fn of_http(reply: &HttpResponse, sent: usize, to: &str) -> Result<Sin
             secrets: reply.secrets.clone(),
         };
         return match told.check(to) {
-            // Every record has attributes: it is no fault of this one.
+            // Every record has attributes, so this is not caused by any one record.
             Err(RequestError::Refused { reason, .. }) if is_disallowed => Err(RequestError::Denied {
                 reason: format!(
-                    "{reason}; set `allow_structured_metadata: true` below `limits_config` in Loki, or use the sink `loki`, which does without"
+                    "{reason}; set `allow_structured_metadata: true` under `limits_config` in Loki, or use the sink `loki`, which does not need it"
                 ),
             }),
             checked => checked.map(|()| SinkResponse::AllStored),
         };
     }
     if is_json {
-        // Numbers of 64 bits are text in this JSON, and come as numbers all the same.
+        // OTLP JSON encodes 64-bit integers as strings, but some servers send numbers.
         let answer: serde_json::Value = serde_json::from_slice(&reply.body).unwrap_or_default();
         let partial = &answer["partialSuccess"];
         let rejected = ["rejectedLogRecords", "rejectedSpans"].map(|key| &partial[key]);
@@ -100,22 +100,22 @@ pub(super) fn of_http(reply: &HttpResponse, sent: usize, to: &str) -> Result<Sin
         let message = reply.quote(partial["errorMessage"].as_str().unwrap_or_default());
         return Ok(judge(rejected.unwrap_or(0), &message, sent, to));
     }
-    // Who answers something else with a status of success has it all the same: the status decides.
+    // A success status counts as stored even if the body cannot be decoded.
     Ok(of_response(reply, &reply.body, sent, to).unwrap_or(SinkResponse::AllStored))
 }
 
-/// An answer to spans has the same form as one to log records.
+/// Decodes an export response; traces and logs use the same layout.
 fn of_response(reply: &HttpResponse, body: &[u8], sent: usize, to: &str) -> Option<SinkResponse> {
     let partial = ExportLogsServiceResponse::decode(body).ok()?.partial_success.unwrap_or_default();
     Some(judge(partial.rejected_log_records, &reply.quote(&partial.error_message), sent, to))
 }
 
-/// What it means that so many records of a request were rejected.
+/// Builds the result for a request of which `rejected` records were rejected.
 fn judge(rejected: i64, message: &str, sent: usize, to: &str) -> SinkResponse {
     let rejected = usize::try_from(rejected).unwrap_or(0);
     if rejected == 0 {
         if !message.is_empty() {
-            tracing::warn!(sink = "otlp", "{to} took everything and says: {message}");
+            tracing::warn!(sink = "otlp", "{to} accepted all records with a warning: {message}");
         }
         return SinkResponse::AllStored;
     }
@@ -123,14 +123,14 @@ fn judge(rejected: i64, message: &str, sent: usize, to: &str) -> SinkResponse {
     let reason = match rejected {
         all if all >= sent => said.to_owned(),
         some => {
-            format!("{some} of {sent} records of this request were refused, and nobody says which: {said}")
+            format!("{some} of {sent} records of this request were rejected, but the receiver did not identify them: {said}")
         }
     };
     let refusal = FrameResult::Rejected(Rejection { status: None, reason });
     SinkResponse::Each { verdicts: vec![refusal; sent], after: None }
 }
 
-/// An answer over gRPC, with what came behind its body.
+/// Interprets a gRPC response and its trailers.
 pub(super) fn of_grpc(
     reply: &HttpResponse,
     trailers: &HeaderMap,
@@ -138,17 +138,17 @@ pub(super) fn of_grpc(
     to: &str,
 ) -> Result<SinkResponse, RequestError> {
     reply.check(to)?;
-    // An answer without a body has its status in the headers.
+    // A response without a body has its status in the headers.
     let of = |name: &str| {
         trailers.get(name).or_else(|| reply.headers.get(name)).and_then(|value| value.to_str().ok())
     };
     let Some(code) = of("grpc-status").and_then(|code| code.trim().parse::<u16>().ok()) else {
-        let reason = format!("{to} answered without a status: it does not speak gRPC, or broke off");
+        let reason = format!("{to} answered without a status: it does not speak gRPC, or the response was truncated");
         return Err(RequestError::Later { reason, after: None });
     };
     if code == 0 {
         let message = unframe(&reply.body).ok_or_else(|| RequestError::Later {
-            reason: format!("{to} gave an answer that cannot be read"),
+            reason: format!("{to} returned a response that cannot be decoded"),
             after: None,
         })?;
         return Ok(of_response(reply, message, sent, to).unwrap_or(SinkResponse::AllStored));
@@ -166,15 +166,15 @@ pub(super) fn of_grpc(
     })
 }
 
-/// The message of a body of one: whether it is packed, its length, itself.
+/// Extracts the message from a unary gRPC body: compression flag, length, message.
 fn unframe(body: &[u8]) -> Option<&[u8]> {
     let (head, rest) = body.split_first_chunk::<5>()?;
     let length = u32::from_be_bytes([head[1], head[2], head[3], head[4]]) as usize;
-    // Nobody was told that we read packed ones.
+    // The request does not advertise support for compressed responses.
     (head[0] == 0).then(|| rest.get(..length)).flatten()
 }
 
-/// A message with its five bytes in front.
+/// Prepends the five-byte gRPC prefix to a message.
 pub(super) fn frame(packed: bool, message: &[u8]) -> Result<Bytes, String> {
     let length = u32::try_from(message.len()).map_err(|_| "the body is too large".to_owned())?;
     let mut out = Vec::with_capacity(message.len() + 5);
@@ -184,13 +184,13 @@ pub(super) fn frame(packed: bool, message: &[u8]) -> Result<Bytes, String> {
     Ok(Bytes::from(out))
 }
 
-/// Details of a status, from its header.
+/// Decodes the `grpc-status-details-bin` header.
 fn status(text: &str) -> Option<RpcStatus> {
     let bytes = STANDARD_NO_PAD.decode(text.trim_end_matches('=')).or_else(|_| STANDARD.decode(text)).ok()?;
     RpcStatus::decode(&bytes[..]).ok()
 }
 
-/// How long details ask to wait.
+/// The retry delay in the status details.
 fn retry_info(status: &RpcStatus) -> Option<Duration> {
     let found = status.details.iter().find(|detail| detail.type_url.ends_with("/google.rpc.RetryInfo"))?;
     let delay = RetryInfo::decode(&found.value[..]).ok()?.delay?;
@@ -198,12 +198,12 @@ fn retry_info(status: &RpcStatus) -> Option<Duration> {
     Some(Duration::new(seconds.min(LONGEST.as_secs()), nanos.min(999_999_999)))
 }
 
-/// A message of a status, with its `%41` replaced.
+/// Percent-decodes a `grpc-message` header.
 fn plain(text: &str) -> String {
     String::from_utf8_lossy(&unescape(text)).into_owned()
 }
 
-/// The name of a code of gRPC.
+/// The name of a gRPC status code.
 fn name(code: u16) -> String {
     const NAMES: [&str; 17] = [
         "OK",
@@ -267,9 +267,9 @@ mod tests {
     }
 
     #[test]
-    fn a_partial_success_is_told_and_not_sent_again() {
+    fn partial_success_is_reported_and_not_retried() {
         let protobuf = "application/x-protobuf";
-        let some = "2 of 5 records of this request were refused, and nobody says which: too old".to_owned();
+        let some = "2 of 5 records of this request were rejected, but the receiver did not identify them: too old".to_owned();
         for (kind, body, means) in [
             (protobuf, partial(0, ""), (0, String::new())),
             (protobuf, partial(0, "deprecated"), (0, String::new())),
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_is_told_in_its_own_words() {
+    fn error_includes_the_server_message() {
         let status =
             RpcStatus { code: 3, message: "bad attribute".to_owned(), details: Vec::new() }.encode_to_vec();
         for (kind, body) in [
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn codes_of_grpc_say_what_to_do() {
+    fn grpc_codes_map_to_request_errors() {
         let delay = RetryInfo { delay: Some(RetryDelay { seconds: 7, nanos: 0 }) }.encode_to_vec();
         let detail =
             StatusDetail { type_url: "type.googleapis.com/google.rpc.RetryInfo".to_owned(), value: delay };
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_of_grpc_that_is_not_whole_is_none() {
+    fn incomplete_grpc_response_is_invalid() {
         let ok = headers(&[("grpc-status", "0")]);
         let judge = |body: Vec<u8>, trailers: &HeaderMap| {
             of_grpc(&reply(200, "application/grpc", body), trailers, 5, "a")

@@ -49,7 +49,7 @@ fn body(record: &LogRecord) -> Json {
     record.body.as_ref().map_or(Json::Null, record::to_json)
 }
 
-/// An event with everything.
+/// An event with every field set.
 fn full() -> TestBatch {
     let mut sample = TestBatch::of("demo", "tools");
     let (logger, host, image) = (sample.span("server.app"), sample.span("node1"), sample.span("demo:1"));
@@ -76,7 +76,7 @@ fn full() -> TestBatch {
 }
 
 #[test]
-fn every_field_has_its_place_and_its_type() {
+fn every_field_is_mapped_with_its_type() {
     let sample = full();
     let logs = export("resource: { deployment.environment.name: 'x-{template}' }", &sample).resource_logs;
     let resource = attributes(&logs[0].resource.as_ref().unwrap().attributes);
@@ -115,7 +115,7 @@ fn levels_are_the_first_of_their_range() {
 }
 
 #[test]
-fn what_has_resource_and_scope_in_common_stands_together_in_order() {
+fn records_are_grouped_by_resource_and_scope_in_order() {
     let mut sample = TestBatch::of("demo", "");
     for (message, logger) in [("1", "a"), ("2", "b"), ("3", "a"), ("4", "")] {
         sample.say(Level::Info, message);
@@ -137,7 +137,7 @@ fn what_has_resource_and_scope_in_common_stands_together_in_order() {
 }
 
 #[test]
-fn nobodys_event_has_a_service_and_no_byte_is_lost() {
+fn event_without_deployment_gets_a_service_name_and_loses_no_bytes() {
     let mut sample = TestBatch::of("", "");
     sample.row(b"caf\xe9");
     sample.own("trace_id", "none");
@@ -157,7 +157,7 @@ fn nobodys_event_has_a_service_and_no_byte_is_lost() {
 }
 
 #[test]
-fn a_container_is_known_by_its_id_or_its_name() {
+fn container_is_identified_by_id_or_name() {
     let id = "3f4e5d6c7b8a90123f4e5d6c7b8a90123f4e5d6c7b8a90123f4e5d6c7b8a9012";
     let mut sample = TestBatch::from(crate::event::Origin {
         deployment: Some("demo".to_owned()),
@@ -174,7 +174,7 @@ fn a_container_is_known_by_its_id_or_its_name() {
 }
 
 #[test]
-fn json_is_as_the_protocol_has_it() {
+fn json_encoding_follows_otlp() {
     let sample = full();
     let otlp = read("{ url: 'http://a', protocol: http/json, compression: none }").unwrap();
     let body: Json =
@@ -200,7 +200,7 @@ fn grpc_puts_five_bytes_before_a_message() {
 }
 
 #[test]
-fn a_dead_letter_is_the_event_again() {
+fn dead_letter_reconstructs_the_event() {
     let (sample, otlp) = (full(), read("url: http://a").unwrap());
     let request = request(&*otlp, &sample);
     let letter: Json = serde_json::from_slice(&otlp.letter(&request.pieces().next().unwrap())).unwrap();
@@ -225,12 +225,12 @@ fn a_dead_letter_is_the_event_again() {
 }
 
 #[test]
-fn settings_that_cannot_work_are_told_before() {
+fn invalid_settings_fail_validation() {
     for (text, part) in [
-        ("url: collector:4318", "begins with http"),
-        ("{ url: 'http://a', headers: { Content-Type: x } }", "written by mcpp itself"),
-        ("{ url: 'http://a', headers: { 'a b': x } }", "no name of a header"),
-        ("{ url: 'http://a', headers: { a: \"b\\nc\" } }", "more than a line"),
+        ("url: collector:4318", "must start with http"),
+        ("{ url: 'http://a', headers: { Content-Type: x } }", "set by mcpp itself"),
+        ("{ url: 'http://a', headers: { 'a b': x } }", "not a valid header name"),
+        ("{ url: 'http://a', headers: { a: \"b\\nc\" } }", "a single line"),
         ("{ url: 'http://a', resource: { a: '{' } }", "not closed"),
         ("{ url: 'http://a', protocol: grpc, compression: zstd }", "Zstandard"),
     ] {
@@ -249,7 +249,7 @@ fn span(sample: &TestBatch) -> trace_span::TraceSpan {
 }
 
 #[test]
-fn a_span_says_what_the_conventions_want() {
+fn span_follows_the_semantic_conventions() {
     let mut sample = full();
     let went = sample.span("timeout");
     sample.set(Field::TOOL_END, Cell::Text(went));
@@ -265,13 +265,13 @@ fn a_span_says_what_the_conventions_want() {
     let end = TIME as u64 + 5;
     assert_eq!((found.start_time_unix_nano, found.end_time_unix_nano), (end - 1_500_001, end));
     assert_eq!(found.status, Some(trace_span::SpanStatus { message: "slow".to_owned(), code: 2 }));
-    // The line says which trace it belongs to.
+    // The line has its own trace id.
     assert_eq!(found.trace_id, 0x4bf9_2f35_77b3_4da6_a3ce_929d_0e0e_4736_u128.to_be_bytes());
     assert_eq!(found.parent_span_id, 0x00f0_67aa_0ba9_02b7_u64.to_be_bytes());
 }
 
 #[test]
-fn only_a_call_that_is_over_at_a_known_time_is_a_span() {
+fn only_finished_calls_with_a_time_become_spans() {
     let traces = read("{ url: 'http://a', signal: traces }").unwrap();
     let takes = |sample: &TestBatch| traces.takes(&Event { batch: &sample.batch, index: 0 });
     let mut sample = TestBatch::of("demo", "");

@@ -1,8 +1,8 @@
-//! Tool calls as spans of OpenTelemetry, by its conventions for MCP.
+//! Maps tool calls to spans, following OpenTelemetry's semantic conventions for MCP.
 //!
-//! * One span a call, made of the event with which the call is over; other events make none.
-//! * It ends when that event says it happened and begins its duration earlier; a duration that nobody has told is none.
-//! * All its ids follow from the event, so that a call sent again is the same span.
+//! * Each call becomes one span, built from the event that ends it; other events produce none.
+//! * The span ends at that event's time and starts one duration earlier. An unknown duration counts as zero.
+//! * All ids derive from the event, so a resent call is the same span.
 
 use opentelemetry_proto::tonic::common::v1::{InstrumentationScope, KeyValue};
 use opentelemetry_proto::tonic::resource::v1::Resource;
@@ -15,7 +15,7 @@ use crate::output::{Event, event_fields};
 
 use super::record::{SPAN_ID, TRACE_ID, hex, name, pair, text, text_of};
 
-/// Own fields that name the session a call belongs to.
+/// Record fields that hold a call's MCP session id.
 const SESSION: [&str; 7] = [
     "mcp.session.id",
     "mcp_session_id",
@@ -32,11 +32,11 @@ const SERVER: i32 = 2;
 /// `STATUS_CODE_ERROR`
 const ERROR: i32 = 2;
 
-/// Letters of an error's text that are kept.
+/// Maximum characters of an error message.
 const SHOWN: usize = 1000;
 
-/// `opentelemetry.proto.trace.v1.Span`, as far as it is used here. The crate with OpenTelemetry's messages has it only together
-/// with a whole client.
+/// The subset of `opentelemetry.proto.trace.v1.Span` used here. The `opentelemetry-proto` crate provides it only
+/// together with the whole SDK.
 #[derive(Clone, PartialEq, prost::Message, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TraceSpan {
@@ -48,28 +48,28 @@ pub struct TraceSpan {
     #[prost(bytes = "vec", tag = "2")]
     #[serde(serialize_with = "digits")]
     pub span_id: Vec<u8>,
-    /// Eight bytes, or none.
+    /// Eight bytes, or empty.
     #[prost(bytes = "vec", tag = "4")]
     #[serde(serialize_with = "digits", skip_serializing_if = "Vec::is_empty")]
     pub parent_span_id: Vec<u8>,
     /// `tools/call NAME`
     #[prost(string, tag = "5")]
     pub name: String,
-    /// Who made it.
+    /// The span kind.
     #[prost(int32, tag = "6")]
     pub kind: i32,
-    /// When it began.
+    /// Start time.
     #[prost(fixed64, tag = "7")]
     #[serde(serialize_with = "decimal")]
     pub start_time_unix_nano: u64,
-    /// When it was over.
+    /// End time.
     #[prost(fixed64, tag = "8")]
     #[serde(serialize_with = "decimal")]
     pub end_time_unix_nano: u64,
-    /// What it was about.
+    /// Span attributes.
     #[prost(message, repeated, tag = "9")]
     pub attributes: Vec<KeyValue>,
-    /// How it went; none: nobody says that it failed.
+    /// Set only if the call is known to have failed.
     #[prost(message, optional, tag = "15")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status: Option<SpanStatus>,
@@ -78,7 +78,7 @@ pub struct TraceSpan {
 /// `opentelemetry.proto.trace.v1.Status`
 #[derive(Clone, PartialEq, prost::Message, Serialize)]
 pub struct SpanStatus {
-    /// What went wrong.
+    /// The error message.
     #[prost(string, tag = "2")]
     pub message: String,
     /// [`ERROR`]
@@ -90,7 +90,7 @@ pub struct SpanStatus {
 #[derive(Clone, PartialEq, prost::Message, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TraceExport {
-    /// By resource.
+    /// Spans grouped by resource.
     #[prost(message, repeated, tag = "1")]
     pub resource_spans: Vec<ResourceSpans>,
 }
@@ -99,10 +99,10 @@ pub struct TraceExport {
 #[derive(Clone, PartialEq, prost::Message, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ResourceSpans {
-    /// Where they come from.
+    /// The resource that the spans belong to.
     #[prost(message, optional, tag = "1")]
     pub resource: Option<Resource>,
-    /// By scope.
+    /// Spans grouped by scope.
     #[prost(message, repeated, tag = "2")]
     pub scope_spans: Vec<ScopeSpans>,
 }
@@ -111,10 +111,10 @@ pub struct ResourceSpans {
 #[derive(Clone, PartialEq, prost::Message, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ScopeSpans {
-    /// Who tells of them.
+    /// The instrumentation scope.
     #[prost(message, optional, tag = "1")]
     pub scope: Option<InstrumentationScope>,
-    /// They.
+    /// The spans.
     #[prost(message, repeated, tag = "2")]
     pub spans: Vec<TraceSpan>,
 }
@@ -132,19 +132,19 @@ pub fn to_hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Who tells of calls.
+/// The instrumentation scope of all spans: mcpp itself.
 pub fn scope() -> InstrumentationScope {
     let version = env!("CARGO_PKG_VERSION").to_owned();
     InstrumentationScope { name: "mcpp".to_owned(), version, ..InstrumentationScope::default() }
 }
 
-/// When an event happened, if that is known.
+/// The event's time, or `NO_TIME`.
 fn time_of(event: &Event<'_>) -> Nanos {
     let row = event.row();
     if row.timestamp == NO_TIME { row.engine_time } else { row.timestamp }
 }
 
-/// How the call went that is over with an event; `None`: none is, or nobody knows when.
+/// The outcome of the call that this event ends; `None` if it ends no call or has no time.
 pub fn went(event: &Event<'_>) -> Option<String> {
     if time_of(event) == NO_TIME {
         return None;
@@ -153,14 +153,14 @@ pub fn went(event: &Event<'_>) -> Option<String> {
     if !said.is_empty() {
         return Some(said);
     }
-    // An export says what was counted: most complete is the line that measures a call.
+    // An export has only the counted fields; the record with the duration describes a call best.
     let measures = event.row().flags.has(RowFlags::EXTRACTED)
         && event_fields::known(event, Field::TOOL_DURATION) != Value::Missing;
     let error = text_of(event, Field::TOOL_ERROR);
     measures.then(|| if error.is_empty() { "ok".to_owned() } else { error })
 }
 
-/// The span of the call that is over with an event.
+/// Builds the span for the call that this event ends.
 pub fn of(event: &Event<'_>) -> Option<TraceSpan> {
     let went = went(event)?;
     let id = event.id();
@@ -199,14 +199,14 @@ pub fn of(event: &Event<'_>) -> Option<TraceSpan> {
     let session = String::from_utf8_lossy(&own(&SESSION)).into_owned();
     add("mcp.session.id", &session);
     if went != "ok" {
-        // The conventions have a word for a result that says it is an error.
+        // The conventions use `tool_error` for a result flagged as an error.
         add("error.type", if went == "tool" { "tool_error" } else { &went });
         let told = event_fields::known(event, Field::TOOL_ERROR) != Value::Missing;
         let message = if told { text_of(event, Field::MESSAGE) } else { String::new() };
         span.status = Some(SpanStatus { message: message.chars().take(SHOWN).collect(), code: ERROR });
     }
     span.attributes.push(pair(name(Field::ID), text(id.to_string())));
-    // What the line itself says of its trace is the truth.
+    // A trace id in the line takes precedence.
     if let Some(trace) = hex(&own(&TRACE_ID), 16) {
         span.trace_id = trace;
         span.parent_span_id = hex(&own(&SPAN_ID), 8).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! A summary as columns for people, and as JSON.
+//! Renders a summary as tables or as JSON.
 
 use serde_json::{Map, Value, json};
 use unicode_width::UnicodeWidthStr;
@@ -8,13 +8,14 @@ use crate::output::human::{ShortNames, clean, duration};
 
 use super::{DeploymentCounts, SummaryCounts, SummarySettings, ToolCounts};
 
-/// What is not known.
+/// Placeholder for an unknown value.
 const UNKNOWN: &str = "–";
 
 /// A cell: its text, and whether it is red.
 type SummaryCell = (String, bool);
 
-/// What a deployment's output has shown of a tool. One of which only errors or durations are told was called all the same.
+/// Which of a tool's counts are known from the logs. A tool with only errors or durations has an unknown call count,
+/// not 0.
 struct ToolCoverage {
     calls: bool,
     errors: bool,
@@ -31,7 +32,7 @@ impl ToolCoverage {
     }
 }
 
-/// Deployments by name; the tools of each by calls, then name.
+/// Sorts deployments by name, and their tools by calls, then name.
 fn sorted(total: &SummaryCounts) -> Vec<(&DeploymentCounts, Vec<&ToolCounts>)> {
     let mut all: Vec<_> = total
         .deployments
@@ -46,7 +47,7 @@ fn sorted(total: &SummaryCounts) -> Vec<(&DeploymentCounts, Vec<&ToolCounts>)> {
     all
 }
 
-/// The tables, a blank line between them.
+/// Renders the tables, separated by a blank line.
 pub(super) fn as_table(total: &SummaryCounts, settings: &SummarySettings, colour: bool) -> String {
     let mut names = ShortNames::default();
     for deployment in &total.deployments {
@@ -72,7 +73,7 @@ pub(super) fn as_table(total: &SummaryCounts, settings: &SummarySettings, colour
         if settings.tools {
             out.push('\n');
         }
-        // Most severe first; levels that nobody used need no column.
+        // Most severe first; unused levels get no column.
         let mut columns: Vec<usize> = (1..=Level::ALL.len()).rev().collect();
         columns.push(0);
         columns.retain(|level| all.iter().any(|(deployment, _)| deployment.levels[*level] > 0));
@@ -131,7 +132,7 @@ fn tool_name(tool: &ToolCounts) -> String {
     clean(&tool.name, true).replace('\n', "␤")
 }
 
-/// Columns two blanks apart; the first `left` of them stand left, numbers right.
+/// Writes columns two spaces apart. The first `left` are left-aligned, the rest right-aligned.
 fn table(head: &[&str], left: usize, rows: &[Vec<SummaryCell>], colour: bool, out: &mut String) {
     let mut widths: Vec<usize> = head.iter().map(|text| text.width()).collect();
     for row in rows {
@@ -163,7 +164,7 @@ fn table(head: &[&str], left: usize, rows: &[Vec<SummaryCell>], colour: bool, ou
     }
 }
 
-/// One object: `tools` and `levels`; what is not known is absent.
+/// Renders one object with `tools` and `levels`; unknown values are omitted.
 pub(super) fn as_json(total: &SummaryCounts, settings: &SummarySettings) -> String {
     let (mut tools, mut levels) = (Vec::new(), Vec::new());
     for (deployment, own) in sorted(total) {

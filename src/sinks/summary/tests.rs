@@ -46,7 +46,7 @@ fn silent() -> TestBatch {
 }
 
 #[test]
-fn the_table_shows_what_is_known_and_a_dash_for_what_is_not() {
+fn table_shows_a_dash_for_unknown_values() {
     let (summary, total) = total(&[&demo(), &errors_only(), &silent()], SummarySettings::default());
     assert_eq!(
         summary.text(&total, false),
@@ -66,7 +66,7 @@ node            –     –         1
 }
 
 #[test]
-fn without_an_outcome_no_errors_is_unknown() {
+fn error_count_is_unknown_without_outcomes() {
     let mut sample = TestBatch::of("calls", "");
     sample.row(b"[SERVER] Handler called: call_tool find");
     sample.tool("find", true, None, None);
@@ -77,7 +77,7 @@ fn without_an_outcome_no_errors_is_unknown() {
 }
 
 #[test]
-fn a_tool_of_which_only_errors_are_told_was_called_nobody_knows_how_often() {
+fn call_count_is_unknown_if_only_errors_are_logged() {
     let mut sample = demo();
     sample.say(Level::Error, "Error calling tool 'broken'");
     sample.tool("broken", false, Some("tool"), None);
@@ -91,7 +91,7 @@ fn a_tool_of_which_only_errors_are_told_was_called_nobody_knows_how_often() {
 }
 
 #[test]
-fn json_leaves_out_what_is_not_known() {
+fn json_omits_unknown_values() {
     let settings = SummarySettings { format: SummaryFormat::Json, ..SummarySettings::default() };
     let (summary, total) = total(&[&demo(), &errors_only(), &silent()], settings);
     let json: serde_json::Value = serde_json::from_str(&summary.text(&total, false)).unwrap();
@@ -114,7 +114,7 @@ fn json_leaves_out_what_is_not_known() {
 }
 
 #[test]
-fn lanes_add_up_to_what_one_would_have_counted() {
+fn merged_lane_totals_equal_a_single_lane() {
     let (summary, one) = total(&[&demo(), &errors_only(), &demo()], SummarySettings::default());
     let (_, mut first) = total(&[&demo()], SummarySettings::default());
     let (_, second) = total(&[&errors_only(), &demo()], SummarySettings::default());
@@ -159,7 +159,7 @@ fn keys_are_bounded_and_nothing_is_lost() {
 }
 
 #[test]
-fn red_stands_for_errors_only() {
+fn only_errors_are_red() {
     let (summary, total) = total(&[&demo()], SummarySettings::default());
     let text = summary.text(&total, true);
     let red: Vec<&str> =
