@@ -1,8 +1,8 @@
-//! `container_files`: reads the log files of container engines where they lie; no engine is asked.
+//! `container_files`: reads container log files directly, without the container engine's API.
 //!
-//! * Name, labels and image come from Docker's `config.v2.json` beside the log, for Kubernetes from the path.
-//! * Rotated files beside a log are read before it.
-//! * A container whose log is gone has ended; mcpp's own container is never read.
+//! * Name, labels and image come from Docker's `config.v2.json` next to the log, or from the path for Kubernetes.
+//! * Rotated files are read before the current log.
+//! * A container ends when its log is deleted. mcpp's own container is never read.
 
 mod metadata;
 
@@ -22,33 +22,33 @@ use crate::input::file_reader::{self, FilePosition, FileTarget, PathsProvider, c
 use crate::input::path_patterns::{PathPatterns, longest, read_longest};
 use crate::input::{RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, text_schema};
 
-/// Its line in the list of kinds.
+/// Entry in the list of source kinds.
 pub const KIND: SourceKind = SourceKind {
     name: "container_files",
-    summary: "reads the log files of container engines, without asking the engine",
+    summary: "reads container log files directly, without the container engine's API",
     schema: || schemars::schema_for!(ContainerFilesSettings),
     build,
 };
 
-/// Reads the log files of Docker, Kubernetes and Podman where they lie, without asking an engine. Name, labels and image
-/// of a container come from the files beside its log or from the path.
+/// Reads Docker, Kubernetes and Podman log files directly, without the container engine's API. A container's name,
+/// labels and image come from the files next to its log or from the path.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ContainerFilesSettings {
-    /// Paths and patterns of the log files; rotated files beside them (`*.log.1`, `*.log.2.gz`) are read before.
+    /// Paths and globs of the log files. Their rotated files (`*.log.1`, `*.log.2.gz`) are read first.
     #[serde(default = "paths")]
     pub paths: Vec<String>,
-    /// Paths and patterns of files to leave out; one without a slash is a name, in any folder.
+    /// Paths and globs of files to exclude. An entry without a slash matches a file name in any directory.
     #[serde(default)]
     pub exclude: Vec<String>,
-    /// Only containers with one of these names; patterns such as `mcp-*`.
+    /// Read only containers with one of these names. Accepts globs such as `mcp-*`.
     #[serde(default)]
     pub names: Vec<String>,
-    /// Only containers with all of these labels, such as `managed-by: mcp-template`; an empty value takes any. Containers
-    /// whose labels are not known, as in Kubernetes, do not have them.
+    /// Read only containers with all of these labels, such as `managed-by: mcp-template`. An empty value matches any
+    /// value. Containers whose labels are unknown, as in Kubernetes, do not match.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
-    /// Longest line, from `128KiB` to `64MiB`: a longer one is cut there, marked and counted.
+    /// Maximum line length, from `128KiB` to `64MiB`. Longer lines are truncated, marked and counted.
     #[serde(default = "longest")]
     pub longest_line: Size,
 }
@@ -73,7 +73,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
             Ok(pattern) => names.push(pattern),
             Err(error) => {
                 let range = given.range_at(&["names", &at.to_string()]);
-                diags.error(range, "this is no pattern of names", error.msg, None);
+                diags.error(range, "invalid name pattern", error.msg, None);
             }
         }
     }
@@ -83,7 +83,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
     Some(Box::new(ContainerFiles { paths: paths?, names, labels: settings.labels, longest: longest? }))
 }
 
-/// See the module.
+/// The `container_files` source.
 #[derive(Debug)]
 pub struct ContainerFiles {
     paths: PathPatterns,
@@ -112,9 +112,9 @@ impl Source for ContainerFiles {
         shutdown: Shutdown,
     ) -> BoxFuture<'static, Result<(), SourceError>> {
         let what = self.paths.shown();
-        // The patterns are of several engines, and one of them is here.
+        // The patterns cover several container engines, so one match is enough.
         if !mode.once && self.paths.missing().len() == self.paths.count() {
-            tracing::warn!("no file matches {what}; it is read once it is there");
+            tracing::warn!("no file matches {what}; waiting for it to appear");
         }
         let longest = self.longest;
         Box::pin(async move {

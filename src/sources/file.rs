@@ -1,8 +1,8 @@
-//! `file`: reads files of text, NDJSON, JSON arrays or container engines' logs, once or as they grow.
+//! `file`: reads text, NDJSON, JSON arrays or container logs, once or as the files grow.
 //!
-//! * What a file holds, and whether it is compressed, is told by its content.
-//! * Rotated files among the paths (`a.log.1`, `a.log-20250127.gz`) are the beginning of the one they were.
-//! * A file that cannot be read is a warning; the others go on.
+//! * Format and compression are detected from the content.
+//! * Rotated files among the paths (`a.log.1`, `a.log-20250127.gz`) are the backlog of their current file.
+//! * An unreadable file causes a warning and does not stop the others.
 
 use std::path::{Path, PathBuf};
 
@@ -20,7 +20,7 @@ use crate::input::path_patterns::{PathPatterns, longest, read_longest};
 use crate::input::{RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, text_schema};
 use crate::telemetry::read_counters::READ;
 
-/// Its line in the list of kinds.
+/// Entry in the list of source kinds.
 pub const KIND: SourceKind = SourceKind {
     name: "file",
     summary: "reads files, once or as they grow",
@@ -28,25 +28,25 @@ pub const KIND: SourceKind = SourceKind {
     build,
 };
 
-/// Reads files: text, NDJSON, JSON arrays, Docker's json-file and Kubernetes' logs, also `.gz` and `.zst`; what a file
-/// is, is told by its content. Prefixes that tools add (`docker logs -t`, `docker compose logs`,
-/// `kubectl logs --prefix --timestamps`, `stern`) are taken off and give deployment and time.
+/// Reads files: text, NDJSON, JSON arrays, Docker json-file and Kubernetes logs, also as `.gz` or `.zst`. The format is
+/// detected from the content. Prefixes added by tools (`docker logs -t`, `docker compose logs`,
+/// `kubectl logs --prefix --timestamps`, `stern`) are stripped and provide the deployment and time.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FileSettings {
-    /// Paths and patterns (`logs/*.log`, `**/*.log.gz`); relative ones start from the pipeline file's folder. Rotated
-    /// files among them (`a.log.1`, `a.log.2.gz`, `a.log-20250127`) are read before the file they were; one that was
-    /// rotated away before the first start is read only if a pattern names it (`a.log*`), later ones always.
+    /// Paths and globs (`logs/*.log`, `**/*.log.gz`); relative ones start from the pipeline file's directory. Rotated
+    /// files (`a.log.1`, `a.log.2.gz`, `a.log-20250127`) are read before their current file. Files rotated before the
+    /// first start are read only if a glob matches them (`a.log*`); later rotations are always read.
     pub paths: Vec<String>,
-    /// Paths and patterns of files to leave out; one without a slash is a name, in any folder.
+    /// Paths and globs of files to exclude. An entry without a slash matches a file name in any directory.
     #[serde(default)]
     pub exclude: Vec<String>,
-    /// Wait for more at the end of the files and for new files. With `false`, and with `--once`, reading ends there.
+    /// Follow new lines and new files. With `false` or `--once`, stop at the end of the files.
     #[serde(default = "yes")]
     pub follow: bool,
-    /// Name of the deployment that the lines are from, where they do not say it themselves.
+    /// Deployment name for lines that do not carry one.
     pub deployment: Option<String>,
-    /// Longest line, from `128KiB` to `64MiB`: a longer one is cut there, marked and counted.
+    /// Maximum line length, from `128KiB` to `64MiB`. Longer lines are truncated, marked and counted.
     #[serde(default = "longest")]
     pub longest_line: Size,
 }
@@ -73,7 +73,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
     }))
 }
 
-/// See the module.
+/// The `file` source.
 #[derive(Debug)]
 pub struct FileSource {
     paths: PathPatterns,
@@ -103,7 +103,7 @@ impl Source for FileSource {
     ) -> BoxFuture<'static, Result<(), SourceError>> {
         mode.once |= !self.follow;
         let missing = self.paths.missing();
-        // What was read of one that is gone may go on beside it.
+        // A missing file with a saved position may continue in a rotated file.
         if mode.once && missing.len() == self.paths.count() && emit.unclaimed().is_empty() {
             let nothing = missing.iter().map(|name| no_file(name)).collect::<Vec<_>>().join("; ");
             emit.ready();
@@ -116,7 +116,7 @@ impl Source for FileSource {
             tracing::warn!(
                 "{}{}",
                 no_file(name),
-                if mode.once { "" } else { "; it is read once it is there" }
+                if mode.once { "" } else { "; waiting for it to appear" }
             );
         }
         let what = self.paths.shown();
@@ -140,9 +140,9 @@ fn no_file(name: &str) -> String {
     if !path.exists() && name.contains(['*', '?', '[']) {
         format!("no file matches {name}")
     } else if path.is_dir() {
-        format!("{name} is a folder; '{}/*' are the files in it", name.trim_end_matches('/'))
+        format!("{name} is a directory; use '{}/*' to read the files in it", name.trim_end_matches('/'))
     } else if path.exists() {
-        format!("{name} is no file; what comes through a pipe is read from standard input")
+        format!("{name} is not a regular file; use standard input to read from a pipe")
     } else {
         format!("no such file: {name}")
     }

@@ -1,13 +1,13 @@
-//! `http`: a server that takes lines, NDJSON or a JSON array, and answers once they are safe.
+//! `http`: a server that accepts lines, NDJSON or a JSON array, and responds once the events are acknowledged.
 //!
-//! * A request is answered 200 only when every event of it is delivered, spooled or a dead letter in every branch; until
-//!   then its sender has it, so that nothing answered is lost to a kill.
-//! * Nobody is kept waiting for ever and nothing grows without bound: header, body, delivery, connections, requests,
-//!   bytes held and requests a second have limits, each with its own answer.
-//! * The requests of one sender keep their order; the end of a request ends its last record.
-//! * Lines that are no JSON where JSON was promised are kept as text and counted.
+//! * A request gets 200 only when every branch has delivered, spooled or dead-lettered all its events. Until then the
+//!   client is responsible for them, so a kill loses nothing acknowledged.
+//! * Waits and memory are bounded. Headers, body, delivery, connections, requests, buffered bytes and request rate each
+//!   have a limit and a matching response.
+//! * Requests from one client keep their order. The end of a request ends its last record.
+//! * Invalid lines in a body declared as JSON are kept as text and counted.
 //!
-//! [`server`] speaks HTTP, [`body`] makes lines of a body, [`decoder`] is the decoder.
+//! [`server`] handles HTTP, [`body`] converts a body to lines, and [`decoder`] decodes them.
 
 use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, SocketAddr};
@@ -42,24 +42,25 @@ mod tls;
 use decoder::RequestDecoder;
 use rate_limit::RateLimit;
 
-/// Its line in the list of kinds.
+/// Entry in the list of source kinds.
 pub const KIND: SourceKind = SourceKind {
     name: "http",
-    summary: "takes lines and JSON over HTTP",
+    summary: "receives lines and JSON over HTTP",
     schema: || schemars::schema_for!(HttpSettings),
     build,
 };
 
-/// Takes events over HTTP: `POST` (or `PUT`) with one event a line (NDJSON or text), or a JSON array of objects, plain or
-/// packed with gzip or zstd. The answer is 200 once every event is delivered or in a spool, so a sender that repeats what
-/// was not answered 200 loses nothing. With a header `Idempotency-Key` a repeated request has the same event ids, made of
-/// the key and the place in the body; without one they are random. A `file` sink writes them again all the same.
+/// Receives events over HTTP: `POST` (or `PUT`) one event per line (NDJSON or text) or a JSON array of objects,
+/// optionally compressed with gzip or zstd. The response is 200 once every event is delivered or spooled, so a client
+/// that retries until it gets 200 loses nothing. With an `Idempotency-Key` header, a retried request gets the same
+/// event ids, derived from the key and the position in the body; otherwise ids are random. A `file` sink still writes
+/// the duplicates.
 ///
-/// What `metrics` and `aggregate` count of a request is saved up to two seconds behind the answer: if mcpp is killed in
-/// between, their numbers lack it.
+/// Counts in `metrics` and `aggregate` are saved up to two seconds after the response. If mcpp is killed in between,
+/// they miss that request.
 ///
-/// Other answers: 503 when the events were not delivered in time (some may have been), 429 when too much is under way, 413
-/// when the body is too large, 401 without the token, 400, 408 and 415 for what cannot be read.
+/// Other statuses: 503 if the events were not delivered in time (some may have been), 429 if too much is in flight, 413
+/// if the body is too large, 401 without the token, and 400, 408 or 415 for unreadable requests.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct HttpSettings {
@@ -68,29 +69,30 @@ pub struct HttpSettings {
     /// Path that events are sent to.
     #[serde(default = "root")]
     pub path: String,
-    /// Senders must bring it, as `Authorization: Bearer TOKEN`. Best written as `${file:/run/secrets/token}`.
+    /// Token that clients must send as `Authorization: Bearer TOKEN`. Prefer `${file:/run/secrets/token}` to a literal
+    /// value.
     pub token: Option<String>,
-    /// Speaks TLS only.
+    /// Accept only TLS connections.
     pub tls: Option<ServerTlsSettings>,
-    /// Largest body, before and after it is unpacked; four times as much may be held at once.
+    /// Maximum body size, both before and after decompression. Up to four times this amount may be buffered in total.
     #[serde(default = "max_body")]
     pub max_body: Size,
-    /// Requests that may be under way at the same time; one more is answered 429.
+    /// Maximum number of concurrent requests; further requests get 429.
     #[serde(default = "max_requests")]
     #[schemars(range(min = 1, max = 10_000))]
     pub max_requests: usize,
-    /// Requests a second, at most; more are answered 429. Without it there is no limit.
+    /// Maximum requests per second; further requests get 429. Unlimited by default.
     #[schemars(range(min = 1))]
     pub rate: Option<u32>,
-    /// How long events may take to be delivered before the request is answered 503.
+    /// How long to wait for delivery before responding with 503.
     #[serde(default = "timeout")]
     pub timeout: Interval,
-    /// How long a sender may take to send a header, and again to send a body.
+    /// Timeout for receiving the headers, and separately for the body.
     #[serde(default = "read_timeout")]
     pub read_timeout: Interval,
-    /// Name of the deployment that the lines are from, where they do not say it themselves.
+    /// Deployment name for lines that do not carry one.
     pub deployment: Option<String>,
-    /// Longest line, from `128KiB` to `64MiB`: a longer one is cut there, marked and counted.
+    /// Maximum line length, from `128KiB` to `64MiB`. Longer lines are truncated, marked and counted.
     #[serde(default = "longest")]
     pub longest_line: Size,
 }
@@ -99,13 +101,13 @@ pub struct HttpSettings {
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ServerTlsSettings {
-    /// File with the certificate and those it was signed with, PEM.
+    /// PEM file with the certificate chain.
     pub certificate: String,
-    /// File with the private key, PEM.
+    /// PEM file with the private key.
     pub key: String,
 }
 
-/// Partitions that senders are spread over: as many lanes can work for one source.
+/// Clients are hashed over this many partitions, so that several lanes can serve one source.
 const PARTITIONS: usize = 8;
 
 fn root() -> String {
@@ -136,21 +138,21 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
     let listen = units::parse_listen(&settings.listen);
     if listen.is_none() {
         let help = Some("write an address and a port, such as 127.0.0.1:8686".to_owned());
-        let message = format!("`{}` is no address to listen on", settings.listen);
+        let message = format!("`{}` is not a valid listen address", settings.listen);
         diags.error(given.range_at(&["listen"]), message, "this", help);
     }
     if !settings.path.starts_with('/') {
-        diags.error(given.range_at(&["path"]), "a path begins with /", "this", None);
+        diags.error(given.range_at(&["path"]), "the path must start with /", "this", None);
         return None;
     }
     if settings.token.as_deref() == Some("") {
-        diags.error(given.range_at(&["token"]), "an empty token lets everybody in", "empty", None);
+        diags.error(given.range_at(&["token"]), "the token must not be empty", "empty", None);
         return None;
     }
     let max_body = usize::try_from(settings.max_body.0).unwrap_or(usize::MAX);
     if !(1..=256 << 20).contains(&max_body) {
-        let help = Some("write up to 256MiB".to_owned());
-        diags.error(given.range_at(&["max_body"]), "not a size for bodies", "out of range", help);
+        let help = Some("use a size up to 256MiB".to_owned());
+        diags.error(given.range_at(&["max_body"]), "invalid maximum body size", "out of range", help);
         return None;
     }
     let tls = match &settings.tls {
@@ -160,7 +162,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
     Some(Box::new(Http { listen: listen?, longest: longest?, max_body, tls, settings }))
 }
 
-/// See the module.
+/// The `http` source.
 struct Http {
     listen: SocketAddr,
     longest: usize,
@@ -190,7 +192,7 @@ impl Source for Http {
     ) -> BoxFuture<'static, Result<(), SourceError>> {
         Box::pin(async move {
             if mode.once {
-                tracing::warn!("nothing is there yet to be read from {}", self.settings.listen);
+                tracing::warn!("not listening on {}: the http source has nothing to read in a one-off run", self.settings.listen);
                 return Ok(());
             }
             let failed = |cause| SourceError::Read { name: self.settings.listen.clone(), cause };
@@ -205,14 +207,14 @@ impl Source for Http {
     }
 }
 
-/// What all connections share.
+/// State shared by all connections.
 struct ServerState {
     settings: HttpSettings,
     longest: usize,
     max_body: usize,
-    /// Requests that may still begin.
+    /// Permits for concurrent requests.
     requests: Arc<Semaphore>,
-    /// KiB of bodies that may still be held.
+    /// Budget for buffered bodies, one permit per KiB.
     held: Arc<Semaphore>,
     rate: Option<RateLimit>,
     emit: SourceSender,
@@ -220,12 +222,12 @@ struct ServerState {
     random: RandomState,
 }
 
-/// What became of the events of a request.
+/// The delivery result of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RequestResult {
-    /// Every one is safe.
+    /// Every event was acknowledged.
     Safe,
-    /// Time is up, or a branch has given up; some may be safe.
+    /// The request timed out or a branch gave up; some events may have been delivered.
     Unsure,
     /// The pipeline has ended.
     Gone,
@@ -247,7 +249,7 @@ impl ServerState {
         }
     }
 
-    /// Hands the lines of a request to the lanes and waits until every branch has settled them.
+    /// Sends a request's lines to the lanes and waits until every branch has acknowledged them.
     async fn take(&self, from: IpAddr, key: Option<&[u8]>, lines: &[u8]) -> RequestResult {
         let deadline = tokio::time::Instant::now() + self.settings.timeout.0;
         let (ask, told) = AckNotifier::new();
@@ -263,8 +265,8 @@ impl ServerState {
         }
     }
 
-    /// Hands lines over, in pieces of a batch; `false`: the pipeline is gone. Given up half-way, the record at the end
-    /// of what went is ended all the same.
+    /// Sends lines in batch-sized pieces. Returns `false` if the pipeline has closed. If cancelled, the last record
+    /// sent is still flushed.
     async fn hand_over(&self, from: IpAddr, key: Option<&[u8]>, lines: &[u8], ask: AckNotifier) -> bool {
         let slot = (xxh3_64(from.to_string().as_bytes()) as usize) % PARTITIONS;
         let mut held = self.outlets[slot].lock().await;
@@ -318,7 +320,7 @@ impl ServerState {
     }
 }
 
-/// Ends the text of a request whose sender did not wait for all of it.
+/// Flushes a partly sent request when it is cancelled.
 struct PendingRequest<'a> {
     outlet: &'a mut PartitionSender,
     ends: bool,
@@ -332,7 +334,7 @@ impl Drop for PendingRequest<'_> {
     }
 }
 
-/// Length of the first piece of whole lines: up to `most` bytes, or one line that is longer.
+/// Length of the leading complete lines that fit in `limit` bytes, or of the first line if that is longer.
 fn piece_of(lines: &[u8], most: usize) -> usize {
     if lines.len() <= most {
         return lines.len();

@@ -1,11 +1,10 @@
 //! `kafka`: reads topics as a member of a consumer group.
 //!
-//! * Any number of processes share a group: each partition has one reader, and goes to another one when members come and
-//!   go.
-//! * Positions are the group's offsets. They follow the ledger: what is before them is delivered.
-//! * Records that mcpp's own sink wrote keep their ids; what a sender that was killed sends again is dropped.
+//! * Any number of processes can share a group. Each partition has one consumer and is reassigned on rebalance.
+//! * Positions are the group's offsets. They follow the ack tracker: everything before them is delivered.
+//! * Records written by mcpp's own sink keep their ids, and duplicates from a restarted producer are dropped.
 //!
-//! Reading, and what happens when partitions come and go, is [`consumer`]; how records become rows is [`record_codec`].
+//! [`consumer`] reads and handles rebalances; [`record_codec`] turns records into rows.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
@@ -31,10 +30,10 @@ mod record_codec;
 use consumer::GroupMember;
 use context::ConsumerCallbacks;
 
-/// How long the brokers may take to say which cluster they are, before they are asked again.
+/// Timeout for each attempt to fetch the cluster id.
 const ANSWER: Duration = Duration::from_secs(5);
 
-/// Its line in the list of kinds.
+/// Entry in the list of source kinds.
 pub const KIND: SourceKind = SourceKind {
     name: "kafka",
     summary: "reads Kafka topics as a member of a consumer group",
@@ -42,24 +41,24 @@ pub const KIND: SourceKind = SourceKind {
     build,
 };
 
-/// Reads Kafka topics. Any number of `mcpp run` may share a group; each partition is read by one of them.
+/// Reads Kafka topics. Any number of `mcpp run` processes may share a group; each partition is read by one of them.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct KafkaSettings {
-    /// Brokers to begin with, such as `["kafka-1:9092", "kafka-2:9092"]`; they know the others.
+    /// Bootstrap brokers, such as `["kafka-1:9092", "kafka-2:9092"]`.
     #[schemars(length(min = 1))]
     pub brokers: Vec<String>,
-    /// Topics to read; one that begins with `^` is a regular expression for names, such as `"^mcp-.*"`.
+    /// Topics to read. A name starting with `^` is a regular expression, such as `"^mcp-.*"`.
     #[schemars(length(min = 1))]
     pub topics: Vec<String>,
-    /// The consumer group: its offsets are the positions.
+    /// Consumer group. Its committed offsets are the read positions.
     pub group: String,
-    /// Name of this member, the same after a restart and another one for each member: a member that is back within the
-    /// session's time gets its partitions again, and the others keep theirs.
+    /// Static membership id: unique per member and stable across restarts. A member that returns within the session
+    /// timeout gets its partitions back without a rebalance.
     pub group_instance_id: Option<String>,
-    /// Name of the deployment that records are from, where they do not say it themselves.
+    /// Deployment name for records that do not carry one.
     pub deployment: Option<String>,
-    /// Longest record, from `128KiB` to `64MiB`: a longer one is cut there, marked and counted.
+    /// Maximum record size, from `128KiB` to `64MiB`. Longer records are truncated, marked and counted.
     #[serde(default = "longest")]
     pub longest_record: Size,
     /// Name of this client in the brokers' logs.
@@ -69,7 +68,7 @@ pub struct KafkaSettings {
     pub tls: Option<TlsChoice>,
     /// User name and password.
     pub sasl: Option<Sasl>,
-    /// Options of Kafka's library that have no setting here, as its own manual names them.
+    /// Additional librdkafka options, named as in its documentation.
     #[serde(default)]
     pub librdkafka: BTreeMap<String, serde_json::Value>,
 }
@@ -78,7 +77,7 @@ fn client_id() -> String {
     "mcpp".to_owned()
 }
 
-/// Options that are this source's own.
+/// librdkafka options that users may not override.
 const OURS: [&str; 6] = [
     "enable.auto.commit",
     "auto.commit.enable",
@@ -104,7 +103,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
         }
     }
     if settings.group.is_empty() {
-        diags.error(given.range_at(&["group"]), "a group has a name", "no name", None);
+        diags.error(given.range_at(&["group"]), "the group must not be empty", "no name", None);
         return None;
     }
     let config = configure(&settings, given, diags)?;
@@ -129,22 +128,22 @@ fn configure(settings: &KafkaSettings, given: &Settings<'_>, diags: &mut Diags) 
     }
     config.set("partition.assignment.strategy", "cooperative-sticky");
     config.set("enable.auto.commit", "false").set("enable.auto.offset.store", "false");
-    // Where to begin is said for each partition; this is for offsets that vanish while they are read.
+    // Start offsets are set per partition; this covers offsets that expire while being read.
     config.set("auto.offset.reset", "earliest");
-    // New topics and partitions are found in this time.
+    // Interval for discovering new topics and partitions.
     config.set("topic.metadata.refresh.interval.ms", "30000");
-    // What is fetched ahead counts for no budget.
+    // Limit prefetching, which is outside the memory budget.
     config.set("queued.max.messages.kbytes", "8192").set("fetch.queue.backoff.ms", "20");
     for (key, value) in cluster.own_options() {
         let taken = ClientConfig::new().set(&key, &value).create_native_config().map(drop);
         let reason = match taken {
-            Ok(()) if OURS.contains(&key.as_str()) => "without it events could be lost".to_owned(),
+            Ok(()) if OURS.contains(&key.as_str()) => "changing it could lose events".to_owned(),
             Ok(()) => {
                 config.set(key, value);
                 continue;
             }
             Err(KafkaError::ClientConfig(..)) => {
-                "Kafka's library has no such option, or it cannot have this value".to_owned()
+                "librdkafka has no such option, or the value is invalid".to_owned()
             }
             Err(error) => error.to_string(),
         };
@@ -155,7 +154,7 @@ fn configure(settings: &KafkaSettings, given: &Settings<'_>, diags: &mut Diags) 
     Some(config)
 }
 
-/// See the module.
+/// The `kafka` source.
 pub struct Kafka {
     settings: KafkaSettings,
     config: ClientConfig,
@@ -191,7 +190,7 @@ impl Kafka {
         let nothing = |error: KafkaError| SourceError::Nothing(format!("kafka: {error}"));
         let mut config = self.config;
         if mode.once {
-            // Only they tell that a topic ends with something that is no record.
+            // Only statistics reveal that a partition ends with a transaction marker rather than a record.
             config.set("statistics.interval.ms", "250");
         }
         let consumer: BaseConsumer<ConsumerCallbacks> =
@@ -205,7 +204,7 @@ impl Kafka {
                 break cluster;
             }
             if !std::mem::replace(&mut told, true) {
-                let why = consumer.context().trouble().unwrap_or_else(|| "no answer".to_owned());
+                let why = consumer.context().trouble().unwrap_or_else(|| "no response".to_owned());
                 tracing::warn!(source = "kafka", "cannot reach {}: {why}", self.settings.brokers.join(","));
             }
         };

@@ -1,4 +1,4 @@
-//! The kinds of sources, by their names in the pipeline file. Their shared contract and machinery are in [`crate::input`].
+//! Source kinds, named as in the pipeline file. Their shared contract and code are in [`crate::input`].
 
 pub mod container_files;
 pub mod docker;
@@ -10,7 +10,7 @@ pub mod stdin;
 
 use crate::input::SourceKind;
 
-/// The kinds of sources.
+/// All source kinds.
 pub const KINDS: &[SourceKind] = &[
     file::KIND, //
     container_files::KIND,

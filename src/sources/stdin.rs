@@ -1,9 +1,9 @@
 //! `stdin`: reads standard input to its end.
 //!
-//! * What is read cannot be read again: after a kill it is gone, and `run` says so at the start.
-//! * With a name, `id`, ids are made of that and of the text up to the end of the line. So another input with the same name
-//!   has other ids, and the same input has the same ones.
-//! * Without a name each run has its own, and ids are made of that and of the number of the line.
+//! * Input cannot be replayed, so a kill loses undelivered events. `run` warns about this at startup.
+//! * With `id`, event ids derive from it and from the text up to the end of the line. The same input gets the same ids,
+//!   and different input gets different ones.
+//! * Without `id`, event ids derive from a random per-run seed and the line number.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io::Read;
@@ -31,7 +31,7 @@ use crate::input::{
 };
 use crate::telemetry::read_counters::READ;
 
-/// Its line in the list of kinds.
+/// Entry in the list of source kinds.
 pub const KIND: SourceKind = SourceKind {
     name: "stdin",
     summary: "reads standard input",
@@ -39,18 +39,18 @@ pub const KIND: SourceKind = SourceKind {
     build,
 };
 
-/// Reads standard input to its end: text, NDJSON or container engines' logs, with or without the prefixes that tools
-/// add, packed as files may be. It cannot be read again: what was read and not delivered when mcpp is killed is lost.
+/// Reads standard input to its end: text, NDJSON or container logs, with or without tool prefixes, and optionally
+/// compressed like files. Input cannot be replayed: if mcpp is killed, events read but not yet delivered are lost.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StdinSettings {
-    /// Names the input: the same text that is piped in again then gets the same event ids, so that Elasticsearch and
-    /// OpenSearch do not store it twice. Another text gets others from the first line that differs. Without it each run has
-    /// its own.
+    /// Name for the input. Piping in the same text again then yields the same event ids, so Elasticsearch and
+    /// OpenSearch do not store it twice. Different text gets different ids from the first differing line. Without a
+    /// name, each run has new ids.
     pub id: Option<String>,
-    /// Name of the deployment that the lines are from, where they do not say it themselves.
+    /// Deployment name for lines that do not carry one.
     pub deployment: Option<String>,
-    /// Longest line, from `128KiB` to `64MiB`: a longer one is cut there, marked and counted.
+    /// Maximum line length, from `128KiB` to `64MiB`. Longer lines are truncated, marked and counted.
     #[serde(default = "longest")]
     pub longest_line: Size,
 }
@@ -58,13 +58,13 @@ pub struct StdinSettings {
 /// Bytes read at a time.
 const PIECE: usize = 64 * 1024;
 
-/// Pieces that may wait: what a pipe's writer is ahead.
+/// Number of reads that may be queued.
 const PIECES: usize = 4;
 
-/// How long the first lines may take to come together: the format is told by them.
+/// How long to collect the first lines for format detection.
 const FIRST: Duration = Duration::from_millis(100);
 
-/// How long to wait for room or input before looking at the shutdown.
+/// How often to check for shutdown while waiting for capacity or input.
 const LOOK: Duration = Duration::from_millis(100);
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
@@ -79,7 +79,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
     Some(Box::new(Stdin { id: settings.id, deployment: settings.deployment, longest }))
 }
 
-/// See the module.
+/// The `stdin` source.
 #[derive(Debug)]
 pub struct Stdin {
     id: Option<String>,
@@ -115,7 +115,7 @@ impl Source for Stdin {
 
 type StdinPiece = std::io::Result<Vec<u8>>;
 
-/// Reads ahead, in a thread of its own because a read cannot be interrupted; it dies with the process.
+/// Reads ahead on a detached thread, because a read cannot be interrupted. The thread ends with the process.
 fn pieces(input: impl Read + Send + 'static) -> std::io::Result<Receiver<StdinPiece>> {
     let (sender, receiver): (SyncSender<StdinPiece>, _) = sync_channel(PIECES);
     let body = move || {
@@ -143,11 +143,11 @@ fn pieces(input: impl Read + Send + 'static) -> std::io::Result<Receiver<StdinPi
     Ok(receiver)
 }
 
-/// What has been read and not handed over.
+/// Input that was read but not yet sent.
 struct StdinBuffer {
     pieces: Receiver<StdinPiece>,
     held: Vec<u8>,
-    /// Bytes handed over or skipped.
+    /// Bytes sent or skipped.
     offset: u64,
     skipping: bool,
     ended: bool,
@@ -155,7 +155,7 @@ struct StdinBuffer {
 }
 
 impl StdinBuffer {
-    /// Waits for input; `false`: none came.
+    /// Waits for input. Returns `false` on timeout.
     fn wait(&mut self, patience: Duration) -> bool {
         match self.pieces.recv_timeout(patience) {
             Ok(piece) => match piece.and_then(|piece| reserve(&mut self.held, piece.len()).map(|()| piece)) {
@@ -187,7 +187,7 @@ impl StdinBuffer {
         self.held.extend_from_slice(new);
     }
 
-    /// How many bytes can be handed over: whole lines, the start of one that is too long, or all at the end.
+    /// Bytes ready to send: complete lines, the start of an oversized line, or everything at EOF.
     fn ready(&self, longest: usize) -> usize {
         match memrchr(b'\n', &self.held) {
             Some(at) => at + 1,
@@ -211,7 +211,7 @@ impl Stdin {
         let pieces = pieces(input).map_err(failed)?;
         let mut input =
             StdinBuffer { pieces, held: Vec::new(), offset: 0, skipping: false, ended: false, failed: None };
-        // A merge in time order waits for the first line anyway; nothing else of this source will come before it.
+        // Delaying readiness is harmless: a time-ordered merge has to wait for the first line anyway.
         while !input.ended && input.ready(self.longest) == 0 && !*shutdown.borrow() {
             input.wait(LOOK);
         }

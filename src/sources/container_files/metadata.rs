@@ -1,4 +1,4 @@
-//! What the path of a log file and the files beside it say of its container.
+//! Derives container metadata from a log file's path and neighbouring files.
 
 use std::fs;
 use std::path::Path;
@@ -9,15 +9,15 @@ use serde_json::Value;
 use crate::event::Origin;
 use crate::input::decode::{owner_of_pod, template_of};
 
-/// What is known of a container.
+/// A container's key and metadata.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ContainerInfo {
-    /// Names the container for ever: its full id, or namespace, pod, uid, container and restart.
+    /// Stable key: the full id, or namespace, pod, uid, container and restart count.
     pub(super) key: String,
     pub(super) origin: Origin,
 }
 
-/// What is known of the container that writes to a path.
+/// Metadata of the container that writes to `path`.
 pub(super) fn of(path: &Path) -> ContainerInfo {
     if let Some(id) = engine_id(path) {
         return engine(path, id);
@@ -40,7 +40,7 @@ fn is_id(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|b| b.is_ascii_hexdigit())
 }
 
-/// The container's id in the path: the file's name (`ID-json.log`) or the nearest folder's.
+/// The container id in the file name (`ID-json.log`) or in the nearest directory name.
 fn engine_id(path: &Path) -> Option<&str> {
     let name = path.file_name()?.to_str()?;
     let from_name = name.split(['-', '.']).next().filter(|part| is_id(part));
@@ -70,7 +70,7 @@ fn engine(path: &Path, id: &str) -> ContainerInfo {
     let template = labelled.map(|(_, value)| value.clone());
     let origin = Origin {
         template: template.or_else(|| name.and_then(template_of).map(str::to_owned)),
-        // An engine's short id, where nothing says the name.
+        // Fall back to the short id.
         deployment: Some(name.unwrap_or(&id[..12]).to_owned()),
         container: Some(id.to_owned()),
         image: config["Config"]["Image"].as_str().map(str::to_owned),
@@ -106,11 +106,11 @@ fn pod(path: &Path) -> Option<ContainerInfo> {
     Some(ContainerInfo { key: format!("{folder}/{container}/{restart}"), origin })
 }
 
-/// Whether a key is that of the container that this process runs in.
+/// Whether a key belongs to this process's container.
 pub(super) fn is_own(key: &str) -> bool {
     static OWN: OnceLock<Option<String>> = OnceLock::new();
     let own = OWN.get_or_init(|| {
-        // The engine mounts the container's own hostname and resolv.conf from its folder.
+        // The container engine mounts hostname and resolv.conf from the container's directory.
         let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
         let own = mounts.lines().filter(|line| line.contains("/containers/") && line.contains("/hostname "));
         own.flat_map(|line| line.split(['/', ' '])).find(|part| is_id(part)).map(str::to_owned)

@@ -22,7 +22,7 @@ fn line(text: &str, second: u32) -> String {
 }
 
 #[test]
-fn a_containers_name_and_labels_stand_beside_its_log() {
+fn reads_name_and_labels_from_docker_config() {
     let dir = tempfile::tempdir().unwrap();
     let path = docker(dir.path(), ID, "mcp-demo-0127-164730-0a1b2c3d", json!({"template": "other", "n": 1}));
     let known = of(&path);
@@ -36,14 +36,14 @@ fn a_containers_name_and_labels_stand_beside_its_log() {
 }
 
 #[test]
-fn the_template_stands_in_the_name_without_a_label() {
+fn template_falls_back_to_the_name() {
     let dir = tempfile::tempdir().unwrap();
     let known = of(&docker(dir.path(), ID, "mcp-demo-0127-164730-0a1b2c3d", json!(null)));
     assert_eq!(known.origin.template.as_deref(), Some("demo"));
 }
 
 #[test]
-fn a_pods_path_names_it() {
+fn derives_pod_metadata_from_path() {
     let known = of("/var/log/pods/mcp-servers_demo-7d4b9c6f88-x7k2p_0a1b-22/app/3.log".as_ref());
     assert_eq!(known.key, "mcp-servers_demo-7d4b9c6f88-x7k2p_0a1b-22/app/3");
     assert_eq!(known.origin.deployment.as_deref(), Some("demo"));

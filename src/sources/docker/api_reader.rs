@@ -1,8 +1,8 @@
-//! One container, read by the engine's API: a task of its own, with small buffers while nothing comes.
+//! Reads one container's log through the container engine's API, in its own task, with small buffers while idle.
 //!
-//! * Where an answer ends or is cut, the next one begins a second before the last record, and what is known is skipped.
-//! * A container that has ended is read again when it is started, and let go when it is removed.
-//! * Only records that are complete are handed over.
+//! * When a response ends or breaks, the next request starts a second before the last record and skips duplicates.
+//! * Reading resumes when an exited container starts, and ends when it is removed.
+//! * Only complete records are sent to the lane.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -29,40 +29,40 @@ use crate::telemetry::failpoint;
 use crate::telemetry::follow_status::FOLLOW;
 use crate::telemetry::read_counters::READ;
 
-/// How long to wait where the engine is not asked to follow a log: as long as the answer took, so that it has time for other
-/// things.
+/// Bounds for the delay between polls. The delay equals the last request's duration, leaving the engine time for other
+/// work.
 const POLL: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
 
 mod log_requests;
 mod standby;
 
-/// What a reader is told of its container.
+/// Lifecycle updates for a container's reader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct ContainerLife {
-    /// Grows with every start, and whenever something may have been missed.
+    /// Incremented on every start, and whenever an event may have been missed.
     pub(super) starts: u64,
-    /// It was removed.
+    /// The container was removed.
     pub(super) gone: bool,
 }
 
 /// How reading a container ended.
 #[derive(Debug)]
 pub(super) enum ReadOutcome {
-    /// It was read as far as it goes.
+    /// The available log was read.
     Read,
-    /// The engine does not give its log.
+    /// The engine does not serve the named container's log.
     Unreadable(String),
 }
 
-/// How an answer ended.
+/// How a log response ended.
 enum ResponseEnd {
-    /// With everything that the engine has.
+    /// The engine sent everything it has.
     Complete,
-    /// It is not to be trusted any more: what there is is asked for.
+    /// The followed stream is unreliable; switch to polling.
     Astray,
-    /// With everything that there was; `busy`: that was much.
+    /// A poll completed; `busy` if the log may have rotated meanwhile.
     Polled { busy: bool },
-    /// The source is to stop, or the pipeline is gone.
+    /// The source is shutting down, or the pipeline has closed.
     Stop,
 }
 
@@ -74,34 +74,35 @@ pub(super) struct ApiReader {
     splitter: RecordSplitter,
     way: HeartbeatSender,
     life: watch::Receiver<ContainerLife>,
-    /// Where to begin if nothing is known.
+    /// Start time if there is no position to resume from.
     begin: Option<Nanos>,
-    /// Bytes behind which the engine may have rotated its log.
+    /// Response bytes after which the engine may have rotated the log.
     rotates_at: Option<u64>,
-    /// Bytes handed over.
+    /// Bytes sent to the lane.
     sent: u64,
     /// Its log is a file that is never rotated.
     is_one_file: bool,
-    /// So many of them came with the last answer that the log was rotated meanwhile.
+    /// The last response was large enough for the log to have rotated.
     much: bool,
-    /// The engine is asked again and again, not to follow.
+    /// Poll the log instead of following it.
     polls: bool,
-    /// Everything is to come with the next answer.
+    /// The next request must use a single response, without standbys.
     is_plain: bool,
-    /// From when on the log was asked for last.
+    /// The `since` of the last request.
     asked: Option<Nanos>,
     failing: bool,
-    /// The start, by its number, up to whose end everything was read.
+    /// Number of the run that was read to its end.
     whole: Option<u64>,
-    /// The start whose end is known. Only what is asked for after it is sure to be all.
+    /// The run known to have ended. Only a later request is guaranteed to return all of it.
     over: Option<u64>,
-    /// The start up to whose end the engine followed the log: whole, even if the container is gone by then. An answer
-    /// without text says nothing of a log that may be gone.
+    /// The run that the engine followed to its end, so it is complete even if the container was removed. An empty
+    /// response does not count: the log may already be deleted.
     kept_up: Option<u64>,
 }
 
 impl ApiReader {
-    /// A reader for an inspected container; its partition is open then. `begin`: where to begin if nothing was saved.
+    /// Creates a reader for an inspected container and opens its partition. `begin` is the start time if no position is
+    /// saved.
     pub(super) fn new(
         shared: Arc<ReaderContext>,
         container: &Deployment,
@@ -117,11 +118,11 @@ impl ApiReader {
             kept_up = (position.ended && !container.state.runs()).then_some(0);
             if position.by_file {
                 FOLLOW.reader_changes.add(1);
-                tracing::info!(container = %container.name, "its log file cannot be read any more: going on by the API");
+                tracing::info!(container = %container.name, "cannot read the log file; resuming through the API");
             }
             let known = position.streams.filter(|streams| streams.latest != NO_TIME);
             if known.is_some() || saved.is_beginning() || saved.seq == 0 && !position.by_file {
-                // Only if the log still begins where it once did are these the records that others have had.
+                // Sequence numbers match those the branches have seen only if the log still starts at the same record.
                 let first = SavedPosition::read(&saved.furthest).streams.map_or(NO_TIME, |streams| streams.first);
                 (seq, streams) = (saved.seq, known.unwrap_or(StreamPositions { first, ..StreamPositions::default() }));
                 return Some(saved);
@@ -153,7 +154,7 @@ impl ApiReader {
             way,
             life,
             begin: if begins_at == NO_TIME { begin } else { Some(begins_at.saturating_sub(1)) },
-            // The engine writes a short line at three times the length that it is given out with.
+            // A short line takes three times as many bytes in the file as in the response.
             rotates_at: container.details.as_ref().and_then(|details| Some(details.log_rotates_at? / 3)),
             is_one_file: container.details.as_ref().is_some_and(|details| {
                 details.log_driver.as_deref() == Some("json-file") && details.log_rotates_at.is_none()
@@ -171,7 +172,7 @@ impl ApiReader {
         }
     }
 
-    /// Reads until the container is gone, the source stops, or (`once`) everything is read.
+    /// Reads until the container is removed, the source stops, or (`once`) the log ends.
     pub(super) async fn read(mut self) -> ReadOutcome {
         let mut backoff = Backoff::default();
         let shared = self.shared.clone();
@@ -253,7 +254,7 @@ impl ApiReader {
                     .await
                     .is_err()
                 {
-                    tracing::debug!(id, "nobody tells of the container any more");
+                    tracing::debug!(id, "container lifecycle channel closed");
                 }
             };
             if self.way.during(&streams, again).await.is_none() {
@@ -275,19 +276,19 @@ impl ApiReader {
         ReadOutcome::Read
     }
 
-    /// Whether everything was read that the container wrote in its last run.
+    /// Whether the container's latest run was read to its end.
     fn is_whole(&self) -> bool {
         self.whole == Some(self.life.borrow().starts)
     }
 
-    /// The container is gone, with its log.
+    /// Ends the partition of a removed container, reporting a gap if lines may be missing.
     fn end_gone(self) -> ReadOutcome {
         if !self.is_whole() && self.kept_up != Some(self.life.borrow().starts) {
             let latest = self.cursor.streams.latest;
             let from =
                 if latest == NO_TIME { String::new() } else { format!(" after {}", to_rfc3339(latest)) };
             let text = format!(
-                "{} was removed before its log could be read to the end: what it may have written{from} is lost",
+                "{} was removed before its log could be read to the end: any output{from} is lost",
                 self.name()
             );
             lost(self.shared.lives.as_ref(), &self.id, self.name(), Some(self.origin()), text);
@@ -295,11 +296,11 @@ impl ApiReader {
         self.end()
     }
 
-    /// Tells what an answer has left out, once the next one has shown it.
+    /// Reports lines that a response omitted, once the next response has revealed them.
     fn tell_left_out(&mut self) {
         let Some(lines) = self.cursor.take_left_out() else { return };
         let text = format!(
-            "{lines} lines of {} were left out by the engine while it rotated the log; they stand before {}",
+            "{lines} lines of {} were omitted by the container engine during log rotation, before {}",
             self.name(),
             to_rfc3339(self.cursor.streams.latest)
         );
@@ -316,13 +317,14 @@ impl ApiReader {
     }
 
     fn give_up(mut self, why: String) -> ReadOutcome {
-        tracing::warn!(container = %self.name(), why, "the engine does not give this container's log; the rest goes on");
+        tracing::warn!(container = %self.name(), why, "cannot get this container's log from the container engine; skipping it");
         READ.failed.add(1);
         self.way.say(&self.cursor.streams, FlushReason::Input);
         ReadOutcome::Unreadable(self.name().to_owned())
     }
 
-    /// How the container is; `None`: it is gone. A life has ended, unless there may be `more` of it.
+    /// Returns the container's state, or `None` if it was removed. Signals the end of a run, unless the container has
+    /// stopped and there may be `more` to read.
     async fn look(&mut self, more: bool) -> Result<Option<ContainerState>, ClientError> {
         let state = match self.shared.client().inspect(&self.id).await {
             Ok(container) => Some(container.state),
@@ -335,14 +337,14 @@ impl ApiReader {
         Ok(state)
     }
 
-    /// Whether the clock has stepped back: what was written since may carry times before the last one. Twice is better
-    /// than never.
+    /// Whether the clock has stepped back, so that new records may be dated before the last one. Duplicates are
+    /// preferred to loss.
     fn has_stepped_back(&self) -> bool {
         let latest = self.cursor.streams.latest;
         latest != NO_TIME && latest > unix_now().saturating_add(2 * SECOND)
     }
 
-    /// Hands over the records that wait; `false`: the pipeline is gone.
+    /// Sends buffered records to the lane. Returns `false` if the pipeline has closed.
     async fn deliver(&mut self) -> bool {
         loop {
             let size = self.way.outlet.batch_size();
@@ -364,7 +366,7 @@ impl ApiReader {
         }
     }
 
-    /// Hands over one record.
+    /// Sends one record to the lane.
     async fn send(&mut self, record: Vec<u8>) -> bool {
         let mut room = self.way.outlet.room(record.len()).await;
         room.memory.clear();
@@ -375,8 +377,8 @@ impl ApiReader {
     fn hand_over(&mut self, room: crate::input::sender::BufferPermit) -> bool {
         if let Some((from, to)) = self.cursor.take_gap() {
             let text = format!(
-                "text of {} was rotated away before it could be read: something between {} and {}; the engine does not \
-                 say how much",
+                "text of {} was rotated away before it could be read: gap between {} and {}, of \
+                 unknown size",
                 self.name(),
                 to_rfc3339(from),
                 to_rfc3339(to)

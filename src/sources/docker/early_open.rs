@@ -1,8 +1,8 @@
-//! Log files of containers that were just created, opened in the moment that they appear: such a container may be gone,
-//! with its log, before anybody could ask what it is.
+//! Opens the log files of new containers as soon as they appear: a container and its log may be removed before it can
+//! be inspected.
 //!
-//! * Whoever learns more of the container takes its file or lets it go; until then it is held open.
-//! * Where the system does not tell of new files, a file is opened when it is asked for and not sooner.
+//! * A file stays open until the supervisor takes it, to read or close it.
+//! * Without file notifications, files are opened only on demand.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -11,12 +11,12 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use notify::{RecommendedWatcher, RecursiveMode, Watcher as _};
 
-/// Most files that are waited for: each costs a watch of the system.
+/// Maximum number of expected files; each costs an OS watch.
 const MOST: usize = 1024;
 
 type EarlyFile = HashMap<PathBuf, Option<File>>;
 
-/// The files that are waited for and held.
+/// Expected log files, with their handles once opened.
 pub(super) struct EarlyFiles {
     held: Arc<Mutex<EarlyFile>>,
     watcher: Option<RecommendedWatcher>,
@@ -26,7 +26,7 @@ fn lock(held: &Mutex<EarlyFile>) -> MutexGuard<'_, EarlyFile> {
     held.lock().unwrap_or_else(|e| e.into_inner())
 }
 
-/// Opens a file that is waited for, if it is there.
+/// Opens an expected file if it exists.
 fn open(held: &Mutex<EarlyFile>, path: &Path) {
     if let Some(file @ None) = lock(held).get_mut(path) {
         *file = File::open(path).ok();
@@ -34,7 +34,7 @@ fn open(held: &Mutex<EarlyFile>, path: &Path) {
 }
 
 impl EarlyFiles {
-    /// Waits for nothing yet. `told`: the system is to tell of new files.
+    /// Creates an empty set. `watch` enables file notifications.
     pub(super) fn new(told: bool) -> EarlyFiles {
         let held: Arc<Mutex<EarlyFile>> = Arc::default();
         let there = held.clone();
@@ -46,12 +46,12 @@ impl EarlyFiles {
             })
         });
         let watcher = watcher.and_then(|made| {
-            made.inspect_err(|cause| tracing::debug!(%cause, "the system does not tell of new files")).ok()
+            made.inspect_err(|cause| tracing::debug!(%cause, "file notifications are unavailable")).ok()
         });
         EarlyFiles { held, watcher }
     }
 
-    /// Waits for a file whose folder is there.
+    /// Watches for a file. Its directory must exist.
     pub(super) fn expect(&mut self, path: &Path) {
         let Some(folder) = path.parent() else { return };
         {
@@ -64,7 +64,7 @@ impl EarlyFiles {
         if let Some(watcher) = &mut self.watcher
             && let Err(cause) = watcher.watch(folder, RecursiveMode::NonRecursive)
         {
-            tracing::debug!(%cause, folder = %folder.display(), "cannot watch a container's folder");
+            tracing::debug!(%cause, folder = %folder.display(), "cannot watch a container's directory");
         }
         open(&self.held, path);
     }
@@ -75,11 +75,11 @@ impl EarlyFiles {
         matches!(lock(&self.held).get(path), Some(Some(_)))
     }
 
-    /// Takes a file, and waits for it no more.
+    /// Takes a file and stops watching for it.
     pub(super) fn take(&mut self, path: &Path) -> Option<File> {
         let file = lock(&self.held).remove(path)?;
         if let (Some(watcher), Some(folder)) = (&mut self.watcher, path.parent()) {
-            // A folder that is gone is watched no more.
+            // Fails harmlessly if the directory was deleted.
             drop(watcher.unwatch(folder));
         }
         file.or_else(|| File::open(path).ok())
@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_that_was_removed_again_is_held() {
+    fn deleted_file_stays_open() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("a.log");
         let mut holds = EarlyFiles::new(true);
@@ -103,7 +103,7 @@ mod tests {
         std::fs::write(&path, "text").unwrap();
         let since = Instant::now();
         while !matches!(lock(&holds.held).get(&path), Some(Some(_))) {
-            assert!(since.elapsed() < Duration::from_secs(30), "the system does not tell");
+            assert!(since.elapsed() < Duration::from_secs(30), "no file notification arrived");
             std::thread::sleep(Duration::from_millis(1));
         }
         std::fs::remove_file(&path).unwrap();
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_waits_for_is_not_held_and_what_is_there_is_at_once() {
+    fn opens_only_expected_files_and_existing_ones_immediately() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("a.log");
         let mut holds = EarlyFiles::new(false);

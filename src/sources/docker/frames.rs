@@ -1,11 +1,11 @@
-//! An engine's answer, cut into frames that hold a record each.
+//! Splits a log response into frames of one record each.
 //!
-//! * Without a terminal the engine writes frames; with one it writes lines, which become frames here. Which of them it is,
-//!   is told, never guessed.
-//! * What is held is bounded: a longer record is cut, and its rest skipped.
-//! * Records at or before the ones that are known are skipped.
-//! * An answer that was opened before another one had ended goes on behind it: see [`ReplayCursor::join`].
-//! * What the engine says for itself between the records is no record.
+//! * Without a TTY the container engine sends frames; with one it sends lines, which are framed here. The caller
+//!   specifies which; it is never guessed.
+//! * Buffering is bounded: an oversized record is truncated.
+//! * Records at or before the resume position are skipped.
+//! * A standby response continues where the previous response ended: see [`ReplayCursor::join`].
+//! * The engine's own error messages are not records.
 
 use memchr::memchr;
 
@@ -15,82 +15,83 @@ use crate::input::decode::StreamPositions;
 use crate::input::decode::docker_stream::{HEAD, stream_of, time_of};
 use crate::telemetry::read_counters::READ;
 
-/// Bytes before the text of a record: its time and a space.
+/// Allowance for a record's prefix: a timestamp and a space.
 const TIME: usize = 64;
 
-/// Bytes of text at which Docker cuts a line.
+/// Docker splits lines into parts of this size.
 const PART: usize = 16 * 1024;
 
-/// Bytes that are not worth being copied, or held for nothing.
+/// Larger buffers are swapped instead of copied, and freed when idle.
 const MUCH: usize = 4 * PART;
 
-/// The stream on which the engine speaks for itself; where there are no frames, the words that it begins with, in a line
-/// without a time.
+/// The stream that carries the engine's own errors. In unframed responses, they are lines with this prefix and no
+/// timestamp.
 const ENGINE: u8 = 3;
 const COMPLAINS: &[u8] = b"Error grabbing logs: ";
 const LONGEST_WORDS: usize = 512;
 
-/// Which records were delivered, and which of those that come are skipped.
+/// Tracks delivered records and skips duplicates in overlapping responses.
 #[derive(Debug, Default)]
 pub(super) struct ReplayCursor {
-    /// The last ones delivered.
+    /// The last delivered record of each stream.
     pub(super) streams: StreamPositions,
-    /// The last ones known when this answer began.
+    /// The value of `streams` when this response began.
     known: StreamPositions,
-    /// The last ones in this answer.
+    /// The last record of each stream in this response.
     window: StreamPositions,
     skipping: [bool; 3],
-    /// Streams whose last known record is the last one of all and was in this answer.
+    /// Streams whose last delivered record has reappeared in this response.
     met_last: [bool; 3],
-    /// A record of the time of the last known one was in this answer.
+    /// This response contained a record with the resume position's timestamp.
     met: bool,
-    /// Streams of which something was delivered from this answer.
+    /// Streams with records delivered from this response.
     delivering: [bool; 3],
-    /// The answer repeats itself: nothing more is taken from it.
+    /// The response jumped backwards; the rest of it is skipped.
     astray: bool,
-    /// Records delivered from this answer.
+    /// Records delivered from this response.
     delivered: u64,
-    /// Records that this answer should repeat behind `base`, and how many it has repeated, while they are counted.
+    /// When counting omitted lines: how many records after `base` this response should repeat. `repeated` is the actual
+    /// count.
     expected: Option<u64>,
     base: StreamPositions,
     repeated: u64,
-    /// Time of the first record of this answer that was delivered.
+    /// Time of the first record delivered from this response.
     first: Option<Nanos>,
-    /// What the engine said for itself in this answer.
+    /// The engine's error message in this response.
     complaint: Option<String>,
-    /// Per stream, the latest time before an answer went astray.
+    /// Per stream, the latest time before a desync.
     high: [Option<Nanos>; 3],
-    /// The stream of the last record in this answer.
+    /// The stream of the last record in this response.
     stream: OutputStream,
-    /// Where the answer that goes on with this one has come to the end of it.
+    /// Set while searching a standby for the end of the previous response.
     join: Option<ResponseOverlap>,
-    /// Records of it that were skipped, behind the first ones.
+    /// Standby records skipped beyond the transport buffer.
     behind: u64,
-    /// When a run of the container had ended before the next one began.
+    /// A time between the container's previous run and its latest one.
     turn: Option<Nanos>,
-    /// The next record is the first one of that.
+    /// The next record starts a new run.
     turned: bool,
     clock: TimeReader,
 }
 
 impl ReplayCursor {
-    /// Behind these records.
+    /// A cursor that resumes after these records.
     pub(super) fn after(streams: StreamPositions) -> ReplayCursor {
         ReplayCursor { streams, ..ReplayCursor::default() }
     }
 
-    /// The same where a run of the container had ended at `turn`, before the next one began.
+    /// Sets the time that separates two runs of the container.
     pub(super) fn with_turn(self, turn: Option<Nanos>) -> ReplayCursor {
         ReplayCursor { turn, ..self }
     }
 
-    /// Whether the records of that run end here, and those of the next one begin. Told once.
+    /// Whether the cursor has reached the boundary between two runs. Returns `true` only once.
     pub(super) fn take_turn(&mut self) -> bool {
         std::mem::take(&mut self.turned)
     }
 
-    /// A new answer begins. `repeats`: it begins before the last known record; `counts`: even before the last one known
-    /// when the answer before began, whose records are counted by it.
+    /// Starts a new response. With `repeats`, it starts before the last delivered record. With `counts`, it also covers
+    /// the whole previous response, so that omitted records can be counted.
     pub(super) fn begin(&mut self, repeats: bool, counts: bool) {
         self.expected = counts.then_some(self.delivered);
         (self.base, self.known) = (self.known, self.streams);
@@ -106,9 +107,9 @@ impl ReplayCursor {
         self.join = None;
     }
 
-    /// What comes now was asked for before this answer and goes on with it: up to the last record of this one all is
-    /// skipped. Where this one was empty, what is older than `since` is. `ahead`: bytes of it that say nothing of how far the
-    /// engine had come.
+    /// Continues with a standby response, skipping up to the current response's last record, or records older than
+    /// `since` if it was empty. The first `ahead` bytes may have been buffered by the transport and do not count as
+    /// lag.
     pub(super) fn join(&mut self, since: Option<Nanos>, ahead: u64) {
         let (time, ordinal) = self.window.last[self.stream as usize];
         self.join = Some(ResponseOverlap {
@@ -121,17 +122,17 @@ impl ReplayCursor {
         self.behind = 0;
     }
 
-    /// How many records were skipped behind the first ones of such an answer.
+    /// Standby records skipped beyond the transport buffer.
     pub(super) fn was_behind(&self) -> u64 {
         self.behind
     }
 
-    /// Whether the last record has not come yet.
+    /// Whether the standby has yet to reach the previous response's last record.
     pub(super) fn is_joining(&self) -> bool {
         self.join.is_some()
     }
 
-    /// Whether it will not come, or cannot be told from others.
+    /// Whether the record to join at is missing from the standby or ambiguous.
     pub(super) fn is_lost(&self) -> bool {
         self.join.as_ref().is_some_and(|join| join.lost)
     }
@@ -141,35 +142,35 @@ impl ReplayCursor {
         self.complaint.get_or_insert_with(|| words.trim().to_owned());
     }
 
-    /// What the engine says for itself in this answer: why it cannot read the log.
+    /// Takes the engine's message about why it cannot read the log, if this response had one.
     pub(super) fn take_complaint(&mut self) -> Option<String> {
         self.complaint.take()
     }
 
-    /// The time of the last record that was known when this answer began.
+    /// Time of the last record delivered before this response.
     pub(super) fn known(&self) -> Nanos {
         self.known.latest
     }
 
-    /// How many records were delivered from this answer.
+    /// Number of records delivered from this response.
     pub(super) fn delivered(&self) -> u64 {
         self.delivered
     }
 
-    /// Whether this answer held a record of the time of the last known one: the log is still there.
+    /// Whether this response overlaps the resume position, which proves that the log still exists.
     pub(super) fn has_met(&self) -> bool {
         self.met
     }
 
-    /// How many records the answer before had left out, if it had and they were counted; asked where this one has
-    /// ended. Told once.
+    /// Takes the number of records that the previous response omitted, if counted and non-zero. Call at the end of the
+    /// response.
     pub(super) fn take_left_out(&mut self) -> Option<u64> {
         let left_out = self.repeated.saturating_sub(self.expected.take()?);
         (left_out > 0).then_some(left_out)
     }
 
-    /// Where records after the last known one are gone (something was delivered, and that one did not come before), or the
-    /// first ones where none was to be skipped: its time, and that of the first one delivered. Told once.
+    /// Takes the bounds of a gap: the time of the expected record and of the first delivered one. There is a gap if the
+    /// resume record is missing, or the log's first record when reading from the start.
     pub(super) fn take_gap(&mut self) -> Option<(Nanos, Nanos)> {
         let first = self.first.filter(|_| !self.met)?;
         self.met = true;
@@ -177,8 +178,8 @@ impl ReplayCursor {
         Some((last, first))
     }
 
-    /// Whether the answer has begun to repeat itself. An engine that follows a log through its rotations may go back to
-    /// the start of a file, or stop at the end of an old one: asked anew it gives what there is, in its order.
+    /// Whether the response has jumped backwards. An engine following a log through rotations may rewind to the start
+    /// of a file or stall at the end of an old one. A new request returns the log in order.
     pub(super) fn is_astray(&self) -> bool {
         self.astray
     }
@@ -216,20 +217,20 @@ impl ReplayCursor {
         self.met |= time == self.known.latest;
         if self.skipping[at] {
             let (last, last_ordinal) = self.known.last[at];
-            // Of a stream that was not read yet all that the answer holds is new.
+            // All records of a previously unread stream are new.
             if last != NO_TIME && self.known.covers(stream, time, ordinal) {
                 self.repeated += u64::from(!self.base.covers(stream, time, ordinal));
                 self.met_last[at] |= (time, ordinal) == (last, last_ordinal);
                 self.stop_skipping();
                 return RecordResult::Skip;
             }
-            // What stands before the place where the clock was set back is later than the last known record, and known.
+            // Records from before a clock step are dated after the resume position, but were already delivered.
             if self.high[at].is_some_and(|high| time <= high) && !self.known.covers(stream, time, 0) {
                 return RecordResult::Skip;
             }
             self.skipping[at] = false;
         }
-        // Times step back behind the last known record only where the clock was set back.
+        // Past the resume position, timestamps decrease only if the clock was set back.
         if self.delivering[at] && time < self.streams.last[at].0 {
             self.astray = true;
             self.high[at] = self.high[at].max(Some(self.streams.last[at].0));
@@ -247,7 +248,7 @@ impl ReplayCursor {
         RecordResult::Deliver
     }
 
-    /// Behind the last record of all everything is new, whatever its time.
+    /// Every record after the overall last delivered one is new, regardless of its time.
     fn stop_skipping(&mut self) {
         let last = |at: usize| self.known.last[at].0 == self.known.latest;
         if (0..3).all(|at| !last(at) || self.met_last[at]) {
@@ -256,21 +257,21 @@ impl ReplayCursor {
     }
 }
 
-/// Looks for the last record of an answer in another one, which began before that.
+/// Finds a response's last record in a standby response.
 #[derive(Debug)]
 struct ResponseOverlap {
-    /// Its stream, time and ordinal, if there was one.
+    /// That record's stream, time and ordinal; `None` if the response was empty.
     last: Option<(OutputStream, Nanos, u64)>,
     since: Nanos,
-    /// The last ones looked at.
+    /// The last record of each stream in the standby.
     window: StreamPositions,
     lost: bool,
-    /// Bytes that are still to come before records are counted.
+    /// Bytes remaining before records count as lag.
     ahead: u64,
 }
 
 impl ResponseOverlap {
-    /// Looks at a record: whether it is known, and whether all that follow are new.
+    /// Returns whether the record is a duplicate, and whether all following records are new.
     fn take(&mut self, stream: OutputStream, time: Nanos) -> (bool, bool) {
         let (before, _) = self.window.last[stream as usize];
         let ordinal = self.window.take(stream, time);
@@ -278,31 +279,31 @@ impl ResponseOverlap {
             return (time < self.since, time >= self.since);
         };
         let is_late = if stream == last_stream { time > last } else { time > last.saturating_add(SECOND) };
-        // Parts of a long line have the same time. If this begins among them, nobody knows which ones they are.
+        // Parts of a long line share a timestamp. If the standby starts among them, their ordinals are unknown.
         let is_unclear = (stream, time) == (last_stream, last) && before == NO_TIME && last_ordinal > 0;
         self.lost |= is_late || is_unclear;
         (true, !self.lost && (stream, time, ordinal) == (last_stream, last, last_ordinal))
     }
 }
 
-/// What became of a record.
+/// How to handle a record.
 #[derive(Debug, PartialEq, Eq)]
 enum RecordResult {
     Skip,
     Deliver,
-    /// It is to be taken again: what is before it ends here.
+    /// A run ends before this record; pass it in again afterwards.
     Wait,
 }
 
-/// Cuts an answer.
+/// Splits a response into records.
 #[derive(Debug)]
 pub(super) struct RecordSplitter {
     terminal: bool,
     longest: usize,
     held: Vec<u8>,
-    /// Bytes at the start of `held` that are done.
+    /// Bytes at the start of `buffer` that have been processed.
     done: usize,
-    /// So many of them, at their end, are records that are still to be delivered.
+    /// Trailing consumed bytes that hold records not yet moved to the output.
     run: usize,
     /// Bytes of a frame that are still to be skipped.
     skip: usize,
@@ -313,7 +314,7 @@ pub(super) struct RecordSplitter {
 }
 
 impl RecordSplitter {
-    /// For a container with or without a terminal; records longer than `longest` are cut.
+    /// Creates a splitter for a container with or without a TTY. Records over `max_line_bytes` are truncated.
     pub(super) fn new(terminal: bool, longest: usize) -> RecordSplitter {
         RecordSplitter {
             terminal,
@@ -327,7 +328,8 @@ impl RecordSplitter {
         }
     }
 
-    /// Where more of the answer is to be appended. `soon`: it is about to come; a quiet container holds no memory.
+    /// The buffer to append response data to. Unless data is expected `soon`, frees a large empty buffer so that idle
+    /// containers use little memory.
     pub(super) fn buffer(&mut self, soon: bool) -> &mut Vec<u8> {
         self.held.drain(..self.done);
         self.done = 0;
@@ -337,7 +339,7 @@ impl RecordSplitter {
         &mut self.held
     }
 
-    /// Passes over what is left of a record that was cut; `false`: it goes on behind what is held.
+    /// Skips the rest of a truncated record. Returns `false` if it extends beyond the buffer.
     fn skip_rest(&mut self) -> bool {
         if self.skip == 0 && !self.skip_line {
             return true;
@@ -352,12 +354,13 @@ impl RecordSplitter {
         self.skip == 0 && !self.skip_line
     }
 
-    /// Bytes that wait.
+    /// Buffered bytes not yet processed.
     pub(super) fn waiting(&self) -> usize {
         self.held.len() - self.done
     }
 
-    /// Moves whole records to `out`, until it holds `limit` bytes, a run of the container ends, or none is left; `false`: none is left.
+    /// Moves complete records to `out`, up to `limit` bytes or the end of a container run. Returns `false` if none are
+    /// left.
     pub(super) fn take(&mut self, out: &mut Vec<u8>, limit: usize, cursor: &mut ReplayCursor) -> bool {
         let mut more = true;
         while more && !cursor.turned && out.len() + self.run < limit {
@@ -368,8 +371,8 @@ impl RecordSplitter {
         more
     }
 
-    /// Moves the records that are to be delivered as they stand to `out`. Of a buffer that is nearly all that, only the
-    /// rest is copied.
+    /// Moves pending records to `out` unchanged. If they make up most of the buffer, swaps the buffers and copies only
+    /// the remainder.
     fn take_run(&mut self, out: &mut Vec<u8>) {
         let run = self.done - std::mem::take(&mut self.run)..self.done;
         if out.is_empty() && run.start == 0 && run.len() > MUCH.max(self.waiting()) {
@@ -451,7 +454,7 @@ impl RecordSplitter {
         true
     }
 
-    /// The answer is complete: what is left of a line is a record, what is left of a frame is not.
+    /// Ends a complete response: a trailing partial line is a record, a partial frame is discarded.
     pub(super) fn finish(&mut self, out: &mut Vec<u8>, cursor: &mut ReplayCursor) {
         let held = &self.held[self.done..];
         if self.terminal && !held.is_empty() {
@@ -466,7 +469,7 @@ impl RecordSplitter {
         self.clear();
     }
 
-    /// The answer was cut off: what is left of a record comes again.
+    /// Discards the buffer after a truncated response. A partial record will be read again.
     pub(super) fn clear(&mut self) {
         self.held = Vec::new();
         (self.done, self.skip, self.skip_line, self.looked) = (0, 0, false, 0);

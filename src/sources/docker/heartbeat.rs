@@ -1,4 +1,4 @@
-//! One container's way to its lane, and what is said on it while nothing comes.
+//! A container's partition sender, with heartbeats while its log is idle.
 
 use std::time::Duration;
 
@@ -12,27 +12,27 @@ use crate::input::decode::StreamPositions;
 use crate::input::idle_timer::IdleTimer;
 use crate::input::{PartitionSender, Shutdown};
 
-/// With nothing at all to read it is said earlier that time has passed, so that nobody waits for a quiet container.
+/// Shortened heartbeat delay if there is nothing to read, so that a quiet container does not delay others.
 const FRESH: Duration = Duration::from_millis(400);
 
-/// How long the engine may take to answer at all before others go on without what it has.
+/// How long other partitions wait for the container engine's first response.
 const SLOW: Duration = Duration::from_secs(5);
 
-/// The way to the lane, and what is said on it while nothing comes.
+/// A partition sender that sends control messages while idle.
 pub(super) struct HeartbeatSender {
     pub(super) outlet: PartitionSender,
     pub(super) seed: u128,
-    /// The container has ended, and all that it wrote was read.
+    /// The container has exited and its log is fully read.
     pub(super) ended: bool,
     quiet: IdleTimer,
     pub(super) shutdown: Shutdown,
-    /// The end is waited for: an engine that is slow has more to say.
+    /// Read to the end without heartbeats: a slow engine still has data to send.
     once: bool,
     answered: bool,
 }
 
 impl HeartbeatSender {
-    /// Through `outlet`, until the shutdown. Where all is read once nothing is said before the end.
+    /// Wraps a partition sender. In `once` mode it sends no heartbeats.
     pub(super) fn new(outlet: PartitionSender, seed: u128, shared: &ReaderContext) -> HeartbeatSender {
         let (shutdown, quiet) = (shared.shutdown.clone(), IdleTimer::new(shared.live));
         let mut way = HeartbeatSender {
@@ -51,14 +51,14 @@ impl HeartbeatSender {
         way
     }
 
-    /// The engine has begun to give out the log.
+    /// Records that the engine has started sending the log.
     pub(super) fn answered(&mut self) {
         if !std::mem::replace(&mut self.answered, true) {
             self.heard(true);
         }
     }
 
-    /// Something was read; `fresh`: is about to be.
+    /// Restarts the idle timer. Set `fresh` if reading is only about to start, to shorten the delay.
     pub(super) fn heard(&mut self, fresh: bool) {
         if self.once {
             return;
@@ -69,12 +69,12 @@ impl HeartbeatSender {
         }
     }
 
-    /// Says what has ended; `false`: the pipeline is gone.
+    /// Sends a flush marker. Returns `false` if the pipeline has closed.
     pub(super) fn say(&mut self, streams: &StreamPositions, end: FlushReason) -> bool {
         self.outlet.send_marker(unix_now(), by_api(streams, self.ended), end)
     }
 
-    /// Waits for something, and says meanwhile that time passes; `None`: it is time to stop.
+    /// Awaits a future, sending heartbeats meanwhile. Returns `None` if the reader must stop.
     pub(super) async fn during<T>(
         &mut self,
         streams: &StreamPositions,

@@ -1,7 +1,7 @@
-//! What happens to containers, as events of their own.
+//! Emits container lifecycle changes as events.
 //!
-//! * Each container has a partition for them, `ID/life`, opened when there is something to say.
-//! * Ids are made of the container, the engine's time and what happened: the same however often it is told.
+//! * Each container has a separate partition for them, `ID/life`, opened on first use.
+//! * Event ids derive from the container, the engine time and the action, so they are stable across replays.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,30 +19,30 @@ use crate::platform::events::{ContainerAction, ContainerEvent};
 use crate::telemetry::failpoint;
 use crate::telemetry::read_counters::READ;
 
-/// Something to be told.
+/// Lifecycle events of one container, queued for sending.
 struct LifecycleRecord {
     id: String,
     name: String,
-    /// Each with its time, in order.
+    /// Events with their times, in order.
     lines: Vec<(Nanos, Value)>,
     origin: Option<Origin>,
     last: bool,
-    /// Dropped once it is told.
+    /// Dropped once the events are sent.
     _done: Option<oneshot::Sender<()>>,
 }
 
-/// Key of the partition for what happens to a container.
+/// Key of a container's lifecycle partition.
 pub(super) fn life_of(id: &str) -> String {
     format!("{id}/life")
 }
 
-/// Where what happens is told.
+/// Sends lifecycle events to the pipeline.
 #[derive(Clone)]
 pub(super) struct LifecycleSender {
     sender: mpsc::UnboundedSender<LifecycleRecord>,
 }
 
-/// What is told of a happening: kind, severity and words; `None`: nothing.
+/// An event's kind, level and message; `None` if the action is not reported.
 fn words(happening: &ContainerEvent, name: &str) -> Option<(&'static str, &'static str, String)> {
     let told = match &happening.action {
         ContainerAction::Start => ("container_start", "INFO", format!("{name} started")),
@@ -63,7 +63,7 @@ fn words(happening: &ContainerEvent, name: &str) -> Option<(&'static str, &'stat
     Some(told)
 }
 
-/// The line that tells of a happening, with its time.
+/// An event's time and JSON line.
 fn line_of(happening: &ContainerEvent, name: &str) -> Option<(Nanos, Value)> {
     let (kind, level, text) = words(happening, name)?;
     let time = happening.time.unwrap_or_else(unix_now);
@@ -71,7 +71,7 @@ fn line_of(happening: &ContainerEvent, name: &str) -> Option<(Nanos, Value)> {
 }
 
 impl LifecycleSender {
-    /// Tells the pipeline through `emit`, in a task of its own that ends with the last of these.
+    /// Spawns a task that forwards events to `source`. It ends when the last clone is dropped.
     pub(super) fn new(emit: Arc<SourceSender>) -> LifecycleSender {
         let (sender, mut told) = mpsc::unbounded_channel::<LifecycleRecord>();
         tokio::spawn(async move {
@@ -90,16 +90,16 @@ impl LifecycleSender {
         LifecycleSender { sender }
     }
 
-    /// Tells what has happened to a container.
+    /// Queues a container event.
     pub(super) fn tell(&self, happening: &ContainerEvent, name: &str, origin: Origin) {
         let Some(line) = line_of(happening, name) else { return };
         let (id, name) = (happening.id.clone(), name.to_owned());
         let (lines, last) = (vec![line], happening.action == ContainerAction::Destroy);
-        // The task ends with the pipeline only.
+        // Sending fails only if the pipeline has closed.
         drop(self.sender.send(LifecycleRecord { id, name, lines, origin: Some(origin), last, _done: None }));
     }
 
-    /// Tells what has happened to a container before, and waits until that is on its way. `last`: nothing follows.
+    /// Sends a container's past events and waits until they are in flight. `last` closes the partition afterwards.
     pub(super) async fn tell_past(&self, container: &Deployment, past: &[ContainerEvent], last: bool) {
         let lines: Vec<_> = past.iter().filter_map(|one| line_of(one, &container.name)).collect();
         if lines.is_empty() {
@@ -111,7 +111,7 @@ impl LifecycleSender {
         drop(told.await);
     }
 
-    /// Tells that text of a container is lost.
+    /// Queues a gap event.
     pub(super) fn gap(&self, id: &str, name: &str, origin: Option<Origin>, text: String) {
         let time = unix_now();
         let line = json!({ "time": time, "kind": "gap", "level": "WARN", "text": text });
@@ -120,7 +120,7 @@ impl LifecycleSender {
     }
 }
 
-/// Counts text of a container that is lost, and says so everywhere.
+/// Counts and logs a gap, and emits a gap event if lifecycle events are enabled.
 pub(super) fn lost(
     lives: Option<&LifecycleSender>,
     id: &str,
@@ -172,7 +172,7 @@ async fn tell(
     let mut last = last;
     let mut text = String::new();
     for (time, line) in &told.lines {
-        // The engine tells its past again after a restart of ours.
+        // The container engine replays past events after mcpp restarts.
         if *time > last {
             text += &format!("{line}\n");
             last = *time;
@@ -187,7 +187,7 @@ async fn tell(
         if !outlet.send(room, seed, 0, unix_now(), json!({ "life": last }), None) {
             return false;
         }
-        // Nothing follows that it could have to wait for.
+        // Flush immediately: these events have no continuation lines.
         if !outlet.send_marker(unix_now(), json!({ "life": last }), crate::event::FlushReason::Life) {
             return false;
         }

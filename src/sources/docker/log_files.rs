@@ -1,4 +1,4 @@
-//! The containers whose log files are read: what the reader of files asks for.
+//! Supplies the file reader with the log files of selected containers.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -17,10 +17,10 @@ use crate::input::file_reader::{
 };
 use crate::platform::Deployment;
 
-/// Bytes of a file that tell its format.
+/// Bytes read to detect a file's format.
 const HEAD: usize = 64 * 1024;
 
-/// The files to be read, shared between who learns of containers and who reads.
+/// The files to read, shared by the supervisor and the file reader.
 #[derive(Clone, Default)]
 pub(super) struct LogFiles {
     inner: Arc<LogFilesState>,
@@ -39,18 +39,18 @@ struct SharedLogFiles {
     id: String,
     name: String,
     origin: Origin,
-    /// The file, where it may be gone before it is opened by its path.
+    /// An open handle, if the file may be deleted before the reader opens it.
     held: Option<Arc<File>>,
     rotates_at: Option<u64>,
     lives: Arc<RunBoundaries>,
-    /// Whoever reads has been told of it.
+    /// The file reader has picked up this entry.
     described: bool,
-    /// Its container is gone.
+    /// The container was removed.
     leaving: bool,
 }
 
 impl LogFiles {
-    /// Files whose records before `since` are not wanted; `gaps` is told of text that is lost.
+    /// Records before `since` are skipped. Lost text is reported to `gaps`.
     pub(super) fn new(since: Option<Nanos>, gaps: Option<UnboundedSender<MissingText>>) -> LogFiles {
         LogFiles { inner: Arc::new(LogFilesState { since, gaps, ..LogFilesState::default() }) }
     }
@@ -59,7 +59,7 @@ impl LogFiles {
         self.inner.paths.lock().unwrap_or_else(|e| e.into_inner())
     }
 
-    /// Adds a container's log; `held`: already open.
+    /// Adds a container's log, with its handle if already open.
     pub(super) fn add(&self, path: &Path, container: &Deployment, held: Option<File>) {
         let boxed = SharedLogFiles {
             id: container.id.clone(),
@@ -82,7 +82,7 @@ impl LogFiles {
         }
     }
 
-    /// Tells that a container has begun or ended.
+    /// Notifies the file reader that a container started or exited.
     pub(super) fn tell(&self, id: &str, turn: RunBoundary) {
         let lives = self.paths().values().find(|boxed| boxed.id == id).map(|boxed| boxed.lives.clone());
         if let Some(lives) = lives {
@@ -91,14 +91,14 @@ impl LogFiles {
         }
     }
 
-    /// Takes note of a container's name, where nobody has asked for that yet.
+    /// Updates a container's name, in case the file reader has not picked it up yet.
     pub(super) fn rename(&self, container: &Deployment) {
         if let Some(boxed) = self.paths().values_mut().find(|boxed| boxed.id == container.id) {
             (boxed.name, boxed.origin) = (container.name.clone(), container.to_origin());
         }
     }
 
-    /// Forgets a container; its log is read to the end.
+    /// Removes a container. Its log is still read to the end.
     pub(super) fn remove(&self, id: &str) {
         self.paths().retain(|_, boxed| {
             boxed.leaving |= boxed.id == id;
@@ -106,19 +106,19 @@ impl LogFiles {
         });
     }
 
-    /// Whether there is none.
+    /// Whether there are no files.
     pub(super) fn is_empty(&self) -> bool {
         self.paths().is_empty()
     }
 }
 
-/// Opens a file; `None` if it is no engine's log. Of an empty one only the name tells.
+/// Opens a file; `None` if it is not a container log. An empty file is judged by its name.
 pub(super) fn open_log(path: &Path) -> std::io::Result<Option<File>> {
     let file = File::open(path)?;
     Ok(is_log(&file, path)?.then_some(file))
 }
 
-/// Whether an open file is an engine's log.
+/// Whether an open file is a container log.
 pub(super) fn is_log(file: &File, path: &Path) -> std::io::Result<bool> {
     let mut head = vec![0; HEAD];
     let mut have = 0;

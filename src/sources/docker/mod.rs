@@ -1,13 +1,15 @@
-//! `docker`: follows containers of Docker or Podman through their engine.
+//! `docker`: follows Docker or Podman containers through the container engine.
 //!
-//! * The engine says what there is and what happens; the text comes from its log files where they can be read, else from
-//!   its API: the same events with the same ids.
-//! * Containers are followed as they appear, restart and go, and the engine as well, for ever.
-//! * A position holds the place in the file and the last record of each stream, so either reader can go on.
-//! * One container that cannot be read never stops the others.
+//! * The engine provides the container list and lifecycle events. Logs come from the log files if readable, otherwise
+//!   from the API; both yield the same events and ids.
+//! * The source keeps following as containers appear, restart and are removed, and reconnects to the engine
+//!   indefinitely.
+//! * A position holds the file offset and the last record of each stream, so either reader can resume from it.
+//! * An unreadable container never stops the others.
 //!
-//! [`supervisor`] keeps the list of containers, [`early_open`] opens the log files of new ones, [`log_files`] is what the reader of files
-//! asks for, [`api_reader`] reads one container by the API, which [`frames`] cuts into records; [`lifecycle`] tells what happens.
+//! [`supervisor`] tracks containers, [`early_open`] opens the log files of new ones, and [`log_files`] supplies the
+//! file reader. [`api_reader`] reads one container through the API, [`frames`] splits its responses into records, and
+//! [`lifecycle`] emits lifecycle events.
 
 mod api_reader;
 mod backoff;
@@ -35,62 +37,63 @@ use crate::platform::EngineProduct;
 use crate::platform::discovery::EngineChoice;
 use crate::platform::select::{LabelFilter, Selection};
 
-/// Its line in the list of kinds.
+/// Entry in the list of source kinds.
 pub const KIND: SourceKind = SourceKind {
     name: "docker",
-    summary: "follows containers of Docker or Podman through their engine",
+    summary: "follows Docker or Podman containers through the container engine",
     schema: || schemars::schema_for!(DockerSettings),
     build,
 };
 
-/// Follows the containers of a Docker or Podman engine as they appear, restart and go. Their log files are read where that is
-/// possible, else the engine's API: the same events either way. mcpp's own container is never read.
+/// Follows Docker or Podman containers as they appear, restart and are removed. Reads their log files if possible,
+/// otherwise the container engine's API; the events are the same either way. mcpp's own container is never read.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DockerSettings {
-    /// Every MCP deployment: containers with the label `managed-by=mcp-template`, `template` or `mcpp.collect=true`. Holds
-    /// also where nothing else is selected.
+    /// Read every MCP deployment: containers labelled `managed-by=mcp-template`, `template` or `mcpp.collect=true`.
+    /// Implied if nothing else is selected.
     #[serde(default)]
     pub all: bool,
-    /// Names of containers, patterns such as `mcp-*`, ids of at least twelve digits, templates. `name:github`, `id:3f4e5d` and
-    /// `template:github` are only that.
+    /// Container names, globs such as `mcp-*`, ids of at least twelve digits, or templates. Use a prefix to match only
+    /// one kind: `name:github`, `id:3f4e5d`, `template:github`.
     #[serde(default)]
     pub targets: Vec<String>,
-    /// Only containers with all of these labels: a map (an empty value takes any), or a list of `KEY=VALUE` and `KEY`.
+    /// Read only containers with all of these labels: a map (an empty value matches any value), or a list of
+    /// `KEY=VALUE` and `KEY`.
     #[serde(default)]
     pub labels: LabelFilters,
-    /// Only containers in one of these projects of compose.
+    /// Read only containers in one of these Compose projects.
     #[serde(default)]
     pub projects: Vec<String>,
-    /// Names, patterns, ids and templates to leave out.
+    /// Names, globs, ids and templates to exclude.
     #[serde(default)]
     pub exclude: Vec<String>,
-    /// Address of the engine, such as `unix:///var/run/docker.sock` or `tcp://machine:2376`. Without it: `DOCKER_HOST`,
-    /// Docker's context, then the usual sockets of Docker and Podman.
+    /// Address of the container engine, such as `unix:///var/run/docker.sock` or `tcp://machine:2376`. Defaults to
+    /// `DOCKER_HOST`, then the Docker context, then the standard Docker and Podman sockets.
     pub host: Option<String>,
-    /// Take only an engine of this kind.
+    /// Use only a container engine of this kind.
     pub backend: Option<DockerBackend>,
-    /// Tell also what happens to the containers (start, exit, out of memory, restart, health, gaps) as events with
+    /// Also emit container lifecycle events (start, exit, out of memory, restart, health, gaps), identified by
     /// `event.kind`.
     #[serde(default)]
     pub events: bool,
-    /// How the text is read.
+    /// How to read the logs.
     #[serde(default)]
     pub read: ReadMethod,
-    /// Read nothing older: `5m` before now, `2026-01-27T16:47Z`.
+    /// Skip records older than this: a duration such as `5m`, or a time such as `2026-01-27T16:47Z`.
     pub since: Option<String>,
-    /// Longest line, from `128KiB` to `64MiB`: a longer one is cut there, marked and counted.
+    /// Maximum line length, from `128KiB` to `64MiB`. Longer lines are truncated, marked and counted.
     #[serde(default = "longest")]
     pub longest_line: Size,
 }
 
-/// Labels that must all be there.
+/// Required labels.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(untagged)]
 pub enum LabelFilters {
-    /// Their values by name; an empty value takes any.
+    /// Values by label name; an empty value matches any value.
     Values(BTreeMap<String, String>),
-    /// `KEY=VALUE`, or `KEY` with any value; an empty one asks for nothing.
+    /// `KEY=VALUE`, or `KEY` for any value. Empty entries are ignored.
     List(Vec<String>),
 }
 
@@ -113,7 +116,7 @@ impl LabelFilters {
     }
 }
 
-/// Which engine.
+/// The kind of container engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum DockerBackend {
@@ -123,16 +126,16 @@ pub enum DockerBackend {
     Podman,
 }
 
-/// How the text of containers is read.
+/// How container logs are read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ReadMethod {
-    /// From the log file where it can be read, else by the API.
+    /// From the log file if it is readable, otherwise through the API.
     #[default]
     Auto,
     /// From log files only.
     File,
-    /// By the API only.
+    /// Through the API only.
     Api,
 }
 
@@ -150,7 +153,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
         match parse_when(text, unix_now(), false) {
             Ok(time) => since = Some(time),
             Err(why) => {
-                diags.error(given.range_at(&["since"]), why, "no time", None);
+                diags.error(given.range_at(&["since"]), why, "invalid time", None);
                 return None;
             }
         }
@@ -178,7 +181,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
     }))
 }
 
-/// See the module.
+/// The `docker` source.
 #[derive(Debug)]
 pub struct Docker {
     selection: Selection,

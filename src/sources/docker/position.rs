@@ -1,29 +1,29 @@
-//! Where reading a container goes on: what is saved by either reader.
+//! A container's resume position, shared by the file and API readers.
 
 use serde_json::{Value, json};
 
 use crate::input::decode::StreamPositions;
 
-/// What a saved position says, whichever reader saved it.
+/// The fields common to both readers' saved positions.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct SavedPosition {
-    /// The last records; `None` where a file was read that does not tell.
+    /// The last record of each stream; `None` for a file position without them.
     pub(super) streams: Option<StreamPositions>,
-    /// A file was read.
+    /// The file reader saved this position.
     pub(super) by_file: bool,
-    /// The container had ended, and all that it wrote was read.
+    /// The container had exited and its log was fully read.
     pub(super) ended: bool,
 }
 
 impl SavedPosition {
-    /// Reads one.
+    /// Parses a saved position.
     pub(super) fn read(saved: &Value) -> SavedPosition {
         let streams = serde_json::from_value(saved["streams"].clone()).ok();
         SavedPosition { streams, by_file: saved.get("inode").is_some(), ended: saved["ended"] == true }
     }
 }
 
-/// A position by the API; `ended`: see [`SavedPosition::ended`].
+/// Builds the API reader's position. For `ended`, see [`SavedPosition::ended`].
 pub(super) fn by_api(streams: &StreamPositions, ended: bool) -> Value {
     let mut position = json!({ "reader": "api", "streams": streams });
     if ended {

@@ -1,4 +1,4 @@
-//! What all readers of a source by the API share: the engine, the way out, and turns where all is read once.
+//! State shared by a source's API readers: the client, the sender and concurrency limits.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -11,17 +11,17 @@ use crate::event::Nanos;
 use crate::input::{Shutdown, SourceSender};
 use crate::platform::Client;
 
-/// Containers that are read at the same time where all is read `once`: each takes a connection of the engine.
+/// Containers read concurrently in `once` mode; each uses a connection to the container engine.
 pub(super) const TURNS: usize = 512;
 
-/// Containers for whose end an answer is kept at the same time: each takes memory of the engine.
+/// Containers that may have standby responses at the same time; each uses memory in the container engine.
 pub(super) const KEPT: usize = 32;
 
-/// How long a container waits for its turn while nothing of others is delivered: whoever takes the text may be waiting
-/// for this one.
+/// If no reader makes progress for this long, a waiting one proceeds without a permit: the sink may be waiting for its
+/// partition.
 const TURN: Duration = Duration::from_secs(10);
 
-/// What all readers of a source share.
+/// State shared by a source's API readers.
 pub(super) struct ReaderContext {
     pub(super) emit: Arc<SourceSender>,
     pub(super) client: Mutex<Client>,
@@ -32,14 +32,14 @@ pub(super) struct ReaderContext {
     pub(super) since: Option<Nanos>,
     pub(super) lives: Option<LifecycleSender>,
     pub(super) turns: Semaphore,
-    /// Turns to keep answers for the ends of containers.
+    /// Limits the number of containers with standby responses.
     pub(super) kept: Arc<Semaphore>,
-    /// Batches of all containers so far.
+    /// Batches sent so far, across all containers.
     pub(super) delivered: AtomicU64,
 }
 
 impl ReaderContext {
-    /// Waits until a container may be read, if all is read `once`.
+    /// Waits for a read permit in `once` mode.
     pub(super) async fn turn(&self) -> Option<SemaphorePermit<'_>> {
         if !self.once {
             return None;
@@ -54,7 +54,7 @@ impl ReaderContext {
         }
     }
 
-    /// The engine, as it was reached last.
+    /// The most recently connected client.
     pub(super) fn client(&self) -> Client {
         self.client.lock().unwrap_or_else(|e| e.into_inner()).clone()
     }

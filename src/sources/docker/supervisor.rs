@@ -1,8 +1,8 @@
-//! The engine: which containers there are, what happens to them, and who reads each.
+//! Tracks a container engine's containers and events, and assigns each container a reader.
 //!
-//! * What happens is asked for before the list, so that nothing falls between the two.
-//! * After every loss of the engine the list is made anew and every reader looks again.
-//! * An engine that is away is waited for; only with `once` it is an error.
+//! * It subscribes to events before listing containers, so that no change is missed.
+//! * After a reconnect it lists the containers again and every reader checks for new data.
+//! * It retries an unreachable engine, except with `once`, where that is an error.
 
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -35,10 +35,9 @@ mod removed_containers;
 
 use containers::KnownContainer;
 
-/// Containers that are inspected at the same time.
 const AT_ONCE: usize = 16;
 
-/// Reads until the shutdown, or (`once`) all that there is.
+/// Reads until shutdown, or (`once`) to the end of all logs.
 pub(super) async fn run(
     source: Docker,
     emit: SourceSender,
@@ -115,12 +114,12 @@ pub(super) async fn run(
 }
 
 fn back() {
-    tracing::info!("the container engine answers again");
+    tracing::info!("the container engine is reachable again");
     FOLLOW.reconnects.add(1);
     FOLLOW.note(FollowNotice::EngineBack);
 }
 
-/// When the last thing happened that was told.
+/// Time of the latest lifecycle event in the saved positions.
 fn last_told(emit: &SourceSender) -> Option<Nanos> {
     let keys = emit.unclaimed();
     let lives = keys.iter().filter(|key| key.ends_with("/life"));
@@ -137,25 +136,25 @@ struct Supervisor {
     readers: JoinSet<ReadOutcome>,
     pool: Option<JoinHandle<Result<(), SourceError>>>,
     lives: Option<LifecycleSender>,
-    /// Time of the last thing that happened.
+    /// Time of the latest container event.
     told: Option<Nanos>,
     chosen: usize,
     read: usize,
     unreadable: Vec<String>,
-    /// Answers about containers that are new.
+    /// In-flight inspect requests for new containers.
     asked: JoinSet<(String, Result<Deployment, ClientError>)>,
-    /// Containers that are not chosen.
+    /// Containers that do not match the selection.
     others: HashSet<String>,
     /// The log files of new containers.
     holds: EarlyFiles,
-    /// The folder that the engine keeps the logs of containers in, where it is on this machine.
+    /// The container engine's log directory, if it is on this machine.
     folder: Option<PathBuf>,
-    /// Text of files that is lost.
+    /// Gaps reported by the file reader.
     gone: mpsc::UnboundedReceiver<MissingText>,
 }
 
 impl Supervisor {
-    /// Reads what is there.
+    /// Reads the existing logs to their end.
     async fn once(mut self) -> Result<(), SourceError> {
         let nothing = |error: ClientError| SourceError::Nothing(error.to_string());
         self.look(true).await.map_err(nothing)?;
@@ -186,7 +185,7 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Follows for ever.
+    /// Follows indefinitely, reconnecting as needed.
     async fn follow(&mut self) {
         let mut backoff = Backoff::default();
         let mut first = true;
@@ -196,16 +195,16 @@ impl Supervisor {
                 Ok(()) => "it has closed the connection".to_owned(),
                 Err(error) => error.to_string(),
             };
-            tracing::warn!(why, "the container engine does not answer any more; waiting for it");
+            tracing::warn!(why, "lost the connection to the container engine; waiting for it");
             FOLLOW.note(FollowNotice::EngineLost(why));
-            // Lost before it was even listed: nobody waits for what it may have.
+            // The connection may have failed before the first listing; do not keep the pipeline waiting.
             self.shared.emit.ready();
             let client = loop {
                 tokio::time::sleep(backoff.next()).await;
                 let address = self.shared.client().address().clone();
                 match Client::connect(&address, crate::platform::client::Timeouts::default()).await {
                     Ok(client) => break client,
-                    Err(error) => tracing::debug!(%error, "the container engine is still away"),
+                    Err(error) => tracing::debug!(%error, "the container engine is still unreachable"),
                 }
             };
             *self.shared.client.lock().unwrap_or_else(|e| e.into_inner()) = client;
@@ -214,7 +213,7 @@ impl Supervisor {
         }
     }
 
-    /// From asking what there is to the loss of the engine.
+    /// Lists containers, then handles events until the connection is lost.
     async fn session(&mut self, first: &mut bool, backoff: &mut Backoff) -> Result<(), ClientError> {
         let mut events = self.shared.client().events(self.told, None).await?;
         self.asked.abort_all();
@@ -244,7 +243,7 @@ impl Supervisor {
         }
     }
 
-    /// The folder of the containers' logs, if this is the engine's machine and it may be read.
+    /// The container log directory, if it is local and readable.
     async fn logs(&self) -> Option<PathBuf> {
         let client = self.shared.client();
         if self.source.read == ReadMethod::Api || client.product() == EngineProduct::Podman {
@@ -259,7 +258,7 @@ impl Supervisor {
         let MissingText { key, name, origin, gap } = lost;
         let known = self.known.get(&key).map(|known| &known.deployment);
         let (name, origin) = known.map_or((name, origin), |one| (one.name.clone(), one.to_origin()));
-        let text = format!("text of {name} was gone before it could be read{}", gap.to_words());
+        let text = format!("text of {name} was deleted before it could be read{}", gap.to_words());
         lives.gap(&key, &name, Some(origin), text);
     }
 
@@ -293,7 +292,7 @@ impl Supervisor {
         }));
     }
 
-    /// Waits for the readers, which have been told to stop.
+    /// Waits for the readers to finish after the shutdown signal.
     async fn stop(mut self) -> Result<(), SourceError> {
         for known in self.known.values_mut() {
             known.count(false);

@@ -1,9 +1,9 @@
-//! What a sender sends becomes lines.
+//! Converts a request body to lines.
 //!
-//! * Packed or not, nothing grows over the limit: what unpacks to more is refused.
-//! * A JSON array of objects and one JSON document over several lines become a line an object; text stays as it is.
-//! * Of an array that is cut off nothing is taken: its sender believes that it has sent more.
-//! * Blank lines are no events.
+//! * A body that decompresses to more than the limit is rejected.
+//! * A JSON array of objects or a multi-line JSON document becomes one line per object; text is unchanged.
+//! * A truncated array is rejected entirely, since the client believes it sent more.
+//! * Blank lines are skipped.
 
 use std::io::{self, Read};
 
@@ -11,7 +11,7 @@ use serde::de::IgnoredAny;
 
 use crate::input::file_reader::ArrayReader;
 
-/// How a body is packed.
+/// Body compression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ContentEncoding {
     None,
@@ -20,7 +20,7 @@ pub(super) enum ContentEncoding {
 }
 
 impl ContentEncoding {
-    /// What `Content-Encoding` says, if it is one of these.
+    /// Parses `Content-Encoding`; `None` if unsupported.
     pub(super) fn read(header: &[u8]) -> Option<ContentEncoding> {
         match header.trim_ascii().to_ascii_lowercase().as_slice() {
             b"" | b"identity" => Some(ContentEncoding::None),
@@ -31,19 +31,19 @@ impl ContentEncoding {
     }
 }
 
-/// What the sender says that it is.
+/// The body's declared type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ContentType {
-    /// JSON: lines that are none are counted.
+    /// JSON: invalid lines are counted.
     Json,
-    /// Text: nothing is looked for in it.
+    /// Plain text: no JSON detection.
     Text,
-    /// Nothing that helps: JSON is recognised.
+    /// Missing or unrecognised: JSON is detected automatically.
     Nothing,
 }
 
 impl ContentType {
-    /// What `Content-Type` says.
+    /// Parses `Content-Type`.
     pub(super) fn read(header: &[u8]) -> ContentType {
         let header = header.to_ascii_lowercase();
         let holds = |part: &[u8]| memchr::memmem::find(&header, part).is_some();
@@ -60,11 +60,11 @@ impl ContentType {
 /// Why a body cannot be used.
 #[derive(Debug)]
 pub(super) enum BodyError {
-    /// It is larger than allowed.
+    /// The body exceeds the size limit.
     TooLarge,
-    /// It is not packed as it says.
+    /// The body does not match its declared encoding.
     Broken(io::Error),
-    /// It is an array that ends, behind so many bytes, without its last bracket.
+    /// A JSON array ends after this many bytes without its closing bracket.
     Open(usize),
 }
 
@@ -73,11 +73,11 @@ pub(super) enum BodyError {
 pub(super) struct BodyLines {
     pub(super) text: Vec<u8>,
     pub(super) count: u64,
-    /// Lines that are no JSON though the sender says so.
+    /// Invalid lines in a body declared as JSON.
     pub(super) not_json: u64,
 }
 
-/// Makes lines of a body, of up to `most` bytes.
+/// Decompresses a body to at most `limit` bytes and splits it into lines.
 pub(super) fn lines_of(
     body: &[u8],
     packing: ContentEncoding,
@@ -120,11 +120,11 @@ pub(super) fn lines_of(
     Ok(lines)
 }
 
-/// Whether it is one JSON object over several lines.
+/// Whether `text` is a single multi-line JSON object.
 fn is_document(text: &[u8]) -> bool {
     let text = text.trim_ascii();
     let Some(first) = memchr::memchr(b'\n', text) else { return false };
-    // Most bodies are lines of objects, and their first line says so.
+    // Most bodies are NDJSON, which the first line reveals cheaply.
     text.starts_with(b"{") && !is_json(&text[..first]) && is_json(text)
 }
 
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn of_an_array_that_is_cut_off_nothing_is_taken() {
+    fn truncated_array_is_rejected() {
         for says in [ContentType::Json, ContentType::Nothing] {
             let cut = lines_of(br#"[{"msg":"a1"},{"msg""#, ContentEncoding::None, says, 1 << 20);
             assert!(matches!(cut, Err(BodyError::Open(20))), "{cut:?}");
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn packed_bodies_are_unpacked_up_to_the_limit() {
+    fn bodies_are_decompressed_up_to_the_limit() {
         let text = "x".repeat(5000);
         let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
         gzip.write_all(text.as_bytes()).unwrap();
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_are_read_leniently_and_unknown_packing_is_refused() {
+    fn headers_are_parsed_leniently_and_unknown_encoding_is_rejected() {
         assert_eq!(ContentEncoding::read(b" GZIP "), Some(ContentEncoding::Gzip));
         assert_eq!(ContentEncoding::read(b"br"), None);
         assert_eq!(ContentEncoding::read(b"gzip, gzip"), None);

@@ -1,16 +1,16 @@
-//! The decoder of requests: lines, numbered within their request.
+//! Decodes request bodies into lines, numbered per request.
 
 use crate::event::{Batch, FlushReason, NO_TIME, Nanos};
 use crate::input::Decoder;
 use crate::input::decode::{LineDecoder, LineState};
 
-/// Decodes the lines of requests. The place of a line is its number in the request ([`Batch::offset`] is that of the
-/// batch's first line), and until the line says otherwise its time is that of the request.
+/// Decodes request lines. A line's position is its index in the request, starting at [`Batch::offset`] for each batch.
+/// Its timestamp defaults to the request time.
 #[derive(Debug)]
 pub(super) struct RequestDecoder(LineDecoder);
 
 impl RequestDecoder {
-    /// A decoder that cuts lines longer than `longest` bytes.
+    /// Creates a decoder that truncates lines at `max_line_bytes`.
     pub(super) fn new(longest: usize) -> RequestDecoder {
         RequestDecoder(LineDecoder::plain(longest))
     }

@@ -1,9 +1,9 @@
-//! Requests a second: a bucket that fills with time and holds one second's worth.
+//! Request rate limit: a token bucket with a burst of one second's worth.
 
 use std::sync::Mutex;
 use std::time::Instant;
 
-/// A limit of so many a second.
+/// A token bucket.
 #[derive(Debug)]
 pub(super) struct RateLimit {
     per_second: f64,
@@ -17,7 +17,7 @@ impl RateLimit {
         RateLimit { per_second, left: Mutex::new((per_second, now)) }
     }
 
-    /// Takes one, if there is one.
+    /// Takes a token if one is available.
     pub(super) fn allows(&self, now: Instant) -> bool {
         let mut left = self.left.lock().unwrap_or_else(|e| e.into_inner());
         let since = now.saturating_duration_since(left.1).as_secs_f64();
@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_brings_as_many_as_it_says() {
+    fn refills_at_the_configured_rate() {
         let start = Instant::now();
         let rate = RateLimit::new(2, start);
         let asked = |ms| rate.allows(start + Duration::from_millis(ms));

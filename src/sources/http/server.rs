@@ -1,7 +1,7 @@
-//! The server: connections, requests, answers.
+//! The HTTP server: connections, requests and responses.
 //!
-//! * Nothing that a sender does or leaves undone stops another one: every wait has an end.
-//! * A shutdown closes the door and lets what is under way finish.
+//! * Every wait has a timeout, so one client cannot block another.
+//! * Shutdown closes the listener and lets in-flight requests finish.
 
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
@@ -29,18 +29,17 @@ use super::{RequestResult, ServerState};
 use crate::input::Shutdown;
 use crate::telemetry::receive_counters::RECEIVE;
 
-/// Connections at the same time; the next one waits in the system's queue.
+/// Further connections wait in the listen backlog.
 const CONNECTIONS: usize = 1024;
 
-/// Bytes of a header, at most.
 const HEADER: usize = 32 << 10;
 
-/// How long to wait after the system could not give a connection.
+/// Delay after a failed `accept`.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
 
 type ServerResponse = Response<Full<Bytes>>;
 
-/// Serves until the shutdown, then finishes what is under way.
+/// Serves until shutdown, then finishes in-flight requests.
 pub(super) async fn run(
     listener: TcpListener,
     tls: Option<TlsAcceptor>,
@@ -68,14 +67,14 @@ pub(super) async fn run(
                             let patience = server.settings.read_timeout.0;
                             match tokio::time::timeout(patience, tls.accept(stream)).await {
                                 Ok(Ok(stream)) => connection(stream, peer, server, shutdown).await,
-                                _ => tracing::debug!(%peer, "no TLS"),
+                                _ => tracing::debug!(%peer, "TLS handshake failed"),
                             }
                         }
                     }
                 });
             }
             Err(error) => {
-                tracing::warn!("cannot take a connection: {error}");
+                tracing::warn!("cannot accept a connection: {error}");
                 tokio::time::sleep(ACCEPT_AGAIN).await;
             }
         }
@@ -85,7 +84,7 @@ pub(super) async fn run(
 }
 
 async fn stopped(shutdown: &mut Shutdown) {
-    // Whoever could say so is gone: that is a stop too.
+    // A closed channel also means shutdown.
     let _ = shutdown.wait_for(|stop| *stop).await;
 }
 
@@ -98,7 +97,7 @@ async fn accept(
     Ok((stream, peer, place))
 }
 
-/// Serves one connection until its sender, a time-out or the shutdown ends it.
+/// Serves one connection until the client, a timeout or shutdown ends it.
 async fn connection(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     peer: SocketAddr,
@@ -132,13 +131,13 @@ async fn connection(
     }
 }
 
-/// A request that was read and may go on.
+/// A fully read request that passed all checks.
 struct AcceptedRequest {
     body: Vec<u8>,
     packing: ContentEncoding,
     says: ContentType,
     key: Option<HeaderValue>,
-    /// Its share of the bytes held.
+    /// Its share of the body budget.
     _share: OwnedSemaphorePermit,
 }
 
@@ -147,15 +146,15 @@ impl ServerState {
         RECEIVE.requests.add(1);
         let Ok(_place) = self.requests.clone().try_acquire_owned() else {
             RECEIVE.busy.add(1);
-            return closing(busy("too many requests are under way"));
+            return closing(busy("too many concurrent requests"));
         };
         let read = match self.read(request).await {
             Ok(read) => read,
-            // What is left of the body is not read: the connection is no use any more.
+            // The rest of the body is unread, so the connection cannot be reused.
             Err(answer) => return closing(answer),
         };
         let (packing, says, most) = (read.packing, read.says, self.max_body);
-        // Unpacked in a thread that may take its time; the bytes held are its own.
+        // Reserve separate budget for the output, then decompress on a blocking thread.
         let Ok(share) =
             self.held.clone().try_acquire_many_owned(grains(if packing == ContentEncoding::None {
                 read.body.len()
@@ -164,7 +163,7 @@ impl ServerState {
             }))
         else {
             RECEIVE.busy.add(1);
-            return busy("too much is held for others");
+            return busy("request buffer is full");
         };
         let body = read.body;
         let made = tokio::task::spawn_blocking(move || lines_of(&body, packing, says, most)).await;
@@ -176,7 +175,7 @@ impl ServerState {
             }
             Ok(Err(BodyError::Broken(error))) => {
                 RECEIVE.unreadable.add(1);
-                return said(StatusCode::BAD_REQUEST, &format!("the body cannot be unpacked: {error}"));
+                return said(StatusCode::BAD_REQUEST, &format!("the body cannot be decompressed: {error}"));
             }
             Ok(Err(BodyError::Open(bytes))) => {
                 RECEIVE.unreadable.add(1);
@@ -190,7 +189,7 @@ impl ServerState {
         answer
     }
 
-    /// Waits for the lines to be safe.
+    /// Sends the lines and responds once they are acknowledged.
     async fn deliver(&self, from: IpAddr, key: Option<&HeaderValue>, lines: &BodyLines) -> ServerResponse {
         RECEIVE.not_json.add(lines.not_json);
         let taken = match lines.count {
@@ -219,7 +218,7 @@ impl ServerState {
         }
     }
 
-    /// Reads a request, or says what is wrong with it.
+    /// Validates and reads a request, or returns the error response.
     async fn read(&self, request: Request<Incoming>) -> Result<AcceptedRequest, ServerResponse> {
         let (head, mut body) = request.into_parts();
         if let Some(token) = &self.settings.token
@@ -231,7 +230,7 @@ impl ServerState {
             return Err(answer);
         }
         if head.uri.path() != self.settings.path {
-            let hint = format!("events are taken at {}", self.settings.path);
+            let hint = format!("send events to {}", self.settings.path);
             return Err(said(StatusCode::NOT_FOUND, &hint));
         }
         if !matches!(head.method, Method::POST | Method::PUT) {
@@ -241,7 +240,7 @@ impl ServerState {
         }
         if self.rate.as_ref().is_some_and(|rate| !rate.allows(Instant::now())) {
             RECEIVE.busy.add(1);
-            return Err(busy("too many requests a second"));
+            return Err(busy("too many requests per second"));
         }
         let header = |name| head.headers.get(name).map_or(&b""[..], HeaderValue::as_bytes);
         let Some(packing) = ContentEncoding::read(header(CONTENT_ENCODING)) else {
@@ -256,7 +255,7 @@ impl ServerState {
         let patience = self.settings.read_timeout.0;
         let Ok(read) = tokio::time::timeout(patience, self.read_body(&mut body)).await else {
             RECEIVE.unreadable.add(1);
-            return Err(said(StatusCode::REQUEST_TIMEOUT, "the body did not come in time"));
+            return Err(said(StatusCode::REQUEST_TIMEOUT, "timed out reading the body"));
         };
         let (body, share) = read?;
         Ok(AcceptedRequest {
@@ -290,17 +289,17 @@ impl ServerState {
             }
             bytes.extend_from_slice(&data);
             if !self.grow(&mut share, bytes.len()) {
-                return Err(busy("too much is held for others"));
+                return Err(busy("request buffer is full"));
             }
         }
         if !self.grow(&mut share, bytes.len().max(1)) {
-            return Err(busy("too much is held for others"));
+            return Err(busy("request buffer is full"));
         }
-        let share = share.ok_or_else(|| busy("too much is held for others"))?;
+        let share = share.ok_or_else(|| busy("request buffer is full"))?;
         Ok((bytes, share))
     }
 
-    /// Takes as much of the bytes that may be held as the body has by now; false if others hold too much.
+    /// Grows `share` to cover `bytes`. Returns `false` if the body budget is exhausted.
     fn grow(&self, share: &mut Option<OwnedSemaphorePermit>, bytes: usize) -> bool {
         let has = share.as_ref().map_or(0, OwnedSemaphorePermit::num_permits) as u32;
         let more = grains(bytes).saturating_sub(has);
@@ -319,7 +318,7 @@ impl ServerState {
     }
 
     fn too_large(&self) -> String {
-        format!("a body may have {}", self.settings.max_body)
+        format!("the body exceeds the limit of {}", self.settings.max_body)
     }
 }
 
@@ -327,7 +326,7 @@ fn grains(bytes: usize) -> u32 {
     u32::try_from(bytes.div_ceil(1024).max(1)).unwrap_or(u32::MAX)
 }
 
-/// Whether the header brings the token; every byte is looked at, so that the time does not say which one is wrong.
+/// Checks the bearer token. Compares every byte, so that timing does not reveal which one differs.
 fn is_allowed(headers: &HeaderMap, token: &str) -> bool {
     let Some(given) = headers.get(AUTHORIZATION) else { return false };
     let given = given.as_bytes();

@@ -1,4 +1,4 @@
-//! The server's side of TLS.
+//! Server-side TLS.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use tokio_rustls::TlsAcceptor;
 use super::ServerTlsSettings;
 use crate::config::{Diags, Settings};
 
-/// Reads certificate and key; what is wrong has its place in the file.
+/// Loads the certificate and key. Errors point to their location in the pipeline file.
 pub(super) fn read(tls: &ServerTlsSettings, given: &Settings<'_>, diags: &mut Diags) -> Option<TlsAcceptor> {
     let mut wrong = |key: &str, why: String| {
         diags.error(given.range_at(&["tls", key]), why, "this", None);
@@ -28,7 +28,7 @@ pub(super) fn read(tls: &ServerTlsSettings, given: &Settings<'_>, diags: &mut Di
     let chain = match chain {
         Ok(chain) if !chain.is_empty() => chain,
         Ok(_) => {
-            wrong("certificate", "no certificate stands in it".to_owned());
+            wrong("certificate", "the file contains no certificate".to_owned());
             return None;
         }
         Err(error) => {
@@ -51,7 +51,7 @@ pub(super) fn read(tls: &ServerTlsSettings, given: &Settings<'_>, diags: &mut Di
     match config {
         Ok(config) => Some(TlsAcceptor::from(Arc::new(config))),
         Err(error) => {
-            wrong("certificate", format!("certificate and key do not work: {error}"));
+            wrong("certificate", format!("invalid certificate or key: {error}"));
             None
         }
     }

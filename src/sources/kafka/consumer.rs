@@ -1,11 +1,12 @@
-//! A member of a consumer group: reads its partitions, hands them over, commits what is safe, and lets partitions go.
+//! A consumer group member: reads its partitions, sends records to the lanes, commits offsets and handles rebalances.
 //!
-//! * Only what the ledger says is committed: everything before it is delivered, durably, and nothing of it is held.
-//! * A partition that goes is first finished, up to a limit; polling goes on meanwhile. What its state holds is not sent: it
-//!   lies behind the offset that is committed, and whoever reads next finds it there.
-//! * A partition resumes from its own saved state where no other member can have gone on from there, else from the
-//!   group's offset with empty state.
-//! * A partition without room is paused; the others go on.
+//! * Commits follow the ack tracker: everything before the offset is durably delivered, and none of it is still
+//!   buffered.
+//! * A revoked partition is drained first, with a timeout, while polling continues. Records buffered in its stage state
+//!   are not sent: they are after the committed offset, so the next owner reads them.
+//! * A partition resumes from its saved state if no other member can have advanced past it, otherwise from the group's
+//!   offset with empty state.
+//! * A partition under backpressure is paused; the others continue.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -28,71 +29,71 @@ use crate::input::sender::CommittedOffset;
 use crate::input::{PartitionSender, PartitionStart, RunMode, Shutdown, SourceError, SourceSender};
 use crate::telemetry::failpoint;
 
-/// How long to wait for a record before what has come goes on, and to look around.
+/// How long a poll waits when no records are pending.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// How long records wait for others while more come.
+/// Maximum time to fill a batch while records keep arriving.
 const LINGER: Duration = Duration::from_millis(50);
 
-/// Records taken before looking around again.
+/// Maximum records polled per step.
 const BURST: usize = 256;
 
-/// Records of a batch, at most: each has an id of its own, and a batch knows 65,536.
+/// Each record needs its own id seed, and a batch has at most 65,536.
 const RECORDS: usize = 8 * 1024;
 
 /// How often offsets are committed.
 const COMMIT: Duration = Duration::from_secs(1);
 
-/// How long what is under way may take when a partition goes.
+/// How long to wait for a revoked partition's in-flight batches.
 const FINISH: Duration = Duration::from_secs(10);
 
-/// How long brokers may take to answer.
+/// Timeout for broker requests.
 const ANSWER: Duration = Duration::from_secs(10);
 
-/// A run that stops at the end waits so long for partitions: others may have all of them.
+/// How long `once` mode waits for an assignment; other members may own all partitions.
 const NOTHING: Duration = Duration::from_secs(60);
 
-/// How often the same trouble is told.
+/// Minimum interval between identical warnings.
 const TELL: Duration = Duration::from_secs(60);
 
-/// After the last record: when it is first said that time has passed, and how long that is repeated, every second.
+/// Idle time before the first and the last clock marker. In between, one is sent every second.
 const QUIET_FIRST: Duration = Duration::from_millis(1200);
 const QUIET_LAST: Duration = Duration::from_secs(35);
 
-/// A member.
+/// A consumer group member.
 pub struct GroupMember {
     pub(super) consumer: BaseConsumer<ConsumerCallbacks>,
     pub(super) emit: SourceSender,
     pub(super) mode: RunMode,
     pub(super) shutdown: Shutdown,
-    /// What tells clusters apart, in keys and ids.
+    /// Cluster id, used in partition keys and event ids.
     pub(super) cluster: String,
     pub(super) origin: Arc<SharedOrigin>,
     pub(super) longest: usize,
     pub(super) reading: HashMap<TopicPartition, AssignedPartition>,
-    /// A change that waits for its answer.
+    /// The rebalance in progress.
     pub(super) change: Option<PendingChange>,
     pub(super) told: HashMap<String, Instant>,
     pub(super) committed_at: Instant,
-    /// Partitions were given to us.
+    /// An assignment has been received.
     pub(super) joined: bool,
     pub(super) began: Instant,
 }
 
-/// A change on its way to its answer.
+/// An assignment change that is not applied yet.
 pub enum PendingChange {
-    /// These are to be opened.
+    /// Assigned partitions to open.
     Open(Vec<TopicPartition>),
-    /// These are being finished, until then.
+    /// Revoked partitions being drained, and the deadline.
     Finish(Vec<TopicPartition>, Instant),
 }
 
-/// A partition that is read.
+/// Read state of an assigned partition.
 pub struct AssignedPartition {
-    /// Gone once the partition is being finished.
+    /// `None` once the partition is draining.
     outlet: Option<PartitionSender>,
     safe: Arc<CommittedOffset>,
-    /// Records that wait, framed.
+    /// Encoded records for the next batch.
     pending: Vec<u8>,
     records: usize,
     since: Instant,
@@ -100,9 +101,9 @@ pub struct AssignedPartition {
     next: u64,
     committed: Option<u64>,
     paused: bool,
-    /// The end at the start of a run that stops there.
+    /// In `once` mode, the high watermark at assignment.
     end: Option<u64>,
-    /// The last record, and when it is next said that time has passed.
+    /// When the last record arrived, and when the next clock marker is due.
     last: Instant,
     notice: Option<Instant>,
 }
@@ -112,7 +113,7 @@ fn position(offset: u64) -> Value {
 }
 
 impl GroupMember {
-    /// Reads until the shutdown, the end (`once`) or a failure that no waiting helps.
+    /// Reads until shutdown, the end of all partitions (`once`) or a fatal error.
     pub fn run(mut self) -> Result<(), SourceError> {
         let mut result = Ok(());
         while !*self.shutdown.borrow() && !self.is_done() {
@@ -128,10 +129,10 @@ impl GroupMember {
         result
     }
 
-    /// One look at everything.
+    /// One iteration: poll, send, rebalance, commit.
     fn step(&mut self) -> Result<(), SourceError> {
         if self.mode.once && !self.joined && self.began.elapsed() >= NOTHING {
-            let why = "kafka: no partition came: others have all of them, or the group does not answer";
+            let why = "kafka: no partitions assigned: other members own all of them, or the group coordinator is not responding";
             return Err(SourceError::Nothing(why.to_owned()));
         }
         let wait = if self.reading.values().any(|reading| !reading.pending.is_empty()) {
@@ -180,7 +181,7 @@ impl GroupMember {
         }
     }
 
-    /// `once`: every partition is at the end that it had.
+    /// In `once` mode, whether every partition has reached its initial high watermark.
     fn is_done(&self) -> bool {
         let at_end = |(part, reading): (&TopicPartition, &AssignedPartition)| {
             let is_read = |end| reading.next >= end || self.consumer.context().has_read(part, end);
@@ -189,7 +190,7 @@ impl GroupMember {
         self.mode.once && self.joined && self.change.is_none() && self.reading.iter().all(at_end)
     }
 
-    /// Hands over what has come; pauses what has no room, and goes on with what has.
+    /// Sends pending records. Pauses partitions under backpressure and resumes them when there is capacity.
     fn hand_over(&mut self, quiet: bool) {
         let now = Instant::now();
         for (part, reading) in &mut self.reading {
@@ -219,7 +220,7 @@ impl GroupMember {
                     if std::mem::take(&mut reading.paused)
                         && let Err(error) = self.consumer.resume(&list(std::slice::from_ref(part)))
                     {
-                        tracing::warn!(source = "kafka", "cannot go on with {}[{}]: {error}", part.0, part.1);
+                        tracing::warn!(source = "kafka", "cannot resume {}[{}]: {error}", part.0, part.1);
                     }
                 }
                 None if full && !reading.paused => {
@@ -230,7 +231,7 @@ impl GroupMember {
         }
     }
 
-    /// Goes on with the change that waits, or takes the next one.
+    /// Advances the pending assignment change, or starts the next one.
     fn answer(&mut self) {
         match self.change.take() {
             None => match self.consumer.context().change() {
@@ -247,7 +248,7 @@ impl GroupMember {
                     self.emit.ready();
                 }
                 Err(error) => {
-                    self.tell(format!("cannot begin: {error}"));
+                    self.tell(format!("cannot open assigned partitions: {error}"));
                     self.change = Some(PendingChange::Open(parts));
                 }
             },
@@ -262,7 +263,7 @@ impl GroupMember {
         }
     }
 
-    /// Stops reading partitions; what was handed over goes on.
+    /// Stops reading partitions; in-flight batches continue.
     fn finish(&mut self, parts: &[TopicPartition]) {
         if let Err(error) = self.consumer.pause(&list(parts)) {
             tracing::debug!("kafka: pausing: {error}");
@@ -289,12 +290,12 @@ impl GroupMember {
             self.reading.remove(part);
         }
         if let Err(error) = unassign(&self.consumer, &list(parts)) {
-            tracing::warn!(source = "kafka", "cannot let partitions go: {error}");
+            tracing::warn!(source = "kafka", "cannot unassign partitions: {error}");
         }
-        tracing::info!(source = "kafka", partitions = parts.len(), lost, "partitions went to another member");
+        tracing::info!(source = "kafka", partitions = parts.len(), lost, "partitions revoked");
     }
 
-    /// Opens partitions, each at the place where it was left.
+    /// Opens partitions at their resume offsets.
     fn open(&mut self, parts: &[TopicPartition]) -> KafkaResult<()> {
         let committed = self.consumer.committed_offsets(list(parts), ANSWER)?;
         let mut places = TopicPartitionList::with_capacity(parts.len());
@@ -315,10 +316,10 @@ impl GroupMember {
             self.reading.insert(part.clone(), reading);
         }
         assign(&self.consumer, &places)?;
-        // One that was here before is still paused.
+        // A previously owned partition is still paused.
         self.consumer.resume(&list(parts))?;
         if !parts.is_empty() {
-            tracing::info!(source = "kafka", partitions = parts.len(), "partitions came");
+            tracing::info!(source = "kafka", partitions = parts.len(), "partitions assigned");
         }
         Ok(())
     }
@@ -334,13 +335,13 @@ impl GroupMember {
         let name = format!("{}[{}]", part.0, part.1);
         let saved = self.emit.resume(&key);
         let offset = saved.as_ref().and_then(|saved| saved.position["offset"].as_u64());
-        // Another member may have gone on from the group's offset, never from behind it.
+        // If the group's offset is past the saved one, another member has read on and the saved state is stale.
         let own =
             offset.filter(|own| committed.is_some_and(|group| group <= *own) && (low..=high).contains(own));
         let start = own.or(committed).unwrap_or(if self.mode.from_now { high } else { low });
         let next = start.clamp(low, high.max(start));
         if next > start {
-            tracing::warn!(source = "kafka", partition = %name, records = next - start, "records are gone that were never read: the topic keeps them too short");
+            tracing::warn!(source = "kafka", partition = %name, records = next - start, "records expired before they were read; increase the topic's retention");
         }
         let saved = match own {
             Some(_) => saved,
@@ -357,7 +358,7 @@ impl GroupMember {
             start: position(next),
         };
         let mut outlet = self.emit.open(partition, opened);
-        // Its own state may hold what lies behind the group's offset: that one moves only with what is let out.
+        // Restored state may buffer records after the group's offset, which advances only once they are flushed.
         let safe = outlet.keep_elsewhere(committed.unwrap_or(next));
         let now = Instant::now();
         AssignedPartition {
@@ -371,12 +372,12 @@ impl GroupMember {
             paused: false,
             end: self.mode.once.then_some(high),
             last: now,
-            // What an earlier life held back waits for nothing but time.
+            // Records buffered before a restart need a clock marker to be flushed.
             notice: Some(now + QUIET_FIRST),
         }
     }
 
-    /// Commits what is safe, of all partitions or of some.
+    /// Commits acknowledged offsets for `parts`, or for all partitions.
     fn commit(&mut self, parts: Option<&[TopicPartition]>, mode: CommitMode) {
         let mut offsets = TopicPartitionList::new();
         for (part, reading) in &mut self.reading {
@@ -395,13 +396,13 @@ impl GroupMember {
         match self.consumer.commit(&offsets, mode) {
             Ok(()) | Err(KafkaError::ConsumerCommit(RDKafkaErrorCode::NoOffset)) => {}
             Err(error) => {
-                self.tell(format!("cannot commit: {error}; what is read again has its ids"));
+                self.tell(format!("cannot commit: {error}; re-read records keep their ids"));
                 self.reading.values_mut().for_each(|reading| reading.committed = None);
             }
         }
     }
 
-    /// Finishes everything and leaves the group.
+    /// Drains all partitions, commits and leaves the group.
     fn leave(&mut self) {
         let parts: Vec<TopicPartition> = self.reading.keys().cloned().collect();
         if self.mode.once {
@@ -414,14 +415,14 @@ impl GroupMember {
         self.finish(&parts);
         let until = Instant::now() + FINISH;
         while !self.is_finished(&parts) && Instant::now() < until {
-            // Membership needs polling; nothing comes from paused partitions.
+            // Poll to stay in the group; paused partitions yield no records.
             drop(self.consumer.poll(LOOK));
         }
         failpoint::point("kafka-before-commit");
         self.commit(None, CommitMode::Sync);
         failpoint::point("kafka-committed");
         self.consumer.context().closing.store(true, Ordering::Relaxed);
-        // The consumer does not end before every change has its answer.
+        // The consumer cannot close until every rebalance is completed.
         let mut change = self.change.take().map(|answer| match answer {
             PendingChange::Open(parts) => AssignmentChange::Assign(parts),
             PendingChange::Finish(parts, _) => AssignmentChange::Revoke(parts),
@@ -439,7 +440,7 @@ impl GroupMember {
     }
 }
 
-/// Keeps what is needed of a message.
+/// Appends a message to its partition's pending batch.
 fn take(
     reading: &mut HashMap<TopicPartition, AssignedPartition>,
     cluster: &str,
@@ -448,7 +449,7 @@ fn take(
     let part = (message.topic().to_owned(), message.partition());
     let Some(reading) = reading.get_mut(&part) else { return };
     let offset = u64::try_from(message.offset()).unwrap_or(0);
-    // What was fetched before the partition went, or before it was moved.
+    // Drop messages prefetched before a revocation or a seek.
     if reading.outlet.is_none() || offset < reading.next {
         return;
     }

@@ -1,7 +1,7 @@
-//! What the consumer hears while it polls: who gets which partitions, and the brokers' state.
+//! librdkafka consumer callbacks: rebalances, statistics and broker errors.
 //!
-//! A change of partitions is only noted here. The reader answers it when what is under way is finished, and polls
-//! meanwhile, so that a slow sink does not cost the membership.
+//! Rebalances are only queued here. The consumer completes them once in-flight batches have drained, and keeps polling
+//! meanwhile so that a slow sink does not get it evicted from the group.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,24 +18,24 @@ use crate::telemetry::librdkafka;
 /// A topic and one of its partitions.
 pub type TopicPartition = (String, i32);
 
-/// A change of what is ours to read.
+/// A change to this member's assignment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AssignmentChange {
-    /// These come.
+    /// Partitions assigned.
     Assign(Vec<TopicPartition>),
-    /// These go.
+    /// Partitions revoked.
     Revoke(Vec<TopicPartition>),
 }
 
-/// See the module.
+/// Collects callback results for the poll loop.
 #[derive(Debug, Default)]
 pub struct ConsumerCallbacks {
     changes: Mutex<VecDeque<AssignmentChange>>,
-    /// Why no broker can be reached, or none lets us in; told once.
+    /// The latest unreported connection or authentication error.
     trouble: Mutex<Option<String>>,
-    /// By partition: the offset that is fetched next, and how often in a row nothing waited before it.
+    /// Per partition: the next fetch offset, and how many consecutive reports showed it unchanged with an empty queue.
     fetched: Mutex<HashMap<TopicPartition, (i64, u32)>>,
-    /// The consumer ends: changes are answered at once.
+    /// The consumer is closing, so rebalances complete immediately.
     pub closing: AtomicBool,
 }
 
@@ -49,21 +49,21 @@ impl ConsumerCallbacks {
         lock(&self.changes).pop_front()
     }
 
-    /// Whether all before an offset was read, also what is no record: a transaction ends with a mark of its own.
+    /// Whether everything before `end` was consumed, including transaction markers.
     pub fn has_read(&self, part: &TopicPartition, end: u64) -> bool {
-        // Said once, a record may be on its way between two queues.
+        // One report is not enough: a record may be moving between two queues.
         lock(&self.fetched)
             .get(part)
             .is_some_and(|(next, times)| *times >= 2 && i128::from(*next) >= end.into())
     }
 
-    /// What is wrong with all brokers, once.
+    /// Takes the latest connection or authentication error.
     pub fn trouble(&self) -> Option<String> {
         lock(&self.trouble).take()
     }
 }
 
-/// The list of some partitions.
+/// Converts partitions to a librdkafka list.
 pub fn list(parts: &[TopicPartition]) -> TopicPartitionList {
     let mut list = TopicPartitionList::with_capacity(parts.len());
     for (topic, partition) in parts {
@@ -72,7 +72,7 @@ pub fn list(parts: &[TopicPartition]) -> TopicPartitionList {
     list
 }
 
-/// Lets partitions go, as the group's protocol wants it.
+/// Unassigns partitions according to the group's rebalance protocol.
 pub fn unassign(consumer: &BaseConsumer<ConsumerCallbacks>, parts: &TopicPartitionList) -> KafkaResult<()> {
     match consumer.rebalance_protocol() {
         RebalanceProtocol::Cooperative => consumer.incremental_unassign(parts),
@@ -80,7 +80,7 @@ pub fn unassign(consumer: &BaseConsumer<ConsumerCallbacks>, parts: &TopicPartiti
     }
 }
 
-/// Takes partitions, as the group's protocol wants it.
+/// Assigns partitions according to the group's rebalance protocol.
 pub fn assign(consumer: &BaseConsumer<ConsumerCallbacks>, parts: &TopicPartitionList) -> KafkaResult<()> {
     match consumer.rebalance_protocol() {
         RebalanceProtocol::Cooperative => consumer.incremental_assign(parts),
@@ -127,7 +127,7 @@ impl ConsumerContext for ConsumerCallbacks {
             tpl.elements().iter().map(|part| (part.topic().to_owned(), part.partition())).collect();
         let comes = err == RDKafkaRespErr::RD_KAFKA_RESP_ERR__ASSIGN_PARTITIONS;
         if self.closing.load(Ordering::Relaxed) {
-            // Nobody reads any more; whatever it was, nothing of it is ours.
+            // Reading has stopped, so accept no partitions.
             let answered =
                 if comes { assign(consumer, &TopicPartitionList::new()) } else { unassign(consumer, tpl) };
             if let Err(error) = answered {

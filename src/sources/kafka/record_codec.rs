@@ -1,10 +1,10 @@
-//! How records travel from the reader to the lane, and back into rows there.
+//! Encodes Kafka records for the lane and decodes them into rows there.
 //!
-//! * A record is one row, whatever line ends its value has; its number in the partition is its offset + 1, so numbers
-//!   that no record has (compacted away, marks of transactions) are left out of every count.
-//! * An id that came with a record is the event's id, unchanged.
-//! * What a sender that was killed sends again is dropped: a record whose number is not above the last one of its origin
-//!   in the same epoch. Records without a number are never dropped.
+//! * A record is one row, even if its value contains newlines. Its sequence number is its offset + 1; offsets without a
+//!   record (compaction, transaction markers) are excluded from all counts.
+//! * An id in a record's headers becomes the event id unchanged.
+//! * Duplicates from a restarted producer are dropped: records whose producer sequence is not above their origin's last
+//!   one in the same epoch. Records without a producer sequence are never dropped.
 
 use std::sync::Arc;
 
@@ -17,25 +17,25 @@ use crate::event::{
 use crate::input::Decoder;
 use crate::input::decode::cut_at;
 
-/// Origins that are remembered; beyond that the one that was silent longest is forgotten, and repeats of it pass.
+/// Beyond this many origins, the least recently seen is evicted and its duplicates pass.
 const ORIGINS: usize = 1024;
 
 /// Bytes before a record's value.
 const HEAD: usize = 4 + 8 + 8 + 16 + 1 + 16 + 8 + 8 + 4;
 
-/// The number that a sender gave an event.
+/// The sequence number that the producer assigned to an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerSequence {
-    /// Hash of the sender and its log.
+    /// Hash of the producer and its log.
     pub origin: u128,
-    /// Which numbering.
+    /// Numbering epoch.
     pub epoch: u64,
-    /// The number.
+    /// Sequence number within the epoch.
     pub key: EventKey,
 }
 
 impl ProducerSequence {
-    /// Reads the three headers; anything that is not as our own sink writes it is no number.
+    /// Parses the three headers; `None` unless they are in the format of mcpp's Kafka sink.
     pub fn read(origin: &[u8], epoch: &[u8], seq: &[u8]) -> Option<ProducerSequence> {
         let text = |bytes| std::str::from_utf8(bytes).ok();
         let (seq, index) = text(seq)?.split_once('.')?;
@@ -47,23 +47,23 @@ impl ProducerSequence {
     }
 }
 
-/// One record on its way.
+/// A record in transit from the consumer to the lane.
 #[derive(Clone, Copy, Debug)]
 pub struct KafkaRecord<'a> {
     /// Its offset.
     pub offset: u64,
-    /// When it was written, in ns; [`NO_TIME`] if nobody knows.
+    /// Record timestamp in ns, or [`NO_TIME`] if unknown.
     pub time: Nanos,
     /// The event's id.
     pub id: u128,
-    /// What the sender numbered it.
+    /// The producer's sequence number.
     pub number: Option<ProducerSequence>,
     /// Its value.
     pub value: &'a [u8],
 }
 
 impl KafkaRecord<'_> {
-    /// Appends it to the bytes for the lane.
+    /// Appends the encoded record to `out`.
     pub fn write(&self, out: &mut Vec<u8>) {
         let number =
             self.number.unwrap_or(ProducerSequence { origin: 0, epoch: 0, key: EventKey::default() });
@@ -80,7 +80,7 @@ impl KafkaRecord<'_> {
     }
 }
 
-/// Reads the first record of `bytes`; its value stands at the end of what it takes.
+/// Decodes the first record of `bytes` and returns its encoded length. The value is the last part of the encoding.
 fn read(bytes: &[u8]) -> Option<(usize, KafkaRecord<'_>)> {
     let length = u32::from_le_bytes(*bytes.first_chunk()?) as usize;
     let own = bytes.get(..length)?;
@@ -109,13 +109,13 @@ pub struct RecordDecoder {
 }
 
 impl RecordDecoder {
-    /// A decoder that cuts values longer than `longest` bytes.
+    /// Creates a decoder that truncates values at `max_record_bytes`.
     pub fn new(longest: usize) -> RecordDecoder {
         RecordDecoder { longest }
     }
 }
 
-/// The last numbers of origins.
+/// The last sequence number of each origin, for deduplication.
 #[derive(Clone, Debug, Default)]
 pub struct RecordState {
     last: Arc<FxHashMap<u128, LastSequence>>,
@@ -126,12 +126,12 @@ pub struct RecordState {
 struct LastSequence {
     epoch: u64,
     key: EventKey,
-    /// The count of records when it was heard of.
+    /// The record count when this origin was last seen.
     heard: u64,
 }
 
 impl RecordState {
-    /// Whether a record was there before; what it is numbered is remembered.
+    /// Records a sequence number and returns whether it is a duplicate.
     fn is_repeated(&mut self, number: ProducerSequence) -> bool {
         self.records += 1;
         let last = Arc::make_mut(&mut self.last);
@@ -230,10 +230,10 @@ impl StageState for RecordState {
 
     fn restore(saved: &Value) -> Result<RecordState, String> {
         if saved["version"] != 1 {
-            return Err(format!("unknown version {} of the decoder's memory", saved["version"]));
+            return Err(format!("unknown version {} of the decoder state", saved["version"]));
         }
         let mut memory = RecordState::default();
-        let entries = saved["last"].as_array().ok_or("the decoder's memory is not readable")?;
+        let entries = saved["last"].as_array().ok_or("invalid decoder state")?;
         for entry in entries {
             let number = || {
                 let origin = u128::from_str_radix(entry[0].as_str()?, 16).ok()?;
@@ -241,13 +241,13 @@ impl StageState for RecordState {
                     EventKey { seq: entry[2].as_u64()?, index: u32::try_from(entry[3].as_u64()?).ok()? };
                 Some(ProducerSequence { origin, epoch: entry[1].as_u64()?, key })
             };
-            memory.is_repeated(number().ok_or("the decoder's memory is not readable")?);
+            memory.is_repeated(number().ok_or("invalid decoder state")?);
         }
         Ok(memory)
     }
 }
 
-/// When a record was written, in ns.
+/// Converts a Kafka timestamp to ns.
 pub fn time_of(milliseconds: Option<i64>) -> Nanos {
     milliseconds.filter(|ms| *ms > 0).and_then(|ms| ms.checked_mul(1_000_000)).unwrap_or(NO_TIME)
 }
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_sender_repeats_is_dropped() {
+    fn producer_duplicates_are_dropped() {
         let mut memory = RecordState::default();
         let kept = |memory: &mut RecordState, numbers: &[Option<ProducerSequence>]| -> Vec<bool> {
             let of = |number: &Option<ProducerSequence>| {
@@ -306,15 +306,15 @@ mod tests {
         let first =
             [number(1, 5, 0), number(1, 5, 1), number(1, 5, 1), number(1, 4, 0), None, number(1, 6, 0)];
         assert_eq!(kept(&mut memory, &first), [true, true, false, false, true, true]);
-        // It survives a restart.
+        // The state survives a restart.
         let mut memory = RecordState::restore(&memory.save()).unwrap();
         assert_eq!(kept(&mut memory, &[number(1, 6, 0), number(1, 7, 0)]), [false, true]);
-        // Another epoch is another numbering.
+        // A new epoch restarts the numbering.
         assert_eq!(kept(&mut memory, &[number(2, 1, 0), number(2, 1, 0)]), [true, false]);
     }
 
     #[test]
-    fn origins_beyond_the_bound_are_forgotten_oldest_first() {
+    fn least_recently_seen_origin_is_evicted() {
         let mut memory = RecordState::default();
         let of = |origin: usize| ProducerSequence {
             origin: origin as u128,
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_read_as_the_sink_writes_them() {
+    fn parses_sequence_headers_written_by_the_sink() {
         let read = |origin: &str, epoch: &str, seq: &str| {
             ProducerSequence::read(origin.as_bytes(), epoch.as_bytes(), seq.as_bytes())
         };

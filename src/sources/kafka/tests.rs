@@ -12,7 +12,7 @@ fn configured(text: &str) -> Result<ClientConfig, String> {
 }
 
 #[test]
-fn settings_become_options_of_the_library() {
+fn settings_map_to_librdkafka_options() {
     let text = "{brokers: ['b:1', 'c:2'], topics: [t], group: g, group_instance_id: one, librdkafka: {session.timeout.ms: 6000}}";
     let config = configured(text).unwrap();
     for (key, value) in [
@@ -28,15 +28,15 @@ fn settings_become_options_of_the_library() {
 }
 
 #[test]
-fn settings_that_cannot_work_are_refused() {
+fn invalid_settings_are_rejected() {
     for (settings, part) in [
         ("{brokers: [], topics: [t], group: g}", "brokers: a name is missing"),
         ("{brokers: ['b:1'], topics: [''], group: g}", "topics: a name is missing"),
-        ("{brokers: ['b:1'], topics: [t], group: ''}", "a group has a name"),
-        ("{brokers: ['b:1'], topics: [t], group: g, longest_record: 1KiB}", "not a size for lines"),
+        ("{brokers: ['b:1'], topics: [t], group: ''}", "the group must not be empty"),
+        ("{brokers: ['b:1'], topics: [t], group: g, longest_record: 1KiB}", "invalid line length limit"),
         (
             "{brokers: ['b:1'], topics: [t], group: g, librdkafka: {enable.auto.commit: true}}",
-            "events could be lost",
+            "could lose events",
         ),
         ("{brokers: ['b:1'], topics: [t], group: g, librdkafka: {session.timeout: 5}}", "no such option"),
     ] {

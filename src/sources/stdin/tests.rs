@@ -16,7 +16,7 @@ fn input_is_read_to_its_end() {
 }
 
 #[test]
-fn empty_input_is_no_error() {
+fn empty_input_is_not_an_error() {
     assert!(read(b"", None).records.is_empty());
 }
 
@@ -30,7 +30,7 @@ fn a_named_input_has_the_same_ids_in_every_run() {
 }
 
 #[test]
-fn another_input_of_the_same_name_has_other_ids() {
+fn different_input_with_same_name_has_different_ids() {
     let ids = |input| read(input, Some("x")).records.iter().map(|r| r.id).collect::<Vec<_>>();
     let first = ids(b"one\ntwo\nsame\nsame\n");
     let second = ids(b"one\nTWO\nsame\nsame\n");
@@ -39,7 +39,7 @@ fn another_input_of_the_same_name_has_other_ids() {
         assert!(!first.contains(id));
     }
     assert_ne!(second[2], second[3]);
-    // The text of containers' logs may be the same where their times are not.
+    // Container logs may differ only in their timestamps.
     let log = |second: u8| {
         let line = |n| {
             format!(
@@ -54,7 +54,7 @@ fn another_input_of_the_same_name_has_other_ids() {
 }
 
 #[test]
-fn ids_do_not_depend_on_how_the_input_came() {
+fn ids_are_independent_of_read_sizes() {
     struct Slowly(&'static [u8]);
     impl Read for Slowly {
         fn read(&mut self, buf: &mut [u8]) -> std::io::Result<usize> {
@@ -75,7 +75,7 @@ fn ids_do_not_depend_on_how_the_input_came() {
 }
 
 #[test]
-fn a_line_without_end_is_cut_and_its_rest_skipped() {
+fn oversized_line_is_truncated() {
     let mut text = vec![b'x'; 5 << 20];
     text.extend_from_slice(b"\nafter\n");
     let seen = read(text.leak(), None);
@@ -85,7 +85,7 @@ fn a_line_without_end_is_cut_and_its_rest_skipped() {
 }
 
 #[test]
-fn prefixes_are_taken_off() {
+fn prefixes_are_stripped() {
     let seen = read(b"web-1    | hello\nqueue-1  | you\n", None);
     let got: Vec<_> =
         seen.records.iter().map(|r| (r.deployment.as_deref().unwrap(), r.text.as_str())).collect();
@@ -93,7 +93,7 @@ fn prefixes_are_taken_off() {
 }
 
 #[test]
-fn it_may_be_packed_as_files_are() {
+fn compressed_input_is_decompressed() {
     use std::io::Write;
     let array = b"[\n  {\"msg\": \"one\"},\n  {\"msg\": \"two\"}\n]\n";
     let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());

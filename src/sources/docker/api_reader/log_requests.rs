@@ -1,12 +1,12 @@
-//! What is asked for a container's log, and how the answers are read.
+//! Log requests and response handling, with workarounds for container engine bugs.
 //!
-//! * An engine gives out the log as it is when it is asked, and only then follows it. Before version 23 Docker leaves out what
-//!   was written between, if the container has ended by then. So where there is much to read, an answer that begins at the
-//!   end is opened first and held back, the log is read up to there, and then the one that was held goes on.
-//! * Nor does it look at the log once more where a container ends that it was following. So the end is asked for at once:
-//!   a container that removes itself is there for some milliseconds yet. Of one that is removed by force nothing can be
-//!   asked: until it is known to print little, an answer is kept for that (see [`super::standby`]).
-//! * An engine that follows a log through many rotations goes astray: then it is asked again and again instead.
+//! * An engine sends the log as of the request, then starts following. Docker before version 23 omits lines written in
+//!   between if the container has exited by then. For a large backlog, the reader therefore opens a standby response at
+//!   the end of the log, reads the backlog, and then continues with the standby.
+//! * Those versions also skip the final read when a followed container exits. The reader therefore requests the tail
+//!   immediately: an auto-removed container still exists for a few milliseconds. A force-removed one accepts no
+//!   requests, so a standby stays open until the container is known to log little (see [`super::standby`]).
+//! * An engine loses its position when following a log through many rotations. The reader then polls instead.
 
 use std::time::Duration;
 
@@ -21,77 +21,76 @@ use crate::platform::events::to_seconds;
 use crate::platform::{Client, ClientError, EngineProduct};
 use crate::telemetry::failpoint;
 
-/// How long records may gather after the first; of a container that writes much, a batch.
+/// How long to coalesce records after the first one: normally, and at high volume.
 const GATHER: (Duration, Duration) = (Duration::from_millis(8), Duration::from_millis(40));
 
-/// An engine that follows a log may lose its way where that is rotated again before it has opened the new file: it goes
-/// back to a start, leaves a file out or waits at the end of an old one. So a log that is being rotated more often than
-/// this, or at least once before a silence, is asked for again and again instead.
+/// If a followed log rotates again before the engine has opened the new file, the engine may rewind, skip a file or
+/// stall at the end of an old one. The reader switches to polling if the log rotates within `ROTATION_WINDOW`, or is
+/// idle for `STALL_TIMEOUT` after a rotation.
 const ROTATION: Duration = Duration::from_secs(5);
 const SILENCE: Duration = Duration::from_secs(1);
 
-/// Where nothing has come for so long, the engine was following.
+/// After this long without backlog data, the engine is assumed to be following.
 const SLOW: Duration = Duration::from_secs(1);
 
-/// What an engine leaves out at the end of a container that it followed was written within so long: a container that was
-/// quiet before has nothing more to give, and an engine that was behind has come to the end later.
+/// Lines that the engine omits at a followed container's exit were written within this window. If the last record is
+/// older, the container was idle, or the engine was lagging and reached the end later.
 const FINAL: Nanos = 5 * SECOND;
 
-/// How far back the next answer begins: the streams of a container run out of order between each other.
+/// How far the next request rewinds, because stdout and stderr are not ordered relative to each other.
 const BACK: Nanos = SECOND;
 
-/// More than what an engine may have written before anybody has read it: it is not following yet if that is old.
+/// More than the engine can write ahead of its reader. If records are still old after this many bytes, it is not
+/// following yet.
 const MUCH: u64 = 256 << 10;
 
-/// Version of the API from which on engines leave nothing out.
+/// First API version that does not omit lines.
 const WHOLE: (u32, u32) = (1, 42);
 
-/// A container that prints so much in the time of [`ROTATION`] prints much.
+/// Bytes per [`ROTATION_WINDOW`] that count as high volume.
 const FLOOD: u64 = 64 << 10;
 
-/// What was learned from the answers to one question.
+/// State shared by the responses of one read attempt.
 struct ResponseSummary {
-    /// When it was asked.
     asked: Nanos,
-    /// Bytes handed over by then.
+    /// Bytes sent to the lane before the request.
     begun: u64,
-    /// When text came first.
     first: Option<Nanos>,
-    /// Since when we wait for what comes behind text that was old, or much.
+    /// When old or high-volume data last arrived.
     behind: Option<Instant>,
-    /// Since when bytes are counted, and those before.
+    /// Start of the current rate window, and the bytes sent before it.
     window: (Instant, u64),
-    /// The engine may leave something out, and nothing was done about that yet.
+    /// The engine may omit lines, and no backlog standby has been tried yet.
     open: bool,
-    /// Answers for the end, while much comes.
+    /// Standby responses for the container's exit, kept while the volume is high.
     kept: StandbyPool,
 }
 
-/// Which answer has the end of a log.
+/// Which response contains the end of the log.
 #[derive(PartialEq, Eq)]
 enum LastResponse {
-    /// The one that followed it.
+    /// The followed response.
     Followed,
-    /// One that was asked for it.
+    /// A separate request for the tail.
     Asked,
-    /// One that was kept for it.
+    /// A standby response.
     Kept,
 }
 
-/// How a body was read.
+/// Why reading a body stopped.
 enum BodyResult {
-    /// To its end.
+    /// The body ended.
     Whole,
-    /// There is more than it may be asked for in this way.
+    /// The backlog is too large to read safely without a standby.
     Much,
-    /// So much comes that an answer is to be kept for the end.
+    /// The volume is high, so a new standby is due.
     Flood,
-    /// Not further.
+    /// The read attempt is over.
     Ended(ResponseEnd),
 }
 
-/// Opens an answer that begins at the end of a log, then one with the log up to there and a little more. `None`: as long as
-/// nothing was written, or the engine does not answer.
+/// Opens a standby at the end of the log, then an overlapping response for the backlog. Returns `None` if the log is
+/// empty or the engine does not respond.
 async fn hold(client: &Client, log: &str, since: &str) -> Option<(ResponseBody, StandbyResponse)> {
     let held = StandbyResponse::open(client, log).await?;
     let history =
@@ -100,33 +99,33 @@ async fn hold(client: &Client, log: &str, since: &str) -> Option<(ResponseBody, 
     Some((history.body, held))
 }
 
-/// Whether an engine may leave out what a container writes at its end.
+/// Whether this engine version may omit a container's last lines.
 fn cuts_ends(client: &Client) -> bool {
     let api = client.api();
     client.product() == EngineProduct::Docker && (api.major, api.minor) < WHOLE
 }
 
 impl ApiReader {
-    /// Whether the engine gives out what was written a while ago: there may be more that it has not come to.
+    /// Whether the last record is old, suggesting that the engine has more to send.
     fn is_behind(&self) -> bool {
         let latest = self.cursor.streams.latest;
-        // Podman's times have whole seconds.
+        // Podman's timestamps have one-second resolution.
         let coarse = if latest % SECOND == 0 { SECOND } else { 0 };
         self.is_old(SECOND + coarse)
     }
 
-    /// Whether the last record is older than that.
+    /// Whether the last record is older than `age`.
     fn is_old(&self, age: Nanos) -> bool {
         unix_now().saturating_sub(self.cursor.streams.latest) > age
     }
 
-    /// Whether the engine may leave out what a container writes at its end. One whose log is rotated is not helped: who is
-    /// held back loses its way there.
+    /// Whether a standby should guard against omitted last lines. Never for rotated logs, in which a blocked follower
+    /// loses its position.
     fn leaves_out(&self, client: &Client) -> bool {
         cuts_ends(client) && self.is_one_file && self.over != Some(self.life.borrow().starts)
     }
 
-    /// Asks for the end of the log of a container that has ended. `None`: the engine does not give it.
+    /// Requests the tail of an exited container's log; `None` if the request fails.
     async fn ask_for_end(&mut self, client: &Client, log: &str) -> Option<ResponseBody> {
         let known = self.cursor.streams;
         let since = to_seconds(known.latest.saturating_sub(BACK));
@@ -137,17 +136,18 @@ impl ApiReader {
         Some(body)
     }
 
-    /// Asks for the log and reads the answer.
+    /// Requests the log and reads the response.
     pub(super) async fn attach(&mut self) -> Result<ResponseEnd, ClientError> {
         let (known, starts) = (self.cursor.streams, self.life.borrow().starts);
-        // Where times go back in an answer, all of it comes again: what is behind that is older than what is known.
+        // If timestamps went backwards in a response, repeat the whole request: the records after that point are older
+        // than the position.
         let again = self.cursor.is_astray();
         let stepped = self.has_stepped_back() && !again;
         if stepped {
             tracing::warn!(container = %self.name(), "the clock has stepped back: the log is read again from its start");
         }
         let resumes = known.latest != NO_TIME && !stepped;
-        // What the answer before should have held is counted where it may have gone astray.
+        // If the previous response may have desynced, count the lines it should have contained.
         let counts = resumes && self.much;
         let before = if counts { self.cursor.known() } else { known.latest };
         self.cursor.begin(resumes, counts);
@@ -203,14 +203,14 @@ impl ApiReader {
             match self.hear(&mut body, follows_on, &mut heard).await? {
                 BodyResult::Ended(ended) => return Ok(ended),
                 BodyResult::Much => {
-                    // From where this one began, too: behind a clock that was set back stands what is older.
+                    // Reuse this response's `since`: records after a clock step have older timestamps.
                     let query = to_query(since);
-                    // Text waits: nobody is to be told that there is nothing new.
+                    // Data is waiting, so send no idle heartbeats.
                     let both = tokio::select! {
                         both = hold(&client, &log, &query) => both,
                         _ = self.way.shutdown.wait_for(|stop| *stop) => return Ok(ResponseEnd::Stop),
                     };
-                    // Without it, this answer goes on.
+                    // Without a standby, continue with this response.
                     if let Some((history, ahead)) = both {
                         (body, held) = (history, Some(ahead));
                         self.splitter.clear();
@@ -247,7 +247,7 @@ impl ApiReader {
                 None => {
                     was_quiet = self.is_old(FINAL);
                     if self.much {
-                        // The next answer is to show what this one has left out.
+                        // The next response must reveal any lines this one omitted.
                         break;
                     }
                     if let Some(end) = self.ask_for_end(&client, &log).await {
@@ -278,7 +278,7 @@ impl ApiReader {
         }
         if let Some(first) = heard.first {
             let is_quiet = heard.behind.is_none_or(|behind| behind.elapsed() >= SLOW);
-            // What was written after the answer had begun is given out only by an engine that follows.
+            // A record newer than the start of the response proves that the engine was following.
             let followed = is_joined || is_quiet || self.cursor.streams.latest > first;
             let is_whole = match last {
                 LastResponse::Followed => followed && was_quiet,
@@ -290,20 +290,20 @@ impl ApiReader {
         Ok(ResponseEnd::Complete)
     }
 
-    /// Keeps another answer for the end; `false`: the source is to stop.
+    /// Opens another standby. Returns `false` on shutdown.
     async fn keep(&mut self, log: &str, heard: &mut ResponseSummary) -> bool {
         let length = (self.sent - heard.begun) / self.cursor.delivered().max(1);
         let renew = heard.kept.renew(&self.shared, log, self.sent, length);
         self.way.during(&self.cursor.streams, renew).await.is_some()
     }
 
-    /// Answers do not fit together: one that has all of it is asked for next.
+    /// The responses could not be joined; request everything in a single response next.
     fn ask_plainly(&mut self) -> ResponseEnd {
         self.is_plain = true;
         ResponseEnd::Polled { busy: false }
     }
 
-    /// Reads a body and hands over what comes; `follows`: it may be silent.
+    /// Reads a body and sends its records to the lane. If `follows` is set, the body may idle.
     async fn hear(
         &mut self,
         body: &mut ResponseBody,
@@ -335,7 +335,7 @@ impl ApiReader {
                 return Ok(BodyResult::Whole);
             }
             heard.first.get_or_insert_with(unix_now);
-            // A batch costs more than a record.
+            // Coalesce records to amortise the per-batch cost.
             let size = self.way.outlet.batch_size();
             let time = if body.is_flood() { GATHER.1 } else { GATHER.0 };
             let more = body.gather(self.splitter.buffer(true), size, time).await;

@@ -1,10 +1,10 @@
-//! Answers that are opened early and not read until another one has ended.
+//! Standby responses: opened early and left unread until another response ends.
 //!
-//! * Docker before version 23 does not look at a log once more where a container ends that it follows, and refuses every
-//!   question about one that is removed by force. Whoever was held back by a reader then gives out all there is. So from the
-//!   start, and for as long as a container prints much, an answer is kept that nobody reads.
-//! * What that costs the engine is bounded: two answers for a container, some thousand records in each, none of them for
-//!   long lines, and a few containers at a time.
+//! * Docker before version 23 skips the final read when a followed container exits, and rejects all requests for a
+//!   force-removed one. A follower blocked by backpressure still sends everything, though. So an unread response stays
+//!   open from the start, and for as long as the container logs heavily.
+//! * The cost to the engine is bounded: two responses per container with a few thousand records each, none for long
+//!   lines, and only a few containers at a time.
 
 use std::time::Duration;
 
@@ -15,38 +15,38 @@ use crate::platform::client::{ResponseBody, SilencePolicy};
 use crate::platform::{Client, ClientError};
 use crate::sources::docker::reader_context::ReaderContext;
 
-/// How long such an answer may take to begin.
+/// Timeout for opening a standby.
 pub(super) const BEGIN: Duration = Duration::from_secs(5);
 
-/// Records with which a kept answer begins. An engine reads 4,096 ahead of whoever reads them: with more it would not
-/// come to follow the log, with less it is held back later.
+/// Past records requested by a standby. The engine reads 4,096 ahead: with more it would never start following, with
+/// fewer it blocks later.
 const TAIL: u32 = 4000;
 
-/// Behind so many records that are not read the engine is held back: what it reads ahead, and what a unix socket takes.
+/// Unread records after which the engine blocks: its read-ahead plus a unix socket's buffer.
 const AHEAD: u64 = 4096 + 1024;
 
-/// Bytes that a connection between two machines takes before that.
+/// Additional bytes that a TCP connection may buffer.
 const CONNECTION: u64 = 8 << 20;
 
-/// Records that are longer than this on average would take too much of the engine's memory.
+/// Above this average record size, a standby would use too much of the engine's memory.
 const LONG: u64 = 2048;
 
-/// After so many bytes another answer is opened: what is kept has to be read before the end comes.
+/// Bytes between renewals. This bounds how much of a standby must be read to reach the end of the log.
 const FAR: u64 = 16 << 20;
 
-/// An answer that is held back, and what was read of it.
+/// A standby response and the bytes already read from it.
 pub(super) struct StandbyResponse {
     pub(super) body: ResponseBody,
     pub(super) early: Vec<u8>,
 }
 
 impl StandbyResponse {
-    /// Opens an answer that begins with the last record of a log. `None`: as long as nothing was written, or the engine does
-    /// not answer.
+    /// Opens a response that starts at the log's last record. Returns `None` if the log is empty or the engine does not
+    /// respond.
     pub(super) async fn open(client: &Client, log: &str) -> Option<StandbyResponse> {
         let begins = async {
             let mut held = StandbyResponse::ask(client, log, 1).await?;
-            // The engine says that it answers before it looks where the log ends: the last record shows that it has.
+            // The engine sends headers before seeking to the end; only a record proves that it has done so.
             let more = held.body.read(&mut held.early).await?;
             Ok::<_, ClientError>(more.then_some(held))
         };
@@ -59,27 +59,27 @@ impl StandbyResponse {
     }
 }
 
-/// Bytes of an answer that say nothing of how far the engine was ahead of its reader.
+/// Bytes the transport may buffer, which are no evidence that the engine was blocked.
 pub(super) fn connection(client: &Client) -> u64 {
     if matches!(client.address(), Address::Unix(_)) { 0 } else { CONNECTION }
 }
 
-/// Whether the engine was held back by an answer of which so many records were not read yet, behind those bytes.
+/// Whether `records` unread records beyond the transport buffer were enough to block the engine.
 pub(super) fn is_held_back(records: u64) -> bool {
     records > AHEAD
 }
 
-/// The answers that are kept for the end of a container, the older one first.
+/// A container's standby responses, oldest first.
 #[derive(Default)]
 pub(super) struct StandbyPool {
     answers: Vec<StandbyResponse>,
     turn: Option<OwnedSemaphorePermit>,
-    /// After so many bytes another one is opened.
+    /// Byte count at which the next standby is due.
     next: u64,
 }
 
 impl StandbyPool {
-    /// Whether another one is to be opened, now that so many bytes were read.
+    /// Whether a new standby is due after `read` bytes.
     pub(super) fn is_due(&self, read: u64) -> bool {
         read >= self.next
     }
@@ -88,8 +88,8 @@ impl StandbyPool {
         self.answers.is_empty()
     }
 
-    /// Keeps another answer, and the one before: until the next one comes, the engine need not have been held back in this
-    /// one. `length`: of a record, on average.
+    /// Opens a new standby and keeps the previous one, since the new one may not block the engine before the next
+    /// renewal. `length` is the average record size.
     pub(super) async fn renew(&mut self, shared: &ReaderContext, log: &str, read: u64, length: u64) {
         if length > LONG {
             *self = StandbyPool { next: read + FAR, ..StandbyPool::default() };
@@ -105,11 +105,11 @@ impl StandbyPool {
         {
             self.answers.drain(..self.answers.len().saturating_sub(1));
             self.answers.push(held);
-            tracing::debug!(log, "keeping an answer for its end");
+            tracing::debug!(log, "opened a standby response");
         }
     }
 
-    /// The one that has the end.
+    /// Empties the pool and returns the oldest standby, which contains the end of the log.
     pub(super) fn take(&mut self) -> Option<StandbyResponse> {
         std::mem::take(self).answers.into_iter().next()
     }

@@ -13,7 +13,7 @@ fn at(second: u32, text: &str) -> String {
     format!("2026-01-27T16:47:{second:02}.000000001Z {text}\n")
 }
 
-/// Everything that comes out when `bytes` come in pieces of this size.
+/// The splitter's output when `bytes` arrive in pieces of `piece` bytes.
 fn split(terminal: bool, bytes: &[u8], piece: usize, cursor: &mut ReplayCursor) -> Vec<u8> {
     let mut splitter = RecordSplitter::new(terminal, 128 << 10);
     let mut out = Vec::new();
@@ -27,7 +27,7 @@ fn split(terminal: bool, bytes: &[u8], piece: usize, cursor: &mut ReplayCursor) 
 }
 
 #[test]
-fn frames_come_out_as_they_came_in_whatever_the_pieces() {
+fn output_is_independent_of_input_splits() {
     let all = [frame(1, &at(1, "a")), frame(2, &at(1, &"b".repeat(40_000))), frame(1, &at(2, ""))].concat();
     for piece in [1, 7, 8, 9, 100, all.len()] {
         let mut cursor = ReplayCursor::after(StreamPositions::default());
@@ -37,7 +37,7 @@ fn frames_come_out_as_they_came_in_whatever_the_pieces() {
 }
 
 #[test]
-fn much_text_comes_out_as_it_came_in_whatever_is_taken_at_once() {
+fn output_is_independent_of_batch_size() {
     let records: Vec<Vec<u8>> = (0..9000).map(|number| frame(1, &at(1, &format!("line {number}")))).collect();
     let complaint = frame(ENGINE, "no more\n");
     let sent = [&records[..4000], &[complaint], &records[4000..]].concat().concat();
@@ -61,7 +61,7 @@ fn much_text_comes_out_as_it_came_in_whatever_is_taken_at_once() {
 }
 
 #[test]
-fn a_terminal_that_prints_a_head_of_a_frame_does_no_harm() {
+fn tty_output_resembling_a_frame_header_is_text() {
     let line = "2026-01-27T16:47:01.000000001Z \u{1}\0\0\0";
     let mut bytes = line.as_bytes().to_vec();
     bytes.extend_from_slice(b"\xff\xff\xff\xff\r\n");
@@ -80,7 +80,7 @@ fn a_terminal_that_prints_a_head_of_a_frame_does_no_harm() {
 }
 
 #[test]
-fn parts_of_a_long_line_of_a_terminal_are_told_apart() {
+fn long_tty_line_is_split_into_its_parts() {
     let time = "2026-01-27T16:47:01.000000001Z ";
     let (part, rest) = (format!("{time}{}", "x".repeat(PART)), format!("{time}yz\r\n"));
     let mut cursor = ReplayCursor::after(StreamPositions::default());
@@ -90,7 +90,7 @@ fn parts_of_a_long_line_of_a_terminal_are_told_apart() {
 }
 
 #[test]
-fn a_frame_or_line_that_is_too_long_is_cut_and_the_next_one_is_whole() {
+fn truncating_a_record_leaves_the_next_intact() {
     let long = at(1, &"x".repeat(300_000));
     for terminal in [false, true] {
         for piece in [1000, 1_000_000] {
@@ -112,7 +112,7 @@ fn a_frame_or_line_that_is_too_long_is_cut_and_the_next_one_is_whole() {
 }
 
 #[test]
-fn what_is_known_is_skipped_though_the_streams_run_out_of_order() {
+fn duplicates_are_skipped_across_unordered_streams() {
     let records = [
         frame(2, &at(3, "e1")),
         frame(1, &at(2, "o1")),
@@ -127,7 +127,7 @@ fn what_is_known_is_skipped_though_the_streams_run_out_of_order() {
         cursor.begin(false, false);
         let first = split(false, &records[..known].concat(), 10, &mut cursor);
         assert!(first == records[..known].concat());
-        // An answer that begins a second early holds all of them here.
+        // Starting a second early, the response contains all of these records.
         cursor.begin(true, false);
         let rest = split(false, &records.concat(), 10, &mut cursor);
         assert!(rest == records[known..].concat(), "{known}");
@@ -136,7 +136,7 @@ fn what_is_known_is_skipped_though_the_streams_run_out_of_order() {
 }
 
 #[test]
-fn a_last_record_that_is_not_there_any_more_is_a_gap() {
+fn missing_resume_record_is_a_gap() {
     let mut cursor = ReplayCursor::after(StreamPositions::default());
     cursor.begin(false, false);
     split(false, &frame(1, &at(2, "old")), 10, &mut cursor);
@@ -150,7 +150,7 @@ fn a_last_record_that_is_not_there_any_more_is_a_gap() {
 }
 
 #[test]
-fn an_answer_that_goes_back_is_taken_up_to_there_and_one_behind_a_clock_set_back_is_whole() {
+fn backward_jump_stops_response_and_retry_reads_the_rest() {
     let mut cursor = ReplayCursor::after(StreamPositions::default());
     cursor.begin(false, false);
     let good = [frame(1, &at(2, "a")), frame(2, &at(1, "e")), frame(1, &at(3, "b"))].concat();
@@ -158,7 +158,7 @@ fn an_answer_that_goes_back_is_taken_up_to_there_and_one_behind_a_clock_set_back
     let taken = split(false, &[good.clone(), repeat].concat(), 10, &mut cursor);
     assert!(cursor.is_astray());
     assert!(taken == good);
-    // Asked anew the engine gives what follows in the log, and its times are earlier.
+    // A new request returns the following records, with earlier timestamps.
     cursor.begin(true, false);
     let earlier = [frame(1, &at(1, "c")), frame(2, &at(0, "f")), frame(1, &at(2, "d"))].concat();
     let taken = split(false, &[good, earlier.clone()].concat(), 10, &mut cursor);
@@ -167,7 +167,7 @@ fn an_answer_that_goes_back_is_taken_up_to_there_and_one_behind_a_clock_set_back
 }
 
 #[test]
-fn what_an_answer_has_left_out_is_counted_by_the_next() {
+fn next_response_counts_omitted_records() {
     for left_out in 0..3 {
         let mut cursor = ReplayCursor::after(StreamPositions::default());
         cursor.begin(false, false);
@@ -188,7 +188,7 @@ fn what_an_answer_has_left_out_is_counted_by_the_next() {
 
 proptest! {
     #[test]
-    fn any_bytes_do_no_harm(bytes in prop::collection::vec(any::<u8>(), 0..400), terminal: bool, piece in 1..50usize) {
+    fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..400), terminal: bool, piece in 1..50usize) {
         let mut cursor = ReplayCursor::after(StreamPositions::default());
         cursor.begin(false, false);
         split(terminal, &bytes, piece, &mut cursor);
@@ -196,7 +196,7 @@ proptest! {
 }
 
 #[test]
-fn what_the_engine_says_for_itself_is_no_record() {
+fn engine_error_is_not_a_record() {
     let words = "Error grabbing logs: open /x-json.log: no such file or directory";
     let complaint = format!("{words}\n");
     let framed = [frame(1, &at(1, "a")), frame(3, &complaint), frame(2, &at(2, words))].concat();
@@ -213,9 +213,8 @@ fn what_the_engine_says_for_itself_is_no_record() {
     }
 }
 
-/// Hands over an answer and then one that was opened before it and begins in its middle.
 #[test]
-fn what_two_runs_have_written_is_told_apart() {
+fn records_of_two_runs_are_separated() {
     let log = [frame(1, &at(1, "a")), frame(2, &at(2, "b")), frame(1, &at(4, "c")), frame(1, &at(5, "d"))];
     let lines = log.each_ref().map(|frame| frame[HEAD..].to_vec());
     let turn = parse_rfc3339(b"2026-01-27T16:47:03Z");
@@ -257,7 +256,7 @@ fn joined(before: &[Vec<u8>], held: &[Vec<u8>], cursor: &mut ReplayCursor, since
 }
 
 #[test]
-fn an_answer_that_was_held_open_goes_on_where_the_one_before_it_has_ended() {
+fn standby_continues_after_previous_response() {
     // Parts of a long line on either stream, which have the same time.
     let log = [
         frame(1, &at(1, "a")),
@@ -299,7 +298,7 @@ fn an_answer_that_was_held_open_goes_on_where_the_one_before_it_has_ended() {
 }
 
 #[test]
-fn answers_that_do_not_meet_are_told_apart_from_those_that_do() {
+fn non_overlapping_responses_are_detected() {
     let (a, b, c) = (frame(1, &at(1, "a")), frame(2, &at(2, "b")), frame(1, &at(9, "c")));
     let mut cursor = ReplayCursor::after(StreamPositions::default());
     cursor.begin(false, false);
@@ -308,14 +307,14 @@ fn answers_that_do_not_meet_are_told_apart_from_those_that_do() {
             == [a.clone(), b].concat()
     );
     assert!(cursor.is_lost());
-    // The answer before held nothing: all that is not too old is new.
+    // The previous response was empty: everything from `since` on is new.
     let since = parse_rfc3339(b"2026-01-27T16:47:05Z").unwrap();
     cursor.begin(false, false);
     assert!(joined(&[], &[a, c.clone()], &mut cursor, Some(since)) == c);
     assert!(!cursor.is_joining());
 }
 
-/// Reads a log as the reader does: where an answer goes astray, all of it comes again.
+/// Reads a log like the API reader, repeating the request after a desync.
 fn read_again(log: &[u8], cursor: &mut ReplayCursor) -> Vec<u8> {
     let mut out = Vec::new();
     for answer in 0.. {
@@ -330,11 +329,11 @@ fn read_again(log: &[u8], cursor: &mut ReplayCursor) -> Vec<u8> {
 }
 
 #[test]
-fn everything_comes_once_though_the_clock_was_set_back() {
+fn records_are_delivered_once_despite_clock_step() {
     for times in [
         &[1, 2, 3, 4, 5][..],
         &[1, 10, 20, 30, 11, 21, 31, 41],
-        // It is quiet before it has come to where it was.
+        // The log ends before the clock regains its earlier value.
         &[1, 10, 20, 30, 11, 12],
         &[10, 20, 30, 15, 25, 12, 13, 14],
     ] {
@@ -346,7 +345,7 @@ fn everything_comes_once_though_the_clock_was_set_back() {
 }
 
 #[test]
-fn what_an_answer_had_ahead_of_the_one_before_it_is_counted() {
+fn standby_lag_is_counted() {
     let log: Vec<Vec<u8>> = (0..50).map(|second| frame(1, &at(second, "a"))).collect();
     let length = at(0, "a").len() as u64;
     for (ahead, behind) in [(0, 40), (length, 39), (10 * length, 30), (100 * length, 0)] {

@@ -1,7 +1,7 @@
-//! What is known of containers, and what comes of it when something happens to them.
+//! Per-container state and handling of container events.
 //!
-//! * The log file of a new container is held open from the moment that it appears, whatever is known of it by then.
-//! * A container that is gone before anything of it could be opened is told as lost text, if it ever ran.
+//! * A new container's log file is opened as soon as it appears, even before the container is inspected.
+//! * A container that ran but was removed before its log could be opened is reported as a gap.
 
 use std::collections::HashSet;
 use std::fs::File;
@@ -24,22 +24,22 @@ use crate::platform::{ClientError, Deployment};
 use crate::telemetry::failpoint;
 use crate::telemetry::follow_status::{FOLLOW, FollowNotice};
 
-/// What is known of a container that is chosen, or may be.
+/// State of a selected or possibly selected container.
 pub(super) struct KnownContainer {
     pub(super) deployment: Deployment,
-    /// The engine was asked about it; else it is known from what has happened to it, or from the list.
+    /// If false, the metadata comes only from an event or the list.
     inspected: bool,
-    /// Its log file, where the engine keeps it by habit.
+    /// Where its log file is expected to appear.
     expected: Option<PathBuf>,
-    /// Its start was told.
+    /// It is known to have started.
     starts: bool,
-    /// Tells its reader, if it is read by the API.
+    /// Notifies its API reader, if it has one.
     life: Option<watch::Sender<ContainerLife>>,
-    /// Somebody reads it, or it is known that nobody can.
+    /// It has a reader, or is known to be unreadable.
     attached: bool,
-    /// It counts as followed.
+    /// It is included in the count of followed deployments.
     counted: bool,
-    /// Its end is known: it had ended when it was found, or that was told.
+    /// It had exited when discovered, or an exit event was received.
     ended: bool,
 }
 
@@ -66,7 +66,7 @@ impl KnownContainer {
         self.counted = yes;
     }
 
-    /// It runs; that is news where its end was known.
+    /// Marks it as running, and announces a restart if it had exited.
     fn runs(&mut self) {
         if std::mem::take(&mut self.ended) {
             FOLLOW.note(FollowNotice::StartedAgain(self.deployment.name.clone()));
@@ -80,13 +80,13 @@ impl KnownContainer {
         }
     }
 
-    /// Whether it is removed at its end, with its log.
+    /// Whether it is removed on exit, along with its log.
     fn vanishes(&self) -> bool {
         self.deployment.details.as_ref().is_some_and(|details| details.auto_remove)
     }
 }
 
-/// The time up to which a container may have written that has ended. Podman tells whole seconds.
+/// The latest possible record time for an exit event. Podman reports whole seconds.
 fn end_of(happening: &ContainerEvent) -> Nanos {
     match happening.time {
         Some(time) if time % SECOND == 0 => time + SECOND - 1,
@@ -95,19 +95,19 @@ fn end_of(happening: &ContainerEvent) -> Nanos {
     }
 }
 
-/// How a container's text is read.
+/// How a container's log is read.
 enum ReaderKind {
     File(PathBuf, Option<File>),
     Api,
 }
 
 impl Supervisor {
-    /// Lists the containers and has the new ones read. `at_start`: they are no news.
+    /// Lists containers and starts readers for new ones. With `at_start`, they are not announced as new.
     pub(super) async fn look(&mut self, at_start: bool) -> Result<(), ClientError> {
         let client = self.shared.client();
         let all = client.containers(false).await?;
         if at_start && let Some(unmatched) = self.source.selection.unmatched(&all) {
-            // A target of its own: commands that look targets up themselves leave it out.
+            // A separate tracing target, so that commands that resolve targets themselves can filter it out.
             tracing::warn!(target: "mcpp::sources::docker::unmatched", "{unmatched}");
         }
         let ids: HashSet<&str> = all.iter().map(|one| one.id.as_str()).collect();
@@ -122,13 +122,13 @@ impl Supervisor {
         let mut new = Vec::new();
         for one in all {
             self.renamed(&one.id, &one.name);
-            // One that was chosen by the name that it had stays chosen.
+            // A selected container stays selected after a rename.
             if !self.known.contains_key(&one.id) && !self.choice.fits(&one) {
                 continue;
             }
             match self.known.get_mut(&one.id) {
                 Some(known) if known.attached => {
-                    // It may have been started while nobody told.
+                    // Its start event may have been missed.
                     known.started();
                     if one.state == ContainerState::Running {
                         known.runs();
@@ -161,7 +161,7 @@ impl Supervisor {
                         self.remove(&one.id);
                     }
                     Ok((_, Err(error))) if error.is_passing() => return Err(error),
-                    Ok((_, Err(error))) => tracing::warn!(%error, "the engine does not tell of a container"),
+                    Ok((_, Err(error))) => tracing::warn!(%error, "cannot inspect a container"),
                     Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
                     Err(_) => {}
                 }
@@ -170,7 +170,7 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Takes note of an inspected container that is chosen, and has it read if there is anything to read.
+    /// Registers an inspected, selected container and starts reading if it has a log.
     fn add(&mut self, container: Deployment, at_start: bool) {
         let id = container.id.clone();
         let known = self.known.entry(id.clone()).or_insert_with(|| KnownContainer::new(container.clone()));
@@ -184,8 +184,8 @@ impl Supervisor {
         self.begin(&id, at_start);
     }
 
-    /// Whether a container that is told to have started can be read without asking about it again: no time is to be lost
-    /// with questions where it may be gone in a moment.
+    /// Whether a started container can be read without inspecting it again. It may be removed at any moment, so every
+    /// request saved matters.
     fn can_begin(&self, id: &str) -> bool {
         let Some(known) = self.known.get(id).filter(|known| known.inspected) else { return false };
         let held = known.expected.as_ref().is_some_and(|path| self.holds.has(path));
@@ -193,7 +193,6 @@ impl Supervisor {
             || self.source.read != ReadMethod::File && known.vanishes()
     }
 
-    /// Has a container read.
     fn begin(&mut self, id: &str, at_start: bool) {
         let Some(known) = self.known.get_mut(id) else { return };
         known.attached = true;
@@ -215,11 +214,11 @@ impl Supervisor {
                 self.files.add(&path, &known.deployment, held);
                 let turn = known.deployment.details.as_ref().and_then(|details| details.last_turn());
                 if let Some(turn) = turn.filter(|_| self.shared.emit.peek(id).is_none()) {
-                    // Where reading goes on, nobody knows on which side of it that is.
+                    // Only without a saved position, which could be on either side of the boundary.
                     self.files.tell(id, RunBoundary::End(turn));
                 }
                 if matches!(known.deployment.state, ContainerState::Exited | ContainerState::Dead) {
-                    // Not the time of its end: the engine may have taken note of its last lines later than that.
+                    // Not the exit time: the engine may timestamp the last lines after it.
                     self.files.tell(id, RunBoundary::End(unix_now()));
                 }
             }
@@ -232,13 +231,13 @@ impl Supervisor {
             }
             Err(why) => {
                 let name = known.deployment.name.clone();
-                tracing::warn!(container = %name, why, "cannot read a container's log file; the rest goes on");
+                tracing::warn!(container = %name, why, "cannot read a container's log file; skipping it");
                 self.unreadable.push(name);
             }
         }
     }
 
-    /// How a container is to be read; the reason why it cannot be.
+    /// Chooses a container's reader, or returns why it cannot be read.
     fn way_to(&mut self, id: &str, at_start: bool) -> Result<ReaderKind, String> {
         let held = self.take_held(id);
         let Some(known) = self.known.get(id).filter(|_| self.source.read != ReadMethod::Api) else {
@@ -250,13 +249,14 @@ impl Supervisor {
         let details = known.deployment.details.as_deref();
         let path = details.and_then(|details| details.log_path.clone()).filter(|path| !path.is_empty());
         let opened = |path: &str| open_log(Path::new(path));
-        // What was there before is not gone in a moment; there may be many.
+        // Keep no handles for containers found at startup: there may be many, and they are unlikely to vanish right
+        // away.
         let hold = |path: String, file: File| ReaderKind::File(path.into(), (!at_start).then_some(file));
         if self.source.read == ReadMethod::File {
-            let Some(path) = path else { return Err("the engine names no log file".to_owned()) };
+            let Some(path) = path else { return Err("the container engine reports no log file".to_owned()) };
             return match opened(&path) {
                 Ok(Some(file)) => Ok(hold(path, file)),
-                Ok(None) => Err(format!("{path} is no log that mcpp can read")),
+                Ok(None) => Err(format!("{path} is not in a supported log format")),
                 Err(error) => Err(format!("{path}: {error}")),
             };
         }
@@ -264,7 +264,7 @@ impl Supervisor {
         Ok(found.map_or(ReaderKind::Api, |(file, path)| hold(path, file)))
     }
 
-    /// Waits for the log file of a container that has not started.
+    /// Watches for the log file of a container that has not started.
     fn expect(&mut self, id: &str) {
         let Some(known) = self.known.get_mut(id) else { return };
         if self.source.read == ReadMethod::Api || known.expected.is_some() {
@@ -279,14 +279,14 @@ impl Supervisor {
         }
     }
 
-    /// The log file that was waited for, if it is one; nobody waits for it any more.
+    /// Stops watching for a container's file, and returns it if it is a valid log.
     fn take_held(&mut self, id: &str) -> Option<(PathBuf, File)> {
         let path = self.known.get_mut(id)?.expected.take()?;
         let file = self.holds.take(&path)?;
         is_log(&file, &path).unwrap_or(false).then_some((path, file))
     }
 
-    /// Takes something that has happened.
+    /// Handles a container event.
     pub(super) fn take(&mut self, happening: ContainerEvent) {
         self.told = happening.time.or(self.told);
         let id = &happening.id;
@@ -311,7 +311,7 @@ impl Supervisor {
             }
             ContainerAction::Rename => match &happening.name {
                 Some(name) if self.known.contains_key(id) => self.renamed(id, name),
-                // By its new name it may be chosen.
+                // The new name may match the selection.
                 _ => {
                     self.others.remove(id);
                     self.ask(id);
@@ -329,7 +329,7 @@ impl Supervisor {
         }
     }
 
-    /// Takes note of a container's name: what is read from now on comes from a deployment of that name.
+    /// Applies a rename: records read afterwards carry the new deployment name.
     fn renamed(&mut self, id: &str, name: &str) {
         let Some(known) = self.known.get_mut(id).filter(|known| known.deployment.name != name) else {
             return;
@@ -346,7 +346,7 @@ impl Supervisor {
         }
     }
 
-    /// Takes note of a container that is heard of for the first time, and holds its log as soon as that is there.
+    /// Registers a newly seen container and opens its log as soon as it appears.
     fn meet(&mut self, happening: &ContainerEvent) {
         let id = &happening.id;
         if self.others.contains(id) || self.known.contains_key(id) {
@@ -373,7 +373,7 @@ impl Supervisor {
         }
     }
 
-    /// Asks about a container that is new, or was not started yet; nothing waits for the answer.
+    /// Inspects a new or not yet started container in the background.
     fn ask(&mut self, id: &str) {
         if self.others.contains(id) {
             return;
@@ -398,14 +398,15 @@ impl Supervisor {
                 self.others.insert(container.id);
             }
             Err(error) if error.is_passing() => return Err(error),
-            // It is gone already.
+            // It was already removed.
             Err(ClientError::NotFound { .. }) => self.vanished(id),
-            Err(error) => tracing::warn!(%error, "the engine does not tell of a container"),
+            Err(error) => tracing::warn!(%error, "cannot inspect a container"),
         }
         Ok(())
     }
 
-    /// A container is gone: its log is read if that is held, else its text is lost, if it ever ran.
+    /// Handles a container removed before it had a reader: reads its log if the file is open, otherwise reports a gap
+    /// if it ever ran.
     fn vanished(&mut self, id: &str) {
         let Some(known) = self.known.get(id).filter(|known| !known.attached) else { return };
         if known.expected.as_ref().is_some_and(|path| self.holds.has(path)) {
@@ -413,7 +414,7 @@ impl Supervisor {
         } else if known.starts {
             let deployment = &known.deployment;
             let text =
-                format!("{} was removed before its log could be opened: all that it wrote", deployment.name);
+                format!("{} was removed before its log could be opened: all its output", deployment.name);
             lost(self.lives.as_ref(), id, &deployment.name, Some(deployment.to_origin()), text + " is lost");
             if let Some(known) = self.known.get_mut(id) {
                 known.attached = true;

@@ -1,4 +1,4 @@
-//! What has happened to containers before this run, as far as the engine remembers.
+//! Replays container events from before startup, as far as the container engine retains them.
 
 use std::collections::BTreeMap;
 
@@ -9,17 +9,18 @@ use crate::platform::events::ContainerEvent;
 use crate::platform::{ClientError, Deployment};
 
 impl Supervisor {
-    /// Tells what has happened since the time from which on text is read, also to chosen containers that are gone. Said
-    /// before the source is ready: a merge in time order waits for it.
+    /// Emits events since the start of the time range being read, including those of removed containers. Runs before
+    /// the source is ready, so that a time-ordered merge waits for them.
     pub(super) async fn tell_past(&self) {
         let since = match (self.told, self.source.since) {
-            // Who follows is told by the engine what came behind it, and without `since` only what comes.
+            // When following, the event stream itself resumes after the last event. Without `since`, only new events
+            // are wanted.
             (Some(_), _) | (None, None) if !self.mode.once => return,
             (None, _) if self.mode.from_now => return,
             (told, since) => told.max(since).unwrap_or(0),
         };
         if let Err(error) = self.tell_since(since).await {
-            tracing::warn!(%error, "the engine does not tell what has happened to the containers before");
+            tracing::warn!(%error, "cannot get past events from the container engine");
         }
     }
 
@@ -34,7 +35,7 @@ impl Supervisor {
             let gone = Deployment::from_happening(&happened[0]);
             let known = self.known.get(id).map(|known| &known.deployment);
             if let Some(container) = known.or_else(|| self.choice.fits(&gone).then_some(&gone)) {
-                // A partition that stays open is waited for, and where all is read once nothing follows.
+                // In `once` mode, close the partition, or the pipeline would wait for it.
                 lives.tell_past(container, happened, self.mode.once).await;
             }
         }

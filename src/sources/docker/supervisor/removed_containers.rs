@@ -1,4 +1,4 @@
-//! Containers that were removed while nobody looked: what is known of them is let go, and what may be lost is told.
+//! Containers removed while mcpp was not running: flushes their saved state and reports possible gaps.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -17,15 +17,15 @@ use crate::input::{DynDecoder, PartitionStart};
 use crate::platform::Client;
 use crate::platform::events::ContainerAction;
 
-/// What the engine remembers of a container that is gone.
+/// Details from a container's removal event.
 struct RemovedContainer {
     name: Option<String>,
     time: Option<Nanos>,
 }
 
 impl Supervisor {
-    /// Tells which of the containers that were read before are gone, and may have written what nobody has read. Forgets the
-    /// positions of those that were read to their end.
+    /// Reports previously read containers that were removed and may have had unread output. Drops the positions of
+    /// those that were fully read.
     pub(super) async fn tell_removed(&self, there: &HashSet<&str>) {
         let emit = &self.shared.emit;
         let is_container = |key: &str| key.len() == 64 && key.bytes().all(|b| b.is_ascii_hexdigit());
@@ -53,7 +53,7 @@ impl Supervisor {
         let name = removed.and_then(|removed| removed.name.clone()).unwrap_or_else(short);
         let origin =
             Origin { deployment: Some(name.clone()), container: Some(id.to_owned()), ..Origin::default() };
-        // What was read and held back comes out now: nothing that follows will ever come.
+        // Flush buffered records: no more input will arrive.
         let saved = emit.resume(id);
         let streams = SavedPosition::read(position).streams.unwrap_or_default();
         let longest = self.shared.longest;
@@ -78,7 +78,7 @@ impl Supervisor {
             size => format!(", {size} bytes at least"),
         };
         let text = format!(
-            "{name} was removed{} while nobody read it, or just before that: what it wrote after {}{size} is lost, unless a sink has it already",
+            "{name} was removed{} while mcpp was not reading it, or just before: its output after {}{size} is lost, unless a sink has it already",
             when.unwrap_or_default(),
             to_rfc3339(read_at(position)),
         );
@@ -86,13 +86,13 @@ impl Supervisor {
     }
 }
 
-/// The time of the last record that was read, else when it was read.
+/// The timestamp of the last record read, or else the time of reading.
 fn read_at(position: &Value) -> Nanos {
     let latest = SavedPosition::read(position).streams.unwrap_or_default().latest;
     if latest == NO_TIME { position["at"].as_i64().unwrap_or(0) } else { latest }
 }
 
-/// What the engine remembers of removals since a time.
+/// Removal events since `since`, by container id.
 async fn happened(client: &Client, since: Nanos) -> HashMap<String, RemovedContainer> {
     let mut found = HashMap::new();
     let Ok(mut events) = client.events(Some(since), Some(unix_now())).await else { return found };
