@@ -1,10 +1,10 @@
-//! Stages that turn events into numbers, which outlive the process.
+//! Aggregators: stages that turn events into numbers that survive restarts.
 //!
-//! * An event is counted once, whatever happens: what was counted is saved in one write with the positions it was counted
-//!   up to, and nobody is shown a number that is not saved yet.
-//! * A fold stands in a sink's own `stages:`; the events end there. What comes behind gets its metrics, or the events that it
-//!   makes.
-//! * A part is what some events add. Parts are added in any order, and the sum is the same.
+//! * Each event is counted exactly once. Totals are saved in the same write as the positions they cover, and are
+//!   published only after that.
+//! * An aggregator runs in a sink's own `stages:` and consumes the events. Later stages and the sink receive its
+//!   metrics or its emitted events.
+//! * A delta is the contribution of some events. Deltas give the same total in any order.
 
 use serde_json::Value;
 
@@ -21,96 +21,96 @@ mod watermark;
 pub use emitted::{EmittedEvent, LateEvent, OwnedEvent, OwnedValue};
 pub use watermark::{PartitionWatermark, Watermark};
 
-/// What a fold could not count as it should, since this run began.
+/// Counts of events that an aggregator could not handle normally during this run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AggregationProblems {
-    /// Events that came when their window was over.
+    /// Events that arrived after their window closed.
     pub late: u64,
-    /// Events of groups beyond the limit, counted in one group for the rest.
+    /// Events counted in the overflow group because of the group limit.
     pub over: u64,
-    /// Values that are of no use: no number, no time.
+    /// Values that are not a valid number or time.
     pub refused: u64,
 }
 
 /// A stage that counts events.
 pub trait Aggregator: Send + Sync {
-    /// What events add: those of a batch, then all of a partition since its last mark. Bounded.
+    /// The contribution of one batch, or of a partition since its last resume point. Bounded in size.
     type Part: Send + Default + 'static;
-    /// Everything counted, with what is counted no more and still shown. Bounded.
+    /// Everything counted, including inactive series that are still exposed. Bounded in size.
     type Total: Send + 'static;
 
-    /// What is known of the events that it makes. Reports what cannot work; never fails.
+    /// Returns the schema of the emitted events. Reports errors to `diags` and never fails.
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema;
 
-    /// Whether a sink that takes metrics can stand behind it.
+    /// Whether it can feed a metrics sink.
     fn makes_metrics(&self) -> bool {
         false
     }
 
-    /// What can be said of records before they are parsed; `input` is the schema before this stage.
+    /// Describes the predicates that can be pushed down before parsing. `input` is the schema before this stage.
     fn pushdown_hint(&self, _input: &Schema, _made_by: StageLiterals<'_>) -> PushdownHint {
         UNKNOWN
     }
 
-    /// Adds a batch to a part. Nothing else changes, so that a panic leaves no half a batch behind. Called wherever something
-    /// was read or has changed, even if no event is left.
+    /// Adds a batch to a delta. Must change nothing else, so that a panic cannot leave a batch half counted. Called
+    /// after every read or state change, even if no events remain.
     fn absorb(&self, part: &mut Self::Part, batch: &Batch);
 
-    /// Adds a part to another one and empties it; what it needs for the next batch it may keep.
+    /// Merges `from` into `into` and empties it. `from` may keep data that it needs for the next batch.
     fn merge(&self, into: &mut Self::Part, from: &mut Self::Part);
 
-    /// Whether a part has grown so large that it should be added now and not in a second.
+    /// Whether a delta is large enough to be added immediately instead of at the next one-second interval.
     fn is_large(&self, _part: &Self::Part) -> bool {
         false
     }
 
-    /// The total of the last run as far as it still means the same, else one of nothing.
+    /// Restores the compatible parts of the saved total, or returns an empty total.
     fn start(&self, saved: Option<&Value>) -> Self::Total;
 
-    /// Adds a part for good.
+    /// Commits a delta to the total.
     fn add(&self, total: &mut Self::Total, part: Self::Part);
 
-    /// It is `now`: what is out of use may go. Called about once a second; returns whether anything went.
+    /// Removes entries that have expired at `now` and returns whether there were any. Called about once a second.
     fn tidy(&self, _total: &mut Self::Total, _now: Nanos) -> bool {
         false
     }
 
-    /// Takes out the events that are due. Called about once a second where a sink takes them; the engine keeps them until they are
-    /// delivered, and gives each to the sink once.
+    /// Removes and returns the events that are due. Called about once a second if the sink accepts events. The engine
+    /// stores them until delivery and passes each to the sink once.
     fn take_due(&self, total: &mut Self::Total, clock: &Watermark<'_>) -> Vec<EmittedEvent>;
 
-    /// Takes out the events that came too late and are to be sent on as they are; the engine keeps them until they are delivered.
-    /// Called before every [`Aggregator::save`].
+    /// Removes and returns the late events to forward unchanged. The engine stores them until delivery. Called before
+    /// every [`Aggregator::save`].
     fn take_late(&self, _total: &mut Self::Total) -> Vec<LateEvent> {
         Vec::new()
     }
 
-    /// What could not be counted as it should.
+    /// Returns the counts of late, overflowed and rejected events.
     fn troubles(&self, _total: &Self::Total) -> AggregationProblems {
         AggregationProblems::default()
     }
 
-    /// For the checkpoint; equal totals give equal values. Holds a format version of its own.
+    /// Serializes the total deterministically for the checkpoint, with its own format version.
     fn save(&self, total: &Self::Total) -> Value;
 
-    /// The metrics that are shown once it is saved.
+    /// Returns the metrics to publish once the total is saved.
     fn snapshot(&self, _total: &Self::Total) -> MetricsSnapshot {
         MetricsSnapshot::default()
     }
 }
 
-/// A part or a total of any fold.
+/// A type-erased delta or total.
 pub type AnyAggregate = Box<dyn std::any::Any + Send>;
 
-/// [`Aggregator`] of any state, as the engine runs it.
+/// A type-erased [`Aggregator`], as the engine runs it.
 pub trait DynAggregator: Send + Sync {
     /// See [`Aggregator::check`].
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema;
-    /// See [`Aggregator::makes_metrics`].
+    /// See [`Aggregator::emits_metrics`].
     fn makes_metrics(&self) -> bool;
     /// See [`Aggregator::pushdown_hint`].
     fn pushdown_hint(&self, input: &Schema, made_by: StageLiterals<'_>) -> PushdownHint;
-    /// An empty part.
+    /// Creates an empty delta.
     fn part(&self) -> AnyAggregate;
     /// See [`Aggregator::absorb`].
     fn absorb(&self, part: &mut AnyAggregate, batch: &Batch);
@@ -118,17 +118,17 @@ pub trait DynAggregator: Send + Sync {
     fn merge(&self, into: &mut AnyAggregate, from: &mut AnyAggregate);
     /// See [`Aggregator::is_large`].
     fn is_large(&self, part: &AnyAggregate) -> bool;
-    /// See [`Aggregator::start`].
+    /// See [`Aggregator::restore`].
     fn start(&self, saved: Option<&Value>) -> AnyAggregate;
     /// See [`Aggregator::add`].
     fn add(&self, total: &mut AnyAggregate, part: AnyAggregate);
-    /// See [`Aggregator::tidy`].
+    /// See [`Aggregator::expire`].
     fn tidy(&self, total: &mut AnyAggregate, now: Nanos) -> bool;
     /// See [`Aggregator::take_due`].
     fn take_due(&self, total: &mut AnyAggregate, clock: &Watermark<'_>) -> Vec<EmittedEvent>;
     /// See [`Aggregator::take_late`].
     fn take_late(&self, total: &mut AnyAggregate) -> Vec<LateEvent>;
-    /// See [`Aggregator::troubles`].
+    /// See [`Aggregator::problems`].
     fn troubles(&self, total: &AnyAggregate) -> AggregationProblems;
     /// See [`Aggregator::save`].
     fn save(&self, total: &AnyAggregate) -> Value;
@@ -136,7 +136,7 @@ pub trait DynAggregator: Send + Sync {
     fn snapshot(&self, total: &AnyAggregate) -> MetricsSnapshot;
 }
 
-const OWN: &str = "the engine hands every fold the state it made";
+const OWN: &str = "the engine passes each aggregator its own state";
 
 impl<F: Aggregator> DynAggregator for F {
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {

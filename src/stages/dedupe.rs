@@ -1,8 +1,8 @@
-//! `dedupe`: an event equal to one that passed shortly before is dropped.
+//! `dedupe`: drops duplicates of recent events.
 //!
-//! * Equal: the same values in the named fields, from the same container or file.
-//! * The interval counts from the event that passed, so what repeats for ever still shows once an interval.
-//! * Counted in engine time, else in the event's own time, else in records, never by the clock on the wall.
+//! * Duplicates come from the same container or file and have the same values in the configured fields.
+//! * The interval starts at the event that passed, so an endlessly repeating event still appears once per interval.
+//! * The interval is measured in container engine time, else event time, else records; never by the wall clock.
 
 use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
@@ -15,25 +15,25 @@ use super::{Scan, Stage, StageKind};
 /// `dedupe`
 pub const KIND: StageKind = StageKind {
     name: "dedupe",
-    summary: "drops events equal to one that passed shortly before",
+    summary: "drops duplicates of recent events",
     schema: || schemars::schema_for!(DedupeSettings),
     build,
 };
 
-/// Drops events equal to one that passed shortly before, for example `dedupe: { by: [level, message], within: 5m }`.
+/// Drops duplicates of recent events, for example `dedupe: { by: [level, message], within: 5m }`.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DedupeSettings {
-    /// Field or fields that make events equal. Events that have none of them always pass.
+    /// Field or fields to compare. Events that have none of them always pass.
     #[serde(default = "default_by")]
     by: FieldNames,
-    /// How long an event that passed keeps out its like.
+    /// How long to drop duplicates after an event has passed.
     within: Interval,
-    /// The same in records, where neither the container engine nor the line says a time.
+    /// The interval as a number of records, used if neither the container engine nor the line provides a time.
     #[serde(default = "default_records")]
     #[schemars(range(min = 1))]
     records: u64,
-    /// Events that are remembered for each container or file; the longest unused is forgotten first.
+    /// Maximum number of events remembered per container or file. The least recently used is evicted first.
     #[serde(default = "default_keys")]
     #[schemars(range(min = 1, max = 65536))]
     max_keys: usize,
@@ -47,7 +47,7 @@ fn default_records() -> u64 {
     1_000
 }
 
-/// An entry has about 64 bytes and is copied with every batch.
+/// An entry takes about 64 bytes and is cloned for every batch.
 fn default_keys() -> usize {
     4_096
 }
@@ -55,8 +55,8 @@ fn default_keys() -> usize {
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     let read: DedupeSettings = field_refs::read(settings, diags)?;
     if read.by.as_slice().is_empty() {
-        let help = "leave it out to compare level and message".to_owned();
-        diags.error(settings.range_at(&["by"]), "nothing to compare by", "no field", Some(help));
+        let help = "omit `by` to compare level and message".to_owned();
+        diags.error(settings.range_at(&["by"]), "no fields to compare", "no field", Some(help));
         return None;
     }
     let fields = read.by.as_slice().iter().map(|name| Field::named(name)).collect();
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn repeats_are_dropped_once_an_interval() {
+    fn one_duplicate_passes_per_interval() {
         type Lines<'a> = &'a [(i64, &'a str)];
         let cases: [(Lines<'_>, &[&str]); 4] = [
             (&[(0, "a"), (1, "a"), (2, "b"), (59, "a"), (60, "a"), (61, "a")], &["a", "b", "a"]),
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restored_memory_goes_on_where_it_was() {
+    fn restored_state_keeps_dropping_duplicates() {
         let stage = stage("dedupe", json!({"within": "60s", "by": "message"})).unwrap();
         let Stage::Scan(scan) = &stage else { panic!("a Scan") };
         let mut memory = start(&stage);
@@ -155,10 +155,10 @@ mod tests {
     }
 
     #[test]
-    fn nothing_to_compare_by_is_refused() {
+    fn empty_field_list_is_rejected() {
         assert_eq!(
             stage("dedupe", json!({"within": "1m", "by": []})).err().unwrap(),
-            ["nothing to compare by"]
+            ["no fields to compare"]
         );
     }
 }

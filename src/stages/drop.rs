@@ -1,7 +1,7 @@
-//! `drop`: fields are taken away.
+//! `drop`: removes fields.
 //!
-//! * What stages made and what the line itself says are taken alike, wherever the name stands.
-//! * What an event's identity is made of stays, so that ids are the same with and without this stage.
+//! * Removes both fields set by stages and the record's own fields.
+//! * Fields that event ids are derived from cannot be removed, so this stage never changes an id.
 
 use crate::config::{Diags, Settings};
 use crate::event::field::OWN;
@@ -13,13 +13,13 @@ use super::{Map, Stage, StageKind, labels, record_fields};
 /// `drop`
 pub const KIND: StageKind = StageKind {
     name: "drop",
-    summary: "takes fields away",
+    summary: "removes fields",
     schema: || schemars::schema_for!(DropSettings),
     build,
 };
 
-/// The fields to take away, for example `drop: [request_id, user.email]`. A dotted name also reaches into an
-/// object. `message` and `stream` always stay.
+/// The fields to remove, for example `drop: [request_id, user.email]`. A dotted name also matches a nested field.
+/// `message` and `stream` cannot be removed.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 pub struct DropSettings(FieldNames);
 
@@ -28,19 +28,19 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     for (at, name) in names.as_slice().iter().enumerate() {
         if let Some(reason) = why_it_stays(name) {
             let range = names.range(settings, &[], at);
-            diags.error(range, format!("`{name}` cannot be dropped: {reason}"), "stays", None);
+            diags.error(range, format!("`{name}` cannot be dropped: {reason}"), "protected field", None);
         }
     }
     let fields = names.as_slice().iter().map(|name| (Field::named(name), name.clone())).collect();
     Some(Stage::Map(Box::new(Drop { names, fields })))
 }
 
-/// Why a field cannot be taken away or renamed.
+/// Returns the reason why a field cannot be removed or renamed, if any.
 pub(super) fn why_it_stays(name: &str) -> Option<&'static str> {
     match name {
         "message" => Some("every event has a message"),
-        "stream" | "engine_time" | "id" => Some("the identity of events is made of it"),
-        "raw" => Some("it is what dead letters and raw output are made of"),
+        "stream" | "engine_time" | "id" => Some("event ids depend on it"),
+        "raw" => Some("dead letters and raw output need it"),
         _ => None,
     }
 }
@@ -69,7 +69,7 @@ impl Map for Drop {
                 continue;
             }
             for (field, name) in &self.fields {
-                // What a record calls `target` has become its logger.
+                // `parse` has moved a record field such as `target` to the logger.
                 let is_logger = field.read_as() == Some(Field::LOGGER)
                     && record_fields::find(batch, row, name).is_none()
                     && batch.writes(&batch.rows[row], name.strip_prefix(OWN).unwrap_or(name));
@@ -83,7 +83,7 @@ impl Map for Drop {
     }
 }
 
-/// Takes away what stages or the source made of a field; a record's own field of that name stays.
+/// Clears the value that a stage or the source set. A record field of the same name is unaffected.
 pub(super) fn clear(batch: &mut Batch, field: Field) {
     match field {
         Field::LEVEL => batch.rows.iter_mut().for_each(|row| row.level = None),
@@ -102,7 +102,7 @@ pub(super) fn clear(batch: &mut Batch, field: Field) {
     }
 }
 
-/// Changes what is known of the containers behind a batch.
+/// Applies `change` to every origin of a batch.
 pub(super) fn change_origins(batch: &mut Batch, change: impl Fn(&mut Origin)) {
     for shared in &mut batch.origins {
         let mut origin = shared.origin.clone();
@@ -121,7 +121,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn fields_leave_wherever_they_stand() {
+    fn fields_are_removed_at_any_depth() {
         let line = r#"{"level":"INFO","message":"m","a":1,"user":{"id":7,"name":"x"},"a":2,"user.id":8}"#;
         let cases = [
             (json!("a"), "user={\"id\":7,\"name\":\"x\"} user.id=8"),
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stages_and_sources_made_leaves_too() {
+    fn fields_set_by_stages_and_sources_are_removed() {
         let mut batch = json_batch(&[r#"{"level":"INFO","message":"m","host":"own"}"#]);
         batch.set_column(Field::HOST, Column::All(Constant::Text("made".into())));
         apply(&stage("drop", json!(["level", "host", "template"])).unwrap(), &mut batch);
@@ -154,14 +154,14 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_is_read_as_the_logger_drops_it_where_the_record_uses_it() {
+    fn dropping_a_logger_alias_drops_the_logger_if_the_record_uses_it() {
         let mut batch = json_batch(&[r#"{"target":"a"}"#, r#"{"x":1}"#, r#"{"target":"own"}"#]);
         for row in 0..3 {
             batch.rows[row].flags.set(crate::event::RowFlags::PARSED);
             let logger = batch.text.push(b"app");
             batch.set(row, Field::LOGGER, Cell::Text(logger));
         }
-        // The first is as `parse` leaves it; the third has a logger beside its `target`.
+        // The first row is as `parse` leaves it; the third has both a logger and a `target`.
         batch.rows[0].rest_len = 0;
         apply(&stage("drop", json!("target")).unwrap(), &mut batch);
         assert_eq!([0, 1, 2].map(|row| show(&batch, row, "logger")), ["-", "app", "app"]);
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn what_ids_are_made_of_stays() {
+    fn id_inputs_cannot_be_dropped() {
         for name in ["message", "stream", "raw", "id", "engine_time"] {
             let Err(findings) = stage("drop", json!([name])) else { panic!("{name} was dropped") };
             assert!(findings[0].starts_with(&format!("`{name}` cannot be dropped")), "{findings:?}");
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dropped_field_is_gone_from_the_schema() {
+    fn dropped_field_is_removed_from_the_schema() {
         let (_, schema) =
             stage_in("drop", json!("level"), std::path::Path::new("."), &open_schema()).unwrap();
         assert!(schema.get(Field::LEVEL).is_none() && schema.get(Field::MESSAGE).is_some());

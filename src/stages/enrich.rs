@@ -1,7 +1,7 @@
-//! `enrich`: fields that the line does not have: of its container, of this machine, from the settings, from a file.
+//! `enrich`: adds fields from the container, the host, the settings or a lookup file.
 //!
-//! * What is the same for all rows is one value for the batch; what is the same for a container is made once for it.
-//! * Files are read when the pipeline is checked, so that a mistake in them shows before anything runs.
+//! * Constants are stored once per batch, and container values once per origin.
+//! * Lookup files are read when the pipeline is checked, so errors in them are reported before it runs.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ use lookup::{LookupTable, TableSettings};
 /// `enrich`
 pub const KIND: StageKind = StageKind {
     name: "enrich",
-    summary: "adds fields of the container, of this machine, from the settings or from a file",
+    summary: "adds fields from the container, the host, the settings or a lookup file",
     schema: || schemars::schema_for!(EnrichSettings),
     build,
 };
@@ -33,13 +33,13 @@ pub const KIND: StageKind = StageKind {
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EnrichSettings {
-    /// The deployment (= the container's name). Known from the source; `false` leaves it out.
+    /// The deployment (the container's name). Set by the source; `false` removes it.
     #[serde(default = "yes")]
     deployment: bool,
-    /// The template of the deployment. Known from the source; `false` leaves it out.
+    /// The deployment's template. Set by the source; `false` removes it.
     #[serde(default = "yes")]
     template: bool,
-    /// The container's id. Known from the source; `false` leaves it out.
+    /// The container's id. Set by the source; `false` removes it.
     #[serde(default = "yes")]
     container: bool,
     /// The container's image, as `image`.
@@ -48,10 +48,10 @@ pub struct EnrichSettings {
     /// The container's labels, as `labels`.
     #[serde(default)]
     labels: bool,
-    /// The name of the machine mcpp runs on, as `host`.
+    /// The hostname of the machine that runs mcpp, as `host`.
     #[serde(default)]
     host: bool,
-    /// Fields that are the same for all events. They replace what the line itself says.
+    /// Constant fields to add to every event. They override record fields of the same name.
     #[serde(default)]
     fields: BTreeMap<String, Json>,
     /// Fields from a CSV or JSON file.
@@ -100,7 +100,7 @@ fn text_of(json: &Json) -> Option<String> {
     }
 }
 
-/// A setting as the value of all rows.
+/// Converts a configured value to a constant for all rows.
 fn constant(name: &str, json: &Json) -> Result<Constant, String> {
     let field = Field::named(name);
     if is_core(field) {
@@ -109,7 +109,7 @@ fn constant(name: &str, json: &Json) -> Result<Constant, String> {
     let constant = lookup::constant(json).ok_or("it has no value")?;
     let ty = type_of(&constant);
     match field.known() {
-        Some(known) if known.ty != ty => Err(format!("it is {}, this is {ty}", known.ty)),
+        Some(known) if known.ty != ty => Err(format!("expected {}, found {ty}", known.ty)),
         _ => Ok(constant),
     }
 }
@@ -124,7 +124,7 @@ fn type_of(constant: &Constant) -> FieldType {
     }
 }
 
-/// Names that replace what the source knows of a line's container.
+/// Overrides for the container metadata from the source.
 #[derive(Default)]
 struct OriginNames {
     deployment: Option<String>,
@@ -172,7 +172,7 @@ impl Map for Enrich {
     }
 
     fn apply(&self, batch: &mut Batch) {
-        // The table first: its key may be a name that the settings replace or leave out.
+        // Look up first, because the settings may replace or remove the key field.
         if let Some(table) = &self.table {
             table.apply(batch);
         }
@@ -205,7 +205,7 @@ impl Map for Enrich {
     }
 }
 
-/// Sets a field that depends on the origin alone: one value for the batch where there is one origin.
+/// Sets a field that depends only on the origin. A batch with one origin gets a constant column.
 fn set_of_origin(batch: &mut Batch, field: Field, make: impl Fn(&Origin) -> Option<Constant>) {
     let made: Vec<Option<Constant>> = batch.origins.iter().map(|shared| make(&shared.origin)).collect();
     if let [only] = made.as_slice() {
@@ -224,7 +224,7 @@ fn set_of_origin(batch: &mut Batch, field: Field, make: impl Fn(&Origin) -> Opti
     }
 }
 
-/// A constant as the value of some rows.
+/// Converts a constant to a cell for individual rows.
 fn cell(batch: &mut Batch, constant: &Constant) -> Cell {
     match constant {
         Constant::Text(text) => Cell::Text(batch.text.push(text.as_bytes())),
@@ -248,7 +248,7 @@ fn labels_json(origin: &Origin) -> String {
     String::from_utf8_lossy(&out).into_owned()
 }
 
-/// A value as the text that a table's keys are compared with; `false`: it has none.
+/// Writes a value as a lookup key. Returns `false` if it is missing or its type cannot be a key.
 fn write_text(value: Value<'_>, out: &mut Vec<u8>) -> bool {
     match value {
         Value::Text(text) | Value::Json(text) => out.extend_from_slice(text),

@@ -1,8 +1,8 @@
-//! What the settings of a stage name: fields, read and checked against the schema.
+//! Parses the field names in stage settings and checks them against the schema.
 //!
-//! * A field that no event can have is an error, with the nearest name or with what makes it.
-//! * Where fields cannot be known before they are read (an open schema), any name may be right; one that is nearly one of ours is
-//!   doubtful.
+//! * A field that no event can have is an error. The hint gives the closest name or the stage that sets the field.
+//! * An open schema allows any name, because record fields are unknown until read. A near miss of a known field gives a
+//!   warning.
 
 use std::ops::Range;
 
@@ -32,7 +32,7 @@ impl FieldNames {
         }
     }
 
-    /// The place of a name in the file; `path` leads to the setting that holds the names.
+    /// The location of a name in the file. `path` leads to the setting that contains the names.
     pub fn range(&self, settings: &Settings<'_>, path: &[&str], at: usize) -> Range<usize> {
         match self {
             FieldNames::One(_) => settings.range_at(path),
@@ -46,21 +46,21 @@ impl FieldNames {
     }
 }
 
-/// Settings as their type, or a finding.
+/// Deserializes the settings, reporting a failure to `diags`.
 pub fn read<T: DeserializeOwned>(settings: &Settings<'_>, diags: &mut Diags) -> Option<T> {
     match settings.decode() {
         Ok(read) => Some(read),
         Err(reason) => {
-            diags.error(settings.range(), "these settings cannot be read", reason, None);
+            diags.error(settings.range(), "invalid settings", reason, None);
             None
         }
     }
 }
 
-/// Characters that stand in conditions and in no name that a line gives a field.
+/// Characters that occur in conditions but not in field names.
 const CONDITION: [char; 9] = ['<', '>', '=', '!', '(', ')', '*', ',', '`'];
 
-/// Reports a field that no event has at this point, or that is doubtful.
+/// Reports a field that no event has at this point, or that is probably misspelled.
 pub fn check_field(name: &str, range: Range<usize>, input: &Schema, diags: &mut Diags) {
     if exists(name, input) {
         return;
@@ -68,16 +68,16 @@ pub fn check_field(name: &str, range: Range<usize>, input: &Schema, diags: &mut 
     if name.contains(CONDITION) {
         let help = match name.trim_matches('`') {
             plain if !plain.contains(CONDITION) => {
-                format!("write `{plain}`: here a name needs no back quotes")
+                format!("write `{plain}`: names need no backticks here")
             }
             _ => "name one field; conditions go into a `filter` before this stage".to_owned(),
         };
-        let message = format!("`{}` is no name of a field", name.replace('`', ""));
+        let message = format!("`{}` is not a field name", name.replace('`', ""));
         return diags.error(range, message, "not a name", Some(help));
     }
     if input.open {
         if let Some((message, help)) = doubt(name, input) {
-            diags.warning(range, message, "no event may have it", Some(help));
+            diags.warning(range, message, "possibly missing from all events", Some(help));
         }
         return;
     }
@@ -86,7 +86,7 @@ pub fn check_field(name: &str, range: Range<usize>, input: &Schema, diags: &mut 
             input.removed_by(name).map(|stage| format!("put this before `{stage}`, which removes it"))
         }
         Some(known) => Some(format!(
-            "`{name}` is made by `{}`: put that before this stage, and nothing between them that takes it out",
+            "`{name}` is set by `{}`: put that before this stage, and do not remove the field in between",
             known.from
         )),
         None => near_miss(name, input.names().iter().map(String::as_str))
@@ -95,7 +95,7 @@ pub fn check_field(name: &str, range: Range<usize>, input: &Schema, diags: &mut 
     diags.error(range, format!("no event has a field `{name}` here"), "unknown field", help);
 }
 
-/// What is doubtful about a name that only a line's own field can have, and what may be meant.
+/// Returns a warning and a hint if a name that could only be a record field is probably wrong.
 pub(crate) fn doubt(name: &str, input: &Schema) -> Option<(String, String)> {
     if exists(name, input) {
         return None;
@@ -109,14 +109,14 @@ pub(crate) fn doubt(name: &str, input: &Schema) -> Option<(String, String)> {
     }
     if let Some(known) = Field::named(name).known() {
         let from = if known.from == "extract" { "extract: tools" } else { known.from };
-        return Some((format!("nothing makes `{name}` here"), format!("put `{from}` before it")));
+        return Some((format!("no source or earlier stage sets `{name}`"), format!("put `{from}` before it")));
     }
     let is_written = |known: &&KnownField| known.json == name && exists(known.name, input);
     let near = KNOWN.iter().find(is_written).map(|known| known.name.to_owned());
     let names = input.names();
     let near = near.or_else(|| near_miss(name, names.iter().map(String::as_str)).map(str::to_owned))?;
     let help = format!(
-        "did you mean `{near}`? `{name}` is only what a line itself calls so: write `{OWN}{name}` for that"
+        "did you mean `{near}`? `{name}` only matches a field of the record itself: write `{OWN}{name}` if you mean that"
     );
     Some((format!("no field `{name}`"), help))
 }
@@ -146,7 +146,7 @@ mod tests {
     use crate::event::{FieldType, Presence};
 
     #[test]
-    fn a_field_that_nobody_makes_is_reported_with_help() {
+    fn unknown_field_is_reported_with_help() {
         let mut schema = Schema::default();
         schema.set_known(Field::MESSAGE, Presence::Always, "file");
         schema.set(Field::named("user"), FieldType::Json, Presence::Maybe, "parse");
@@ -157,7 +157,7 @@ mod tests {
             (
                 "tool.name",
                 Some(
-                    "`tool.name` is made by `extract`: put that before this stage, and nothing between them that takes it out",
+                    "`tool.name` is set by `extract`: put that before this stage, and do not remove the field in between",
                 ),
             ),
             ("qqqqqq", Some("")),
@@ -171,7 +171,7 @@ mod tests {
         schema.open = true;
         schema.set_known(Field::TOOL_NAME, Presence::Maybe, "extract");
         let own = |name: &str| {
-            format!("`{name}` is only what a line itself calls so: write `record.{name}` for that")
+            format!("`{name}` only matches a field of the record itself: write `record.{name}` if you mean that")
         };
         let cases = [
             ("anything", None),
@@ -183,7 +183,7 @@ mod tests {
                 "level >= ERROR",
                 Some("name one field; conditions go into a `filter` before this stage".to_owned()),
             ),
-            ("`user id`", Some("write `user id`: here a name needs no back quotes".to_owned())),
+            ("`user id`", Some("write `user id`: names need no backticks here".to_owned())),
         ];
         for (name, help) in cases {
             let mut diags = Diags::default();

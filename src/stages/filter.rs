@@ -1,8 +1,8 @@
-//! `filter`: keeps the events that a condition or a pattern wants.
+//! `filter`: keeps the events that match a condition or a pattern.
 //!
-//! * Filtering marks events; nothing is moved.
-//! * A pattern is tried on three texts, each for itself: the level as normalised (`WARN` also as `WARNING`), the level
-//!   as it was written, and the whole joined message.
+//! * Filtering marks rows and moves nothing.
+//! * A pattern is tried separately on the normalised level (`WARN` also as `WARNING`), the level as written, and the
+//!   whole joined message.
 
 mod context;
 pub(super) mod owned_event;
@@ -21,21 +21,21 @@ use crate::event::{Batch, DropReason, Field, Level, Schema, Value, escape};
 use crate::stages::expr::required_literals::of_pattern;
 use context::ContextFilter;
 
-/// The kind.
+/// `filter`
 pub const KIND: StageKind = StageKind {
     name: "filter",
-    summary: "keeps the events that a condition or a pattern wants",
+    summary: "keeps the events that match a condition or a pattern",
     schema: || schemars::schema_for!(FilterSettings),
     build,
 };
 
-/// Keeps the events that a condition or a pattern wants. Written as an expression (`filter: level >= WARN`) or as:
+/// Keeps the events that match a condition or a pattern. Write an expression (`filter: level >= WARN`) or:
 #[derive(Deserialize, JsonSchema, Debug)]
 #[serde(untagged)]
 pub enum FilterSettings {
-    /// An expression: events of which it is true stay.
+    /// Keep events for which the expression is true.
     Expression(String),
-    /// Patterns and an expression: an event stays if all that is given lets it.
+    /// Patterns and an expression. An event is kept if it passes all of them.
     Patterns(FilterPatterns),
 }
 
@@ -43,36 +43,36 @@ pub enum FilterSettings {
 #[derive(Deserialize, JsonSchema, Debug, Default)]
 #[serde(deny_unknown_fields)]
 pub struct FilterPatterns {
-    /// A regular expression: events stay whose level (normalised or as written) or message it matches. GNU's `|`, with a
-    /// backslash in front, is read too.
+    /// Keep events whose level (normalised or as written) or message matches this regular expression. GNU-style
+    /// alternation, a `|` preceded by a backslash, also works.
     #[serde(rename = "match")]
     pub matching: Option<String>,
-    /// A regular expression: events go whose level or message it matches.
+    /// Drop events whose level or message matches this regular expression.
     pub exclude: Option<String>,
-    /// An expression: events stay of which it is true.
+    /// Keep events for which this expression is true.
     #[serde(rename = "where")]
     pub condition: Option<String>,
-    /// An expression: events stay of which it is true, whatever the rest says.
+    /// Always keep events for which this expression is true, regardless of the other settings.
     pub also: Option<String>,
-    /// Also keep this many events in front of each that is wanted, of the same container or file. Default: 0.
+    /// Also keep this many events before each match, from the same container or file. Default: 0.
     #[schemars(range(max = 1000))]
     pub before: Option<usize>,
-    /// Also keep this many events behind each that is wanted, of the same container or file. Default: 0.
+    /// Also keep this many events after each match, from the same container or file. Default: 0.
     #[schemars(range(max = 100000))]
     pub after: Option<usize>,
 }
 
-/// Where the setting stands.
+/// Path of the `also` setting.
 const ALSO: &[&str] = &["also"];
 
-/// What is wanted.
+/// A compiled filter.
 #[derive(Debug, Clone, Default)]
 pub struct Filter {
     matching: Option<FilterPattern>,
     exclude: Option<FilterPattern>,
     condition: Option<Expr>,
     also: Option<Expr>,
-    /// Where the condition stands in the settings.
+    /// Path of the condition in the settings.
     path: &'static [&'static str],
 }
 
@@ -90,7 +90,7 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
 }
 
 impl Filter {
-    /// Reads the settings; mistakes in patterns and expressions are reported in their place.
+    /// Builds the filter, reporting errors in patterns and expressions at their locations.
     pub fn from_settings(settings: &Settings<'_>, diags: &mut Diags) -> Option<Filter> {
         let (patterns, path): (FilterPatterns, &'static [&'static str]) = match settings.decode() {
             Ok(FilterSettings::Expression(text)) => {
@@ -130,7 +130,7 @@ impl Filter {
         (diags.findings.len() == before).then_some(filter)
     }
 
-    /// Whether a row stays.
+    /// Whether a row passes the filter.
     pub fn keeps(&self, batch: &Batch, row: usize, scratch: &mut FilterScratch) -> bool {
         self.wants(batch, row, scratch)
             || self.also.as_ref().is_some_and(|also| also.eval(batch, row, &mut scratch.expr))
@@ -151,7 +151,7 @@ impl Filter {
     }
 }
 
-/// Memory that filters use again from row to row.
+/// Buffers that are reused across rows.
 #[derive(Debug, Default)]
 pub struct FilterScratch {
     expr: EvalScratch,
@@ -200,7 +200,7 @@ impl FilterPattern {
         }
     }
 
-    /// What a record must have to be hit.
+    /// The literals or levels that a matching record must have.
     pub fn needles(&self) -> Result<RequiredLiterals, String> {
         let mut needles = of_pattern(self.regex.as_str())?;
         needles.or(&RequiredLiterals::levels(
@@ -210,7 +210,7 @@ impl FilterPattern {
     }
 }
 
-/// `\|` of GNU's basic regular expressions becomes `|`; a backslash that is escaped itself stays one.
+/// Converts `\|` of GNU basic regular expressions to `|`. Escaped backslashes are preserved.
 fn from_gnu(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut chars = text.chars().peekable();
@@ -255,7 +255,7 @@ impl Map for Filter {
 
     fn pushdown_hint(&self, input: &Schema, made_by: StageLiterals<'_>) -> PushdownHint {
         if self.also.is_some() {
-            return PushdownHint::Drops(Err("`also` keeps others".into()));
+            return PushdownHint::Drops(Err("`also` keeps additional events".into()));
         }
         let condition = self.condition.as_ref().map(|condition| condition.literals(input, made_by));
         let pattern = self.matching.as_ref().map(FilterPattern::needles);
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn filters_keep_what_they_say() {
+    fn filters_keep_matching_events() {
         for (settings, rows) in [
             ("level >= WARN", vec![0, 1]),
             ("match: ERROR|WARN", vec![0, 1, 2]),

@@ -1,7 +1,7 @@
-//! `keep`: only these fields stay.
+//! `keep`: removes all fields except the listed ones.
 //!
-//! * `timestamp`, `message` and `stream` stay in any case.
-//! * A dotted name that reaches into an object keeps that member alone, under the dotted name.
+//! * `timestamp`, `message` and `stream` are always kept.
+//! * A dotted name that refers to a nested field keeps only that member, under the dotted name.
 
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Column, Field, FieldType, Presence, RecordField, Schema};
@@ -14,20 +14,20 @@ use super::{Map, Stage, StageKind, labels};
 /// `keep`
 pub const KIND: StageKind = StageKind {
     name: "keep",
-    summary: "takes away all fields but these",
+    summary: "removes all fields except the listed ones",
     schema: || schemars::schema_for!(KeepSettings),
     build,
 };
 
-/// The only fields to keep, for example `keep: [level, deployment, tool.name]`. `timestamp`, `message` and `stream`
-/// always stay.
+/// The only fields to keep, for example `keep: [level, deployment, tool.name]`. `timestamp`, `message` and `stream` are
+/// always kept.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 pub struct KeepSettings(FieldNames);
 
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     let KeepSettings(names) = field_refs::read(settings, diags)?;
     let named = names.as_slice().iter().map(|name| Field::named(name));
-    // What records call `severity` is their level.
+    // An alias such as `severity` also keeps the field that it is parsed into.
     let fields = named.flat_map(|field| std::iter::once(field).chain(field.read_as())).collect();
     Some(Stage::Map(Box::new(Keep { names, fields })))
 }
@@ -69,7 +69,7 @@ impl Map for Keep {
 
     fn apply(&self, batch: &mut Batch) {
         for field in self.fields.iter().filter(|field| field.is_label()) {
-            // A label alone is a field of its own from here on.
+            // An individually kept label becomes a regular field.
             if !batch.columns().iter().any(|(name, _)| name == field) {
                 let cells = labels::cells(batch, *field);
                 if !cells.is_empty() {
@@ -117,7 +117,7 @@ impl Keep {
                 Some(RecordFieldRef::Inside(_, value)) => {
                     inside.push((batch.text.push(name.as_bytes()), value))
                 }
-                // Called by what an export makes of its name.
+                // The record has the field under its exported name.
                 Some(RecordFieldRef::Pair(pair)) if !record_fields::is_called(batch, pair, name) => {
                     inside.push((batch.pairs[pair].key, batch.pairs[pair].value));
                 }
@@ -141,7 +141,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn only_what_is_named_stays() {
+    fn only_listed_fields_are_kept() {
         let line = r#"{"level":"INFO","message":"m","a":1,"user":{"id":7,"name":"x"},"b":"t"}"#;
         let cases = [
             (json!(["b", "a"]), "a=1 b=t"),
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_and_origins_leave_unless_named() {
+    fn columns_and_origins_are_removed_unless_listed() {
         let mut batch = batch(&["x"]);
         batch.set_column(Field::HOST, Column::All(Constant::Text("h".into())));
         batch.set_column(Field::LOGGER, Column::All(Constant::Text("l".into())));
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn the_schema_is_closed_behind_it() {
+    fn output_schema_is_closed() {
         let (_, schema) =
             stage_in("keep", json!(["user.id", "level"]), std::path::Path::new("."), &open_schema()).unwrap();
         let names: Vec<&str> = schema.iter().map(|f| f.field.name()).collect();

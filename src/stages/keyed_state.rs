@@ -1,10 +1,10 @@
-//! What `throttle` and `dedupe` remember: one entry per key, and how both tell keys and times.
+//! Per-key state, key hashing and time keeping for `throttle` and `dedupe`.
 //!
-//! * A key is the hash of a row's values of the fields that the settings name, and of the origin the line names; text
-//!   hashes by its meaning, escaped or not.
-//! * Time is the engine's, else the event's own, never the time of reading: a run over old text gives what the live run
-//!   gave. Where there is neither, records are counted.
-//! * Entries are bounded: those that matter no more go first, then the ones unused for longest, which are counted.
+//! * A key is the hash of the configured fields' values and the row's origin. Text is unescaped before hashing.
+//! * Time is the container engine's, else the event's, never the read time, so re-reading gives the same result as the
+//!   live run. Without either time, records are counted.
+//! * The number of entries is bounded. Expired entries are removed first, then the least recently used, which count as
+//!   evictions.
 
 use rustc_hash::FxHashMap;
 use serde_json::{Value as Json, json};
@@ -13,20 +13,20 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 use crate::event::escape::unescape_into;
 use crate::event::{Batch, EventKey, Field, NO_TIME, Nanos, Row, StageState, Value};
 
-/// Version of the saved form.
+/// Format version of the saved state.
 const VERSION: u64 = 1;
 
-/// When an event happened, for counting.
+/// An event's time and sequence number, for measuring intervals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EventInstant {
-    /// Engine time, else the event's own time, else [`NO_TIME`].
+    /// The container engine's time, else the event's timestamp, else [`NO_TIME`].
     pub time: Nanos,
-    /// Number of its record in the partition.
+    /// Sequence number of the record in its partition.
     pub seq: u64,
 }
 
 impl EventInstant {
-    /// The moment of a row.
+    /// Returns the instant of a row.
     pub fn of(batch: &Batch, row: &Row) -> EventInstant {
         let known = |time: Nanos| time != NO_TIME && time != batch.read_at;
         let time = [row.engine_time, row.timestamp].into_iter().find(|time| known(*time));
@@ -34,7 +34,7 @@ impl EventInstant {
     }
 }
 
-/// How long something holds: so much time, or so many records where there is no time.
+/// The lifetime of an entry: a duration, or a number of records if there are no times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
     /// Nanoseconds, more than 0.
@@ -44,7 +44,7 @@ pub struct Retention {
 }
 
 impl Retention {
-    /// Whether `now` is less than this after (or, of lines out of order, before) `then`.
+    /// Whether `now` is within the lifetime of `then`, in either direction, since lines may be out of order.
     pub fn holds(&self, then: EventInstant, now: EventInstant) -> bool {
         if then.time != NO_TIME && now.time != NO_TIME {
             return now.time.saturating_sub(then.time).saturating_abs() < self.time;
@@ -61,7 +61,7 @@ pub struct KeyHasher<'a> {
 }
 
 impl<'a> KeyHasher<'a> {
-    /// For keys of these fields.
+    /// Creates a hasher for the given fields.
     pub fn new(fields: &'a [Field]) -> KeyHasher<'a> {
         KeyHasher { fields, origins: Vec::new(), scratch: Vec::new() }
     }
@@ -86,7 +86,7 @@ impl<'a> KeyHasher<'a> {
     }
 }
 
-/// Writes what a value means, so that equal meanings are equal bytes.
+/// Writes a canonical encoding, so that equal values give equal bytes.
 pub fn write_value(value: Value<'_>, out: &mut Vec<u8>) {
     match value {
         Value::Missing => {}
@@ -117,25 +117,25 @@ fn write_number(kind: u8, bits: u64, out: &mut Vec<u8>) {
     out.extend_from_slice(&bits.to_le_bytes());
 }
 
-/// What is remembered of one key.
+/// The state of one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyState {
-    /// When it began.
+    /// Start of the current interval.
     pub since: EventInstant,
-    /// Events since then.
+    /// Number of events in the interval.
     pub count: u64,
-    /// Record that used it last.
+    /// Sequence number of the last record with this key.
     used: u64,
 }
 
-/// What is remembered of the keys of one partition.
+/// The state of all keys of one partition.
 #[derive(Clone, Debug, Default)]
 pub struct KeyedState(FxHashMap<u128, KeyState>);
 
 impl KeyedState {
-    /// The entry of a key, begun at `now` if there is none or if the old one does not hold any more.
+    /// Returns a key's entry, starting a new one at `now` if it is missing or expired.
     ///
-    /// With more than `limit` entries some go; the number of those that still held is added to `evicted`.
+    /// Removes entries to stay within `limit`, and adds the number of live ones removed to `evicted`.
     pub fn touch(
         &mut self,
         key: u128,
@@ -156,8 +156,8 @@ impl KeyedState {
         entry
     }
 
-    /// Takes out what does not hold any more, else the eighth that was unused for longest, so that a flood of
-    /// new keys costs little each.
+    /// Removes expired entries. If that is not enough, evicts the least recently used eighth, which amortizes the cost
+    /// of a flood of new keys.
     fn make_room(
         &mut self,
         now: EventInstant,
@@ -195,7 +195,7 @@ impl StageState for KeyedState {
 
     fn restore(saved: &Json) -> Result<KeyedState, String> {
         if saved["version"] != VERSION {
-            return Err(format!("version {} is not known", saved["version"]));
+            return Err(format!("unknown version {}", saved["version"]));
         }
         let entries = saved["entries"].as_array().ok_or("no entries")?;
         entries
@@ -217,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equal_meanings_have_equal_keys() {
+    fn equal_values_have_equal_keys() {
         let batch = json_batch(&[
             r#"{"a":"x\ny","b":1}"#,
             r#"{"a":"x\u000ay","b":1}"#,
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_unused_entry_goes_first_and_is_counted() {
+    fn least_recently_used_entry_is_evicted_and_counted() {
         let mut entries = KeyedState::default();
         let mut evicted = 0;
         for seq in 1..=9u64 {
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_that_hold_no_more_make_room_first() {
+    fn expired_entries_are_removed_first() {
         let reach = Retention { time: 1, records: 3 };
         let mut entries = KeyedState::default();
         let mut evicted = 0;
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_saved_is_restored() {
+    fn saved_state_is_restored() {
         let mut entries = KeyedState::default();
         for seq in 1..4 {
             entries

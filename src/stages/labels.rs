@@ -1,14 +1,14 @@
-//! Labels of the container as fields: `labels.NAME`, for stages that change fields.
+//! Exposes container labels as `labels.NAME` fields to stages that modify fields.
 //!
-//! * A label is the container's, so it is removed from all of a container's rows at once.
-//! * Where `enrich` has set `labels`, that column changes along.
+//! * A label belongs to the container, so it is removed from all of the container's rows at once.
+//! * If `enrich` has set `labels`, that column is updated too.
 
 use crate::event::field::LABEL;
 use crate::event::{Batch, Cell, Column, Constant, Field, Value};
 
 use super::{drop, record_fields};
 
-/// The values that rows have of a label, in ascending order.
+/// Returns a label's value for each row that has it, in row order.
 pub fn cells(batch: &mut Batch, field: Field) -> Vec<(u32, Cell)> {
     let mut cells = Vec::new();
     let is_shared = !matches!(column(batch), Some(Column::Sparse(_)));
@@ -32,7 +32,7 @@ fn column(batch: &Batch) -> Option<&Column> {
     batch.columns().iter().find(|(field, _)| *field == Field::LABELS).map(|(_, column)| column)
 }
 
-/// A row's label, in the batch's own text.
+/// Copies a row's label into the batch's text buffer.
 fn copy(batch: &mut Batch, row: usize, field: Field) -> Cell {
     let (text, is_escaped, is_json) = match batch.label(row, field.name()) {
         Value::Text(text) => (text.to_vec(), false, false),
@@ -125,7 +125,7 @@ mod tests {
             assert_eq!(shown(&batch, SERVICE), ["api", "api", "-"]);
             assert_eq!(shown(&batch, "labels.none"), ["-", "-", "-"]);
             assert_eq!(show(&batch, 1, "record.labels.own"), "x");
-            // A record's own object of this name is found where the container has no such label.
+            // Falls back to the record's own `labels` object if the container has no such label.
             if before.is_empty() {
                 assert_eq!(show(&batch, 1, "labels.own"), "x");
             }

@@ -1,4 +1,4 @@
-//! Stages: what happens to events between source and sink. CPU only: no clocks, files or sockets.
+//! Stages transform events between source and sink. They are CPU-only: no clocks, files or sockets.
 
 pub mod aggregate;
 pub mod aggregator;
@@ -31,9 +31,9 @@ use crate::event::stage_state::{self, DynStageState, FlushReason, StageState};
 use crate::event::{Batch, Nanos, Schema};
 use prefilter::{PushdownHint, RequiredLiterals, StageLiterals};
 
-const UNKNOWN: PushdownHint = PushdownHint::Opaque("it may look at every record");
+const UNKNOWN: PushdownHint = PushdownHint::Opaque("it may inspect every record");
 
-/// The kinds of stages: the one list that the manual, the JSON Schema, near misses and tests follow from.
+/// All stage kinds. The manual, the JSON Schema, name suggestions and tests are derived from this list.
 pub const KINDS: &[StageKind] = &[
     parse::KIND, //
     extract::KIND,
@@ -59,22 +59,22 @@ pub struct StageKind {
     pub summary: &'static str,
     /// JSON Schema of its settings, from their types' doc comments.
     pub schema: fn() -> schemars::Schema,
-    /// Reads the settings; mistakes go to `diags` and give `None`. The schema walk has passed already.
+    /// Builds the stage from settings that have passed schema validation. Reports errors to `diags` and returns `None`.
     pub build: fn(&Settings<'_>, &mut Diags) -> Option<Stage>,
 }
 
 /// A stage, built and shared by the lanes.
 pub enum Stage {
-    /// Needs no memory.
+    /// Stateless.
     Map(Box<dyn Map>),
-    /// Remembers something per partition.
+    /// Keeps state per partition.
     Scan(Box<dyn DynScan>),
-    /// Counts events; they end here.
+    /// Counts and consumes events.
     Fold(Box<dyn aggregator::DynAggregator>),
 }
 
 impl Stage {
-    /// The schema after this stage, given the one before it. Reports what cannot work; never fails.
+    /// Returns the output schema for an input schema. Reports errors to `diags` and never fails.
     pub fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
         match self {
             Stage::Map(stage) => stage.check(input, settings, diags),
@@ -83,7 +83,7 @@ impl Stage {
         }
     }
 
-    /// What can be said of records before they are parsed; `input` is the schema before this stage.
+    /// Describes the predicates that can be pushed down before parsing. `input` is the schema before this stage.
     pub fn pushdown_hint(&self, input: &Schema, made_by: StageLiterals<'_>) -> PushdownHint {
         match self {
             Stage::Map(stage) => stage.pushdown_hint(input, made_by),
@@ -92,7 +92,7 @@ impl Stage {
         }
     }
 
-    /// See [`Scan::guard`].
+    /// See [`Scan::push_down`].
     pub fn guard(&mut self, needles: &RequiredLiterals) -> bool {
         match self {
             Stage::Map(_) | Stage::Fold(_) => false,
@@ -101,80 +101,80 @@ impl Stage {
     }
 }
 
-/// A stage without memory.
+/// A stateless stage.
 pub trait Map: Send + Sync {
     /// The schema after this stage.
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema;
 
-    /// Changes a batch.
+    /// Transforms a batch in place.
     fn apply(&self, batch: &mut Batch);
 
-    /// Whether it takes out of text what nobody is to see: then a dead letter with a raw record passes it too.
+    /// Whether the stage masks secrets. If so, it is also applied to dead letters that contain a raw record.
     fn hides(&self) -> bool {
         false
     }
 
-    /// What can be said of records before they are parsed; `input` is the schema before this stage.
+    /// Describes the predicates that can be pushed down before parsing. `input` is the schema before this stage.
     fn pushdown_hint(&self, _input: &Schema, _made_by: StageLiterals<'_>) -> PushdownHint {
         UNKNOWN
     }
 }
 
-/// A stage that remembers: one Memory per partition, inside it one entry per origin.
+/// A stateful stage: one state per partition, with one entry per origin.
 ///
-/// The stage itself is shared and unchanging; everything that changes lives in the state, so that a snapshot of it
-/// and a position are enough to go on after a kill.
+/// The stage itself is shared and immutable. All mutable data is in the state, so a snapshot and a position are enough
+/// to resume after a kill.
 pub trait Scan: Send + Sync {
-    /// What it remembers of one partition. Bounded in bytes and entries.
+    /// The state of one partition. Bounded in bytes and entries.
     type State: StageState;
 
     /// The schema after this stage.
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema;
 
-    /// An empty state.
+    /// Creates an empty state.
     fn start(&self) -> Self::State;
 
-    /// Changes a batch: events pass, are dropped with a reason, gain fields, are joined, held back or made.
+    /// Transforms a batch. It may pass, drop (with a reason), enrich, join, buffer or emit events.
     ///
-    /// Results may depend only on the records and their engine times, never on `now` or on where batches were cut.
+    /// Results may depend only on the records and their container engine times, never on `now` or on batch boundaries.
     fn apply(&self, memory: &mut Self::State, batch: &mut Batch, now: Nanos);
 
-    /// Appends to `batch` (which holds what earlier stages let go, or nothing) what must not wait longer.
+    /// Appends the buffered events that are due to `batch`, which contains any events flushed by earlier stages.
     ///
-    /// The lane writes down every release that let something out (behind which record, with which `now` and `end`) and
-    /// repeats it there in a replay, so that the same events come again; the stage need not remember.
+    /// The lane journals every flush that emits events (the preceding record, `now` and `reason`) and repeats it during
+    /// a replay. The same events are emitted again without help from the stage.
     fn release(&self, memory: &mut Self::State, batch: &mut Batch, now: Nanos, end: FlushReason);
 
-    /// What can be said of records before they are parsed; `input` is the schema before this stage.
+    /// Describes the predicates that can be pushed down before parsing. `input` is the schema before this stage.
     fn pushdown_hint(&self, _input: &Schema) -> PushdownHint {
         UNKNOWN
     }
 
-    /// Only records that have one of these needles matter to what comes behind: the stage that parses may drop the
-    /// others unread (as filtered). False if it does not make use of that.
+    /// Offers a prefilter: later stages need only records with one of these literals, so the parsing stage may drop the
+    /// others unparsed, counted as filtered. Returns whether the stage uses it.
     fn guard(&mut self, _needles: &RequiredLiterals) -> bool {
         false
     }
 
-    /// Searches what a source has read for the needles of [`Scan::guard`], before it is decoded.
+    /// Searches the source buffer for the literals from [`Scan::push_down`] before it is decoded.
     fn search(&self, _batch: &mut Batch) {}
 }
 
-/// [`Scan`] of any state, as the engine runs it.
+/// A type-erased [`Scan`], as the engine runs it.
 pub trait DynScan: Send + Sync {
     /// See [`Scan::check`].
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema;
-    /// See [`Scan::start`].
+    /// See [`Scan::new_state`].
     fn start(&self) -> Box<dyn DynStageState>;
     /// See [`StageState::restore`].
     fn restore(&self, saved: &Value) -> Result<Box<dyn DynStageState>, String>;
     /// See [`Scan::apply`].
     fn apply(&self, memory: &mut dyn DynStageState, batch: &mut Batch, now: Nanos);
-    /// See [`Scan::release`].
+    /// See [`Scan::flush`].
     fn release(&self, memory: &mut dyn DynStageState, batch: &mut Batch, now: Nanos, end: FlushReason);
     /// See [`Scan::pushdown_hint`].
     fn pushdown_hint(&self, input: &Schema) -> PushdownHint;
-    /// See [`Scan::guard`].
+    /// See [`Scan::push_down`].
     fn guard(&mut self, needles: &RequiredLiterals) -> bool;
     /// See [`Scan::search`].
     fn search(&self, batch: &mut Batch);

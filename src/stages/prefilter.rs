@@ -1,34 +1,34 @@
-//! What can be searched in raw text before any parsing.
+//! Predicate pushdown: literals that can be searched in raw text before parsing.
 //!
-//! * [`RequiredLiterals`] never change an answer: a record that has none of them cannot matter to what comes behind.
-//! * Their texts are made of characters that no JSON encoder escapes, so they are found in escaped text too; one may
-//!   begin with a quote, for the backslash that escapes it stands before it.
-//! * They speak of the record as it will be, after joining and unwrapping. Whoever searches bytes must take the normal
-//!   path where the bytes may differ: wrapped notations, colour codes, records cut into parts, an open record.
+//! * [`RequiredLiterals`] never change a result: a record without any of them cannot affect later stages.
+//! * They contain only characters that no JSON encoder escapes, so they also match escaped text. A leading quote is
+//!   allowed, because its backslash precedes the match.
+//! * They describe the record after joining and unwrapping. A byte search must fall back to the normal path if the raw
+//!   bytes may differ: wrapped log formats, colour codes, split records, an open record.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
 use crate::event::Level;
 
-/// Shortest text worth searching: shorter ones are in nearly every batch.
+/// Minimum literal length. Shorter literals occur in nearly every batch.
 const SHORTEST: usize = 3;
 
-/// A record can matter only if its text holds one of the texts, or if its level is one of the levels.
+/// A record is relevant only if it contains one of the texts or has one of the levels.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequiredLiterals {
-    /// Found in the record's raw text as they stand, ASCII, case-sensitive.
+    /// ASCII literals, matched case-sensitively in the record's raw text.
     pub texts: BTreeSet<Box<str>>,
-    /// Levels, in any spelling, also where the parser gives them (crash output is ERROR).
+    /// Levels in any spelling, including those the parser infers (crash output is ERROR).
     pub levels: BTreeSet<Level>,
 }
 
 impl RequiredLiterals {
-    /// The needle for a text that a record must hold: its longest piece that no encoder escapes.
+    /// Derives the literal for a required text: its longest substring that no encoder escapes.
     pub fn text(text: &[u8]) -> Option<RequiredLiterals> {
         let safe = |b: &u8| b.is_ascii_alphanumeric() || b" _-.:,;=()[]{}#@!?*+|~^%$".contains(b);
         let piece = text.split(|b| !safe(b)).max_by_key(|piece| piece.len())?;
-        // Blanks at the ends may become line ends.
+        // Leading and trailing spaces may be line breaks in the raw text.
         let piece = piece.trim_ascii();
         if piece.len() < SHORTEST {
             return None;
@@ -37,28 +37,28 @@ impl RequiredLiterals {
         Some(RequiredLiterals { texts: BTreeSet::from([piece.into()]), levels: BTreeSet::new() })
     }
 
-    /// The needles of many fixed texts.
+    /// Requires one of these texts.
     pub fn texts(texts: &[&str]) -> RequiredLiterals {
         RequiredLiterals { texts: texts.iter().map(|&text| text.into()).collect(), levels: BTreeSet::new() }
     }
 
-    /// The needles of levels.
+    /// Requires one of these levels.
     pub fn levels(levels: impl IntoIterator<Item = Level>) -> RequiredLiterals {
         RequiredLiterals { texts: BTreeSet::new(), levels: levels.into_iter().collect() }
     }
 
-    /// Whether nothing is to be searched.
+    /// Whether there is nothing to search for.
     pub fn is_empty(&self) -> bool {
         self.texts.is_empty() && self.levels.is_empty()
     }
 
-    /// Adds another condition's: either may matter.
+    /// Adds another condition's literals as alternatives.
     pub fn or(&mut self, other: &RequiredLiterals) {
         self.texts.extend(other.texts.iter().cloned());
         self.levels.extend(other.levels.iter().copied());
     }
 
-    /// How rare they are, roughly: of two sets that are both necessary the higher one is searched.
+    /// Estimates how rare the literals are. If two sets are both required, the one with the higher score is searched.
     pub fn worth(&self) -> usize {
         // A level has many spellings; any text is better.
         if !self.levels.is_empty() {
@@ -84,21 +84,21 @@ impl fmt::Display for RequiredLiterals {
     }
 }
 
-/// What the stage of this kind must find in a record to give it fields; `None` if it needs nothing.
+/// Maps a stage kind to the literals that a record needs to get fields from it; `None` if it needs none.
 pub type StageLiterals<'a> = &'a dyn Fn(&str) -> Option<RequiredLiterals>;
 
-/// What a stage lets be said about a record before it is parsed.
+/// How a stage affects predicate pushdown.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PushdownHint {
-    /// Its result depends on every record it gets, or changes what later stages look at: nothing can be said. With why.
+    /// Blocks pushdown for the given reason: the stage depends on every record, or changes the input of later stages.
     Opaque(&'static str),
-    /// Lets every event pass, and leaves text and level of a record that has none of these as they are.
+    /// Passes every event, and leaves text and level unchanged for records without these literals.
     ///
-    /// Fields that it makes are known by the schema; an event gets them only if the record has one of these.
+    /// The schema lists the fields that it sets. Only records with one of the literals get them.
     Passes(RequiredLiterals),
-    /// Lets every event pass and adds fields to each; text and level stay.
+    /// Passes every event and adds fields, without changing text or level.
     Adds,
-    /// Drops every record that has none of these; or why that is not known.
+    /// Drops every record without these literals. The error explains why they are unknown.
     Drops(Result<RequiredLiterals, String>),
 }
 
@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_needle_is_the_longest_piece_that_is_never_escaped() {
+    fn literal_is_the_longest_substring_that_is_never_escaped() {
         for (text, needle) in [
             ("quota exceeded", Some("quota exceeded")),
             ("say \"hello there\"", Some("hello there")),

@@ -1,30 +1,30 @@
-//! A record's own fields, changed: found, taken out, added, by name.
+//! Finds, removes and adds a record's own fields by name.
 //!
-//! * A name finds the pair that is called so, or `b` inside an object `a` for `a.b`.
-//! * Of equal names the last one counts, as for every reader of JSON that keeps one.
-//! * What is taken out of an object leaves valid JSON behind.
+//! * A name matches the pair with that key; `a.b` also matches member `b` of object `a`.
+//! * If a key is repeated, the last one wins, as in other JSON parsers.
+//! * Removing a member from an object leaves valid JSON.
 
 use crate::event::field::OWN;
 use crate::event::json::{self, JsonMember};
 use crate::event::{Batch, Cell, RecordField, Span, Value};
 
-/// Where one of a record's own fields stands.
+/// The location of a record field.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum RecordFieldRef {
-    /// This pair, counted in [`Batch::pairs`].
+    /// A top-level field: its index in [`Batch::pairs`].
     Pair(usize),
-    /// Inside the object of this pair.
+    /// A nested field: the index of the enclosing pair, and the value.
     Inside(usize, Cell),
 }
 
-/// The pairs of a row.
+/// The index range of a row's pairs.
 pub fn range(batch: &Batch, row: usize) -> std::ops::Range<usize> {
     let row = &batch.rows[row];
     let start = row.rest_at as usize;
     start..start + usize::from(row.rest_len)
 }
 
-/// Whether a pair is called `name`.
+/// Whether a pair's key is `name`.
 pub fn is_called(batch: &Batch, pair: usize, name: &str) -> bool {
     let key = batch.pairs[pair].key;
     if !key.is_escaped() {
@@ -33,7 +33,7 @@ pub fn is_called(batch: &Batch, pair: usize, name: &str) -> bool {
     batch.text.plain(key, &mut Vec::new()) == name.as_bytes()
 }
 
-/// Finds a field of a row by name; `record.NAME`, as exports write it where `NAME` is one of ours, finds `NAME`, too.
+/// Finds a row's field by name. `record.NAME`, which exports use if `NAME` is built in, also matches `NAME`.
 pub fn find(batch: &Batch, row: usize, name: &str) -> Option<RecordFieldRef> {
     find_exact(batch, row, name).or_else(|| find_exact(batch, row, name.strip_prefix(OWN)?))
 }
@@ -57,7 +57,7 @@ fn find_exact(batch: &Batch, row: usize, name: &str) -> Option<RecordFieldRef> {
     None
 }
 
-/// The value of a member of an object's text, by path.
+/// Looks up a dotted path in a JSON object.
 fn inside(batch: &Batch, object: Span, path: &[u8]) -> Option<Cell> {
     let text = batch.text.stored(object);
     let (mut exact, mut deeper) = (None, None);
@@ -77,7 +77,7 @@ fn leads_into(path: &[u8], key: &[u8]) -> bool {
     path.len() > key.len() && path.starts_with(key) && path[key.len()] == b'.'
 }
 
-/// The value of a member, stored.
+/// Converts a member's value to a cell.
 fn as_cell(text: &[u8], object: Span, m: JsonMember) -> Cell {
     let (start, end) = m.value;
     match m.kind {
@@ -93,7 +93,7 @@ fn as_cell(text: &[u8], object: Span, m: JsonMember) -> Cell {
     }
 }
 
-/// Keeps those of a row's pairs that `keep` says; it may look at the batch and at the pair's number.
+/// Retains the row's pairs for which `keep`, given the batch and the pair's index, returns true.
 pub fn retain(batch: &mut Batch, row: usize, mut keep: impl FnMut(&Batch, usize) -> bool) {
     let pairs = range(batch, row);
     let mut end = pairs.start;
@@ -107,7 +107,7 @@ pub fn retain(batch: &mut Batch, row: usize, mut keep: impl FnMut(&Batch, usize)
     row.rest_len = (end - row.rest_at as usize) as u16;
 }
 
-/// Gives a row one pair more. `false`: it has as many as a row can have.
+/// Appends a pair to a row. Returns `false` if the row is full.
 pub fn push(batch: &mut Batch, row: usize, pair: RecordField) -> bool {
     let old = range(batch, row);
     if batch.rows[row].rest_len == u16::MAX {
@@ -122,7 +122,7 @@ pub fn push(batch: &mut Batch, row: usize, pair: RecordField) -> bool {
     true
 }
 
-/// Takes a field out of a row, wherever it stands and however often.
+/// Removes every occurrence of a field from a row, top-level or nested.
 pub fn remove(batch: &mut Batch, row: usize, name: &str) {
     let name = match name.strip_prefix(OWN) {
         Some(own) if find_exact(batch, row, name).is_none() => own,
@@ -143,7 +143,7 @@ pub fn remove(batch: &mut Batch, row: usize, name: &str) {
     }
 }
 
-/// Writes an object without the member a path leads to. `false`: it has none.
+/// Writes an object without the member at `path`. Returns `false` if there is no such member.
 pub fn without(object: &[u8], path: &[u8], out: &mut Vec<u8>) -> bool {
     let (mut removed, mut first) = (false, true);
     out.push(b'{');
@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_object_without_a_member_is_valid_and_has_the_rest() {
+    fn removing_a_member_keeps_the_rest_as_valid_json() {
         let cases = [
             (r#"{"a":1,"b":2}"#, "a", r#"{"b":2}"#),
             (r#"{"a":1}"#, "a", "{}"),

@@ -1,14 +1,14 @@
-//! `redact`: secrets are overwritten with `*`, in place.
+//! `redact`: overwrites secrets with `*` in place.
 //!
-//! * The raw record and every text field of every event are searched, so no span, dead letter or raw output shows a secret.
-//! * Escaped text is searched by its meaning, through as many layers of escapes as there are (a JSON string inside a
-//!   JSON string), and the escaped bytes are overwritten.
-//! * A secret found in one text of an event is looked for in its other texts too: a copy without its context, and a
-//!   record that was wrapped in the middle of it.
-//! * JSON stays valid: escapes are overwritten whole, a number becomes 0.
-//! * A record without any of the literals that secrets come with costs one search.
+//! * It searches the raw record and every text field, so no span, dead letter or raw output exposes a secret.
+//! * It searches escaped text in unescaped form, through nested layers (a JSON string inside a JSON string), and
+//!   overwrites the escaped bytes.
+//! * A secret found in one text of an event is also masked in its other texts. This covers copies without context and
+//!   records wrapped in the middle of a secret.
+//! * JSON stays valid: escapes are overwritten whole, and a number becomes 0.
+//! * A record without any prefilter literal costs one search.
 //!
-//! It cannot know a secret that looks like any other word and stands behind no telling name.
+//! It cannot detect a secret that looks like an ordinary word and follows no recognisable name.
 
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Cell, Field, Schema, Span, json};
@@ -26,24 +26,24 @@ use secret_patterns::SecretPatterns;
 /// `redact`
 pub const KIND: StageKind = StageKind {
     name: "redact",
-    summary: "overwrites keys, tokens, passwords and what patterns say",
+    summary: "masks keys, tokens, passwords and matches of custom patterns",
     schema: || schemars::schema_for!(RedactSettings),
     build,
 };
 
-/// Overwrites secrets with `*`: API keys and tokens of the usual forms, passwords in `key=value`, JSON and URLs,
-/// private keys. Behind `parse`, which joins their lines, also keys that are printed over several lines. For example
-/// `redact: { email: true, patterns: ["CUST-[0-9]+"] }`; `redact: {}` is enough.
+/// Overwrites secrets with `*`: API keys and tokens in common formats, passwords in `key=value`, JSON and URLs, and
+/// private keys. Multi-line keys are masked if the stage runs after `parse`, which joins their lines. For example
+/// `redact: { email: true, patterns: ["CUST-[0-9]+"] }`; `redact: {}` uses the defaults.
 #[derive(Debug, Default, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RedactSettings {
-    /// Whether e-mail addresses are secret too.
+    /// Also mask e-mail addresses.
     #[serde(default)]
     email: bool,
-    /// Regular expressions of further secrets. Where one has groups, only the first group is overwritten.
+    /// Regular expressions for additional secrets. If a pattern has groups, only the first group is masked.
     #[serde(default)]
     patterns: Vec<String>,
-    /// Further names whose values are secret, such as `x-session`; case, `_` and `-` do not matter.
+    /// Additional names whose values are secret, such as `x-session`. Case, `_` and `-` are ignored.
     #[serde(default)]
     names: Vec<String>,
 }
@@ -56,7 +56,7 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
             Ok(regex) if regex.is_match(b"") => {
                 let range = settings.range_at(&["patterns", &at.to_string()]);
                 let help = Some("write `+` or `{1,}` instead of `*`".to_owned());
-                diags.error(range, "this pattern matches everywhere, even nothing", "this pattern", help);
+                diags.error(range, "this pattern matches the empty string", "this pattern", help);
             }
             Ok(regex) => patterns.push(regex),
             Err(error) => {
@@ -70,7 +70,7 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     for (at, name) in read.names.iter().enumerate() {
         if secret_names::plain(name).len() < 2 {
             let range = settings.range_at(&["names", &at.to_string()]);
-            diags.error(range, format!("`{name}` is no name of a secret"), "too short", None);
+            diags.error(range, format!("`{name}` is not a valid secret name"), "too short", None);
         }
     }
     if diags.failed() {
@@ -137,12 +137,12 @@ fn cells_by_row(batch: &Batch) -> Vec<ColumnCell> {
     cells
 }
 
-/// Searches and overwrites the texts of one event after the other.
+/// Finds and masks secrets, one event at a time.
 struct Redactor<'a> {
     rules: &'a SecretPatterns,
     layers: UnescapedLayers,
     found: Vec<SecretSpan>,
-    /// What was overwritten in the current event, as it reads without escapes.
+    /// The unescaped secrets masked in the current event.
     secrets: Vec<Vec<u8>>,
     masked: u64,
 }
@@ -194,7 +194,7 @@ impl Redactor<'_> {
         !self.rules.has_patterns() && inside(raw, span)
     }
 
-    /// Searches a text and overwrites what is found. `true`: it has something that secrets come with.
+    /// Masks the secrets in a text. Returns whether the prefilter matched.
     fn search(&mut self, batch: &mut Batch, span: Span) -> bool {
         self.found.clear();
         let suspicious = mask::search(
@@ -208,7 +208,7 @@ impl Redactor<'_> {
         suspicious
     }
 
-    /// Overwrites what was found in a text.
+    /// Masks the ranges in `found`.
     fn overwrite(&mut self, batch: &mut Batch, span: Span) {
         if self.found.is_empty() {
             return;
@@ -226,7 +226,7 @@ impl Redactor<'_> {
         self.rules.is_secret_name(batch.text.plain(key, &mut scratch))
     }
 
-    /// The value of a field after its text was searched; all of it goes if its name says so.
+    /// Redacts a field's value and returns the new cell. With `secret`, the whole value is masked.
     fn value(&mut self, batch: &mut Batch, raw: Span, cell: Cell, secret: bool) -> Cell {
         match cell {
             Cell::Text(span) if secret => {
@@ -256,7 +256,7 @@ impl Redactor<'_> {
         cell
     }
 
-    /// Overwrites copies of what was found: in texts that were made from the record, and in a record that was wrapped.
+    /// Masks copies of the found secrets in derived texts and in line-wrapped records.
     fn look_elsewhere(&mut self, batch: &mut Batch, row: usize, cells: &[ColumnCell]) {
         let secrets = std::mem::take(&mut self.secrets);
         let r = batch.rows[row];
@@ -296,7 +296,7 @@ fn inside(raw: Span, span: Span) -> bool {
         && span.start() + span.len() <= raw.start() + raw.len()
 }
 
-/// JSON that a pattern took apart becomes text, which encoders escape.
+/// Turns JSON that masking made invalid into text, which encoders escape.
 fn valid(batch: &Batch, cell: Cell) -> Cell {
     let Cell::Json(span) = cell else { return cell };
     let text = batch.text.stored(span);

@@ -1,7 +1,7 @@
-//! `rename`: fields get another name.
+//! `rename`: renames fields.
 //!
-//! * All renames of one stage happen at once, so that two fields can change names with each other.
-//! * A value that the new name's type cannot hold stays under its old name and is counted as a type miss.
+//! * All renames of a stage apply at once, so two fields can swap names.
+//! * A value that does not fit the new field's type keeps its old name and is counted as a type miss.
 
 use std::collections::BTreeMap;
 
@@ -20,13 +20,13 @@ use super::{Map, Stage, StageKind, field_refs, labels};
 /// `rename`
 pub const KIND: StageKind = StageKind {
     name: "rename",
-    summary: "gives fields other names",
+    summary: "renames fields",
     schema: || schemars::schema_for!(RenameSettings),
     build,
 };
 
-/// Old name to new name, for example `rename: { msg: message, request_id: trace.id }`. A dotted old name also
-/// reaches into an object. A field that has the new name already is replaced.
+/// Maps old names to new names, for example `rename: { msg: message, request_id: trace.id }`. A dotted old name also
+/// matches a nested field. An existing field with the new name is replaced.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 pub struct RenameSettings(BTreeMap<String, String>);
 
@@ -36,16 +36,16 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     for (old, new) in names {
         if let Some(reason) = why_it_stays(&old) {
             let range = settings.key_at(&[&old]);
-            diags.error(range, format!("`{old}` cannot be renamed: {reason}"), "stays", None);
+            diags.error(range, format!("`{old}` cannot be renamed: {reason}"), "protected field", None);
             continue;
         }
         let range = settings.range_at(&[&old]);
         if let Some(reason) = why_nothing_becomes(&new) {
-            diags.error(range, format!("nothing can be renamed to `{new}`: {reason}"), "not this name", None);
+            diags.error(range, format!("cannot rename a field to `{new}`: {reason}"), "invalid target", None);
             continue;
         }
         if renames.iter().any(|other| other.new == new) {
-            diags.error(range, format!("two fields are renamed to `{new}`"), "the second one", None);
+            diags.error(range, format!("two fields are renamed to `{new}`"), "duplicate", None);
             continue;
         }
         renames.push(Rename { from: Field::named(&old), to: Field::named(&new), old, new });
@@ -55,10 +55,10 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
 
 fn why_nothing_becomes(name: &str) -> Option<&'static str> {
     match name {
-        "" => Some("a field has a name"),
-        "stream" | "engine_time" | "id" | "raw" => Some("the source makes it"),
+        "" => Some("the name is empty"),
+        "stream" | "engine_time" | "id" | "raw" => Some("the source sets it"),
         "deployment" | "template" | "container" | "labels" => {
-            Some("it says which container the line is from; see `enrich`")
+            Some("it identifies the line's container; see `enrich`")
         }
         "tool.duration" => Some("the unit is not known; see the rules of `extract`"),
         _ => None,
@@ -74,7 +74,7 @@ struct Rename {
 
 struct Renames(Vec<Rename>);
 
-/// Whether a value of type `from` can be one of type `to`; JSON may be anything.
+/// Whether a value of type `from` may convert to type `to`. JSON may be of any type.
 fn fits(from: FieldType, to: FieldType) -> bool {
     from == to
         || from == FieldType::Json
@@ -93,7 +93,7 @@ impl Map for Renames {
                 Some(known) if fits(ty, known.ty) => known.ty,
                 Some(known) => {
                     let message = format!("`{}` is {ty}, `{}` is {}", rename.old, rename.new, known.ty);
-                    diags.error(settings.range_at(&[&rename.old]), message, "another type", None);
+                    diags.error(settings.range_at(&[&rename.old]), message, "type mismatch", None);
                     known.ty
                 }
                 None => ty,
@@ -145,7 +145,8 @@ impl Map for Renames {
 }
 
 impl Renames {
-    /// Takes a row's own fields from their old names; those that stay own fields get the new one at once.
+    /// Renames a row's record fields in place if they remain record fields, and moves the other renamed ones to
+    /// `values`.
     fn take_own(
         &self,
         batch: &mut Batch,
@@ -186,7 +187,7 @@ impl Renames {
         }
     }
 
-    /// Gives a row a value under its new name, or back under the old one if it does not fit.
+    /// Stores a value under its new name, or under the old one if its type does not fit.
     fn put(&self, batch: &mut Batch, row: usize, rename: &Rename, value: Cell) {
         let fits = match (rename.to, value) {
             (Field::MESSAGE, Cell::Text(span)) => {
@@ -214,7 +215,7 @@ impl Renames {
                     true
                 }
                 (Some(_), _) => false,
-                // A column stands before the container's label.
+                // A column takes precedence over the container's label.
                 (None, _) if to.is_label() || batch.columns().iter().any(|(field, _)| *field == to) => {
                     batch.set(row, to, value);
                     true
@@ -233,7 +234,8 @@ impl Renames {
     }
 }
 
-/// The value of what a record calls by the old name and `parse` has read as a field of ours: the value is copied, the field stays.
+/// If `parse` moved the record field with the old name to a built-in field, returns a copy of that value. The built-in
+/// field is kept.
 fn read_as(batch: &Batch, row: usize, rename: &Rename) -> Option<Cell> {
     let field = rename.from.read_as().filter(|field| *field != rename.to)?;
     let r = &batch.rows[row];
@@ -253,7 +255,8 @@ fn read_as(batch: &Batch, row: usize, rename: &Rename) -> Option<Cell> {
     }
 }
 
-/// The key that own fields get, if a renamed own field stays one. A column of the new name is made ready for it.
+/// Returns the new key if a renamed record field remains one. A constant column with the new name is converted to
+/// per-row values.
 fn own_key(batch: &mut Batch, rename: &Rename) -> Option<Span> {
     if let Some((_, Column::All(constant))) = batch.columns().iter().find(|(field, _)| *field == rename.to) {
         let constant = constant.clone();
@@ -267,7 +270,7 @@ fn own_key(batch: &mut Batch, rename: &Rename) -> Option<Span> {
     stays.then(|| batch.text.push(rename.new.as_bytes()))
 }
 
-/// Takes what the source and stages made of a field: rows in ascending order.
+/// Removes and returns the values that the source or stages set for a field, in row order.
 fn take_made(batch: &mut Batch, field: Field) -> Vec<(u32, Cell)> {
     let of_origin = matches!(field, Field::DEPLOYMENT | Field::TEMPLATE | Field::CONTAINER);
     if field.is_label() && !batch.columns().iter().any(|(name, _)| *name == field) {
@@ -304,7 +307,7 @@ fn take_made(batch: &mut Batch, field: Field) -> Vec<(u32, Cell)> {
     cells
 }
 
-/// A constant as the value of each row.
+/// Expands a constant to one cell per row.
 fn spread(batch: &mut Batch, constant: &Constant) -> Vec<(u32, Cell)> {
     let cell = match constant {
         Constant::Text(text) => Cell::Text(batch.text.push(text.as_bytes())),
@@ -339,7 +342,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn own_fields_get_their_new_names() {
+    fn record_fields_are_renamed() {
         let line = r#"{"level":"INFO","message":"m","a":1,"b":"t","user":{"id":7,"n":"x"}}"#;
         let cases = [
             (json!({"a": "z"}), "z=1 b=t user={\"id\":7,\"n\":\"x\"}"),
@@ -357,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_that_every_event_has_take_part() {
+    fn core_fields_can_be_renamed() {
         let line = r#"{"level":"INFO","message":"m","msg":"real","sev":"warn","at":"2025-01-27T16:47:30Z","t":"x","n":1}"#;
         let mut batch = json_batch(&[line]);
         let settings = json!({"msg": "message", "level": "was", "sev": "level", "at": "timestamp",
@@ -375,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_is_read_as_one_of_ours_is_found_in_records_that_use_it() {
+    fn alias_of_a_built_in_field_is_found_in_records_that_use_it() {
         let mut batch = json_batch(&[r#"{"severity":"warn","target":"app"}"#, r#"{"x":"severity"}"#]);
         for row in 0..2 {
             batch.rows[row].flags.set(crate::event::RowFlags::PARSED);
@@ -403,10 +406,10 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_renamed_is_refused() {
+    fn invalid_renames_are_rejected() {
         for (settings, message) in [
             (json!({"message": "m"}), "`message` cannot be renamed: every event has a message"),
-            (json!({"a": "id"}), "nothing can be renamed to `id`: the source makes it"),
+            (json!({"a": "id"}), "cannot rename a field to `id`: the source sets it"),
             (json!({"a": "c", "b": "c"}), "two fields are renamed to `c`"),
             (json!({"timestamp": "level"}), "`timestamp` is time, `level` is level"),
         ] {

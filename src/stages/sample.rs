@@ -1,8 +1,8 @@
-//! `sample`: a part of the events, the same part in every run.
+//! `sample`: keeps a deterministic fraction of the events.
 //!
-//! * The choice is a hash of the event's id, or of a field, so that it does not depend on batches, lanes or restarts, and
-//!   that events of one value of the field stay or go together.
-//! * Errors pass unless the settings say otherwise.
+//! * The choice is a hash of the event id or of a field. It does not depend on batches, lanes or restarts, and events
+//!   with the same field value are kept or dropped together.
+//! * Errors pass by default.
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -14,20 +14,20 @@ use super::{Map, Stage, StageKind, field_refs, keyed_state};
 /// `sample`
 pub const KIND: StageKind = StageKind {
     name: "sample",
-    summary: "lets a part of the events pass, the same part in every run",
+    summary: "keeps a fraction of the events, the same ones in every run",
     schema: || schemars::schema_for!(SampleSettings),
     build,
 };
 
-/// Lets a part of the events pass, the same part in every run, for example `sample: { rate: 0.1, by: request_id }`.
+/// Keeps a fraction of the events, the same ones in every run, for example `sample: { rate: 0.1, by: request_id }`.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SampleSettings {
-    /// The part that passes, from 0 (none) to 1 (all).
+    /// The fraction to keep, from 0 (none) to 1 (all).
     #[schemars(range(min = 0.0, max = 1.0))]
     rate: f64,
-    /// A field whose value decides, so that all events of one value stay or go together. Without it, and for events
-    /// that lack it, the event's id decides.
+    /// The field to sample by, so that events with the same value are kept or dropped together. By default, and for
+    /// events without the field, the event id is used.
     #[serde(default)]
     by: Option<String>,
     /// Whether errors (level ERROR and above, failed tool calls) always pass.
@@ -43,7 +43,7 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     let read: SampleSettings = field_refs::read(settings, diags)?;
     if !(0.0..=1.0).contains(&read.rate) {
         let help = Some("write 0.1 for every tenth event".to_owned());
-        diags.error(settings.range_at(&["rate"]), "a rate is between 0 and 1", "not a rate", help);
+        diags.error(settings.range_at(&["rate"]), "`rate` must be between 0 and 1", "out of range", help);
         return None;
     }
     let by = read.by.map(|name| (Field::named(&name), name));
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn about_the_rate_passes_and_always_the_same() {
+    fn sampling_is_deterministic_and_close_to_the_rate() {
         let lines: Vec<String> = (0..10_000).map(|n| format!(r#"{{"n":{n}}}"#)).collect();
         for (rate, low, high) in [(0.0, 0, 0), (0.1, 900, 1_100), (0.5, 4_800, 5_200), (1.0, 10_000, 10_000)]
         {
@@ -118,14 +118,14 @@ mod tests {
     }
 
     #[test]
-    fn events_of_one_value_stay_together() {
+    fn events_with_the_same_value_are_sampled_together() {
         let lines: Vec<String> = (0..1_000).map(|n| format!(r#"{{"r":"{}","n":{n}}}"#, n % 10)).collect();
         let left = passed(json!({"rate": 0.5, "by": "r"}), &lines);
         assert!(!left.is_empty() && left.len() < 1_000 && left.len().is_multiple_of(100), "{}", left.len());
     }
 
     #[test]
-    fn errors_pass_unless_told_otherwise() {
+    fn errors_pass_by_default() {
         let lines: Vec<String> =
             (0..100).map(|n| format!(r#"{{"level":"{}","n":{n}}}"#, ["ERROR", "INFO"][n % 2])).collect();
         assert_eq!(passed(json!({"rate": 0.0}), &lines).len(), 50);
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_above_one_is_refused() {
-        assert_eq!(stage("sample", json!({"rate": 10})).err().unwrap(), ["a rate is between 0 and 1"]);
+    fn rate_above_one_is_rejected() {
+        assert_eq!(stage("sample", json!({"rate": 10})).err().unwrap(), ["`rate` must be between 0 and 1"]);
     }
 }

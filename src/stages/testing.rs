@@ -1,4 +1,4 @@
-//! Batches for the tests of stages.
+//! Test utilities for stages.
 
 use std::sync::Arc;
 
@@ -55,7 +55,7 @@ pub fn batch<S: AsRef<[u8]>>(lines: &[S]) -> Batch {
     batch
 }
 
-/// A batch of JSON records: `level` and `message` are read, every other member is an own field.
+/// A batch of JSON records. `level` and `message` are parsed; all other members become record fields.
 pub fn json_batch(lines: &[&str]) -> Batch {
     let mut batch = batch(lines);
     for at in 0..batch.rows.len() {
@@ -98,7 +98,7 @@ pub fn show(batch: &Batch, row: usize, name: &str) -> String {
     show_value(batch.value(row, Field::named(name)))
 }
 
-/// A value as text: `-` is missing.
+/// Formats a value, with `-` for a missing one.
 pub fn show_value(value: Value<'_>) -> String {
     let lossy = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     match value {
@@ -118,7 +118,7 @@ pub fn show_value(value: Value<'_>) -> String {
     }
 }
 
-/// A row's own fields, `name=value` with blanks between.
+/// Formats a row's record fields as space-separated `name=value`.
 pub fn show_own(batch: &Batch, row: usize) -> String {
     let mut scratch = Vec::new();
     let shown: Vec<String> = batch
@@ -132,7 +132,7 @@ pub fn show_own(batch: &Batch, row: usize) -> String {
     shown.join(" ")
 }
 
-/// Settings as a document would hold them.
+/// Converts JSON to a configuration node.
 pub fn node(json: &serde_json::Value) -> Node {
     use serde_json::Value as Json;
     let value = match json {
@@ -150,12 +150,12 @@ pub fn node(json: &serde_json::Value) -> Node {
     Node { value, range: 0..1 }
 }
 
-/// A stage of a kind, built from settings; the messages of the findings if that fails.
+/// Builds a stage from settings, or returns the diagnostic messages.
 pub fn stage(kind: &str, settings: serde_json::Value) -> Result<Stage, Vec<String>> {
     stage_in(kind, settings, std::path::Path::new("."), &open_schema()).map(|(stage, _)| stage)
 }
 
-/// A stage built and checked, and the schema behind it; the messages of the findings if that fails.
+/// Builds and checks a stage. Returns it with its output schema, or the diagnostic messages.
 pub fn stage_in(
     kind: &str,
     settings: serde_json::Value,
@@ -174,10 +174,10 @@ pub fn stage_in(
     if diags.failed() || checked.is_none() {
         return Err(diags.findings.into_iter().map(|f| f.message).collect());
     }
-    Ok(checked.expect("just looked"))
+    Ok(checked.expect("checked above"))
 }
 
-/// What stands behind `parse`: the source's fields and any others.
+/// The schema after `parse`: the source's fields, and open to any others.
 pub fn open_schema() -> Schema {
     let mut schema = Schema::default();
     schema.open = true;
@@ -205,8 +205,8 @@ pub fn start(stage: &Stage) -> Option<Box<dyn DynStageState>> {
 pub fn apply_with(stage: &Stage, memory: &mut Option<Box<dyn DynStageState>>, batch: &mut Batch) {
     match stage {
         Stage::Map(map) => map.apply(batch),
-        Stage::Scan(scan) => scan.apply(memory.as_mut().expect("a Memory").as_mut(), batch, 0),
-        Stage::Fold(_) => unreachable!("a fold changes no batch"),
+        Stage::Scan(scan) => scan.apply(memory.as_mut().expect("a stage state").as_mut(), batch, 0),
+        Stage::Fold(_) => unreachable!("an aggregator does not modify batches"),
     }
 }
 

@@ -1,8 +1,8 @@
-//! `throttle`: at most so many events of one key in an interval.
+//! `throttle`: rate-limits events per key.
 //!
-//! * The interval of a key begins with its first event; what is over the limit is dropped as `throttled`.
-//! * Counted per partition (a container, a file) in engine time, else in the event's own time, else in records: never
-//!   by the clock on the wall, so that reading again gives the same events.
+//! * A key's interval starts with its first event. Events over the limit are dropped as `throttled`.
+//! * Intervals are measured per partition (a container, a file) in container engine time, else event time, else
+//!   records. The wall clock is never used, so re-reading gives the same events.
 
 use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
@@ -15,30 +15,30 @@ use super::{Scan, Stage, StageKind};
 /// `throttle`
 pub const KIND: StageKind = StageKind {
     name: "throttle",
-    summary: "lets at most so many events of one key pass in an interval",
+    summary: "limits the number of events per key and interval",
     schema: || schemars::schema_for!(ThrottleSettings),
     build,
 };
 
-/// Lets at most `limit` events of one key pass in an interval, for example
+/// Passes at most `limit` events per key and interval, for example
 /// `throttle: { key: [deployment, tool.name], limit: 100, per: 1m }`.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ThrottleSettings {
-    /// Field or fields whose values make the key. Without it all events of a container or file count together;
-    /// events that have none of the fields always pass.
+    /// Field or fields that form the key. By default all events of a container or file share one limit. Events that
+    /// have none of the fields always pass.
     #[serde(default)]
     key: Option<FieldNames>,
-    /// Events of one key that pass in an interval.
+    /// Maximum number of events per key and interval.
     #[schemars(range(min = 1))]
     limit: u64,
     /// Length of an interval; it begins with the first event of the key.
     per: Interval,
-    /// Length of an interval in records, where neither the container engine nor the line says a time.
+    /// The interval as a number of records, used if neither the container engine nor the line provides a time.
     #[serde(default = "default_records")]
     #[schemars(range(min = 1))]
     records: u64,
-    /// Keys that are remembered for each container or file; the longest unused is forgotten first.
+    /// Maximum number of keys tracked per container or file. The least recently used is evicted first.
     #[serde(default = "default_keys")]
     #[schemars(range(min = 1, max = 65536))]
     max_keys: usize,
@@ -48,7 +48,7 @@ fn default_records() -> u64 {
     1_000
 }
 
-/// An entry has about 64 bytes and is copied with every batch.
+/// An entry takes about 64 bytes and is cloned for every batch.
 fn default_keys() -> usize {
     4_096
 }
@@ -111,7 +111,7 @@ mod tests {
     use crate::event::{NO_TIME, SECOND};
     use serde_json::json;
 
-    /// `t` is the engine time in seconds; negative: none.
+    /// Each line has a container engine time in seconds; a negative one means none.
     fn run(settings: serde_json::Value, lines: &[(i64, &str)], cuts: usize) -> (Vec<String>, u64) {
         let stage = stage("throttle", settings).unwrap();
         let mut memory = start(&stage);
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_key_all_count_together_and_without_its_fields_all_pass() {
+    fn no_key_shares_one_limit_and_events_without_key_fields_pass() {
         let lines = [(0, "a"), (0, "b"), (0, "c")];
         assert_eq!(run(json!({"limit": 1, "per": "1m"}), &lines, 3).0, ["0a"]);
         assert_eq!(run(json!({"key": "none", "limit": 1, "per": "1m"}), &lines, 3).0.len(), 3);

@@ -1,9 +1,9 @@
-//! `period`: keeps the events of a time.
+//! `period`: keeps the events within a time range.
 //!
-//! * An event's time is that by which events are put in order: the container engine's, else its own.
-//! * One without a time has that of the last one before it in the same partition. What stands before the first one that
-//!   has a time belongs to that, and waits for it: at most [`MOST`] events, and until the source has nothing more.
-//! * Where no event has a time all of them pass.
+//! * It uses the time that events are ordered by: the container engine's, else the event's timestamp.
+//! * An event without a time inherits that of the previous event in its partition. Events before the first timestamp
+//!   inherit that timestamp, and are buffered until it arrives, the source is idle, or they exceed [`MAX_BUFFERED`].
+//! * If no event has a time, all pass.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,33 +24,33 @@ use super::{Scan, Stage, StageKind, field_refs};
 /// `period`
 pub const KIND: StageKind = StageKind {
     name: "period",
-    summary: "keeps the events of a time",
+    summary: "keeps the events within a time range",
     schema: || schemars::schema_for!(PeriodSettings),
     build,
 };
 
-/// Keeps the events of a time, for example `period: { since: 2026-01-27T16:00Z, until: 2026-01-27T17:30Z }`. An event that
-/// has no time belongs to the one before it in the same container or file.
+/// Keeps the events within a time range, for example `period: { since: 2026-01-27T16:00Z, until: 2026-01-27T17:30Z }`.
+/// An event without a time inherits that of the previous event in the same container or file.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PeriodSettings {
-    /// Events stay from then on. Without a zone it is UTC.
+    /// Keep events at or after this time. The default time zone is UTC.
     since: Option<String>,
-    /// Events stay up to then.
+    /// Keep events at or before this time.
     until: Option<String>,
 }
 
-/// Events without a time that wait for the first one that has one.
+/// Maximum number of events buffered before the first timestamp.
 const MOST: usize = 200;
 
-/// Version of the saved form.
+/// Format version of the saved state.
 const VERSION: u64 = 1;
 
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     let read: PeriodSettings = field_refs::read(settings, diags)?;
     if read.since.is_none() && read.until.is_none() {
         let help = Some("write since: or until:".to_owned());
-        diags.error(settings.range(), "this period has no end and no beginning", "everything", help);
+        diags.error(settings.range(), "this period has neither a start nor an end", "keeps every event", help);
         return None;
     }
     let mut time = |key: &str, text: Option<String>, default| {
@@ -58,7 +58,7 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
         let time = units::parse_time(&text, true);
         if time.is_none() {
             let help = Some("write 2026-01-27 or 2026-01-27T16:47Z".to_owned());
-            diags.error(settings.range_at(&[key]), format!("`{text}` is no time"), "no time", help);
+            diags.error(settings.range_at(&[key]), format!("`{text}` is not a time"), "invalid time", help);
         }
         time
     };
@@ -77,14 +77,14 @@ struct Period {
     until: Nanos,
 }
 
-/// What is known of a partition's time.
+/// The state of one partition.
 #[derive(Clone, Debug, Default)]
 struct PartitionClock {
-    /// That of the last event that had one.
+    /// The last event time seen.
     last: Option<Nanos>,
-    /// Events before the first that has one.
+    /// Events that precede the first timestamp.
     waiting: WaitingEvents,
-    /// None came in time: those without one pass.
+    /// No timestamp arrived before the buffer was flushed, so events without one pass.
     timeless: bool,
 }
 
@@ -100,12 +100,12 @@ impl StageState for PartitionClock {
 
     fn restore(saved: &Value) -> Result<PartitionClock, String> {
         if saved["version"] != VERSION {
-            return Err(format!("period: memory of version {}, this is version {VERSION}", saved["version"]));
+            return Err(format!("period: saved state has version {}, expected {VERSION}", saved["version"]));
         }
         let waiting: Vec<OwnedEvent> =
             serde_json::from_value(saved["waiting"].clone()).map_err(|e| format!("period: {e}"))?;
         if !waiting.iter().all(OwnedEvent::is_sound) {
-            return Err("period: memory is damaged".to_owned());
+            return Err("period: saved state is corrupt".to_owned());
         }
         Ok(PartitionClock {
             last: saved["last"].as_i64(),
@@ -115,7 +115,7 @@ impl StageState for PartitionClock {
     }
 }
 
-/// When an event was, as far as anybody says.
+/// The container engine's time, falling back to the event's timestamp.
 fn time_of(row: &Row) -> Option<Nanos> {
     [row.engine_time, row.timestamp].into_iter().find(|time| *time != NO_TIME)
 }
@@ -132,7 +132,7 @@ impl Scan for Period {
     }
 
     fn apply(&self, memory: &mut PartitionClock, batch: &mut Batch, _now: Nanos) {
-        // Those that waited before this batch stand in front of all its rows.
+        // Events buffered from earlier batches precede all rows of this one.
         let mut back: Vec<Arc<OwnedEvent>> = Vec::new();
         let mut pending: VecDeque<usize> = VecDeque::new();
         for row in 0..batch.rows.len() {
@@ -174,8 +174,8 @@ impl Scan for Period {
     fn pushdown_hint(&self, input: &Schema) -> PushdownHint {
         let dated = input.get(Field::ENGINE_TIME).is_some_and(|field| field.presence == Presence::Always);
         match dated {
-            true => PushdownHint::Drops(Err("a time is no text to search for".to_owned())),
-            false => PushdownHint::Opaque("an event without a time has that of the one before it"),
+            true => PushdownHint::Drops(Err("a time range has no literal to search for".to_owned())),
+            false => PushdownHint::Opaque("an event without a time inherits the previous event's time"),
         }
     }
 }
@@ -194,8 +194,8 @@ mod tests {
     use super::*;
     use crate::event::DynStageState;
 
-    /// Lines are seconds, or `-` without a time. Runs them through `period`, cut into batches; after each the state is
-    /// saved and restored.
+    /// Runs lines through `period` in batches, saving and restoring the state after each. A line is a time in seconds,
+    /// or `-` for none.
     fn run(settings: Value, lines: &[&str], cuts: &[usize]) -> Vec<String> {
         let stage = testing::stage("period", settings).unwrap();
         let Stage::Scan(scan) = &stage else { panic!("not a Scan") };
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_time_belongs_to_the_one_before_it() {
+    fn event_without_a_time_inherits_the_previous_time() {
         let lines = ["- a", "- b", "1", "- c", "5", "- d", "9", "- e"];
         for (settings, kept) in [
             (json!({"since": "1970-01-01T00:00:05Z"}), &["5", "- d", "9", "- e"] as &[&str]),
@@ -244,7 +244,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn cuts_and_restarts_change_nothing(
+        fn batch_boundaries_and_restarts_do_not_matter(
             kinds in proptest::collection::vec(0usize..5, 0..30), cuts in proptest::collection::vec(0usize..30, 0..5),
         ) {
             let lines: Vec<&str> = kinds.iter().map(|kind| ["- a", "- b", "1", "5", "9"][*kind]).collect();
@@ -254,10 +254,10 @@ mod tests {
     }
 
     #[test]
-    fn a_period_without_a_time_is_refused() {
+    fn period_without_a_time_is_rejected() {
         for (settings, message) in [
-            (json!({}), "this period has no end and no beginning"),
-            (json!({"since": "soon"}), "`soon` is no time"),
+            (json!({}), "this period has neither a start nor an end"),
+            (json!({"since": "soon"}), "`soon` is not a time"),
             (json!({"since": "2026-02-01", "until": "2026-01-01"}), "this period ends before it begins"),
         ] {
             let Err(findings) = testing::stage("period", settings) else { panic!("{message}") };

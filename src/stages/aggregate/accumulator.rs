@@ -1,8 +1,8 @@
-//! What is kept of many values to compute one from them.
+//! Accumulators: the running state of aggregate functions.
 //!
-//! * The same values give the same cell, in whatever order they come and however they are split up and added; only the texts that
-//!   occur most often may differ, where there are more than [`MOST`] different ones.
-//! * Bounded, whatever a log says.
+//! * The result does not depend on the order of the values or on how they are split and merged. The exception is the
+//!   most frequent values, which may differ above [`MAX_TOP_VALUES`] distinct values.
+//! * Memory is bounded for any input.
 
 use std::collections::HashMap;
 
@@ -15,10 +15,10 @@ use crate::event::Nanos;
 use crate::metrics::ExactSum;
 use crate::stages::aggregator::OwnedValue;
 
-/// Different texts that are counted one by one.
+/// Maximum number of distinct values whose frequencies are exact.
 const MOST: usize = 1_000;
 
-/// What is to be kept.
+/// The kind of accumulator that a function needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AccumulatorKind {
     Count,
@@ -32,7 +32,7 @@ pub enum AccumulatorKind {
     Percentiles,
 }
 
-/// What is kept.
+/// The running state of an aggregate function.
 #[derive(Clone, Debug)]
 pub enum Accumulator {
     Count(u64),
@@ -46,10 +46,10 @@ pub enum Accumulator {
     Percentiles { values: Quantiles, unit: ValueUnit },
 }
 
-/// When something happened; among what happened at one time, its place in the log.
+/// Sort key of an event: its time, then its sequence number in the log.
 pub type EventOrder = (Nanos, u64);
 
-/// What numbers measure; of several the one that loses nothing.
+/// The unit of a number. Mixed units resolve to the greatest variant, which loses no precision.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
 )]
@@ -62,7 +62,7 @@ pub enum ValueUnit {
 }
 
 impl AccumulatorKind {
-    /// Nothing yet.
+    /// Creates an empty accumulator.
     pub fn empty(self) -> Accumulator {
         match self {
             AccumulatorKind::Count => Accumulator::Count(0),
@@ -81,7 +81,7 @@ impl AccumulatorKind {
         }
     }
 
-    /// Whether only numbers are of use.
+    /// Whether the accumulator needs numeric input.
     pub fn wants_numbers(self) -> bool {
         matches!(
             self,
@@ -93,7 +93,7 @@ impl AccumulatorKind {
     }
 }
 
-/// A number with what it measures.
+/// Returns the value as a finite number with its unit.
 pub fn number(value: &OwnedValue) -> Option<(f64, ValueUnit)> {
     let (number, unit) = match value {
         OwnedValue::Int(n) => (*n as f64, ValueUnit::Int),
@@ -105,12 +105,12 @@ pub fn number(value: &OwnedValue) -> Option<(f64, ValueUnit)> {
     number.is_finite().then_some((number, unit))
 }
 
-/// The order of what happened; of two containers at one time any, if it is always the same one.
+/// Compares by event order. Ties between containers are broken by value, so the result is deterministic.
 fn is_before(a: (EventOrder, &OwnedValue), b: (EventOrder, &OwnedValue)) -> bool {
     a.0 < b.0 || a.0 == b.0 && text(a.1) < text(b.1)
 }
 
-/// The order of numbers and times.
+/// Compares numbers and times.
 fn is_less(a: &OwnedValue, b: &OwnedValue) -> bool {
     match (a, b) {
         (OwnedValue::Int(a), OwnedValue::Int(b))
@@ -119,14 +119,14 @@ fn is_less(a: &OwnedValue, b: &OwnedValue) -> bool {
         (OwnedValue::Bytes(a), OwnedValue::Bytes(b)) => a < b,
         _ => match (number(a), number(b)) {
             (Some(a), Some(b)) => a < b,
-            // A time and a number in one field: any order, if it is always the same one.
+            // A time and a number in one field: the order is arbitrary but deterministic.
             (a, b) => a.is_some() && b.is_none(),
         },
     }
 }
 
 impl Accumulator {
-    /// Adds a value. `false`: it is of no use here.
+    /// Adds a value. Returns `false` if this accumulator cannot use it.
     pub fn add(&mut self, moment: EventOrder, value: &OwnedValue) -> bool {
         match self {
             Accumulator::Count(count) => *count += 1,
@@ -179,7 +179,7 @@ impl Accumulator {
         true
     }
 
-    /// Adds what another one holds.
+    /// Merges another accumulator into this one.
     pub fn take(&mut self, from: Accumulator) {
         match (self, from) {
             (Accumulator::Count(mine), Accumulator::Count(theirs)) => *mine += theirs,
@@ -221,7 +221,7 @@ impl Accumulator {
         }
     }
 
-    /// For the checkpoint.
+    /// Serializes the accumulator for the checkpoint.
     pub fn to_json(&self) -> Json {
         match self {
             Accumulator::Count(count) => json!(count),
@@ -238,7 +238,7 @@ impl Accumulator {
         }
     }
 
-    /// What was saved of the same values.
+    /// Restores a saved accumulator of the given kind.
     pub fn from_json(keep: AccumulatorKind, saved: &Json) -> Option<Accumulator> {
         fn read<T: serde::de::DeserializeOwned>(saved: &Json) -> Option<T> {
             T::deserialize(saved).ok()
@@ -265,7 +265,7 @@ impl Accumulator {
     }
 }
 
-/// A number of so many parts, in its unit.
+/// Converts a number to a value of the given unit.
 pub fn in_unit(number: f64, unit: ValueUnit) -> OwnedValue {
     match unit {
         ValueUnit::Duration => OwnedValue::Duration(number.round() as i64),
@@ -275,7 +275,7 @@ pub fn in_unit(number: f64, unit: ValueUnit) -> OwnedValue {
     }
 }
 
-/// The texts that occur most often, with how often: an array of objects.
+/// Returns the most frequent values and their counts as an array of objects.
 pub fn most_often(counts: &HashMap<String, u64>, most: usize) -> OwnedValue {
     let mut counts: Vec<_> = counts.iter().collect();
     counts.sort_unstable_by(|a, b| b.1.cmp(a.1).then(a.0.cmp(b.0)));
@@ -283,7 +283,7 @@ pub fn most_often(counts: &HashMap<String, u64>, most: usize) -> OwnedValue {
     OwnedValue::Json(format!("[{}]", counts.iter().take(most).map(one).collect::<Vec<_>>().join(",")))
 }
 
-/// A value as a text that tells it from others.
+/// Returns a string that identifies the value.
 fn text(value: &OwnedValue) -> String {
     match value {
         OwnedValue::Text(text) | OwnedValue::Json(text) => text.clone(),
@@ -294,8 +294,8 @@ fn text(value: &OwnedValue) -> String {
     }
 }
 
-/// With twice as many texts as may stay, takes from each count what the first one too many has (Misra and Gries): what is left is
-/// too low by at most that.
+/// Misra-Gries pruning: at twice the limit, subtracts the count of the first value beyond the limit from all counts.
+/// The remaining counts are too low by at most that amount.
 fn shorten(counts: &mut HashMap<String, u64>) {
     if counts.len() < 2 * MOST {
         return;
@@ -346,7 +346,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_does_not_matter_how_values_are_split_up(
+        fn result_does_not_depend_on_how_values_are_split(
             values in proptest::collection::vec(value(), 0..60), cut in 0usize..60
         ) {
             let cut = cut.min(values.len());
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_most_often_is_found_among_any_number_of_texts() {
+    fn most_frequent_values_are_found_at_any_cardinality() {
         let mut cell = AccumulatorKind::Often.empty();
         for n in 0..50_000 {
             let text = if n % 10 == 0 { "often".to_owned() } else { format!("rare {n}") };
@@ -393,7 +393,7 @@ mod tests {
             panic!()
         };
         assert_eq!((values.median(), unit), (Some(0.25), ValueUnit::Float));
-        // Only what is a number counts.
+        // Only numbers are accepted.
         assert!(!AccumulatorKind::Sum.empty().add((0, 0), &OwnedValue::Text("x".into())));
         assert!(!AccumulatorKind::Sum.empty().add((0, 0), &OwnedValue::Float(f64::NAN)));
     }

@@ -1,7 +1,7 @@
-//! How many different values there are: exactly of few, closely of many (HyperLogLog).
+//! Distinct count: exact at low cardinality, estimated with HyperLogLog above it.
 //!
-//! * The estimate is Otmar Ertl's, "New cardinality estimation algorithms for HyperLogLog sketches" (2017), algorithm 6: one formula
-//!   for every count, without tables.
+//! * The estimator is algorithm 6 of Otmar Ertl, "New cardinality estimation algorithms for HyperLogLog sketches"
+//!   (2017): one formula for all cardinalities, without tables.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -9,22 +9,22 @@ use rustc_hash::FxHashSet;
 use serde::Deserialize as _;
 use serde_json::{Value as Json, json};
 
-/// Different values that are counted exactly.
+/// Maximum number of distinct values that are counted exactly.
 const FEW: usize = 512;
 
-/// Beyond, 4,096 registers keep what they can: an error of 1.6 %.
+/// The sketch has 4,096 registers, which gives an error of 1.6 %.
 const BITS: u32 = 12;
 const REGISTERS: usize = 1 << BITS;
 
-/// Bits of a hash that a register looks at.
+/// Hash bits that remain after the register index.
 const REST: usize = 64 - BITS as usize;
 
-/// Different values, known by their hashes.
+/// Counts distinct values by their hashes.
 #[derive(Clone, Debug)]
 pub enum DistinctCounter {
-    /// All of them.
+    /// All hashes seen.
     Few(FxHashSet<u64>),
-    /// For each beginning of a hash the most zeros that came behind it, and one.
+    /// For each hash prefix, the longest run of zeros after it, plus one.
     Many(Box<[u8; REGISTERS]>),
 }
 
@@ -56,7 +56,7 @@ impl DistinctCounter {
         }
     }
 
-    /// Adds another's.
+    /// Merges another counter into this one.
     pub fn take(&mut self, from: DistinctCounter) {
         match (&mut *self, from) {
             (_, DistinctCounter::Few(few)) => few.into_iter().for_each(|hash| self.add(hash)),
@@ -70,7 +70,7 @@ impl DistinctCounter {
         }
     }
 
-    /// How many there are.
+    /// Returns the number of distinct values.
     pub fn count(&self) -> i64 {
         match self {
             DistinctCounter::Few(few) => few.len() as i64,
@@ -78,7 +78,7 @@ impl DistinctCounter {
         }
     }
 
-    /// For the checkpoint; the same values give the same.
+    /// Serializes the counter deterministically for the checkpoint.
     pub fn to_json(&self) -> Json {
         match self {
             DistinctCounter::Few(hashes) => {
@@ -90,7 +90,7 @@ impl DistinctCounter {
         }
     }
 
-    /// What was saved.
+    /// Restores a saved counter.
     pub fn from_json(saved: &Json) -> Option<DistinctCounter> {
         let Some(text) = saved.as_str() else {
             return FxHashSet::deserialize(saved).ok().map(DistinctCounter::Few);
@@ -113,7 +113,7 @@ fn estimate(registers: &[u8; REGISTERS]) -> f64 {
     all * all / (2.0 * std::f64::consts::LN_2 * sum)
 }
 
-/// What registers say in which nothing has come, by their share.
+/// Ertl's correction for empty registers; `share` is their fraction.
 fn empty(mut share: f64) -> f64 {
     if share == 1.0 {
         return f64::INFINITY;
@@ -130,7 +130,7 @@ fn empty(mut share: f64) -> f64 {
     }
 }
 
-/// What registers say that can show no more, by the share of the others.
+/// Ertl's correction for saturated registers; `share` is the fraction of unsaturated ones.
 fn full(mut share: f64) -> f64 {
     if share == 0.0 || share == 1.0 {
         return 0.0;
@@ -153,7 +153,7 @@ mod tests {
     use xxhash_rust::xxh3::xxh3_64;
 
     #[test]
-    fn many_different_values_are_counted_closely() {
+    fn high_cardinality_estimates_are_accurate() {
         let texts: [fn(u64) -> String; 4] = [
             |n| n.to_string(),
             |n| format!("req-{n:05}"),
@@ -164,7 +164,7 @@ mod tests {
             for text in texts {
                 let (mut one, mut other) = (DistinctCounter::default(), DistinctCounter::default());
                 for n in 0..count {
-                    // Each comes twice.
+                    // Each value is added twice.
                     let hash = xxh3_64(text(n).as_bytes());
                     one.add(hash);
                     if n % 2 == 0 { &mut one } else { &mut other }.add(hash);

@@ -1,4 +1,4 @@
-//! What the events of a window are computed from: `count`, `sum(bytes)`, `p95(tool.duration)`.
+//! Aggregate functions: `count`, `sum(bytes)`, `p95(tool.duration)`.
 
 use crate::config::suggest::help;
 use crate::config::units;
@@ -7,7 +7,7 @@ use crate::stages::aggregator::OwnedValue;
 
 use super::accumulator::{Accumulator, AccumulatorKind, ValueUnit, in_unit, most_often};
 
-/// What settings can name, and whether it needs a field. A name that ends in `#` has a number there.
+/// Each function's name, its accumulator and whether it needs a field. A trailing `#` is a placeholder for a number.
 const FUNCTIONS: [(&str, AccumulatorKind, bool); 12] = [
     ("count", AccumulatorKind::Count, false),
     ("rate", AccumulatorKind::Count, false),
@@ -26,19 +26,19 @@ const FUNCTIONS: [(&str, AccumulatorKind, bool); 12] = [
 /// One computed field.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AggregateFunction {
-    /// Its name.
+    /// Name of the output field.
     pub name: String,
     function: &'static str,
-    /// What it is computed from; without one, of events.
+    /// Input field; `None` counts events.
     pub field: Option<String>,
-    /// How many, or which percentile.
+    /// The N of `topN`, or the percentile.
     number: f64,
-    /// What is kept for it.
+    /// The accumulator that the function needs.
     pub keep: AccumulatorKind,
 }
 
 impl AggregateFunction {
-    /// Reads `FUNCTION` or `FUNCTION(FIELD)`. An error says what is wrong, and what to do.
+    /// Parses `FUNCTION` or `FUNCTION(FIELD)`. The error is a message and an optional hint.
     pub fn parse(name: &str, text: &str) -> Result<AggregateFunction, (String, Option<String>)> {
         let text = text.trim();
         let (called, field) = match text.split_once('(') {
@@ -46,8 +46,8 @@ impl AggregateFunction {
             Some((called, rest)) => match rest.split_once(')') {
                 Some((field, "")) => (called.trim_end(), Some(field.trim())),
                 Some((field, behind)) => {
-                    let message = format!("`{behind}` cannot stand behind a function");
-                    let help = format!("write `{called}({field})`; compute with it where it is shown");
+                    let message = format!("unexpected `{behind}` after the function");
+                    let help = format!("write `{called}({field})` and do the arithmetic in the destination");
                     return Err((message, Some(help)));
                 }
                 None => {
@@ -63,7 +63,7 @@ impl AggregateFunction {
             None => name == called,
         };
         let Some((function, keep, needs)) = FUNCTIONS.iter().find(|(name, ..)| is_called(name)) else {
-            let message = format!("`{called}` cannot be computed of a window");
+            let message = format!("unknown aggregate function `{called}`");
             let names = FUNCTIONS.iter().map(|(name, ..)| match *name {
                 "p#" => "p95",
                 "top#" => "top5",
@@ -79,10 +79,10 @@ impl AggregateFunction {
         }
         if let Some(field) = field.filter(|field| *field == "*" || units::nanos_of(field).is_some()) {
             let help = match *needs {
-                false => format!("write `{called}` alone: it is of all events of the window"),
+                false => format!("write `{called}` alone: it covers all events in the window"),
                 true => format!("write `{called}(tool.duration)`"),
             };
-            return Err((format!("`{field}` is no field"), Some(help)));
+            return Err((format!("`{field}` is not a field"), Some(help)));
         }
         let (number, most) = match *function {
             "p#" => (digits.parse().unwrap_or(f64::NAN), 100.0),
@@ -97,7 +97,7 @@ impl AggregateFunction {
         Ok(AggregateFunction { name: name.to_owned(), function, field, number, keep: *keep })
     }
 
-    /// Whether a field of this type can be used; the type that comes out.
+    /// Checks the type of the input field and returns the output type.
     pub fn check(&self, input: &Schema) -> Result<FieldType, String> {
         let ty = self.field.as_ref().and_then(|field| input.get(Field::named(field))).map(|found| found.ty);
         let is_number =
@@ -126,10 +126,10 @@ impl AggregateFunction {
         })
     }
 
-    /// The value for a window of this length; `None` where there is nothing to compute it from.
+    /// Computes the value for a window of the given length; `None` if there is no input.
     pub fn compute(&self, cell: &Accumulator, length: Nanos) -> Option<OwnedValue> {
         match (cell, self.function) {
-            // A session of one moment has no rate.
+            // A zero-length session has no rate.
             (Accumulator::Count(_), "rate") if length <= 0 => None,
             (Accumulator::Count(count), "rate") => {
                 Some(OwnedValue::Float(*count as f64 * 1e9 / length as f64))
@@ -141,7 +141,7 @@ impl AggregateFunction {
             (Accumulator::Sum { sum, count, unit }, function) => {
                 let sum = sum.get() * if *unit == ValueUnit::Duration { 1e9 } else { 1.0 };
                 Some(match (function, unit) {
-                    // Never a whole number once and a fraction the next time: stores take the first for the type.
+                    // Always a float, because data stores infer a field's type from its first value.
                     ("avg", ValueUnit::Int) => OwnedValue::Float(sum / *count as f64),
                     ("avg", _) => in_unit(sum / *count as f64, *unit),
                     _ => in_unit(sum, *unit),
@@ -153,7 +153,7 @@ impl AggregateFunction {
             }
             (Accumulator::Different(different), _) => Some(OwnedValue::Int(different.count())),
             (Accumulator::Often(counts), _) => Some(most_often(counts, self.number as usize)),
-            // It may lie between two.
+            // The median may fall between two integers.
             (Accumulator::Percentiles { values, unit: ValueUnit::Int }, "median") => {
                 values.median().map(OwnedValue::Float)
             }
@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn functions_are_read_or_refused_with_what_to_write() {
+    fn functions_are_parsed_or_rejected_with_a_hint() {
         let good = |text| AggregateFunction::parse("x", text).unwrap();
         assert_eq!((good("count").field, good("count( tool.call )").field), (None, Some("tool.call".into())));
         assert_eq!(
@@ -180,16 +180,16 @@ mod tests {
             (99.9, 3.0, 50.0)
         );
         for (text, message, help) in [
-            ("cuont", "`cuont` cannot be computed of a window", "did you mean `count`?"),
+            ("cuont", "unknown aggregate function `cuont`", "did you mean `count`?"),
             ("sum", "`sum` names no field", "write `sum(tool.duration)`"),
             ("count()", "`count()` names no field", "write `count(tool.duration)`"),
             ("sum(a", "`sum(a` has no closing bracket", "write `sum(a)`"),
-            ("count(*)", "`*` is no field", "write `count` alone: it is of all events of the window"),
-            ("rate(5m)", "`5m` is no field", "write `rate` alone: it is of all events of the window"),
+            ("count(*)", "`*` is not a field", "write `count` alone: it covers all events in the window"),
+            ("rate(5m)", "`5m` is not a field", "write `rate` alone: it covers all events in the window"),
             (
                 "sum(a)/1000",
-                "`/1000` cannot stand behind a function",
-                "write `sum(a)`; compute with it where it is shown",
+                "unexpected `/1000` after the function",
+                "write `sum(a)` and do the arithmetic in the destination",
             ),
             ("p101(a)", "`p101` needs a number up to 100", "write `p5`, for example"),
             ("p9.9.9(a)", "`p9.9.9` needs a number up to 100", "write `p5`, for example"),

@@ -1,4 +1,4 @@
-//! Groups: the values of some fields, written down as a JSON array. Very long ones are cut.
+//! Group keys: the values of the grouping fields, encoded as a JSON array. Very long values are truncated.
 
 use serde_json::Value as Json;
 
@@ -8,17 +8,17 @@ use crate::event::{Batch, Field, Value, json};
 use crate::stages::aggregator::OwnedValue;
 use crate::stages::metrics::{LONGEST, cut};
 
-/// Every value of the group for the rest.
+/// The value of every field in the overflow group.
 pub const REST: &str = "__other__";
 
-/// The fields that make a group.
+/// The fields that events are grouped by.
 #[derive(Clone, Debug)]
 pub struct GroupKey {
     fields: Vec<(Field, &'static str)>,
 }
 
 impl GroupKey {
-    /// By these fields.
+    /// Groups by the given fields.
     pub fn new(names: &[String]) -> GroupKey {
         let field = |name: &String| {
             let field = Field::named(name);
@@ -27,12 +27,12 @@ impl GroupKey {
         GroupKey { fields: names.iter().map(field).collect() }
     }
 
-    /// The group where every field has one value.
+    /// Returns the key in which every field has `value`.
     pub fn all(&self, value: &str) -> String {
         Json::from(vec![value; self.fields.len()]).to_string()
     }
 
-    /// Writes the group of an event.
+    /// Writes the group key of an event to `out`.
     pub fn write(&self, batch: &Batch, row: usize, out: &mut String) {
         let mut bytes = std::mem::take(out).into_bytes();
         bytes.clear();
@@ -50,7 +50,7 @@ impl GroupKey {
         };
     }
 
-    /// The fields with the values of a group, but for those that its events do not have.
+    /// Decodes a key into field names and values, omitting missing fields.
     pub fn values(&self, key: &str) -> Vec<(String, OwnedValue)> {
         let values: Vec<Json> = serde_json::from_str(key).unwrap_or_default();
         let given = |((_, name), value): (&(Field, &'static str), Json)| {
@@ -60,7 +60,7 @@ impl GroupKey {
                 Json::Bool(yes) => OwnedValue::Bool(yes),
                 Json::Number(number) => match number.as_i64() {
                     Some(whole) => OwnedValue::Int(whole),
-                    // Ids may be larger than that.
+                    // Ids may exceed `i64`.
                     None if number.is_u64() => OwnedValue::Json(number.to_string()),
                     None => OwnedValue::Float(number.as_f64()?),
                 },
@@ -83,7 +83,7 @@ fn write_value(value: Value<'_>, out: &mut Vec<u8>) {
         Value::Bool(yes) => return out.extend_from_slice(yes.to_string().as_bytes()),
         Value::Float(n) => return out.extend_from_slice(Json::from(n).to_string().as_bytes()),
         Value::Level(level) => level.as_str().as_bytes(),
-        // A number or a truth value stays one.
+        // Numbers and booleans keep their type.
         Value::Json(text) if text.len() <= LONGEST && !text.starts_with(b"{") && !text.starts_with(b"[") => {
             return out.extend_from_slice(text);
         }
@@ -99,12 +99,12 @@ fn write_value(value: Value<'_>, out: &mut Vec<u8>) {
     out.push(b'"');
 }
 
-/// A value of an event on its own; texts are cut where they are very long.
+/// Copies a value out of its batch, truncating very long strings.
 pub fn given(value: Value<'_>) -> Option<OwnedValue> {
     let text = |text: &[u8]| String::from_utf8_lossy(cut(text)).into_owned();
     Some(match value {
         Value::Missing => return None,
-        // JSON has no word for it.
+        // JSON cannot represent NaN or infinity.
         Value::Float(n) if !n.is_finite() => return None,
         Value::Int(n) => OwnedValue::Int(n),
         Value::Float(n) => OwnedValue::Float(n),
@@ -117,7 +117,7 @@ pub fn given(value: Value<'_>) -> Option<OwnedValue> {
             match json::parse_number(json) {
                 Value::Int(n) => OwnedValue::Int(n),
                 Value::Float(n) if !n.is_finite() => return None,
-                // One of more than 63 bits is an id, and stays as it is.
+                // An integer of more than 63 bits is an id and is kept verbatim.
                 Value::Float(n) if !json.iter().all(u8::is_ascii_digit) => OwnedValue::Float(n),
                 _ => OwnedValue::Json(text(json)),
             }
@@ -132,7 +132,7 @@ pub fn given(value: Value<'_>) -> Option<OwnedValue> {
     })
 }
 
-/// A text that spells a number, a length of time or a size, as that.
+/// Parses a string as a number, duration or size. Other values are returned unchanged.
 pub fn as_number(value: OwnedValue) -> OwnedValue {
     let (OwnedValue::Text(text) | OwnedValue::Json(text)) = &value else { return value };
     let text = text.trim();

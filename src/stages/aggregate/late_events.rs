@@ -1,31 +1,31 @@
-//! Events that come too late for their window, kept whole for the sink that takes them.
+//! Retains copies of late events for the sink that receives them.
 //!
-//! * Whether an event is late is known when its part is added, and the text that it was read from has gone by then. So parts keep
-//!   those events whole whose windows may be over by that time.
-//! * Which these are is said beforehand: a part is begun under a *line*, and while it is under way no window ends that reaches
-//!   behind it. So every event that is late was kept.
-//! * A line lies ahead of what was read: where logs come as they are written no window waits for one.
+//! * Lateness is known only when an event's delta is added to the total, after its batch was freed. A delta therefore
+//!   copies the events whose windows may have closed by then.
+//! * Each delta starts with a *bound*. While the delta is in flight, no window that ends after the bound may close, so
+//!   every late event has been copied.
+//! * The bound is ahead of the watermark, so it delays no window when logs are read in real time.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::event::{NO_TIME, Nanos, SECOND};
 
-/// How far a line lies ahead. A part is added after a second or two.
+/// How far a bound is ahead of the watermark. A delta is added after a second or two.
 const AHEAD: Nanos = 3 * SECOND;
 
-/// A moment: windows that end up to here may be over when what is counted now is added.
+/// Windows that end up to this time may close before the current delta is added.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LatenessBound(Nanos);
 
 impl LatenessBound {
-    /// Whether a window that is over at a time may be over too early for an event.
+    /// Whether a window that closes at the given time may close before the event is added.
     pub fn may_miss(&self, over: Nanos) -> bool {
         over <= self.0
     }
 }
 
-/// The lines that parts were begun under, the newest last.
+/// The bounds held by in-flight deltas, newest last.
 #[derive(Debug)]
 pub struct LatenessBounds(Mutex<VecDeque<Arc<LatenessBound>>>);
 
@@ -40,20 +40,20 @@ impl LatenessBounds {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Windows are over up to here already.
+    /// Resets the bounds to `closed`, the time up to which windows have closed.
     pub fn start(&self, closed: Nanos) {
         *self.lock() = [Arc::new(LatenessBound(closed))].into();
     }
 
-    /// The line for what is counted now. Whoever counts keeps it until that is added.
+    /// Returns the current bound. The caller holds it until its delta is added.
     pub fn newest(&self) -> Arc<LatenessBound> {
-        self.lock().back().expect("there is always one").clone()
+        self.lock().back().expect("there is always at least one bound").clone()
     }
 
-    /// Windows could end up to `wanted`; returns up to where they may, and draws the next line.
+    /// Returns the time up to which windows may close, at most `wanted`, and creates the next bound.
     pub fn reach(&self, wanted: Nanos) -> Nanos {
         let mut lines = self.lock();
-        // Only the newest is ever given to somebody new.
+        // Only the newest bound can gain new holders.
         while lines.len() > 1 && Arc::strong_count(&lines[0]) == 1 {
             lines.pop_front();
         }
@@ -66,7 +66,7 @@ impl LatenessBounds {
     }
 }
 
-/// Of two lines the one that lets fewer windows end.
+/// Returns the earlier of two bounds.
 pub fn nearer(a: Option<Arc<LatenessBound>>, b: Option<Arc<LatenessBound>>) -> Option<Arc<LatenessBound>> {
     match (a, b) {
         (Some(a), Some(b)) => Some(a.min(b)),
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_window_ends_behind_the_line_of_a_part_that_is_under_way() {
+    fn no_window_closes_past_the_bound_of_an_in_flight_delta() {
         let lines = LatenessBounds::default();
         let old = lines.newest();
         assert_eq!(lines.reach(10), NO_TIME);

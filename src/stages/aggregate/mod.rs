@@ -1,8 +1,9 @@
-//! `aggregate`: one event for each window of time and each group of events.
+//! `aggregate`: emits one event per time window and group.
 //!
-//! * Windows go by the time of events: see [`clock`](super::aggregator::Watermark) for when one is over.
-//! * An event is counted once, and windows go on after a restart. The engine sees to both: see [`fold`](super::aggregator).
-//! * Bounded in groups, in open windows and in what is kept of each.
+//! * Windows use event time; the [`Watermark`] decides when they close.
+//! * The engine counts each event exactly once and restores open windows after a restart; see
+//!   [`aggregator`](super::aggregator).
+//! * The number of groups, the number of open windows and the state of each are bounded.
 
 use serde_json::{Value as Json, json};
 
@@ -35,28 +36,28 @@ use window::{Window, WindowKind, WindowRules, Windows};
 /// `aggregate`
 pub const KIND: StageKind = StageKind {
     name: "aggregate",
-    summary: "turns events into one event for each window of time and each group",
+    summary: "aggregates events into one event per time window and group",
     schema: || schemars::schema_for!(AggregateSettings),
     build: settings::build,
 };
 
-/// Fields that every new event may have beside those of the settings.
+/// Fields that emitted events may have in addition to the configured ones.
 const OWN: [&str; 2] = ["window.end", "late"];
 
-/// Pieces of windows in a part that is to be added at once.
+/// A delta with more panes than this is added to the total immediately.
 const LARGE: usize = 20_000;
 
-/// The same in bytes of events that are kept whole.
+/// The same threshold for bytes of retained events.
 const LARGE_WHOLE: usize = 1 << 20;
 
-/// Times that windows can lie around: from 1970 to 2116. Others are nobody's clock.
+/// Plausible event times: 1970 to 2116.
 const TIMES: std::ops::Range<Nanos> = 0..1 << 62;
 
-/// How far ahead of the clock on the wall an event may be dated: a time zone that is not said. One from another year would hold a group's
-/// place until then, or end the windows of now.
+/// How far an event may be ahead of the wall clock; this allows for a missing time zone. An event dated years ahead
+/// would occupy a group slot until then, or close the current windows.
 const AHEAD: Nanos = 24 * 3_600 * SECOND;
 
-/// Version of the saved form.
+/// Format version of the saved state.
 const VERSION: u64 = 2;
 
 /// The stage.
@@ -66,16 +67,16 @@ pub struct Aggregate {
     by: GroupKey,
     names: Option<FieldNames>,
     columns: Vec<AggregateFunction>,
-    /// The field of each cell that is kept; without one, events are counted.
+    /// The input field of each accumulator; `None` counts events.
     sources: Vec<Option<(Field, &'static str)>>,
     lateness: Nanos,
     late: LatePolicy,
     idle: Nanos,
-    /// Where late events are sent on: which are to be kept whole.
+    /// Decides which events to retain if late events go to another sink.
     lines: LatenessBounds,
 }
 
-/// What is kept for some columns: several may be computed from one.
+/// Returns the accumulators that the columns need. Columns may share one.
 fn keeps_of(columns: &[AggregateFunction]) -> Vec<(AccumulatorKind, Option<(Field, &'static str)>)> {
     let mut keeps = Vec::new();
     for column in columns {
@@ -84,7 +85,7 @@ fn keeps_of(columns: &[AggregateFunction]) -> Vec<(AccumulatorKind, Option<(Fiel
             keeps.push(keep);
         }
     }
-    // What is saved does not depend on what the new fields are called.
+    // Sorted so that the saved state does not depend on the output field names.
     keeps.sort_by_cached_key(|keep| format!("{keep:?}"));
     keeps
 }
@@ -94,36 +95,36 @@ fn kept_for(column: &AggregateFunction) -> (AccumulatorKind, Option<(Field, &'st
     (column.keep, field.map(|field| (field, field.name())))
 }
 
-/// What some events add.
+/// The delta contributed by some events.
 #[derive(Debug, Default)]
 pub struct PartialAggregate {
     windows: Windows,
-    /// Events that are late by what their own partition has said before them.
+    /// Events that are late according to their own partition's watermark.
     late: Windows,
     refused: u64,
-    /// The line that it was begun under.
+    /// The lateness bound that the delta started with.
     line: Option<Arc<LatenessBound>>,
-    /// Bytes of events that are kept whole.
+    /// Size of the retained events.
     whole: usize,
 }
 
-/// All windows that are open.
+/// All open windows.
 #[derive(Debug)]
 pub struct OpenWindows {
     windows: Windows,
-    /// Everything before was read; windows that end here are over.
+    /// Windows that end at or before this time are closed.
     closed: Nanos,
-    /// Late events that are to be events of their own.
+    /// Late events to be emitted as separate aggregates.
     late: Windows,
-    /// Times that such were made.
+    /// How many times late aggregates were emitted.
     made_late: u64,
-    /// Late events that are to be sent on. Those are taken out before anything is saved.
+    /// Late events to forward. Drained before every save.
     whole: Vec<LateEvent>,
     troubles: AggregationProblems,
 }
 
 impl Aggregate {
-    /// What saved windows must have been made by, to be gone on with.
+    /// Identifies the settings that saved windows must match to be restored.
     fn shape(&self) -> String {
         let WindowRules { shape, keeps, rest, .. } = &self.rules;
         format!(
@@ -133,8 +134,8 @@ impl Aggregate {
         )
     }
 
-    /// Whether the window that is `over` then has ended before an event, by the times of its own partition: so the same text gives the
-    /// same numbers, however it was read. Of windows that overlap and of sessions, what is open counts.
+    /// Whether the partition's own watermark has passed the window's close time. This makes results independent of how
+    /// the input was read. Always false for sliding and session windows, which accept events as long as they are open.
     fn has_passed(&self, reached: Nanos, over: Nanos) -> bool {
         let shape = self.rules.shape;
         let is_apart = matches!(shape, WindowKind::Grid { .. }) && !shape.overlaps();
@@ -167,13 +168,13 @@ impl Aggregate {
     }
 }
 
-/// When an event was, as far as anybody says.
+/// The event's timestamp, falling back to the container engine's time.
 fn time_of(row: &Row) -> Nanos {
     if row.timestamp == NO_TIME { row.engine_time } else { row.timestamp }
 }
 
-/// When events were that say no time and have none before them in this run: with the last one of an earlier run, else with the next
-/// one that has a time, else when they were read.
+/// The time for events that have no timestamp and follow none in this run: the last time of an earlier run, else the
+/// next timestamp in the batch, else the read time.
 fn first_time(batch: &Batch) -> Nanos {
     let is_said = |time: &Nanos| *time != NO_TIME && (batch.read_at == NO_TIME || *time <= batch.read_at);
     let next = || batch.rows.iter().map(time_of).find(is_said);
@@ -194,10 +195,10 @@ impl Aggregator for Aggregate {
                 let field = Field::named(name);
                 if matches!(field, Field::ID | Field::RAW | Field::TIMESTAMP | Field::ENGINE_TIME) {
                     let message = format!(
-                        "nearly every `{name}` is there once: each event would be a group of its own"
+                        "nearly every `{name}` is unique: each event would form its own group"
                     );
                     let range = by.range(settings, &["by"], at);
-                    diags.error(range, message, "no group", Some("leave it out".into()));
+                    diags.error(range, message, "cannot group by this", Some("remove it".into()));
                 }
                 let ty = input.get(field).map_or(FieldType::Json, |found| found.ty);
                 output.set(field, ty, Presence::Maybe, KIND.name);
@@ -214,8 +215,8 @@ impl Aggregator for Aggregate {
                     diags.error(
                         range,
                         message,
-                        "no numbers",
-                        Some("name a field with numbers, such as `tool.duration`".into()),
+                        "not numeric",
+                        Some("use a numeric field, such as `tool.duration`".into()),
                     );
                 }
             }
@@ -265,7 +266,7 @@ impl Aggregator for Aggregate {
             let mut refused = false;
             for ((keep, cell), source) in self.rules.keeps.iter().zip(&mut piece.cells).zip(&self.sources) {
                 let value = match source {
-                    // An event without a line of its own says more of one that was counted.
+                    // A synthetic event only adds detail to one that was already counted.
                     None if row.flags.has(RowFlags::MADE) => continue,
                     None => OwnedValue::Int(1),
                     Some((field, name)) => match given(batch.value_named(at, *field, name)) {
@@ -324,9 +325,9 @@ impl Aggregator for Aggregate {
                 let events = saved["events"].as_u64().unwrap_or(0);
                 tracing::warn!(
                     events,
-                    "`aggregate` has other settings now: windows that were open begin anew"
+                    "`aggregate` settings changed: discarding the open windows"
                 );
-                // What is over stays so: its rows were made.
+                // Closed windows stay closed, because their events were already emitted.
                 let closed = saved["closed"].as_i64().unwrap_or(NO_TIME);
                 self.lines.start(closed);
                 OpenWindows { closed, ..none() }
@@ -360,12 +361,12 @@ impl Aggregator for Aggregate {
         let ahead = total.windows.drop_from(clock.now.saturating_add(AHEAD));
         if ahead > 0 {
             total.troubles.refused += ahead;
-            tracing::warn!("{ahead} events are dated more than a day ahead: they are in no window");
+            tracing::warn!("{ahead} events are dated more than a day ahead: they are not counted in any window");
         }
         let mut due = Vec::new();
         if total.late.len() > 0 {
             total.made_late += 1;
-            // Each window that has missed some; those that are still open have counted theirs.
+            // Emit a correction for each closed window that missed events. Open windows have counted theirs.
             let missed = match self.rules.shape {
                 shape if shape.overlaps() => total.closed,
                 _ => Nanos::MAX,
@@ -382,12 +383,12 @@ impl Aggregator for Aggregate {
         if self.late.sends() && !clock.ended {
             reached = self.lines.reach(reached);
         }
-        // Whoever goes by the clock on the wall alone knows of no event that older ones would be late behind.
+        // A watermark based only on the wall clock must not make older events late.
         let late = !clock.ended && clock.is_told();
         let over = total.windows.close(&self.rules, reached, late, &mut total.closed);
         due.extend(over.iter().map(|(key, window)| self.event(key, window, None)));
         if clock.ended && !clock.goes_on {
-            // What another run reads is something else: nothing of that is late for this.
+            // The next run reads unrelated input, which must not count as late.
             total.closed = NO_TIME;
         }
         due

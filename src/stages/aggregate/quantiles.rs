@@ -1,4 +1,4 @@
-//! Percentiles of any numbers: below zero and above, fractions and large ones.
+//! Percentiles of arbitrary numbers: negative, fractional or very large.
 
 use std::collections::BTreeMap;
 
@@ -6,16 +6,16 @@ use serde_json::{Value as Json, json};
 
 use crate::metrics::Percentiles;
 
-/// Sizes of numbers, and what they are multiplied with to be kept whole: with at least twelve digits, in 62 bits.
+/// Magnitude ranges, each with the factor that scales it to integers of at least twelve digits and at most 62 bits.
 const RANGES: [(f64, f64); 6] =
     [(1e-4, 1e22), (1e2, 1e16), (1e8, 1e10), (1e14, 1e4), (1e18, 1.0), (f64::INFINITY, 1e-6)];
 
-/// Numbers by their range. That of a number below zero is below zero, too, so ranges stand in the order of what is in them.
+/// One histogram per range. Negative numbers have negative keys, so key order matches value order.
 #[derive(Clone, Debug, Default)]
 pub struct Quantiles(BTreeMap<i8, Percentiles>);
 
 impl Quantiles {
-    /// Adds a number that is finite.
+    /// Adds a finite number.
     pub fn add(&mut self, number: f64) {
         let size = number.abs();
         let range = RANGES.iter().position(|(below, _)| size < *below).unwrap_or(RANGES.len() - 1);
@@ -23,19 +23,19 @@ impl Quantiles {
         self.0.entry(key).or_default().add((size * RANGES[range].1).round() as u64);
     }
 
-    /// Adds another's.
+    /// Merges another set into this one.
     pub fn take(&mut self, from: Quantiles) {
         for (key, mut theirs) in from.0 {
             self.0.entry(key).or_default().take(&mut theirs);
         }
     }
 
-    /// The least number that so many percent are not above; `None` where there is none.
+    /// Returns the nearest-rank percentile; `None` if empty.
     pub fn percentile(&self, percent: f64) -> Option<f64> {
         self.at((percent / 100.0 * self.count() as f64).ceil() as u64)
     }
 
-    /// The number in the middle, or between the two that are.
+    /// Returns the middle value, or the mean of the two middle values.
     pub fn median(&self) -> Option<f64> {
         let count = self.count();
         let (low, high) = (self.at(count.div_ceil(2))?, self.at(count / 2 + 1)?);
@@ -46,7 +46,7 @@ impl Quantiles {
         self.0.values().map(Percentiles::count).sum()
     }
 
-    /// The number of that rank, counted from 1 at the least.
+    /// Returns the value at `rank`, with 1 as the smallest.
     fn at(&self, rank: u64) -> Option<f64> {
         let mut rank = rank.max(1);
         for (key, part) in &self.0 {
@@ -54,7 +54,7 @@ impl Quantiles {
                 rank -= part.count();
                 continue;
             }
-            // The further below zero, the less.
+            // For negative numbers, a greater magnitude is a smaller value.
             let rank = if *key < 0 { part.count() + 1 - rank } else { rank };
             let size = part.at(rank)? as f64 / RANGES[usize::from(key.unsigned_abs()) - 1].1;
             return Some(if *key < 0 { -size } else { size });
@@ -62,12 +62,12 @@ impl Quantiles {
         None
     }
 
-    /// For saving; equal numbers give equal texts.
+    /// Serializes the values deterministically.
     pub fn to_json(&self) -> Json {
         self.0.iter().map(|(key, part)| json!([key, part.to_json()])).collect()
     }
 
-    /// What was saved.
+    /// Restores saved values.
     pub fn from_json(saved: &Json) -> Option<Quantiles> {
         let part = |saved: &Json| {
             let key = i8::try_from(saved[0].as_i64()?).ok()?;
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_of_every_size_have_their_rank() {
+    fn numbers_of_every_magnitude_are_ranked_correctly() {
         let all = of([-5.0, 1.0, -3.0]);
         assert_eq!(
             (all.median(), all.percentile(1.0), all.percentile(100.0)),
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn many_large_numbers_are_close() {
+    fn percentiles_of_many_large_numbers_are_accurate() {
         for sign in [1.0, -1.0] {
             let all = of((0..5_000).map(|n| sign * (5e12 + f64::from(n) * 1e9)));
             let error = all.median().unwrap() / (sign * 7.5e12) - 1.0;

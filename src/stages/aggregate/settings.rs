@@ -1,4 +1,4 @@
-//! The settings of `aggregate`, read and checked.
+//! Parses and validates the settings of `aggregate`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,104 +17,106 @@ use crate::event::{Field, Nanos};
 use crate::stages::Stage;
 use crate::stages::field_refs::{self, FieldNames};
 
-/// Length of a window, in nanoseconds.
+/// Maximum window length in nanoseconds.
 const LONGEST: Nanos = 3650 * 24 * 60 * 60 * 1_000_000_000;
 
-/// Windows that one event can be in.
+/// Maximum number of windows that one event can belong to.
 const MOST_OVERLAP: i64 = 1_440;
 
-/// Turns events into one event for each window of time and each group, for example
+/// Aggregates events into one event per time window and group, for example
 /// `aggregate: { window: 1m, by: [deployment, tool.name], fields: { calls: count(tool.call), p95: p95(tool.duration) } }`.
 ///
-/// It stands in the `stages:` of a sink, which gets the new events; stages behind it see those. Their `timestamp` is the beginning
-/// of the window, `window.end` its end, `event.kind` is `window`, and their `message` says it all in one line.
+/// Put it in the `stages:` of a sink. Later stages and the sink receive the emitted events. Their `timestamp` is the
+/// start of the window, `window.end` is its end, `event.kind` is `window`, and `message` is a one-line summary.
 ///
-/// Windows go by the time of events, not by the clock on the wall: logs read again give the same numbers. They outlive the process,
-/// and each event is counted once. One that has no time is counted with the one before it in the same container or file; where none
-/// has a time, when it was read. A window is over when everything before its end was read, and an event that comes behind one of the
-/// same container or file that is later than the end of its window and `lateness` is late, however fast they were read. A run with
-/// `--once` ends all windows, or, with a data directory, those that are over by the clock on the wall; what a later run finds for them
-/// is late. Where `window`, `every`, `session`, `by` or what is computed change, windows that were open begin anew.
+/// Windows use event time, not the wall clock, so re-reading logs gives the same numbers. They survive restarts, and
+/// each event is counted once. An event without a timestamp is counted with the previous event of the same container or
+/// file, or at its read time if no event has a timestamp. A window closes once everything before its end has been read.
+/// An event is late if its container or file has already produced an event later than the end of its window plus
+/// `lateness`, regardless of read speed. A run with `--once` closes all windows or, with a data directory, those that
+/// have ended by the wall clock; events that a later run finds for them are late. Changing `window`, `every`,
+/// `session`, `by` or the functions discards the open windows.
 ///
-/// A line dated over an hour ahead makes no other line late: where a container or file seems to have jumped that far, its
-/// three next records must confirm it before earlier windows end. The line itself is counted in the window of the date that it says. Dated
-/// more than a day ahead of the clock on the wall it is in no window, and counted in `mcpp_sink_refused_values_total`.
+/// A line dated over an hour ahead does not make other lines late: the next three records of the container or file must
+/// confirm the jump before earlier windows close. The line itself is counted in the window of its timestamp. A line
+/// more than a day ahead of the wall clock belongs to no window and is counted in `mcpp_sink_refused_values_total`.
 ///
 /// | function | gives |
 /// |---|---|
-/// | `count`, `count(FIELD)` | events; events that have the field |
+/// | `count`, `count(FIELD)` | number of events; number of events that have the field |
 /// | `rate`, `rate(FIELD)` | the same per second |
-/// | `sum(FIELD)`, `avg(FIELD)`, `min(FIELD)`, `max(FIELD)` | of the numbers in the field |
-/// | `first(FIELD)`, `last(FIELD)` | its value in the first and the last event that has one |
-/// | `distinct(FIELD)` | different values: exactly up to 512, then to about 2 % (HyperLogLog) |
-/// | `top5(FIELD)` | its most frequent values, with how often each came: exact for up to 1000 different ones |
-/// | `p95(FIELD)`, any other percentile, `median(FIELD)` | exact up to 4096 values, then to 1 % (HDR histogram) |
+/// | `sum(FIELD)`, `avg(FIELD)`, `min(FIELD)`, `max(FIELD)` | sum, mean, minimum and maximum of the numeric values |
+/// | `first(FIELD)`, `last(FIELD)` | the value in the first or last event that has the field |
+/// | `distinct(FIELD)` | number of distinct values: exact up to 512, then within about 2 % (HyperLogLog) |
+/// | `top5(FIELD)` | the most frequent values and their counts: exact for up to 1000 distinct values |
+/// | `p95(FIELD)`, any other percentile, `median(FIELD)` | exact up to 4096 values, then within 1 % (HDR histogram) |
 ///
-/// Durations come out as durations, sizes as sizes. What there is nothing to compute from is left out.
+/// Durations and sizes keep their type. A field with no input values is omitted.
 #[derive(Deserialize, JsonSchema, Debug)]
 #[serde(deny_unknown_fields)]
 pub struct AggregateSettings {
-    /// Length of a window. Windows begin at whole multiples of `every`, counted from 1970 in UTC.
+    /// Window length. Windows start at multiples of `every` since 1970 in UTC.
     #[serde(default)]
     window: Option<Interval>,
-    /// How often a window begins: they overlap where that is less than their length, of which it is a whole part and at least a
-    /// 1440th. Default: when the last one ends.
+    /// Interval between window starts. Windows overlap if it is shorter than `window`. It must divide `window` evenly
+    /// and be at least 1/1440 of it. Default: the window length.
     #[serde(default)]
     every: Option<Interval>,
-    /// In place of `window`: a window for each group that lasts until nothing of it has happened for so long.
+    /// Use session windows instead of `window`: a group's window closes after this period of inactivity.
     #[serde(default)]
     session: Option<Interval>,
-    /// Field or fields whose values make a group. Without them all events are one.
+    /// Field or fields to group by. By default all events form one group.
     #[serde(default)]
     by: Option<FieldNames>,
-    /// What is computed: the new fields and their functions. Default: `count: count`.
+    /// Output fields and the functions that compute them. Default: `count: count`.
     #[serde(default = "count")]
     fields: BTreeMap<String, String>,
-    /// How much later than others of its container or file an event may come and still be counted.
+    /// How far an event may lag behind others of its container or file and still be counted.
     #[serde(default = "lateness")]
     lateness: Interval,
-    /// What becomes of events that come after the end of their window: they are left out (`drop`), or make rows of their own with
-    /// `late: true` for each window that has missed them (`keep`), or go to another sink as they are (`{ to: NAME }`). They are counted
-    /// in `mcpp_sink_late_events_total` at any rate.
+    /// How to handle events that arrive after their window closed: discard them (`drop`), emit an extra event with
+    /// `late: true` for each window that missed them (`keep`), or forward them unchanged to another sink
+    /// (`{ to: NAME }`). They are always counted in `mcpp_sink_late_events_total`.
     #[serde(default)]
     late: LatePolicy,
-    /// How long a container or file may say nothing before windows end without it.
+    /// How long a container or file may be idle before windows close without waiting for it.
     #[serde(default = "idle")]
     idle: Interval,
-    /// Groups that a window may have; with `session`, that may be open at a time. Events of others are counted in a group whose values are all `__other__`.
+    /// Maximum number of groups per window or, with `session`, of groups open at once. Further groups are counted in
+    /// one group whose values are all `__other__`.
     #[serde(default = "max_groups")]
     #[schemars(range(min = 1, max = 100000))]
     max_groups: usize,
 }
 
-/// What becomes of late events.
+/// How to handle late events.
 #[derive(Deserialize, JsonSchema, Debug, Clone, PartialEq, Eq)]
 #[serde(untagged)]
 pub enum LatePolicy {
-    /// One of the words.
+    /// `drop` or `keep`.
     Here(LateAction),
-    /// Another sink gets them.
+    /// Forward them to another sink.
     There(LateTarget),
 }
 
-/// What becomes of late events at this sink.
+/// How to handle late events at this sink.
 #[derive(Deserialize, JsonSchema, Debug, Clone, Copy, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
 pub enum LateAction {
-    /// They are left out.
+    /// Discard them.
     Drop,
-    /// They make events of their own, with `late: true`: a `filter` behind this stage parts them from the others. Each is for a
-    /// window that is over, and says what that has missed.
+    /// Emit extra events with `late: true`, each summarizing the events that one closed window missed. A `filter` after
+    /// this stage can separate them from the others.
     Keep,
 }
 
-/// Where late events go.
+/// The destination for late events.
 #[derive(Deserialize, JsonSchema, Debug, Clone, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
 pub struct LateTarget {
-    /// Name of another sink of the pipeline. It gets the late events as they are, each with its id, and no others; its own `stages:`
-    /// see them. An event that is late for some of the windows that overlap, and counted in others, stays out. As long as the sink
-    /// cannot take them and has no spool, reading waits once 8 MiB have gathered.
+    /// Name of another sink in the pipeline. It receives only the late events, unchanged and with their ids, through
+    /// its own `stages:`. An event that is late for some overlapping windows but counted in others is not forwarded. If
+    /// the sink is blocked and has no spool, reading pauses once 8 MiB are queued.
     to: String,
 }
 
@@ -125,12 +127,12 @@ impl Default for LatePolicy {
 }
 
 impl LatePolicy {
-    /// They make events of their own.
+    /// Whether late events are emitted as extra aggregates.
     pub fn keeps(&self) -> bool {
         *self == LatePolicy::Here(LateAction::Keep)
     }
 
-    /// They go to another sink.
+    /// Whether late events are forwarded to another sink.
     pub fn sends(&self) -> bool {
         matches!(self, LatePolicy::There(_))
     }
@@ -156,7 +158,7 @@ fn nanos(interval: Interval) -> Nanos {
     i64::try_from(interval.0.as_nanos()).unwrap_or(i64::MAX)
 }
 
-/// Reads the settings.
+/// Builds the stage from its settings.
 pub fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     let read: AggregateSettings = field_refs::read(settings, diags)?;
     let before = diags.findings.len();
@@ -170,19 +172,19 @@ pub fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
         }
         let taken = read.by.as_ref().is_some_and(|by| by.as_slice().contains(name));
         if taken || Field::named(name).known().is_some() || super::OWN.contains(&name.as_str()) {
-            let message = format!("`{name}` is a field that the new events have already");
+            let message = format!("`{name}` is already a field of the emitted events");
             diags.error(
                 range,
                 message,
-                "another name",
-                Some("give what is computed a name of its own".into()),
+                "name already in use",
+                Some("choose another name for the computed field".into()),
             );
         }
     }
     if read.fields.is_empty() {
         diags.error(
             settings.range_at(&["fields"]),
-            "nothing is computed",
+            "no fields to compute",
             "empty",
             Some("write `count: count`".into()),
         );
@@ -221,36 +223,36 @@ fn shape_of(read: &AggregateSettings, settings: &Settings<'_>, diags: &mut Diags
         (None, None, None) => {
             diags.error(
                 settings.range(),
-                "nothing says how long a window is",
+                "the window length is missing",
                 "no `window`",
                 Some("write `window: 1m`".into()),
             );
             None
         }
         (Some(_), _, Some(_)) => {
-            wrong("session", "a session has no length of its own", "write `window` or `session`")
+            wrong("session", "`session` cannot be combined with `window`", "write `window` or `session`")
         }
         (None, Some(_), _) => {
-            wrong("every", "only windows of one length begin at certain times", "write `window` too")
+            wrong("every", "`every` requires a fixed window length", "add `window`")
         }
         (None, None, Some(pause)) if nanos(pause) == 0 => {
-            wrong("session", "a pause of 0 ends every session at once", "write `session: 30s`")
+            wrong("session", "a timeout of 0 closes every session immediately", "write `session: 30s`")
         }
         (None, None, Some(pause)) => Some(WindowKind::Session { pause: nanos(pause) }),
         (Some(window), every, None) => {
             let (length, every) = (nanos(window), nanos(every.unwrap_or(window)));
             if !(1_000_000..=LONGEST).contains(&length) {
-                return wrong("window", "a window is between 1ms and 3650d long", "write `window: 1m`");
+                return wrong("window", "`window` must be between 1ms and 3650d", "write `window: 1m`");
             }
             if every > 0 && length / every > MOST_OVERLAP {
                 let help = format!("write at least a {MOST_OVERLAP}th of {window}");
                 return wrong("every", "an event would be in too many windows", &help);
             }
             if every == 0 || length % every != 0 {
-                let help = format!("write a part of {window}, such as its half");
+                let help = format!("write a divisor of {window}, such as half of it");
                 return wrong(
                     "every",
-                    "a window must be some whole times as long as the time between two",
+                    "`window` must be a multiple of `every`",
                     &help,
                 );
             }

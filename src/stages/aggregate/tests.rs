@@ -14,7 +14,7 @@ fn fold(settings: Json) -> Box<dyn DynAggregator> {
     fold
 }
 
-/// Records, each a second after the one before it.
+/// Builds records one second apart.
 fn records(from: i64, lines: &[&str]) -> Batch {
     let mut batch = json_batch(lines);
     for (at, row) in batch.rows.iter_mut().enumerate() {
@@ -31,7 +31,7 @@ fn add(fold: &dyn DynAggregator, total: &mut AnyAggregate, batches: &[Batch]) {
     fold.add(total, part);
 }
 
-/// What is due when everything up to a second was read; `None`: all.
+/// Returns the events that are due with the watermark at `second`; `None` means end of input.
 fn due(fold: &dyn DynAggregator, total: &mut AnyAggregate, second: Option<i64>) -> Vec<String> {
     let reading =
         PartitionWatermark { latest: second.unwrap_or(0) * SECOND, ..PartitionWatermark::default() };
@@ -94,7 +94,7 @@ fn every_function_gives_its_value_for_each_window_and_group() {
 }
 
 #[test]
-fn a_number_that_json_cannot_write_is_none() {
+fn non_finite_numbers_are_ignored() {
     let settings = json!({ "window": "10s", "fields": { "first": "first(n)", "last": "last(n)" } });
     let fold = fold(settings);
     let mut total = fold.start(None);
@@ -104,7 +104,7 @@ fn a_number_that_json_cannot_write_is_none() {
 }
 
 #[test]
-fn what_another_run_reads_is_not_late_where_nothing_goes_on() {
+fn next_run_has_no_late_events_without_saved_positions() {
     let fold = fold(json!({ "window": "10s" }));
     let mut total = fold.start(None);
     add(&*fold, &mut total, &[records(5, &["{}"])]);
@@ -115,7 +115,7 @@ fn what_another_run_reads_is_not_late_where_nothing_goes_on() {
 }
 
 #[test]
-fn windows_that_were_saved_go_on_and_are_not_made_twice() {
+fn saved_windows_are_restored_and_emitted_once() {
     let settings = json!({ "window": "10s", "lateness": "0s" });
     let fold = fold(settings.clone());
     let mut total = fold.start(None);
@@ -126,18 +126,18 @@ fn windows_that_were_saved_go_on_and_are_not_made_twice() {
     assert_eq!(due(&*fold, &mut next, Some(12)), Vec::<String>::new());
     add(&*fold, &mut next, &[records(15, &["{}"])]);
     assert_eq!(due(&*fold, &mut next, None), ["10 count=6 window.end=20"]);
-    // Settings that change nothing of what they hold let them go on.
+    // Compatible settings restore the windows.
     let same = self::fold(json!({
         "window": "10s", "lateness": "9s", "idle": "1m", "late": "keep", "max_groups": 5, "fields": { "lines": "count" }
     }));
     assert_eq!(due(&*same, &mut same.start(Some(&saved)), None), ["10 lines=5 window.end=20"]);
-    // With other ones they begin anew.
+    // Incompatible settings discard them.
     let other = self::fold(json!({ "window": "20s" }));
     assert_eq!(due(&*other, &mut other.start(Some(&saved)), None), Vec::<String>::new());
 }
 
 #[test]
-fn fields_with_other_names_go_on_with_what_is_saved() {
+fn renamed_output_fields_keep_their_saved_state() {
     let of = |a: &str, b: &str| {
         fold(json!({ "window": "10s", "fields": { a: "sum(n)", b: "max(n)", "c": "count", "d": "rate" } }))
     };
@@ -149,7 +149,7 @@ fn fields_with_other_names_go_on_with_what_is_saved() {
 }
 
 #[test]
-fn what_comes_late_is_counted_and_kept_if_asked() {
+fn late_events_are_counted_and_optionally_kept() {
     for (late, expected) in [
         ("drop", vec!["10 count=1 window.end=20"]),
         ("keep", vec!["0 count=2 window.end=10 late=true", "10 count=1 window.end=20"]),
@@ -166,7 +166,7 @@ fn what_comes_late_is_counted_and_kept_if_asked() {
 }
 
 #[test]
-fn where_windows_overlap_each_that_missed_an_event_is_corrected() {
+fn each_sliding_window_that_missed_an_event_is_corrected() {
     let fold = fold(json!({ "window": "30s", "every": "10s", "lateness": "0s", "late": "keep" }));
     let mut total = fold.start(None);
     add(&*fold, &mut total, &[records(5, &["{}"])]);
@@ -203,7 +203,7 @@ fn which_events_are_late_does_not_depend_on_how_they_were_read() {
             (batch.reached, batch.read_at) = (reached, 90 * SECOND);
             reached = reached.max(times.iter().max().unwrap() * SECOND);
             add(&*fold, &mut total, &[batch]);
-            // Some windows are asked for at once, others late.
+            // Collect some windows immediately and others later.
             if size % 2 == 0 {
                 rows.extend(due(&*fold, &mut total, Some(reached / SECOND)));
             }
@@ -248,11 +248,11 @@ proptest! {
 fn an_event_without_a_time_is_counted_with_its_neighbours() {
     let fold = fold(json!({ "window": "10s", "lateness": "1m" }));
     for (before, read_at, times, expected) in [
-        // With the one before it, though that was in an earlier batch; an older one in between says nothing.
+        // Counted with the previous event, even across batches. An older event in between has no effect.
         (15, 90, &[None, Some(25), Some(5), None][..], &[(0, 1), (10, 1), (20, 2)][..]),
-        // With the next one, where none came before it.
+        // Counted with the next event if there is no previous one.
         (-1, 90, &[None, None, Some(25)], &[(20, 3)]),
-        // When it was read, where none has a time.
+        // Counted at the read time if no event has a timestamp.
         (-1, 90, &[None, None], &[(90, 2)]),
         (-1, 90, &[Some(95), None], &[(90, 2)]),
     ] {
@@ -272,7 +272,7 @@ fn an_event_without_a_time_is_counted_with_its_neighbours() {
 }
 
 #[test]
-fn an_event_of_an_impossible_time_is_refused_and_counted() {
+fn event_with_an_invalid_time_is_rejected_and_counted() {
     let fold = fold(json!({ "window": "10s", "fields": { "sum": "sum(n)" } }));
     let mut total = fold.start(None);
     let mut batch = records(1, &[r#"{"n":"many"}"#, r#"{"n":2}"#, r#"{"n":3}"#, "{}", "{}"]);
@@ -284,23 +284,23 @@ fn an_event_of_an_impossible_time_is_refused_and_counted() {
 }
 
 #[test]
-fn settings_that_cannot_work_are_refused() {
+fn invalid_settings_are_rejected() {
     let wrong = |settings: Json| stage("aggregate", settings).err().unwrap().join("; ");
     for (settings, part) in [
-        (json!({}), "nothing says how long a window is"),
-        (json!({ "window": "1m", "session": "1s" }), "a session has no length of its own"),
-        (json!({ "every": "1s" }), "only windows of one length begin at certain times"),
-        (json!({ "window": "1m", "every": "7s" }), "some whole times as long"),
+        (json!({}), "the window length is missing"),
+        (json!({ "window": "1m", "session": "1s" }), "`session` cannot be combined with `window`"),
+        (json!({ "every": "1s" }), "`every` requires a fixed window length"),
+        (json!({ "window": "1m", "every": "7s" }), "must be a multiple of `every`"),
         (json!({ "window": "0s" }), "between 1ms and 3650d"),
         (json!({ "window": "1m", "fields": { "x": "sum" } }), "`sum` names no field"),
-        (json!({ "window": "1m", "fields": {} }), "nothing is computed"),
-        (json!({ "window": "1m", "fields": { "level": "count" } }), "the new events have already"),
+        (json!({ "window": "1m", "fields": {} }), "no fields to compute"),
+        (json!({ "window": "1m", "fields": { "level": "count" } }), "already a field of the emitted events"),
         (
             json!({ "window": "1m", "by": "user", "fields": { "user": "count" } }),
-            "the new events have already",
+            "already a field of the emitted events",
         ),
         (json!({ "window": "1m", "fields": { "x": "sum(level)" } }), "needs numbers"),
-        (json!({ "window": "1m", "by": "id" }), "a group of its own"),
+        (json!({ "window": "1m", "by": "id" }), "its own group"),
     ] {
         let found = wrong(settings.clone());
         assert!(found.contains(part), "{settings}: {found}");
@@ -308,12 +308,12 @@ fn settings_that_cannot_work_are_refused() {
 }
 
 #[test]
-fn late_events_are_sent_on_with_the_ids_and_fields_that_they_have() {
+fn late_events_are_forwarded_with_their_ids_and_fields() {
     let settings = json!({ "window": "10s", "lateness": "0s", "late": { "to": "other" } });
     let fold = fold(settings.clone());
     let mut total = fold.start(None);
     add(&*fold, &mut total, &[records(5, &["{}"; 20])]);
-    // Windows end behind the line of the next part only.
+    // Windows close only once the bound has advanced for the next delta.
     assert_eq!(due(&*fold, &mut total, Some(24)), Vec::<String>::new());
     assert_eq!(due(&*fold, &mut total, Some(24)).len(), 2);
     let batch = records(8, &[r#"{"n":1}"#, r#"{"n":2}"#, r#"{"n":3}"#]);
@@ -322,7 +322,7 @@ fn late_events_are_sent_on_with_the_ids_and_fields_that_they_have() {
     let ids: Vec<EventId> = batch.rows.iter().map(|row| EventId::of(&batch, row)).collect();
     assert_eq!(late.iter().map(|whole| whole.id).collect::<Vec<_>>(), ids);
     assert_eq!((fold.troubles(&total).late, fold.take_late(&mut total).len()), (3, 0));
-    // The next run knows at once what is over.
+    // The next run knows immediately which windows are closed.
     let next = self::fold(settings);
     let mut total = next.start(Some(&fold.save(&total)));
     add(&*next, &mut total, &[batch]);
@@ -331,7 +331,7 @@ fn late_events_are_sent_on_with_the_ids_and_fields_that_they_have() {
 
 proptest! {
     #[test]
-    fn every_event_is_in_a_window_or_sent_on_as_late(
+    fn every_event_is_in_a_window_or_forwarded_as_late(
         steps in proptest::collection::vec((0..4usize, 0..3usize, 0..100i64, 1..4usize), 1..120), session in any::<bool>()
     ) {
         let shape = if session { "session" } else { "window" };

@@ -1,9 +1,9 @@
-//! Windows that are open, and what they hold of each group.
+//! Open windows and their per-group state.
 //!
-//! * Windows on a grid are kept in *pieces* as long as the time between their beginnings. An event is in one piece; a window is
-//!   some pieces in a row.
-//! * A session is one piece, as long as the events of a group are near each other; two that meet become one.
-//! * The same events give the same windows, in whatever order they come and however they are split up and added.
+//! * Tumbling and sliding windows are stored as *panes*, each as long as the interval between window starts. An event
+//!   belongs to one pane; a window is a run of consecutive panes.
+//! * A session window is one pane that grows while its group is active. Sessions that touch are merged.
+//! * The result does not depend on the order of the events or on how they are split and merged.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,20 +15,20 @@ use super::accumulator::{Accumulator, AccumulatorKind};
 use crate::event::{NO_TIME, Nanos};
 use crate::stages::aggregator::LateEvent;
 
-/// Pieces that may be open at a time; beyond that the oldest windows close though more may come.
+/// Maximum number of open panes. Above it, the oldest windows close early.
 const MOST_PIECES: usize = 200_000;
 
-/// How windows lie in time.
+/// The windowing strategy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WindowKind {
-    /// Each is so long, and one begins every so often, counted from 1970 in UTC.
+    /// Windows of `length` that start at multiples of `every` since 1970 in UTC.
     Grid { length: Nanos, every: Nanos },
-    /// It ends when nothing has happened for so long.
+    /// A window closes after `pause` of inactivity.
     Session { pause: Nanos },
 }
 
 impl WindowKind {
-    /// The piece that an event of this time is in, or begins.
+    /// Returns the span of the pane that an event at `time` belongs to or starts.
     fn piece(self, time: Nanos) -> (Nanos, Nanos) {
         match self {
             WindowKind::Grid { every, .. } => {
@@ -39,12 +39,12 @@ impl WindowKind {
         }
     }
 
-    /// When the last window with an event of this time is over, if no other one makes it longer.
+    /// When the last window containing an event at `time` closes, unless another event extends it.
     pub fn over_for(self, time: Nanos) -> Nanos {
         self.over(self.piece(time))
     }
 
-    /// Whether two pieces are one.
+    /// Whether two panes must be merged.
     fn meet(self, a: (Nanos, Nanos), b: (Nanos, Nanos)) -> bool {
         match self {
             WindowKind::Grid { .. } => a.0 == b.0,
@@ -54,7 +54,7 @@ impl WindowKind {
         }
     }
 
-    /// Which pieces of a group, in order and apart from each other, are one with this.
+    /// Returns the range of a group's sorted, disjoint panes that merge with `span`.
     fn meeting(self, pieces: &[Window], span: (Nanos, Nanos)) -> Range<usize> {
         let at = pieces.partition_point(|other| other.start < span.0);
         let meets = |other: &&Window| self.meet(other.span(), span);
@@ -67,7 +67,7 @@ impl WindowKind {
         matches!(self, WindowKind::Grid { length, every } if length > every)
     }
 
-    /// When the last window with this piece is over.
+    /// When the last window containing this pane closes.
     fn over(self, (start, end): (Nanos, Nanos)) -> Nanos {
         match self {
             WindowKind::Grid { length, .. } => start.saturating_add(length),
@@ -76,31 +76,31 @@ impl WindowKind {
     }
 }
 
-/// What windows are made by.
+/// The window configuration.
 #[derive(Clone, Debug)]
 pub struct WindowRules {
-    /// How they lie.
+    /// The windowing strategy.
     pub shape: WindowKind,
-    /// What is kept of each group.
+    /// The accumulators of each group.
     pub keeps: Vec<AccumulatorKind>,
-    /// Groups that a window may have; of sessions, that may be open.
+    /// Maximum number of groups per window, or of groups with open sessions.
     pub most: usize,
-    /// The group for those beyond.
+    /// Key of the group that collects events beyond the limit.
     pub rest: Arc<str>,
 }
 
-/// What is known of a group from `start` to `end`.
+/// The state of one group from `start` to `end`.
 #[derive(Clone, Debug)]
 pub struct Window {
-    /// Its beginning; of a session, its first event.
+    /// Start time; for a session, the time of its first event.
     pub start: Nanos,
-    /// The moment behind it; of a session, its last event.
+    /// Exclusive end time; for a session, the time of its last event.
     pub end: Nanos,
-    /// Its events.
+    /// Number of events.
     pub events: u64,
-    /// One for each of [`WindowRules::keeps`].
+    /// One for each of [`WindowRules::accumulators`].
     pub cells: Vec<Accumulator>,
-    /// Events that may have come too late, as they are; none once that is known.
+    /// Copies of events that may be late. Cleared once they are known to be on time.
     pub whole: Vec<LateEvent>,
 }
 
@@ -122,49 +122,49 @@ impl Window {
     }
 }
 
-/// The pieces of all windows, by group, in order.
+/// The panes of all windows by group, sorted by time.
 #[derive(Clone, Debug, Default)]
 pub struct Windows {
     groups: FxHashMap<Arc<str>, Vec<Window>>,
     pieces: usize,
-    /// How many groups have a piece that begins at a time; not of sessions.
+    /// Number of groups per pane start time. Unused for sessions.
     crowd: FxHashMap<Nanos, usize>,
-    /// Events of groups beyond the limit.
+    /// Number of events counted in the overflow group.
     pub over: u64,
 }
 
 impl Windows {
-    /// Pieces of all groups.
+    /// Number of panes across all groups.
     pub fn len(&self) -> usize {
         self.pieces
     }
 
-    /// Events in all windows; one that is in several counts once.
+    /// Number of events in all windows. An event in several windows counts once.
     pub fn events(&self) -> u64 {
         self.groups.values().flatten().map(|piece| piece.events).sum()
     }
 
-    /// The piece of an event of this time and group.
+    /// Returns the pane for an event's time and group, creating it if needed.
     pub fn piece(&mut self, rules: &WindowRules, time: Nanos, key: &str) -> &mut Window {
         let span = rules.shape.piece(time);
         let key = self.room(rules, key, span.0, 1);
         let is_one = |pieces: &Vec<Window>| {
             let meets = |at: usize| rules.shape.meet(pieces[at].span(), span);
-            // Most events come in order, and sessions seldom meet.
+            // Most events arrive in order, and sessions rarely merge.
             let last = (pieces.len().saturating_sub(4)..pieces.len()).rev().find(|at| meets(*at));
             last.is_some_and(|at| at == 0 || !meets(at - 1))
         };
         if !self.groups.get(key).is_some_and(is_one) {
             self.put(rules, key, Window::new(rules, span));
         }
-        let pieces = self.groups.get_mut(key).expect("it is there by now");
+        let pieces = self.groups.get_mut(key).expect("the group was inserted above");
         let piece = pieces.iter_mut().rfind(|piece| rules.shape.meet(piece.span(), span));
-        let piece = piece.expect("it is there by now");
+        let piece = piece.expect("the pane was inserted above");
         (piece.start, piece.end) = (piece.start.min(span.0), piece.end.max(span.1));
         piece
     }
 
-    /// The group that events of `key` are counted in, in the piece that begins at `start`.
+    /// Returns `key`, or the overflow key if the pane at `start` has reached the group limit.
     fn room<'a>(&mut self, rules: &'a WindowRules, key: &'a str, start: Nanos, events: u64) -> &'a str {
         let has_room = || match (rules.shape, self.groups.get(key)) {
             (WindowKind::Session { .. }, known) => known.is_some(),
@@ -182,7 +182,7 @@ impl Windows {
         &rules.rest
     }
 
-    /// Adds a piece, joined with those that it meets.
+    /// Inserts a pane, merging it with the panes that it touches.
     fn put(&mut self, rules: &WindowRules, key: &str, mut piece: Window) {
         let pieces = match self.groups.get_mut(key) {
             Some(pieces) => pieces,
@@ -191,7 +191,7 @@ impl Windows {
         let (before, met) = (pieces.len(), rules.shape.meeting(pieces, piece.span()));
         let at = met.start;
         for other in pieces.drain(met.clone()) {
-            // Through this one it can meet no others: sessions of a group are apart.
+            // The merged pane cannot touch further panes, because a group's sessions are disjoint.
             piece.take(other);
         }
         if met.is_empty() && matches!(rules.shape, WindowKind::Grid { .. }) && *key != *rules.rest {
@@ -201,16 +201,16 @@ impl Windows {
         self.pieces = self.pieces + pieces.len() - before;
     }
 
-    /// The events that are kept as they are.
+    /// Returns the retained events.
     pub fn into_whole(self) -> impl Iterator<Item = LateEvent> {
         let pieces = self.groups.into_values().flatten();
         pieces.flat_map(|piece| {
-            debug_assert_eq!(piece.whole.len() as u64, piece.events, "a late event was not kept");
+            debug_assert_eq!(piece.whole.len() as u64, piece.events, "a late event was not retained");
             piece.whole
         })
     }
 
-    /// What some windows have missed that are over at `closed`, though others wait for it: where windows overlap.
+    /// For sliding windows, returns the panes that belong to both closed and open windows at `closed`.
     pub fn partly_late(&self, rules: &WindowRules, closed: Nanos) -> Windows {
         let mut late = Windows::default();
         for (key, pieces) in &self.groups {
@@ -224,7 +224,7 @@ impl Windows {
         late
     }
 
-    /// Adds what others hold. Where windows are over at `closed`, what belongs to those is returned instead.
+    /// Merges `from` into these windows. Panes whose windows have all closed at `closed` are returned instead.
     pub fn take(&mut self, rules: &WindowRules, from: Windows, closed: Option<Nanos>) -> Windows {
         self.over += from.over;
         let mut late = Windows::default();
@@ -246,7 +246,7 @@ impl Windows {
         late
     }
 
-    /// Drops what begins at a time or later; returns how many events that were.
+    /// Drops the panes that start at or after `time` and returns their event count.
     pub fn drop_from(&mut self, time: Nanos) -> u64 {
         let mut events = 0;
         self.crowd.retain(|start, _| *start < time);
@@ -260,7 +260,7 @@ impl Windows {
         events
     }
 
-    /// With too many open, when the oldest of them are over: these are to end though more may come.
+    /// If too many panes are open, returns a watermark that closes the oldest ones early.
     pub fn too_many(&self, rules: &WindowRules) -> Nanos {
         if self.pieces <= MOST_PIECES {
             return NO_TIME;
@@ -270,8 +270,8 @@ impl Windows {
         *ends.select_nth_unstable(self.pieces - MOST_PIECES / 2).1
     }
 
-    /// Takes out the windows that end after `closed` and are over at `reached`, in order; `closed` moves there, or, where no
-    /// event has said that it is so `late`, only to the end of the last one.
+    /// Removes and returns, in order, the windows that end after `closed` and are complete at `watermark`. Advances
+    /// `closed` to the watermark if `is_event_time`, otherwise only to the end of the last returned window.
     pub fn close(
         &mut self,
         rules: &WindowRules,
@@ -306,20 +306,20 @@ impl Windows {
         over
     }
 
-    /// For the checkpoint.
+    /// Serializes the windows for the checkpoint.
     pub fn to_json(&self) -> Json {
         let piece = |piece: &Window| {
             let cells: Vec<Json> = piece.cells.iter().map(Accumulator::to_json).collect();
             json!([piece.start, piece.end, piece.events, cells])
         };
         let pieces = |pieces: &Vec<Window>| pieces.iter().map(piece).collect::<Vec<_>>().into();
-        // A map is in the order of its keys.
+        // `Map` sorts its keys, so the output is deterministic.
         Json::Object(
             self.groups.iter().map(|(key, all)| (key.to_string(), pieces(all))).collect::<Map<_, _>>(),
         )
     }
 
-    /// What was saved by the same rules.
+    /// Restores windows that were saved with the same rules.
     pub fn from_json(rules: &WindowRules, saved: &Json) -> Option<Windows> {
         let mut windows = Windows::default();
         for (key, pieces) in saved.as_object()? {
@@ -335,7 +335,7 @@ impl Windows {
     }
 }
 
-/// The windows of a group, each made of several pieces, that end after `closed` and not after `reached`.
+/// Calls `f` for each sliding window of a group that ends after `closed` and not after `watermark`.
 fn overlapping(
     pieces: &[Window],
     length: Nanos,
@@ -345,7 +345,7 @@ fn overlapping(
 ) {
     let mut done = NO_TIME;
     for (at, piece) in pieces.iter().enumerate() {
-        // Its windows end from the end of the piece on; earlier pieces have had some of them.
+        // A pane's windows end at or after its end. Skip those already emitted for earlier panes.
         let mut end = piece.end.max(done);
         if closed >= end {
             end += (closed - end).div_euclid(every).saturating_add(1).saturating_mul(every);

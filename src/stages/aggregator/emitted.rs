@@ -1,27 +1,27 @@
-//! Events that folds make.
+//! Events emitted by aggregators.
 
 use serde::{Deserialize, Serialize};
 
 use crate::event::{Batch, EventId, Nanos};
 pub use crate::stages::filter::owned_event::OwnedEvent;
 
-/// An event that stands for many: what a window holds of a group, a metric at one moment.
+/// An event that summarizes many: one group of a window, or one metric sample.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct EmittedEvent {
-    /// What tells it from the others of its stage; its id is made from this, so an event made again has the id it had.
+    /// Unique within the stage. The event id is derived from it, so a re-emitted event keeps its id.
     pub name: String,
-    /// Its time.
+    /// The timestamp.
     pub time: Nanos,
-    /// Its fields, in order. Those that mcpp knows have its names.
+    /// The fields, in order. Built-in fields use their standard names.
     pub fields: Vec<(String, OwnedValue)>,
 }
 
-/// An event as it was read.
+/// An unchanged copy of a late event.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LateEvent {
-    /// The id that it has in its own partition.
+    /// The event's id in its original partition.
     pub id: EventId,
-    /// All that it says.
+    /// The event's contents.
     pub event: OwnedEvent,
 }
 
@@ -32,7 +32,7 @@ impl LateEvent {
     }
 }
 
-/// A value on its own.
+/// A value that does not borrow from a batch.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OwnedValue {
@@ -40,15 +40,15 @@ pub enum OwnedValue {
     Text(String),
     /// A JSON value as it was written.
     Json(String),
-    /// A whole number.
+    /// An integer.
     Int(i64),
-    /// A number.
+    /// A floating-point number.
     Float(f64),
     /// true or false.
     Bool(bool),
     /// A point in time.
     Time(Nanos),
-    /// A length of time in nanoseconds.
+    /// A duration in nanoseconds.
     Duration(i64),
     /// A size in bytes.
     Bytes(u64),

@@ -1,13 +1,14 @@
-//! How far everything has been read, which is the time that windows go by.
+//! Event-time watermarks, which decide when windows close.
 //!
-//! * A partition's time is the latest that its events have said, and no later than when they were read: a clock that is ahead closes
-//!   no window early. All of them together are where the last one is.
-//! * One event alone moves it by up to an hour. A longer jump counts when three later records confirm it: a line dated years ahead
-//!   closes no window, and a log that paused for a day continues. The first time of a partition is a jump too.
-//! * One that has had nothing new for a while holds nothing back, and its time goes on as the clock on the wall does, as far behind
-//!   that as its own clock is.
-//! * One whose events say no time holds nothing back either, once that has been so for a while.
-//! * If all of them are quiet, the time of the one that is furthest goes on.
+//! * A partition's watermark is its latest event time, capped at the read time so that a fast clock closes no window
+//!   early. The overall watermark is the minimum over all partitions.
+//! * One event advances it by at most an hour. Three later records must confirm a longer jump, so a line dated years
+//!   ahead closes no window, but a log that paused for a day continues. A partition's first timestamp also counts as a
+//!   jump.
+//! * An idle partition does not block the watermark. Its time advances with the wall clock, minus the lag of its own
+//!   clock.
+//! * A partition whose events have had no timestamps for a while does not block it either.
+//! * If all partitions are idle, the watermark follows the most advanced one.
 
 use std::collections::HashMap;
 
@@ -15,34 +16,35 @@ use serde_json::{Value, json};
 
 use crate::event::{NO_TIME, Nanos, Row, SECOND};
 
-/// How far one event alone can move the time of its partition: events of several threads and hosts are seldom further apart.
+/// How far one event can advance its partition's watermark. Events from different threads and hosts are rarely further
+/// apart.
 const JUMP: Nanos = 3_600 * SECOND;
 
-/// Later records that confirm a longer jump.
+/// Number of later records needed to confirm a longer jump.
 pub const CONFIRMATIONS: usize = 3;
 
-/// Fills [`PartitionWatermark::ahead`] where there is no time.
+/// Marks an unused slot in [`PartitionWatermark::ahead`].
 const NONE: Nanos = Nanos::MAX;
 
-/// How far one partition has been read.
+/// The watermark of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionWatermark {
-    /// Latest confirmed time of its events; [`NO_TIME`] where there is none yet.
+    /// Latest confirmed event time; [`NO_TIME`] if there is none yet.
     pub latest: Nanos,
-    /// Times of records that lie more than [`JUMP`] ahead of that and are not confirmed, in ascending order.
+    /// Unconfirmed record times more than [`MAX_JUMP`] after `latest`, in ascending order.
     pub ahead: [Nanos; CONFIRMATIONS],
-    /// When the record was read that `latest` comes from.
+    /// When the record that set `latest` was read.
     pub read: Nanos,
-    /// How much later the engine has received that one, if it says so.
+    /// Delay between that record's timestamp and the container engine's time, if known.
     pub behind: Option<Nanos>,
-    /// Since when its source has known that there is nothing more; `None` while it reads.
+    /// When the source found no more input; `None` while it is reading.
     pub quiet: Option<Nanos>,
-    /// Since when events have come and none has said a time.
+    /// Since when events have been arriving with no timestamp in any of them.
     pub timeless: Option<Nanos>,
 }
 
 impl Default for PartitionWatermark {
-    /// Open, and nothing is read.
+    /// An open partition that has not been read yet.
     fn default() -> PartitionWatermark {
         PartitionWatermark {
             latest: NO_TIME,
@@ -55,22 +57,22 @@ impl Default for PartitionWatermark {
     }
 }
 
-/// What a partition lets be said of all.
+/// How one partition constrains the overall watermark.
 enum WatermarkBound {
-    /// It may bring events from this time on; [`NO_TIME`]: of any time.
+    /// The partition may still produce events from this time on; [`NO_TIME`] means any time.
     Here(Nanos),
-    /// It holds nothing back; its own time, if it has one.
+    /// The partition does not block the watermark. Holds its own time, if any.
     Quiet(Nanos),
 }
 
-/// Of times in ascending order: the last before the first gap of more than [`JUMP`], and how many there are up to it.
+/// For ascending times, returns the last one before the first gap of more than [`MAX_JUMP`], and the count up to it.
 fn first_run(times: &[Nanos]) -> (Nanos, usize) {
     let steps = times.windows(2).take_while(|pair| pair[1] <= pair[0].saturating_add(JUMP)).count();
     (times[steps], steps + 1)
 }
 
 impl PartitionWatermark {
-    /// Notes an event.
+    /// Updates the watermark with an event.
     pub fn see(&mut self, row: &Row, read_at: Nanos) {
         let time = row.timestamp;
         if time == NO_TIME || time >= NONE - JUMP {
@@ -78,7 +80,7 @@ impl PartitionWatermark {
         }
         let confirmed = if self.latest != NO_TIME && time <= self.latest.saturating_add(JUMP) {
             if time > self.latest.saturating_sub(JUMP) {
-                // The log is still here: that speaks against the line furthest ahead.
+                // The log has not jumped, so discard the candidate that is furthest ahead.
                 if let Some(last) = self.ahead.iter_mut().rfind(|time| **time != NONE) {
                     *last = NONE;
                 }
@@ -91,7 +93,7 @@ impl PartitionWatermark {
                 None => return self.read = read_at,
             }
         } else {
-            // Made from a record that was counted.
+            // Derived from a record that was already counted.
             return;
         };
         if confirmed > self.latest {
@@ -102,7 +104,7 @@ impl PartitionWatermark {
         }
     }
 
-    /// Adds a time far ahead. Once there are enough of them, returns the one that they confirm.
+    /// Adds a candidate time that is far ahead. Returns the confirmed time once there are enough candidates.
     fn confirm(&mut self, time: Nanos) -> Option<Nanos> {
         let mut times = [time; CONFIRMATIONS + 1];
         times[1..].copy_from_slice(&self.ahead);
@@ -117,7 +119,7 @@ impl PartitionWatermark {
         Some(confirmed)
     }
 
-    /// The time that decides which events of this partition are late. Until one is confirmed, it is that of the first records.
+    /// The time that decides which events of this partition are late. Uses the first records until a time is confirmed.
     pub fn passed(&self, read_at: Nanos) -> Nanos {
         match (self.latest, first_run(&self.ahead).0) {
             (NO_TIME, NONE) => NO_TIME,
@@ -126,19 +128,19 @@ impl PartitionWatermark {
         }
     }
 
-    /// The time for an event that says none: that of the events before it, but for those dated after they were read.
+    /// The time for an event without a timestamp: that of the preceding events, ignoring any dated after the read time.
     pub fn nearest(&self, read_at: Nanos) -> Nanos {
         let said = |time: &&Nanos| **time != NONE && **time <= most(read_at);
         self.ahead.iter().rfind(said).copied().unwrap_or(self.latest)
     }
 
-    /// Whether an event has said a time.
+    /// Whether any event had a timestamp.
     fn is_told(&self) -> bool {
         self.latest != NO_TIME || self.ahead[0] != NONE
     }
 
-    /// Up to where its windows may end. A jump that is not confirmed counts where nothing speaks against it: the log has shown
-    /// no time yet and has ended until it grows, or its time has not moved for an hour on the wall.
+    /// The time up to which windows may close. An unconfirmed jump is accepted if the partition is idle and has no
+    /// confirmed time, or if its time has not advanced for an hour of wall-clock time.
     fn time(&self, now: Nanos) -> Nanos {
         let next = first_run(&self.ahead).0;
         let is_likely = match self.latest {
@@ -163,12 +165,12 @@ impl PartitionWatermark {
         }
     }
 
-    /// What the checkpoint keeps, so that a restart changes nothing of which events are late.
+    /// Serializes the watermark for the checkpoint, so that a restart does not change which events are late.
     pub fn save(&self) -> Value {
         json!({ "latest": self.latest, "read": self.read, "behind": self.behind, "ahead": self.ahead })
     }
 
-    /// Continues from what [`PartitionWatermark::save`] gave; from anything else, at the beginning.
+    /// Restores the output of [`PartitionWatermark::save`]. Invalid input gives the default.
     pub fn restore(saved: &Value) -> PartitionWatermark {
         let read = || {
             let mut ahead = [NONE; CONFIRMATIONS];
@@ -189,37 +191,37 @@ impl PartitionWatermark {
     }
 }
 
-/// No event is later than it was read, where that is known.
+/// Upper limit for event times: the read time, if known.
 fn most(read_at: Nanos) -> Nanos {
     if read_at == NO_TIME { Nanos::MAX } else { read_at }
 }
 
-/// What a fold is told of time when it is asked for its events.
+/// The read progress that an aggregator receives when it is polled for due events.
 #[derive(Clone, Copy, Debug)]
 pub struct Watermark<'a> {
-    /// The time on the wall.
+    /// The wall-clock time.
     pub now: Nanos,
-    /// Every partition that is open, by number.
+    /// The watermark of each open partition, by partition number.
     pub readings: &'a HashMap<usize, PartitionWatermark>,
-    /// Every source has opened what it knows of.
+    /// Every source has opened its known partitions.
     pub ready: bool,
-    /// Nothing more comes in this run.
+    /// The input of this run has ended.
     pub ended: bool,
-    /// The next run goes on with what is left now.
+    /// The next run resumes from the saved state.
     pub goes_on: bool,
 }
 
 impl Watermark<'_> {
-    /// Whether any event has said a time.
+    /// Whether any event had a timestamp.
     pub fn is_told(&self) -> bool {
         self.readings.values().any(PartitionWatermark::is_told)
     }
 
-    /// Everything that happened before was read, but for what comes late. `pause`: how long a source may have nothing new before its
-    /// time goes on without it. [`NO_TIME`] where nobody knows yet, `Nanos::MAX` where nothing will come.
+    /// Returns the time before which all events except late ones have been read: [`NO_TIME`] if unknown, `Nanos::MAX`
+    /// if no input will follow. A partition that is idle for `idle_timeout` advances with the wall clock.
     pub fn reached(&self, pause: Nanos) -> Nanos {
         if self.ended {
-            // What happens now may be read by the next run.
+            // The next run may still read events from the present on.
             return if self.goes_on { self.now } else { Nanos::MAX };
         }
         if !self.ready {
@@ -252,26 +254,26 @@ mod tests {
     }
 
     #[test]
-    fn the_last_source_decides_and_one_that_is_quiet_holds_nothing_back() {
+    fn slowest_partition_decides_and_idle_ones_do_not_block() {
         let reads = |latest| PartitionWatermark { latest, ..PartitionWatermark::default() };
         let quiet = |latest, since| PartitionWatermark { quiet: Some(since), read: since, ..reads(latest) };
         let boxed =
             |reading: PartitionWatermark, behind| PartitionWatermark { behind: Some(behind), ..reading };
         assert_eq!(reached(&[reads(50), reads(70)], 1000), 50);
-        // Nothing is read of one yet.
+        // One partition has not been read yet.
         assert_eq!(reached(&[reads(50), PartitionWatermark::default()], 1000), NO_TIME);
-        // An old one is quiet: for a moment something may come.
+        // A lagging partition is idle, but has not timed out yet.
         assert_eq!(reached(&[reads(950), quiet(100, 1000)], 1005), 100);
         assert_eq!(reached(&[reads(950), quiet(100, 1000)], 1011), 950);
         assert_eq!(reached(&[reads(950), quiet(NO_TIME, 1000)], 1011), 950);
-        // One says no times, and goes on and on.
+        // One partition keeps producing events without timestamps.
         let timeless = |since| PartitionWatermark { timeless: Some(since), ..PartitionWatermark::default() };
         assert_eq!(reached(&[reads(950), timeless(1000)], 1010), NO_TIME);
         assert_eq!(reached(&[reads(950), timeless(1000)], 1011), 950);
-        // All are: time goes on.
+        // All partitions are idle: the watermark follows the wall clock.
         assert_eq!(reached(&[quiet(700, 1000), quiet(100, 1000)], 1040), 730);
         assert_eq!(reached(&[], 1000), 990);
-        // A clock that is 900 behind stays so.
+        // A clock that lags by 900 keeps that lag.
         assert_eq!(reached(&[boxed(quiet(100, 1000), 900), reads(1035)], 1040), 130);
         assert_eq!(reached(&[boxed(quiet(100, 1000), 0), reads(1035)], 1040), 1030);
     }
@@ -279,7 +281,7 @@ mod tests {
     const MINUTE: Nanos = 60 * SECOND;
     const DAY: Nanos = 1_440 * MINUTE;
 
-    /// Sees records of these times, each read a second after the one before it, from `read` on.
+    /// Observes records with these times, read one second apart starting at `read`.
     fn see(reading: &mut PartitionWatermark, read: Nanos, times: &[Nanos]) {
         for (at, time) in (0..).zip(times) {
             let row = Row { timestamp: *time, ..Row::default() };
@@ -301,16 +303,16 @@ mod tests {
                 &[log(0), log(1), log(2), log(3), year(0), log(4), year(0), log(5), year(0), log(6), year(0)],
                 log(6),
             ),
-            // It is the first one.
+            // The outlier is the first line.
             (&[year(0), log(0), log(1), log(2), log(3)], log(3)),
             // A log that pauses for a day.
             (&[log(0), log(1), log(2), log(3), log(1_500), log(1_501), log(1_502)], log(3)),
             (&[log(0), log(1), log(2), log(3), log(1_500), log(1_501), log(1_502), log(1_503)], log(1_503)),
-            // And begins with such a line.
+            // The log resumes with an outlier.
             (&[log(0), log(1), log(2), log(3), year(0), log(1_500), log(1_501), log(1_502)], log(1_502)),
-            // One that says something every two hours.
+            // A log with one line every two hours.
             (&[log(0), log(120), log(240), log(360), log(480), log(600)], log(240)),
-            // Old lines that come again and again hold nothing up.
+            // Recurring old lines do not block the watermark.
             (&[log(-900), log(0), log(-900), log(1), log(2), log(-900), log(3), log(4)], log(4)),
         ] {
             let mut reading = PartitionWatermark::default();
@@ -320,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn events_that_are_made_of_a_record_confirm_nothing() {
+    fn derived_events_do_not_confirm_a_jump() {
         let mut reading = PartitionWatermark::default();
         see(&mut reading, 1_000 * DAY, &[DAY, DAY, DAY, DAY]);
         for index in 0..9 {
@@ -331,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_ahead_moves_the_time_to_when_its_lines_were_read() {
+    fn watermark_is_capped_at_the_read_time() {
         let mut reading = PartitionWatermark::default();
         let now = 10 * DAY;
         for second in 0..20 {
@@ -342,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_records_after_a_pause_end_their_windows_though_nothing_confirms_them() {
+    fn first_records_after_a_pause_close_windows_without_confirmation() {
         let of = |reading: PartitionWatermark, now| {
             let readings = HashMap::from([(1, reading)]);
             Watermark { now, readings: &readings, ready: true, ended: false, goes_on: true }
@@ -350,17 +352,17 @@ mod tests {
         };
         let quiet = |reading, since| PartitionWatermark { quiet: Some(since), ..reading };
         let mut reading = PartitionWatermark::default();
-        // A file whose only record is of now.
+        // A file whose only record is current.
         see(&mut reading, 10 * DAY, &[10 * DAY]);
         assert_eq!(of(reading, 10 * DAY), NO_TIME);
         assert_eq!(of(quiet(reading, 10 * DAY), 10 * DAY + SECOND), 10 * DAY);
         assert_eq!(of(quiet(reading, 10 * DAY), 10 * DAY + 70 * SECOND), 10 * DAY + 60 * SECOND);
-        // One that goes on after a day, as the clock on the wall does.
+        // A file that resumes after a day of wall-clock time.
         see(&mut reading, 10 * DAY, &[10 * DAY; 3]);
         see(&mut reading, 11 * DAY, &[11 * DAY]);
         assert_eq!(of(reading, 11 * DAY), 11 * DAY);
         assert_eq!(of(quiet(reading, 11 * DAY), 11 * DAY + 70 * SECOND), 11 * DAY + 60 * SECOND);
-        // While a log of long ago is read, a line that is a day ahead closes nothing.
+        // While an old log is read, a line that is a day ahead closes nothing.
         let mut reading = PartitionWatermark::default();
         see(&mut reading, 100 * DAY, &[10 * DAY, 10 * DAY, 10 * DAY, 10 * DAY, 11 * DAY]);
         assert_eq!(of(reading, 100 * DAY + SECOND), 10 * DAY);
@@ -382,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_saved_reading_is_a_beginning() {
+    fn invalid_saved_state_restores_the_default() {
         for saved in
             [Value::Null, json!(5), json!({ "latest": 5 }), json!({ "latest": 5, "read": 5, "ahead": ["x"] })]
         {
@@ -391,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn at_the_end_of_all_input_every_window_is_over_unless_another_run_goes_on() {
+    fn end_of_input_closes_all_windows_unless_resumable() {
         let readings = HashMap::new();
         let clock = Watermark { now: 7, readings: &readings, ready: true, ended: true, goes_on: false };
         assert_eq!(clock.reached(10), Nanos::MAX);

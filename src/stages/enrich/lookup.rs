@@ -1,4 +1,4 @@
-//! The look-up of `enrich`: a CSV or JSON file, read once, found by a key.
+//! The lookup table of `enrich`: a CSV or JSON file, read once and indexed by key.
 
 use rustc_hash::FxHashMap;
 use serde_json::{Map, Value as Json};
@@ -14,21 +14,21 @@ use super::{cell, type_of, write_text};
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TableSettings {
-    /// The file, from the folder of the pipeline file: CSV with a head line, a JSON array of objects, one object by key,
-    /// or an object a line.
+    /// Path relative to the pipeline file's directory. Formats: CSV with a header row, a JSON array of objects, a JSON
+    /// object of objects by key, or one JSON object per line.
     file: String,
     /// The field of the event to look up, for example `deployment`.
     key: String,
-    /// The column of the file to find it in. Without it: the column called like the field, else the first one of CSV,
-    /// else the keys of an object of objects (that column is called `key`).
+    /// The column to match against. Default: the column named like the field, else the first CSV column, else the keys
+    /// of an object of objects (that column is named `key`).
     #[serde(default)]
     on: Option<String>,
-    /// The columns to add as fields; without it all others.
+    /// The columns to add as fields. Default: all other columns.
     #[serde(default)]
     fields: Option<Vec<String>>,
 }
 
-/// A file, read and indexed.
+/// An indexed lookup file.
 pub struct LookupTable {
     key: Field,
     key_name: String,
@@ -37,16 +37,16 @@ pub struct LookupTable {
     values: Vec<Vec<Option<Constant>>>,
 }
 
-/// What a file holds: names of its columns, and its lines.
+/// The column names and rows of a file.
 struct TableRows {
     names: Vec<String>,
-    /// Whether the first column is what lines are found by unless the settings say otherwise.
+    /// Whether the first column is the default key column.
     first_is_key: bool,
     lines: Vec<Vec<Option<Constant>>>,
 }
 
 impl LookupTable {
-    /// Reads the file that the settings name; mistakes in either are findings.
+    /// Reads the configured file. Errors in the file or the settings are reported to `diags`.
     pub fn read(lookup: &TableSettings, settings: &Settings<'_>, diags: &mut Diags) -> Option<LookupTable> {
         let place = |name: &str| settings.range_at(&["lookup", name]);
         let lines = settings.read_file(&lookup.file).and_then(|bytes| {
@@ -93,12 +93,12 @@ impl LookupTable {
             if super::is_core(field) || matches!(name.as_str(), "deployment" | "template" | "container") {
                 let message = format!("`{name}` of {} cannot be added", lookup.file);
                 let help = Some("name the columns to add with `fields`".to_owned());
-                diags.error(place("fields"), message, "the source makes that field", help);
+                diags.error(place("fields"), message, "the source sets that field", help);
             } else if let Some(known) = field.known()
                 && known.ty != ty
             {
                 let message = format!("`{name}` is {}, the file has {ty}", known.ty);
-                diags.error(place("file"), message, "another type", None);
+                diags.error(place("file"), message, "type mismatch", None);
             }
             columns.push((field, ty));
         }
@@ -124,7 +124,7 @@ impl LookupTable {
             }
         }
         if let Some(key) = twice {
-            let message = format!("{} has `{key}` more than once; the last one counts", lookup.file);
+            let message = format!("{} has `{key}` more than once; the last entry is used", lookup.file);
             diags.warning(place("file"), message, "this file", None);
         }
         Some(table)
@@ -138,7 +138,7 @@ impl LookupTable {
         }
     }
 
-    /// Adds the values of each row's line.
+    /// Adds the values of the matching table entry to each row.
     pub fn apply(&self, batch: &mut Batch) {
         let mut made: FxHashMap<u32, Vec<Cell>> = FxHashMap::default();
         let mut text = Vec::new();
@@ -165,7 +165,7 @@ impl LookupTable {
 }
 
 fn report_column(range: std::ops::Range<usize>, name: &str, names: &[String], diags: &mut Diags) {
-    let help = format!("it has {}", names.join(", "));
+    let help = format!("available columns: {}", names.join(", "));
     diags.error(range, format!("the file has no column `{name}`"), "no such column", Some(help));
 }
 
@@ -176,7 +176,7 @@ fn column_type(lines: &[Vec<Option<Constant>>], column: usize) -> FieldType {
     if types.all(|ty| ty == first) { first } else { FieldType::Json }
 }
 
-/// A JSON value as a constant; null is none.
+/// Converts a JSON value to a constant; `None` for null.
 pub fn constant(json: &Json) -> Option<Constant> {
     Some(match json {
         Json::Null => return None,
@@ -219,7 +219,7 @@ fn read_lines(text: &str) -> Result<TableRows, String> {
 /// The column that the keys of an object of objects become.
 const KEY: &str = "key";
 
-/// One object of objects (then the keys become a column), or an object a line.
+/// Parses an object of objects, whose keys become a column, or one object per line.
 fn json_objects(text: &str) -> Result<(Vec<Map<String, Json>>, bool), String> {
     let mut objects = Vec::new();
     for document in serde_json::Deserializer::from_str(text).into_iter::<Map<String, Json>>() {
@@ -248,7 +248,7 @@ fn csv_lines(text: &str) -> Result<TableRows, String> {
             continue;
         }
         if row.len() != names.len() {
-            return Err(format!("record {} has {} columns, the head has {}", at + 2, row.len(), names.len()));
+            return Err(format!("record {} has {} columns, the header has {}", at + 2, row.len(), names.len()));
         }
         let values = row.into_iter().map(|v| (!v.is_empty()).then(|| Constant::Text(v.into())));
         lines.push(values.collect());
@@ -256,7 +256,7 @@ fn csv_lines(text: &str) -> Result<TableRows, String> {
     Ok(TableRows { names, lines, first_is_key: true })
 }
 
-/// Records of CSV text as RFC 4180 has them: quotes hold commas, newlines and doubled quotes.
+/// Parses RFC 4180 CSV. Quoted values may contain commas, newlines and doubled quotes.
 fn csv(text: &str) -> Result<Vec<Vec<String>>, String> {
     let (mut rows, mut row, mut value) = (Vec::new(), Vec::new(), String::new());
     let (mut quoted, mut was_quoted) = (false, false);
@@ -298,7 +298,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn csv_is_read_as_rfc_4180_says() {
+    fn csv_follows_rfc_4180() {
         let cases: [(&str, &[&[&str]]); 6] = [
             ("a,b\n1,2\n", &[&["a", "b"], &["1", "2"]]),
             ("a,b\r\n1,2", &[&["a", "b"], &["1", "2"]]),

@@ -8,7 +8,7 @@ fn named(batch: &Batch, row: usize, names: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn facts_of_the_container_and_the_settings_become_fields() {
+fn container_metadata_and_constants_become_fields() {
     let mut batch = json_batch(&[r#"{"environment":"line"}"#, "{}"]);
     let settings = json!({
         "image": true, "labels": true, "host": true, "container": false,
@@ -42,7 +42,7 @@ fn facts_of_the_container_and_the_settings_become_fields() {
 }
 
 #[test]
-fn rows_of_several_origins_get_each_their_own() {
+fn each_row_gets_the_values_of_its_origin() {
     let mut batch = batch(&["a", "b", "c"]);
     batch.origins.push(SharedOrigin::new(Origin { image: Some("other:2".into()), ..Origin::default() }));
     batch.origins.push(SharedOrigin::new(Origin::default()));
@@ -55,10 +55,10 @@ fn rows_of_several_origins_get_each_their_own() {
 }
 
 #[test]
-fn fields_that_the_line_decides_are_refused() {
+fn core_fields_cannot_be_set() {
     for (fields, message) in [
         (json!({"level": "INFO"}), "`level` cannot be set: it is read from the line; see `rename`"),
-        (json!({"tool.call": "yes"}), "`tool.call` cannot be set: it is bool, this is text"),
+        (json!({"tool.call": "yes"}), "`tool.call` cannot be set: expected bool, found text"),
         (json!({"a": null}), "`a` cannot be set: it has no value"),
     ] {
         assert_eq!(stage("enrich", json!({"fields": fields})).err().unwrap(), [message]);
@@ -72,7 +72,7 @@ fn with_file(name: &str, text: &str, lookup: serde_json::Value) -> Result<(Stage
 }
 
 #[test]
-fn a_file_gives_fields_by_key() {
+fn lookup_adds_fields_by_key() {
     let files = [
         ("t.csv", "name,team,owner\nx,\"A, B\",\ny,C,me\n"),
         ("t.json", r#"[{"name":"x","team":"A, B"},{"name":"y","team":"C","owner":"me"}]"#),
@@ -102,7 +102,7 @@ fn a_file_gives_fields_by_key() {
 }
 
 #[test]
-fn the_key_may_be_a_name_of_the_container_or_a_number() {
+fn lookup_key_can_be_container_metadata_or_a_number() {
     let text = r#"[{"deployment":"mcp-demo-0127-164730-abcdef12","tier":1},{"deployment":"7","tier":2}]"#;
     let (stage, schema) = with_file("t.json", text, json!({"file": "t.json", "key": "deployment"})).unwrap();
     let mut batch = batch(&["x"]);
@@ -117,12 +117,12 @@ fn the_key_may_be_a_name_of_the_container_or_a_number() {
 }
 
 #[test]
-fn mistakes_in_the_file_are_found_before_the_run() {
+fn lookup_file_errors_are_reported_before_the_run() {
     let lookup = |on: &str| json!({"file": "t.csv", "key": "deployment", "on": on, "fields": ["team"]});
     let cases = [
         ("name,team\nx,A\n", "nam", "the file has no column `nam`"),
         ("name,tem\nx,A\n", "name", "the file has no column `team`"),
-        ("name,team\nx\n", "name", "t.csv: record 2 has 1 columns, the head has 2"),
+        ("name,team\nx\n", "name", "t.csv: record 2 has 1 columns, the header has 2"),
         ("", "name", "t.csv: the file is empty"),
         (
             "[1]",

@@ -1,4 +1,4 @@
-//! Compares an expression with the schema of the events it will see.
+//! Type-checks an expression against the schema of its input.
 
 use std::ops::Range;
 
@@ -9,7 +9,7 @@ use crate::event::{Field, FieldType, Level, Schema};
 use crate::stages::field_refs::doubt;
 
 impl Expr {
-    /// What cannot work, or will not do what was meant, on events of this schema.
+    /// Returns the errors and warnings for events of this schema.
     pub fn check(&self, schema: &Schema) -> Vec<ExprError> {
         let mut problems = Vec::new();
         check(&self.root, schema, &mut problems);
@@ -34,7 +34,7 @@ fn check(node: &ExprNode, schema: &Schema, problems: &mut Vec<ExprError>) {
             {
                 let message = format!("`{}` is {}, not true or false", name.text, describe(ty));
                 let help = format!("compare it, or write exists({})", name.text);
-                error(problems, &name.range, message, "a field alone is a yes or no", Some(help));
+                error(problems, &name.range, message, "a bare field must be a boolean", Some(help));
             }
         }
         ExprNode::Compare(compare) => check_compare(compare, schema, problems),
@@ -68,20 +68,20 @@ fn type_of(name: &FieldRef, schema: &Schema, problems: &mut Vec<ExprError>) -> O
     }
     let is_window = schema.get(Field::named("window.end")).is_some();
     if let Some(known) = name.field.known() {
-        let message = format!("nothing makes `{}` here", name.text);
+        let message = format!("no source or earlier stage sets `{}`", name.text);
         let help = match known.from {
-            _ if is_window => Some(format!("windows have it if `{}` stands in `by:`", name.text)),
+            _ if is_window => Some(format!("add `{}` to `by:` to keep it in window events", name.text)),
             "extract" => Some("put `extract: tools` before it".to_owned()),
             "source" => None,
             from => Some(format!("put `{from}` before it")),
         };
         let (range, label) = (name.range.clone(), "no event has it".to_owned());
-        // On an open schema a line's own field of this name may be meant.
+        // With an open schema, the name may refer to a record field.
         let severity = if schema.open { Severity::Warning } else { Severity::Error };
         problems.push(ExprError { severity, range, message, label, help });
         return Some(known.ty);
     }
-    let (range, label) = (name.range.clone(), "not known".to_owned());
+    let (range, label) = (name.range.clone(), "unknown field".to_owned());
     if schema.open {
         if let Some((message, help)) = doubt(&name.text, schema) {
             let severity = Severity::Warning;
@@ -96,7 +96,7 @@ fn type_of(name: &FieldRef, schema: &Schema, problems: &mut Vec<ExprError>) -> O
     let help = match suggest::near_miss(&name.text, names) {
         Some(near) => Some(format!("did you mean `{near}`?")),
         None if !is_window && schema.get(Field::LOGGER).is_none() => {
-            Some("a line's own fields are there behind `parse: auto`".to_owned())
+            Some("record fields are available after `parse: auto`".to_owned())
         }
         None => suggest::help(&name.text, here.iter().copied()),
     };
@@ -118,7 +118,7 @@ fn check_compare(compare: &Comparison, schema: &Schema, problems: &mut Vec<ExprE
             && ty != FieldType::Text
         {
             let message = format!(
-                "`{}` looks inside text, and `{}` is {}",
+                "`{}` needs text, but `{}` is {}",
                 op.as_str(),
                 compare.name.text,
                 describe(ty)
@@ -142,7 +142,7 @@ fn check_compare(compare: &Comparison, schema: &Schema, problems: &mut Vec<ExprE
                     problems,
                     &compare.op_range,
                     message,
-                    "for values with an order",
+                    "needs ordered values",
                     Some("write ==".into()),
                 );
                 return;
@@ -159,7 +159,7 @@ fn check_compare(compare: &Comparison, schema: &Schema, problems: &mut Vec<ExprE
             }
         } else if ordered && matches!(literal.value, LiteralValue::Bool(_)) {
             let message = "true and false have no order".to_owned();
-            error(problems, &compare.op_range, message, "for values with an order", Some("write ==".into()));
+            error(problems, &compare.op_range, message, "needs ordered values", Some("write ==".into()));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Answers for one row.
+//! Evaluates an expression for one row.
 
 use std::cmp::Ordering;
 
@@ -6,7 +6,7 @@ use super::{CompareOp, Comparison, Expr, ExprNode, FieldRef, Literal, LiteralVal
 use crate::config::units;
 use crate::event::{Batch, Level, Value, escape, time};
 
-/// Memory that evaluation uses again from row to row.
+/// A buffer that is reused across rows.
 #[derive(Debug, Default)]
 pub struct EvalScratch {
     text: Vec<u8>,
@@ -91,12 +91,12 @@ fn inside(text: &[u8], compare: &Comparison) -> bool {
     }
 }
 
-/// How a value stands to a literal; `None` if they cannot be compared.
+/// Compares a value with a literal; `None` if they are not comparable.
 fn order(value: Value<'_>, literal: &Literal) -> Option<Ordering> {
     match (value, &literal.value) {
         (Value::Text(a) | Value::Json(a), LiteralValue::Text { text: b, .. }) => Some(a.cmp(b)),
         (Value::Text(a), other) => order_text(a, other),
-        // A number of a JSON line is kept as it was written; it has no unit that a duration could be compared with.
+        // A JSON number is stored as text. It has no unit, so it cannot be compared with a duration.
         (
             Value::Json(a),
             other @ (LiteralValue::Int(_)
@@ -125,7 +125,7 @@ fn order(value: Value<'_>, literal: &Literal) -> Option<Ordering> {
     }
 }
 
-/// A line's text is read as what the literal is: `status=500` in logfmt is text and a number.
+/// Parses the text as the literal's type and compares, so that logfmt's `status=500` works as a number.
 fn order_text(text: &[u8], literal: &LiteralValue) -> Option<Ordering> {
     if let LiteralValue::Level(b) = literal {
         return Some(Level::parse(text)?.cmp(b));

@@ -1,14 +1,14 @@
-//! What a condition does to events that lack one of its fields.
+//! Warns about conditions that unintentionally drop events with a missing field.
 //!
-//! A comparison with a missing field is false, also `!=` and `not in`. So `path != "/healthz"` drops every event without `path`, which
-//! is seldom meant. It is taken as meant where the rest of the condition, or a filter before it, asks for the field or for another
-//! one that only some records have of their own.
+//! Every comparison with a missing field is false, including `!=` and `not in`. So `path != "/healthz"` drops every
+//! event without `path`, which is rarely intended. There is no warning if the rest of the condition or an earlier
+//! filter requires that field, or another field that only some records have.
 
 use super::{CompareOp, Comparison, Expr, ExprError, ExprNode, FieldRef};
 use crate::config::diagnostic::Severity;
 use crate::event::{Field, Presence, Schema};
 
-/// The answer to a condition of which only one field is known.
+/// Three-valued result of a condition when only one field is known.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum PartialResult {
     No,
@@ -17,7 +17,7 @@ enum PartialResult {
 }
 
 impl Expr {
-    /// Reports comparisons that drop events without the field. `also`: a condition that keeps events all the same.
+    /// Reports comparisons that drop events without the field. Events that match `also` are kept regardless.
     pub fn check_missing(&self, also: Option<&Expr>, schema: &Schema) -> Vec<ExprError> {
         let mut compares = Vec::new();
         collect(&self.root, &mut compares);
@@ -32,7 +32,7 @@ impl Expr {
                 let also = also.map_or(PartialResult::No, |also| without(&also.root, field, as_meant));
                 without(&self.root, field, as_meant).max(also)
             };
-            // Behind `or` some of them may pass.
+            // With `or`, some of these events may still pass.
             let drops_all = without(&self.root, field, false) == PartialResult::No;
             if drops_all && answer(false) < answer(true) {
                 problems.push(self.problem(compare));
@@ -49,7 +49,8 @@ impl Expr {
         names
     }
 
-    /// Whether only records of a kind come here that has fields of its own: one with a `method` has a `path`, too.
+    /// Whether the input is already narrowed to one kind of record. For example, a record with `method` also has
+    /// `path`.
     fn is_narrowed(&self, field: Field, schema: &Schema) -> bool {
         let tells = |other: &Field| {
             *other != field && (other.known().is_none() && !other.is_label() || *other == Field::LOGGER)
@@ -76,15 +77,15 @@ impl Expr {
             severity: Severity::Warning,
             range: compare.name.range.start..compare.op_range.end,
             message: format!("this drops every event without `{}`", compare.name.text),
-            label: "false where the field is missing".to_owned(),
-            help: Some(format!("write `{kept}` to keep them, or add `exists({name}) and` if they are to go")),
+            label: "false if the field is missing".to_owned(),
+            help: Some(format!("write `{kept}` to keep them, or add `exists({name}) and` to drop them explicitly")),
         }
     }
 }
 
-/// Whether events may come here without the field. What nothing makes is reported elsewhere.
+/// Whether input events may lack the field. Fields that are never set are reported elsewhere.
 fn may_be_missing(name: &FieldRef, schema: &Schema) -> bool {
-    // What a container prints has these.
+    // Container output always has these fields.
     let of_container = matches!(name.field, Field::DEPLOYMENT | Field::CONTAINER | Field::STREAM);
     if of_container || schema.required().contains(&name.field) {
         return false;
@@ -95,7 +96,7 @@ fn may_be_missing(name: &FieldRef, schema: &Schema) -> bool {
     }
 }
 
-/// The answer for events that lack a field. `as_meant`: as if what is missing were unequal to everything.
+/// Evaluates the node for events that lack `field`. With `as_intended`, a missing value is unequal to everything.
 fn without(node: &ExprNode, field: Field, as_meant: bool) -> PartialResult {
     let of = |name: &FieldRef| if name.field == field { PartialResult::No } else { PartialResult::Open };
     match node {
@@ -160,7 +161,7 @@ mod tests {
         schema
     }
 
-    /// What to write instead, of every comparison that is reported.
+    /// Returns the suggested replacement for each reported comparison.
     fn instead(text: &str, also: Option<&str>, schema: &Schema) -> Vec<String> {
         let also = also.map(|also| Expr::parse(also).unwrap());
         let help = |problem: ExprError| {
@@ -180,14 +181,14 @@ mod tests {
             ("level >= ERROR or path != 'x'", vec![]),
             ("labels.team != 'core'", vec!["not labels.team == 'core'"]),
             ("not (path == 'x' or code != 2)", vec![]),
-            // Nothing is dropped that was meant to stay.
+            // No event is dropped unintentionally.
             ("not path == 'x'", vec![]),
             ("message != 'x'", vec![]),
             ("exists(path) and path != 'x'", vec![]),
             ("path starts_with '/api' and path != '/api/ok'", vec![]),
             ("not exists(path) or path != 'x'", vec![]),
             ("not (path != 'x')", vec![]),
-            // Only records of requests have these fields.
+            // Only request records have these fields.
             ("method == 'GET' and path != 'x'", vec![]),
             ("logger == 'uvicorn.access' and path != 'x'", vec![]),
             ("method == 'GET' and tool.error != 'lost'", vec!["not tool.error == 'lost'"]),
@@ -199,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_filter_before_asked_for_is_there() {
+    fn fields_required_by_an_earlier_filter_are_present() {
         for (before, reported) in
             [("exists(path)", false), ("path == 'a' or path == 'b'", false), ("level >= WARN", true)]
         {

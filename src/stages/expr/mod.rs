@@ -1,12 +1,11 @@
 //! The expression language: conditions on events, for filters, `logs --where` and offline analysis.
 //!
-//! * Pure: the same event gives the same answer; nothing is changed.
-//! * A missing field makes a comparison false, `!=` and `not in` too; `not` turns what it gets around.
-//! * Parsing goes on behind a mistake, so that one run shows all of them.
-//! * Evaluating a row allocates nothing.
+//! * Evaluation is pure and does not allocate per row.
+//! * A missing field makes a comparison false, including `!=` and `not in`; `not` inverts that result.
+//! * The parser recovers from errors, so one run reports all of them.
 //!
-//! `docs/pipeline.md` holds the grammar. [`parse`] reads it, [`check`] compares it with a schema, [`eval`] answers,
-//! [`required_literals`] says what a record must hold to matter at all, [`missing`] what becomes of events without a field.
+//! The grammar is in `docs/pipeline.md`. [`parse`] parses, [`check`] type-checks, [`eval`] evaluates,
+//! [`required_literals`] derives the prefilter, and [`missing`] warns about missing fields.
 
 pub mod check;
 pub mod eval;
@@ -34,13 +33,13 @@ pub struct Expr {
 }
 
 impl Expr {
-    /// Reads a condition; on mistakes all of them.
+    /// Parses a condition, returning all errors on failure.
     pub fn parse(text: &str) -> Result<Expr, Vec<ExprError>> {
         let (root, problems) = parse::parse(text);
         if problems.is_empty() { Ok(Expr { root, text: text.to_owned() }) } else { Err(problems) }
     }
 
-    /// Reads a condition from a setting; mistakes are reported at their place in the file.
+    /// Parses a condition from a setting and reports errors at their location in the file.
     pub fn from_setting(
         text: &str,
         settings: &Settings<'_>,
@@ -62,7 +61,7 @@ impl Expr {
     }
 }
 
-/// Reports what is wrong with an expression in a setting, at its place in the file.
+/// Reports the errors of an expression in a setting at their location in the file.
 pub fn report(problems: Vec<ExprError>, settings: &Settings<'_>, path: &[&str], diags: &mut Diags) {
     for problem in problems {
         let range = settings.range_in(path, problem.range);
@@ -73,22 +72,22 @@ pub fn report(problems: Vec<ExprError>, settings: &Settings<'_>, path: &[&str], 
     }
 }
 
-/// What is wrong with an expression.
+/// An error or warning about an expression.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExprError {
-    /// Whether it can be evaluated all the same.
+    /// An expression with only warnings can still be evaluated.
     pub severity: Severity,
-    /// Bytes of the expression.
+    /// Byte range within the expression.
     pub range: Range<usize>,
-    /// What is wrong.
+    /// Description of the problem.
     pub message: String,
-    /// What stands under the line.
+    /// Text shown under the highlighted range.
     pub label: String,
-    /// What to write instead.
+    /// Suggested fix.
     pub help: Option<String>,
 }
 
-/// A part of a condition.
+/// A node of the syntax tree.
 #[derive(Clone, Debug)]
 pub(crate) enum ExprNode {
     Or(Vec<ExprNode>),
@@ -96,14 +95,14 @@ pub(crate) enum ExprNode {
     Not(Box<ExprNode>),
     /// `exists(field)`.
     Exists(FieldRef),
-    /// A field alone: it is there and true.
+    /// A bare field: present and true.
     Is(FieldRef),
     Compare(Box<Comparison>),
-    /// A mistake, already reported.
+    /// A syntax error that was already reported.
     Bad,
 }
 
-/// A field, with its place.
+/// A field and its location in the expression.
 #[derive(Clone, Debug)]
 pub(crate) struct FieldRef {
     pub field: Field,
@@ -117,13 +116,13 @@ impl FieldRef {
     }
 }
 
-/// A field compared with something.
+/// A comparison of a field with literals.
 #[derive(Clone, Debug)]
 pub(crate) struct Comparison {
     pub name: FieldRef,
     pub op: CompareOp,
     pub op_range: Range<usize>,
-    /// One; any number for `in`.
+    /// Exactly one, except for `in` and `not in`.
     pub literals: Vec<Literal>,
     pub regex: Option<Regex>,
     pub finder: Option<memchr::memmem::Finder<'static>>,
@@ -147,7 +146,7 @@ pub(crate) enum CompareOp {
 }
 
 impl CompareOp {
-    /// As it is written.
+    /// The operator as written.
     pub fn as_str(self) -> &'static str {
         match self {
             CompareOp::Eq => "==",
@@ -165,7 +164,7 @@ impl CompareOp {
         }
     }
 
-    /// Whether it looks inside text.
+    /// Whether the operator searches within text.
     pub fn is_textual(self) -> bool {
         matches!(self, CompareOp::Contains | CompareOp::Matches | CompareOp::StartsWith | CompareOp::EndsWith)
     }
@@ -178,10 +177,10 @@ pub(crate) struct Literal {
     pub range: Range<usize>,
 }
 
-/// What a literal says.
+/// The value of a literal.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum LiteralValue {
-    /// Text, and what else it may be read as where the field is no text.
+    /// Text, with its parsed forms for comparison with non-text fields.
     Text {
         text: Box<[u8]>,
         level: Option<Level>,

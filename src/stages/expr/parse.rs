@@ -1,4 +1,4 @@
-//! Reads expressions. The grammar, tightest last:
+//! The expression parser. The grammar, from lowest to highest precedence:
 //!
 //! ```text
 //! expression = and-chain { "or" and-chain }
@@ -8,7 +8,7 @@
 //! comparison = op value | [ "not" ] "in" "[" value { "," value } "]"
 //! ```
 //!
-//! A condition that cannot be read is reported and skipped up to the next `and`, `or` or `)`.
+//! An invalid condition is reported and skipped up to the next `and`, `or` or `)`.
 
 use std::cell::{Cell, RefCell};
 use std::ops::Range;
@@ -25,12 +25,12 @@ use super::{CompareOp, Comparison, ExprError, ExprNode, FieldRef, LiteralValue};
 use crate::config::diagnostic::{Severity, regex_error};
 use crate::config::suggest;
 
-/// Deepest nesting of parentheses and `not`.
+/// Maximum nesting depth of parentheses and `not`.
 const DEPTH: usize = 64;
 
 type ParseResult<'a, T> = IResult<&'a str, T>;
 
-/// Reads an expression, with every mistake in it.
+/// Parses an expression and collects all errors.
 pub(super) fn parse(text: &str) -> (ExprNode, Vec<ExprError>) {
     let reader = ExprParser { whole: text, problems: RefCell::default(), depth: Cell::new(0) };
     let mut nodes = Vec::new();
@@ -42,8 +42,8 @@ pub(super) fn parse(text: &str) -> (ExprNode, Vec<ExprError>) {
         if rest.is_empty() {
             break;
         }
-        // Only a `)` that nothing opened ends a chain early.
-        reader.problem(rest, 1, "`)` without `(`", "nothing is open here", Some("leave it out".into()));
+        // Only an unmatched `)` ends a chain early.
+        reader.problem(rest, 1, "`)` without `(`", "unmatched", Some("remove it".into()));
         rest = blank(&rest[1..]);
         if let Ok((after, _)) = alt((keyword("and"), keyword("or"))).parse(rest) {
             rest = after;
@@ -108,7 +108,7 @@ impl<'a> ExprParser<'a> {
         self.problems.borrow_mut().push(ExprError { severity: Severity::Error, range, message, label, help });
     }
 
-    /// Skips what cannot be read and reports it.
+    /// Reports and skips invalid input.
     fn skip(
         &self,
         i: &'a str,
@@ -121,7 +121,7 @@ impl<'a> ExprParser<'a> {
         (rest, ExprNode::Bad)
     }
 
-    /// An expression; what stands behind it and does not belong there is reported. Ends at `)` or the end.
+    /// Parses an expression up to `)` or the end, and reports trailing input.
     fn chain(&self, i: &'a str) -> (&'a str, ExprNode) {
         let (mut i, mut node) = self.or(i);
         loop {
@@ -130,7 +130,7 @@ impl<'a> ExprParser<'a> {
                 return (i, node);
             }
             let (rest, _) =
-                self.skip(i, "this does not belong here", "expected `and`, `or` or the end", None);
+                self.skip(i, "unexpected input", "expected `and`, `or` or the end", None);
             node = ExprNode::Bad;
             i = rest;
             if let Ok((rest, _)) = alt((|i| self.joiner("and", i), |i| self.joiner("or", i))).parse(i) {
@@ -142,14 +142,14 @@ impl<'a> ExprParser<'a> {
     fn or(&self, i: &'a str) -> (&'a str, ExprNode) {
         let read: ParseResult<'a, Vec<ExprNode>> =
             separated_list1(|i| self.joiner("or", i), |i| Ok(self.and(i))).parse(i);
-        let (i, mut nodes) = read.expect("every condition is read, if only as a mistake");
+        let (i, mut nodes) = read.expect("invalid conditions parse as `Bad`");
         (i, if nodes.len() == 1 { nodes.remove(0) } else { ExprNode::Or(nodes) })
     }
 
     fn and(&self, i: &'a str) -> (&'a str, ExprNode) {
         let read: ParseResult<'a, Vec<ExprNode>> =
             separated_list1(|i| self.joiner("and", i), |i| Ok(self.negation(i))).parse(i);
-        let (i, mut nodes) = read.expect("every condition is read, if only as a mistake");
+        let (i, mut nodes) = read.expect("invalid conditions parse as `Bad`");
         (i, if nodes.len() == 1 { nodes.remove(0) } else { ExprNode::And(nodes) })
     }
 
@@ -166,7 +166,7 @@ impl<'a> ExprParser<'a> {
             return fail(i);
         }
         let help = Some(format!("write `{name}`"));
-        self.problem(start, found.len(), format!("`{found}` is no operator"), "not known", help);
+        self.problem(start, found.len(), format!("`{found}` is not an operator"), "unknown operator", help);
         Ok((rest, ()))
     }
 
@@ -176,11 +176,11 @@ impl<'a> ExprParser<'a> {
         let rest = match sign {
             Ok((rest, ())) if i.starts_with("not") => rest,
             Ok((rest, ())) => {
-                self.problem(i, 3, "`NOT` is no operator", "not known", Some("write `not`".into()));
+                self.problem(i, 3, "`NOT` is not an operator", "unknown operator", Some("write `not`".into()));
                 rest
             }
             Err(_) if i.starts_with('!') => {
-                self.problem(i, 1, "`!` is no operator", "not known", Some("write `not`".into()));
+                self.problem(i, 1, "`!` is not an operator", "unknown operator", Some("write `not`".into()));
                 &i[1..]
             }
             Err(_) => return self.condition(i),
@@ -215,7 +215,7 @@ impl<'a> ExprParser<'a> {
             if let Some(rest) = rest.strip_prefix(')') {
                 return (rest, node);
             }
-            // What could not be read may have taken the end with it.
+            // Error recovery may have skipped the closing parenthesis.
             if self.problems.borrow().len() == before {
                 self.problem(i, 1, "`(` is not closed", "opened here", Some("close it".into()));
             }
@@ -232,7 +232,7 @@ impl<'a> ExprParser<'a> {
                     self.problem(
                         i,
                         len,
-                        "`exists` names one field",
+                        "`exists` takes one field",
                         "here",
                         Some("write exists(tool.name)".into()),
                     );
@@ -251,12 +251,12 @@ impl<'a> ExprParser<'a> {
             }
             _ => {
                 let help = Some("write the field on the left, as in level >= WARN".into());
-                self.skip(i, "a condition begins with a field", "this is none", help)
+                self.skip(i, "a condition must start with a field", "not a field", help)
             }
         }
     }
 
-    /// A field: a word with dots, or anything in back quotes.
+    /// Parses a field name: a dotted word, or any text in backticks.
     fn name(&self, i: &'a str) -> ParseResult<'a, FieldRef> {
         let i = blank(i);
         let quoted = delimited(char('`'), take_while1(|c| c != '`'), char('`'));
@@ -295,7 +295,7 @@ impl<'a> ExprParser<'a> {
         }
     }
 
-    /// Compiles what `matches` and `contains` search.
+    /// Compiles the pattern of `matches` or `contains`.
     fn prepare(&self, compare: &mut Comparison) -> bool {
         let literal = &compare.literals[0];
         let LiteralValue::Text { text, .. } = &literal.value else {
@@ -318,7 +318,7 @@ impl<'a> ExprParser<'a> {
         true
     }
 
-    /// An operator; `None` if it is one that others know, which is reported.
+    /// Parses an operator. An unsupported one is reported and gives `None`.
     fn op(&self, i: &'a str) -> ParseResult<'a, Option<CompareOp>> {
         let signs = alt((
             value(CompareOp::Eq, terminated(tag("=="), not(one_of("=~")))),
@@ -343,7 +343,7 @@ impl<'a> ExprParser<'a> {
         let sign: ParseResult<'a, &str> = take_while1(|c| "=!<>~^*+%:".contains(c)).parse(i);
         if let Ok((rest, sign)) = sign {
             let help = if sign.contains('~') { "write `matches`" } else { "write == != < <= > >=" };
-            self.problem(i, sign.len(), format!("`{sign}` is no operator"), "not known", Some(help.into()));
+            self.problem(i, sign.len(), format!("`{sign}` is not an operator"), "unknown operator", Some(help.into()));
             return Ok((rest, None));
         }
         let (rest, found) = word(i)?;
@@ -356,7 +356,7 @@ impl<'a> ExprParser<'a> {
             "is" | "eq" | "equals" => Some("write ==".into()),
             _ => suggest::help(found, known),
         };
-        self.problem(i, found.len(), format!("`{found}` is no operator"), "not known", help);
+        self.problem(i, found.len(), format!("`{found}` is not an operator"), "unknown operator", help);
         Ok((rest, None))
     }
 }
@@ -378,7 +378,7 @@ fn is_keyword(word: &str) -> bool {
     )
 }
 
-/// The place of the next `and`, `or`, `&&`, `||` or `)` outside quotes, where reading can go on.
+/// Skips to the next `and`, `or`, `&&`, `||` or `)` outside quotes, where parsing can resume.
 pub(super) fn recover(i: &str) -> &str {
     let mut rest = i;
     let mut quote = None;

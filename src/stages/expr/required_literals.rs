@@ -1,4 +1,4 @@
-//! What a record must hold so that a condition can be true of it.
+//! Derives the literals that a record must contain to satisfy a condition.
 
 use regex_syntax::hir::Hir;
 use regex_syntax::hir::literal::{ExtractKind, Extractor, Seq};
@@ -11,9 +11,9 @@ use crate::stages::prefilter::{RequiredLiterals, StageLiterals};
 pub type Reason = String;
 
 impl Expr {
-    /// The needles of which a record must have one to satisfy the condition; or why there are none.
+    /// Returns literals of which every matching record contains at least one, or the reason why there are none.
     ///
-    /// `schema` says what makes each field, `made_by` what that stage needs to find.
+    /// `schema` names the stage that sets each field, and `stage_literals` returns that stage's required literals.
     pub fn literals(&self, schema: &Schema, made_by: StageLiterals<'_>) -> Result<RequiredLiterals, Reason> {
         literals(&self.root, schema, made_by)
     }
@@ -33,7 +33,7 @@ fn literals(
             Ok(all)
         }
         ExprNode::And(nodes) => {
-            // Any part is necessary: the rarest is searched.
+            // Every operand must match, so use the most selective one.
             let mut best: Result<RequiredLiterals, Reason> = Err(String::new());
             for node in nodes {
                 match (literals(node, schema, made_by), &mut best) {
@@ -46,7 +46,7 @@ fn literals(
             }
             best
         }
-        ExprNode::Not(_) => Err("`not` is true of records that lack something".into()),
+        ExprNode::Not(_) => Err("`not` matches records that lack a literal".into()),
         ExprNode::Exists(name) | ExprNode::Is(name) => {
             if name.field == Field::LEVEL {
                 return Ok(RequiredLiterals::levels(Level::ALL));
@@ -54,17 +54,17 @@ fn literals(
             made(name, schema, made_by)
         }
         ExprNode::Compare(compare) => of_compare(compare, schema, made_by),
-        ExprNode::Bad => Err("the condition has a mistake".into()),
+        ExprNode::Bad => Err("the condition is invalid".into()),
     }
 }
 
-/// The needles of whatever makes a field that is not written in the line.
+/// For a field that is not in the line's text, returns the required literals of the stage that sets it.
 fn made(name: &FieldRef, schema: &Schema, made_by: StageLiterals<'_>) -> Result<RequiredLiterals, Reason> {
     if name.field.is_label() {
         return Err(format!("`{}` comes from the container, not from the text", name.text));
     }
     let Some(known) = schema.get(name.field) else {
-        return Err(format!("`{}` may be any line's own field", name.text));
+        return Err(format!("`{}` may be a field of any record", name.text));
     };
     made_by(&known.from)
         .ok_or_else(|| format!("`{}` comes from `{}`, not from the text", name.text, known.from))
@@ -90,7 +90,7 @@ fn of_compare(
     match op {
         CompareOp::Matches => {
             let Some(regex) = &compare.regex else {
-                return Err("the pattern has a mistake".into());
+                return Err("the pattern is invalid".into());
             };
             of_pattern(regex.as_str())
         }
@@ -111,7 +111,7 @@ fn of_compare(
             }
             Ok(all)
         }
-        _ => Err(format!("`{}` is true of too many records", op.as_str())),
+        _ => Err(format!("`{}` matches too many records", op.as_str())),
     }
 }
 
@@ -136,7 +136,7 @@ fn level_passes(level: Level, compare: &Comparison) -> bool {
     }
 }
 
-/// Whether a field's value is a piece of the record's text.
+/// Whether a field's value appears verbatim in the record's text.
 fn is_written(name: &FieldRef, schema: &Schema) -> bool {
     match schema.get(name.field) {
         _ if name.field.is_label() => false,
@@ -147,7 +147,7 @@ fn is_written(name: &FieldRef, schema: &Schema) -> bool {
     }
 }
 
-/// The needles of a regular expression: every match holds one of them.
+/// Returns the required literals of a regular expression: every match contains one of them.
 pub fn of_pattern(pattern: &str) -> Result<RequiredLiterals, Reason> {
     let hir =
         regex_syntax::ParserBuilder::new().utf8(false).build().parse(pattern).map_err(|e| e.to_string())?;
@@ -155,7 +155,7 @@ pub fn of_pattern(pattern: &str) -> Result<RequiredLiterals, Reason> {
     needles_of(&hir).ok_or_else(why)
 }
 
-/// The best of what begins, ends or stands inside every match.
+/// Returns the most selective of the prefix, suffix and inner literals.
 fn needles_of(hir: &Hir) -> Option<RequiredLiterals> {
     use regex_syntax::hir::HirKind;
     let mut best: Option<RequiredLiterals> = None;

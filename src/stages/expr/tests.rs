@@ -31,7 +31,7 @@ fn problems(text: &str, open: bool) -> Vec<String> {
     found.iter().map(|p| format!("{}: {}{}", &text[p.range.clone()], p.message, help(p))).collect()
 }
 
-/// A batch of one row: message with escapes, own fields in JSON.
+/// A batch of one row, with escapes in the message and JSON record fields.
 fn batch() -> Batch {
     let partition = PartitionId {
         key: "a/b".into(),
@@ -73,7 +73,7 @@ fn batch() -> Batch {
 }
 
 #[test]
-fn conditions_are_true_of_what_they_say() {
+fn conditions_evaluate_correctly() {
     let (batch, mut scratch) = (batch(), EvalScratch::default());
     for (text, expected) in [
         ("level >= WARN", true),
@@ -103,11 +103,11 @@ fn conditions_are_true_of_what_they_say() {
         ("sev >= WARN", true),
         ("user.id == 7 and user.big", true),
         ("`user.id` > 6", true),
-        // What the line calls as mcpp calls something else.
+        // Record fields whose names clash with built-in fields.
         ("record.id == 9 and record.user.id == 7 and exists(record.code)", true),
         ("id == 9 or exists(record.level) or exists(record.record.id)", false),
         ("timestamp >= 2026-01-27 and timestamp < '2026-01-28'", true),
-        // A missing field makes every comparison false; `not` turns that.
+        // A missing field makes every comparison false; `not` inverts that.
         ("nothing == 1", false),
         ("nothing != 1", false),
         ("nothing not in [1]", false),
@@ -125,14 +125,14 @@ fn conditions_are_true_of_what_they_say() {
 }
 
 #[test]
-fn mistakes_are_reported_with_place_and_help() {
+fn errors_are_reported_with_location_and_help() {
     for (text, expected) in [
         ("", ": a condition is missing (a condition is `field op value`, such as level >= WARN)"),
         (
             "level >= ",
             ": a value is missing (write text in quotes, or a number, level, duration, size or time)",
         ),
-        ("level >= WARM", "WARM: `WARM` is no level (did you mean `WARN`?)"),
+        ("level >= WARM", "WARM: `WARM` is not a level (did you mean `WARN`?)"),
         (
             "tool.name == read_file",
             "read_file: `read_file` is text and needs quotes (quote it: \"read_file\")",
@@ -143,16 +143,16 @@ fn mistakes_are_reported_with_place_and_help() {
         ),
         ("message == 'x", "'x: a quote is not closed (close it)"),
         ("(level >= WARN", "(: `(` is not closed (close it)"),
-        ("level >= WARN)", "): `)` without `(` (leave it out)"),
-        ("level >= WARN && status == 1", "&&: `&&` is no operator (write `and`)"),
-        ("level >= WARN OR status == 1", "OR: `OR` is no operator (write `or`)"),
-        ("!tool.call", "!: `!` is no operator (write `not`)"),
-        ("message =~ 'x'", "=~: `=~` is no operator (write `matches`)"),
-        ("message startswith 'x'", "startswith: `startswith` is no operator (did you mean `starts_with`?)"),
-        ("message like 'x'", "like: `like` is no operator (did you mean `contains`?)"),
+        ("level >= WARN)", "): `)` without `(` (remove it)"),
+        ("level >= WARN && status == 1", "&&: `&&` is not an operator (write `and`)"),
+        ("level >= WARN OR status == 1", "OR: `OR` is not an operator (write `or`)"),
+        ("!tool.call", "!: `!` is not an operator (write `not`)"),
+        ("message =~ 'x'", "=~: `=~` is not an operator (write `matches`)"),
+        ("message startswith 'x'", "startswith: `startswith` is not an operator (did you mean `starts_with`?)"),
+        ("message like 'x'", "like: `like` is not an operator (did you mean `contains`?)"),
         (
             "'x' == message",
-            "'x' == message: a condition begins with a field (write the field on the left, as in level >= WARN)",
+            "'x' == message: a condition must start with a field (write the field on the left, as in level >= WARN)",
         ),
         (
             "tool.duration > 5mn",
@@ -160,22 +160,22 @@ fn mistakes_are_reported_with_place_and_help() {
         ),
         (
             "timestamp > 2026-13-01",
-            "2026-13-01: `2026-13-01` is no time (write 2026-01-27 or 2026-01-27T16:47Z)",
+            "2026-13-01: `2026-13-01` is not a time (write 2026-01-27 or 2026-01-27T16:47Z)",
         ),
         ("level in WARN", "WARN: `in` takes a list (write a list, as in level in [WARN, ERROR])"),
         ("level in [WARN", "[: `[` is not closed (write a list, as in level in [WARN, ERROR])"),
         ("level in []", ": a value is missing (write a list, as in level in [WARN, ERROR])"),
-        ("level == [WARN]", "[WARN]: a list stands only behind `in` (write `in`)"),
-        ("exists tool.name", "exists tool.name: `exists` names one field (write exists(tool.name))"),
+        ("level == [WARN]", "[WARN]: a list is only allowed after `in` (write `in`)"),
+        ("exists tool.name", "exists tool.name: `exists` takes one field (write exists(tool.name))"),
         ("message matches '('", "'(': not a regular expression: unclosed group"),
-        ("level >= WARN status == 1", "status == 1: this does not belong here"),
+        ("level >= WARN status == 1", "status == 1: unexpected input"),
     ] {
         assert_eq!(problems(text, true), [expected.to_owned()], "{text}");
     }
 }
 
 #[test]
-fn one_run_shows_every_mistake() {
+fn one_run_reports_every_error() {
     let text = "level >= WARM and (message = quota or tool.duration > 5mn) or exists(a b) and 5 == x";
     assert_eq!(problems(text, true).len(), 5, "{:#?}", problems(text, true));
 }
@@ -198,7 +198,7 @@ fn types_are_checked_against_the_schema() {
         ),
         (
             "level contains \"WARN\"",
-            "contains: `contains` looks inside text, and `level` is a level (write level in [WARN, ERROR], or use level.text, the level as written)",
+            "contains: `contains` needs text, but `level` is a level (write level in [WARN, ERROR], or use level.text, the level as written)",
         ),
         (
             "tool.name",
@@ -206,10 +206,10 @@ fn types_are_checked_against_the_schema() {
         ),
         ("tool.call > true", ">: `tool.call` is true or false and has no order (write ==)"),
         ("message contains 5", "5: `contains` takes text (quote it)"),
-        ("host == \"x\"", "host: nothing makes `host` here (put `enrich` before it)"),
+        ("host == \"x\"", "host: no source or earlier stage sets `host` (put `enrich` before it)"),
         (
             "frobnicate == 1",
-            "frobnicate: no field `frobnicate` (there are: message, timestamp, level, level.text, logger, tool.name, tool.call, tool.duration, status, size)",
+            "frobnicate: no field `frobnicate` (expected one of: message, timestamp, level, level.text, logger, tool.name, tool.call, tool.duration, status, size)",
         ),
     ] {
         assert_eq!(problems(text, false), [expected.to_owned()], "{text}");
@@ -217,7 +217,7 @@ fn types_are_checked_against_the_schema() {
 }
 
 #[test]
-fn on_an_open_schema_unknown_fields_are_allowed_and_slips_are_warned_of() {
+fn open_schema_allows_unknown_fields_and_warns_about_typos() {
     assert_eq!(problems("user.id == 7 and frobnicate == 'x'", true), Vec::<String>::new());
     let expr = Expr::parse("tool.nmae == 'x'").unwrap();
     let found = expr.check(&schema(true));
@@ -226,7 +226,7 @@ fn on_an_open_schema_unknown_fields_are_allowed_and_slips_are_warned_of() {
 }
 
 #[test]
-fn literals_are_those_that_every_satisfying_record_holds() {
+fn every_matching_record_contains_a_required_literal() {
     let made_by = |kind: &str| (kind == "extract").then(|| RequiredLiterals::texts(&["tools/call"]));
     for (text, expected) in [
         ("level >= ERROR", Ok("level ERROR, level FATAL")),
@@ -236,10 +236,10 @@ fn literals_are_those_that_every_satisfying_record_holds() {
         ("message matches '.*needle.*'", Ok("\"needle\"")),
         ("level >= ERROR or exists(tool.name)", Ok("\"tools/call\", level ERROR, level FATAL")),
         ("own == 'value'", Ok("\"value\"")),
-        ("not message contains 'quota'", Err("`not` is true of records that lack something")),
+        ("not message contains 'quota'", Err("`not` matches records that lack a literal")),
         ("message contains 'x'", Err("\"x\" is too short, or may be escaped")),
-        ("message != 'quota'", Err("`!=` is true of too many records")),
-        ("deployment == 'mcp-demo'", Err("`deployment` may be any line's own field")),
+        ("message != 'quota'", Err("`!=` matches too many records")),
+        ("deployment == 'mcp-demo'", Err("`deployment` may be a field of any record")),
         ("status == 500", Err("`status` is compared with a value that can be written in many ways")),
         ("message matches '.*'", Err("no literal is in every match of `.*`")),
         ("timestamp > 2026-01-27", Err("`timestamp` comes from `source`, not from the text")),
@@ -261,7 +261,7 @@ proptest! {
     }
 
     #[test]
-    fn deep_nesting_is_refused(depth in 65usize..3000) {
+    fn deep_nesting_is_rejected(depth in 65usize..3000) {
         let (open, close) = ("(".repeat(depth), ")".repeat(depth));
         let (parens, nots) = (format!("{open}a{close}"), format!("{}a", "not ".repeat(depth)));
         prop_assert!(Expr::parse(&parens).is_err());

@@ -50,10 +50,10 @@ impl<'a> ExprParser<'a> {
         }
     }
 
-    /// A value; `None` if there is none, which is reported.
+    /// Parses a value. A missing or invalid one is reported and gives `None`.
     pub(super) fn literal(&self, i: &'a str, name: &FieldRef, op: CompareOp) -> (&'a str, Option<Literal>) {
         if let Some(quote @ ('"' | '\'')) = i.chars().next() {
-            // In quotes of the file a variable's value is text, whatever is in it.
+            // A variable substituted inside quotes is literal text, even if it contains quotes or backslashes.
             let (given, start) = (SettingValues::of(self.whole), self.at(i));
             let is_text = |at| given.contains(start + at) && !given.contains(start);
             let Some((rest, text)) = quoted(i, quote, is_text) else {
@@ -75,7 +75,7 @@ impl<'a> ExprParser<'a> {
             if i.starts_with('[') {
                 let past = i.find(']').map_or("", |end| &i[end + 1..]);
                 let len = self.range(i, past).len();
-                self.problem(i, len, "a list stands only behind `in`", "here", Some("write `in`".into()));
+                self.problem(i, len, "a list is only allowed after `in`", "here", Some("write `in`".into()));
                 return (past, None);
             }
             let len = self.range(i, recover(i)).len();
@@ -92,7 +92,7 @@ impl<'a> ExprParser<'a> {
                 let len = self.range(i, past).len();
                 let whole = &i[..len];
                 let help = help.unwrap_or_else(|| format!("quote it: \"{whole}\""));
-                self.problem(i, len, message, "not known", Some(help));
+                self.problem(i, len, message, "invalid value", Some(help));
                 (past, None)
             }
         }
@@ -110,7 +110,7 @@ impl<'a> ExprParser<'a> {
             "false" => return Ok(LiteralValue::Bool(false)),
             "null" | "nil" | "None" => {
                 let help = format!("write exists({0}) or not exists({0})", name.text);
-                return Err((format!("a field that is `{text}` is not there"), Some(help)));
+                return Err((format!("a field that is `{text}` counts as missing"), Some(help)));
             }
             _ => {}
         }
@@ -120,7 +120,7 @@ impl<'a> ExprParser<'a> {
             }
             if name.field == Field::LEVEL {
                 let help = suggest::help(text, Level::ALL.map(Level::as_str));
-                return Err((format!("`{text}` is no level"), help));
+                return Err((format!("`{text}` is not a level"), help));
             }
             return Err((format!("`{text}` is text and needs quotes"), None));
         }
@@ -131,7 +131,7 @@ impl<'a> ExprParser<'a> {
             let help = Some("write 2026-01-27 or 2026-01-27T16:47Z".into());
             return units::parse_time(text, true)
                 .map(LiteralValue::Time)
-                .ok_or_else(|| (format!("`{text}` is no time"), help));
+                .ok_or_else(|| (format!("`{text}` is not a time"), help));
         }
         let Ok((unit, digits)) = number().parse(text) else {
             return Err((format!("`{text}` is text and needs quotes"), None));
@@ -139,7 +139,7 @@ impl<'a> ExprParser<'a> {
         if unit.is_empty() {
             return match digits.parse() {
                 Ok(n) => Ok(LiteralValue::Int(n)),
-                // An id of 64 bits: no other one is the same.
+                // Probably a 64-bit id. Compare it as text, because a float would also match its neighbours.
                 Err(_)
                     if !digits.contains('.')
                         && matches!(op, CompareOp::Eq | CompareOp::Ne | CompareOp::In | CompareOp::NotIn) =>
@@ -168,7 +168,8 @@ impl<'a> ExprParser<'a> {
     }
 }
 
-/// Text in quotes: `\"` `\'` `\\` `\n` `\t`; before anything else a backslash stays, so that patterns need no doubling.
+/// Parses quoted text with the escapes `\"` `\'` `\\` `\n` `\t`. Other backslashes are kept, so patterns need no double
+/// escaping.
 fn quoted(i: &str, quote: char, is_text: impl Fn(usize) -> bool) -> Option<(&str, String)> {
     let mut text = String::new();
     let mut chars = i.char_indices().skip(1);

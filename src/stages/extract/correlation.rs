@@ -1,11 +1,12 @@
-//! Which lines tell of the same call: pairing, authority, and who counts.
+//! Correlates the lines that describe the same tool call and decides which of them counts.
 //!
-//! * A call is counted once, its failure once, its duration once, however many lines tell of them.
-//! * A signal of a tool is counted from the most complete notation that has shown it in this container's life; lines of the
-//!   others only fill what is missing. What was counted stays counted. A line that names no tool speaks for all of them.
-//! * A beginning alone is *provisional*: a line of a more complete notation claims it, its end settles it, or the
-//!   limit does; see [`ContainerCalls::settle`].
-//! * Nothing here looks at text or clocks.
+//! * A call, its failure and its duration are each counted once, however many lines report them.
+//! * Each signal of a tool is counted from the most complete log format that has reported it in this container run.
+//!   Other formats only fill in missing details, and counts are never retracted. A line without a tool name sets the
+//!   precedence for all tools.
+//! * A start line alone is *provisional* until a more complete format claims it, the call ends, or it times out; see
+//!   [`ContainerCalls::flush_due`].
+//! * This module reads neither text nor clocks.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,101 +24,101 @@ mod precedence;
 mod timeout;
 pub mod unnamed_call;
 
-/// How long a beginning waits before it counts without its end.
+/// How long a started call waits for its end before it is counted anyway.
 pub const LIMIT: Nanos = 30 * SECOND;
 
-/// The same in records, where neither engine nor line has a time.
+/// The timeout in records, used if neither the container engine nor the line provides a time.
 pub const LIMIT_RECORDS: u64 = 10_000;
 
-/// How far apart two lines of one moment of a call may be: they are printed one after the other, by one process.
+/// Maximum time between two lines about the same phase of a call. One process prints them in succession.
 const MOMENT: Nanos = 2 * SECOND;
 
-/// How long a counted call waits for its end. Longer calls exist; their end then counts as a call of its own.
+/// How long a counted call waits for its end. The end of a longer call counts as a separate call.
 const RETENTION: Nanos = 3600 * SECOND;
 
-/// Calls over that are remembered, so that a more complete line about them is known again. Lines about one call are
-/// neighbours; a few dozen cover the calls that run at once.
+/// Number of finished calls retained to match later, more complete lines. Lines about one call are adjacent, so a few
+/// dozen entries cover the concurrent calls.
 const DONE: usize = 64;
 
-/// Counted calls that wait for an end where none was ever seen: requests are logged, responses are not.
+/// Maximum number of counted open calls if no end was ever seen, as when a server logs requests but not responses.
 const ENDLESS: usize = 256;
 
-/// The signals, each with an authority of its own.
+/// The counted signals. Each has its own format precedence.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CallSignal {
     /// Calls.
     Calls,
     /// Failed calls.
     Errors,
-    /// How long calls took.
+    /// Call durations.
     Durations,
 }
 
-/// What a record counts.
+/// A record's contribution to the counts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RecordOutcome {
-    /// It counts a call.
+    /// Whether the record counts as a call.
     pub call: bool,
-    /// It counts a failed call.
+    /// The error to count, if any.
     pub error: Option<ErrorClass>,
-    /// It measures a call.
+    /// The duration to count, if any.
     pub duration: Option<i64>,
-    /// The tool it is about.
+    /// The tool's interned name.
     pub name: u32,
-    /// A call is over with it, and went like this.
+    /// The call's outcome, if this record finishes it.
     pub over: Option<CallOutcome>,
 }
 
 impl RecordOutcome {
-    /// A record about a tool that counts nothing.
+    /// An outcome for the given tool that counts nothing.
     pub fn of(name: u32) -> RecordOutcome {
         RecordOutcome { call: false, error: None, duration: None, name, over: None }
     }
 }
 
-/// How a call went.
+/// The outcome of a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CallOutcome {
-    /// As far as anybody has said, well.
+    /// No failure was reported.
     Well,
-    /// It failed.
+    /// The call failed.
     Badly(ErrorClass),
 }
 
-/// What is remembered of one container.
+/// The correlation state of one container.
 #[derive(Clone, Debug)]
 pub struct ContainerCalls {
-    /// Its id, else its deployment's name, else empty.
+    /// The container id, else the deployment name, else empty.
     pub key: Arc<str>,
-    /// Where its lines come from.
+    /// The origin of the container's lines.
     pub origin: Arc<SharedOrigin>,
-    /// Number of the last record about a tool, for letting the longest unused go.
+    /// Sequence number of the last tool record, for LRU eviction.
     pub used: u64,
-    /// Rank of the most complete notation seen, per [`CallSignal`]; 255: none.
+    /// Rank of the most complete format seen, per [`CallSignal`]; 255 if none.
     pub authority: [u8; 3],
-    /// The same in lines that name no tool.
+    /// The best ranks among lines without a tool name.
     pub nameless: [u8; 3],
-    /// The same by tool.
+    /// The best ranks per tool.
     pub tools: Arc<FxHashMap<u32, [u8; 3]>>,
-    /// How often a more complete notation took over.
+    /// How often a more complete format took precedence.
     pub changes: u64,
-    /// Notations that have told of anything.
+    /// Bit set of the formats seen.
     pub told: u16,
-    /// Notations that have told of ends.
+    /// Formats that have reported call ends.
     pub ended: u16,
-    /// Notations that have told durations in lines of their own.
+    /// Formats that have reported durations on separate lines.
     pub timed: u16,
-    /// Structured records have told of beginnings in words.
+    /// Whether structured records have reported call starts explicitly in their messages.
     pub worded: bool,
-    /// A call has waited for its name.
+    /// Whether a call has already waited for its name.
     pub unnamed: bool,
-    /// Calls that are not over, oldest first.
+    /// Unfinished calls, oldest first.
     pub open: VecDeque<ToolCall>,
-    /// Calls that are over, and errors without a call, oldest first.
+    /// Finished calls and errors without a call, oldest first.
     pub done: VecDeque<ToolCall>,
 }
 
-/// A call found.
+/// Index of a call in `open` or `done`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum CallSlot {
     Open(usize),
@@ -125,7 +126,7 @@ enum CallSlot {
 }
 
 impl ContainerCalls {
-    /// Nothing known yet.
+    /// Creates an empty state.
     pub fn new(key: Arc<str>, origin: Arc<SharedOrigin>) -> ContainerCalls {
         ContainerCalls {
             key,
@@ -145,7 +146,7 @@ impl ContainerCalls {
         }
     }
 
-    /// Takes note of what a record says and tells what it counts.
+    /// Applies a record's observation and returns its contribution to the counts.
     pub fn note(&mut self, seen: &Observation, name: u32, place: &RecordRef) -> RecordOutcome {
         self.used = place.key.seq;
         let outcome = match seen.phase {
@@ -167,7 +168,7 @@ impl ContainerCalls {
         }
     }
 
-    // Inlined, a call is written where it belongs and not copied there.
+    // Inlined so that the call is constructed in place instead of copied.
     #[inline(always)]
     fn finish(&mut self, call: ToolCall) {
         if self.done.len() == DONE {
@@ -209,7 +210,7 @@ impl ContainerCalls {
         outcome
     }
 
-    /// Whether a call that this notation tells of is not over yet: its end or its duration has a line of its own.
+    /// Whether this format reports a call's end or duration on a later line.
     fn goes_on(&self, notation: CallFormat) -> bool {
         (self.ended | self.timed) & notation.bit() != 0
     }
@@ -228,7 +229,7 @@ impl ContainerCalls {
         let others = self.told & !bit != 0 || seen.id != 0;
         if let Some(slot) = if others { self.beginning(seen, name, place) } else { None } {
             let call = self.slot(slot);
-            // The more complete line claims what a lesser one began.
+            // A more complete format claims a call that a less complete one started.
             let claims = rank < call.best();
             outcome.call = may && claims && !call.counted;
             call.counted |= outcome.call;
@@ -246,7 +247,7 @@ impl ContainerCalls {
         if !may && CallFormat::ALL[usize::from(self.best(CallSignal::Calls, name))].is_whole() {
             return outcome;
         }
-        // Nothing can tell more of a call than its request does: it is counted at once.
+        // A JSON-RPC request has the highest precedence, so it is counted immediately.
         outcome.call = may && seen.notation == CallFormat::Rpc;
         let mut call = ToolCall::new(*place, name);
         call.counted = outcome.call;
@@ -261,7 +262,7 @@ impl ContainerCalls {
         outcome
     }
 
-    /// Keeps calls that wait for ends that nobody prints, or too long ago, from piling up.
+    /// Drops counted calls that are too old or whose ends are never logged, so that they do not accumulate.
     fn drop_endless(&mut self, place: &RecordRef) {
         while let Some(call) = self.open.front() {
             let endless = self.ended & call.starts == 0 && self.open.len() > ENDLESS;
@@ -299,7 +300,7 @@ impl ContainerCalls {
         let found = running.or_else(|| self.over(seen, name, place));
         let paired = by_id(seen);
         if found.is_none() && paired {
-            // It answers something else; but who prints answers prints those of calls.
+            // A response to another request. It still shows that the server logs responses, including those to calls.
             if seen.notation == CallFormat::Rpc && is_answer(seen.view) {
                 self.ended |= bit;
             }
@@ -358,7 +359,7 @@ impl ContainerCalls {
             call.durations |= bit;
         }
         outcome.name = if name == NAMELESS && !seen.adopts { NAMELESS } else { call.name };
-        // The line that measures it ends it; where no handler ran nobody measures.
+        // The line with the duration finishes the call. If no handler ran, no duration will follow.
         let durations = self.best(CallSignal::Durations, known);
         let ran = !matches!(call.class, Some(ErrorClass::UnknownTool | ErrorClass::InvalidParams));
         if call.counted && (durations == u8::MAX || durations == rank || !ran) {
@@ -431,7 +432,7 @@ impl ContainerCalls {
         self.timed |= bit;
         let mut outcome =
             RecordOutcome { duration: seen.duration.filter(|_| may), ..RecordOutcome::of(name) };
-        // One branch for each call: which of them it is nobody can foresee.
+        // `&` gives a single branch per call, because the match is unpredictable.
         let same = |call: &ToolCall| (call.name == name) & !call.stub & (call.durations & bit == 0);
         let found = self.open.iter().position(same).map(CallSlot::Open);
         let Some(slot) = found.or_else(|| self.done.iter().position(same).map(CallSlot::Done)) else {
@@ -451,13 +452,13 @@ impl ContainerCalls {
     }
 }
 
-/// Whether an end is known by the id of its request alone: responses of other requests look the same.
+/// Whether an end can be matched only by request id, because responses to other requests look the same.
 fn by_id(seen: &Observation) -> bool {
     seen.notation == CallFormat::Rpc
         || (seen.notation == CallFormat::Library && seen.id != 0 && seen.parent == 0)
 }
 
-/// Takes over what a further line about a call tells.
+/// Updates a call with the name and time from another line about it.
 fn meet(call: &mut ToolCall, seen: &Observation, name: u32, place: &RecordRef) {
     if call.name == NAMELESS && name != NAMELESS {
         call.name = name;
@@ -468,8 +469,8 @@ fn meet(call: &mut ToolCall, seen: &Observation, name: u32, place: &RecordRef) {
     }
 }
 
-/// Whether a second end of one notation tells of the same call: the same measurement in other words, a measurement
-/// that the first one lacked, or the enclosing span of the same call.
+/// Whether a second end in the same format describes the same call: it repeats the duration in different wording, adds
+/// a missing duration, or is the call's enclosing span.
 fn again(call: &ToolCall, seen: &Observation, name: u32, place: &RecordRef) -> bool {
     if seen.parent != 0 || call.parent != 0 {
         return seen.id != 0 && (call.parent == seen.id || call.id == seen.parent);
@@ -481,7 +482,7 @@ fn again(call: &ToolCall, seen: &Observation, name: u32, place: &RecordRef) -> b
         return seen.id == call.id;
     }
     match (call.duration, seen.duration) {
-        // Many short calls take the same number of milliseconds; the same nanosecond is the same measurement.
+        // Many short calls take the same number of milliseconds, so only a precise or long duration identifies a call.
         (Some(a), Some(b)) => {
             let telling = a % 1_000_000 != 0 || a >= SECOND / 10;
             a == b && telling && call.failed == seen.error.is_some()
@@ -491,7 +492,7 @@ fn again(call: &ToolCall, seen: &Observation, name: u32, place: &RecordRef) -> b
     }
 }
 
-/// The time between the two lines' own times; nothing where both are whole seconds, for that says too little.
+/// The difference between two lines' timestamps. `None` if both are whole seconds, which is too coarse.
 fn own_duration(from: &RecordRef, to: &RecordRef) -> Option<i64> {
     let (start, end) = (from.own(), to.own());
     let gap = between(start, end).filter(|gap| (0..RETENTION).contains(gap))?;

@@ -1,4 +1,4 @@
-//! Rules of the user: regular expressions whose named groups say what a line tells of a call.
+//! Custom rules: regular expressions whose named groups capture the details of a call.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -10,42 +10,43 @@ use super::duration::{self, DurationUnit};
 use super::observation::{CallFormat, CallPhase, ErrorClass, Observation, Observations, hash};
 use crate::stages::prefilter::RequiredLiterals;
 
-/// Recognises tool calls in lines of your own, by a regular expression with named groups:
+/// Recognises tool calls in custom log lines with a regular expression and these named groups:
 ///
 /// - `tool`: the tool's name.
-/// - `duration`: how long the call took. `(?<duration:ms>\d+)` counts milliseconds (`ns us ms s m h`); without a unit
-///   in the group's name the text must have one (`1.2s`).
-/// - `error`: the text of an error; a line in which it matches is a failed call.
-/// - `outcome`: a word that says how it went: `error`, `failed`, `true` of `isError=(?<outcome:error>\w+)`.
-/// - `id`: the request's id, for pairing a start with its end. Without it pairing goes by name and order.
+/// - `duration`: how long the call took. `(?<duration:ms>\d+)` reads milliseconds (units: `ns us ms s m h`). Without a
+///   unit in the group name, the text must include one (`1.2s`).
+/// - `error`: the error text. If this group matches, the call failed.
+/// - `outcome`: a status word, such as `error`, `failed`, or `true` in `isError=(?<outcome:error>\w+)`.
+/// - `id`: the request id, used to match a start with its end. Without it, they are matched by name and order.
 ///
-/// A line that a rule matches is not looked at further.
+/// A line that matches a rule is not checked against further rules or formats.
 #[derive(Deserialize, JsonSchema, Debug, Clone)]
 #[serde(deny_unknown_fields)]
 pub struct RuleSettings {
-    /// The regular expression. It is tried on the message, and where that has no match on the whole line.
+    /// The regular expression. It is tried on the message first, then on the whole line.
     pub regex: String,
-    /// What a matching line says. Default: `end` if there is a group `duration`, `error` or `outcome`, else `call`.
+    /// The meaning of a matching line. Default: `end` if there is a `duration`, `error` or `outcome` group, else
+    /// `call`.
     pub kind: Option<RuleKind>,
 }
 
-/// What a line says of a call.
+/// The meaning of a matching line.
 #[derive(Deserialize, JsonSchema, Debug, Clone, Copy, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
 pub enum RuleKind {
-    /// It is a call, and counts at once.
+    /// A call, counted immediately.
     Call,
-    /// A call begins; it counts when its end comes, or after 30 s.
+    /// The start of a call, counted when it ends or after 30 s.
     Start,
-    /// A call is over: with a `start` before it the same call, else a call of its own.
+    /// The end of a call. Counts as a separate call if no `start` precedes it.
     End,
-    /// A call failed; counts an error, and no call.
+    /// A failure. Counts an error but not a call.
     Error,
-    /// A duration and nothing else.
+    /// A duration only.
     Duration,
 }
 
-/// A rule, ready to be tried.
+/// A compiled rule.
 #[derive(Debug)]
 pub struct ExtractRule {
     regex: Regex,
@@ -54,19 +55,19 @@ pub struct ExtractRule {
     id: Option<usize>,
     error: Option<usize>,
     duration: Option<(usize, Option<DurationUnit>)>,
-    /// The group, and whether its `true` means failure.
+    /// The group index, and whether `true` means failure.
     outcome: Option<(usize, bool)>,
-    /// What every matching line holds.
+    /// Literals of which every matching line contains one.
     pub needles: Option<RequiredLiterals>,
-    /// A duration could not be read, and somebody was told.
+    /// Whether the warning about an invalid duration was logged.
     told: AtomicBool,
 }
 
-/// What is wrong with a rule: bytes of the expression, what, and what to write instead.
+/// A rule error: byte range in the expression, message and hint.
 pub type ExtractRuleError = (std::ops::Range<usize>, String, Option<String>);
 
 impl ExtractRule {
-    /// Reads a rule.
+    /// Compiles a rule.
     pub fn new(settings: &RuleSettings) -> Result<ExtractRule, ExtractRuleError> {
         let text = &settings.regex;
         let (pattern, groups) = split_groups(text)?;
@@ -105,7 +106,7 @@ impl ExtractRule {
             None => CallPhase::Call,
         };
         if rule.phase == CallPhase::Duration && rule.duration.is_none() {
-            let help = Some("name the group that holds it: (?<duration:ms>\\d+)".to_owned());
+            let help = Some("add a named group: (?<duration:ms>\\d+)".to_owned());
             return Err((
                 0..text.len(),
                 "a rule of kind `duration` has no group `duration`".to_owned(),
@@ -130,12 +131,12 @@ impl ExtractRule {
             "duration" => match (ty, DurationUnit::parse(ty.as_bytes())) {
                 ("", _) => self.duration = Some((at, None)),
                 (_, Some(unit)) => self.duration = Some((at, Some(unit))),
-                _ => return wrong_type("write one of ns us ms s m h, or nothing if the text has a unit"),
+                _ => return wrong_type("write one of ns us ms s m h, or omit the type if the text has a unit"),
             },
             "outcome" => match ty {
                 "" => self.outcome = Some((at, false)),
                 "error" => self.outcome = Some((at, true)),
-                _ => return wrong_type("write nothing, or `error` if `true` means that it failed"),
+                _ => return wrong_type("omit the type, or write `error` if `true` means failure"),
             },
             _ if !ty.is_empty() => return wrong_type("only `duration` and `outcome` have types"),
             "tool" => self.tool = Some(at),
@@ -146,15 +147,15 @@ impl ExtractRule {
                 let near = known.iter().find(|known| strsim::damerau_levenshtein(known, name) <= 2);
                 let help = match near {
                     Some(near) => format!("did you mean `{near}`?"),
-                    None => format!("groups with a meaning are {}", known.join(", ")),
+                    None => format!("supported groups are {}", known.join(", ")),
                 };
-                return Err((range, format!("no rule knows a group `{name}`"), Some(help)));
+                return Err((range, format!("unknown group `{name}`"), Some(help)));
             }
         }
         Ok(())
     }
 
-    /// Tries the rule on a message, then on the whole line. Whether it matched.
+    /// Tries the rule on the message, then on the whole line. Returns whether it matched.
     pub fn read(&self, message: &[u8], line: &[u8], found: &mut Observations<'_>) -> bool {
         let Some(captures) = self
             .regex
@@ -207,21 +208,21 @@ impl ExtractRule {
 }
 
 impl ExtractRule {
-    /// Says, once, that what a group has matched is no duration.
+    /// Warns that a captured value is not a duration. Called once per rule.
     fn complain(&self, text: &[u8], unit: Option<DurationUnit>) {
         let text = String::from_utf8_lossy(&text[..text.len().min(60)]);
         let help = match text.trim().parse::<f64>() {
             Ok(_) if unit.is_none() => "a number needs a unit: write (?<duration:ms>…) in the rule",
-            _ => "write a group that matches the number and its unit alone",
+            _ => "write a group that matches only the number and its unit",
         };
-        tracing::warn!(rule = %self.regex, "`{text}` is no duration, and such calls have none: {help}");
+        tracing::warn!(rule = %self.regex, "`{text}` is not a duration, so such calls are not timed: {help}");
     }
 }
 
-/// Where a group's name stands, and its type.
+/// The byte range of a group's name, and its type.
 type RuleGroup = (std::ops::Range<usize>, String);
 
-/// The expression without the types of its groups, and for each named group its place and type.
+/// Strips the types from named groups. Returns the plain expression and each group's range and type.
 fn split_groups(text: &str) -> Result<(String, Vec<RuleGroup>), ExtractRuleError> {
     let bytes = text.as_bytes();
     let mut pattern = String::with_capacity(text.len());

@@ -1,8 +1,8 @@
-//! Durations as text: a number and its unit. A number whose unit nobody knows is no duration.
+//! Parses durations from text. A number with no known unit is not a duration.
 
 use crate::event::Value;
 
-/// What a number without a unit counts.
+/// The unit of a duration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DurationUnit {
     /// Nanoseconds.
@@ -20,7 +20,7 @@ pub enum DurationUnit {
 }
 
 impl DurationUnit {
-    /// Nanoseconds in one.
+    /// Nanoseconds per unit.
     pub fn nanos(self) -> f64 {
         match self {
             DurationUnit::Ns => 1.0,
@@ -32,7 +32,7 @@ impl DurationUnit {
         }
     }
 
-    /// The unit that a word names: `ms`, `µs`, `seconds`.
+    /// Parses a unit name: `ms`, `µs`, `seconds`.
     pub fn parse(word: &[u8]) -> Option<DurationUnit> {
         Some(match word {
             b"ns" | b"nsec" | b"nanos" | b"nanosecond" | b"nanoseconds" => DurationUnit::Ns,
@@ -48,14 +48,14 @@ impl DurationUnit {
     }
 }
 
-/// `count` units in nanoseconds; what is negative, not finite or over 292 years is no duration.
+/// Converts `count` units to nanoseconds. `None` if negative, not finite or over 292 years.
 pub fn of(count: f64, unit: DurationUnit) -> Option<i64> {
     let ns = count * unit.nanos();
     (ns.is_finite() && (0.0..9.2e18).contains(&ns)).then_some(ns.round() as i64)
 }
 
-/// The number at the start of `text` and its length: digits, a point or a comma with more, an exponent. `None`: there is none,
-/// or it may be two things: `1,234` is less than two in Berlin, and more than a thousand in London.
+/// Parses a leading number with optional decimal point or comma and exponent, and returns it with its length. `None` if
+/// there is none or it is ambiguous: the comma in `1,234` may separate decimals or thousands.
 #[inline(always)]
 fn number(text: &[u8]) -> Option<(f64, usize)> {
     let digits = |mut at: usize| {
@@ -89,8 +89,8 @@ fn number(text: &[u8]) -> Option<(f64, usize)> {
     number.ok().map(|number| (number, at))
 }
 
-/// A number of at most 15 digits, as nearly all durations are. Its digits and the power of ten are exact, so their quotient is the
-/// nearest float, as a parser finds it (Clinger, "How to Read Floating Point Numbers Accurately").
+/// Fast path for at most 15 digits, which covers nearly all durations. The digits and the power of ten are exact, so
+/// their quotient is the correctly rounded float (Clinger, "How to Read Floating Point Numbers Accurately").
 fn short(whole: &[u8], fraction: &[u8]) -> Option<f64> {
     const TENS: [f64; 16] =
         [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15];
@@ -99,8 +99,8 @@ fn short(whole: &[u8], fraction: &[u8]) -> Option<f64> {
         .then(|| digits.fold(0, |number, digit| number * 10 + digit) as f64 / TENS[fraction.len()])
 }
 
-/// The duration at the start of `text` and the offset behind it: `1.2s`, `941ns`, `54.9µs`, `1m2.5s`, `1m 30s`, `3 ms`.
-/// A number without a unit counts `bare`, or is no duration.
+/// Parses a leading duration and returns it with its end offset: `1.2s`, `941ns`, `54.9µs`, `1m2.5s`, `1m 30s`, `3 ms`.
+/// A number without a unit needs `default_unit`.
 #[inline(always)]
 pub fn take(text: &[u8], bare: Option<DurationUnit>) -> Option<(i64, usize)> {
     let (count, digits) = number(text)?;
@@ -109,7 +109,7 @@ pub fn take(text: &[u8], bare: Option<DurationUnit>) -> Option<(i64, usize)> {
         return Some((of(count, bare.filter(|_| !goes_on)?)?, digits));
     };
     let mut total = of(count, unit)?;
-    // Go writes the parts of one duration without a blank, others with one: 1h2m3.5s, 1m 30s.
+    // Go writes compound durations without spaces, others with them: 1h2m3.5s, 1m 30s.
     while matches!(unit, DurationUnit::H | DurationUnit::M) {
         let start = end + usize::from(text.get(end) == Some(&b' '));
         let Some((count, digits)) = number(&text[start..]) else { break };
@@ -123,7 +123,7 @@ pub fn take(text: &[u8], bare: Option<DurationUnit>) -> Option<(i64, usize)> {
     Some((total, end))
 }
 
-/// The unit at `at`, or behind a blank there, and where it ends.
+/// Parses the unit at `at`, after an optional space, and returns it with its end offset.
 fn unit_behind(text: &[u8], at: usize) -> Option<(DurationUnit, usize)> {
     let at = at + usize::from(text.get(at) == Some(&b' '));
     unit_word(text.get(at..)?).map(|(unit, length)| (unit, at + length))
@@ -138,13 +138,13 @@ fn unit_word(text: &[u8]) -> Option<(DurationUnit, usize)> {
     DurationUnit::parse(&text[..len]).map(|unit| (unit, len))
 }
 
-/// The duration that is the whole of `text`.
+/// Parses all of `text` as a duration.
 pub fn parse(text: &[u8], bare: Option<DurationUnit>) -> Option<i64> {
     let text = text.trim_ascii();
     take(text, bare).and_then(|(ns, end)| (end == text.len()).then_some(ns))
 }
 
-/// The duration that a field's value is; a bare number counts `bare`.
+/// Converts a field value to a duration. A number without a unit needs `default_unit`.
 pub fn of_value(value: Value<'_>, bare: Option<DurationUnit>) -> Option<i64> {
     match value {
         Value::Duration(ns) => Some(ns),
@@ -161,14 +161,13 @@ pub fn of_value(value: Value<'_>, bare: Option<DurationUnit>) -> Option<i64> {
     }
 }
 
-/// Splits the name of a field that holds a duration: the unit that its ending names, if any. `None`: the field is
-/// about something else.
+/// For the name of a duration field, returns the unit given by its suffix, if any. `None` for other fields.
 pub fn of_key(key: &[u8]) -> Option<Option<DurationUnit>> {
     let mut buf = [0u8; 48];
     if key.len() > buf.len() {
         return None;
     }
-    // `responseTime` → `responsetime`, `duration-ms` → `duration_ms`; where a capital begins a new word is remembered.
+    // Normalize: `responseTime` → `responsetime`, `duration-ms` → `duration_ms`.
     let lower = &mut buf[..key.len()];
     for (to, &from) in lower.iter_mut().zip(key) {
         *to = if matches!(from, b'-' | b'.') { b'_' } else { from.to_ascii_lowercase() };
@@ -271,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn short_numbers_are_what_a_parser_finds() {
+    fn fast_path_matches_the_float_parser() {
         for (number, point) in (0..20_000u64).map(|n| (n * 49_999_999_993, n as usize % 15)) {
             let digits = format!("{number:015}");
             let text = format!("{}.{}", &digits[..point + 1], &digits[point + 1..]);

@@ -1,8 +1,8 @@
-//! JSON-RPC anywhere in a record: requests of `tools/call`, and the responses that their ids lead to.
+//! Finds JSON-RPC `tools/call` requests and their responses anywhere in a record.
 //!
-//! * Behind any prefix (`read: {…}`, `POST {…}`, `Received JSON message: {…}`), inside a field (`data="{…}"`), as the
-//!   record itself, several in one record, batches.
-//! * A response says nothing by itself: which request it answers is for the pairing to know.
+//! * A message may follow any prefix (`read: {…}`, `POST {…}`, `Received JSON message: {…}`), be inside a field
+//!   (`data="{…}"`) or be the whole record. A record may contain several messages or a batch.
+//! * A response counts only once correlation has matched it to a request by id.
 
 use memchr::memmem;
 
@@ -12,16 +12,16 @@ use crate::event::{Cell, Value, escape};
 use super::observation::{CallFormat, CallPhase, ErrorClass, Observation, Observations, hash, wording};
 use super::record::RecordView;
 
-/// Tries at finding where a message begins; text with more braces before the first message is no log line.
+/// Maximum number of opening braces tried as the start of a message. Real log lines have fewer.
 const TRIES: usize = 48;
 
-/// Most messages of one record.
+/// Maximum number of messages read from one record.
 const MESSAGES: usize = 100;
 
-/// The word that every message holds.
+/// The word that every message contains.
 pub const WORD: &[u8] = b"jsonrpc";
 
-/// Looks for messages in a record.
+/// Finds the messages in a record.
 pub fn messages(record: &RecordView<'_>, found: &mut Observations<'_>) {
     if contains(record.text) {
         return scan(record.text, found);
@@ -58,13 +58,13 @@ fn contains(text: &[u8]) -> bool {
     memmem::find(text, WORD).is_some()
 }
 
-/// Looks for messages in text without escapes; a message whose quotes are escaped once more is found too.
+/// Finds messages in unescaped text, including those with one more level of escaping.
 fn scan(text: &[u8], found: &mut Observations<'_>) {
     let Some(word) = memmem::find(text, WORD) else { return };
     if text[word + WORD.len()..].starts_with(b"='") && python(text, found) {
         return;
     }
-    // `data="{\"jsonrpc\":…"` of a field that was not unquoted.
+    // A field that is still quoted: `data="{\"jsonrpc\":…"`.
     if text[..word].ends_with(b"\\\"") || text[..word].ends_with(b"\\u0022") {
         let from = memchr::memchr(b'{', text).unwrap_or(0);
         let mut plain = text[..from].to_vec();
@@ -87,7 +87,7 @@ fn messages_in(text: &[u8], found: &mut Observations<'_>) {
         if tries > TRIES || count > MESSAGES {
             return;
         }
-        // The object that holds the word directly; one that holds it deeper is only wrapping.
+        // The message is the object with a direct `jsonrpc` member. Outer objects are wrappers.
         let mut message = RpcMessage::default();
         let end = json::members(&text[at..], |member| message.take(&text[at..], member));
         if message.is_rpc && end.is_some() {
@@ -107,8 +107,8 @@ fn messages_in(text: &[u8], found: &mut Observations<'_>) {
     }
 }
 
-/// Which way a message goes, as far as the words before it say: 1 in, 2 out, 0 unknown. Servers send requests too, and
-/// number them on their own.
+/// Infers a message's direction from its prefix: 1 inbound, 2 outbound, 0 unknown. It matters because servers also send
+/// requests, with their own ids.
 fn direction(head: &[u8]) -> u32 {
     let head = head[head.len().saturating_sub(60)..].to_ascii_lowercase();
     let has = |words: &[&str]| words.iter().any(|w| memmem::find(&head, w.as_bytes()).is_some());
@@ -122,17 +122,18 @@ fn direction(head: &[u8]) -> u32 {
     }
 }
 
-/// Whether a response may answer a request, by the ways that their messages go.
+/// Whether the directions allow a response to belong to a request.
 pub fn may_answer(request: u32, response: u32) -> bool {
     request & 3 == 0 || request & 3 != response & 3
 }
 
-/// Whether a response surely is the server's: it went out.
+/// Whether a response is known to be sent by the server.
 pub fn is_answer(response: u32) -> bool {
     response & 3 == 2
 }
 
-/// Python's own form of a message: `JSONRPCRequest(method='tools/call', params={'name': 'x'}, jsonrpc='2.0', id=4)`.
+/// Parses the Python `repr` of a message:
+/// `JSONRPCRequest(method='tools/call', params={'name': 'x'}, jsonrpc='2.0', id=4)`.
 fn python(text: &[u8], found: &mut Observations<'_>) -> bool {
     let has = |word: &str| memmem::find(text, word.as_bytes());
     let id = memmem::find_iter(text, b"id=").find_map(|at| {
@@ -173,7 +174,7 @@ fn python(text: &[u8], found: &mut Observations<'_>) -> bool {
     true
 }
 
-/// The members of a message that matter.
+/// The relevant members of a message.
 #[derive(Default)]
 struct RpcMessage<'a> {
     is_rpc: bool,
@@ -229,7 +230,7 @@ impl<'a> RpcMessage<'a> {
         found.add(seen, b"");
     }
 
-    /// A request that was cut before its end: what stands before the cut is enough if it names the tool.
+    /// Adds a truncated request if the remaining text names the tool.
     fn add_cut(&mut self, text: &[u8], view: u32, found: &mut Observations<'_>) -> bool {
         if !self.is_rpc || self.method != b"tools/call" || self.id == 0 {
             return false;
@@ -264,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_stand_anywhere() {
+    fn messages_are_found_anywhere_in_a_line() {
         let call = r#"{"jsonrpc":"2.0","id":5,"method":"tools/call","params":{"name":"read_file","arguments":{"path":"/x"}}}"#;
         let start = [(CallPhase::Start, "read_file".to_owned(), None)];
         assert_eq!(read(call), start);
@@ -279,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn responses_tell_success_and_failure() {
+    fn responses_report_success_and_failure() {
         for (text, error) in [
             (r#"{"jsonrpc":"2.0","id":1,"result":{"content":[]}}"#, None),
             (r#"{"jsonrpc":"2.0","id":1,"result":{"content":[],"isError":false}}"#, None),
@@ -299,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_of_python_are_read_too() {
+    fn python_reprs_are_parsed() {
         let text = "Received message: root=JSONRPCRequest(method='tools/call', params={'name': 'a', 'arguments': {}}, jsonrpc='2.0', id=4)";
         assert_eq!(read(text), [(CallPhase::Start, "a".to_owned(), None)]);
         let text = "root=JSONRPCResponse(jsonrpc='2.0', id=4, result={'content': [], 'isError': True})";
@@ -311,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn other_messages_say_nothing() {
+    fn other_messages_are_ignored() {
         for text in [
             r#"{"jsonrpc":"2.0","method":"notifications/message","params":{"name":"x"}}"#,
             r#"{"jsonrpc":"2.0","id":1,"method":"tools/list"}"#,

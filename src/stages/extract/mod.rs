@@ -1,11 +1,12 @@
-//! `extract`: finds tool calls, their errors and durations in what servers print.
+//! `extract`: finds tool calls, their errors and durations in server logs.
 //!
-//! * One call counts once, although several lines describe it; counters never go down; no line waits. See [`correlation`].
-//! * A line that counts something carries it in its own fields. Where no line does (a beginning whose end is not
-//!   printed), an event of its own comes at the limit, at the end of the input or of the container.
-//! * What lines say is read in the message and the fields, never guessed from arrival times.
-//! * A record without any of [`LITERALS`] yields nothing and changes nothing.
-//! * Records of mcpp's own export hold the results already and are left as they are.
+//! * A call counts once even if several lines describe it. Counters never decrease, and no line is buffered. See
+//!   [`correlation`].
+//! * Counts are stored in the fields of the line that causes them. A call whose end is not logged gets a synthetic
+//!   event on timeout, at the end of the input, or when the container exits.
+//! * Results come from messages and fields, never from arrival times.
+//! * A record without any of [`LITERALS`] yields nothing and changes no state.
+//! * Records exported by mcpp already contain the results and are left unchanged.
 
 pub mod correlation;
 pub mod custom_rule;
@@ -38,7 +39,7 @@ use state::{ExtractState, OPEN, ToolNames, is_due};
 use synthetic_events::{OutcomeWriter, SyntheticEvent};
 use tool_call::{NAMELESS, RecordRef, ToolCall, clock};
 
-/// The kind.
+/// `extract`
 pub const KIND: StageKind = StageKind {
     name: "extract",
     summary: "finds tool calls, their errors and durations",
@@ -54,19 +55,19 @@ pub struct Extract {
     search: FamilySearch,
 }
 
-/// What `apply` needs while it walks a batch.
+/// Working state of `apply` for one batch.
 #[derive(Default)]
 struct BatchWalk {
     scratch: RecognizerScratch,
     made: Vec<SyntheticEvent>,
-    /// Which container an origin of the batch is, by the origin's index.
+    /// The container index for each origin index of the batch.
     containers: Vec<Option<usize>>,
-    /// Names found, with what they count.
+    /// Writes tool names and counts to rows.
     writer: OutcomeWriter,
 }
 
 impl Extract {
-    /// The stage with these rules, and the notations that are known or not.
+    /// Creates the stage with custom `rules` and, if `tools` is set, the built-in formats.
     pub fn new(tools: bool, rules: Vec<ExtractRule>) -> Extract {
         let all = rules.iter().any(|rule| rule.needles.is_none());
         let texts = rules.iter().filter_map(|rule| rule.needles.as_ref()).flat_map(|needles| &needles.texts);
@@ -80,7 +81,7 @@ impl Extract {
         Extract::new(true, Vec::new())
     }
 
-    /// The texts of which a record must hold one; `None` if a rule has none.
+    /// Literals of which a relevant record must contain one; `None` if a rule has none.
     pub fn needles(&self) -> Option<RequiredLiterals> {
         let mut needles =
             if self.tools { RequiredLiterals::texts(LITERALS) } else { RequiredLiterals::default() };
@@ -90,7 +91,7 @@ impl Extract {
         Some(needles)
     }
 
-    /// Looks at a record that is a line of the documented notation, as most are that tell anything.
+    /// Fast path for the documented `tool_call:` format, which most relevant records use.
     fn recognise_document(&self, batch: &Batch, row: &Row, scratch: &mut RecognizerScratch) -> bool {
         let stored = batch.text.stored(row.message);
         self.tools
@@ -99,7 +100,7 @@ impl Extract {
             && document_head(stored, &mut Observations { names: &mut scratch.names, seen: &mut scratch.seen })
     }
 
-    /// Looks at a record; what it says goes to the scratch.
+    /// Runs the recognisers on a record and stores the observations in `scratch`.
     fn recognise(&self, batch: &Batch, row: &Row, scratch: &mut RecognizerScratch) {
         let RecognizerScratch { text, more, names, seen } = scratch;
         let mut found = Observations { names, seen };
@@ -121,7 +122,7 @@ impl Extract {
                 return;
             }
         }
-        // What it says of an error may read like a line of the framework.
+        // Checked first, because its error text may resemble a framework line.
         if is.any(FormatFamilies::METHOD) && structured::middleware(&record, &mut found) {
             return;
         }
@@ -186,7 +187,7 @@ impl Extract {
         matched
     }
 
-    /// What a record's findings count, and where that is written.
+    /// Correlates a record's observations and writes the outcomes to its row or to synthetic events.
     fn note(&self, memory: &mut ExtractState, batch: &mut Batch, at: usize, walk: &mut BatchWalk) {
         let row = batch.rows[at];
         let Some(container) = self.container(memory, batch, &row, at, walk) else { return };
@@ -228,7 +229,7 @@ impl Extract {
         }
     }
 
-    /// The container that a row is from; makes room for a new one.
+    /// Returns the index of a row's container, adding it and evicting another if needed.
     fn container(
         &self,
         memory: &mut ExtractState,
@@ -287,7 +288,7 @@ impl Extract {
         });
     }
 
-    /// Lets go of what is due, before row `at`.
+    /// Flushes the timed-out calls as events before row `at`.
     fn expire(
         &self,
         memory: &mut ExtractState,
@@ -387,7 +388,7 @@ impl Scan for Extract {
         memory.exported &= matches!(end, FlushReason::Clock | FlushReason::Pause);
         for container in 0..memory.containers.len() {
             match end {
-                // Only the engine's time is the clock's; a line's own time may be anyone's.
+                // Only the container engine's time is comparable with the clock; a line's timestamp may be arbitrary.
                 FlushReason::Clock => self.settle(
                     memory,
                     container,
@@ -402,7 +403,7 @@ impl Scan for Extract {
                     let origin = synthetic_events::origin_of(batch, &memory.containers[container].origin);
                     let mut calls =
                         synthetic_events::calls_of(origin, &memory.containers[container], &memory.names);
-                    // None of them runs any more.
+                    // No call is running after the container exits.
                     calls.running.iter_mut().for_each(Vec::clear);
                     batch.calls.push(calls);
                     self.settle(memory, container, true, |_| true, at, &mut made);
@@ -421,7 +422,7 @@ impl Scan for Extract {
     fn pushdown_hint(&self, _input: &Schema) -> PushdownHint {
         match self.needles() {
             Some(needles) => PushdownHint::Passes(needles),
-            None => PushdownHint::Opaque("a rule of `extract` has no text that every match holds"),
+            None => PushdownHint::Opaque("a rule of `extract` has no required literal"),
         }
     }
 }

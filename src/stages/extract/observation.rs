@@ -1,16 +1,16 @@
-//! What one record says about a call: the common language between the notations and the pairing.
+//! Observations of tool calls: the interface between the format recognisers and correlation.
 
 use std::ops::Range;
 use std::sync::OnceLock;
 
 use aho_corasick::{AhoCorasick, AhoCorasickKind};
 
-/// The ways in which output tells of tool calls, most complete first: a signal is counted from the first of them that
-/// a container's output shows it in; the others only fill what that one leaves out.
+/// The log formats that report tool calls, most complete first. A signal is counted from the first format that reports
+/// it in a container's output; the others only fill in missing details.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 #[repr(u8)]
 pub enum CallFormat {
-    /// A rule of the user.
+    /// A custom rule.
     Rule,
     /// JSON-RPC messages, anywhere in a line.
     Rpc,
@@ -22,7 +22,7 @@ pub enum CallFormat {
     KeyValue,
     /// `tool_call: NAME`, `tool_error: NAME text`, `tool_duration: NAME 0.1s`.
     Document,
-    /// What libraries print of themselves: mcp-go, rmcp, OpenTelemetry and tracing spans.
+    /// Built-in logging of libraries: mcp-go, rmcp, OpenTelemetry and tracing spans.
     Library,
     /// A structured record that names a tool.
     Record,
@@ -34,14 +34,14 @@ pub enum CallFormat {
     Request,
     /// `Error in tools/call: TYPE: text`.
     Middleware,
-    /// `Error calling tool 'NAME'` and its kin: errors only.
+    /// `Error calling tool 'NAME'` and similar lines: errors only.
     Error,
     /// `Processing request of type CallToolRequest`: a call, and nothing else.
     Bare,
 }
 
 impl CallFormat {
-    /// Every notation, most complete first.
+    /// All formats, most complete first.
     pub const ALL: [CallFormat; 14] = [
         CallFormat::Rule,
         CallFormat::Rpc,
@@ -59,27 +59,27 @@ impl CallFormat {
         CallFormat::Bare,
     ];
 
-    /// Its place among the others; less is more complete.
+    /// The precedence; lower is more complete.
     pub fn rank(self) -> u8 {
         self as u8
     }
 
-    /// Its bit in a set of notations.
+    /// The format's bit in a bit set.
     pub fn bit(self) -> u16 {
         1 << self as u8
     }
 
-    /// Whether every call shows in one line of its own, so that lines of worse notations are of no use for it.
+    /// Whether one line fully reports each call, so that less complete formats add nothing.
     pub fn is_whole(self) -> bool {
         matches!(self, CallFormat::Timing | CallFormat::Request)
     }
 
-    /// Whether who prints beginnings prints ends too: one piece of a program does both.
+    /// Whether the format logs an end for every start, because one component writes both.
     pub fn always_ends(self) -> bool {
         matches!(self, CallFormat::Structured | CallFormat::KeyValue | CallFormat::Library)
     }
 
-    /// Whether an end without its beginning still is a call: the beginning was not printed, or is cut away.
+    /// Whether an end counts as a call even if its start was not logged or was lost.
     pub fn ends_alone(self) -> bool {
         !matches!(self, CallFormat::Rpc)
     }
@@ -89,15 +89,15 @@ impl CallFormat {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ErrorClass {
-    /// The tool said so.
+    /// The tool reported an error.
     Tool,
-    /// The protocol's own error.
+    /// A protocol error.
     Protocol,
-    /// The arguments do not fit.
+    /// The arguments are invalid.
     InvalidParams,
     /// There is no such tool.
     UnknownTool,
-    /// It took too long.
+    /// The call timed out.
     Timeout,
     /// The container ended before the call did.
     Lost,
@@ -126,14 +126,14 @@ impl ErrorClass {
         }
     }
 
-    /// The class of that name.
+    /// Parses a class name.
     pub fn parse(word: &[u8]) -> Option<ErrorClass> {
         ErrorClass::ALL.into_iter().find(|class| class.as_str().as_bytes() == word)
     }
 
-    /// What the text of an error says about its cause.
+    /// Classifies an error by its text.
     pub fn of_text(text: &[u8]) -> ErrorClass {
-        // The beginning says it; the rest is arguments and stack traces.
+        // The cause is at the start; the rest is arguments and stack traces.
         let head = &text[..text.len().min(400)];
         let mut says = [false; 4];
         for found in TELLING.get_or_init(telling).find_overlapping_iter(head) {
@@ -154,7 +154,8 @@ impl ErrorClass {
         }
     }
 
-    /// The class of a JSON-RPC error: its code, else its text. MCP: -32602 also for unknown tools, -32001 for time-outs.
+    /// Classifies a JSON-RPC error by its code and text. MCP also uses -32602 for unknown tools, and -32001 for
+    /// timeouts.
     pub fn of_code(code: i64, text: &[u8]) -> ErrorClass {
         match (code, ErrorClass::of_text(text)) {
             (_, ErrorClass::UnknownTool) | (-32601, _) => ErrorClass::UnknownTool,
@@ -165,7 +166,7 @@ impl ErrorClass {
     }
 }
 
-/// What texts of errors say of their cause, in lower case.
+/// Lower-case phrases that indicate an unknown tool.
 const UNKNOWN: [&str; 6] = [
     "unknown tool",
     "no such tool",
@@ -175,7 +176,7 @@ const UNKNOWN: [&str; 6] = [
     "notfounderror: unknown",
 ];
 
-/// The same, where a tool is spoken of.
+/// These indicate an unknown tool only if the text also contains `tool`.
 const NOT_FOUND: [&str; 2] = ["' not found", "\" not found"];
 
 const INVALID: [&str; 13] = [
@@ -196,7 +197,7 @@ const INVALID: [&str; 13] = [
 
 const TIMEOUT: [&str; 4] = ["timed out", "timeout", "deadline exceeded", "etimedout"];
 
-/// Where the words of each kind end among those that are searched.
+/// The end index of each phrase list among the automaton's patterns.
 const ENDS: [usize; 4] = {
     let unknown = UNKNOWN.len();
     let not_found = unknown + NOT_FOUND.len();
@@ -204,7 +205,7 @@ const ENDS: [usize; 4] = {
     [unknown, not_found, invalid, invalid + TIMEOUT.len()]
 };
 
-/// Finds all of these; most texts hold none.
+/// Searches for all phrases at once; most texts contain none.
 static TELLING: OnceLock<AhoCorasick> = OnceLock::new();
 
 fn telling() -> AhoCorasick {
@@ -214,56 +215,57 @@ fn telling() -> AhoCorasick {
     search.expect("a few short literals make an automaton")
 }
 
-/// What a record says of a call's course.
+/// The phase of a call that a record reports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CallPhase {
-    /// It happens, or happened: counted at once.
+    /// A call, counted immediately.
     Call,
-    /// It begins: counted when more is known.
+    /// The start of a call, counted once more is known.
     Start,
-    /// Something happens while it runs; opens a call only where nothing better tells of beginnings.
+    /// Activity during a call. Opens a call only if starts are not reported otherwise.
     Middle,
-    /// It is over.
+    /// The end of a call.
     End,
-    /// It failed.
+    /// A failure.
     Error,
-    /// It took so long.
+    /// A duration.
     Duration,
 }
 
-/// One thing that a record says about a call.
+/// One fact that a record reports about a call.
 #[derive(Clone, Debug)]
 pub struct Observation {
-    /// How it is said.
+    /// The log format.
     pub notation: CallFormat,
-    /// What is said.
+    /// The reported phase.
     pub phase: CallPhase,
-    /// Hash of the record's wording: two wordings of one notation describe one call, the same wording another.
+    /// Hash of the record's wording. Within a format, different wordings describe the same call, and a repeated wording
+    /// a new one.
     pub view: u32,
-    /// The tool, in the scratch's names.
+    /// Range of the tool name in the scratch buffer `names`.
     pub name: Option<Range<usize>>,
     /// Hash of the request's id; 0 if there is none.
     pub id: u64,
-    /// It failed.
+    /// The error class, if the call failed.
     pub error: Option<ErrorClass>,
-    /// The record says whether it failed, so its silence means success.
+    /// Whether the record reports an outcome, so that no error means success.
     pub outcome: bool,
-    /// How long it took, in nanoseconds.
+    /// The duration in nanoseconds.
     pub duration: Option<i64>,
-    /// An end without a name takes the one of the beginning it is paired with.
+    /// Whether an end without a name inherits the name of its matching start.
     pub adopts: bool,
-    /// An error that waits for the line that ends its call.
+    /// Whether the error is counted only at the line that ends its call.
     pub deferred: bool,
-    /// Only the level says that it failed: while the call runs it is a line of the tool's own.
+    /// Only the level indicates failure. During an open call, this is treated as the tool's own logging.
     pub weak: bool,
-    /// Its words say nothing of a call's course: while a call runs that began in words it is a line of the tool's own.
+    /// The message names no phase. During a call with an explicit start, this is treated as the tool's own logging.
     pub vague: bool,
     /// Hash of the enclosing span's id (OpenTelemetry); 0 if there is none.
     pub parent: u64,
 }
 
 impl Observation {
-    /// A thing said, with nothing known.
+    /// Creates an observation without details.
     pub fn new(notation: CallFormat, phase: CallPhase) -> Observation {
         Observation {
             notation,
@@ -282,42 +284,42 @@ impl Observation {
         }
     }
 
-    /// With a failure, or with the statement that there was none.
+    /// Sets the outcome: an error, or `None` for success.
     pub fn with_outcome(mut self, error: Option<ErrorClass>) -> Observation {
         self.error = error;
         self.outcome = true;
         self
     }
 
-    /// With a duration, if it is known.
+    /// Sets the duration, if known.
     pub fn with_duration(mut self, duration: Option<i64>) -> Observation {
         self.duration = duration;
         self
     }
 }
 
-/// What recognising a record needs beside it; reused within a batch.
+/// Buffers for the recognisers, reused within a batch.
 #[derive(Debug, Default)]
 pub struct RecognizerScratch {
     /// The record's message without escapes and colours.
     pub text: Vec<u8>,
-    /// More text without escapes.
+    /// A second buffer for unescaped text.
     pub more: Vec<u8>,
     /// Names of tools found.
     pub names: Vec<u8>,
-    /// What was found.
+    /// The observations of the current record.
     pub seen: Vec<Observation>,
 }
 
 impl RecognizerScratch {
-    /// Forgets the last record.
+    /// Clears the results of the previous record.
     pub fn clear(&mut self) {
         self.names.clear();
         self.seen.clear();
     }
 }
 
-/// What a recogniser adds to: names and things said.
+/// The output of a recogniser: tool names and observations.
 #[derive(Debug)]
 pub struct Observations<'a> {
     /// See [`RecognizerScratch::names`].
@@ -327,7 +329,7 @@ pub struct Observations<'a> {
 }
 
 impl Observations<'_> {
-    /// Adds a thing said about a tool; an empty or impossible name is none.
+    /// Adds an observation. An empty or invalid tool name is omitted.
     pub fn add(&mut self, seen: Observation, name: &[u8]) {
         match is_name(name) {
             true => self.add_named(seen, name),
@@ -335,7 +337,7 @@ impl Observations<'_> {
         }
     }
 
-    /// The same with a name of which that is known: [`take_name`] has found it.
+    /// Adds an observation with a name that [`take_name`] has already validated.
     #[inline]
     pub fn add_named(&mut self, mut seen: Observation, name: &[u8]) {
         let at = self.names.len();
@@ -345,7 +347,7 @@ impl Observations<'_> {
     }
 }
 
-/// Longest name of a tool that is believed. MCP says 128; some prefix them with a server's name.
+/// Maximum length of a tool name. MCP allows 128, but some names are prefixed with the server's name.
 pub const NAME_MAX: usize = 256;
 
 /// Whether this can be the name of a tool.
@@ -355,10 +357,10 @@ pub fn is_name(name: &[u8]) -> bool {
     fits != 0 && (1..=NAME_MAX).contains(&name.len()) && (bytes < 0x80 || std::str::from_utf8(name).is_ok())
 }
 
-/// A byte that stands in names: no blank, quote or control character.
+/// Flag for bytes allowed in names: no spaces, quotes or control characters.
 const NAMED: u8 = 1;
 
-/// A byte that stands in a name without quotes around it.
+/// Flag for bytes allowed in unquoted names.
 const BARE: u8 = 2;
 
 const BYTES: [u8; 256] = {
@@ -377,8 +379,8 @@ const BYTES: [u8; 256] = {
     bytes
 };
 
-/// The name of a tool at the start of a text: in quotes, or up to the first byte that no name holds. Returns it and
-/// the offset behind it.
+/// Parses a leading tool name, either quoted or up to the first byte not allowed in names. Returns it with its end
+/// offset.
 #[inline(always)]
 pub fn take_name(text: &[u8]) -> Option<(&[u8], usize)> {
     if let Some(&quote @ (b'\'' | b'"' | b'`')) = text.first() {
@@ -400,12 +402,12 @@ pub fn take_name(text: &[u8]) -> Option<(&[u8], usize)> {
     (is_text && (1..=NAME_MAX).contains(&end)).then_some((name, end))
 }
 
-/// A short hash of bytes, for ids and wordings; not 0.
+/// A non-zero hash for ids and wordings.
 pub fn hash(bytes: &[u8]) -> u64 {
     xxhash_rust::xxh3::xxh3_64(bytes).max(1)
 }
 
-/// A hash of a record's wording: numbers do not count.
+/// Hashes a record's wording, ignoring digits.
 pub fn wording(notation: CallFormat, text: &[u8]) -> u32 {
     let mut h = notation as u32 ^ 0x9e37_79b9;
     for &b in text.iter().take(80) {
@@ -421,7 +423,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_end_where_no_name_goes_on() {
+    fn names_end_at_the_first_invalid_byte() {
         for (text, name) in [
             ("read_file id=3", "read_file"),
             ("read_file=0.1s", "read_file"),
@@ -441,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_tell_their_class() {
+    fn errors_are_classified_by_their_text() {
         for (text, class) in [
             ("no such key", ErrorClass::Tool),
             ("Unknown tool: 'x'", ErrorClass::UnknownTool),

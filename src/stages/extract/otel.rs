@@ -1,7 +1,7 @@
 //! OpenTelemetry spans printed as JSON: Python's and JavaScript's console exporters, Go's `stdouttrace`, OTLP.
 //!
-//! A span of `tools/call` is a call; one inside another of the same call (a client's inside a server's, a middleware's)
-//! is the same one, which the ids of spans tell.
+//! A `tools/call` span is a call. Nested spans of the same call (client, server, middleware) are matched by span id and
+//! count once.
 
 use memchr::memmem;
 use serde_json::Value;
@@ -11,7 +11,7 @@ use crate::event::time::parse_rfc3339;
 use super::observation::{CallFormat, CallPhase, ErrorClass, Observation, Observations, hash};
 use super::record::RecordView;
 
-/// Most spans that are read of one record.
+/// Maximum number of spans read from one record.
 const SPANS: usize = 100;
 
 /// Looks for spans in a record that mentions a tool.
@@ -95,7 +95,7 @@ fn span(span: &Value, found: &mut Observations<'_>) {
     let parent = parent
         .filter(|p| !p.is_empty())
         .unwrap_or_else(|| text(span, &["parent_id", "parentSpanId", "parentId"]));
-    // 1: known to have none.
+    // 1 marks a span that is known to have no parent.
     seen.parent = id(&parent).max(1);
     if seen.id == 0 {
         seen.id = 1;
@@ -113,7 +113,7 @@ fn text(value: &Value, keys: &[&str]) -> String {
     found.and_then(Value::as_str).unwrap_or_default().to_owned()
 }
 
-/// An attribute: of an object, or of a list of `{key, value}`.
+/// Looks up an attribute in an object or in a list of `{key, value}`.
 fn attribute(span: &Value, names: &[&str]) -> String {
     let Some(attributes) = ["attributes", "Attributes"].iter().find_map(|key| span.get(key)) else {
         return String::new();

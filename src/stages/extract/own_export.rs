@@ -1,19 +1,18 @@
-//! Records of our own export, read again: what they tell of tools was found when they were written, and is not looked for
-//! anew, or every call would count twice.
+//! Detects records that mcpp itself exported. Their tool calls were already extracted, and extracting them again would
+//! count each call twice.
 //!
-//! Most lines of an export show what they are, and `parse` says so. Those without a time, as of a text that has none, are
-//! known by the company they keep: behind one that does, what is written in the same way is one of them, as far as the text
-//! goes.
+//! `parse` flags most exported lines, but not those without a timestamp. These are recognised by context: after a
+//! flagged line, every line of the same shape counts as exported until the text ends.
 
 use crate::event::{Batch, Cell, Field, Identity, RowFlags};
 use crate::stages::parse::may_be_export;
 
-/// Whether a record that `parse` took for one of an export shows that others of its partition may be.
+/// Whether a record that `parse` flagged as exported implies that others in its partition may be too.
 pub(super) fn tells(batch: &Batch, at: usize) -> bool {
     batch.partition.identity != Identity::Container && may_be_export(batch.text.stored(batch.rows[at].raw))
 }
 
-/// Takes a record among those of an export as one, if it is written so.
+/// Marks a record as exported if it has the export's shape, and returns whether it did.
 pub(super) fn take(batch: &mut Batch, at: usize) -> bool {
     let row = batch.rows[at];
     if !row.flags.has(RowFlags::JSON) || !may_be_export(batch.text.stored(row.raw)) {

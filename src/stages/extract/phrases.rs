@@ -1,8 +1,8 @@
-//! Lines of text that tell of tool calls: what frameworks, gateways and authors print.
+//! Recognises the plain-text lines about tool calls that frameworks, gateways and server authors log.
 //!
-//! * Literals are case-sensitive and stand at the start of the message, or behind what looks like a log line's head;
-//!   the same words inside a sentence or a stack trace are prose.
-//! * Each function looks for one family and says nothing where it finds none.
+//! * Phrases are case-sensitive and must start the message or follow a log header. They are ignored inside a sentence
+//!   or a stack trace.
+//! * Each function recognises one family of formats and adds nothing if there is no match.
 
 use std::sync::OnceLock;
 
@@ -11,7 +11,7 @@ use memchr::memmem::{self, Finder};
 use super::duration::{self, DurationUnit};
 use super::observation::{CallFormat, CallPhase, ErrorClass, Observation, Observations, take_name};
 
-/// A literal with what its search needs, made once.
+/// A literal with a lazily built searcher.
 struct Phrase {
     text: &'static str,
     finder: OnceLock<Finder<'static>>,
@@ -39,7 +39,7 @@ static STARTING: Phrase = Phrase::new("Starting execution of tool: ");
 static SUCCESSFUL: Phrase = Phrase::new("Successful execution of tool: ");
 static CALLING: Phrase = Phrase::new("Calling tool ");
 
-/// Whether a line begins with one of these phrases, and so tells of a call of its own whatever stands before it.
+/// Whether a line starts with one of these phrases, and so reports a call regardless of the preceding lines.
 pub fn begins_with_phrase(line: &[u8]) -> bool {
     let line = line.strip_prefix(b"- ").or_else(|| line.strip_prefix(b"> ")).unwrap_or(line);
     let phrases = match line.first() {
@@ -54,8 +54,8 @@ pub fn begins_with_phrase(line: &[u8]) -> bool {
     phrases.iter().any(|phrase| line.starts_with(phrase.text.as_bytes()))
 }
 
-/// The text behind `phrase`, if the message says it as its own words: at its start or behind a head
-/// (`INFO: `, `[x] `, `logger - `).
+/// Returns the text after `phrase` if the phrase starts the message or follows a header (`INFO: `, `[x] `,
+/// `logger - `).
 fn said<'a>(text: &'a [u8], phrase: &Phrase) -> Option<&'a [u8]> {
     let line = &text[..memchr::memchr(b'\n', text).unwrap_or(text.len())];
     let at = phrase.find(line)?;
@@ -76,8 +76,8 @@ fn quoted(text: &[u8]) -> Option<(&[u8], &[u8])> {
     Some((name, &text[end..]))
 }
 
-/// `tool_call: NAME …`, `tool_error: NAME text`, `tool_duration: NAME 0.123s`: anywhere in a message's first line, and at the
-/// start of the others. Stack traces show the source that prints them.
+/// Recognises `tool_call: NAME …`, `tool_error: NAME text` and `tool_duration: NAME 0.123s` anywhere in the first line.
+/// In later lines they must be at the start, because stack traces quote the code that logs them.
 pub fn document(text: &[u8], found: &mut Observations<'_>) {
     let mut from = 0;
     while let Some(at) = memmem::find(&text[from..], b"tool_").map(|at| from + at) {
@@ -104,7 +104,7 @@ pub fn document(text: &[u8], found: &mut Observations<'_>) {
     }
 }
 
-/// What stands behind the colon; whether it makes sense.
+/// Parses the text after the colon and returns whether it is valid.
 #[inline(always)]
 pub fn document_line(phase: CallPhase, rest: &[u8], found: &mut Observations<'_>) -> bool {
     let rest = rest.trim_ascii_start();
@@ -133,8 +133,8 @@ pub fn document_line(phase: CallPhase, rest: &[u8], found: &mut Observations<'_>
     true
 }
 
-/// FastMCP and the SDK: `Tool 'NAME' completed in …`, `Error calling tool 'NAME'`, `Processing request of type …` and
-/// their kin. Whether one was found.
+/// Recognises FastMCP and SDK lines such as `Tool 'NAME' completed in …`, `Error calling tool 'NAME'` and
+/// `Processing request of type …`. Returns whether one was found.
 pub fn framework(text: &[u8], found: &mut Observations<'_>) -> bool {
     let before = found.seen.len();
     if let Some((name, rest)) = said(text, &TOOL).and_then(quoted) {
@@ -191,7 +191,7 @@ fn tool_quoted(name: &[u8], rest: &[u8], found: &mut Observations<'_>) {
         let seen = Observation::new(CallFormat::Timing, CallPhase::End).with_outcome(Some(class));
         found.add(seen.with_duration(took.map(|(ns, _)| ns)), name);
     } else if rest.starts_with(b" raised an unexpected exception") {
-        // The same failure may be told by another line too.
+        // Another line may report the same failure.
         failure(ErrorClass::Tool, name, found);
         if let Some(seen) = found.seen.last_mut() {
             seen.view = u32::MAX;
@@ -244,7 +244,7 @@ fn first_line(text: &[u8]) -> &[u8] {
     &text[..memchr::memchr(b'\n', text).unwrap_or(text.len())]
 }
 
-/// The tool that the text of an error names: `Error calling tool 'x'`, `Unknown tool: 'x'`, `tool "x" not found`,
+/// Extracts the tool name from an error text: `Error calling tool 'x'`, `Unknown tool: 'x'`, `tool "x" not found`, or
 /// pydantic's `2 validation errors for call[x]`.
 pub fn name_in_error(text: &[u8]) -> Option<&[u8]> {
     let line = first_line(text);

@@ -1,14 +1,14 @@
-//! What is searched before a record is looked at.
+//! The literal search that selects records for the recognisers.
 
 use aho_corasick::{AhoCorasick, Input, MatchKind};
 
 use crate::event::{Batch, Row, Span};
 
-/// Texts of which a record must hold one to tell anything of a tool call. Only the first character of one may be a
-/// quote: JSON puts a backslash before it, which leaves the text findable.
+/// A record about a tool call contains at least one of these. Only the first character may be a quote, so that a JSON
+/// escape before it does not break the match.
 ///
-/// Vector code looks for the first four bytes of each, so these are the four that other lines rarely have: `ool_` of
-/// `tool_`, for `tool` stands in every path of a stack trace; `.busy`, for `time` stands in every line.
+/// The SIMD search uses the first four bytes of each literal, so these are chosen to be rare: `ool_` for `tool_`,
+/// because `tool` is in every stack trace path, and `.busy`, because `time` is in every line.
 pub const LITERALS: &[&str] = &[
     "onrpc",
     "s/call",
@@ -34,10 +34,10 @@ pub const LITERALS: &[&str] = &[
     "_inner",
 ];
 
-/// Spellings that may hide one of the literals: colours inside `tool=`, quotes as numbers.
+/// Escapes that may hide a literal: colour codes inside `tool=`, and quotes as Unicode escapes.
 const DOUBTS: &[&str] = &["ool\u{1b}", "ool\\u001b", "ool\\u001B", "u0022", "u0027"];
 
-/// Which families of notations a record can be of, by the literals in it.
+/// The set of format families that a record may belong to, based on its literals.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FormatFamilies(u16);
 
@@ -48,7 +48,7 @@ impl FormatFamilies {
     pub const DOCUMENT: FormatFamilies = FormatFamilies(1 << 1);
     /// FastMCP's and the SDK's own lines.
     pub const FRAMEWORK: FormatFamilies = FormatFamilies(1 << 2);
-    /// The method is named.
+    /// The record mentions `tools/call`.
     pub const METHOD: FormatFamilies = FormatFamilies(1 << 3);
     /// A field may name a tool.
     pub const FIELD: FormatFamilies = FormatFamilies(1 << 4);
@@ -56,11 +56,11 @@ impl FormatFamilies {
     pub const GATEWAY: FormatFamilies = FormatFamilies(1 << 5);
     /// rmcp.
     pub const RMCP: FormatFamilies = FormatFamilies(1 << 6);
-    /// Spans of `tracing`.
+    /// `tracing` spans.
     pub const SPAN: FormatFamilies = FormatFamilies(1 << 7);
-    /// Spans of OpenTelemetry.
+    /// OpenTelemetry spans.
     pub const OTEL: FormatFamilies = FormatFamilies(1 << 8);
-    /// All of them.
+    /// All families.
     pub const ALL: FormatFamilies = FormatFamilies(u16::MAX);
 
     fn of(literal: &str) -> FormatFamilies {
@@ -84,12 +84,12 @@ impl FormatFamilies {
         }
     }
 
-    /// Both.
+    /// Returns the union of both sets.
     pub fn and(self, other: FormatFamilies) -> FormatFamilies {
         FormatFamilies(self.0 | other.0)
     }
 
-    /// Whether they have one in common.
+    /// Whether the sets have a family in common.
     pub fn any(self, other: FormatFamilies) -> bool {
         self.0 & other.0 != 0
     }
@@ -98,24 +98,24 @@ impl FormatFamilies {
 /// Searches records for literals.
 #[derive(Debug)]
 pub struct FamilySearch {
-    /// Finds where one stands.
+    /// Finds the next literal.
     first: AhoCorasick,
-    /// Finds every one of a record, and what each stands for.
+    /// Finds all literals in a record; its patterns are parallel to `families`.
     sort: AhoCorasick,
     families: Vec<FormatFamilies>,
-    /// Every record is looked at: a rule has no literal.
+    /// Every record is a candidate, because a rule has no required literal.
     all: bool,
 }
 
 impl FamilySearch {
-    /// A search for what is known, if `tools`, and for the texts of rules.
+    /// Builds a search for the rules' literals and, if `tools` is set, the built-in ones.
     pub fn new(tools: bool, rules: &[String], all: bool) -> FamilySearch {
         let known = || LITERALS.iter().chain(DOUBTS).copied();
         let mut literals: Vec<&str> = rules.iter().map(String::as_str).collect();
         if tools {
             literals.extend(known());
         }
-        // Searching for the leftmost is what vector code is made for.
+        // Leftmost matching enables the SIMD searcher.
         let first = AhoCorasick::builder().match_kind(MatchKind::LeftmostFirst).build(&literals);
         FamilySearch {
             first: first.expect("a few short literals make an automaton"),
@@ -125,12 +125,12 @@ impl FamilySearch {
         }
     }
 
-    /// The hits of a batch.
+    /// Creates a search cursor for one batch.
     pub fn hits(&self) -> LiteralHits<'_> {
         LiteralHits { search: self, from: usize::MAX, next: 0 }
     }
 
-    /// What the literals of a record say that it can be.
+    /// Returns the families whose literals occur in a record.
     pub fn families(&self, batch: &Batch, row: &Row) -> FormatFamilies {
         if self.all {
             return FormatFamilies::ALL;
@@ -148,16 +148,16 @@ impl FamilySearch {
     }
 }
 
-/// Where the next literal stands in what the source read.
+/// A cursor that caches the position of the next literal in the source buffer.
 pub struct LiteralHits<'a> {
     search: &'a FamilySearch,
-    /// Searched from here on, and where the first one stands.
+    /// Start of the last search; `next` is its first match.
     from: usize,
     next: usize,
 }
 
 impl LiteralHits<'_> {
-    /// Whether a row may say anything: its raw text or its message, where that was made, holds a literal.
+    /// Whether a row's raw text, or its message if stored separately, contains a literal.
     pub fn any(&mut self, batch: &Batch, row: &Row) -> bool {
         if self.search.all || self.span(batch, row.raw) {
             return true;
@@ -179,7 +179,7 @@ impl LiteralHits<'_> {
     }
 }
 
-/// Whether a span lies inside another.
+/// Whether one span is contained in another.
 fn is_part(part: Span, whole: Span) -> bool {
     part.is_side() == whole.is_side()
         && part.start() >= whole.start()

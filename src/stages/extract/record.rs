@@ -1,23 +1,23 @@
-//! A record as the recognisers read it: its message, and its fields wherever they are written.
+//! The recognisers' view of a record: its message and its fields in any encoding.
 
 use crate::event::json::{self, JsonType};
 use crate::event::{Batch, Cell, Row, Value, escape};
 
-/// Deepest nesting of objects that is searched for fields.
+/// Maximum object nesting depth searched for fields.
 const DEPTH: usize = 4;
 
 /// A record.
 #[derive(Clone, Copy)]
 pub struct RecordView<'a> {
-    /// Its batch.
+    /// The batch that contains the record.
     pub batch: &'a Batch,
-    /// Its row.
+    /// The record's row.
     pub row: &'a Row,
-    /// Its message without escapes and colours.
+    /// The message without escapes and colours.
     pub text: &'a [u8],
 }
 
-/// Objects whose members are a record's own fields: what loggers and authors bundle them in.
+/// Wrapper objects that loggers put fields in. Their members are treated as top-level fields.
 const BUNDLES: [&[u8]; 19] = [
     b"fields",
     b"extra",
@@ -71,7 +71,7 @@ impl<'a> RecordView<'a> {
         below(self.text, f);
     }
 
-    /// The value of one field, `a.b` leading into objects; the first of `names` that there is.
+    /// Returns the value of the first of `names` that exists. `a.b` matches nested fields.
     pub fn field(&self, names: &[&[u8]]) -> Value<'a> {
         for name in names {
             let value = self.batch.own_value(self.row, name);
@@ -89,7 +89,7 @@ impl<'a> RecordView<'a> {
     }
 }
 
-/// A JSON object in the message: the whole of it, or its end.
+/// Returns the range of a JSON object that ends the message.
 fn document(text: &[u8]) -> Option<(usize, usize)> {
     let end = text.trim_ascii_end().len();
     if end == 0 || text[end - 1] != b'}' {
@@ -119,7 +119,7 @@ fn nested<'a>(name: &[u8], text: &'a [u8], depth: usize, f: &mut dyn FnMut(&[u8]
     f(name, as_number(Value::Json(text)));
 }
 
-/// A JSON number as what it counts.
+/// Parses a JSON number. Other values are returned unchanged.
 fn as_number(value: Value<'_>) -> Value<'_> {
     match value {
         Value::Json(text) if text.first().is_some_and(|b| b.is_ascii_digit() || *b == b'-') => {
@@ -146,14 +146,14 @@ fn object<'a>(prefix: &[u8], text: &'a [u8], depth: usize, f: &mut dyn FnMut(&[u
     });
 }
 
-/// Where Python's own form of a dictionary that ends the first line begins: `{'tool': 'read_file', 'n': 3}`.
+/// Returns the start of a Python dict that ends the first line: `{'tool': 'read_file', 'n': 3}`.
 fn python_dict(text: &[u8]) -> Option<usize> {
     let line = &text[..memchr::memchr(b'\n', text).unwrap_or(text.len())];
     let at = memchr::memmem::find(line, b"{'")?;
     line.trim_ascii_end().ends_with(b"}").then_some(at)
 }
 
-/// Calls `f` for every entry of such a dictionary whose value is plain; nested ones are left out.
+/// Calls `f` for every scalar entry of a Python dict, skipping nested values.
 fn dict<'a>(text: &'a [u8], f: &mut dyn FnMut(&[u8], Value<'a>)) {
     let (mut at, mut depth) = (0, 0usize);
     let mut key: Option<&[u8]> = None;
@@ -283,7 +283,7 @@ fn take_value(rest: &[u8]) -> (Value<'_>, usize) {
     (value, end)
 }
 
-/// The text of a value, without escapes; empty for anything that is no text.
+/// Returns the unescaped text of a value; empty for non-text values.
 pub fn plain<'a>(value: Value<'a>, scratch: &'a mut Vec<u8>) -> &'a [u8] {
     match value {
         Value::Text(text) | Value::Json(text) => text,
@@ -299,7 +299,7 @@ pub fn plain<'a>(value: Value<'a>, scratch: &'a mut Vec<u8>) -> &'a [u8] {
     }
 }
 
-/// Appends `text` to `to` without ANSI escape sequences (CSI and OSC), which never hide anything from us.
+/// Appends `text` to `to` without ANSI escape sequences (CSI and OSC), so that they cannot hide a match.
 pub fn strip_colours(text: &[u8], to: &mut Vec<u8>) {
     let mut rest = text;
     while let Some(at) = memchr::memchr(0x1b, rest) {
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn colours_go_and_text_stays() {
+    fn colours_are_stripped_and_text_is_kept() {
         let mut out = Vec::new();
         strip_colours(
             b"\x1b[2m2026\x1b[0m \x1b[1mtool\x1b[0m=x \x1b]8;;http://a\x07link\x1b]8;;\x1b\\ end\x1b[",

@@ -1,8 +1,7 @@
-//! What libraries in Rust print of themselves: rmcp at debug, `tracing` spans that close.
+//! Recognises the logs of Rust libraries: rmcp's debug lines and `tracing` span close events.
 //!
-//! rmcp tells requests and responses by id, as JSON-RPC does. A span stands for a call if it names a tool in its
-//! fields, or if it is a handler's own span right under rmcp's `serve_inner`; spans inside such a span are part of
-//! the same call.
+//! rmcp identifies requests and responses by id, like JSON-RPC. A span is a call if its fields name a tool, or if it is
+//! a handler's span directly under rmcp's `serve_inner`. Spans nested in it belong to the same call.
 
 use memchr::memmem;
 
@@ -12,7 +11,8 @@ use super::duration;
 use super::observation::{CallFormat, CallPhase, ErrorClass, Observation, Observations, hash};
 use super::record::{RecordView, pairs, plain, strip_colours};
 
-/// rmcp's `received request`, `response message`, `response error`. Whether the record is one of these.
+/// Recognises rmcp's `received request`, `response message` and `response error`. Returns whether the record is one of
+/// these.
 pub fn rmcp(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
     let text = record.text;
     let phase = if text.starts_with(b"received request") {
@@ -41,7 +41,7 @@ pub fn rmcp(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
         b"error",
         b"fields.error",
     ]) {
-        // A value with blanks that was cut at the first one: the message has all of it.
+        // The value was cut at its first space; the message has all of it.
         Value::Text(part) if memmem::find(text, part).is_some() => text,
         Value::Missing | Value::Json(_) => text,
         value => plain(value, &mut whole),
@@ -68,7 +68,7 @@ fn number(text: &[u8]) -> Option<i64> {
     std::str::from_utf8(&text[..end]).ok()?.parse().ok()
 }
 
-/// Requests of rmcp's services that are no tools.
+/// Span names of rmcp handlers that are not tools.
 const HANDLERS: [&[u8]; 16] = [
     b"serve_inner",
     b"call_tool",
@@ -88,14 +88,14 @@ const HANDLERS: [&[u8]; 16] = [
     b"on_cancelled",
 ];
 
-/// The innermost span of a record, and what is around it.
+/// The innermost span of a record, with its parent's name.
 #[derive(Default)]
 struct TracingSpan {
     name: Vec<u8>,
     parent: Vec<u8>,
     target: Vec<u8>,
     tool: Vec<u8>,
-    /// `Some(true)`: it says that it failed.
+    /// Whether the span reports a failure; `None` if it has no outcome.
     failed: Option<bool>,
 }
 
@@ -127,7 +127,7 @@ impl TracingSpan {
         }
     }
 
-    /// The tool that the span stands for.
+    /// The tool whose call the span represents.
     fn tool(&self) -> Option<&[u8]> {
         if !self.tool.is_empty() {
             return Some(&self.tool);
@@ -145,8 +145,8 @@ impl TracingSpan {
     }
 }
 
-/// `tracing` spans: `close time.busy=… time.idle=…` is a call with its duration; an `#[instrument(err)]` event inside
-/// one says that it failed. Whether the record is one of these.
+/// Recognises `tracing` spans: `close time.busy=… time.idle=…` is a call with its duration, and an `#[instrument(err)]`
+/// event inside the span is a failure. Returns whether the record is one of these.
 pub fn spans(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
     let failed = record.row.level.is_some_and(|level| level >= Level::Error);
     let closes = record.text.starts_with(b"close") || record.text.starts_with(b"time.busy");
@@ -221,7 +221,7 @@ fn target(record: &RecordView<'_>) -> Vec<u8> {
     if value != Value::Missing {
         return plain(value, &mut scratch).to_vec();
     }
-    // Parsing may have taken it as the logger.
+    // `parse` may have moved it to the logger field.
     let raw = record.raw();
     for key in [&b"\"target\":\""[..], b"\\\"target\\\":\\\""] {
         if let Some(at) = memmem::find(raw, key) {
@@ -233,7 +233,7 @@ fn target(record: &RecordView<'_>) -> Vec<u8> {
     Vec::new()
 }
 
-/// The name of the last span around `name` in the list of spans, which may or may not hold `name` itself.
+/// Returns the parent of span `name` from the `spans` list, which may or may not include `name` itself.
 fn parent_in(record: &RecordView<'_>, name: &[u8]) -> Vec<u8> {
     let Value::Json(list) = record.batch.own_value(record.row, b"spans") else { return Vec::new() };
     let Ok(serde_json::Value::Array(list)) = serde_json::from_slice(list) else { return Vec::new() };
@@ -292,7 +292,7 @@ fn path(line: &[u8], span: &mut TracingSpan) -> bool {
     let mut scratch = Vec::new();
     pairs(fields, &mut |key, value| span.take(key, value, &mut scratch));
     if fields.is_empty() {
-        // The compact form writes the fields of spans behind the message.
+        // The compact format writes span fields after the message.
         pairs(rest, &mut |key, value| span.take(key, value, &mut scratch));
     }
     true

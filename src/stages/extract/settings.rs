@@ -8,15 +8,15 @@ use super::custom_rule::{ExtractRule, RuleSettings};
 use crate::config::{Diags, Settings};
 use crate::stages::Stage;
 
-/// Finds tool calls, their errors and durations in what MCP servers print: JSON-RPC, FastMCP and the SDKs of five
-/// languages, gateways, OpenTelemetry, structured records that name a tool, and `tool_call: NAME`. Written as
-/// `extract: tools`, or with rules for lines of your own:
+/// Finds tool calls, their errors and durations in MCP server logs: JSON-RPC, FastMCP and the SDKs of five languages,
+/// gateways, OpenTelemetry, structured records that name a tool, and `tool_call: NAME`. Write `extract: tools`, or add
+/// rules for custom log lines:
 #[derive(Deserialize, JsonSchema, Debug)]
 #[serde(untagged)]
 pub enum ExtractSettings {
-    /// Everything that is known.
+    /// All built-in formats.
     What(ExtractTarget),
-    /// What is known, and rules.
+    /// Built-in formats and custom rules.
     Rules(ExtractRules),
 }
 
@@ -32,9 +32,9 @@ pub enum ExtractTarget {
 #[derive(Deserialize, JsonSchema, Debug)]
 #[serde(deny_unknown_fields)]
 pub struct ExtractRules {
-    /// Whether all notations that are known are looked for too. Default: true.
+    /// Also recognise all built-in formats. Default: true.
     pub tools: Option<bool>,
-    /// Rules for lines of your own; the first that matches a line is taken, and counts before everything known.
+    /// Rules for custom log lines. The first matching rule applies and takes precedence over the built-in formats.
     #[serde(default)]
     pub rules: Vec<RuleSettings>,
 }
@@ -53,7 +53,7 @@ pub fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
         ExtractSettings::Rules(rules) => (rules.tools.unwrap_or(true), rules.rules),
     };
     if !tools && rules.is_empty() {
-        let help = Some("write `extract: tools`, or give `rules:`".to_owned());
+        let help = Some("write `extract: tools`, or add `rules:`".to_owned());
         diags.error(settings.range(), "this stage finds nothing", "no tools, no rules", help);
         return None;
     }

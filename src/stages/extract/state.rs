@@ -1,7 +1,7 @@
-//! What `extract` remembers of one partition: its containers, their calls, the names of their tools.
+//! The per-partition state of `extract`: containers, their calls and tool names.
 //!
-//! * Cloned at every batch: calls are plain data, names are shared until a new one comes.
-//! * Bounded: [`OPEN`] running calls, [`CONTAINERS`] containers, [`NAMES`] names; what leaves is settled and counted.
+//! * Cloned for every batch: calls are plain data, and names are copy-on-write.
+//! * Bounded by [`MAX_OPEN_CALLS`], [`MAX_CONTAINERS`] and [`MAX_NAMES`]. Evicted calls are flushed and counted.
 
 use std::sync::Arc;
 
@@ -14,19 +14,19 @@ use super::correlation::{CallSignal, ContainerCalls, LIMIT_RECORDS};
 use super::observation::CallFormat;
 use super::tool_call::{NAMELESS, ToolCall};
 
-/// Most running calls of a partition.
+/// Maximum number of open calls per partition.
 pub const OPEN: usize = 10_000;
 
-/// Most containers of a partition (lines that name their container: `docker compose logs`).
+/// Maximum number of containers per partition. Input such as `docker compose logs` has several.
 pub const CONTAINERS: usize = 1_000;
 
-/// Most names of tools before those out of use are forgotten.
+/// Number of tool names above which unused ones are removed.
 pub const NAMES: usize = 16_384;
 
-/// Version of the saved form.
+/// Format version of the saved state.
 const VERSION: u64 = 1;
 
-/// Names of tools by number.
+/// Interned tool names.
 #[derive(Clone, Debug, Default)]
 pub struct ToolNames {
     list: Vec<Arc<str>>,
@@ -34,17 +34,17 @@ pub struct ToolNames {
 }
 
 impl ToolNames {
-    /// The name of a number, if it is one.
+    /// Returns the name with this number, if any.
     pub fn get(&self, number: u32) -> Option<&str> {
         self.list.get(number as usize).map(|name| &**name)
     }
 
-    /// The same, to be kept.
+    /// Returns the name as a shared string.
     pub fn shared(&self, number: u32) -> Option<Arc<str>> {
         self.list.get(number as usize).cloned()
     }
 
-    /// The number of a name; a new one is added. What is no text is no name.
+    /// Returns the number of a name, adding it if it is new. Invalid UTF-8 counts as no name.
     #[inline(always)]
     pub fn number(this: &mut Arc<ToolNames>, name: &[u8]) -> u32 {
         if let Some(number) = this.numbers.get(name) {
@@ -60,22 +60,22 @@ impl ToolNames {
     }
 }
 
-/// What is remembered of one partition.
+/// The state of one partition.
 #[derive(Clone, Debug)]
 pub struct ExtractState {
     /// Names of tools.
     pub names: Arc<ToolNames>,
     /// Containers, in order of appearance.
     pub containers: Vec<ContainerCalls>,
-    /// Running calls of all containers, at most.
+    /// Upper bound on the number of open calls across all containers.
     pub open: usize,
-    /// When the first waiting beginning is due, in the time that limits count in.
+    /// When the first pending call times out, in log time.
     pub due: Nanos,
-    /// The same for beginnings without any time, as the number of a record.
+    /// The same for calls without a time, as a record sequence number.
     pub due_seq: u64,
-    /// Its records are those of our own export; see `exported.rs`.
+    /// Whether the partition contains mcpp's own export; see `own_export.rs`.
     pub exported: bool,
-    /// Names that there may be before those out of use are forgotten.
+    /// Number of names that triggers the next compaction.
     room: usize,
 }
 
@@ -98,7 +98,7 @@ pub fn container_key(origin: &Origin) -> &str {
     origin.container.as_deref().or(origin.deployment.as_deref()).unwrap_or("")
 }
 
-/// When a call has waited long enough: a time, or where there is none the number of a record.
+/// Returns a call's deadline: a time or, if it has none, a record sequence number.
 fn limits(call: &ToolCall) -> (Nanos, u64) {
     match call.due() {
         NO_TIME => (Nanos::MAX, call.place.key.seq.saturating_add(LIMIT_RECORDS)),
@@ -106,7 +106,7 @@ fn limits(call: &ToolCall) -> (Nanos, u64) {
     }
 }
 
-/// Whether a beginning has waited long enough, at this time and record.
+/// Whether a pending call has timed out at this time and sequence number.
 pub fn is_due(call: &ToolCall, clock: Nanos, seq: u64) -> bool {
     match call.due() {
         NO_TIME => seq.saturating_sub(call.place.key.seq) >= LIMIT_RECORDS,
@@ -115,16 +115,16 @@ pub fn is_due(call: &ToolCall, clock: Nanos, seq: u64) -> bool {
 }
 
 impl ContainerCalls {
-    /// What its output can show: calls, errors, durations. What it cannot is not zero but unknown.
+    /// Which signals the container's output reports: calls, errors, durations. The others are unknown, not zero.
     pub fn covers(&self) -> [bool; 3] {
         let mut covers = self.authority.map(|best| best != u8::MAX);
-        // Who prints tracebacks prints them of some failures: neither of all, nor of the same ones in every version.
+        // Tracebacks cover only some failures, and which ones depends on the version.
         covers[CallSignal::Errors as usize] &=
             self.authority[CallSignal::Errors as usize] != CallFormat::Error.rank();
         covers
     }
 
-    /// Calls that have begun and are not over, where its output shows both.
+    /// The unfinished calls, if the output reports both starts and ends.
     pub fn in_flight(&self) -> Option<impl Iterator<Item = &ToolCall>> {
         let shows = |call: &&ToolCall| self.ended & call.starts != 0 && call.unnamed.is_none();
         let known = self.open.iter().chain(&self.done).any(|call| shows(&call));
@@ -139,13 +139,13 @@ impl ExtractState {
         self.containers.iter().position(|container| &*container.key == key)
     }
 
-    /// Adds a container. There must be room: see [`ExtractState::longest_unused`].
+    /// Adds a container. The caller must evict one first if needed: see [`ExtractState::eviction_candidate`].
     pub fn add(&mut self, origin: &Arc<SharedOrigin>) -> usize {
         self.containers.push(ContainerCalls::new(container_key(&origin.origin).into(), origin.clone()));
         self.containers.len() - 1
     }
 
-    /// The container to let go of when there are too many.
+    /// Returns the least recently used container if the limit is reached.
     pub fn longest_unused(&self) -> Option<usize> {
         if self.containers.len() < CONTAINERS {
             return None;
@@ -153,7 +153,7 @@ impl ExtractState {
         (0..self.containers.len()).min_by_key(|at| self.containers[*at].used)
     }
 
-    /// Its records were looked at when they were exported: forgets what was read in those that did not show it.
+    /// Marks the partition as an export, and discards calls extracted from its earlier, unflagged records.
     pub fn be_exported(&mut self, origin: &Origin) {
         self.exported = true;
         if let Some(at) = self.find(origin) {
@@ -162,7 +162,7 @@ impl ExtractState {
         }
     }
 
-    /// Works out anew when something is due, and how much is open.
+    /// Recomputes the next deadline and the number of open calls.
     pub fn refresh(&mut self) {
         self.due = Nanos::MAX;
         self.due_seq = u64::MAX;
@@ -175,13 +175,13 @@ impl ExtractState {
         }
     }
 
-    /// Something is due when this call has waited long enough.
+    /// Registers a pending call's deadline.
     pub fn wait_for(&mut self, call: &ToolCall) {
         let (time, seq) = limits(call);
         (self.due, self.due_seq) = (self.due.min(time), self.due_seq.min(seq));
     }
 
-    /// Forgets names that nothing uses any more, if there are many. Numbers change: between batches only.
+    /// Removes unused names once there are many. This renumbers them, so call it only between batches.
     pub fn tidy(&mut self) {
         if self.names.list.len() <= self.room {
             return;
@@ -200,17 +200,17 @@ impl ExtractState {
             });
             container.tools = Arc::new(tools.collect());
         }
-        // Where most are in use, the next time is far away.
+        // Postpone the next compaction if most names are in use.
         self.room = NAMES.max(2 * names.list.len());
         self.names = names;
     }
 
-    /// What the container's output can show: calls, errors, durations. What it cannot is not zero but unknown.
+    /// Which signals the container's output reports: calls, errors, durations. The others are unknown, not zero.
     pub fn coverage(&self, origin: &Origin) -> [bool; 3] {
         self.find(origin).map_or([false; 3], |at| self.containers[at].covers())
     }
 
-    /// How often a more complete notation took over a signal.
+    /// How often a more complete format took precedence for a signal.
     pub fn authority_changes(&self) -> u64 {
         self.containers.iter().map(|container| container.changes).sum()
     }

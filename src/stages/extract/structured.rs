@@ -1,4 +1,4 @@
-//! Structured records: FastMCP's logging middleware, mcp-go's own records, and whatever names a tool in a field.
+//! Recognises structured records: FastMCP's logging middleware, mcp-go, and any record that names a tool in a field.
 
 use memchr::memmem;
 
@@ -12,7 +12,7 @@ use super::observation::{
 use super::phrases::name_in_error;
 use super::record::{RecordView, plain};
 
-/// What a record's fields say, as far as it concerns tool calls.
+/// The fields of a record that are relevant to tool calls.
 #[derive(Default)]
 struct RecordFacts<'a> {
     tool: Vec<u8>,
@@ -23,10 +23,10 @@ struct RecordFacts<'a> {
     id: u64,
     /// The unit that the key names, and the value.
     duration: Option<(Option<DurationUnit>, Value<'a>)>,
-    /// An error that is told, with its text.
+    /// The class of the reported error.
     error: Option<ErrorClass>,
     error_name: Vec<u8>,
-    /// The record says how it went.
+    /// The outcome that the fields report.
     went: Option<FieldOutcome>,
     logger: bool,
 }
@@ -195,10 +195,10 @@ fn outcome_word(word: &[u8]) -> Option<FieldOutcome> {
     })
 }
 
-/// What a message's words say of a call's course. What stands in a document behind them is something else.
+/// Infers the call phase from a message's words, ignoring a trailing JSON document.
 fn words(text: &[u8]) -> Option<CallPhase> {
     let head = &text[..text.len().min(80)];
-    // A text that is a document has no other words.
+    // If the message is itself a document, search the document.
     let end = head.iter().skip(1).position(|b| *b == b'{').filter(|_| head[0] != b'{');
     let head = head[..end.map_or(head.len(), |end| end + 1)].to_ascii_lowercase();
     let has = |words: &[&str]| words.iter().any(|w| memmem::find(&head, w.as_bytes()).is_some());
@@ -227,8 +227,8 @@ fn words(text: &[u8]) -> Option<CallPhase> {
     has(&start).then_some(CallPhase::Start)
 }
 
-/// FastMCP's logging middleware, JSON or `key=value`: `request_start`, `request_success`, `request_error` of
-/// `tools/call`. Whether the record is one of these, of any method.
+/// Recognises FastMCP's logging middleware, as JSON or `key=value`: `request_start`, `request_success` and
+/// `request_error` for `tools/call`. Returns whether the record is such an event, for any method.
 pub fn middleware(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
     let mut facts = RecordFacts::of(record);
     let event = if facts.event.is_empty() { record.text.to_vec() } else { std::mem::take(&mut facts.event) };
@@ -250,7 +250,7 @@ pub fn middleware(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool
     }
     seen.duration = facts.duration.and_then(|(unit, value)| duration::of_value(value, unit));
     if !json && let Some(at) = memmem::find(record.text, b" error=") {
-        // Not quoted: it is the last, and goes on to the end.
+        // The error is unquoted and last, so it extends to the end of the message.
         let text = &record.text[at + 7..];
         facts.error = Some(ErrorClass::of_text(text));
         facts.error_name = name_in_error(text).unwrap_or_default().to_vec();
@@ -260,7 +260,7 @@ pub fn middleware(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool
     true
 }
 
-/// The tool's name in the payload of a request, which may be cut.
+/// Extracts the tool name from a request payload, which may be truncated.
 fn name_in_payload(value: Value<'_>) -> Vec<u8> {
     let mut scratch = Vec::new();
     let text = plain(value, &mut scratch);
@@ -273,7 +273,7 @@ fn name_in_payload(value: Value<'_>) -> Vec<u8> {
     name
 }
 
-/// mcp-go's records: `mcp.tool` of a handler's run, `mcp.request` of any request.
+/// Recognises mcp-go's records: `mcp.tool` for a handler run, `mcp.request` for any request.
 pub fn mcp_go(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
     let text = record.text;
     let word = &text[..text.iter().position(|b| *b == b' ').unwrap_or(text.len())];
@@ -288,7 +288,7 @@ pub fn mcp_go(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
             Observation::new(CallFormat::Library, CallPhase::End).with_outcome(failed).with_duration(took);
         found.add(seen, &facts.tool);
     } else if facts.method && failed == Some(ErrorClass::UnknownTool) {
-        // No handler ran, so nothing else tells of this call; the request's time is not a tool's.
+        // No handler ran, so no other line reports this call. The request's duration is not a tool duration.
         found.add(
             Observation::new(CallFormat::Library, CallPhase::End).with_outcome(failed),
             &facts.error_name,
@@ -302,7 +302,7 @@ pub fn mcp_go(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
     true
 }
 
-/// Words of what is done with tools beside calling them: registering, listing, switching off.
+/// Words for tool operations other than calls, such as registering, listing and disabling.
 const ABOUT: [&str; 12] = [
     "regist",
     "loaded",
@@ -318,7 +318,7 @@ const ABOUT: [&str; 12] = [
     "listing",
 ];
 
-/// Whether a message says in words that something failed, whatever its level is.
+/// Whether the message text reports a failure, regardless of its level.
 fn says_failed(text: &[u8]) -> bool {
     let head = text[..text.len().min(80)].to_ascii_lowercase();
     let has = |word: &str| memmem::find(&head, word.as_bytes()).is_some();
@@ -331,7 +331,7 @@ pub fn record(record: &RecordView<'_>, found: &mut Observations<'_>) {
     let says = words(record.text);
     let prose = &record.text[..record.text.iter().take(80).position(|b| *b == b'{').unwrap_or(0)];
     let is_document = record.raw().trim_ascii_start().first() == Some(&b'{');
-    // A document in a text that speaks of no call is what was loaded, or what somebody else said.
+    // A document in a message that mentions no call is just data, such as a loaded file or a quoted response.
     if says.is_none() && !is_document && prose.iter().any(u8::is_ascii_alphabetic) {
         return;
     }
@@ -393,7 +393,7 @@ pub fn record(record: &RecordView<'_>, found: &mut Observations<'_>) {
     found.add(seen, tool);
 }
 
-/// `method=tools/call` without a tool: a call of which only that is known, unless the error names it.
+/// Handles `method=tools/call` without a tool field. The call has no name unless its error contains one.
 fn method_only(
     record: &RecordView<'_>,
     facts: &RecordFacts<'_>,
@@ -412,7 +412,7 @@ fn method_only(
     }
 }
 
-/// What a bare number counts, by the family of the logger, which its other keys tell.
+/// Infers the unit of a bare number from the logging library, which is identified by the record's keys.
 fn family_unit(record: &RecordView<'_>, value: Value<'_>) -> Option<DurationUnit> {
     if !matches!(value, Value::Int(_) | Value::Float(_)) {
         return None;
@@ -421,7 +421,7 @@ fn family_unit(record: &RecordView<'_>, value: Value<'_>) -> Option<DurationUnit
     if raw.trim_ascii_start().first() != Some(&b'{') {
         return console_unit(raw);
     }
-    // None of these writes a blank behind a colon; Python does, whose loggers leave the unit to the author.
+    // None of these libraries writes a space after a colon. Python does, and its loggers have no standard unit.
     if memchr::memchr(b':', raw).is_some_and(|colon| raw.get(colon + 1) == Some(&b' ')) {
         return None;
     }
@@ -443,8 +443,8 @@ fn family_unit(record: &RecordView<'_>, value: Value<'_>) -> Option<DurationUnit
     (has("time") || !has("ts") && !has("@timestamp")).then_some(DurationUnit::Ms)
 }
 
-/// pino and the loggers of Go all write `level`, `time` and `msg`. pino's levels are numbers, or come first and its message last; logrus
-/// sorts its keys, and slog writes levels in capitals. Of others nobody knows the unit.
+/// pino and the Go loggers all write `level`, `time` and `msg`. pino has numeric levels, or puts the level first and
+/// the message last; logrus sorts its keys; slog has upper-case levels. For others the unit is unknown.
 fn unit_by_order(raw: &[u8], value: Value<'_>) -> Option<DurationUnit> {
     let at = |key: &[u8]| memmem::find(raw, key).unwrap_or(usize::MAX);
     let (level, time, message) = (at(b"level"), at(b"time"), at(b"\"msg"));

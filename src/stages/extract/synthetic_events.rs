@@ -1,4 +1,4 @@
-//! Writing what was found: into rows, and as events of their own.
+//! Writes extraction results to existing rows or as synthetic events.
 
 use std::sync::Arc;
 
@@ -10,24 +10,24 @@ use super::correlation::{CallOutcome, ContainerCalls, RecordOutcome};
 use super::state::ToolNames;
 use super::tool_call::{NAMELESS, RecordRef, ToolCall};
 
-/// The value of `event.kind` of an event that stands for a call.
+/// The `event.kind` of a synthetic call event.
 pub const TOOL_CALL: &str = "tool_call";
 
-/// An event to be made.
+/// An event to insert into the batch.
 #[derive(Clone, Debug)]
 pub struct SyntheticEvent {
-    /// Index of the row that it comes before.
+    /// Index of the row to insert it before.
     pub before: usize,
-    /// Its key and times: those of the record it is made from.
+    /// The record that provides its key and times.
     pub place: RecordRef,
-    /// Where that record is from.
+    /// The origin of that record.
     pub origin: Arc<SharedOrigin>,
-    /// What it counts.
+    /// Its contribution to the counts.
     pub outcome: RecordOutcome,
 }
 
 impl SyntheticEvent {
-    /// The event of a call that no line counts.
+    /// Creates the event for a call that no line counts.
     pub fn call(
         before: usize,
         origin: &Arc<SharedOrigin>,
@@ -36,24 +36,24 @@ impl SyntheticEvent {
     ) -> SyntheticEvent {
         let mut place = call.place;
         if call.counted {
-            // Another event has that key, and counts the call.
+            // The event that counted the call already uses this key.
             place.key = place.key.to_late();
         }
         SyntheticEvent { before, place, origin: origin.clone(), outcome }
     }
 }
 
-/// Writes outcomes into rows; a name is written once a batch.
+/// Writes outcomes to rows, storing each name once per batch.
 #[derive(Debug, Default)]
 pub struct OutcomeWriter {
-    /// By the number of the name; empty: it was not written yet.
+    /// Indexed by name number; empty if not stored yet.
     names: Vec<Span>,
     words: Vec<(&'static str, Span)>,
     kind: Option<Span>,
 }
 
 impl OutcomeWriter {
-    /// Writes what a row counts.
+    /// Writes an outcome to a row's fields.
     #[inline(always)]
     pub fn write(&mut self, batch: &mut Batch, row: usize, outcome: &RecordOutcome, names: &ToolNames) {
         if outcome.name != NAMELESS
@@ -98,7 +98,7 @@ impl OutcomeWriter {
     }
 }
 
-/// Inserts events that were made, in the order given, before the rows they say.
+/// Inserts each event before its target row, preserving their order.
 pub fn insert(
     batch: &mut Batch,
     mut made: Vec<SyntheticEvent>,
@@ -111,7 +111,7 @@ pub fn insert(
     made.sort_by_key(|made| made.before);
     let old = std::mem::take(&mut batch.rows);
     let mut rows = Vec::with_capacity(old.len() + made.len());
-    // Where each old row goes: as many places on as events were made before it.
+    // Each existing row shifts by the number of events inserted before it.
     let shift = |row: u32| made.partition_point(|m| m.before <= row as usize) as u32;
     batch.renumber(|row| Some(row + shift(row)));
     let mut events = made.iter().peekable();
@@ -132,7 +132,7 @@ pub fn insert(
     }
 }
 
-/// What is known now of a container's calls.
+/// Returns a container's current signal coverage and in-flight calls.
 pub fn calls_of(origin: usize, container: &ContainerCalls, names: &ToolNames) -> ToolCallCoverage {
     let running = |call: &ToolCall| CallInFlight { tool: names.shared(call.name), since: call.place.when() };
     ToolCallCoverage {
@@ -143,7 +143,7 @@ pub fn calls_of(origin: usize, container: &ContainerCalls, names: &ToolNames) ->
     }
 }
 
-/// The index of an origin in a batch; it is added where it is missing.
+/// Returns the index of an origin in a batch, adding it if missing.
 pub fn origin_of(batch: &mut Batch, origin: &Arc<SharedOrigin>) -> usize {
     let same = |o: &Arc<SharedOrigin>| Arc::ptr_eq(o, origin) || o.origin == origin.origin;
     batch.origins.iter().position(same).unwrap_or_else(|| {

@@ -15,7 +15,7 @@ impl Lines {
         Lines { rows: text.lines().map(|line| (None, line.to_owned())).collect(), engine: false }
     }
 
-    /// Lines that begin with a time in milliseconds, the line's own.
+    /// Lines that start with their timestamp in milliseconds.
     fn timed(text: &str) -> Lines {
         let row = |line: &str| {
             let (time, line) = line.trim_start().split_once(' ').unwrap();
@@ -24,7 +24,7 @@ impl Lines {
         Lines { rows: text.lines().filter(|l| !l.trim().is_empty()).map(row).collect(), engine: false }
     }
 
-    /// The same as the engine's time.
+    /// Like `timed`, but with the container engine's time.
     fn clocked(text: &str) -> Lines {
         Lines { engine: true, ..Lines::timed(text) }
     }
@@ -52,7 +52,7 @@ impl Lines {
     }
 }
 
-/// What an event counts, in short: `3 call read_file`, `5+1 …` for one that was made.
+/// Summarizes each event's counts: `3 call read_file`, or `5+1 …` for a synthetic event.
 fn shown(batch: &Batch) -> Vec<String> {
     let mut out = Vec::new();
     for at in 0..batch.rows.len() {
@@ -119,7 +119,7 @@ fn run(lines: &Lines) -> Vec<String> {
 }
 
 #[test]
-fn the_first_call_has_its_name_though_a_line_without_one_comes_before() {
+fn first_call_is_named_even_if_an_unnamed_line_comes_first() {
     let both = |at: i64, more: &str| {
         let [end, last] = [at + 5000, at + 5001];
         format!(
@@ -131,13 +131,13 @@ fn the_first_call_has_its_name_though_a_line_without_one_comes_before() {
     let text =
         both(0, "Tool 'add' completed in 5000.5ms") + &both(10_000, "Tool 'add' completed in 5000.5ms");
     assert_eq!(run(&Lines::clocked(&text)), ["3 call 5000500us add", "6 call 5000500us add"]);
-    // Where no such line comes, only the first one waits.
+    // If no name follows, only the first call waits.
     let text = both(0, "ready") + &both(10_000, "ready") + &both(20_000, "ready");
     assert_eq!(run(&Lines::clocked(&text)), ["1+1 call 4990500us", "5 call 4990500us", "8 call 4990500us"]);
 }
 
 #[test]
-fn what_an_error_says_is_no_line_of_its_own() {
+fn phrases_inside_an_error_text_are_ignored() {
     let text = r#"{"event": "request_start", "method": "tools/call"}
 {"event": "request_success", "method": "tools/call", "duration_ms": 5.0}
 {"event": "request_start", "method": "tools/call"}
@@ -147,7 +147,7 @@ fn what_an_error_says_is_no_line_of_its_own() {
 }
 
 #[test]
-fn the_documents_own_lines_are_a_plain_sum() {
+fn documented_format_counts_every_line() {
     let lines = Lines::of(
         "tool_call: read_file {\"path\":\"/x\"}\n\
          x - tool_call: read_file\n\
@@ -184,7 +184,7 @@ fn a_timing_line_is_a_call() {
 }
 
 #[test]
-fn the_first_call_counts_once_though_the_best_notation_comes_last() {
+fn first_call_counts_once_if_the_best_format_comes_last() {
     let lines = Lines::timed(
         "0 Processing request of type CallToolRequest
          1 {\"event\": \"request_start\", \"method\": \"tools/call\", \"payload\": \"{\\\"name\\\":\\\"a\\\"}\"}
@@ -201,7 +201,7 @@ fn the_first_call_counts_once_though_the_best_notation_comes_last() {
 }
 
 #[test]
-fn an_end_without_a_name_takes_that_of_the_error_before_it() {
+fn unnamed_end_takes_the_name_of_the_preceding_error() {
     let start = r#"{"event": "request_start", "method": "tools/call"}"#;
     let error = |text: &str| {
         format!(
@@ -242,7 +242,7 @@ fn ends_without_names_find_the_start_whose_time_fits() {
 }
 
 #[test]
-fn a_beginning_alone_counts_at_the_limit() {
+fn start_without_an_end_counts_on_timeout() {
     let lines = Lines::clocked(
         "0 [demo] Handler called: call_tool a with {}
          10000 [demo] Handler called: call_tool b with {}
@@ -293,7 +293,7 @@ fn requests_and_responses_pair_by_id() {
 }
 
 #[test]
-fn prose_and_other_peoples_errors_are_none() {
+fn prose_and_unrelated_errors_are_ignored() {
     let lines = Lines::of(
         "processing request of type CallToolRequest id=1\n\
          Error in standalone SSE writer\n\
@@ -309,8 +309,8 @@ fn prose_and_other_peoples_errors_are_none() {
 }
 
 #[test]
-fn what_one_line_says() {
-    // Lines alone in their container; those that only begin a call count at the end of the input.
+fn single_lines_are_recognised() {
+    // Each line is alone in its container. Start lines count at the end of the input.
     for (line, found) in [
         // Frameworks.
         ("INFO: Tool 'a.b' completed in 1.5ms", "1 call 1500us a.b"),
@@ -356,7 +356,7 @@ fn what_one_line_says() {
         (r#"{"msg":"x","args":{"tool":"hammer"},"n":1,"tools/call":1}"#, ""),
         (r#"{"msg":"x","tool":"two words","duration_ms":1}"#, ""),
         (r#"{"tools":[1,2],"msg":"listed"}"#, ""),
-        // Families of loggers.
+        // Logging libraries.
         (
             r#"{"level":30,"time":1,"pid":1,"hostname":"h","tool":"a","responseTime":7,"msg":"end"}"#,
             "1 call 7000us a",
@@ -376,7 +376,7 @@ fn what_one_line_says() {
 }
 
 #[test]
-fn mcp_go_tells_of_a_call_twice_and_it_counts_once() {
+fn call_logged_twice_by_mcp_go_counts_once() {
     for [tool, request] in [
         [
             "mcp.tool mcp.tool.name=a duration_s=0.25 outcome=",
@@ -403,7 +403,7 @@ fn mcp_go_tells_of_a_call_twice_and_it_counts_once() {
 }
 
 #[test]
-fn spans_of_opentelemetry_are_calls() {
+fn opentelemetry_spans_are_calls() {
     let python = r#"{"name": "tools/call a", "context": {"trace_id": "0x1", "span_id": "0x2"}, "kind": "SpanKind.SERVER", "parent_id": null, "start_time": "2026-01-01T00:00:00.000000Z", "end_time": "2026-01-01T00:00:00.250000Z", "status": {"status_code": "ERROR", "description": "boom"}, "attributes": {"mcp.method.name": "tools/call", "gen_ai.tool.name": "a"}}"#;
     let inner = r#"{"name": "tools/call a", "context": {"trace_id": "0x1", "span_id": "0x3"}, "parent_id": "0x2", "start_time": "2026-01-01T00:00:00.010000Z", "end_time": "2026-01-01T00:00:00.240000Z", "status": {"status_code": "UNSET"}, "attributes": {"mcp.method.name": "tools/call", "gen_ai.tool.name": "a"}}"#;
     let other = r#"{"name": "tools/list", "context": {"span_id": "0x4"}, "parent_id": null, "start_time": "2026-01-01T00:00:00Z", "end_time": "2026-01-01T00:00:01Z", "status": {"status_code": "UNSET"}, "attributes": {"mcp.method.name": "tools/list", "gen_ai.tool.name": ""}}"#;
@@ -431,7 +431,7 @@ fn spans_that_close_are_calls() {
          2026-01-01T00:00:00Z  INFO serve_inner:c{k=Some(\"z\")}: srv: close time.busy=1s time.idle=1s\n\
          2026-01-01T00:00:00Z  INFO serve_inner:list_tools: srv: close time.busy=1s time.idle=1s",
     );
-    // Without parsing the head stands in the message; what counts is what follows it.
+    // Without `parse` the header is part of the message; only the text after it matters.
     let mut memory = ExtractState::default();
     let mut batch = lines.batch(0, lines.rows.len());
     for row in &mut batch.rows {
@@ -464,7 +464,7 @@ fn structured_starts_and_ends_pair_by_id_else_by_name() {
 }
 
 #[test]
-fn a_rule_of_the_user_counts_before_all_else() {
+fn custom_rules_take_precedence() {
     let rule = |regex: &str, kind| custom_rule::RuleSettings { regex: regex.into(), kind };
     let rules = [
         rule(r"(?P<tool>\w+) finished in (?P<duration:ms>\d+)", None),
@@ -484,9 +484,9 @@ fn a_rule_of_the_user_counts_before_all_else() {
 }
 
 #[test]
-fn mistakes_in_rules_are_told_with_their_place() {
+fn rule_errors_are_reported_with_their_location() {
     for (regex, place, message) in [
-        ("(?<tol>x)", 3..6, "no rule knows a group `tol`"),
+        ("(?<tol>x)", 3..6, "unknown group `tol`"),
         ("(?<tool:int>x)", 3..11, "a group `tool` cannot be of type `int`"),
         ("(?<duration:x>x)", 3..13, "a group `duration` cannot be of type `x`"),
         ("(?<tool", 0..7, "a group's name is not closed"),
@@ -499,7 +499,7 @@ fn mistakes_in_rules_are_told_with_their_place() {
 }
 
 #[test]
-fn what_runs_when_a_container_ends_is_lost() {
+fn open_calls_are_lost_when_the_container_exits() {
     let lines = Lines::of(
         "tool call started tool=a\n\
          tool call finished tool=a duration_ms=5\n\
@@ -518,18 +518,18 @@ fn what_runs_when_a_container_ends_is_lost() {
 }
 
 #[test]
-fn a_call_that_was_counted_before_is_lost_in_an_event_of_its_own() {
+fn losing_a_counted_call_emits_a_separate_event() {
     let structured = |name: &str| {
         format!(r#"{{"event":"request_start","method":"tools/call","payload":"{{\"name\":\"{name}\"}}"}}"#)
     };
-    // The first call of a life; the limit counts it, long before its container ends.
+    // The first call of a run is counted on timeout, long before the container exits.
     let lines = Lines::clocked(&format!("0 {}\n40000 noise", structured("a")));
     assert_eq!(
         run_until(&Extract::tools(), &lines, &[1], FlushReason::Life),
         ["1+1 call a", "1+late 1 lost a"]
     );
     assert_eq!(run_until(&Extract::tools(), &lines, &[], FlushReason::Input), ["1+1 call a"]);
-    // A request is counted at once. Answers that go out are printed here, so the missing one is missing.
+    // A request is counted immediately. This server logs its responses, so a missing one means a lost call.
     let rpc = r#"read: {"jsonrpc":"2.0","id":2,"method":"tools/call","params":{"name":"a"}}"#;
     let answer = r#"{"jsonrpc":"2.0","id":1,"result":{}}"#;
     for (before, found) in [
@@ -545,7 +545,7 @@ fn a_call_that_was_counted_before_is_lost_in_an_event_of_its_own() {
 }
 
 #[test]
-fn a_call_that_may_be_lost_is_owed_and_nothing_waits_for_it() {
+fn call_that_may_be_lost_is_pending_but_does_not_block() {
     let lines = Lines::of(
         "write: {\"jsonrpc\":\"2.0\",\"id\":1,\"result\":{}}\n\
          read: {\"jsonrpc\":\"2.0\",\"id\":2,\"method\":\"tools/call\",\"params\":{\"name\":\"a\"}}\n\
@@ -560,7 +560,7 @@ fn a_call_that_may_be_lost_is_owed_and_nothing_waits_for_it() {
 }
 
 #[test]
-fn nothing_runs_in_a_container_that_has_ended() {
+fn exited_container_has_no_calls_in_flight() {
     let lines = Lines::of("tool call finished tool=a duration_ms=5\ntool call started tool=b");
     let stage = Extract::tools();
     let mut memory = stage.start();
@@ -575,13 +575,13 @@ fn nothing_runs_in_a_container_that_has_ended() {
 }
 
 #[test]
-fn messages_in_python_s_words_are_paired() {
+fn python_repr_messages_are_correlated() {
     let text = "Received message: root=JSONRPCRequest(method='tools/call', params={'name': 'a'}, jsonrpc='2.0', id=4)\n\
                 Sending message: root=JSONRPCResponse(jsonrpc='2.0', id=4, result={'isError': True})";
     assert_eq!(run(&Lines::of(text)), ["1 call a", "2 tool a"]);
 }
 
-/// With which records calls are over, and how they went.
+/// Returns the records that finish calls, with their outcomes.
 fn over(lines: &Lines, end: FlushReason) -> Vec<String> {
     let stage = Extract::tools();
     let (mut memory, mut out) = (stage.start(), Vec::new());
@@ -601,7 +601,7 @@ fn over(lines: &Lines, end: FlushReason) -> Vec<String> {
 }
 
 #[test]
-fn a_call_is_over_once_with_the_line_that_tells_most_of_its_end() {
+fn call_finishes_once_on_its_most_complete_end_line() {
     let rpc = |id: u32| {
         format!(
             "{id}000 read: {{\"jsonrpc\":\"2.0\",\"id\":{id},\"method\":\"tools/call\",\"params\":{{\"name\":\"a\"}}}}\n\
@@ -610,11 +610,11 @@ fn a_call_is_over_once_with_the_line_that_tells_most_of_its_end() {
     };
     for (text, end, found) in [
         ("1 Tool 'a' completed in 5ms\n2 Tool 'a' failed after 5ms: x".to_owned(), FlushReason::Input, "1 ok, 2 tool"),
-        // That answers are printed is known from the first one on.
+        // The first response shows that the server logs responses.
         (rpc(1) + &rpc(2), FlushReason::Input, "1 ok, 4 tool"),
         (rpc(1) + rpc(2).lines().next().unwrap(), FlushReason::Life, "1 ok, 3 lost"),
         (rpc(1) + rpc(2).lines().next().unwrap(), FlushReason::Input, "1 ok"),
-        // So it is with durations.
+        // The same applies to durations.
         (
             "1 tool_call: a\n2 tool_duration: a 3ms\n3 tool_call: a\n4 tool_error: a x\n5 tool_duration: a 3ms".to_owned(),
             FlushReason::Input,
@@ -628,7 +628,7 @@ fn a_call_is_over_once_with_the_line_that_tells_most_of_its_end() {
 }
 
 #[test]
-fn too_many_open_calls_let_the_oldest_go() {
+fn oldest_open_call_is_evicted_at_the_limit() {
     let mut text = String::new();
     for n in 0..OPEN + 2 {
         text.push_str(&format!("5 [demo] Handler called: call_tool t{n} with {{}}\n"));
@@ -645,7 +645,7 @@ fn too_many_open_calls_let_the_oldest_go() {
 }
 
 #[test]
-fn names_out_of_use_are_forgotten() {
+fn unused_names_are_removed() {
     let stage = Extract::tools();
     let mut memory = stage.start();
     for round in 0..4 {
@@ -663,7 +663,7 @@ fn names_out_of_use_are_forgotten() {
 }
 
 #[test]
-fn both_streams_of_a_container_are_one_and_containers_are_apart() {
+fn calls_correlate_across_streams_but_not_containers() {
     let stage = Extract::tools();
     let mut memory = stage.start();
     let lines = Lines::of(
@@ -683,7 +683,7 @@ fn both_streams_of_a_container_are_one_and_containers_are_apart() {
 }
 
 #[test]
-fn an_export_is_left_as_it_is() {
+fn exported_records_are_left_unchanged() {
     let lines = Lines::of("tool_call: a");
     let stage = Extract::tools();
     let mut batch = lines.batch(0, 1);
@@ -693,7 +693,7 @@ fn an_export_is_left_as_it_is() {
 }
 
 #[test]
-fn errors_without_a_written_level_are_errors() {
+fn errors_without_a_level_get_level_error() {
     let lines = Lines::of("Error calling tool 'a'\ntool_error: a x\nTool 'a' completed in 1ms");
     let stage = Extract::tools();
     let mut batch = lines.batch(0, 3);
@@ -704,14 +704,14 @@ fn errors_without_a_written_level_are_errors() {
 }
 
 #[test]
-fn a_memory_of_another_version_is_refused() {
+fn state_of_another_version_is_rejected() {
     assert!(ExtractState::restore(&serde_json::json!({ "version": 99 })).is_err());
     assert!(ExtractState::restore(&serde_json::json!({ "version": 1 })).is_err());
 }
 
 proptest::proptest! {
     #[test]
-    fn nothing_panics_and_cuts_change_nothing(
+    fn nothing_panics_and_batch_boundaries_do_not_matter(
         picks in proptest::collection::vec((0usize..20, 0i64..50_000), 1..40), cut in 0usize..40
     ) {
         let pieces = [
@@ -740,7 +740,7 @@ proptest::proptest! {
     }
 
     #[test]
-    fn any_bytes_do(line in "\\PC*tool.{0,9}[{}\"'=:]\\PC*|.*jsonrpc.*|\\PC*CallTool\\PC*") {
+    fn arbitrary_input_does_not_panic(line in "\\PC*tool.{0,9}[{}\"'=:]\\PC*|.*jsonrpc.*|\\PC*CallTool\\PC*") {
         for prefix in ["", "tool_call:", "tool_duration: a ", "Tool '", "{\"tool\":", "{\"jsonrpc\":", "{'tool': "] {
             run_with(&Extract::tools(), &Lines::of(&format!("{prefix}{line}").replace('\n', " ")), &[]);
         }
@@ -765,7 +765,7 @@ fn a_line_about_one_tool_does_not_silence_the_others() {
 }
 
 #[test]
-fn a_stack_trace_that_shows_the_source_of_a_call_is_no_call() {
+fn source_code_in_a_stack_trace_is_not_a_call() {
     let lines = Lines {
         rows: vec![
             (None, "tool_call: calc".to_owned()),

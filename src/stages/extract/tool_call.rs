@@ -1,17 +1,17 @@
-//! What is remembered of one call.
+//! The state of one tool call.
 
 use crate::event::{Batch, EventKey, NO_TIME, Nanos, OutputStream, Row};
 
 use super::correlation::{CallOutcome, LIMIT, unnamed_call};
 use super::observation::{CallFormat, ErrorClass};
 
-/// No name is known.
+/// The name number of a call whose tool is unknown.
 pub const NAMELESS: u32 = u32::MAX;
 
-/// What is known of the record that says something: enough to make an event in its place later.
+/// The record metadata needed to create a synthetic event for it later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct RecordRef {
-    /// Its key; the index is the next free one of the record.
+    /// The record's key, with its next unused index.
     pub key: EventKey,
     /// See [`Row::engine_time`].
     pub engine_time: Nanos,
@@ -29,7 +29,7 @@ pub struct RecordRef {
 }
 
 impl RecordRef {
-    /// The place of a row.
+    /// Captures the metadata of a row.
     pub fn of(batch: &Batch, row: &Row) -> RecordRef {
         RecordRef {
             key: EventKey { seq: row.key.seq, index: row.key.index + 1 },
@@ -42,23 +42,23 @@ impl RecordRef {
         }
     }
 
-    /// The time that limits count in: the engine's, else the line's own.
+    /// The time used for timeouts: the container engine's, else the line's timestamp.
     pub fn clock(&self) -> Nanos {
         clock(self.engine_time, self.timestamp)
     }
 
-    /// The time for comparing with durations: the line's own, else the engine's.
+    /// The time compared with durations: the line's timestamp, else the container engine's.
     pub fn when(&self) -> Nanos {
         if self.timestamp != NO_TIME { self.timestamp } else { self.engine_time }
     }
 
-    /// The time that stands in the line itself.
+    /// The timestamp written in the line itself, if any.
     pub fn own(&self) -> Nanos {
         if self.timestamp == self.engine_time { NO_TIME } else { self.timestamp }
     }
 }
 
-/// The time that limits count in, of a row's two times.
+/// Selects the time used for timeouts from a row's two times.
 pub fn clock(engine_time: Nanos, timestamp: Nanos) -> Nanos {
     if engine_time != NO_TIME { engine_time } else { timestamp }
 }
@@ -80,47 +80,47 @@ mod hex {
     }
 }
 
-/// A call, running or over, or an error of which the call is not known.
+/// An open or finished call, or an error whose call is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct ToolCall {
-    /// Where it was first seen.
+    /// The first record about the call.
     pub place: RecordRef,
-    /// When it was last heard of.
+    /// Time of the last record about the call.
     pub last: Nanos,
-    /// Number of the record that last spoke of it.
+    /// Sequence number of that record.
     pub last_seq: u64,
-    /// The tool's number among the names, or [`NAMELESS`].
+    /// The tool's interned name, or [`NAMELESS`].
     pub name: u32,
     /// Hash of the request's id, or 0.
     pub id: u64,
     /// Hash of the enclosing span's id, or 0.
     pub parent: u64,
-    /// Notations that have told of its beginning.
+    /// Formats that have reported its start.
     pub starts: u16,
-    /// Notations that have told of its end.
+    /// Formats that have reported its end.
     pub ends: u16,
-    /// Notations that have told of its failure.
+    /// Formats that have reported its failure.
     pub errors: u16,
-    /// Notations that have told its duration.
+    /// Formats that have reported its duration.
     pub durations: u16,
-    /// Wording of the first record about it, and of the one that ended it.
+    /// Wording hashes of its first record and of its end record.
     pub views: (u32, u32),
-    /// Its duration, if told.
+    /// The duration, if reported.
     pub duration: Option<i64>,
-    /// How it failed, if told.
+    /// The error class, if reported.
     pub class: Option<ErrorClass>,
-    /// An event counts it.
+    /// Whether an event has counted the call.
     pub counted: bool,
-    /// An event counts its failure.
+    /// Whether an event has counted its failure.
     pub failed: bool,
-    /// An event measures it.
+    /// Whether an event has counted its duration.
     pub measured: bool,
-    /// Only an error is known, no call.
+    /// Whether this is an error without a known call.
     pub stub: bool,
-    /// An event says that it is over.
+    /// Whether an event has reported its end.
     #[serde(default)]
     pub over: bool,
-    /// When it ended, in the time that limits count in, while it waits for a line that names it.
+    /// The call's end time on the timeout clock, set while it waits for a line with its name.
     #[serde(default)]
     pub unnamed: Option<Nanos>,
 }
@@ -152,7 +152,7 @@ impl ToolCall {
         }
     }
 
-    /// Until when it waits for another line before it counts; [`NO_TIME`] where lines have no times.
+    /// When the call stops waiting for more lines and is counted; [`NO_TIME`] if the lines have no times.
     pub fn due(&self) -> Nanos {
         match (self.unnamed, self.place.clock()) {
             (Some(NO_TIME), _) | (None, NO_TIME) => NO_TIME,
@@ -161,28 +161,28 @@ impl ToolCall {
         }
     }
 
-    /// It is over, and how it went; `None`: that was said before.
+    /// Marks the call as finished and returns its outcome; `None` if it was already finished.
     pub fn close(&mut self) -> Option<CallOutcome> {
         let went = self.class.map_or(CallOutcome::Well, CallOutcome::Badly);
         (!std::mem::replace(&mut self.over, true)).then_some(went)
     }
 
-    /// The most complete notation that tells of it as a call.
+    /// Rank of the most complete format that reported its start or end.
     pub fn best(&self) -> u8 {
         (self.starts | self.ends).trailing_zeros() as u8
     }
 
-    /// Whether this notation has told of it in any way.
+    /// Whether this format has reported anything about the call.
     pub fn told_by(&self, notation: CallFormat) -> bool {
         (self.starts | self.ends | self.errors | self.durations) & notation.bit() != 0
     }
 
-    /// Whether a name fits: the same one, or either unknown.
+    /// Whether the names are equal or either is unknown.
     pub fn may_be(&self, name: u32) -> bool {
         self.name == name || self.name == NAMELESS || name == NAMELESS
     }
 
-    /// Whether `place` is near to when it was last heard of: in time, or without times in records.
+    /// Whether `record` is close to the call's last record: in time or, without times, in sequence.
     pub fn is_near(&self, place: &RecordRef, within: Nanos) -> bool {
         match between(self.last, place.when()) {
             Some(gap) => gap.abs() <= within,

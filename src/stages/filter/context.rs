@@ -1,8 +1,8 @@
-//! `filter` with `before` and `after`: also the events around those that are wanted, as `grep -B -A` does.
+//! `filter` with `before` and `after`: also keeps the events around each match, like `grep -B -A`.
 //!
-//! * Neighbours are those of the same partition (one container's log, one file), in its order.
-//! * An event that may still be in front of a wanted one waits in Memory, at most `before` of them and [`BYTES`].
-//! * What waits is owed: after a restart it comes out as it would have.
+//! * Context events come from the same partition (one container's log, one file), in order.
+//! * Events that may precede a match are buffered in the stage state, up to `before` events and [`MAX_BUFFERED_BYTES`].
+//! * Buffered events are pending, so a restart does not change the output.
 
 use std::sync::Arc;
 
@@ -15,24 +15,24 @@ use crate::event::{Batch, DropReason, EventKey, FlushReason, Nanos, Schema, Stag
 use crate::stages::prefilter::PushdownHint;
 use crate::stages::{Map, Scan};
 
-/// Most bytes that wait in one partition; the oldest go first.
+/// Maximum buffered bytes per partition. The oldest events are dropped first.
 pub const BYTES: usize = 1 << 20;
 
-/// Version of the saved form.
+/// Format version of the saved state.
 const VERSION: u64 = 1;
 
-/// A filter that keeps neighbours too.
+/// A filter that also keeps context events.
 #[derive(Debug)]
 pub struct ContextFilter {
-    /// What is wanted.
+    /// Selects the matches.
     pub filter: Filter,
-    /// Events kept in front of each.
+    /// Number of events kept before each match.
     pub before: usize,
-    /// Events kept behind each.
+    /// Number of events kept after each match.
     pub after: usize,
 }
 
-/// What waits, and how many more events pass.
+/// The buffered events, and how many events still pass after the last match.
 #[derive(Clone, Debug, Default)]
 pub struct ContextState {
     waiting: WaitingEvents,
@@ -52,12 +52,12 @@ impl StageState for ContextState {
     fn restore(saved: &Value) -> Result<ContextState, String> {
         let version = saved.get("version").and_then(Value::as_u64);
         if version != Some(VERSION) {
-            return Err(format!("filter: memory of version {version:?}, this is version {VERSION}"));
+            return Err(format!("filter: saved state has version {version:?}, expected {VERSION}"));
         }
         let waiting: Vec<OwnedEvent> =
             serde_json::from_value(saved["waiting"].clone()).map_err(|e| format!("filter: {e}"))?;
         if !waiting.iter().all(OwnedEvent::is_sound) {
-            return Err("filter: memory is damaged".to_owned());
+            return Err("filter: saved state is corrupt".to_owned());
         }
         let left = saved["left"].as_u64().and_then(|left| usize::try_from(left).ok()).unwrap_or(0);
         Ok(ContextState { waiting: waiting.into_iter().map(Arc::new).collect(), left })
@@ -69,7 +69,7 @@ impl Scan for ContextFilter {
 
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
         Map::check(&self.filter, input, settings, diags);
-        // Neighbours need not have what the condition asks for.
+        // Context events may lack the fields that the condition requires.
         input.to_sifted()
     }
 
@@ -79,7 +79,7 @@ impl Scan for ContextFilter {
 
     fn apply(&self, memory: &mut ContextState, batch: &mut Batch, _now: Nanos) {
         let mut scratch = FilterScratch::default();
-        // Those that waited before this batch stand in front of all its rows.
+        // Events buffered from earlier batches precede all rows of this one.
         let mut back: Vec<Arc<OwnedEvent>> = Vec::new();
         let mut pending: std::collections::VecDeque<usize> = std::collections::VecDeque::new();
         for row in 0..batch.rows.len() {
@@ -111,7 +111,7 @@ impl Scan for ContextFilter {
     }
 
     fn pushdown_hint(&self, _input: &Schema) -> PushdownHint {
-        PushdownHint::Opaque("the neighbours of what is wanted may be any record")
+        PushdownHint::Opaque("any record may be context for a match")
     }
 }
 
@@ -129,7 +129,7 @@ impl ContextFilter {
         }
     }
 
-    /// Moves the rows that wait at the end of a batch into Memory.
+    /// Moves the rows that are still pending at the end of a batch into the state.
     fn hold(&self, memory: &mut ContextState, pending: std::collections::VecDeque<usize>, batch: &mut Batch) {
         if pending.is_empty() {
             return;
@@ -201,7 +201,7 @@ mod tests {
         }
     }
 
-    /// The same as a person would do it.
+    /// A naive reference implementation.
     fn expected(lines: &[String], before: usize, after: usize) -> Vec<String> {
         let hits: Vec<usize> = (0..lines.len()).filter(|at| lines[*at].contains("hit")).collect();
         let near = |at: usize| hits.iter().any(|hit| at + before >= *hit && at <= hit + after);
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn neighbours_come_too() {
+    fn context_events_are_kept() {
         let lines: Vec<String> =
             ["a", "b", "c", "hit 1", "d", "e", "f", "hit 2", "hit 3", "g"].map(str::to_owned).to_vec();
         let (shown, dropped) = run(&stage(1, 1), &lines, &[]);
@@ -219,7 +219,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn cuts_and_restarts_change_nothing(
+        fn batch_boundaries_and_restarts_do_not_matter(
             kinds in proptest::collection::vec(0u8..6, 0..40),
             cuts in proptest::collection::vec(0usize..40, 0..6),
             before in 0usize..4, after in 0usize..4,
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_is_bounded() {
+    fn context_buffer_is_bounded() {
         let lines: Vec<String> = (0..50).map(|n| format!("{n} {}", "x".repeat(100_000))).collect();
         let Stage::Scan(scan) = stage(1000, 0) else { panic!() };
         let mut memory = scan.start();

@@ -1,4 +1,4 @@
-//! An event taken out of its batch, to come back in a later one.
+//! An event copied out of its batch, to be inserted into a later one.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::event::{
     RowFlags, SharedOrigin, Span,
 };
 
-/// An event with all that it needs of its batch. The saved form is its serde form.
+/// A self-contained event. Its serde form is the saved format.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct OwnedEvent {
     #[serde(with = "text")]
@@ -20,7 +20,7 @@ pub struct OwnedEvent {
     raw: OwnedCell,
     message: OwnedCell,
     engine_time: Nanos,
-    /// When it happened.
+    /// The event time.
     pub timestamp: Nanos,
     /// Its key within the partition.
     pub key: EventKey,
@@ -35,7 +35,7 @@ pub struct OwnedEvent {
     columns: Vec<(String, OwnedCell)>,
 }
 
-/// A cell; text stands in [`OwnedEvent::text`].
+/// A cell whose text is a range of [`OwnedEvent::text`].
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 enum OwnedCell {
     Missing,
@@ -51,7 +51,7 @@ enum OwnedCell {
     Bytes(u64),
 }
 
-/// Where a line said that it is from.
+/// The serializable origin of a line.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct SavedOrigin {
     deployment: Option<String>,
@@ -148,19 +148,19 @@ impl OwnedEvent {
         }
     }
 
-    /// [`OwnedEvent::of`], for a batch of another partition.
+    /// Like [`OwnedEvent::from_row`], but always stores the origin, for use in another partition.
     pub fn to_move(batch: &Batch, at: usize) -> OwnedEvent {
         let origin = &batch.origin(&batch.rows[at]).origin;
         let origin = (*origin != Origin::default()).then(|| SavedOrigin::of(origin));
         OwnedEvent { origin, ..OwnedEvent::of(batch, at) }
     }
 
-    /// Bytes that it holds, roughly.
+    /// Approximate size in bytes.
     pub fn size(&self) -> usize {
         self.text.len() + (self.pairs.len() + self.columns.len()) * 32 + 160
     }
 
-    /// Whether the saved form can be what [`OwnedEvent::of`] made.
+    /// Whether a restored event has the invariants that [`OwnedEvent::from_row`] guarantees.
     pub fn is_sound(&self) -> bool {
         let fits = |piece: &OwnedCell| match piece {
             OwnedCell::Text(start, end, _) | OwnedCell::Json(start, end, _) => {
@@ -176,7 +176,7 @@ impl OwnedEvent {
             && self.columns.iter().all(|(_, piece)| fits(piece))
     }
 
-    /// Puts the event into a batch as its row `at`: the caller adds the row that comes back there.
+    /// Copies the event's data into a batch for row `at`. The caller inserts the returned row at that index.
     pub fn put(&self, batch: &mut Batch, at: usize) -> Row {
         let base = batch.text.push(&self.text).start();
         let span = |start: u32, end: u32, escaped| {
@@ -204,7 +204,7 @@ impl OwnedEvent {
         }
         for (name, piece) in &self.columns {
             let field = Field::named(name);
-            // A stage that gave it to every event has given it to those of this batch too.
+            // A stage that sets a constant column has set it for this batch too.
             let given = batch.columns().iter().any(|(f, c)| *f == field && matches!(c, Column::All(_)));
             if !given {
                 batch.set(at, field, cell(*piece));
@@ -233,7 +233,7 @@ impl OwnedEvent {
         if let Some(at) = batch.seeds.iter().position(|s| *s == seed) {
             return at as u16;
         }
-        // A batch is of one or two files, or of a bounded number of records.
+        // A batch covers one or two files, or a bounded number of records.
         let at = u16::try_from(batch.seeds.len()).unwrap_or(u16::MAX);
         if batch.seeds.len() <= usize::from(u16::MAX) {
             batch.seeds.push(seed);
@@ -265,7 +265,7 @@ impl SavedOrigin {
     }
 }
 
-/// Events that wait, oldest first.
+/// Buffered events, oldest first.
 pub type WaitingEvents = VecDeque<Arc<OwnedEvent>>;
 
 fn copy(from: &[u8], to: &mut Vec<u8>) -> (u32, u32) {
@@ -274,7 +274,7 @@ fn copy(from: &[u8], to: &mut Vec<u8>) -> (u32, u32) {
     (start, to.len() as u32)
 }
 
-/// Takes rows, in ascending order, out of a batch.
+/// Removes `rows`, which must be ascending, from a batch and returns them.
 pub fn take_out(batch: &mut Batch, rows: &VecDeque<usize>) -> Vec<Arc<OwnedEvent>> {
     let kept = rows.iter().map(|&row| Arc::new(OwnedEvent::of(batch, row))).collect();
     let mut new_numbers = Vec::with_capacity(batch.rows.len());
@@ -294,7 +294,7 @@ pub fn take_out(batch: &mut Batch, rows: &VecDeque<usize>) -> Vec<Arc<OwnedEvent
     kept
 }
 
-/// Puts events that waited in front of a batch's rows.
+/// Inserts buffered events before a batch's rows.
 pub fn put_in_front(back: &[Arc<OwnedEvent>], batch: &mut Batch) {
     if back.is_empty() {
         return;

@@ -1,4 +1,4 @@
-//! What is counted, and under which labels.
+//! Metric definitions: their sources and labels.
 
 use std::io::Write as _;
 use std::sync::Arc;
@@ -11,56 +11,56 @@ use crate::event::{
 };
 use crate::metrics::{ExactSum, Exemplar, Histogram, MetricLabel, MetricType, unit_of};
 
-/// Bytes of a label's value; what is longer is cut.
+/// Maximum length of a label value in bytes. Longer values are truncated.
 pub const LONGEST: usize = 256;
 
-/// How much later an event must be than the one that is shown as an example before it takes its place.
+/// Minimum event time between two exemplars of a series.
 const EXAMPLE_EVERY: Nanos = 10 * crate::event::SECOND;
 
-/// Own fields of a record that say which request it is about.
+/// Record fields that identify a request.
 const REQUESTS: [&[u8]; 6] =
     [b"trace_id", b"traceId", b"request_id", b"requestId", b"req_id", b"correlation_id"];
 
 /// Metrics with the same labels.
 #[derive(Debug)]
 pub struct LabelSet {
-    /// Names of the labels, and the fields with their values.
+    /// Each label's name and the field that provides its value.
     pub labels: Vec<(Arc<str>, Field)>,
     /// The metrics.
     pub meters: Vec<MetricDefinition>,
-    /// A line with nothing counted.
+    /// The initial values of a new series row.
     pub empty: Vec<SeriesValue>,
-    /// Which label is the deployment.
+    /// Index of the deployment label.
     pub deployment: Option<usize>,
 }
 
 /// One metric.
 #[derive(Debug)]
 pub struct MetricDefinition {
-    /// Its name.
+    /// The metric name.
     pub name: Arc<str>,
-    /// What it says.
+    /// The HELP text.
     pub help: Arc<str>,
-    /// What its name ends in.
+    /// The unit suffix of the name.
     pub unit: &'static str,
-    /// What kind of numbers it has.
+    /// Counter, gauge or histogram.
     pub kind: MetricType,
     what: MetricSource,
     bounds: Arc<[f64]>,
 }
 
-/// What an event adds.
+/// The value that an event contributes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MetricSource {
-    /// 1.
+    /// 1 for every event.
     Events,
-    /// 1 if it has the field.
+    /// 1 if the event has the field.
     Having(Field),
     /// The number in the field; 1 for `true`.
     Numbers(Field),
 }
 
-/// What a value is to a counter, a gauge or a histogram.
+/// A value converted for a counter, gauge or histogram.
 enum Amount {
     One,
     Number(f64),
@@ -68,7 +68,7 @@ enum Amount {
 }
 
 impl MetricDefinition {
-    /// A metric; `bounds` are those of a histogram.
+    /// Creates a metric. `bounds` are the bucket bounds of a histogram.
     pub fn new(
         name: &str,
         help: &str,
@@ -88,28 +88,28 @@ impl MetricDefinition {
         }
     }
 
-    /// What saved numbers must have been counted as, to be gone on with.
+    /// Identifies the definition that saved values must match to be restored.
     fn shape(&self) -> String {
         format!("{} {:?} {:?} {:?}", self.name, self.kind, self.what, self.bounds)
     }
 }
 
 impl LabelSet {
-    /// Metrics under the same labels.
+    /// Groups metrics that share `labels`.
     pub fn new(labels: Vec<(Arc<str>, Field)>, meters: Vec<MetricDefinition>) -> LabelSet {
         let empty = meters.iter().map(MetricDefinition::empty).collect();
         let deployment = labels.iter().position(|(_, field)| *field == Field::DEPLOYMENT);
         LabelSet { labels, meters, empty, deployment }
     }
 
-    /// What saved numbers must have been counted as, to be gone on with.
+    /// Identifies the definitions that saved values must match to be restored.
     pub fn shape(&self) -> String {
         let labels: Vec<&str> = self.labels.iter().map(|(_, field)| field.name()).collect();
         let meters: Vec<String> = self.meters.iter().map(MetricDefinition::shape).collect();
         format!("{} by {}", meters.join(", "), labels.join(", "))
     }
 
-    /// Counts a batch. Returns how many values were refused: not a number, or below 0 where that cannot be.
+    /// Counts a batch. Returns the number of rejected values: non-numeric, or negative for a counter or histogram.
     pub fn absorb(&self, table: &mut SeriesTable, batch: &Batch) -> u64 {
         let cursors: Vec<Cursor<'_>> = self.labels.iter().map(|(_, field)| batch.cursor(*field)).collect();
         let mut keys = SeriesKeys {
@@ -129,7 +129,7 @@ impl LabelSet {
                     MetricSource::Numbers(_) => match amount(value).filter(|amount| fits(amount, meter.kind))
                     {
                         Some(amount) => amount,
-                        // `false` is an answer, and no number that is wrong.
+                        // `false` is valid and adds nothing.
                         None => return refused += u64::from(value != Value::Bool(false)),
                     },
                 };
@@ -153,10 +153,10 @@ impl LabelSet {
     }
 }
 
-/// Calls `f` for every living row that has a value in a field.
+/// Calls `f` for every live row that has the field.
 fn each(batch: &Batch, field: Field, mut f: impl FnMut(usize, &Row, Value<'_>)) {
     if field.known().is_some_and(|known| known.from == "extract") {
-        // Few rows have it, and all that do have it in the column.
+        // Few rows have this field, and it is always stored in the column.
         let column = batch.columns().iter().find(|(name, _)| *name == field);
         let Some((_, Column::Sparse(cells))) = column else { return };
         for (number, cell) in cells {
@@ -177,7 +177,7 @@ fn each(batch: &Batch, field: Field, mut f: impl FnMut(usize, &Row, Value<'_>)) 
     }
 }
 
-/// A value as a number; `None`: it is none, or none that can be counted.
+/// Converts a value to a number; `None` if it is not a finite number.
 fn amount(value: Value<'_>) -> Option<Amount> {
     let number = match value {
         Value::Int(n) => n as f64,
@@ -201,7 +201,7 @@ fn amount(value: Value<'_>) -> Option<Amount> {
     number.is_finite().then_some(Amount::Number(number))
 }
 
-/// Only a gauge goes below 0: sums never fall.
+/// Only gauges accept negative values, because sums must never decrease.
 fn fits(amount: &Amount, kind: MetricType) -> bool {
     kind == MetricType::Gauge
         || match amount {
@@ -240,7 +240,7 @@ fn time_of(row: &Row) -> Nanos {
     if row.timestamp == NO_TIME { row.engine_time } else { row.timestamp }
 }
 
-/// Takes the event as the line's example, if it says which request it is about and the last one is a while ago.
+/// Makes the event the series' exemplar if it has a request id and the previous exemplar is old enough.
 fn exemplify(line: &mut SeriesRow, batch: &Batch, row: &Row, amount: &Amount) {
     let time = time_of(row);
     if line.exemplar.as_ref().is_some_and(|last| time < last.time.saturating_add(EXAMPLE_EVERY)) {
@@ -262,26 +262,27 @@ fn exemplify(line: &mut SeriesRow, batch: &Batch, row: &Row, amount: &Amount) {
     }
 }
 
-/// Places for lines that are remembered within a batch, as a power of two.
+/// Size of the per-batch series cache, as a power of two.
 const KNOWN: u32 = 6;
 
-/// Labels beside the deployment that lines are remembered by.
+/// Maximum number of labels in a cache key, besides the deployment.
 const NAMES: usize = 2;
 
-/// Finds the lines of events.
+/// Maps events to series rows.
 struct SeriesKeys<'a> {
     group: &'a LabelSet,
     batch: &'a Batch,
-    /// By label.
+    /// One per label.
     cursors: Vec<Cursor<'a>>,
     key: Vec<u8>,
     value: Vec<u8>,
-    /// Stages write a name once a batch: where it stands says which one it is, and where its line may be remembered.
+    /// Series rows by origin and label spans. Stages store each name once per batch, so its span identifies it and
+    /// selects the cache slot.
     known: [Option<(u16, [Span; NAMES], usize)>; 1 << KNOWN],
 }
 
 impl SeriesKeys<'_> {
-    /// The number of an event's line.
+    /// Returns the index of an event's series row.
     fn find(&mut self, table: &mut SeriesTable, number: usize, row: &Row) -> usize {
         let empty = &self.group.empty;
         let Some(names) = self.names(number) else { return table.find(self.of(number, row), empty) };
@@ -296,7 +297,8 @@ impl SeriesKeys<'_> {
         line
     }
 
-    /// What stages have written of the labels beside the deployment; `None` if they are too many, or the line itself is to be asked.
+    /// Returns the spans of the labels other than the deployment. `None` if there are too many, or one is not text set
+    /// by a stage.
     fn names(&mut self, number: usize) -> Option<[Span; NAMES]> {
         let mut names = [Span::EMPTY; NAMES];
         let mut places = names.iter_mut();
@@ -331,12 +333,12 @@ impl SeriesKeys<'_> {
     }
 }
 
-/// The deployment that an origin is, else the name of what was read.
+/// An origin's deployment, falling back to the partition name.
 pub fn deployment_of(batch: &Batch, origin: usize) -> &str {
     batch.origins[origin].origin.deployment.as_deref().unwrap_or(&batch.partition.name)
 }
 
-/// The beginning of a text in UTF-8, in whole letters.
+/// Truncates UTF-8 text to the value limit at a character boundary.
 pub fn cut(text: &[u8]) -> &[u8] {
     if text.len() <= LONGEST {
         return text;
@@ -359,5 +361,5 @@ fn write_label(value: Value<'_>, out: &mut Vec<u8>) {
         Value::Bool(yes) => write!(out, "{yes}"),
         Value::Level(level) => out.write_all(level.as_str().as_bytes()),
     };
-    written.expect("a Vec takes every byte");
+    written.expect("writing to a Vec cannot fail");
 }

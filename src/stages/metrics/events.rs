@@ -1,4 +1,4 @@
-//! Metrics as events, for sinks that take those: one for each set of labels.
+//! Converts metrics to events for event sinks: one event per label set.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use crate::event::{Field, Nanos};
 use crate::metrics::{MetricValue, MetricsSnapshot};
 use crate::stages::aggregator::{EmittedEvent, OwnedValue};
 
-/// Percentiles of a histogram that are told.
+/// The percentiles reported for a histogram.
 const PERCENTILES: [(&str, f64); 3] = [("p50", 0.5), ("p95", 0.95), ("p99", 0.99)];
 
-/// The events of what a snapshot shows, in the order of their labels.
+/// Converts a snapshot to events, sorted by labels.
 pub fn of(snapshot: &MetricsSnapshot, time: Nanos) -> Vec<EmittedEvent> {
     let mut events: BTreeMap<String, Vec<(String, OwnedValue)>> = BTreeMap::new();
     for family in &snapshot.families {
@@ -45,7 +45,7 @@ pub fn of(snapshot: &MetricsSnapshot, time: Nanos) -> Vec<EmittedEvent> {
     events.into_iter().map(event).collect()
 }
 
-/// The field that a label has its values from, where mcpp knows it: `tool` is `tool.name`.
+/// Maps a label to its built-in field, if any: `tool` to `tool.name`.
 fn field_of(label: &str) -> &str {
     KNOWN.iter().find(|known| known.json == label).map_or(label, |known| known.name)
 }

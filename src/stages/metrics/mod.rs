@@ -1,8 +1,9 @@
-//! `metrics`: counts events, for sinks that take metrics; others get an event for each set of labels now and then.
+//! `metrics`: counts events for metrics sinks. Other sinks periodically receive one event per label set.
 //!
-//! * An event is counted once; numbers go on after a restart. The engine sees to both: see [`fold`](super::aggregator).
-//! * Bounded: series, the length of their labels, and how long those of a deployment stay that says nothing any more.
-//! * What nobody knows is not 0: see [`tool_metrics`].
+//! * The engine counts each event exactly once and restores the values after a restart; see
+//!   [`aggregator`](super::aggregator).
+//! * Cardinality and label length are bounded, and the series of idle deployments expire.
+//! * Unknown values are omitted instead of reported as 0; see [`tool_metrics`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,44 +34,44 @@ use tool_metrics::{DeploymentTools, SIGNALS};
 /// `metrics`
 pub const KIND: StageKind = StageKind {
     name: "metrics",
-    summary: "counts events and tool calls for sinks that take metrics",
+    summary: "counts events and tool calls for metrics sinks",
     schema: || schemars::schema_for!(MetricsSettings),
     build: settings::build,
 };
 
-/// Lines that a lane keeps for the next batch.
+/// Maximum number of series rows that a lane keeps allocated for the next batch.
 const KEPT: usize = 1_000;
 
-/// Version of the saved form.
+/// Format version of the saved state.
 const VERSION: u64 = 1;
 
 /// The stage.
 #[derive(Debug)]
 pub struct Metrics {
     groups: Vec<LabelSet>,
-    /// The first group is that of tools.
+    /// Whether the first group contains the tool metrics.
     tools: bool,
     own: Vec<MeterSettings>,
-    /// Series of a metric.
+    /// Maximum number of series per metric.
     most: usize,
-    /// How long a deployment's series stay without it.
+    /// How long an idle deployment's series are kept.
     idle: Nanos,
-    /// How often a sink that takes events gets the numbers.
+    /// Interval at which an event sink receives the values.
     every: Nanos,
-    /// See [`Schema::sifted`]; known once it was checked.
+    /// Whether an earlier stage drops events. Copied from the [`Schema`] during `check`.
     sifted: AtomicBool,
 }
 
-/// What was counted.
+/// The values of all series.
 #[derive(Debug)]
 pub struct SeriesCounts {
     /// One for each group.
     tables: Vec<SeriesTable>,
-    /// By name.
+    /// Keyed by deployment name.
     deployments: BTreeMap<Arc<str>, DeploymentTools>,
-    /// One for each group: values that were no numbers, or below 0.
+    /// Number of non-numeric or negative values per group.
     refused: Vec<u64>,
-    /// The time of the last events made of it; [`NO_TIME`] in a new run.
+    /// When events were last emitted; [`NO_TIME`] in a new run.
     made: Nanos,
 }
 
@@ -115,7 +116,7 @@ impl Metrics {
         let series = lines.iter().filter_map(|line| {
             let covered = || {
                 let deployment = values(&line.key).next().and_then(|name| counts.deployments.get(name));
-                // What failed or was measured was called, whoever counts it.
+                // A tool with errors or durations was called, so its call count is unknown rather than 0.
                 let is_told = || line.cells[1..].iter().any(|cell| !cell.is_nothing());
                 deployment.is_some_and(|deployment| deployment.shows[meter]) && (meter > 0 || !is_told())
             };
@@ -144,7 +145,7 @@ impl Metrics {
         }
     }
 
-    /// One number for each metric's name.
+    /// Builds a family with one series per metric name.
     fn by_metric(&self, metric: &MetricInfo, number: impl Fn(usize) -> u64) -> MetricFamily {
         let series = self.groups.iter().enumerate().flat_map(|(at, group)| {
             let number = number(at);
@@ -160,9 +161,9 @@ impl Metrics {
     }
 }
 
-/// The metrics of tools in what a run has saved of this stage; `None`: it does not count them.
+/// Returns the tool metrics from this stage's saved state.
 ///
-/// Where events were taken out before they were counted it does not know of all calls.
+/// `None` if the stage does not count tools, or if its input was filtered and so may lack calls.
 pub fn saved_tools(saved: &Json) -> Option<MetricsSnapshot> {
     if saved["sifted"] == true {
         return None;
@@ -193,7 +194,7 @@ impl Aggregator for Metrics {
                 true => "put the stage `extract: tools` before it",
                 false => "put the stage `extract: tools` before it, or write `tools: false`",
             };
-            let message = "no event here says anything of a tool";
+            let message = "no event has tool fields here";
             diags.error(settings.range(), message, "counts nothing", Some(help.to_owned()));
         }
         for (at, meter) in self.own.iter().enumerate() {
@@ -217,9 +218,9 @@ impl Aggregator for Metrics {
         if !self.own.is_empty() {
             return PushdownHint::Opaque("it counts every event");
         }
-        // Nothing else gives an event what is counted here.
+        // Only `extract` sets the fields that are counted here.
         let tools = made_by("extract");
-        PushdownHint::Drops(tools.ok_or_else(|| "nothing is known of what `extract` finds".to_owned()))
+        PushdownHint::Drops(tools.ok_or_else(|| "the required literals of `extract` are unknown".to_owned()))
     }
 
     fn absorb(&self, part: &mut SeriesCounts, batch: &Batch) {
@@ -253,7 +254,7 @@ impl Aggregator for Metrics {
                 }
                 None => {
                     let name = &group.meters[0].name;
-                    tracing::warn!(metric = %name, "it is new or is counted in another way than before: it begins at 0");
+                    tracing::warn!(metric = %name, "metric is new or its definition changed: starting at 0");
                 }
             }
         }
@@ -273,16 +274,16 @@ impl Aggregator for Metrics {
         if time <= total.made {
             return Vec::new();
         }
-        // A run that has just begun has not counted yet what came since the last one, and the last word is said once.
+        // Skip the first interval, because a new run has not caught up yet. Emit the final values only once.
         let made = if clock.ended { Nanos::MAX } else { time };
         let first = std::mem::replace(&mut total.made, made) == NO_TIME && !clock.ended;
         if first { Vec::new() } else { events::of(&self.snapshot(total), time) }
     }
 
     fn tidy(&self, total: &mut SeriesCounts, now: Nanos) -> bool {
-        // A time from another year would hold a gauge until then.
+        // A timestamp far in the future would freeze a gauge until then.
         total.tables.iter_mut().for_each(|table| table.end_at(now));
-        // A deployment of the last run may be read yet.
+        // A deployment restored from the last run may still be read, so start its idle timer here.
         total.deployments.values_mut().filter(|one| one.read == NO_TIME).for_each(|one| one.read = now);
         let before = total.deployments.len();
         total.deployments.retain(|_, one| now.saturating_sub(one.read) < self.idle);

@@ -1,7 +1,7 @@
-//! Lines of numbers, each under the values of its labels.
+//! Series tables: one row of metric values per combination of label values.
 //!
-//! * What is added in any order gives the same numbers.
-//! * Bounded: with as many lines as there may be, values of new labels are counted in one line for all [`OTHER`] ones.
+//! * The result does not depend on the order of merging.
+//! * Cardinality is bounded: at the limit, new label values are counted in one overflow row labelled [`OTHER`].
 
 use std::sync::Arc;
 
@@ -11,20 +11,20 @@ use serde_json::{Value, json};
 use crate::event::Nanos;
 use crate::metrics::{ExactSum, Exemplar, Histogram};
 
-/// The value of every label of the line for the rest.
+/// The value of every label in the overflow row.
 pub const OTHER: &str = "__other__";
 
-/// Stands between the values of labels; no text holds it.
+/// Terminates each label value in a key. It never occurs in UTF-8.
 pub const END: u8 = 0xff;
 
-/// What a line says in one metric.
+/// The value of one metric in a row.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SeriesValue {
-    /// Of a counter.
+    /// A counter's sum.
     Sum(ExactSum),
-    /// Of a gauge: the latest value and its time.
+    /// A gauge's latest value and its time.
     Last(Option<(Nanos, f64)>),
-    /// Of a histogram.
+    /// A histogram.
     Values(Option<Box<Histogram>>),
 }
 
@@ -54,7 +54,7 @@ impl SeriesValue {
     }
 }
 
-/// The later value stays; of two at one time the greater one, whoever comes first.
+/// Keeps the later value. On equal times the greater one wins, so order does not matter.
 pub fn set_last(last: &mut Option<(Nanos, f64)>, new: (Nanos, f64)) {
     let later = |old: &mut (Nanos, f64)| (new.0, new.1) >= (old.0, old.1);
     if last.as_mut().is_none_or(later) {
@@ -62,35 +62,35 @@ pub fn set_last(last: &mut Option<(Nanos, f64)>, new: (Nanos, f64)) {
     }
 }
 
-/// The numbers under one set of values.
+/// The metric values for one combination of label values.
 #[derive(Debug)]
 pub struct SeriesRow {
-    /// The values of the labels, each with [`END`] behind it.
+    /// The label values, each followed by [`TERMINATOR`].
     pub key: Arc<[u8]>,
     /// One for each metric of the table.
     pub cells: Vec<SeriesValue>,
-    /// One event to look up.
+    /// A sample event that identifies a request.
     pub exemplar: Option<Arc<Exemplar>>,
-    /// Values added since it was last emptied.
+    /// Number of values added since the row was last drained.
     pub added: u64,
-    /// Where the same line was in the table that it was last added to.
+    /// Cached index of this row in the table that it was last merged into.
     place: usize,
 }
 
-/// See the module.
+/// The series rows of one label set.
 #[derive(Debug, Default)]
 pub struct SeriesTable {
-    /// The lines, in order of appearance.
+    /// The rows, in insertion order.
     pub lines: Vec<SeriesRow>,
     index: FxHashMap<Arc<[u8]>, usize>,
-    /// Lines with something added since the table was last emptied.
+    /// Rows changed since the table was last drained.
     touched: Vec<usize>,
-    /// Values that were counted in the line for the rest.
+    /// Number of values counted in the overflow row.
     pub over: u64,
 }
 
 impl SeriesTable {
-    /// No value of a gauge is later than this.
+    /// Caps the timestamp of every gauge at `now`.
     pub fn end_at(&mut self, now: Nanos) {
         for cell in self.lines.iter_mut().flat_map(|line| &mut line.cells) {
             if let SeriesValue::Last(Some((time, _))) = cell {
@@ -99,7 +99,7 @@ impl SeriesTable {
         }
     }
 
-    /// The number of the line of these values, made where missing.
+    /// Returns the index of the row for `key`, creating it if missing.
     pub fn find(&mut self, key: &[u8], empty: &[SeriesValue]) -> usize {
         match self.index.get(key) {
             Some(at) => *at,
@@ -107,7 +107,7 @@ impl SeriesTable {
         }
     }
 
-    /// The line of that number, for one more value.
+    /// Returns the row at this index and records that one value is being added.
     pub fn line(&mut self, at: usize) -> &mut SeriesRow {
         let line = &mut self.lines[at];
         if line.added == 0 {
@@ -117,7 +117,7 @@ impl SeriesTable {
         line
     }
 
-    /// Adds a line that is not there yet.
+    /// Appends a new row.
     fn push(&mut self, key: Arc<[u8]>, cells: Vec<SeriesValue>) -> usize {
         let at = self.lines.len();
         self.lines.push(SeriesRow { key: key.clone(), cells, exemplar: None, added: 0, place: 0 });
@@ -125,7 +125,8 @@ impl SeriesTable {
         at
     }
 
-    /// Adds another table and empties it. Its lines stay for the next batch, unless they have grown many.
+    /// Merges `from` into this table and drains it. Its rows stay allocated for the next batch, unless there are more
+    /// than `max_reused`.
     pub fn take(&mut self, from: &mut SeriesTable, empty: &[SeriesValue], most: usize, keeps: usize) {
         self.over += std::mem::take(&mut from.over);
         for at in from.touched.drain(..) {
@@ -163,7 +164,7 @@ impl SeriesTable {
         }
     }
 
-    /// The line for the rest.
+    /// Returns the index of the overflow row.
     fn rest(&mut self, like: &[u8], empty: &[SeriesValue]) -> usize {
         let key = other(like);
         match self.index.get(&key) {
@@ -172,7 +173,7 @@ impl SeriesTable {
         }
     }
 
-    /// Takes lines out; returns whether any went.
+    /// Removes the rows that fail `keep` and returns whether there were any.
     pub fn retain(&mut self, stays: impl Fn(&[u8]) -> bool) -> bool {
         let before = self.lines.len();
         self.lines.retain(|line| stays(&line.key));
@@ -185,7 +186,7 @@ impl SeriesTable {
         true
     }
 
-    /// For the checkpoint.
+    /// Serializes the table for the checkpoint.
     pub fn to_json(&self) -> Value {
         let line = |line: &SeriesRow| {
             let values: Vec<&str> = values(&line.key).collect();
@@ -195,7 +196,7 @@ impl SeriesTable {
         json!({ "over": self.over, "lines": self.lines.iter().map(line).collect::<Vec<_>>() })
     }
 
-    /// What was saved of the same metrics.
+    /// Restores a table that was saved with the same metrics.
     pub fn from_json(saved: &Value, empty: &[SeriesValue]) -> Option<SeriesTable> {
         let mut table = SeriesTable { over: saved["over"].as_u64()?, ..SeriesTable::default() };
         for line in saved["lines"].as_array()? {
@@ -213,13 +214,13 @@ impl SeriesTable {
     }
 }
 
-/// The values of the labels in a key: none in that of a line without labels.
+/// Splits a key into its label values. An empty key has none.
 pub fn values(key: &[u8]) -> impl Iterator<Item = &str> {
     let values = key.split_inclusive(|b| *b == END);
     values.map(|value| std::str::from_utf8(value.strip_suffix(&[END]).unwrap_or(value)).unwrap_or_default())
 }
 
-/// The key of the line for the rest, with as many labels.
+/// Returns the overflow key with as many labels as `like`.
 fn other(like: &[u8]) -> Arc<[u8]> {
     let labels = like.iter().filter(|b| **b == END).count();
     let mut key = Vec::new();

@@ -1,4 +1,4 @@
-//! The settings of `metrics`, read and checked.
+//! Parses and validates the settings of `metrics`.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -17,32 +17,34 @@ use crate::stages::Stage;
 use crate::stages::field_refs::read;
 use crate::stages::field_refs::{self, FieldNames, check_field};
 
-/// Counts events, for sinks that take metrics. Written as `metrics: tools` it counts the calls, errors and durations of
-/// tools that `extract: tools` has found:
+/// Counts events for metrics sinks. `metrics: tools` counts the tool calls, errors and durations that `extract: tools`
+/// has found:
 ///
 /// - `mcp_tool_calls_total`, `mcp_tool_errors_total` and the histogram `mcp_tool_duration_seconds`, with the labels
 ///   `deployment` and `tool`.
-/// - `mcpp_extract_coverage` with `deployment` and `signal` (`calls`, `errors`, `duration`): 1 where the deployment's
-///   output shows that signal. Where it is 0 nobody knows: there is no number, or (errors of which some are printed) one that
-///   lacks some.
-/// - `mcp_tool_calls_in_flight`, and `mcp_tool_oldest_call_start_time_seconds` of the first of them, where the output shows
-///   beginnings and ends of calls.
+/// - `mcpp_extract_coverage` with `deployment` and `signal` (`calls`, `errors`, `duration`): 1 if the deployment's
+///   output reports that signal. If it is 0, the true value is unknown: the series is absent, or too low if only some
+///   errors are logged.
+/// - `mcp_tool_calls_in_flight`, and `mcp_tool_oldest_call_start_time_seconds` for the oldest such call, if the output
+///   reports both starts and ends.
 ///
-/// It stands in the `stages:` of the sink that shows the numbers. They go on where they were after a restart, and count every event
-/// once. A sink that takes events gets one for each set of labels every minute, with the metrics as its fields.
+/// Put it in the `stages:` of the sink that exposes the metrics. Values survive restarts, and each event is counted
+/// once. An event sink receives one event per label set every minute, with the metrics as fields.
 ///
-/// With metrics of your own, for example `metrics: { own: [ { counter: log_events_total, labels: [deployment, level] } ] }`:
+/// To add custom metrics, write for example
+/// `metrics: { own: [ { counter: log_events_total, labels: [deployment, level] } ] }`:
 #[derive(Deserialize, JsonSchema, Debug)]
 #[serde(untagged)]
 pub enum MetricsSettings {
-    /// Those of tools.
+    /// The tool metrics.
     What(BuiltinMetrics),
-    /// Others too.
+    /// Custom metrics as well.
     Own(OwnSettings),
 }
 
-/// Metrics that are known: `tools` counts calls, errors and durations of tools.
-// The variant has no doc comment: in the schema it is a plain word then, and a map is compared with the other form.
+/// Built-in metrics: `tools` counts tool calls, errors and durations.
+// The variant has no doc comment, so that the schema lists it as a plain string and a map is validated against the
+// other form.
 #[derive(Deserialize, JsonSchema, Debug, Clone, Copy)]
 #[serde(rename_all = "lowercase")]
 pub enum BuiltinMetrics {
@@ -50,21 +52,21 @@ pub enum BuiltinMetrics {
     Tools,
 }
 
-/// Metrics, and how many of their series are kept.
+/// Metrics and their cardinality limit.
 #[derive(Deserialize, JsonSchema, Debug)]
 #[serde(deny_unknown_fields, default)]
 pub struct OwnSettings {
-    /// Whether tools are counted too.
+    /// Also count the tool metrics.
     tools: bool,
-    /// Metrics of your own, such as `{ counter: log_events_total, labels: [deployment, level] }`.
+    /// Custom metrics, such as `{ counter: log_events_total, labels: [deployment, level] }`.
     own: Vec<MeterSettings>,
-    /// Series that a metric may have. What comes with other labels then is counted in one series whose labels are all
+    /// Maximum number of series per metric. Further label values are counted in one series whose labels are all
     /// `__other__`.
     #[schemars(range(min = 1, max = 1000000))]
     max_series: usize,
-    /// The series of a deployment go when nothing of it was read for so long.
+    /// Remove a deployment's series after this long without input from it.
     idle: Interval,
-    /// How often a sink that takes events gets the numbers.
+    /// Interval at which an event sink receives the values.
     every: Interval,
 }
 
@@ -76,35 +78,35 @@ impl Default for OwnSettings {
     }
 }
 
-/// A metric of your own: one of `counter`, `gauge` and `histogram` with its name.
+/// A custom metric. Set exactly one of `counter`, `gauge` and `histogram` to its name.
 #[derive(Deserialize, JsonSchema, Debug)]
 #[serde(deny_unknown_fields)]
 pub struct MeterSettings {
-    /// Name of a number that only grows; it ends in `_total`. Without `field` it counts events, else it adds up the field.
+    /// Name of a counter, ending in `_total`. It sums `field`, or counts events if `field` is not set.
     counter: Option<String>,
-    /// Name of a number that is what `field` was last.
+    /// Name of a gauge that has the latest value of `field`.
     gauge: Option<String>,
     /// Name of a histogram of the values of `field`.
     histogram: Option<String>,
-    /// The field with the numbers. Durations are counted in seconds, sizes in bytes.
+    /// The numeric field to measure. Durations are in seconds, sizes in bytes.
     field: Option<String>,
-    /// Fields whose values tell series apart. The label of `tool.name` is `tool`, that of `user.id` is `user_id`.
+    /// Fields to use as labels. `tool.name` becomes the label `tool`, and `user.id` becomes `user_id`.
     labels: Option<FieldNames>,
-    /// What it says, for people.
+    /// The metric's HELP text.
     help: Option<String>,
-    /// Upper bounds of a histogram's buckets. Default: from 1 ms to 5 minutes, in seconds. Scrapers that know native
-    /// histograms get those too, which need none.
+    /// Upper bounds of a histogram's buckets. Default: from 1 ms to 5 minutes, in seconds. Scrapers that support native
+    /// histograms also get those, which need no bounds.
     buckets: Option<Vec<f64>>,
 }
 
-/// Reads the settings.
+/// Builds the stage from its settings.
 pub fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     let own = match read(settings, diags)? {
         MetricsSettings::What(BuiltinMetrics::Tools) => OwnSettings::default(),
         MetricsSettings::Own(own) => own,
     };
     if !own.tools && own.own.is_empty() {
-        let help = Some("write `metrics: tools`, or give `own:`".to_owned());
+        let help = Some("write `metrics: tools`, or add `own:`".to_owned());
         diags.error(settings.range(), "this stage counts nothing", "no tools, no metrics", help);
         return None;
     }
@@ -119,8 +121,8 @@ pub fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
         let place = MetricRef { settings, at: at.to_string() };
         let Some(group) = group_of(meter, &place, diags) else { continue };
         if let Some(taken) = samples(&group.meters[0]).iter().find(|name| !names.insert((*name).clone())) {
-            let message = format!("there is a metric with numbers called `{taken}` already");
-            diags.error(place.of(meter.key()), message, "a second one", Some("give it another name".into()));
+            let message = format!("another metric already uses the name `{taken}`");
+            diags.error(place.of(meter.key()), message, "duplicate", Some("give it another name".into()));
         }
         groups.push(group);
     }
@@ -128,7 +130,7 @@ pub fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     let (idle, every) = (nanos(own.idle), nanos(own.every));
     if every < SECOND {
         let help = Some("write at least 1s".to_owned());
-        diags.error(settings.range_at(&["every"]), "this is too often", "under a second", help);
+        diags.error(settings.range_at(&["every"]), "the interval is too short", "under a second", help);
     }
     let metrics = Metrics {
         groups,
@@ -142,7 +144,7 @@ pub fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     (diags.findings.len() == before).then(|| Stage::Fold(Box::new(metrics)))
 }
 
-/// Where one of the user's metrics stands.
+/// The location of a custom metric in the settings.
 struct MetricRef<'a> {
     settings: &'a Settings<'a>,
     at: String,
@@ -155,7 +157,7 @@ impl MetricRef<'_> {
 }
 
 impl MeterSettings {
-    /// The setting that names it.
+    /// The settings key that contains the metric's name.
     fn key(&self) -> &'static str {
         match (&self.counter, &self.gauge) {
             (Some(_), _) => "counter",
@@ -165,11 +167,11 @@ impl MeterSettings {
     }
 }
 
-/// The names of the numbers that a metric shows.
+/// The sample names that a metric occupies.
 fn samples(meter: &MetricDefinition) -> Vec<String> {
     match meter.kind {
         MetricType::Gauge => vec![meter.name.to_string()],
-        // OpenMetrics calls the metric so, and its number `_total`.
+        // In OpenMetrics, the family name omits the sample's `_total` suffix.
         MetricType::Counter => {
             let short = meter.name.strip_suffix("_total").unwrap_or(&meter.name);
             vec![meter.name.to_string(), short.to_owned()]
@@ -188,7 +190,7 @@ fn group_of(given: &MeterSettings, place: &MetricRef<'_>, diags: &mut Diags) -> 
         (None, None, Some(name)) => (name, MetricType::Histogram),
         _ => {
             let help = Some("write one of `counter: NAME`, `gauge: NAME` and `histogram: NAME`".into());
-            diags.error(place.of(""), "a metric has one kind", "none, or several", help);
+            diags.error(place.of(""), "a metric must have exactly one kind", "none, or several", help);
             return None;
         }
     };
@@ -196,21 +198,21 @@ fn group_of(given: &MeterSettings, place: &MetricRef<'_>, diags: &mut Diags) -> 
         diags.error(place.of(key), message, "here", Some(help.to_owned()));
     };
     if !is_name(name) {
-        wrong(given.key(), format!("`{name}` cannot be the name of a metric"), "use letters, digits and `_`");
+        wrong(given.key(), format!("`{name}` is not a valid metric name"), "use letters, digits and `_`");
     } else if (kind == MetricType::Counter) != name.ends_with("_total") {
         let help = match kind {
             MetricType::Counter => format!("write `{name}_total`"),
-            _ => "leave `_total` to counters".to_owned(),
+            _ => "remove the `_total` suffix".to_owned(),
         };
-        wrong(given.key(), "the name of a counter, and of nothing else, ends in `_total`".to_owned(), &help);
+        wrong(given.key(), "counter names must end in `_total`, and other names must not".to_owned(), &help);
     }
     if given.field.is_none() && kind != MetricType::Counter {
-        let message = format!("a {} needs a field with numbers", kind.as_str());
+        let message = format!("a {} needs a numeric field", kind.as_str());
         wrong(given.key(), message, "write `field: NAME`");
     }
     let bounds = given.buckets.as_deref().unwrap_or(histogram::SECONDS);
     if given.buckets.is_some() && kind != MetricType::Histogram {
-        wrong("buckets", format!("a {} has no buckets", kind.as_str()), "leave them out");
+        wrong("buckets", format!("a {} has no buckets", kind.as_str()), "remove `buckets`");
     }
     if !bounds.iter().all(|bound| bound.is_finite() && *bound >= 0.0)
         || !bounds.is_sorted_by(|a, b| a < b)
@@ -218,8 +220,8 @@ fn group_of(given: &MeterSettings, place: &MetricRef<'_>, diags: &mut Diags) -> 
     {
         wrong(
             "buckets",
-            "these are no bounds of buckets".to_owned(),
-            "write at most 200 numbers from 0 on, each above the one before",
+            "invalid bucket bounds".to_owned(),
+            "write at most 200 non-negative numbers in strictly ascending order",
         );
     }
     let mut labels: Vec<(Arc<str>, Field)> = Vec::new();
@@ -230,11 +232,11 @@ fn group_of(given: &MeterSettings, place: &MetricRef<'_>, diags: &mut Diags) -> 
         let taken = labels.iter().any(|(other, _)| **other == *label);
         if taken || !is_label(&label) || (kind == MetricType::Histogram && label == "le") {
             let message = match taken {
-                true => format!("there is a label `{label}` already"),
-                false => format!("`{label}` cannot be the name of a label"),
+                true => format!("duplicate label `{label}`"),
+                false => format!("`{label}` is not a valid label name"),
             };
-            let help = Some("leave it out, or `rename` the field before".into());
-            diags.error(range.unwrap_or_default(), message, "this one", help);
+            let help = Some("remove it, or `rename` the field in an earlier stage".into());
+            diags.error(range.unwrap_or_default(), message, "this label", help);
         }
         labels.push((label.into(), Field::named(field)));
     }
@@ -250,7 +252,7 @@ fn group_of(given: &MeterSettings, place: &MetricRef<'_>, diags: &mut Diags) -> 
     (diags.findings.len() == before).then(|| LabelSet::new(labels, vec![meter]))
 }
 
-/// The label of a field: its name in the export, with `_` where labels have no other sign.
+/// A field's label name: its exported name, with invalid characters replaced by `_`.
 fn label_of(field: &str) -> String {
     let known = Field::named(field).known().map(|known| known.json).filter(|json| !json.is_empty());
     let sign = |c: char| if c.is_ascii_alphanumeric() { c } else { '_' };
@@ -258,7 +260,7 @@ fn label_of(field: &str) -> String {
 }
 
 impl MeterSettings {
-    /// Reports fields that no event has, and values that are no numbers, or no labels.
+    /// Reports unknown fields, non-numeric values and unsuitable labels.
     pub(super) fn check(&self, at: usize, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) {
         let at = at.to_string();
         if let Some(field) = &self.field {
@@ -282,10 +284,10 @@ impl MeterSettings {
             if let Some(ty) = found.filter(|_| !fits) {
                 let message = format!("`{field}` is of type {ty}, and a {kind} needs numbers");
                 let help = match kind {
-                    "counter" => "leave `field` out to count events; with `labels` for each of its values",
-                    _ => "name a field with numbers, such as `tool.duration`",
+                    "counter" => "omit `field` to count events, or list it in `labels` to count each value",
+                    _ => "use a numeric field, such as `tool.duration`",
                 };
-                diags.error(range, message, "no numbers", Some(help.into()));
+                diags.error(range, message, "not numeric", Some(help.into()));
             }
         }
         let Some(labels) = &self.labels else { return };
@@ -295,9 +297,9 @@ impl MeterSettings {
             let ty = input.get(Field::named(label)).map(|found| found.ty);
             if let Some(ty @ (FieldType::Time | FieldType::Duration | FieldType::Float)) = ty {
                 let message =
-                    format!("`{label}` is of type {ty}: every event would have a series of its own");
-                let help = Some("leave it out".into());
-                diags.error(labels.range(settings, &path, number), message, "no label", help);
+                    format!("`{label}` is of type {ty}: every event would create its own series");
+                let help = Some("remove it".into());
+                diags.error(labels.range(settings, &path, number), message, "unsuitable as a label", help);
             }
         }
     }

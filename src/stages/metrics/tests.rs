@@ -12,14 +12,14 @@ fn fold(settings: Json) -> Box<dyn DynAggregator> {
     fold
 }
 
-/// Behind `parse: auto` and `extract: tools`.
+/// Builds the stage as if after `parse: auto` and `extract: tools`.
 fn built(settings: Json) -> Result<Stage, Vec<String>> {
     let folder = std::path::Path::new(".");
     let (_, schema) = stage_in("extract", json!("tools"), folder, &open_schema()).unwrap();
     stage_in("metrics", settings, folder, &schema).map(|(stage, _)| stage)
 }
 
-/// A batch with what `extract` finds in it.
+/// Builds a batch and runs `extract` on it.
 fn extracted(lines: &[&str]) -> Batch {
     let mut batch = batch(lines);
     apply(&crate::stages::testing::stage("extract", json!("tools")).unwrap(), &mut batch);
@@ -36,7 +36,7 @@ fn add(fold: &dyn DynAggregator, total: &mut AnyAggregate, batches: &[Batch]) {
     fold.add(total, part);
 }
 
-/// What is shown, without its heads.
+/// The exposed samples, without HELP and TYPE lines.
 fn shown(fold: &dyn DynAggregator, total: &AnyAggregate) -> Vec<String> {
     let text = String::from_utf8(ExpositionFormat::Text.encode(&fold.snapshot(total))).unwrap();
     text.lines().filter(|line| !line.starts_with('#')).map(str::to_owned).collect()
@@ -48,7 +48,7 @@ fn count(fold: &dyn DynAggregator, batches: &[Batch]) -> Vec<String> {
     shown(fold, &total)
 }
 
-/// The lines of a metric without those of its buckets, and without the name of the deployment.
+/// A metric's samples, without buckets and without the deployment label.
 fn of(shown: &[String], name: &str) -> Vec<String> {
     let lines = shown.iter().filter(|line| line.starts_with(name) && !line.contains("_bucket"));
     lines.map(|line| line.replace("deployment=\"mcp-demo-0127-164730-abcdef12\",", "")).collect()
@@ -64,7 +64,7 @@ const LINES: &[&str] = &[
 ];
 
 #[test]
-fn what_only_failed_was_called_nobody_knows_how_often() {
+fn call_count_is_unknown_for_a_tool_with_only_errors() {
     let found = count(&*fold(json!("tools")), &[extracted(&["tool_call: a", "tool_error: b it broke"])]);
     assert_eq!(of(&found, "mcp_tool_calls_total"), ["mcp_tool_calls_total{tool=\"a\"} 1"]);
     assert_eq!(
@@ -74,7 +74,7 @@ fn what_only_failed_was_called_nobody_knows_how_often() {
 }
 
 #[test]
-fn tools_are_counted_under_the_names_that_were_promised() {
+fn tool_metrics_have_the_documented_names() {
     let found = count(&*fold(json!("tools")), &[extracted(LINES)]);
     assert_eq!(
         of(&found, "mcp_tool"),
@@ -98,11 +98,11 @@ fn tools_are_counted_under_the_names_that_were_promised() {
 }
 
 #[test]
-fn what_the_output_cannot_show_is_not_zero() {
+fn uncovered_signals_are_absent_instead_of_zero() {
     for (lines, covered, series) in [
         (&["hello"][..], [0, 0, 0], &[][..]),
         (&["tool_call: x"], [1, 0, 0], &["mcp_tool_calls_total{tool=\"x\"} 1"]),
-        // Others may have failed without a word.
+        // Other calls may have failed without being logged.
         (&["Error calling tool 'x'"], [0, 0, 0], &["mcp_tool_errors_total{tool=\"x\"} 1"]),
         (
             &["Tool 'x' completed in 2ms"],
@@ -126,7 +126,7 @@ fn what_the_output_cannot_show_is_not_zero() {
 }
 
 #[test]
-fn calls_that_run_are_shown_where_beginnings_and_ends_are() {
+fn calls_in_flight_are_exposed_if_starts_and_ends_are_logged() {
     let stage = crate::stages::testing::stage("extract", json!("tools")).unwrap();
     let mut memory = crate::stages::testing::start(&stage);
     let fold = fold(json!("tools"));
@@ -138,7 +138,7 @@ fn calls_that_run_are_shown_where_beginnings_and_ends_are() {
     };
     let end = r#"{"event": "request_success", "method": "tools/call", "duration_ms": 2}"#.to_owned();
     for (lines, flight) in [
-        // Who prints such a beginning prints its end.
+        // This format logs an end for every start.
         (vec![start("a")], vec![("a", 1)]),
         (vec![end.clone()], vec![("a", 0)]),
         (vec![start("b"), start("b")], vec![("a", 0), ("b", 2)]),
@@ -149,7 +149,7 @@ fn calls_that_run_are_shown_where_beginnings_and_ends_are() {
         batch.rows.iter_mut().for_each(|row| row.engine_time = 7_000_000_000);
         crate::stages::testing::apply_with(&stage, &mut memory, &mut batch);
         add(&*fold, &mut total, &[batch]);
-        // What is saved goes on.
+        // The values survive a save and restore.
         total = fold.start(Some(&fold.save(&total)));
         let found = of(&shown(&*fold, &total), "mcp_tool_calls_in_flight");
         let wanted =
@@ -161,7 +161,7 @@ fn calls_that_run_are_shown_where_beginnings_and_ends_are() {
 }
 
 #[test]
-fn metrics_of_ones_own_count_events_and_fields() {
+fn custom_metrics_count_events_and_fields() {
     let fold = fold(json!({ "tools": false, "own": [
         { "counter": "events_total", "labels": ["level", "user.id"] },
         { "counter": "sent_bytes_total", "field": "bytes" },
@@ -201,7 +201,7 @@ fn metrics_of_ones_own_count_events_and_fields() {
 }
 
 #[test]
-fn negative_durations_are_refused_and_counted() {
+fn negative_durations_are_rejected_and_counted() {
     let mut batch = extracted(&["Tool 'x' completed in 2ms", "Tool 'x' completed in 3ms"]);
     batch.set(1, Field::TOOL_DURATION, Value::Duration(-5));
     let found = count(&*fold(json!("tools")), &[batch]);
@@ -210,7 +210,7 @@ fn negative_durations_are_refused_and_counted() {
 }
 
 #[test]
-fn over_the_limit_the_rest_is_counted_together() {
+fn series_beyond_the_limit_share_the_overflow_series() {
     let fold = fold(json!({ "max_series": 3, "own": [] }));
     let lines: Vec<String> = (0..10).map(|n| format!("tool_call: t{n}")).collect();
     let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
@@ -232,7 +232,7 @@ fn over_the_limit_the_rest_is_counted_together() {
 }
 
 #[test]
-fn labels_are_cut_in_whole_letters_and_are_utf_8() {
+fn labels_are_truncated_to_valid_utf_8() {
     let fold = fold(json!({ "tools": false, "own": [{ "counter": "a_total", "labels": ["message"] }] }));
     let mut lines = batch(&[b"x\xff\xfe\"\n".as_slice(), "ä".repeat(200).as_bytes(), &[b'y'; 2_000_000]]);
     lines.read_at = 1;
@@ -243,7 +243,7 @@ fn labels_are_cut_in_whole_letters_and_are_utf_8() {
 }
 
 #[test]
-fn what_is_saved_goes_on_and_what_is_counted_otherwise_begins_anew() {
+fn saved_values_are_restored_unless_the_definition_changed() {
     let settings = |buckets: Json| {
         json!({ "own": [
             { "counter": "events_total" },
@@ -267,7 +267,7 @@ fn what_is_saved_goes_on_and_what_is_counted_otherwise_begins_anew() {
 }
 
 #[test]
-fn a_time_from_another_year_holds_no_gauge() {
+fn future_timestamp_does_not_freeze_a_gauge() {
     let fold = fold(json!({ "tools": false, "own": [{ "gauge": "load", "field": "load" }] }));
     let mut total = fold.start(None);
     let at = |time: i64, load: i64| {
@@ -296,11 +296,11 @@ fn a_deployment_is_in_use_while_its_old_log_is_read() {
 }
 
 #[test]
-fn a_deployment_that_is_gone_takes_its_series_along() {
+fn series_of_an_idle_deployment_expire() {
     let fold = fold(json!({ "idle": "1m", "own": [{ "counter": "all_total" }] }));
     let mut total = fold.start(None);
     add(&*fold, &mut total, &[extracted(LINES)]);
-    // What was saved gets its time anew: its backlog may be read yet.
+    // A restored deployment gets a new idle timer, because its backlog may still be read.
     let mut total = fold.start(Some(&fold.save(&total)));
     let minute = 60 * crate::event::SECOND;
     assert!(!fold.tidy(&mut total, 10 * minute));
@@ -318,7 +318,7 @@ fn a_deployment_that_is_gone_takes_its_series_along() {
 }
 
 #[test]
-fn an_event_that_says_its_request_is_an_example() {
+fn event_with_a_request_id_becomes_an_exemplar() {
     let fold = fold(json!({ "tools": false, "own": [{ "histogram": "wait", "field": "wait" }] }));
     let mut batch = json_batch(&[r#"{"wait":3,"request_id":"r7"}"#, r#"{"wait":4,"request_id":"r8"}"#]);
     batch.rows.iter_mut().for_each(|row: &mut Row| row.timestamp = 5_000_000_000);
@@ -329,16 +329,16 @@ fn an_event_that_says_its_request_is_an_example() {
 }
 
 #[test]
-fn settings_that_cannot_work_are_refused() {
+fn invalid_settings_are_rejected() {
     let own = |meter: Json| json!({ "own": [meter] });
     for (settings, wanted) in [
         (json!({ "tools": false }), "this stage counts nothing"),
-        (own(json!({ "labels": "level" })), "a metric has one kind"),
-        (own(json!({ "counter": "a_total", "gauge": "b" })), "a metric has one kind"),
-        (own(json!({ "counter": "a" })), "the name of a counter, and of nothing else, ends in `_total`"),
-        (own(json!({ "gauge": "a_total", "field": "x" })), "the name of a counter, and of nothing else"),
-        (own(json!({ "gauge": "a" })), "a gauge needs a field with numbers"),
-        (own(json!({ "gauge": "a-b", "field": "x" })), "`a-b` cannot be the name of a metric"),
+        (own(json!({ "labels": "level" })), "a metric must have exactly one kind"),
+        (own(json!({ "counter": "a_total", "gauge": "b" })), "a metric must have exactly one kind"),
+        (own(json!({ "counter": "a" })), "counter names must end in `_total`, and other names must not"),
+        (own(json!({ "gauge": "a_total", "field": "x" })), "counter names must end in `_total`"),
+        (own(json!({ "gauge": "a" })), "a gauge needs a numeric field"),
+        (own(json!({ "gauge": "a-b", "field": "x" })), "`a-b` is not a valid metric name"),
         (
             own(json!({ "histogram": "a", "field": "message" })),
             "`message` is of type text, and a histogram needs",
@@ -347,32 +347,32 @@ fn settings_that_cannot_work_are_refused() {
             own(json!({ "counter": "a_total", "field": "level" })),
             "`level` is of type level, and a counter needs",
         ),
-        (own(json!({ "histogram": "a", "field": "x", "buckets": [2, 1] })), "these are no bounds of buckets"),
+        (own(json!({ "histogram": "a", "field": "x", "buckets": [2, 1] })), "invalid bucket bounds"),
         (own(json!({ "counter": "a_total", "buckets": [1] })), "a counter has no buckets"),
-        (own(json!({ "counter": "a_total", "labels": ["a.b", "a_b"] })), "there is a label `a_b` already"),
+        (own(json!({ "counter": "a_total", "labels": ["a.b", "a_b"] })), "duplicate label `a_b`"),
         (
             own(json!({ "histogram": "a", "field": "x", "labels": "le" })),
-            "`le` cannot be the name of a label",
+            "`le` is not a valid label name",
         ),
         (
             own(json!({ "counter": "a_total", "labels": "timestamp" })),
             "`timestamp` is of type time: every event",
         ),
-        (own(json!({ "counter": "mcp_tool_calls_total" })), "there is a metric with numbers called"),
+        (own(json!({ "counter": "mcp_tool_calls_total" })), "another metric already uses the name"),
         (
             own(json!({ "gauge": "mcp_tool_duration_seconds_sum", "field": "x" })),
-            "there is a metric with numbers",
+            "another metric already uses",
         ),
     ] {
         let found = built(settings.clone()).err().unwrap_or_default();
         assert!(found.iter().any(|message| message.starts_with(wanted)), "{settings}: {found:?}");
     }
     let closed = stage_in("metrics", json!("tools"), std::path::Path::new("."), &open_schema());
-    assert_eq!(closed.err().unwrap(), ["no event here says anything of a tool"]);
+    assert_eq!(closed.err().unwrap(), ["no event has tool fields here"]);
 }
 
 #[test]
-fn who_only_looks_sees_the_tools_that_were_saved() {
+fn tool_metrics_can_be_read_from_saved_state() {
     let tools = fold(json!({ "own": [{ "counter": "events_total" }], "max_series": 5 }));
     let mut total = tools.start(None);
     add(&*tools, &mut total, &[extracted(LINES)]);
@@ -383,7 +383,7 @@ fn who_only_looks_sees_the_tools_that_were_saved() {
     assert!(found.families.iter().filter(of_tools).all(|family| all.families.contains(family)));
     let others = fold(json!({ "tools": false, "own": [{ "counter": "events_total" }] }));
     assert_eq!(saved_tools(&others.save(&others.start(None))), None);
-    // Where a filter stands before it, there are calls that it has not seen.
+    // After a filter, the stage may have missed calls.
     let (input, folder) = (open_schema().to_sifted(), std::path::Path::new("."));
     let (_, input) = stage_in("extract", json!("tools"), folder, &input).unwrap();
     let Ok((Stage::Fold(sifted), _)) = stage_in("metrics", json!("tools"), folder, &input) else {

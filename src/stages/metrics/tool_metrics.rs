@@ -1,9 +1,10 @@
-//! The metrics of tools, and what a deployment's output shows of them.
+//! The tool metrics, and which of them a deployment's output covers.
 //!
-//! * A signal is covered where `extract` has a notation for it, or where its values are there already: calls and durations
-//!   with the first of them, errors with the first, or with an event that closes a call with its outcome.
-//! * Calls in flight are known where beginnings and ends both show.
-//! * What is not covered is unknown: it has no series, and never 0. What is covered is 0 until something is counted.
+//! * A signal is covered if `extract` has seen a format that reports it, or if events already contain its values. Calls
+//!   and durations are covered from their first value; errors from the first error or the first event that finishes a
+//!   call with its outcome.
+//! * Calls in flight are known if both starts and ends are logged.
+//! * An uncovered signal is unknown and has no series. A covered one starts at 0.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -14,10 +15,10 @@ use crate::event::{Batch, CallInFlight, Column, Field, NO_TIME, Nanos, Value};
 use crate::metrics::catalog::{MetricInfo, known};
 use crate::metrics::{MetricFamily, MetricLabel, MetricValue as Number, Series, histogram};
 
-/// Calls, errors, durations: the order of the group's metrics, and of what is covered.
+/// The signals, in the order of the group's metrics and of the coverage arrays.
 pub const SIGNALS: [&str; 3] = ["calls", "errors", "duration"];
 
-/// The metrics of tools.
+/// Returns the definitions of the tool metrics.
 pub fn group() -> LabelSet {
     let labels = vec![("deployment".into(), Field::DEPLOYMENT), ("tool".into(), Field::TOOL_NAME)];
     let meter = |metric: &MetricInfo, what, bounds| {
@@ -37,35 +38,35 @@ pub fn group() -> LabelSet {
     )
 }
 
-/// What is known of a deployment.
+/// A deployment's signal coverage and in-flight calls.
 #[derive(Clone, Debug, Default)]
 pub struct DeploymentTools {
-    /// By signal: whether its output shows it.
+    /// Whether the output reports each signal.
     pub shows: [bool; 3],
-    /// Since when it has been out of use; [`NO_TIME`]: something of it was read since the last look.
+    /// When the deployment became idle; [`NO_TIME`] if it had input since the last expiry check.
     pub read: Nanos,
-    /// Calls that run, by tool: how many, and when the first of them began. `None`: its output does not show that.
+    /// The calls in flight; `None` if the output does not report them.
     pub running: Option<CallsInFlight>,
 }
 
-/// How many calls of a tool run, and when the first of them began.
+/// Per tool, the number of calls in flight and the start time of the oldest.
 pub type CallsInFlight = BTreeMap<Box<str>, (u64, Nanos)>;
 
 impl DeploymentTools {
-    /// Adds what was learnt later.
+    /// Merges a later observation into this one.
     pub fn take(&mut self, later: DeploymentTools) {
         self.shows.iter_mut().zip(later.shows).for_each(|(mine, theirs)| *mine |= theirs);
-        // However long ago that was written.
+        // Any input resets the idle timer, however old its timestamps are.
         self.read = NO_TIME;
         self.running = later.running.or(self.running.take());
     }
 
-    /// For the checkpoint.
+    /// Serializes the state for the checkpoint.
     pub fn to_json(&self) -> Json {
         json!([self.shows, self.running])
     }
 
-    /// What was saved; it was read in another time.
+    /// Restores saved state with a new idle timer.
     pub fn from_json(saved: &Json) -> DeploymentTools {
         let shows = serde_json::from_value(saved[0].clone()).unwrap_or_default();
         let running = serde_json::from_value(saved[1].clone()).unwrap_or_default();
@@ -73,7 +74,7 @@ impl DeploymentTools {
     }
 }
 
-/// Calls `f` for every deployment of a batch with what is seen of it there.
+/// Calls `f` with each deployment of a batch and the state observed for it.
 pub fn look(batch: &Batch, mut f: impl FnMut(&str, DeploymentTools)) {
     let unseen = DeploymentTools { read: NO_TIME, ..DeploymentTools::default() };
     let mut found = vec![unseen; batch.origins.len()];
@@ -84,7 +85,7 @@ pub fn look(batch: &Batch, mut f: impl FnMut(&str, DeploymentTools)) {
         let running = calls.running.as_ref().map(|running| flight_of(running));
         found.take(DeploymentTools { shows: calls.shows, read: NO_TIME, running });
     }
-    // Of records that were exported before nobody says what else their output shows.
+    // Exported records have no coverage information, so infer it from their fields.
     for (signal, field) in [Field::TOOL_CALL, Field::TOOL_ERROR, Field::TOOL_DURATION].into_iter().enumerate()
     {
         let Some((_, Column::Sparse(cells))) = batch.columns().iter().find(|(name, _)| *name == field) else {
@@ -117,7 +118,7 @@ fn flight_of(running: &[CallInFlight]) -> CallsInFlight {
     flight
 }
 
-/// How many calls run, and since when: 0 for the tools that are known and do not run.
+/// Builds the in-flight count and oldest start time metrics. Known tools without running calls have a count of 0.
 pub fn in_flight<'a>(
     deployments: impl Iterator<Item = (&'a str, &'a DeploymentTools)> + Clone,
     lines: impl Iterator<Item = (&'a str, &'a str)>,

@@ -1,17 +1,17 @@
-//! Terminal codes inside lines: colours, cursor movement, hyperlinks.
+//! Removal of ANSI escape sequences: colours, cursor movement, hyperlinks.
 //!
-//! * What is left is what a person would have read; the raw record keeps the codes.
-//! * Text without the escape byte is never touched.
+//! * Only the visible text remains; the raw record keeps the sequences.
+//! * Text without the escape byte is unchanged.
 
 use memchr::{memchr, memchr2};
 
 /// The byte every code starts with.
 pub const ESC: u8 = 0x1b;
 
-/// Appends `text` without its terminal codes to `out`.
+/// Appends `text` to `out` without its escape sequences.
 ///
-/// Knows CSI (`ESC [ … letter`), OSC (`ESC ] … BEL` or `ESC \`) and the two-byte codes; a code that the text's end cuts
-/// off is dropped with the rest of it.
+/// Handles CSI (`ESC [ … letter`), OSC (`ESC ] … BEL` or `ESC \`) and two-byte sequences. A sequence truncated by the
+/// end of the text is dropped.
 pub fn strip_into(mut text: &[u8], out: &mut Vec<u8>) {
     while let Some(at) = memchr(ESC, text) {
         out.extend_from_slice(&text[..at]);
@@ -28,14 +28,14 @@ fn code_len(text: &[u8]) -> usize {
                 match byte {
                     0x40..=0x7e => return at + 1,
                     0x20..=0x3f => {}
-                    // Not a code after all: only the introducer goes.
+                    // Invalid sequence: drop only the introducer.
                     _ => return 2,
                 }
             }
             text.len()
         }
         Some(b']') => {
-            // An unfinished title must not swallow the record, and the next code ends it as a terminal does.
+            // An unterminated title must not swallow the record. As in a terminal, the next sequence ends it.
             match memchr2(0x07, ESC, &text[2..]).map(|at| (at + 2, &text[at + 2..])) {
                 Some((at, [0x07, ..])) => at + 1,
                 Some((at, [ESC, b'\\', ..])) => at + 2,
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn codes_disappear_and_text_stays() {
+    fn strips_escape_sequences_and_keeps_text() {
         for (coloured, plain) in [
             ("\x1b[32mINFO\x1b[0m done", "INFO done"),
             ("\x1b[38;5;12mx\x1b[m", "x"),

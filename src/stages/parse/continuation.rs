@@ -1,13 +1,13 @@
-//! Which lines belong to one record.
+//! Multiline rules: decides whether a line continues the current record.
 //!
-//! * Decided by the bytes of the record so far and of the next line alone; times are the caller's business.
-//! * A line is asked once, in order; the answer changes the [`ContinuationState`], which is small, `Copy` and can be saved.
-//! * What a head is, the notations say; it is asked only where bytes leave room for doubt.
+//! * Only the bytes of the record and the next line count; the caller handles timing.
+//! * Each line is tested once, in order, and updates the [`ContinuationState`], which is small, `Copy` and
+//!   serialisable.
+//! * The log formats define what a header is. They are consulted only for ambiguous lines.
 //!
-//! Continuations are of two sorts. Strong ones say so themselves: indentation, `Caused by:`, a stack frame, a closing
-//! bracket. Weak ones are lines without any head behind a record that reports a failure, such as the second line of
-//! an error's text; they must come at once. Behind the last frame of a stack nothing joins for a weak reason: the
-//! author's text has ended there.
+//! Strong continuations have a marker: indentation, `Caused by:`, a stack frame, a closing bracket. Weak continuations
+//! are headerless lines immediately after a record that reports a failure, such as the second line of an error message.
+//! No weak continuation follows the last stack frame, because the message has ended by then.
 
 mod classify;
 mod first_line;
@@ -31,27 +31,27 @@ use super::line_shape::{
 use super::python_rich;
 use crate::event::Level;
 
-/// Most lines that join without a strong reason.
+/// Maximum number of weak continuation lines.
 const WEAK_LINES: u16 = 200;
 
-/// Most lines of an exception's text behind its stack: what follows it may be anything.
+/// Maximum lines of an exception message after its stack trace, since unrelated output may follow.
 const TEXT_LINES: u16 = 20;
 
-/// Phase of a Node report that has come to its last line.
+/// Phase of a Node crash report after its last line.
 const NODE_OVER: u8 = 9;
 
-/// What a record is, as far as joining cares.
+/// The class of a record, which selects its multiline rules.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum RecordClass {
-    /// A headed or plain line.
+    /// A text line, with or without a header.
     Text,
-    /// Nothing can follow: a JSON object on one line, the end of a report.
+    /// Cannot be continued: a single-line JSON object or a finished report.
     Complete,
     /// White space only, so far.
     Blank,
     /// A JSON document over several lines.
     Json,
-    /// A Python traceback; `phase` 0: frames, 1: the exception's text, 2: a chain's next part is announced.
+    /// A Python traceback. `phase` 0: frames, 1: exception message, 2: a chained exception follows.
     Traceback,
     /// A Go panic and its goroutines.
     GoPanic,
@@ -59,51 +59,51 @@ pub enum RecordClass {
     RustPanic,
     /// Node's report of an uncaught exception; `phase` counts the lines up to the caret.
     Node,
-    /// Another report of a crash.
+    /// Any other crash report.
     Crash,
     /// A Rich record with level and message columns.
     Rich,
-    /// A Rich record of the exception handler: text in the level's column.
+    /// A record from Rich's exception handler, with text in the level column.
     RichBare,
-    /// A drawn box.
+    /// A box of box-drawing characters.
     Drawn,
-    /// Letters made of signs.
+    /// An ASCII-art banner.
     Banner,
     /// The first of the two lines of `java.util.logging`.
     Jul,
-    /// What Python's `warnings` prints; `phase` 1: the source line was there.
+    /// Output of Python's `warnings`. `phase` 1: the source line has been seen.
     Warning,
 }
 
-/// A record under construction.
+/// Multiline state of an open record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ContinuationState {
-    /// What it is.
+    /// The record's class.
     pub kind: RecordClass,
     /// See [`RecordClass`].
     pub phase: u8,
-    /// Blank lines at its end.
+    /// Number of trailing blank lines.
     blanks: u16,
-    /// Lines joined for weak reasons.
+    /// Number of weak continuation lines.
     weak: u16,
-    /// Lines looked at behind the exception that a traceback ends with.
+    /// Number of lines examined after a traceback's final exception.
     #[serde(default)]
     texts: u16,
-    /// Blanks that its first line starts with.
+    /// Indentation of the first line.
     indent: u16,
-    /// A bracket was opened at a line's end and not closed at the margin.
+    /// A bracket opened at the end of a line has not yet been closed in column 0.
     opener: bool,
     /// A stack frame was seen.
     pub frames: bool,
-    /// The stack of what was told last has been printed.
+    /// The stack trace of the most recent error has been seen.
     #[serde(default)]
     told: bool,
-    /// Lines that may follow of a key or certificate (`-----BEGIN …`).
+    /// Remaining lines allowed in a PEM block (`-----BEGIN …`).
     #[serde(default)]
     armour: u8,
-    /// Rich: the column of level (or of the exception handler's text), in cells.
+    /// Rich: column of the level (or of the exception handler's text), in cells.
     pub column: u16,
-    /// Rich: cells in the whole line.
+    /// Rich: line width in cells.
     pub width: u16,
     /// Rich: where the text of the last line ends, in cells.
     last: u16,
@@ -111,12 +111,12 @@ pub struct ContinuationState {
 }
 
 impl ContinuationState {
-    /// Whether nothing can join any more.
+    /// Whether no further line can join the record.
     pub fn is_complete(&self) -> bool {
         self.kind == RecordClass::Complete
     }
 
-    /// Whether the record is crash output (it has the level ERROR where none is written).
+    /// Whether the record is crash output, whose level defaults to ERROR.
     pub fn is_crash(&self) -> bool {
         match self.kind {
             RecordClass::Traceback | RecordClass::GoPanic | RecordClass::RustPanic | RecordClass::Crash => {
@@ -127,8 +127,8 @@ impl ContinuationState {
         }
     }
 
-    /// Whether a line that begins with a digit or a brace, and so perhaps with a head, is surely none of this record; or one
-    /// that tells of a call.
+    /// Whether the record definitely ends before a line that starts with a digit or brace (a possible header) or, if
+    /// `call` is set, before a tool call line.
     pub fn ends_before(&self, call: bool) -> bool {
         match self.kind {
             RecordClass::Complete => true,
@@ -137,9 +137,10 @@ impl ContinuationState {
         }
     }
 
-    /// Whether `line` belongs to this record; then the state has taken it in.
+    /// Returns whether `line` continues this record and, if so, updates the state.
     ///
-    /// `near`: the line came at once (or nobody knows). `about` reads the record's first line.
+    /// `immediate`: the line followed without delay, or the delay is unknown. `first_line` parses the record's first
+    /// line.
     pub fn joins(&mut self, line: &[u8], near: bool, mut about: impl FnMut() -> FirstLine) -> bool {
         if self.kind == RecordClass::Complete || self.kind == RecordClass::Node && self.phase == NODE_OVER {
             return false;
@@ -244,7 +245,7 @@ impl ContinuationState {
         true
     }
 
-    /// Rust's short heads are indented by a blank or two.
+    /// Short Rust log headers are indented by one or two spaces.
     fn is_indented_head(&self, line: &[u8], n: usize, rest: &[u8]) -> bool {
         let may = match rest {
             [b'0'..=b'9', b'0'..=b'9', ..] => n <= 4,
@@ -254,7 +255,8 @@ impl ContinuationState {
         may && (formats::is_head(line) || formats::is_head(rest))
     }
 
-    /// FastMCP's bare report of a ToolError: a record of its own if the line above had room for its first word.
+    /// FastMCP's bare ToolError report. It starts a new record if its first word would have fitted on the previous
+    /// line.
     fn is_bare_error(&self, rest: &[u8]) -> bool {
         let text = trim_end(rest);
         text.starts_with(python_rich::BARE_ERROR) && text.ends_with(b"'") && self.last + 6 <= self.width
@@ -290,7 +292,7 @@ impl ContinuationState {
             RecordClass::Drawn => return starts_box(line),
             RecordClass::Banner => return is_art(line) && !formats::is_head(line),
             RecordClass::Json => {
-                // A document without indentation goes on with members and elements.
+                // An unindented document continues with members and elements.
                 return matches!(first, b'"' | b'{' | b'[');
             }
             RecordClass::Jul => {
@@ -324,7 +326,7 @@ impl ContinuationState {
                     (self.frames, self.told) = (true, true);
                     return true;
                 }
-                // What it says stands on the line below.
+                // The panic message is on the next line.
                 return near && self.blanks == 0 && self.weak == 0 && self.joins_weakly(line, first, true);
             }
             RecordClass::Node => {
@@ -379,7 +381,7 @@ impl ContinuationState {
             return true;
         }
         if starts_traceback(line) {
-            // A second one without the announcement is another crash.
+            // Without a chaining line, a second traceback is a separate crash.
             let yes = self.phase == 2;
             self.phase = 0;
             return yes;
@@ -397,7 +399,7 @@ impl ContinuationState {
             }
             return false;
         }
-        // Where records have heads, what has none is the exception's text.
+        // If records have headers, a headerless line is part of the exception message.
         let is_text = (about.headed || about.validation && !line.contains(&b' ')) && self.texts < TEXT_LINES;
         self.texts += 1;
         near && (is_database_note(line) && self.blanks <= 1
@@ -420,7 +422,7 @@ impl ContinuationState {
         {
             return true;
         }
-        // What most lines start with: a date, a document, a bracket.
+        // Most lines start with a date, a JSON document or a bracket.
         if matches!(first, b'0'..=b'9' | b'{' | b'[' | b'<' | b'"' | b'(') {
             return self.texts == 0 && self.about.is_some_and(|a| a.empty) && !formats::is_head(line);
         }
@@ -444,7 +446,7 @@ impl ContinuationState {
             return true;
         }
         let about = self.about(about);
-        // An error's line is followed at once by the exception that it is about, and that by its stack.
+        // An error line is immediately followed by its exception, then by the stack trace.
         let is_error = near && matches!(about.level, Some(Level::Error | Level::Fatal));
         if about.headed
             && self.weak == 0
@@ -456,10 +458,10 @@ impl ContinuationState {
             return true;
         }
         if about.empty {
-            // Where its text is indented, it ends at the margin.
+            // An indented message ends at the first unindented line.
             return self.texts == 0 && !is_pair(line) && !formats::is_head(line);
         }
-        // zap prints a stack behind whatever it warns of, without arguments.
+        // zap prints a stack trace, without arguments, after warnings too.
         let warns = matches!(about.level, Some(Level::Warn | Level::Error | Level::Fatal));
         let may_follow = about.headed && about.failing() || warns && !line.contains(&b' ');
         if may_follow && is_go_function(line) && !formats::is_head(line) {
@@ -476,7 +478,7 @@ impl ContinuationState {
         if about.validation && !line.contains(&b' ') && !formats::is_head(line) {
             return true;
         }
-        // A sentence of its own is what somebody else had to say.
+        // A new sentence is unrelated output.
         let goes_on = about.announces || !first.is_ascii_uppercase();
         near && self.blanks == 0 && !about.caught && goes_on && self.joins_weakly(line, first, about.headed)
     }

@@ -1,8 +1,8 @@
-//! The user's own notation: a regular expression with named, typed groups, or a pattern of placeholders.
+//! User-defined log formats: a regular expression with named, typed groups, or a pattern with placeholders.
 //!
-//! * A rule is tried on the whole record, joined lines included; what does not match stays text.
-//! * `timestamp`, `level`, `message` and `logger` fill those fields; every other name becomes a field of the record.
-//! * A value that is not of its type is missing, and counted.
+//! * A rule is matched against the whole record, including joined lines. Unmatched records stay plain text.
+//! * `timestamp`, `level`, `message` and `logger` set those fields; any other name becomes a record field.
+//! * A value that does not parse as its type is omitted and counted.
 
 mod ambiguity;
 
@@ -17,7 +17,7 @@ use crate::event::{
     Batch, Cell, Field, FieldType, Level, Presence, RecordField, Row, RowFlags, Schema, Span,
 };
 
-/// What a group fills.
+/// The field that a capture group sets.
 #[derive(Clone, Debug, PartialEq)]
 enum GroupTarget {
     Timestamp,
@@ -27,7 +27,7 @@ enum GroupTarget {
     Own(String, GroupReader),
 }
 
-/// How the text of a group is read.
+/// The type and unit used to parse a group's text.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct GroupReader {
     ty: FieldType,
@@ -35,24 +35,24 @@ struct GroupReader {
     unit: Option<u64>,
 }
 
-/// A rule, ready to read.
+/// A compiled rule.
 #[derive(Clone, Debug)]
 pub struct PatternRule {
     regex: Regex,
-    /// By group number, from 1.
+    /// Targets by group number, starting at 1.
     groups: Vec<(usize, GroupTarget)>,
-    /// Groups whose text is never of their type.
+    /// Warnings for groups whose matches never parse as their type.
     doubts: Vec<PatternError>,
 }
 
-/// What is wrong with a rule: where in its text, and what.
+/// An error in a rule, with its location.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PatternError {
-    /// Bytes of the rule's text.
+    /// Byte range in the rule's text.
     pub part: std::ops::Range<usize>,
-    /// What is wrong.
+    /// The error message.
     pub message: String,
-    /// What to write instead.
+    /// The suggested fix.
     pub help: String,
 }
 
@@ -92,7 +92,7 @@ fn target(name: &str, ty: GroupReader) -> GroupTarget {
     }
 }
 
-/// A name and its type, as a group or placeholder writes them: `status:int`.
+/// Parses the name and type of a group or placeholder: `status:int`.
 fn named(text: &str, at: usize) -> Result<(String, GroupReader), PatternError> {
     let (name, ty) = text.split_once(':').unwrap_or((text, "text"));
     let valid = name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
@@ -100,7 +100,7 @@ fn named(text: &str, at: usize) -> Result<(String, GroupReader), PatternError> {
     if !valid {
         return Err(PatternError {
             part: at..at + text.len(),
-            message: format!("'{name}' is no name of a field"),
+            message: format!("'{name}' is not a valid field name"),
             help: "names are letters, digits, '_' and '.', and begin with a letter".to_owned(),
         });
     }
@@ -115,7 +115,7 @@ fn named(text: &str, at: usize) -> Result<(String, GroupReader), PatternError> {
 }
 
 impl PatternRule {
-    /// Reads a regular expression whose named groups may be typed: `(?P<status:int>\d+)`, `(?<tool.name>\w+)`.
+    /// Compiles a regular expression whose named groups may be typed: `(?P<status:int>\d+)`, `(?<tool.name>\w+)`.
     pub fn from_regex(text: &str) -> Result<PatternRule, PatternError> {
         let mut plain = String::with_capacity(text.len());
         let (mut targets, mut places) = (Vec::new(), Vec::new());
@@ -147,14 +147,14 @@ impl PatternRule {
         plain.push_str(rest);
         let regex = Regex::new(&plain).map_err(|e| PatternError {
             part: 0..text.len(),
-            message: e.to_string().lines().last().unwrap_or("no regular expression").to_owned(),
-            help: "the syntax is that of the Rust crate regex; groups are (?P<name:type>…)".to_owned(),
+            message: e.to_string().lines().last().unwrap_or("invalid regular expression").to_owned(),
+            help: "use the syntax of the Rust regex crate; write groups as (?P<name:type>…)".to_owned(),
         })?;
         if targets.is_empty() {
             return Err(PatternError {
                 part: 0..text.len(),
-                message: "no group has a name, so nothing would be read".to_owned(),
-                help: "write (?P<name>…) around what is wanted".to_owned(),
+                message: "the regex has no named group, so it extracts nothing".to_owned(),
+                help: "write (?P<name>…) around the text to extract".to_owned(),
             });
         }
         let written = targets.iter().zip(places).enumerate();
@@ -173,12 +173,12 @@ impl PatternRule {
         Ok(PatternRule { regex, groups, doubts })
     }
 
-    /// Groups whose text is never of their type: where they stand, why, and what to write.
+    /// Returns warnings for groups whose matches never parse as their type.
     pub fn doubts(&self) -> Vec<PatternError> {
         self.doubts.clone()
     }
 
-    /// Reads a pattern of placeholders: `<timestamp> <level> [<logger>] <message>`.
+    /// Compiles a pattern with placeholders: `<timestamp> <level> [<logger>] <message>`.
     pub fn from_pattern(text: &str) -> Result<PatternRule, PatternError> {
         let mut regex = String::from("(?s-u)^");
         let (mut groups, mut doubts) = (Vec::new(), Vec::new());
@@ -194,15 +194,15 @@ impl PatternRule {
                     return Err(PatternError {
                         part: at..text.len(),
                         message: "this placeholder is not closed".to_owned(),
-                        help: "write <name>, or << for a < of the text".to_owned(),
+                        help: "write <name>, or << for a literal <".to_owned(),
                     });
                 };
                 if open {
                     return Err(PatternError {
                         part: at..at + close + 2,
-                        message: "two placeholders stand together, so nothing says where the first one ends"
+                        message: "two placeholders are adjacent, so the end of the first is ambiguous"
                             .to_owned(),
-                        help: "put the text between them that stands in the lines".to_owned(),
+                        help: "add the text that separates them in the log lines".to_owned(),
                     });
                 }
                 let name = &inner[..close];
@@ -219,7 +219,7 @@ impl PatternRule {
                 open = true;
                 (rest, at) = (&inner[close + 1..], at + close + 2);
                 let named = name != "_";
-                // Up to the text that follows, or the record's end.
+                // Match up to the next literal or the end of the record.
                 if rest.is_empty() {
                     regex.push_str(if named { ")$" } else { "$" });
                 } else {
@@ -240,7 +240,7 @@ impl PatternRule {
         if groups.is_empty() {
             return Err(PatternError {
                 part: 0..text.len(),
-                message: "no placeholder, so nothing would be read".to_owned(),
+                message: "the pattern has no placeholder, so it extracts nothing".to_owned(),
                 help: "write <timestamp> <level> <message>".to_owned(),
             });
         }
@@ -261,7 +261,7 @@ impl PatternRule {
         }
     }
 
-    /// Reads a record whose plain text is `span`.
+    /// Parses a record whose unescaped text is `span`.
     pub fn read(
         &self,
         batch: &mut Batch,
@@ -320,7 +320,7 @@ impl PatternRule {
 fn read_level(text: &[u8]) -> Option<Level> {
     let text = text.trim_ascii();
     Level::parse(text).or_else(|| {
-        // Single letters and numbers are levels here, because the user says so.
+        // The user declared this group a level, so single letters and numbers are accepted too.
         Some(match text {
             b"T" | b"V" => Level::Trace,
             b"D" => Level::Debug,
@@ -371,10 +371,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mistakes_in_rules_have_places() {
+    fn rule_errors_have_locations() {
         for (rule, part, word) in [
             ("<level> <status:number>", 16..22, "unknown type"),
-            ("<a><b>", 3..6, "together"),
+            ("<a><b>", 3..6, "adjacent"),
             ("<open", 0..5, "not closed"),
             ("no placeholder", 0..14, "no placeholder"),
         ] {
@@ -384,7 +384,7 @@ mod tests {
         }
         for (rule, part, word) in [
             (r"(?P<n:integer>\d+)", 6..13, "unknown type"),
-            (r"(\d+)", 0..5, "no group"),
+            (r"(\d+)", 0..5, "no named group"),
             (r"(?P<a>[)", 0..8, ""),
         ] {
             let error = PatternRule::from_regex(rule).unwrap_err();
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bare_number_has_the_unit_that_its_group_names() {
+    fn bare_number_uses_the_group_unit() {
         let read = |text: &str, ty: &str| to_cell(text.as_bytes(), Span::EMPTY, type_of(ty).unwrap());
         for (text, ty, value) in [
             ("12", "ms", Some(Cell::Duration(12_000_000))),

@@ -1,8 +1,8 @@
-//! JSON records: which members are time, level, message and logger, in the spellings that libraries use.
+//! JSON records: finds the time, level, message and logger under the keys that common libraries use.
 //!
-//! * Every other member becomes one of the record's own fields, in document order; null members are absent.
-//! * Strings stay escaped, numbers and documents stay as written.
-//! * The first member that can be read as what its name says is taken; one that cannot stays a field.
+//! * All other non-null members become record fields, in document order.
+//! * Strings stay escaped; numbers and nested documents stay as written.
+//! * Among equally ranked keys, the first with a valid value is used. A member with an invalid value stays a field.
 
 mod escaped;
 mod key_aliases;
@@ -27,41 +27,41 @@ use super::formats::LineTime;
 use super::time_resolution::IsoReader;
 use crate::stages::extract::observation::ErrorClass;
 
-/// What a record says beside what stands in its row.
+/// Parsed values that are stored in columns rather than in the row.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ExtraFields {
-    /// Its logger.
+    /// The logger name.
     pub logger: Span,
     /// The level as written.
     pub level_text: Span,
-    /// It is of our own export and tells of a tool: see [`JsonReader::tool`].
+    /// The record is an mcpp export with tool fields; see [`JsonReader::tool`].
     pub tool: bool,
 }
 
-/// What [`JsonReader::read`] found.
+/// The result of [`JsonReader::read`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct JsonRecord {
-    /// Its time.
+    /// The timestamp.
     pub time: Option<LineTime>,
-    /// That is written in whole seconds.
+    /// The timestamp has whole-second precision.
     pub in_seconds: bool,
-    /// Its level.
+    /// The level.
     pub level: Option<Level>,
-    /// Its message, if it has one.
+    /// The message, if any.
     pub message: Option<Span>,
     /// Logger, level as written, tool fields.
     pub extra: ExtraFields,
-    /// Where an export says that the line is from, if nobody else knows it: deployment, template, container, stream.
+    /// Deployment, template, container and stream of an exported record, if the source does not provide them.
     pub from: Option<[Span; 4]>,
-    /// It is a record of our own export: what it tells of tools was found before, and so was what it does not.
+    /// The record is an mcpp export, so tool extraction has already run on it.
     pub exported: bool,
-    /// First of its fields.
+    /// Index of the first record field.
     pub rest_at: u32,
-    /// Their number.
+    /// Number of record fields.
     pub rest_len: u16,
 }
 
-/// Reads records; holds what is used again.
+/// Parses JSON records, reusing its buffers and caches.
 #[derive(Debug, Default)]
 pub struct JsonReader {
     members: Vec<(JsonMember, Option<KeyRole>)>,
@@ -69,14 +69,14 @@ pub struct JsonReader {
     inner: Vec<JsonMember>,
     iso: IsoReader,
     shapes: ShapeCache,
-    /// Of the last record of our own export that tells of a tool: its name, call, error, duration.
+    /// Tool name, call, error and duration of the last exported record that had tool fields.
     pub tool: [Cell; 4],
 }
 
 impl JsonReader {
-    /// Reads the object that fills `span` (plain text) of a row. `None`: it is none, or not UTF-8.
+    /// Parses the unescaped text in `span` as one object. Returns `None` if it is not a JSON object or not UTF-8.
     ///
-    /// `dull`: of records of these levels the fields are not wanted.
+    /// Fields are not extracted for records with a level in `dropped_levels`.
     pub fn read(&mut self, batch: &mut Batch, row: &Row, span: Span, dull: Levels) -> Option<JsonRecord> {
         self.read_strict(batch, row, span, dull).or_else(|| {
             let mended = repair::mend(batch.text.stored(span))?;
@@ -105,7 +105,7 @@ impl JsonReader {
         Some(doc)
     }
 
-    /// Reads the object that fills a span of escaped text where it stands, if it is as plain as most; see [`escaped`].
+    /// Parses a flat object in escaped text without unescaping it; see [`escaped`].
     #[inline(always)]
     pub fn read_escaped(
         &mut self,
@@ -123,7 +123,7 @@ impl JsonReader {
         self.members.clear();
         let members = &mut self.members;
         escaped::members(text, &mut self.marks, |m| members.push((m, role(&text[m.key.0..m.key.1]))))?;
-        // Without its quotes nothing in it is escaped.
+        // Only the quotes are escaped, and the values exclude them.
         let span = span.escaped(false);
         self.pick(text, span, of, &mut doc, &mut picked);
         self.shapes.learn(text, &self.members, &picked);
@@ -195,7 +195,7 @@ impl JsonReader {
                 _ => {}
             }
         }
-        // An `event` alone is a field like any other; with a time or a level it is structlog's message.
+        // `event` is structlog's message only if the record also has a time or level.
         if (EVENT..u8::MAX).contains(&message) && doc.time.is_none() && doc.level.is_none() {
             doc.message = None;
             picked.message = u32::MAX;
@@ -213,7 +213,7 @@ impl JsonReader {
         let signs = from.iter().chain(&tool[..1]);
         doc.exported =
             signs.flatten().next().is_some() && own_export::is_export(text, &self.members, of.file);
-        // In another order it may have passed through other hands.
+        // Another tool may have reordered the keys of an export.
         let named = from[0].is_some() || (from[2].is_some() && from[3].is_some());
         if !of.known && (doc.exported || named && time == 0 && message == 0) {
             let mut spans = [Span::EMPTY; 4];
@@ -278,7 +278,7 @@ impl JsonReader {
                             && !picked.takes(at as u32)
                     };
                     if self.members.iter().enumerate().any(is_taken) {
-                        // The record has a field of this name beside `fields`.
+                        // The name collides with a top-level field.
                         let name = [b"fields.", name].concat();
                         let key = batch.text.push(&name).escaped(true);
                         batch.pairs.last_mut().expect("just pushed").key = key;
@@ -297,7 +297,7 @@ impl JsonReader {
     }
 }
 
-/// Which members were taken; `u32::MAX`: none.
+/// Indexes of the members chosen for each role; `u32::MAX` means none.
 #[derive(Clone, Copy, Debug)]
 struct PickedMembers {
     time: u32,
@@ -327,7 +327,8 @@ impl Default for PickedMembers {
 }
 
 impl PickedMembers {
-    /// Whether the other members matter. In loguru's `record` the time may stand, and crash output gets its level later.
+    /// Whether the remaining members are needed. loguru's `record` may contain the time, and crash output gets its
+    /// level later.
     fn wants_pairs(&self, doc: &JsonRecord, dull: Levels) -> bool {
         doc.level.is_none() || !dull.has(doc.level) || self.record != u32::MAX
     }
@@ -336,7 +337,7 @@ impl PickedMembers {
         self.is_core(at) || self.from.contains(&at) || self.tool.contains(&at)
     }
 
-    /// Whether it is the record's time, level, message or logger.
+    /// Whether the member is the record's time, level, message or logger.
     fn is_core(&self, at: u32) -> bool {
         at == self.time || at == self.level || at == self.message || at == self.logger
     }
@@ -348,12 +349,12 @@ impl PickedMembers {
     }
 }
 
-/// What is known of where a record is from.
+/// Information about a record's source.
 #[derive(Clone, Copy)]
 struct RecordSource {
-    /// It was read from no container.
+    /// The source is not a container.
     file: bool,
-    /// Its container is known: what the record itself says of that is a field like any other.
+    /// The container is known, so origin keys in the record are ordinary fields.
     known: bool,
 }
 
@@ -370,12 +371,12 @@ fn shift(m: JsonMember, by: usize) -> JsonMember {
     JsonMember { key: (m.key.0 + by, m.key.1 + by), value: (m.value.0 + by, m.value.1 + by), kind: m.kind }
 }
 
-/// Whether a member is text that says something.
+/// Whether a member is a non-empty string.
 fn has_text(m: &JsonMember) -> bool {
     m.kind == JsonType::String && m.value.1 - m.value.0 > 2
 }
 
-/// The inside of a string, still escaped; anything else as it stands.
+/// Returns a string's still-escaped content, or any other value verbatim.
 #[inline(always)]
 fn scalar(span: Span, m: JsonMember) -> Span {
     match m.kind {
@@ -385,7 +386,7 @@ fn scalar(span: Span, m: JsonMember) -> Span {
 }
 
 /// Adds a member as a field.
-// A push for each kind: a value that is made first and then copied into the list costs several times as much.
+// One push per arm: building the value first and copying it into the list is several times slower.
 #[inline(always)]
 fn push_pair(pairs: &mut Vec<RecordField>, span: Span, m: JsonMember, text: &[u8]) {
     let key = span.slice(m.key.0, m.key.1).escaped(true);
@@ -396,7 +397,7 @@ fn push_pair(pairs: &mut Vec<RecordField>, span: Span, m: JsonMember, text: &[u8
     }
 }
 
-/// Members of a JSON object as a record's own fields (for a document behind a text head).
+/// Adds the members of a JSON object that follows a text header as record fields.
 pub fn push_members(batch: &mut Batch, span: Span) -> Option<(u32, u16)> {
     let start = batch.pairs.len();
     let text = batch.text.stored(span);
@@ -414,7 +415,7 @@ pub fn push_members(batch: &mut Batch, span: Span) -> Option<(u32, u16)> {
     Some((start as u32, (batch.pairs.len() - start).min(usize::from(u16::MAX)) as u16))
 }
 
-/// A level and the member that says it: in an object its `name`.
+/// Returns the level and the member that contains it. For an object, that is its `name`.
 #[inline(always)]
 fn read_level(text: &[u8], m: &JsonMember) -> Option<(Level, JsonMember)> {
     let value = &text[m.value.0..m.value.1];

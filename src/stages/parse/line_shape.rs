@@ -1,27 +1,27 @@
-//! Shapes of lines: what a line looks like on its own, before anything is parsed.
+//! Heuristics that classify a single line before parsing.
 //!
-//! Everything here looks at a few bytes and answers at once; it is asked for every line.
+//! They run for every line, so each examines only a few bytes.
 
 use memchr::memmem;
 
 use crate::stages::extract::phrases::begins_with_phrase;
 
-/// Number of blanks and tabs a line starts with.
+/// Counts leading spaces and tabs.
 pub fn indent(line: &[u8]) -> usize {
     line.iter().take_while(|b| matches!(b, b' ' | b'\t')).count()
 }
 
-/// Whether a line holds nothing but white space.
+/// Whether a line contains only whitespace.
 pub fn is_blank(line: &[u8]) -> bool {
     line.iter().all(u8::is_ascii_whitespace)
 }
 
-/// The line without white space at its end.
+/// Removes trailing whitespace.
 pub fn trim_end(line: &[u8]) -> &[u8] {
     line.trim_ascii_end()
 }
 
-/// Whether `line` is `word`, a colon or nothing behind it, where `word` names an exception: `ValueError: no`,
+/// Whether `line` is an exception name, optionally followed by a colon and text: `ValueError: no`,
 /// `java.io.UncheckedIOException: lookup failed`, `KeyboardInterrupt`.
 pub fn is_exception(line: &[u8]) -> bool {
     let end = line.iter().position(|b| !is_dotted(*b)).unwrap_or(line.len());
@@ -37,7 +37,7 @@ pub fn is_exception(line: &[u8]) -> bool {
     if !last.first().is_some_and(u8::is_ascii_uppercase) {
         return false;
     }
-    // `Error: text` alone is how programs report on their own, so it takes more than that word.
+    // A bare `Error: text` is ordinary program output, so the suffix alone is not enough.
     WHOLE.contains(&last)
         || ENDS.iter().any(|end| last.ends_with(end) && (last.len() > end.len() || name.len() > last.len()))
 }
@@ -58,7 +58,7 @@ pub fn is_go_function(line: &[u8]) -> bool {
         return false;
     }
     let dot = name.iter().rposition(|b| *b == b'.');
-    // A sentence's end is no function, and neither is an address.
+    // Exclude sentence endings and addresses.
     dot.is_some_and(|at| at > 0 && (at + 1 < name.len() || line.get(at + 1) == Some(&b'(')))
         && line.iter().all(|b| !b.is_ascii_control())
         && name[0].is_ascii_alphabetic()
@@ -72,7 +72,8 @@ pub fn is_goroutine(line: &[u8]) -> bool {
     })
 }
 
-/// `/srv/app/server.mjs:12`, `node:internal/process:288`, `<anonymous_script>:1`: where Node's reports begin.
+/// The first line of a Node crash report: `/srv/app/server.mjs:12`, `node:internal/process:288`,
+/// `<anonymous_script>:1`.
 pub fn is_script_line(line: &[u8]) -> bool {
     let Some(colon) = line.iter().rposition(|b| *b == b':') else { return false };
     let (path, number) = (&line[..colon], &line[colon + 1..]);
@@ -88,9 +89,9 @@ pub fn is_script_line(line: &[u8]) -> bool {
             && ENDS.iter().any(|end| path.ends_with(end)))
 }
 
-/// `/srv/app.py:38: RuntimeWarning: text`: the first line of what Python's `warnings` prints.
+/// The first line of a Python warning: `/srv/app.py:38: RuntimeWarning: text`.
 pub fn is_python_warning(line: &[u8]) -> bool {
-    // Asked of nearly every line: the colon with its number goes first.
+    // Hot path: check for the colon and line number first.
     let Some(colon) = memchr::memchr(b':', line) else { return false };
     let rest = &line[colon + 1..];
     let digits = rest.iter().take_while(|b| b.is_ascii_digit()).count();
@@ -103,14 +104,14 @@ pub fn is_python_warning(line: &[u8]) -> bool {
     category[..end].ends_with(b"Warning") && category[end..].starts_with(b": ")
 }
 
-/// Whether the first character is one of those that boxes are drawn with (U+2500…U+259F).
+/// Whether the line starts with a box-drawing character (U+2500…U+259F).
 pub fn starts_box(line: &[u8]) -> bool {
     matches!(line, [0xE2, 0x94..=0x96, ..])
 }
 
-/// Whether a text speaks of something that went wrong.
+/// Whether the text mentions an error, exception or failure.
 pub fn speaks_of_failure(text: &[u8]) -> bool {
-    // Only the beginning: what comes later is payload.
+    // Search only the start; the rest is payload.
     let text = &text[..text.len().min(400)];
     for at in memchr::memchr3_iter(b'r', b'e', b'a', text) {
         let rest = &text[at..];
@@ -135,7 +136,7 @@ pub fn speaks_of_failure(text: &[u8]) -> bool {
     memmem::find(text, b"ERROR").is_some() || memmem::find(text, b"FAILED").is_some()
 }
 
-/// Whether the text of an error says what is wrong (rather than that something is).
+/// Whether the text mentions a typical error cause, such as "not found".
 pub fn speaks_of_trouble(text: &[u8]) -> bool {
     const WORDS: [&[u8]; 12] = [
         b"no such",
@@ -155,7 +156,7 @@ pub fn speaks_of_trouble(text: &[u8]) -> bool {
     WORDS.iter().any(|word| memmem::find(text, word).is_some())
 }
 
-/// Whether a line without head names an error as its subject: `Error: no such key`, `tool_error: x`.
+/// Whether a headerless line reports an error: `Error: no such key`, `tool_error: x`.
 pub fn names_error(text: &[u8]) -> bool {
     let text = &text[..text.len().min(400)];
     memmem::find(text, b"rror: ").is_some() || memmem::find(text, b"xception: ").is_some()
@@ -167,7 +168,7 @@ pub fn is_labelled(line: &[u8]) -> bool {
     end.is_some_and(|end| end > 0 && line[end] == b':')
 }
 
-/// Whether a line is of the documented notation: `tool_call: NAME …`, `tool_error: …`, `tool_duration: …`. Such a line has no head.
+/// Whether a line has the documented, headerless tool format: `tool_call: NAME …`, `tool_error: …`, `tool_duration: …`.
 #[inline]
 pub fn is_document_line(line: &[u8]) -> bool {
     line.strip_prefix(b"tool_").is_some_and(|rest| {
@@ -175,8 +176,8 @@ pub fn is_document_line(line: &[u8]) -> bool {
     })
 }
 
-/// Whether a line begins with a word in snake case and a colon, or tells of a tool call in the words of a framework:
-/// such lines are records of their own wherever they stand.
+/// Whether a line starts with a snake-case word and a colon, or with a framework's tool call phrase. Such a line always
+/// starts a new record.
 pub fn is_tool_line(line: &[u8]) -> bool {
     if is_document_line(line) || begins_with_phrase(line) {
         return true;
@@ -190,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn exceptions_are_known_by_their_names() {
+    fn recognises_exception_names() {
         for yes in [
             "KeyError: 'zzz'",
             "KeyboardInterrupt",
@@ -207,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn go_functions_are_told_from_text() {
+    fn distinguishes_go_functions_from_text() {
         for yes in [
             "main.main()",
             "main.main.func10",
@@ -224,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn failure_is_heard_in_usual_words() {
+    fn recognises_common_failure_words() {
         for yes in ["tool failed: x", "an Error occurred", "ERROR x", "Failure", "UncheckedException"] {
             assert!(speaks_of_failure(yes.as_bytes()), "{yes}");
         }
@@ -234,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn scripts_and_warnings_are_known() {
+    fn recognises_script_lines_and_warnings() {
         assert!(is_script_line(b"/srv/server.mjs:152"));
         assert!(is_script_line(b"node:internal/process/promises:288"));
         assert!(is_script_line(b"<anonymous_script>:1"));

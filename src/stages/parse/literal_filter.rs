@@ -1,14 +1,14 @@
-//! Literals searched in a whole batch before anything is parsed.
+//! Prefilter: searches a whole batch for required literals before parsing.
 //!
-//! * A record is skipped only if no record lacking every literal can pass the filter behind: what the literals are
-//!   is the planner's to prove; that skipping cannot change the answer is kept here.
-//! * Doubt runs the normal path: terminal codes may cut a word in two, JSON may spell a letter `\u0065`.
+//! * The planner guarantees that a record without any of the literals cannot pass the downstream filter. This module
+//!   guarantees that no occurrence is missed.
+//! * Uncertain cases take the normal path: ANSI codes may split a word, and JSON may escape a letter as `\u0065`.
 
 mod teddy;
 
 use teddy::LiteralSearch;
 
-/// A set of literals of which every record that matters holds at least one.
+/// A set of literals, at least one of which occurs in every wanted record.
 #[derive(Clone, Debug)]
 pub struct LiteralFilter {
     search: LiteralSearch,
@@ -16,12 +16,12 @@ pub struct LiteralFilter {
 }
 
 impl LiteralFilter {
-    /// Most literals that are worth searching.
+    /// Maximum number of literals for which the search pays off.
     pub const MOST: usize = 64;
 
-    /// A guard over literals; `None` if they are no use: none at all, an empty or a very short one, one that JSON may
-    /// escape in ways that a search cannot follow (quotes behind the beginning, backslashes, control characters, non-ASCII
-    /// letters).
+    /// Builds a prefilter. Returns `None` if there are no or too many literals, or if one is very short or has
+    /// characters whose JSON escapes the search cannot match (non-leading quotes, backslashes, control characters,
+    /// non-ASCII).
     pub fn new<S: AsRef<str>>(literals: &[S]) -> Option<LiteralFilter> {
         if literals.is_empty() || literals.len() > LiteralFilter::MOST {
             return None;
@@ -30,7 +30,7 @@ impl LiteralFilter {
         let mut hidden = Box::new([false; 256]);
         for literal in &literals {
             let bytes = literal.as_bytes();
-            // A quote that begins one is found behind the backslash that JSON puts before it.
+            // A leading quote still matches after the backslash that JSON adds.
             let rest = bytes.strip_prefix(b"\"").unwrap_or(bytes);
             if bytes.len() < 3 || !rest.iter().all(|b| (0x20..0x7f).contains(b) && *b != b'"' && *b != b'\\')
             {
@@ -38,9 +38,9 @@ impl LiteralFilter {
             }
             bytes.iter().for_each(|b| hidden[usize::from(*b)] = true);
         }
-        // Terminal codes may stand inside a word.
+        // ANSI codes may occur inside a word.
         hidden[0x1b] = true;
-        // Some encoders put a backslash before every slash, and who encodes that again puts two.
+        // Some encoders escape slashes, and encoding again doubles the backslash.
         let slashes = literals.iter().filter(|literal| literal.contains('/'));
         let slashes = slashes.flat_map(|literal| [r"\/", r"\\/"].map(|slash| literal.replace('/', slash)));
         let spelt: Vec<String> = literals.iter().cloned().chain(slashes).collect();
@@ -53,7 +53,7 @@ impl LiteralFilter {
         &self.literals
     }
 
-    /// Appends where in `text` a literal or a doubt stands, and where lines end; both ascending.
+    /// Appends the offsets of possible matches to `hits` and of newlines to `line_ends`, both in ascending order.
     pub fn search(&self, text: &[u8], hits: &mut Vec<u32>, line_ends: &mut Vec<u32>) {
         self.search.find(text, hits, line_ends);
     }
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn literals_that_json_may_hide_are_refused() {
+    fn rejects_literals_that_json_may_escape() {
         for bad in ["", "ab", "a\"bc", "a\\bc", "für", "a\nbc"] {
             assert!(LiteralFilter::new(&[bad]).is_none(), "{bad}");
         }
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn doubt_counts_as_a_hit() {
+    fn uncertain_match_counts_as_a_hit() {
         let guard = LiteralFilter::new(&["tools/call", "ERROR"]).unwrap();
         for yes in [
             "x ERROR y",
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_literal_that_begins_with_the_frame_does_not_hide_the_one_behind_it() {
+    fn match_starting_in_the_framing_does_not_hide_the_next() {
         let guard = LiteralFilter::new(&["\"tool", "tool_"]).unwrap();
         let text = br#"{"log":"tool_call: x\n"}"#;
         let mut hits = PrefilterHits::default();

@@ -1,10 +1,9 @@
-//! Lines that are nothing but `key=value` (logfmt, slog's text handler, logrus without a terminal, structlog's renderers).
+//! Lines of `key=value` pairs (logfmt, slog's text handler, logrus without a terminal, structlog's renderers).
 //!
-//! * Every word must be a pair, quotes and brackets must close, and one of the pairs must say that it is a log record
-//!   (`level=`, `msg=`, `time=`); prose with an equals sign in it is not logfmt.
-//! * Where two of them say so, words may stand between the pairs: behind a message without quotes they belong to it, elsewhere
-//!   each is a field without a text.
-//! * Values in quotes hold JSON escapes and stay escaped. Python's stand in single quotes or in brackets.
+//! * Every word must be a pair, quotes and brackets must be balanced, and one key must be a standard log key (`level=`,
+//!   `msg=`, `time=`). Prose with an equals sign is not logfmt.
+//! * With two standard keys, bare words are allowed. They extend an unquoted message, or otherwise become empty fields.
+//! * Quoted values keep their JSON escapes. Python's values use single quotes or brackets.
 
 use std::ops::Range;
 
@@ -12,9 +11,9 @@ use super::formats;
 use super::formats::{FieldValue, ParsedLine};
 use crate::event::Level;
 
-/// Reads a line. `whole`: the settings say it is logfmt, so no telling key is needed.
+/// Parses a line. `forced`: logfmt is configured, so no standard key is required.
 pub fn read(line: &[u8], whole: bool, out: &mut ParsedLine) -> bool {
-    // Cheap no: the first word has no `=`.
+    // Fast rejection: the first word has no `=`.
     let word = line.iter().take(64).position(|b| !is_key(*b));
     if !word.is_some_and(|at| at > 0 && line[at] == b'=') {
         return false;
@@ -87,7 +86,7 @@ pub fn read(line: &[u8], whole: bool, out: &mut ParsedLine) -> bool {
     true
 }
 
-/// structlog's name for the message.
+/// Removes and returns `event`, structlog's message field.
 fn take_event(line: &[u8], out: &mut ParsedLine) -> Option<Range<usize>> {
     let at = out.fields.iter().position(|(key, _)| &line[key.clone()] == b"event")?;
     match out.fields.remove(at).1 {
@@ -96,7 +95,7 @@ fn take_event(line: &[u8], out: &mut ParsedLine) -> Option<Range<usize>> {
     }
 }
 
-/// Whether a message range stands in quotes, so that it holds escapes.
+/// Whether the message is quoted and so may contain escapes.
 pub fn is_quoted(line: &[u8], message: &Range<usize>) -> bool {
     let Some(quote @ (b'"' | b'\'')) = line.get(message.end) else { return false };
     message.start > 0
@@ -108,14 +107,14 @@ fn is_key(b: u8) -> bool {
     b.is_ascii_alphanumeric() || matches!(b, b'_' | b'.' | b'-' | b'@' | b'/' | b':')
 }
 
-/// The end of the word at `at`, if it is one and no half of a pair.
+/// Returns the end of the bare word at `at`, unless it contains `=` or a quote.
 fn word_at(line: &[u8], at: usize) -> Option<usize> {
     let end = memchr::memchr(b' ', &line[at..]).map_or(line.len(), |length| at + length);
     let is_word = !line[at..end].iter().any(|b| matches!(b, b'=' | b'"'));
     (end > at && is_word).then_some(end)
 }
 
-/// The pair at `at`: its key, its value, the offset behind.
+/// Parses the pair at `at`. Returns its key, value and end offset.
 fn pair(line: &[u8], at: usize) -> Option<(Range<usize>, FieldValue, usize)> {
     let mut end = at;
     while end < line.len() && is_key(line[end]) {
@@ -168,8 +167,8 @@ fn is_number(text: &[u8]) -> bool {
     crate::event::json::value(text, 0, 1).is_some_and(|(end, _)| end == text.len())
 }
 
-/// Go quotes as JSON does but for `\x1b`, `\a` and the like, and in Python's single quotes double ones are bare; such a
-/// value stays as it stands.
+/// Whether quoted content is valid JSON string content. Values with Go's `\x1b` or `\a`, or with bare double quotes
+/// inside Python's single quotes, are kept verbatim.
 fn is_json_string(inside: &[u8]) -> bool {
     let mut at = 0;
     while let Some(hit) = memchr::memchr2(b'\\', b'"', &inside[at..]) {
@@ -207,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn records_of_pairs_are_read_and_prose_is_not() {
+    fn parses_pairs_and_rejects_prose() {
         let line =
             r#"time=2026-11-22T19:46:55.898Z level=INFO msg="tool \"x\" done" tool=read_file n=3 ok=true"#;
         let parsed = parse(line).unwrap();

@@ -1,11 +1,11 @@
-//! `parse`: lines become events. One record is one event: wrapped and continued lines are joined.
+//! The `parse` stage: joins wrapped and continuation lines into records and parses each record into an event.
 //!
-//! * Results depend on the records and their engine times alone, never on where batches were cut.
-//! * Nothing is lost: a line that no notation fits stays, as text, and is counted.
-//! * A joined record is bounded in bytes and lines; what is over is cut, marked and counted.
+//! * Results depend only on the records and their engine times, never on batch boundaries.
+//! * A line that matches no log format is kept as text and counted.
+//! * A joined record is limited in bytes and lines. An oversized record is split, flagged and counted.
 //!
-//! [`multiline`] groups lines ([`continuation`] decides), [`record`] reads a record: [`json`], [`logfmt`], [`python_rich`], a
-//! [`formats`] or the user's [`custom_pattern`].
+//! [`multiline`] groups lines using the rules in [`continuation`]. [`record`] parses each record with [`json`],
+//! [`logfmt`], [`python_rich`], [`formats`] or a [`custom_pattern`].
 
 mod ansi;
 mod continuation;
@@ -43,37 +43,37 @@ use multiline::{MultilineBatch, MultilineScratch};
 use settings::ParseFormat;
 use time_resolution::DefaultZone;
 
-/// The kind.
+/// Registry entry for the stage.
 pub const KIND: StageKind = StageKind {
     name: "parse",
-    summary: "joins lines to records and finds their time, level, message and fields",
+    summary: "joins lines into records and extracts their time, level, message and fields",
     schema: || schemars::schema_for!(ParseSettings),
     build,
 };
 
-/// Longest record that lines are joined to, unless the settings say otherwise.
+/// Default maximum size of a joined record.
 const LONGEST: usize = 1 << 20;
 
 thread_local! {
-    /// One a lane: a partition's Memory is cloned at every batch, so what can be made anew is not kept there.
+    /// Per-lane scratch space. It is kept out of the partition's state, which is cloned for every batch.
     static DESK: RefCell<MultilineScratch> = RefCell::default();
 }
 
-/// The stage.
+/// The configured `parse` stage.
 #[derive(Clone, Debug)]
 pub struct Parse {
     format: ParseFormat,
     zone: Option<DefaultZone>,
     longest: usize,
     multiline: Multiline,
-    /// What a record starts with, if the settings say it.
+    /// The configured pattern for the first line of a record.
     starts: Option<Regex>,
     guard: Option<LiteralFilter>,
-    /// Records of these levels that hold nothing of what the guard looks for are dropped: nobody behind wants them.
+    /// Levels that no downstream stage needs. Their records are dropped unless they match the prefilter.
     dull: Levels,
-    /// The settings say how lines are joined.
+    /// The settings explicitly enable multiline joining.
     joins: bool,
-    /// Set where another `parse` comes before this one: records are complete, and keep what that one has found.
+    /// Set if an earlier `parse` precedes this one. Records are then complete and keep its results.
     again: OnceLock<()>,
 }
 
@@ -98,7 +98,7 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
 }
 
 impl Parse {
-    /// Reads the settings; every mistake is reported in its place.
+    /// Builds the stage from its settings and reports each error with its location.
     pub fn from_settings(settings: &Settings<'_>, diags: &mut Diags) -> Option<Parse> {
         let (map, name): (ParseOptions, Option<String>) = match settings.decode() {
             Ok(ParseSettings::Name(name)) => (ParseOptions::default(), Some(name)),
@@ -116,7 +116,7 @@ impl Parse {
                 Some(format) => parse.format = format,
                 None => diags.error(
                     settings.range_at(path),
-                    format!("unknown notation '{name}'"),
+                    format!("unknown log format '{name}'"),
                     "this name",
                     Some(format!("write auto, json, logfmt, text, or one of {}", formats::NAMES.join(", "))),
                 ),
@@ -130,7 +130,7 @@ impl Parse {
             match rule {
                 Ok(rule) => {
                     for PatternError { part, message, help } in rule.doubts() {
-                        diags.warning(settings.range_in(&[key], part), message, "never read", Some(help));
+                        diags.warning(settings.range_in(&[key], part), message, "never parses", Some(help));
                     }
                     parse.format = ParseFormat::Rule(Arc::new(rule));
                 }
@@ -143,8 +143,8 @@ impl Parse {
         if given.iter().filter(|given| **given).count() > 1 {
             diags.error(
                 settings.range(),
-                "format, regex and pattern exclude each other",
-                "more than one of them",
+                "format, regex and pattern are mutually exclusive",
+                "more than one is set",
                 Some("keep one".to_owned()),
             );
         }
@@ -153,7 +153,7 @@ impl Parse {
                 zone @ Some(_) => parse.zone = zone,
                 None => diags.error(
                     settings.range_at(&["timezone"]),
-                    format!("unknown zone '{zone}'"),
+                    format!("unknown time zone '{zone}'"),
                     "this zone",
                     Some("write UTC, +02:00 or a name such as Europe/Berlin".to_owned()),
                 ),
@@ -165,7 +165,7 @@ impl Parse {
             } else {
                 diags.error(
                     settings.range_at(&["max_record"]),
-                    "a record is at least 1KiB and at most 64MiB long",
+                    "max_record must be between 1KiB and 64MiB",
                     "this size",
                     None,
                 );
@@ -177,7 +177,7 @@ impl Parse {
                     Ok(regex) => parse.starts = Some(regex),
                     Err(error) => diags.error(
                         settings.range_at(&["multiline", "start"]),
-                        error.to_string().lines().last().unwrap_or("no regular expression").to_owned(),
+                        error.to_string().lines().last().unwrap_or("invalid regular expression").to_owned(),
                         "this regular expression",
                         None,
                     ),
@@ -197,7 +197,7 @@ impl Parse {
         now: Nanos,
         f: impl FnOnce(MultilineBatch<'_>),
     ) {
-        // Taken out and put back: a panic leaves an empty desk, never a half-used one.
+        // Take the scratch out while in use, so that a panic leaves it empty rather than inconsistent.
         let mut desk = DESK.with(|desk| desk.take());
         f(MultilineBatch::new(self, memory, batch, &mut desk, now));
         DESK.with(|kept| kept.replace(desk));
@@ -220,12 +220,12 @@ impl Scan for Parse {
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
         let keeps = input.parsed && !self.joins;
         if !keeps && input.get(Field::TOOL_CALL).is_some_and(|field| field.from == "extract") {
-            let message = "what `extract` has found before is lost here";
-            diags.error(settings.range(), message, "behind `extract`", Some("put `parse` before it".into()));
+            let message = "this stage discards the results of the earlier `extract`";
+            diags.error(settings.range(), message, "after `extract`", Some("put `parse` before it".into()));
         }
         if input.parsed && self.joins {
-            let message = "lines are joined once more here: what the `parse` before has found is lost";
-            let help = "put `multiline` into the first `parse`";
+            let message = "joining lines again discards the results of the earlier `parse`";
+            let help = "move `multiline` to the first `parse`";
             diags.warning(settings.range_at(&["multiline"]), message, "joins again", Some(help.into()));
         } else if keeps {
             self.again.get_or_init(|| ());
@@ -261,8 +261,8 @@ impl Scan for Parse {
         if matches!(self.format, ParseFormat::Rule(_) | ParseFormat::Text) || self.again.get().is_some() {
             return false;
         }
-        // A level has more spellings (numbers, letters, what crash reports imply) than searching pays for, but once it is
-        // read most records have been told from those that are wanted.
+        // Levels have too many spellings to search for (numbers, letters, implied by crash reports). Instead, unwanted
+        // records are dropped as soon as their level is parsed.
         let dull = match needles.levels.is_empty() {
             true => Levels::default(),
             false => needles.levels.iter().fold(Levels::ALL, |dull, level| dull.without(*level)),

@@ -1,9 +1,9 @@
-//! One batch through `parse`: lines are grouped to records, records are read.
+//! Runs `parse` over one batch: groups lines into records and parses them.
 //!
-//! * A record comes out where it ends: at the line that starts the next one of its origin and stream, or at the line
-//!   whose engine time shows that it ended. So the order, too, follows from bytes and engine times alone.
-//! * Lines that stay alone are not copied; joined lines are one span where they stand together in a text file.
-//! * What the batch's end leaves open goes to the state.
+//! * A record is emitted when the next record of its origin and stream starts, or when a line's engine time shows that
+//!   it has timed out. The output order therefore depends only on bytes and engine times.
+//! * Single lines are not copied. Joined lines that are contiguous in the buffer become one span.
+//! * Records still open at the end of the batch are buffered in the stage state.
 
 mod carry_over;
 mod fast_path;
@@ -28,35 +28,36 @@ use carry_over::push_plain;
 use open_record::{LineHint, OpenRecord};
 use plain_view::{plain_view, view_of};
 
-/// Lines that come at once were written at once: the parts of one write reach the engine microseconds apart.
+/// Lines within this interval count as written together. The parts of one write reach the container engine microseconds
+/// apart.
 const AT_ONCE: Nanos = 100_000_000;
 
-/// A line further from the one before starts a new record.
+/// A line that arrives later than this after the previous one starts a new record.
 const GAP: Nanos = SECOND;
 
-/// The same where engine times have whole seconds.
+/// The join timeout for engine times with whole-second precision.
 const COARSE_GAP: Nanos = 3 * SECOND;
 
-/// Most physical lines in a record.
+/// Maximum number of physical lines in a record.
 const MOST_LINES: u32 = 10_000;
 
-/// What is used again from batch to batch; one a lane.
+/// Per-lane buffers reused across batches.
 #[derive(Default)]
 pub struct MultilineScratch {
     reader: RecordParser,
     about: ParsedLine,
     rows: Vec<Row>,
-    /// By slot of the state.
+    /// Open records, indexed like the state's slots.
     open: Vec<OpenRecord>,
-    /// Slot by origin of the batch and stream.
+    /// Slot index for each batch origin and stream.
     slots: Vec<[u32; 3]>,
     view: Vec<u8>,
     joined: Vec<u8>,
-    /// New row of each old one, where columns must follow.
+    /// Maps old row indexes to new ones, if sparse columns need remapping.
     moved: Vec<u32>,
 }
 
-/// The lane's work on one batch.
+/// Context for processing one batch.
 pub struct MultilineBatch<'a> {
     parse: &'a Parse,
     memory: &'a mut ParseState,
@@ -65,10 +66,10 @@ pub struct MultilineBatch<'a> {
     now: Nanos,
     codes: bool,
     guarded: bool,
-    /// No other record can have ended before this engine time.
+    /// The earliest engine time at which another open record can time out.
     deadline: Nanos,
     tracked: bool,
-    /// Stands for all rows that were dropped and that nobody needs one by one.
+    /// One placeholder for all dropped rows that are not needed individually.
     gone: Row,
 }
 
@@ -77,7 +78,7 @@ fn gap_after(last: Nanos) -> Nanos {
 }
 
 impl<'a> MultilineBatch<'a> {
-    /// Sets the desk up for a batch.
+    /// Prepares the scratch space for a batch and restores the open records.
     pub fn new(
         parse: &'a Parse,
         memory: &'a mut ParseState,
@@ -123,11 +124,11 @@ impl<'a> MultilineBatch<'a> {
         MultilineBatch { parse, memory, batch, desk, now, codes, guarded, deadline, tracked, gone }
     }
 
-    /// Groups and reads the rows of the batch.
+    /// Groups and parses the rows of the batch.
     pub fn apply(mut self) {
         let rows = std::mem::replace(&mut self.batch.rows, std::mem::take(&mut self.desk.rows));
         self.batch.rows.clear();
-        // Made anew below, by the numbers of the new rows.
+        // These columns are rebuilt below with the new row indexes.
         for field in carry_over::PARSED {
             self.batch.remove_column(field);
         }
@@ -153,7 +154,7 @@ impl<'a> MultilineBatch<'a> {
         self.evict();
     }
 
-    /// Lets out what must not wait longer.
+    /// Flushes the open records that are due.
     pub fn release(mut self, end: FlushReason) {
         let mut due: Vec<(u64, usize)> = Vec::new();
         for (slot, open) in self.desk.open.iter().enumerate().take(self.memory.slots.len()) {
@@ -161,7 +162,7 @@ impl<'a> MultilineBatch<'a> {
             let over = match (end, held.last_time) {
                 (FlushReason::Clock, NO_TIME) => self.now > held.seen_at.saturating_add(GAP),
                 (FlushReason::Clock, last) => self.now > last.saturating_add(gap_after(last)),
-                // What was written long ago is still being read; its next line may be on its way.
+                // An old record is part of a backlog, so its next line may not have been read yet.
                 (FlushReason::Pause, last) => {
                     let is_new = last == NO_TIME || self.now <= last.saturating_add(gap_after(last));
                     is_new && self.now > held.seen_at.saturating_add(AT_ONCE)
@@ -205,9 +206,9 @@ impl<'a> MultilineBatch<'a> {
         slot
     }
 
-    /// Takes the next physical record.
+    /// Processes the next physical line.
     fn take(&mut self, at: u32, row: &Row) {
-        // What no line stands for has been said whole.
+        // Dropped rows and synthetic events pass through unchanged.
         if !row.alive() || row.flags.has(RowFlags::MADE) {
             self.put(at, *row);
             return;
@@ -273,7 +274,7 @@ impl<'a> MultilineBatch<'a> {
                 }
             }
             self.begun(time);
-            // Its parts, if it had several, were joined before.
+            // If the line had several fragments, they were joined earlier.
             self.batch.tally.joined += 1;
             self.desk.view = scratch;
             return;
@@ -312,7 +313,7 @@ impl<'a> MultilineBatch<'a> {
         self.batch.tally.cut += 1;
     }
 
-    /// Closes the records of other slots that engine time has passed.
+    /// Closes the records in other slots that have timed out by engine time `time`.
     fn expire(&mut self, time: Nanos, mine: usize) {
         let mut deadline = Nanos::MAX;
         let mut due: Vec<(u64, usize)> = Vec::new();
@@ -335,13 +336,14 @@ impl<'a> MultilineBatch<'a> {
         self.deadline = deadline;
     }
 
-    /// A record ends: it is read and becomes a row.
+    /// Parses the slot's open record and emits it as a row.
     fn close(&mut self, slot: usize) {
         let read_at = self.batch.read_at;
         if let Some(held) = &self.desk.open[slot].held
             && held.seen_at > 0
         {
-            // An old file is read as of the time when it was written, and its end is told today.
+            // Use the record's original read time: for an old file that is when it was written, while its final flush
+            // carries the current time.
             self.batch.read_at = held.seen_at;
         }
         self.close_now(slot);
@@ -353,7 +355,7 @@ impl<'a> MultilineBatch<'a> {
         open.live = false;
         let state = open.state.expect("an open record has a state");
         if state.kind == RecordClass::Blank {
-            // Blank lines between records say nothing.
+            // Blank lines between records are dropped.
             let (from, records, held) = (open.from, open.records, open.held.take());
             let row = held.map_or(open.row, |held| self.rebuild(slot, held).0);
             return self.discard(from, Row { records, ..row });
@@ -364,7 +366,7 @@ impl<'a> MultilineBatch<'a> {
             && matches!(state.kind, RecordClass::Text | RecordClass::Complete)
             && open.held.as_ref().is_none_or(|held| held.first as usize == held.len());
         let is_idle = self.guarded && open.held.as_ref().map_or(!open.hit, |held| held.unseen);
-        // Until a time is known, and where times say little, every line is read.
+        // Every line must be parsed until a timestamp is known, or if timestamps are incomplete.
         let is_told = clock.warm && !clock.partial;
         if is_idle && is_line && is_told && self.parse.dull.is_empty() {
             let from = open.from;
@@ -374,7 +376,7 @@ impl<'a> MultilineBatch<'a> {
             });
             return self.discard(from, row);
         }
-        // Where texts are sought, what their search cannot speak of may be wanted whatever its level is.
+        // With a prefilter, a record that it cannot rule out may be wanted regardless of its level.
         let clear = open.held.is_none() && is_line;
         let dull = match &self.parse.guard {
             Some(_) if open.hit || !clear => Levels::default(),
@@ -401,14 +403,14 @@ impl<'a> MultilineBatch<'a> {
         self.emit(from, row, extra, dull);
     }
 
-    /// Reads a record of one line of this batch.
+    /// Parses a single-line record from this batch.
     #[inline(always)]
     fn read_alone(&mut self, slot: usize, from: u32, mut row: Row, state: &ContinuationState, dull: Levels) {
         let format = &self.parse.format;
         let cx = RecordContext { format, zone: self.parse.zone, codes: self.codes, dull };
         let clock = &mut self.memory.slots[slot].clock;
         let extra = match (format, state.kind) {
-            // One of Rich that was not wrapped reads like one that was.
+            // Rich records use the same parser whether or not they were wrapped.
             (ParseFormat::Auto, RecordClass::Rich | RecordClass::RichBare) => {
                 self.read_joined(slot, &mut row, 0, state, dull)
             }
@@ -431,7 +433,7 @@ impl<'a> MultilineBatch<'a> {
         if raw.is_escaped() {
             row.raw = self.batch.text.make_plain(raw);
         }
-        // Escaped is only one that is a single line.
+        // Only single-line records can still be escaped.
         let first = if first == 0 || raw.is_escaped() { row.raw.len() } else { first };
         let clock = &mut self.memory.slots[slot].clock;
         let extra = self.desk.reader.read_lines(self.batch, row, first, state, clock, cx);
@@ -439,7 +441,7 @@ impl<'a> MultilineBatch<'a> {
         extra
     }
 
-    /// Adds an event to the batch, with the columns that belong to it; or drops it, for its level.
+    /// Adds an event and its columns to the batch, unless its level is dropped.
     #[inline(always)]
     fn emit(&mut self, from: u32, row: Row, extra: ExtraFields, dull: Levels) {
         if dull.has(row.level) {
@@ -450,7 +452,7 @@ impl<'a> MultilineBatch<'a> {
         self.put_extra(at, extra);
     }
 
-    /// Adds an event that no stage behind wants.
+    /// Drops an event that no downstream stage needs.
     fn discard(&mut self, from: u32, mut row: Row) {
         if self.guarded && !self.tracked {
             return self.pass_over(&row);
@@ -460,7 +462,7 @@ impl<'a> MultilineBatch<'a> {
         self.put(from, row);
     }
 
-    /// The same where nobody needs the row: who comes behind sees no more of such rows than how late it was.
+    /// Drops an event without keeping its row. Downstream stages see only the latest time of all such rows.
     #[inline]
     fn pass_over(&mut self, row: &Row) {
         self.batch.tally.dropped[DropReason::Filtered as usize] += 1;
@@ -480,5 +482,5 @@ impl<'a> MultilineBatch<'a> {
     }
 }
 
-/// Which streams there are, as an index.
+/// Streams are used as indexes into arrays of three.
 const _: () = assert!(OutputStream::Stderr as usize == 2);

@@ -1,9 +1,8 @@
-//! Python's Rich handler: one record is wrapped into columns of time, level, message and path.
+//! Python's Rich handler, which wraps a record into time, level, message and path columns.
 //!
-//! * Widths are counted in cells of a terminal, as Rich does.
-//! * The width is read off the head line, so that any console width works.
-//! * What wrapping lost (runs of blanks at a line's end) stays lost; a JSON document that parsed before wrapping
-//!   parses after.
+//! * Widths are measured in terminal cells, as in Rich.
+//! * The console width is taken from the header line, so any width works.
+//! * Runs of spaces lost at line ends cannot be restored, but valid JSON is valid again after unwrapping.
 
 use unicode_width::UnicodeWidthStr;
 
@@ -12,29 +11,29 @@ use super::line_shape::{indent, trim_end};
 use crate::event::time::days_from_civil;
 use crate::event::{Level, SECOND, json};
 
-/// What FastMCP reports of an exception in a tool, through the handler without a level column.
+/// Prefix of FastMCP's tool exception report, which it logs through a handler without a level column.
 pub const BARE_ERROR: &[u8] = b"Error calling tool '";
 
-/// Cells of the narrowest console that is filled with text but for one.
+/// Minimum line width, in cells, at which a single trailing space counts as padding.
 const NARROWEST: usize = 60;
 
-/// Most blanks in front of a level.
+/// Maximum width of the time column.
 const WIDEST_TIME: usize = 40;
 
-/// The beginning of a Rich record.
+/// The header of a Rich record.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct RichHeader {
-    /// Its time; `None`: that of the record before.
+    /// The timestamp; `None` if it equals that of the previous record.
     pub time: Option<LineTime>,
-    /// Its level; `None` for the exception handler's records.
+    /// The level; `None` for the exception handler's records.
     pub level: Option<Level>,
-    /// Column of the level (or text), in cells; all before it is ASCII.
+    /// Column of the level (or text), in cells. Everything before it is ASCII.
     pub column: u16,
     /// Column of the message.
     pub text: u16,
 }
 
-/// Reads the head of a Rich record.
+/// Parses the header of a Rich record.
 pub fn head(line: &[u8]) -> Option<RichHeader> {
     let (time, column) = match line.first()? {
         b'[' => {
@@ -60,29 +59,29 @@ pub fn head(line: &[u8]) -> Option<RichHeader> {
         (_, Some(level)) => {
             Some(RichHeader { time, level: Some(level), column: column as u16, text: column as u16 + 9 })
         }
-        // Without a level column the padding to the console's width is what tells Rich from other brackets.
+        // Without a level column, only the padding to console width distinguishes Rich from other bracketed formats.
         (Some(_), None) if is_padded(line) && !is_monolog(rest) && !formats::starts_with_level(rest) => {
             Some(RichHeader { time, level: None, column: column as u16, text: column as u16 })
         }
-        // With a blank time not even that; what FastMCP logs there itself is known by its words.
+        // If the time is blank too, only FastMCP's own message can be recognised, by its wording.
         (None, None) if rest.starts_with(BARE_ERROR) && rest.ends_with(b" ") => bare(line),
         _ => None,
     }
 }
 
-/// The head of a record that is nothing but text in the exception handler's column.
+/// Returns the header of a record that has only text in the exception handler's column.
 pub fn bare(line: &[u8]) -> Option<RichHeader> {
     let n = indent(line);
     (n >= 8).then_some(RichHeader { time: None, level: None, column: n as u16, text: n as u16 })
 }
 
-/// Whether a line is filled up to a console's width: a blank at its end alone is many an author's.
+/// Whether a line is padded to console width. A single trailing space is common in ordinary messages.
 fn is_padded(line: &[u8]) -> bool {
     let blanks = line.len() - trim_end(line).len();
     line.ends_with(b" ") && (blanks > 1 || cells(line) >= NARROWEST)
 }
 
-/// `production.ERROR: text `: Laravel ends its lines with blanks, too.
+/// `production.ERROR: text `: Laravel also ends its lines with spaces.
 fn is_monolog(rest: &[u8]) -> bool {
     let word = rest.split(|b| *b == b' ').next().and_then(|word| word.strip_suffix(b":"));
     let level =
@@ -90,7 +89,7 @@ fn is_monolog(rest: &[u8]) -> bool {
     level.is_some_and(|level| level.iter().all(u8::is_ascii_uppercase) && Level::parse(level).is_some())
 }
 
-/// `INFO     `: the level's column is eight wide.
+/// Parses the level column, which is eight cells wide.
 fn read_level(rest: &[u8]) -> Option<Level> {
     let field = rest.get(..9)?;
     if field[8] != b' ' {
@@ -145,7 +144,7 @@ fn read_time(text: &[u8]) -> Option<LineTime> {
     Some(LineTime::Local(days_from_civil(year, month as u32, day as u32) * 86_400 * SECOND + of_day))
 }
 
-/// Width in cells. Bytes that are no text count as one cell each.
+/// Returns the width in terminal cells. Invalid UTF-8 bytes count as one cell each.
 pub fn cells(text: &[u8]) -> usize {
     if text.is_ascii() {
         return text.len();
@@ -181,7 +180,7 @@ pub fn unwrap(head: &RichHeader, lines: &[&[u8]], out: &mut Vec<u8>) {
     }
 }
 
-/// The message part of a head line and the width of its column.
+/// Returns the message part of a header line and the width of its column.
 fn strip_path(text: &[u8], room: usize) -> (&[u8], usize) {
     let trimmed = trim_end(text);
     let Some(blank) = trimmed.iter().rposition(|b| *b == b' ') else { return (trimmed, room) };
@@ -197,8 +196,8 @@ fn strip_path(text: &[u8], room: usize) -> (&[u8], usize) {
     (trim_end(body), room.saturating_sub(cells(path) + 1))
 }
 
-/// Undoes the wrapping: a full part without blank is a cut word; a next word that would have fitted means a newline
-/// of the author's; anything else was one blank.
+/// Undoes the wrapping. A full-width piece without spaces is a split word. If the next word would have fitted, the
+/// break was a newline in the message. Any other break was one space.
 fn join(pieces: &[&[u8]], width: usize, out: &mut Vec<u8>) {
     for (at, piece) in pieces.iter().enumerate() {
         if at > 0 {
@@ -235,13 +234,13 @@ fn seam(before: &[u8], after: &[u8], width: usize) -> ColumnBreak {
     if used + 1 + cells(word) <= width { ColumnBreak::Newline } else { ColumnBreak::Blank }
 }
 
-/// A JSON document holds no newline of its own: tries what else the seams may have been until it parses.
+/// A JSON message has no newlines, so tries other interpretations of the line breaks until it parses.
 fn mend(pieces: &[&[u8]], width: usize, start: usize, out: &mut Vec<u8>) {
     if json::is_object(&out[start..]) && !out[start..].contains(&b'\n') {
         return;
     }
     let pieces: Vec<&[u8]> = pieces.iter().copied().filter(|p| !p.is_empty()).collect();
-    // In this order: newlines dropped, newlines as blanks, every full part cut, nothing between at all.
+    // In order: drop newlines, replace them with spaces, treat every full-width piece as split, insert nothing.
     type IsBlank<'a> = &'a dyn Fn(&[u8], &[u8]) -> bool;
     let tries: [IsBlank<'_>; 4] = [
         &|before, after| seam(before, after, width) == ColumnBreak::Blank,

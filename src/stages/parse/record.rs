@@ -1,10 +1,10 @@
-//! Reads one record: its row gets time, level and message, the batch its own fields.
+//! Parses one record: sets the row's time, level and message, and adds its fields to the batch.
 //!
-//! * Decides by the first bytes: a JSON object, a line of key=value, a notation's head, else plain text.
-//! * The message is a span of what is there wherever that is possible; text is made only for codes that must go,
-//!   escapes that hide the head and wrapping that must be undone.
-//! * Escaped text (Docker's json-file) is read up to the first backslash first; a head that ends before it leaves the
-//!   message escaped. A test holds this and the slow path together.
+//! * The first bytes select JSON, logfmt, a log format's header or plain text.
+//! * The message is a span of the input if possible. Text is copied only to strip ANSI codes, unescape a header or undo
+//!   wrapping.
+//! * Escaped text (Docker's json-file) is first parsed up to the first backslash. If the header ends before it, the
+//!   message stays escaped. A test checks this against the slow path.
 
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
@@ -32,48 +32,48 @@ use message::{
     has_codes, is_open_ended, read_document_behind, skip_empty_first_line, strip_codes, trim_message,
 };
 
-/// Origins that lines named, kept between batches.
+/// Capacity of the cross-batch cache of origins named in exported records.
 const ORIGINS: usize = 4096;
 
-/// Reads records; holds what is used again, for as long as a lane lives.
+/// Per-lane record parser with reusable buffers and caches.
 #[derive(Debug, Default)]
 pub struct RecordParser {
     parsed: ParsedLine,
     json: JsonReader,
-    /// Names that notations know, as spans of this batch.
+    /// Field names implied by log formats, as spans of this batch.
     names: Vec<(&'static str, Span)>,
-    /// Origins that lines of this batch named.
+    /// Indexes of the origins named by lines of this batch.
     here: FxHashMap<u64, u16>,
     origins: FxHashMap<u64, Arc<SharedOrigin>>,
     text: Vec<u8>,
 }
 
-/// What holds for the record that is read.
+/// Parameters for parsing one record.
 #[derive(Clone, Copy, Debug)]
 pub struct RecordContext<'a> {
-    /// What the settings say lines are.
+    /// The configured format.
     pub format: &'a ParseFormat,
-    /// The zone of times without one, if the settings name it.
+    /// The configured zone for timestamps without one.
     pub zone: Option<DefaultZone>,
-    /// Whether terminal codes are in the batch at all.
+    /// Whether the batch contains any ANSI codes.
     pub codes: bool,
-    /// Who is of one of these levels is dropped: of such a record only level and time are to be read.
+    /// Records with these levels are dropped, so only their level and time are parsed.
     pub dull: Levels,
 }
 
 impl RecordParser {
-    /// Forgets what was true of another batch.
+    /// Clears the per-batch caches.
     pub fn next_batch(&mut self) {
         self.names.clear();
         self.here.clear();
     }
 
-    /// What the last record of our own export said of a tool: its name, call, error, duration.
+    /// Returns the tool name, call, error and duration of the last exported record.
     pub fn tool(&self) -> [Cell; 4] {
         self.json.tool
     }
 
-    /// Reads a record of one line.
+    /// Parses a single-line record.
     pub fn read_line(
         &mut self,
         batch: &mut Batch,
@@ -100,7 +100,7 @@ impl RecordParser {
             return self.read_plain(batch, row, span, clock, cx);
         }
         let stored = batch.text.stored(raw);
-        // No document begins otherwise, so the text stays as it stands.
+        // This cannot be a JSON object, so keep the text unchanged.
         if let ParseFormat::Json = cx.format
             && !matches!(stored.first(), Some(b'{' | b'\\'))
         {
@@ -127,8 +127,8 @@ impl RecordParser {
         self.read_plain(batch, row, span, clock, cx)
     }
 
-    /// Whether a line shows at a glance that nobody wants it: it begins with its time and level, or has neither. Then
-    /// these are read.
+    /// Fast check whether a line is dropped for its level. Handles lines that start with a time and level, which it
+    /// stores in the row, and tool lines that have neither.
     fn is_dull(
         &self,
         batch: &mut Batch,
@@ -162,7 +162,7 @@ impl RecordParser {
         }
     }
 
-    /// Reads a line of plain text.
+    /// Parses an unescaped line.
     fn read_plain(
         &mut self,
         batch: &mut Batch,
@@ -225,7 +225,7 @@ impl RecordParser {
         self.take_parsed(batch, row, span, message, clock, cx)
     }
 
-    /// Moves what a notation found into the row. `line`: the plain line its ranges are of.
+    /// Copies a log format's result into the row. Its ranges refer to the unescaped `line`.
     fn take_parsed(
         &mut self,
         batch: &mut Batch,
@@ -242,7 +242,7 @@ impl RecordParser {
         }
         let is_plausible = set_time(batch, row, self.parsed.time, clock, cx);
         if !is_plausible && self.parsed.level.is_none() {
-            // It is what the line tells of.
+            // The time is part of the message, not a header.
             row.message = if line.len() == row.raw.len() { row.raw } else { line };
         }
         time_resolution::refine(row, batch.text.stored(line));
@@ -308,7 +308,7 @@ impl RecordParser {
         doc.extra
     }
 
-    /// An export names where its lines are from.
+    /// Sets the origin that an exported record names.
     fn set_origin(&mut self, batch: &mut Batch, row: &mut Row, from: [Span; 4]) {
         let text = &batch.text;
         match text.stored(from[3]) {
@@ -351,7 +351,7 @@ impl RecordParser {
         row.origin = index;
     }
 
-    /// Reads a record of several lines; `raw` of the row is the whole, `first` the length of its first line.
+    /// Parses a multiline record. `row.raw` is the whole record and `first` is the length of its first line.
     pub fn read_lines(
         &mut self,
         batch: &mut Batch,
@@ -395,7 +395,7 @@ impl RecordParser {
         extra
     }
 
-    /// The message of a joined record goes on to the record's end.
+    /// Extends the message to the end of the joined record.
     fn extend_message(&mut self, batch: &mut Batch, row: &mut Row, whole: Span, first: usize) {
         let message = row.message;
         let same = message.is_side() == whole.is_side() && !message.is_escaped();
@@ -405,7 +405,7 @@ impl RecordParser {
             row.message = whole.slice(from, whole.len());
             return;
         }
-        // Fields stand between the message and the lines below, or the message was made.
+        // Copy the text: fields separate the message from the next lines, or the message is not a slice of the record.
         self.text.clear();
         let plain = {
             let mut scratch = Vec::new();
@@ -453,7 +453,7 @@ impl RecordParser {
     }
 }
 
-/// Sets the time of an event from what its line says, see [`time_resolution`]; whether that is plausible.
+/// Sets the event time from the line's timestamp (see [`time_resolution`]). Returns whether it is plausible.
 #[inline(always)]
 pub fn set_time(
     batch: &mut Batch,
@@ -474,7 +474,7 @@ pub fn set_time(
     !implausible
 }
 
-/// A range of a line as a span; nothing for an empty one.
+/// Converts a range of a line into a span, which is empty for an empty range.
 pub fn part(line: Span, range: &std::ops::Range<usize>) -> Span {
     if range.start >= range.end { Span::EMPTY } else { line.slice(range.start, range.end) }
 }
@@ -489,7 +489,7 @@ fn to_cell(text: &mut Text, line: Span, value: &FieldValue) -> Cell {
     }
 }
 
-/// The first line of a record as joining looks at it: headed or not, how severe, of what it speaks.
+/// Analyses a record's first line for the multiline rules: header, level and failure keywords.
 pub fn read_about(line: &[u8], parsed: &mut ParsedLine) -> super::continuation::FirstLine {
     parsed.clear();
     if logfmt::read(line, false, parsed) || formats::parse_line(line, parsed) {

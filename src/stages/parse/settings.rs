@@ -8,72 +8,73 @@ use serde::Deserialize;
 use super::custom_pattern::PatternRule;
 use crate::config::units::Size;
 
-/// Joins the lines of a record (stack traces, wrapped and indented lines, keys) and finds its time, level, logger,
-/// message and fields. Written as a name (`parse: auto`) or as a map, for example
+/// Joins the lines of a record (stack traces, wrapped and indented lines, PEM keys) and extracts its time, level,
+/// logger, message and fields. Write a format name (`parse: auto`) or a map, for example
 /// `parse: { regex: '(?P<client>\S+) (?P<status:int>\d+)', timezone: Europe/Berlin }`.
 ///
-/// A second `parse` reads the same text once more: what it finds is added to what the first one has found, or replaces it.
+/// A second `parse` parses the same text again. Its results extend or override those of the first.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(untagged)]
 pub enum ParseSettings {
-    /// What lines are: `auto` (decided for every line on its own), `json`, `logfmt`, `text` (nothing is read), or the name
-    /// of one notation of lines, such as `syslog`, `python`, `klog`.
+    /// The log format: `auto` (detect per line), `json`, `logfmt`, `text` (extract nothing), or a format name such as
+    /// `syslog`, `python` or `klog`.
     Name(String),
-    /// A notation and what else there is to say about it.
+    /// A log format with options.
     Map(ParseOptions),
 }
 
-/// `parse` in full.
+/// The long form of `parse`.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct ParseOptions {
-    /// What lines are. `auto` decides for every line on its own and copes with several notations in one container;
-    /// any other name is tried alone, and a line that it does not fit stays text. Default: `auto`.
+    /// The log format. `auto` detects it per line, so one container can mix formats. With any other name, only that
+    /// format is tried and other lines stay text. Default: `auto`.
     pub format: Option<String>,
-    /// A regular expression with named groups, tried on every record: `(?P<client>\S+) (?P<status:int>\d+)`.
-    /// A group's type stands behind its name: text (default), int, float, bool, duration, bytes, time or level. A duration needs a
-    /// unit: in the text (`(?P<took:duration>\d+ms)`), or in place of the type, for a bare number (`(?P<took:ms>\d+)`).
-    /// Groups called `timestamp`, `level`, `message` and `logger` fill those fields. Records that do not match stay text.
+    /// A regular expression with named groups, applied to every record: `(?P<client>\S+) (?P<status:int>\d+)`. Put a
+    /// group's type after its name: text (default), int, float, bool, duration, bytes, time or level. A duration needs
+    /// a unit, either in the text (`(?P<took:duration>\d+ms)`) or, for a bare number, instead of the type
+    /// (`(?P<took:ms>\d+)`). Groups called `timestamp`, `level`, `message` and `logger` set those fields. Records that
+    /// do not match stay text.
     pub regex: Option<String>,
-    /// The same without regular expressions: text with placeholders, `<timestamp> <level> [<logger>] <message>`.
-    /// `<name>` takes what stands before the text that follows it, `<name:int>` types it, `<_>` skips it; the last
-    /// placeholder takes the rest of the record.
+    /// A simpler alternative to `regex`: text with placeholders, such as `<timestamp> <level> [<logger>] <message>`.
+    /// `<name>` captures up to the next literal text, `<name:int>` adds a type and `<_>` skips text. A placeholder at
+    /// the end captures the rest of the record.
     pub pattern: Option<String>,
-    /// Zone of times that name none: `UTC`, `+02:00` or a name such as `Europe/Berlin`. Default: `UTC`, unless the
-    /// container engine's times show another one.
+    /// Time zone for timestamps without one: `UTC`, `+02:00` or a name such as `Europe/Berlin`. Default: `UTC`, unless
+    /// the container engine's timestamps indicate another offset.
     pub timezone: Option<String>,
-    /// Longest record that lines are joined to. Default: `1MiB`. Longer ones are cut, marked and counted.
+    /// Maximum size of a joined record. Default: `1MiB`. Longer records are split, marked and counted.
     pub max_record: Option<Size>,
-    /// Which lines belong together.
+    /// How to join lines into records.
     pub multiline: Option<Multiline>,
 }
 
-/// Which lines belong together.
+/// How to join lines into records.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Multiline {
-    /// Stack traces, wrapped and indented lines are joined (default).
+    /// Join stack traces, wrapped lines and indented lines (default).
     Auto,
-    /// A line is an event.
+    /// Treat each line as one event.
     Off,
-    /// A line that this regular expression matches starts a record; all others belong to the one before.
+    /// Start a record at each line that matches this regular expression. Append other lines to the previous record.
     Start(String),
 }
 
-/// What the settings say lines are.
+/// The configured log format.
 #[derive(Clone, Debug, Default)]
 pub enum ParseFormat {
-    /// Decided for every line.
+    /// Detected per line.
     #[default]
     Auto,
     /// JSON objects.
     Json,
     /// `key=value`.
     Logfmt,
-    /// Nothing is read; lines are joined.
+    /// Lines are joined but not parsed.
     Text,
-    /// One notation of lines, by name.
+    /// A named log format.
     Notation(String),
-    /// The user's own.
+    /// A user-defined regex or pattern.
     Rule(Arc<PatternRule>),
 }

@@ -1,8 +1,8 @@
-//! What `parse` keeps of one partition between batches: open records, and what a stream's clock has shown.
+//! Per-partition state of `parse`: open records and the time zone inferred for each stream.
 //!
-//! * One [`StreamState`] per origin and stream; at most [`SLOTS`], the longest unused goes first.
-//! * An open record's text is at most the longest record, as bytes: it need not be UTF-8.
-//! * Cloning costs a few pointers a slot: text is shared.
+//! * There is one [`StreamState`] per origin and stream, up to [`MAX_SLOTS`]; the least recently used is evicted first.
+//! * An open record's text is limited by `max_record` and need not be UTF-8.
+//! * Text is shared, so a clone copies only a few pointers per slot.
 
 use std::sync::Arc;
 
@@ -15,43 +15,43 @@ use super::continuation::ContinuationState;
 use super::formats::LineTime;
 use crate::event::{EventKey, NO_TIME, Nanos, Origin, OutputStream, SharedOrigin, StageState, escape};
 
-/// Most origins and streams that are told apart within one partition.
+/// Maximum number of (origin, stream) pairs tracked per partition.
 pub const SLOTS: usize = 1024;
 
-/// Version of the saved form.
+/// Version of the serialised format.
 const VERSION: u64 = 1;
 
-/// What one stream of one origin has shown.
+/// State for one stream of one origin.
 #[derive(Clone, Debug)]
 pub struct StreamState {
     /// Hash of the origin; 0 is the partition's own.
     pub origin: u64,
-    /// Its stream.
+    /// The output stream.
     pub stream: OutputStream,
-    /// Number of the batch that used it last.
+    /// Number of the last batch that used this slot.
     pub used: u64,
-    /// What times need to know.
+    /// State for resolving timestamps.
     pub clock: ZoneState,
-    /// The record that may go on.
+    /// The open record, if any.
     pub held: Option<OpenRecordState>,
 }
 
-/// What the times of a stream's lines have shown so far.
+/// Zone and date information inferred from a stream's timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ZoneState {
-    /// Offset of times without zone from UTC, in quarter hours, once lines have shown it.
+    /// Inferred UTC offset of zoneless timestamps, in quarter hours.
     pub offset: Option<i16>,
-    /// Another one that lines have shown since, and how many in a row.
+    /// A competing offset and the number of consecutive lines that indicated it.
     #[serde(default)]
     pub other: (i16, u8),
     /// The last full time.
     pub last: Nanos,
-    /// Rich: the time of the last head that had one.
+    /// Rich: the time of the last header that had one.
     #[serde(with = "line_time")]
     pub rich: Option<LineTime>,
-    /// A line was read: what skips lines before reading them may begin.
+    /// A line has been parsed, so the prefilter may start skipping lines.
     pub warm: bool,
-    /// Times without date or year were seen: every line matters.
+    /// Timestamps without a date or year were seen, so no line may be skipped.
     pub partial: bool,
 }
 
@@ -61,20 +61,20 @@ impl Default for ZoneState {
     }
 }
 
-/// A record that the end of a batch left open.
+/// An open record buffered between batches.
 #[derive(Clone, Debug)]
 pub struct OpenRecordState {
-    /// Its text, in pieces of falling size: so that growing line by line stays cheap.
+    /// The text, in pieces of decreasing size so that appending a line stays cheap.
     pub pieces: Vec<Arc<[u8]>>,
-    /// One line whose text is the inside of a JSON string.
+    /// The text is a single, still JSON-escaped line.
     pub escaped: bool,
     /// Length of the first line in `pieces`.
     pub first: u32,
     /// Key of its first record.
     pub key: EventKey,
-    /// The source's key of its first record.
+    /// Source position of its first record.
     pub place: u64,
-    /// First input of its id.
+    /// Seed of the event id.
     pub seed: u128,
     /// Engine time of its first record.
     pub engine_time: Nanos,
@@ -84,28 +84,28 @@ pub struct OpenRecordState {
     pub last_time: Nanos,
     /// Records joined so far.
     pub records: u32,
-    /// One of its records was cut.
+    /// One of its records was truncated.
     pub cut: bool,
-    /// Its first record is a part that waits for its continuation.
+    /// Its first record is a fragment that awaits its continuation.
     pub partial: bool,
-    /// Where it is from; `None`: the partition's own origin.
+    /// The record's origin; `None` means the partition's own.
     pub origin: Option<Arc<SharedOrigin>>,
-    /// How it goes on.
+    /// The multiline state.
     pub state: ContinuationState,
-    /// When its last line was seen: for those without engine time.
+    /// When the last line was read. Used for records without an engine time.
     pub seen_at: Nanos,
-    /// Nothing that the stages look for stands in its first line, whose text was not looked at. Not saved: who goes on may look
-    /// for something else.
+    /// The first line had no prefilter hit, so its text was not validated. Not saved, because the next run may use a
+    /// different prefilter.
     pub unseen: bool,
 }
 
 impl OpenRecordState {
-    /// Bytes of its text.
+    /// Length of the text in bytes.
     pub fn len(&self) -> usize {
         self.pieces.iter().map(|p| p.len()).sum()
     }
 
-    /// Undoes the escapes of its text.
+    /// Unescapes the text.
     pub fn make_plain(&mut self) {
         if !self.escaped {
             return;
@@ -134,10 +134,10 @@ impl OpenRecordState {
     }
 }
 
-/// What `parse` keeps of one partition.
+/// The state of `parse` for one partition.
 #[derive(Clone, Debug, Default)]
 pub struct ParseState {
-    /// By origin and stream.
+    /// One slot per origin and stream.
     pub slots: Vec<StreamState>,
     /// Number of batches seen.
     pub batches: u64,
@@ -162,14 +162,14 @@ impl ParseState {
     }
 }
 
-/// The number of an origin that lines name: the same in every run.
+/// Hashes an origin. The hash is stable across runs.
 pub fn origin_hash(origin: &Origin) -> u64 {
     let mut text = Vec::with_capacity(96);
     for part in [&origin.deployment, &origin.template, &origin.container, &origin.image] {
         text.extend_from_slice(part.as_deref().unwrap_or("").as_bytes());
         text.push(0);
     }
-    // 0 is the partition's own.
+    // 0 is reserved for the partition's own origin.
     xxhash_rust::xxh3::xxh3_64(&text) | 1
 }
 
@@ -189,7 +189,7 @@ impl StageState for ParseState {
     fn restore(saved: &Value) -> Result<ParseState, String> {
         let version = saved.get("version").and_then(Value::as_u64);
         if version != Some(VERSION) {
-            return Err(format!("parse: memory of version {version:?}, this is version {VERSION}"));
+            return Err(format!("parse: saved state has version {version:?}, expected version {VERSION}"));
         }
         let saved: SavedParseState =
             serde_json::from_value(saved.clone()).map_err(|e| format!("parse: {e}"))?;
@@ -266,7 +266,7 @@ impl SavedStreamState {
     }
 }
 
-/// Text as it can be read; bytes that are none in base64.
+/// Saved as plain text if it is valid UTF-8, otherwise as base64.
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]
 enum SavedText {

@@ -7,7 +7,7 @@ use crate::event::{
     Row, RowFlags, SECOND, SharedOrigin, Span, StageState, Text, Value, escape,
 };
 
-/// A line to be fed: engine time, stream, text.
+/// An input line: engine time, stream, text.
 type Line<'a> = (Nanos, OutputStream, &'a str);
 
 #[derive(Clone, Debug, PartialEq)]
@@ -82,7 +82,7 @@ fn events_of(batch: &Batch) -> Vec<Event> {
         .collect()
 }
 
-/// All events of lines that come in one batch, and of the end of input.
+/// Parses the lines as one batch, flushes, and returns all events.
 fn all(parse: &Parse, lines: &[Line<'_>]) -> Vec<Event> {
     let mut memory = parse.start();
     let mut batch = batch_of(lines, 0);
@@ -99,7 +99,7 @@ fn messages(text: &str) -> Vec<String> {
     all(&Parse::default(), &lines).into_iter().map(|e| e.message).collect()
 }
 
-/// One line's event with its fields.
+/// Parses one line and returns its event and fields.
 fn one(line: &str) -> (Event, Vec<(String, String)>, String) {
     let parse = Parse::default();
     let mut memory = parse.start();
@@ -121,7 +121,7 @@ fn one(line: &str) -> (Event, Vec<(String, String)>, String) {
 }
 
 #[test]
-fn json_is_read_in_the_spellings_of_its_libraries() {
+fn parses_json_keys_of_common_libraries() {
     const NOON: Nanos = 1_795_348_800 * SECOND;
     for (line, level, message, logger, fields) in [
         (
@@ -251,7 +251,7 @@ fn json_is_read_in_the_spellings_of_its_libraries() {
 }
 
 #[test]
-fn a_document_without_message_is_its_own() {
+fn document_without_message_is_its_own_message() {
     let line = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"x"}}"#;
     let (event, fields, _) = one(line);
     assert_eq!(event.message, line);
@@ -262,7 +262,7 @@ fn a_document_without_message_is_its_own() {
 }
 
 #[test]
-fn letters_and_everyday_names_say_nothing_alone() {
+fn ambiguous_keys_alone_have_no_role() {
     for line in
         [r#"{"T":21.5,"L":3,"M":"x"}"#, r#"{"text":"a","n":1}"#, r#"{"level":{"value":3},"event":"a"}"#]
     {
@@ -273,7 +273,7 @@ fn letters_and_everyday_names_say_nothing_alone() {
 }
 
 #[test]
-fn pairs_are_read_as_structlog_writes_them() {
+fn parses_structlog_pairs() {
     let arguments = "{'path': '/etc hosts', 'n': [1, 2]}";
     for (line, message, fields) in [
         (
@@ -326,14 +326,14 @@ fn an_export_keeps_its_origin_and_its_results() {
     assert_eq!(batch.value(0, Field::TOOL_DURATION), Value::Duration(1_500_000));
     assert_eq!(plain(&batch, batch.value(0, Field::TOOL_NAME)), "x");
     assert_eq!(batch.rest(&row).len(), 1);
-    // Another program's field of that name is a field.
+    // In another program's output, the same key is an ordinary field.
     let (event, fields, _) = one(r#"{"level":"info","msg":"done","tool":"x"}"#);
     assert!(!event.flags.has(RowFlags::EXTRACTED));
     assert_eq!(fields, [("tool".to_owned(), "x".to_owned())]);
 }
 
 #[test]
-fn whose_line_it_is_the_platform_knows_better_than_the_line() {
+fn container_metadata_overrides_origin_in_the_line() {
     let origin = |container: Option<&str>| {
         SharedOrigin::new(Origin {
             deployment: Some("own".into()),
@@ -345,7 +345,7 @@ fn whose_line_it_is_the_platform_knows_better_than_the_line() {
         r#"{"time":"2026-11-22T12:00:00Z","level":"error","msg":"m","deployment":"other","tool":"x"}"#,
         r#"{"timestamp":"2026-11-22T12:00:00.000000001Z","level":"INFO","message":"m","deployment":"other"}"#,
     ] {
-        // Of a file only its name is known.
+        // A file provides only its name.
         for (container, deployment, own) in [(Some("c0ffee"), "own", "other"), (None, "other", "")] {
             let mut batch = batch_of(&[(NO_TIME, OutputStream::None, line)], 0);
             batch.origins[0] = origin(container);
@@ -358,7 +358,7 @@ fn whose_line_it_is_the_platform_knows_better_than_the_line() {
 }
 
 #[test]
-fn an_export_is_known_by_how_it_is_written() {
+fn export_is_detected_by_its_format() {
     let is_export = |line: &str, identity: Identity| {
         let mut batch = batch_of(&[(NO_TIME, OutputStream::None, line)], 0);
         let (key, name, origin) = ("p".into(), "p".into(), Arc::default());
@@ -366,7 +366,7 @@ fn an_export_is_known_by_how_it_is_written() {
         let parse = Parse::default();
         parse.apply(&mut parse.start(), &mut batch, 0);
         let row = batch.rows[0];
-        // Whoever is no export keeps its fields, unless it names its deployment beside a time.
+        // Other records keep their fields, unless they have both a deployment and a time.
         let named = batch.made_value(0, Field::DEPLOYMENT) == Value::Text(b"d");
         assert!(!row.flags.has(RowFlags::EXTRACTED) || named || !line.contains("deployment"), "{line}");
         row.flags.has(RowFlags::EXTRACTED)
@@ -384,7 +384,7 @@ fn an_export_is_known_by_how_it_is_written() {
             false,
         ),
         (r#"{"message":"m","tool":"x","tool_error":"timeout"}"#, true, true),
-        // Others write so.
+        // Output of other programs.
         (r#"{"level":"INFO","message":"m","deployment":"d","k":1}"#, false, false),
         (r#"{"message":"m","deployment":"d","ts":1}"#, false, false),
         (r#"{"timestamp":"TIME","level":"INFO","message":"m","tool":"x","target":"a"}"#, false, false),
@@ -406,7 +406,7 @@ fn an_export_is_known_by_how_it_is_written() {
 }
 
 #[test]
-fn a_time_in_whole_seconds_is_as_exact_as_the_engines() {
+fn whole_second_timestamp_is_refined_by_engine_time() {
     const NOON: Nanos = 1_795_348_800 * SECOND;
     let engine = NOON + 475_507_001;
     for (line, time) in [
@@ -414,7 +414,7 @@ fn a_time_in_whole_seconds_is_as_exact_as_the_engines() {
         ("[11/22/26 14:00:00] INFO     In another zone                       server.py:1", engine),
         ("2026/11/22 12:00:00 INFO tool call", engine),
         ("2026-11-22 12:00:00 - a - INFO - hello", engine),
-        // Another second, and times that are more exact.
+        // A different second, and more precise timestamps.
         ("2026/11/22 11:59:59 INFO tool call", NOON - SECOND),
         ("2026/11/22 12:00:01 INFO tool call", NOON + SECOND),
         ("2026-11-22 12:00:00,000 - a - INFO - hello", NOON),
@@ -428,7 +428,7 @@ fn a_time_in_whole_seconds_is_as_exact_as_the_engines() {
 }
 
 #[test]
-fn a_line_that_comes_as_its_second_is_over_stays_behind_those_before_it() {
+fn line_arriving_just_after_its_second_keeps_its_order() {
     const NOON: Nanos = 1_795_348_800 * SECOND;
     let start = "[11/22/26 12:00:00] INFO     Calling tool                          server.py:1";
     let end = "[11/22/26 12:00:00] ERROR    Tool failed                           server.py:2";
@@ -441,7 +441,7 @@ fn a_line_that_comes_as_its_second_is_over_stays_behind_those_before_it() {
 }
 
 #[test]
-fn what_belongs_together_is_one_record() {
+fn continuation_lines_form_one_record() {
     for (text, records) in [
         ("a\nb\nc", 3),
         ("ERROR: tool failed: x\nsecond line\nINFO: next", 2),
@@ -513,7 +513,7 @@ fn what_belongs_together_is_one_record() {
 }
 
 #[test]
-fn sentences_behind_a_failure_are_records_of_their_own() {
+fn sentences_after_a_failure_are_separate_records() {
     for (text, records) in [
         ("ERROR: upload failed\nServer ready\nClient connected", 3),
         (
@@ -532,7 +532,7 @@ fn sentences_behind_a_failure_are_records_of_their_own() {
 }
 
 #[test]
-fn a_blank_at_the_end_hides_no_level() {
+fn trailing_space_does_not_hide_the_level() {
     for line in [
         "[2026-12-22 17:58:34,827] ERROR: Query took 5 ms ",
         "[2026-12-22 17:52:02] [ERROR] Query took 5 ms ",
@@ -546,14 +546,14 @@ fn a_blank_at_the_end_hides_no_level() {
 }
 
 #[test]
-fn what_follows_a_failure_is_not_all_of_it() {
+fn unrelated_lines_after_a_failure_are_not_joined() {
     let trace = "2026-01-27 10:00:00,123 ERROR app: boom\nTraceback (most recent call last):\n  File \"x.py\", line 3, in f\nValueError: bad\n";
     let found = messages(&(trace.to_owned() + &"a user has logged in\n".repeat(300)));
     assert!(found.len() > 275, "{}", found.len());
 }
 
 #[test]
-fn stacks_end_where_their_last_line_says_so() {
+fn stack_traces_end_at_their_final_line() {
     for (text, records) in [
         (
             "Exception in thread \"main\" java.lang.RuntimeException: x\n\tat a.B.main(B.java:5)\nCaused by: java.io.IOException: y\n\t... 1 more\nserver ready\nrequest served",
@@ -593,7 +593,7 @@ fn stacks_end_where_their_last_line_says_so() {
 }
 
 #[test]
-fn databases_and_journals_have_names_of_their_own() {
+fn parses_database_and_journal_keys() {
     for (line, level, logger, message) in [
         (
             r#"{"t":{"$date":"2026-01-27T16:47:30.123+00:00"},"s":"E","c":"STORAGE","id":20557,"ctx":"x","msg":"bad"}"#,
@@ -628,7 +628,7 @@ fn databases_and_journals_have_names_of_their_own() {
 }
 
 #[test]
-fn what_is_no_logger_says_how_bad_it_is_in_its_first_word() {
+fn headerless_line_gets_level_from_its_prefix() {
     for (line, level) in
         [("Error: x", Some(Level::Error)), ("Warning: y", Some(Level::Warn)), ("Errors: 0", None)]
     {
@@ -638,20 +638,20 @@ fn what_is_no_logger_says_how_bad_it_is_in_its_first_word() {
 }
 
 #[test]
-fn blank_lines_between_records_are_none() {
+fn blank_lines_between_records_are_dropped() {
     assert_eq!(messages("\n{\"msg\":\"a\"}\n\n \n{\"msg\":\"b\"}\n\n"), ["a", "b"]);
 }
 
 #[test]
-fn what_python_writes_for_json_is_read() {
+fn parses_nonstandard_python_json() {
     let (event, fields, _) = one(r#"{"level":"error","message":"caf\udce9.txt","score":NaN,"n":1}"#);
     assert_eq!((event.level, &*event.message), (Some(Level::Error), "caf\u{fffd}.txt"));
     assert_eq!(fields, [("n".to_owned(), "1".to_owned())]);
 }
 
-/// Real reports, and the first lines of the records that they must give.
+/// Real crash reports, with the first lines of the expected records.
 #[test]
-fn reports_end_where_they_end() {
+fn crash_reports_have_correct_boundaries() {
     for (text, heads) in [
         (
             "TypeError: x\n    at f (/app/a.js:1:2)\nTool 'read_file' completed in 12.5ms\nTool 'slow' completed in 3ms",
@@ -710,7 +710,7 @@ fn reports_end_where_they_end() {
 }
 
 #[test]
-fn keys_and_certificates_are_one_record_and_swallow_nothing() {
+fn pem_block_is_exactly_one_record() {
     let key = "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00FF\n\nMIIEpAIBAAKCAQEA1234\nabcd+/==\n-----END RSA PRIVATE KEY-----";
     for (text, records) in [
         (format!("{key}\nready"), 2),
@@ -725,7 +725,7 @@ fn keys_and_certificates_are_one_record_and_swallow_nothing() {
 }
 
 #[test]
-fn a_bare_error_in_the_column_of_the_exception_handler_is_a_record_of_its_own() {
+fn bare_error_in_exception_column_is_a_separate_record() {
     let pad = |text: &str| format!("{:20}{text:60}", "");
     let drawn = pad("╭─────────── Traceback (most recent call last) ────────────╮");
     let text = [
@@ -745,7 +745,7 @@ fn a_bare_error_in_the_column_of_the_exception_handler_is_a_record_of_its_own() 
 }
 
 #[test]
-fn a_head_without_text_leaves_no_empty_line_before_what_it_says() {
+fn empty_header_leaves_no_leading_blank_line() {
     let text = "info: Mcp.Server[57]\n      Server (weather 1.0.0) handler called.\n      second\nfail: Kestrel[13]\n      boom";
     let expected = ["Server (weather 1.0.0) handler called.\n      second", "boom"];
     assert_eq!(messages(text), expected);
@@ -774,20 +774,20 @@ fn crash_output_without_level_is_an_error() {
 }
 
 #[test]
-fn engine_times_end_records_and_streams_are_apart() {
+fn engine_times_and_streams_separate_records() {
     const T: Nanos = 1_795_348_800 * SECOND + 1;
     use OutputStream::{Stderr, Stdout};
     let parse = Parse::default();
-    // A second and more between them: not one record, whatever the bytes say.
+    // Lines more than a second apart are never joined.
     let apart = [
         (T, Stdout, "Traceback (most recent call last):"),
         (T + 1_100_000_000, Stdout, "  File \"a\", line 1"),
     ];
     assert_eq!(all(&parse, &apart).len(), 2);
-    // Whole seconds: up to three.
+    // With whole-second times, the timeout is three seconds.
     let coarse = [(T - 1, Stdout, "ERROR: a failed"), (T - 1 + 2 * SECOND, Stdout, "  more")];
     assert_eq!(all(&parse, &coarse).len(), 1);
-    // Weak reasons hold only for lines that come at once.
+    // Weak continuations must follow immediately.
     let late = [(T, Stdout, "ERROR: a failed"), (T + 500_000_000, Stdout, "printed")];
     assert_eq!(all(&parse, &late).len(), 2);
     let mixed = [
@@ -803,7 +803,7 @@ fn engine_times_end_records_and_streams_are_apart() {
 }
 
 #[test]
-fn what_the_clock_may_let_go_is_what_time_has_ended() {
+fn clock_flushes_only_timed_out_records() {
     const T: Nanos = 1_795_348_800 * SECOND + 1;
     let parse = Parse::default();
     let mut memory = parse.start();
@@ -820,7 +820,7 @@ fn what_the_clock_may_let_go_is_what_time_has_ended() {
 }
 
 #[test]
-fn a_pause_lets_go_of_what_was_just_written() {
+fn pause_flushes_recent_records() {
     const T: Nanos = 1_795_348_800 * SECOND + 1;
     const MS: Nanos = 1_000_000;
     for (written, pause, out) in [(T, 100 * MS, 0), (T, 101 * MS, 1), (T - 9 * SECOND, 101 * MS, 0)] {
@@ -834,7 +834,7 @@ fn a_pause_lets_go_of_what_was_just_written() {
 }
 
 #[test]
-fn a_record_that_never_ends_is_cut_and_goes_on() {
+fn endless_record_is_split() {
     let parse = Parse { longest: 4096, ..Parse::default() };
     let lines: Vec<String> = std::iter::once("ERROR: failed".to_owned())
         .chain((0..1000).map(|n| format!("    line {n:06}")))
@@ -854,7 +854,7 @@ fn a_record_that_never_ends_is_cut_and_goes_on() {
 }
 
 #[test]
-fn bytes_that_are_no_text_survive_the_memory() {
+fn invalid_utf8_survives_save_and_restore() {
     let parse = Parse::default();
     let mut memory = parse.start();
     let mut batch = batch_of(&[(NO_TIME, OutputStream::None, "x")], 0);
@@ -871,7 +871,7 @@ fn bytes_that_are_no_text_survive_the_memory() {
 }
 
 #[test]
-fn a_foreign_memory_is_refused() {
+fn incompatible_state_is_rejected() {
     for bad in [
         serde_json::json!(null),
         serde_json::json!({"version": 99}),
@@ -882,7 +882,7 @@ fn a_foreign_memory_is_refused() {
 }
 
 #[test]
-fn many_origins_are_bounded_and_their_records_come_out() {
+fn origins_are_bounded_and_evicted_records_are_flushed() {
     let parse = Parse::default();
     let mut memory = parse.start();
     let mut records = 0;
@@ -904,7 +904,7 @@ fn many_origins_are_bounded_and_their_records_come_out() {
     assert_eq!(records, 1800 - state::SLOTS);
 }
 
-/// What is left of an output behind a filter for warnings, what is remembered, and what is counted.
+/// Returns the events that pass a filter for warnings, the saved state and the counts.
 fn warnings(parse: &Parse, text: &str, escaped: bool) -> (Vec<Event>, serde_json::Value, BatchCounts) {
     let lines: Vec<String> = text
         .lines()
@@ -937,7 +937,7 @@ fn warnings(parse: &Parse, text: &str, escaped: bool) -> (Vec<Event>, serde_json
 }
 
 #[test]
-fn records_of_levels_that_nobody_wants_leave_the_same_traces() {
+fn level_pushdown_preserves_state_and_counts() {
     let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/samples");
     let cases: Vec<serde_json::Value> =
         serde_json::from_slice(&std::fs::read(samples.join("cases.json")).unwrap()).unwrap();
@@ -958,7 +958,7 @@ fn records_of_levels_that_nobody_wants_leave_the_same_traces() {
 }
 
 #[test]
-fn rules_of_the_user_read_typed_fields() {
+fn custom_rules_extract_typed_fields() {
     let node = |json: serde_json::Value| crate::config::document::Node { range: 0..1, value: to_node(&json) };
     fn to_node(json: &serde_json::Value) -> crate::config::document::NodeValue {
         use crate::config::document::{Node, NodeValue};
@@ -1010,7 +1010,7 @@ fn rules_of_the_user_read_typed_fields() {
     }
 }
 
-/// What a second `parse` leaves of lines that a first one has read, in batches of `size` lines.
+/// Runs lines through two `parse` stages, in batches of `size` lines.
 fn parsed_twice(
     first: serde_json::Value,
     second: serde_json::Value,
@@ -1046,7 +1046,7 @@ fn parsed_twice(
 }
 
 #[test]
-fn a_second_parse_adds_to_what_the_first_has_found() {
+fn second_parse_extends_the_first() {
     use serde_json::json;
     let json_line = r#"{"level":"warn","logger":"app","msg":"user=ann took 12 ms","n":1}"#;
     let lines = [
@@ -1066,7 +1066,7 @@ fn a_second_parse_adds_to_what_the_first_has_found() {
     for size in 1..=lines.len() {
         assert_eq!(parsed_twice(json!("auto"), user.clone(), &lines, size), expected, "{size} lines a batch");
     }
-    // What both find is what the second one says.
+    // If both find a value, the second wins.
     let level = json!({"regex": r#""n":(?P<n:int>\d+)(?P<level>)?"#});
     assert_eq!(
         parsed_twice(json!("auto"), level, &lines[..1], 1),

@@ -1,15 +1,14 @@
-//! The time of an event: from its line if plausible, else the engine's.
+//! Resolves an event's timestamp: the line's own if plausible, otherwise the engine time.
 //!
-//! * A line's time never reorders anything: order is engine time's.
-//! * A time without zone is of the `timezone:` that the settings name. If they name none, it is of UTC or of the offset
-//!   that lines on time show. That is remembered, for lines may come late: a server may hold back what it prints for
-//!   hours. None comes before it is written, so an offset that puts one into the future is given up.
-//! * What a line leaves out (year, date) is what brings it nearest to engine time, else to the last full time of its
-//!   stream. Where neither is known it is the latest that had come when the line was read.
-//! * A time more than a day from engine time is replaced by it, and counted.
-//! * A time written in whole seconds says no more than the second. If the engine's lies in it, that is the better one:
-//!   events of one second keep their order among lines that have no time of their own. If it lies just behind it, the
-//!   line was written at its end.
+//! * Events are always ordered by engine time, never by the line's timestamp.
+//! * A zoneless timestamp uses the `timezone:` setting, or else UTC or the offset inferred from lines that arrive
+//!   promptly. The offset is remembered because a server may buffer its output for hours. It is discarded if it would
+//!   put a line in the future.
+//! * A missing year or date is chosen to be nearest to the engine time, or else to the stream's last full timestamp. If
+//!   neither is known, the latest candidate before the read time is used.
+//! * A timestamp more than a day from the engine time is replaced by it and counted.
+//! * A whole-second timestamp is replaced by the engine time if that is in the same second, which preserves the order
+//!   relative to lines without timestamps. If the engine time is just after that second, the end of the second is used.
 
 use chrono::{DateTime, Datelike, LocalResult, NaiveDate, NaiveDateTime, TimeZone};
 
@@ -22,37 +21,37 @@ const MINUTE: Nanos = 60 * SECOND;
 const QUARTER: Nanos = 15 * MINUTE;
 const DAY: Nanos = 86_400 * SECOND;
 
-/// How late a line may be and still show its offset. A longer time would take more late lines of UTC for lines of
-/// another zone, a shorter one knows no offset where a machine is busy.
+/// Maximum delay of a line used to infer the offset. A larger value mistakes more late UTC lines for another zone; a
+/// smaller one infers nothing on a busy machine.
 const PROMPT: Nanos = 30 * SECOND;
 
-/// Lines in a row that show UTC where another offset was known.
+/// Consecutive UTC lines required to replace another inferred offset.
 const MANY: u8 = 5;
 
-/// How long a line is on its way to the engine at most, if nobody held it back.
+/// Maximum time for an unbuffered line to reach the container engine.
 const WAY: Nanos = SECOND / 4;
 
-/// How far ahead of engine time a line may be: where it was written, the clock may be another.
+/// How far a line may be ahead of the engine time, to allow for clock skew.
 const SKEW: Nanos = 5 * MINUTE;
 
-/// Summer time, in quarter hours.
+/// The daylight saving shift, in quarter hours.
 const SUMMER: i16 = 4;
 
-/// Offsets in use that are no whole hours, in quarter hours; from the tz database, 2026.
+/// UTC offsets in use that are not whole hours, in quarter hours (tz database, 2026).
 const UNEVEN: [i16; 13] = [-38, -14, -10, 14, 18, 22, 23, 26, 35, 38, 42, 51, 55];
 
-/// How far a time of day may be ahead of the time of reading: clocks differ.
+/// How far a time of day may be ahead of the read time, to allow for clock skew.
 const AHEAD: Nanos = QUARTER;
 
-/// Where a line's time is looked for.
+/// Number of leading bytes searched for a line's timestamp.
 const HEAD: usize = 80;
 
-/// The zone of times that name none.
+/// The zone for timestamps without one.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum DefaultZone {
     /// A fixed offset, in seconds east of UTC.
     Fixed(i32),
-    /// A zone with rules.
+    /// A zone from the tz database.
     Named(chrono_tz::Tz),
 }
 
@@ -77,7 +76,7 @@ impl DefaultZone {
         text.parse().ok().map(DefaultZone::Named)
     }
 
-    /// The point in time of a local one (given as if it were UTC), which had come at `engine`.
+    /// Converts a local time (given as if it were UTC) to UTC. The arrival time `engine` resolves ambiguous times.
     pub fn to_utc(self, local: Nanos, engine: Nanos) -> Nanos {
         let zone = match self {
             DefaultZone::Fixed(offset) => return local - i64::from(offset) * SECOND,
@@ -90,7 +89,7 @@ impl DefaultZone {
                 let has_come = second.timestamp_nanos_opt().is_some_and(|second| second <= engine);
                 if has_come { second } else { first }
             }
-            // Skipped by a change to summer time: an hour earlier exists.
+            // This time was skipped by daylight saving, but the one an hour earlier exists.
             LocalResult::None => {
                 match zone.from_local_datetime(&(naive - chrono::Duration::hours(1))).earliest() {
                     Some(time) => time + chrono::Duration::hours(1),
@@ -101,7 +100,7 @@ impl DefaultZone {
         time.timestamp_nanos_opt().unwrap_or(local)
     }
 
-    /// The local time (as if it were UTC) of a point in time.
+    /// Converts UTC to local time, represented as if it were UTC.
     fn to_local(self, time: Nanos) -> Nanos {
         match self {
             DefaultZone::Fixed(offset) => time + i64::from(offset) * SECOND,
@@ -114,9 +113,9 @@ impl DefaultZone {
     }
 }
 
-/// The time of an event. `None`: nobody knows. The flag says that the line's own time was implausible.
+/// Returns the event time, if it can be determined, and whether the line's own timestamp was implausible.
 ///
-/// `zone`: that of the settings.
+/// `zone` is the configured time zone.
 #[inline(always)]
 pub fn resolve(
     time: LineTime,
@@ -131,7 +130,7 @@ pub fn resolve(
     let found = match time {
         LineTime::Known(t) => Some(t),
         LineTime::Local(local) => Some(to_utc(local, engine, zone, clock)),
-        // A date may be that of a zone in which tomorrow has begun.
+        // The date may be from a zone that is already a day ahead.
         LineTime::NoYear { month, day, of_day } => reference(engine, read_at, DAY, zone, clock)
             .and_then(|near| with_year(month, day, of_day, near))
             .map(|local| to_utc(local, engine, zone, clock)),
@@ -140,7 +139,7 @@ pub fn resolve(
     };
     let Some(found) = found else { return (None, false) };
     if engine == NO_TIME {
-        // What was completed from the time of reading completes no other line.
+        // A timestamp completed from the read time must not be the reference for other lines.
         if whole || clock.last != NO_TIME {
             clock.last = found;
         }
@@ -153,13 +152,13 @@ pub fn resolve(
     (Some(found), false)
 }
 
-/// Makes the time of a row that stands in whole seconds at the beginning of its line as exact as the engine's.
+/// Refines a whole-second timestamp at the start of a line with the engine time.
 pub fn refine(row: &mut Row, line: &[u8]) {
     let later = row.engine_time.saturating_sub(row.timestamp);
     if !(1..SECOND + WAY).contains(&later) || row.timestamp % SECOND != 0 {
         return;
     }
-    // Every so often a more exact time is a whole second.
+    // A precise timestamp occasionally falls exactly on a second.
     let head = &line[..line.len().min(HEAD)];
     let exact = |at: usize| at > 0 && head[at - 1].is_ascii_digit() && head[at + 1..].starts_with(b"000");
     if !memchr::memchr2_iter(b'.', b',', head).any(exact) {
@@ -167,12 +166,12 @@ pub fn refine(row: &mut Row, line: &[u8]) {
     }
 }
 
-/// What completes a time with parts missing: local times, as if they were UTC.
+/// The reference for completing a partial timestamp. Times are local, represented as if they were UTC.
 #[derive(Clone, Copy)]
 struct TimeReference {
-    /// The nearest to this.
+    /// The candidate nearest to this time is chosen.
     to: Nanos,
-    /// And not after this.
+    /// Upper bound for candidates.
     until: Nanos,
     /// The offset is not known yet.
     unsure: bool,
@@ -212,7 +211,7 @@ fn to_utc(local: Nanos, engine: Nanos, zone: Option<DefaultZone>, clock: &mut Zo
     }
 }
 
-/// The offset, in quarter hours, of a time that lies `ahead` of the engine's.
+/// Infers the UTC offset, in quarter hours, of a timestamp that is `ahead` of the engine time.
 fn offset(ahead: Nanos, clock: &mut ZoneState) -> i16 {
     let late = |offset: i16| (i64::from(offset) * QUARTER).saturating_sub(ahead);
     let least =
@@ -220,9 +219,9 @@ fn offset(ahead: Nanos, clock: &mut ZoneState) -> i16 {
     // Some programs round the second up.
     if let Some(known) = clock.offset.filter(|&known| late(known) >= -SECOND) {
         let summer_ended = (-SECOND..PROMPT).contains(&late(known - SUMMER));
-        // UTC has no summer time, and most containers have UTC.
+        // Most containers use UTC, which has no daylight saving.
         if known == 0 || !summer_ended {
-            // A first line that was dated ahead has shown an offset that is none: the others are all on time in UTC.
+            // A future-dated first line produced a false offset if the following lines are all on time in UTC.
             let is_utc = known != 0 && late(known) >= PROMPT && (-SECOND..PROMPT).contains(&late(0));
             if !is_utc {
                 clock.other = (0, 0);
@@ -237,21 +236,21 @@ fn offset(ahead: Nanos, clock: &mut ZoneState) -> i16 {
     if shown.is_none() && late(0) < -SKEW {
         shown = least(-SKEW);
     }
-    // One line may speak of a time to come.
+    // A single line may just mention a future time.
     if clock.offset.is_none() || shows(clock, shown.unwrap_or(0), 2) {
         clock.offset = shown;
     }
     shown.unwrap_or(0)
 }
 
-/// Whether so many lines in a row have shown this offset.
+/// Counts a line for `offset`. Returns whether `lines` consecutive lines have indicated it.
 fn shows(clock: &mut ZoneState, offset: i16, lines: u8) -> bool {
     let before = if clock.other.0 == offset { clock.other.1 } else { 0 };
     clock.other = (offset, before.saturating_add(1));
     clock.other.1 >= lines
 }
 
-/// The year that brings a date nearest.
+/// Completes a date with the year nearest to the reference.
 fn with_year(month: u8, day: u8, of_day: Nanos, near: TimeReference) -> Option<Nanos> {
     let year = DateTime::from_timestamp_nanos(near.to).year();
     let mut best: Option<Nanos> = None;
@@ -268,13 +267,13 @@ fn with_year(month: u8, day: u8, of_day: Nanos, near: TimeReference) -> Option<N
     best
 }
 
-/// The day that brings a time of day nearest.
+/// Completes a time of day with the date nearest to the reference.
 fn with_date(of_day: Nanos, near: TimeReference) -> Nanos {
     let mut distance = (of_day - near.to.rem_euclid(DAY)).rem_euclid(DAY);
     if distance > DAY / 2 {
         distance -= DAY;
     }
-    // East of UTC goes to +14 hours, and nothing says which day it is.
+    // Offsets reach +14 hours, and the day is unknown.
     if near.unsure && distance < -(DAY / 2) + 2 * QUARTER {
         distance += DAY;
     }
@@ -282,8 +281,8 @@ fn with_date(of_day: Nanos, near: TimeReference) -> Nanos {
     if time > near.until { time - DAY } else { time }
 }
 
-/// Reads ISO 8601 times, the most usual spelling: `2026-11-22T19:46:55.898Z`, `2026-11-22 19:46:55,898`,
-/// `2026-11-22T19:46:55+02:00`. The minute read last is remembered.
+/// Fast parser for ISO 8601, the most common format: `2026-11-22T19:46:55.898Z`, `2026-11-22 19:46:55,898`,
+/// `2026-11-22T19:46:55+02:00`. Caches the last parsed minute.
 #[derive(Clone, Debug, Default)]
 pub struct IsoReader {
     minute: [u8; 16],
@@ -291,7 +290,7 @@ pub struct IsoReader {
 }
 
 impl IsoReader {
-    /// Reads a time that fills `t`.
+    /// Parses all of `t` as a timestamp.
     #[inline(always)]
     pub fn read(&mut self, t: &[u8]) -> Option<LineTime> {
         let body = t.get(..19)?;

@@ -1,7 +1,7 @@
-//! Where secrets stand in stored text, and their overwriting.
+//! Locates secrets in stored text and masks them.
 //!
-//! * Text is searched layer by layer: as it is (if it is not the inside of a JSON string), then without one layer of
-//!   escapes, then without two, as long as there are any. Each byte of a layer knows the stored bytes it is from.
+//! * Text is searched layer by layer: as stored (unless it is the inside of a JSON string), then after each round of
+//!   unescaping while escapes remain. Each byte of a layer maps back to its stored bytes.
 //! * An escape is overwritten whole or not at all.
 
 use std::ops::Range;
@@ -11,41 +11,41 @@ use crate::event::json;
 
 use super::secret_patterns::{SecretHint, SecretPatterns};
 
-/// Layers of escapes that are undone. Real logs have up to three: an engine's, a logger's, a payload's.
+/// Maximum number of escape layers to undo. Real logs have up to three: container engine, logger and payload.
 const LAYERS: usize = 4;
 
-/// Shorter secrets are looked for elsewhere only where they are the whole of a value: as parts they hit other words.
+/// Copies of shorter secrets are masked only if they are a whole value, because substrings would match other words.
 const COPY_MIN: usize = 6;
 
-/// How a place is overwritten.
+/// How a range is masked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mask {
     /// With `*`.
     Stars,
-    /// A number in JSON: with a number of the same length that is 0.
+    /// With a zero of the same length, for JSON numbers.
     Zero,
 }
 
 /// A secret in stored text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SecretSpan {
-    /// Its stored bytes.
+    /// Its byte range in the stored text.
     pub stored: Range<usize>,
-    /// As it reads without escapes.
+    /// The unescaped secret.
     pub plain: Vec<u8>,
     /// How to overwrite it.
     pub mask: Mask,
 }
 
-/// Text without some layers of escapes.
+/// Text after one or more rounds of unescaping.
 #[derive(Debug, Default)]
 struct UnescapedLayer {
     bytes: Vec<u8>,
-    /// The stored bytes that each byte is from.
+    /// The stored range that each byte comes from.
     from: Vec<(u32, u32)>,
 }
 
-/// Room for layers, kept between texts.
+/// Layer buffers, reused between texts.
 #[derive(Debug, Default)]
 pub struct UnescapedLayers {
     last: UnescapedLayer,
@@ -53,7 +53,7 @@ pub struct UnescapedLayers {
 }
 
 impl UnescapedLayers {
-    /// Calls `f` with each layer of a text, and with what turns a range of it into one of the stored text.
+    /// Calls `f` with each layer of a text and a function that maps its ranges to stored ranges.
     fn each(
         &mut self,
         stored: &[u8],
@@ -83,7 +83,7 @@ impl UnescapedLayers {
         }
     }
 
-    /// Whether a text that has escapes needs a closer look in any of its layers.
+    /// Whether the prefilter matches any layer of an escaped text.
     fn suspects(&mut self, rules: &SecretPatterns, stored: &[u8]) -> bool {
         let (last, next) = (&mut self.last.bytes, &mut self.next.bytes);
         last.clear();
@@ -109,7 +109,7 @@ fn has_escapes(text: &[u8]) -> bool {
     memchr::memchr_iter(b'\\', text).any(|at| escape_len(text, at) > 1)
 }
 
-/// Length of the escape at a backslash; 1 if it is none.
+/// Length of the escape at a backslash; 1 if it is not a valid escape.
 fn escape_len(text: &[u8], at: usize) -> usize {
     let unit = |at: usize| {
         let digits = text.get(at..at + 6)?;
@@ -149,8 +149,7 @@ fn unescape(text: &[u8], from: impl Fn(Range<usize>) -> (u32, u32), layer: &mut 
 /// Widens a range that begins or ends inside an escape.
 fn whole_escapes(text: &[u8], range: &Range<usize>) -> Range<usize> {
     let (mut start, mut end) = (range.start, range.end);
-    // Escapes are found from the left: go back over everything that may belong to one, at most a surrogate pair
-    // and the backslashes before it.
+    // Escapes must be parsed from the left, so back up by one surrogate pair and any backslashes before it.
     let mut at = start.saturating_sub(12);
     while at > 0 && text[at - 1] == b'\\' {
         at -= 1;
@@ -168,7 +167,7 @@ fn whole_escapes(text: &[u8], range: &Range<usize>) -> Range<usize> {
     start..end
 }
 
-/// Adds the secrets of a text. `true`: it has something that secrets come with.
+/// Adds a text's secrets to `found`. Returns whether the prefilter matched.
 pub fn search(
     rules: &SecretPatterns,
     stored: &[u8],
@@ -207,7 +206,7 @@ fn add(
     }
 }
 
-/// Adds the whole of a text.
+/// Adds the whole text as a secret.
 pub fn all(stored: &[u8], escaped: bool, found: &mut Vec<SecretSpan>) {
     if stored.is_empty() || stored.iter().all(|b| *b == b'*') {
         return;
@@ -220,7 +219,7 @@ pub fn all(stored: &[u8], escaped: bool, found: &mut Vec<SecretSpan>) {
     found.push(SecretSpan { stored: 0..stored.len(), plain, mask: Mask::Stars });
 }
 
-/// Adds every string and number of a JSON value; keys stay.
+/// Adds every string and number of a JSON value, except keys.
 pub fn all_values(text: &[u8], found: &mut Vec<SecretSpan>) {
     let whole = |range: &Range<usize>| range.clone();
     let mut at = 0;
@@ -246,7 +245,7 @@ pub fn all_values(text: &[u8], found: &mut Vec<SecretSpan>) {
     }
 }
 
-/// Adds the places where secrets found in another text of the event stand in this one.
+/// Adds the occurrences of `secrets`, which were found in another text of the event.
 pub fn copies(
     stored: &[u8],
     escaped: bool,
@@ -279,15 +278,16 @@ pub fn copies(
     });
 }
 
-/// The parts of `secret` from `start` on if it stands there, in one piece or cut by ends of lines.
+/// Matches `secret` at `start`, allowing line wraps, and returns the ranges of its fragments.
 ///
-/// Behind a cut come what stands right of the column (behind blanks, to the end of the line) and the indent or frame of the next one.
+/// At a wrap, it skips the rest of the line (padding and any right-hand column) and the next line's indent or box
+/// border.
 fn wrapped(text: &[u8], start: usize, secret: &[u8]) -> Option<Vec<Range<usize>>> {
     let mut parts = Vec::new();
     let (mut at, mut part, mut have) = (start, start, 0);
     while have < secret.len() {
         let byte = text.get(at)?;
-        // The part in front of a cut may be masked already.
+        // The fragment before a wrap may already be masked.
         if *byte == secret[have] || *byte == b'*' {
             at += 1;
             have += 1;
@@ -301,12 +301,12 @@ fn wrapped(text: &[u8], start: usize, secret: &[u8]) -> Option<Vec<Range<usize>>
         loop {
             match text.get(at..)? {
                 [b' ' | b'\t' | b'|', ..] => at += 1,
-                // The frame of a box: U+2502.
+                // A box border: U+2502.
                 [0xE2, 0x94, 0x82, ..] => at += 3,
                 _ => break,
             }
         }
-        // Where the line ended between two words the join made a blank.
+        // Joining inserted a space if the line broke between two words.
         if secret[have] == b' ' {
             have += 1;
         }
@@ -316,7 +316,7 @@ fn wrapped(text: &[u8], start: usize, secret: &[u8]) -> Option<Vec<Range<usize>>
     Some(parts)
 }
 
-/// Whether a range is a whole number of a JSON text.
+/// Whether a range covers an entire number in a JSON text.
 pub fn in_json_number(text: &[u8], range: &Range<usize>) -> bool {
     let number = |b: &u8| matches!(b, b'0'..=b'9' | b'.' | b'-' | b'+' | b'e' | b'E');
     let blank = |b: &&u8| b.is_ascii_whitespace();
@@ -331,7 +331,7 @@ pub fn in_json_number(text: &[u8], range: &Range<usize>) -> bool {
         && matches!(behind, Some(b',' | b']' | b'}'))
 }
 
-/// What was found as ranges that do not overlap, in order; what they read goes to `secrets`.
+/// Merges `found` into sorted, disjoint ranges and adds the unescaped secrets to `secrets`.
 pub fn merge(found: &mut Vec<SecretSpan>, secrets: &mut Vec<Vec<u8>>) -> Vec<(Range<usize>, Mask)> {
     found.sort_by_key(|f| (f.stored.start, f.stored.end));
     let mut merged: Vec<(Range<usize>, Mask)> = Vec::new();
@@ -345,7 +345,7 @@ pub fn merge(found: &mut Vec<SecretSpan>, secrets: &mut Vec<Vec<u8>>) -> Vec<(Ra
             }
             _ => merged.push((f.stored, f.mask)),
         }
-        // More than a few secrets in one record is a flood; each was overwritten where it was found.
+        // Limits the search for copies. Further secrets are still masked where they were found.
         if secrets.len() < 64 && !secrets.contains(&f.plain) {
             secrets.push(f.plain);
         }
@@ -373,7 +373,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn layers_lead_back_to_the_stored_bytes() {
+    fn layers_map_back_to_the_stored_bytes() {
         let stored = br#"a\\nb\u0041\"x"#;
         let mut seen = Vec::new();
         UnescapedLayers::default().each(stored, true, |text, to_stored| {
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_cut_by_line_ends_is_found() {
+    fn line_wrapped_secret_is_found() {
         let text = b"INFO  key sk-abc        server.py:12\n      defgh rest";
         let parts = wrapped(text, 10, b"sk-abcdefgh").unwrap();
         let read: Vec<&[u8]> = parts.into_iter().map(|part| &text[part]).collect();

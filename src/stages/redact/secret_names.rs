@@ -1,6 +1,6 @@
 //! Names whose values are secret.
 
-/// Ends of names of secrets, without case, `_`, `-` and dots.
+/// Suffixes of secret names, in lower case and without `_`, `-` and dots.
 const ENDS: &[&str] = &[
     "password",
     "passwd",
@@ -34,10 +34,10 @@ const ENDS: &[&str] = &[
     "signature",
 ];
 
-/// Last words of names of secrets; as ends of longer words they mean something else (`bypass`).
+/// These match only as a whole last word, because longer words such as `bypass` end in them too.
 const WORDS: &[&str] = &["pass", "jwt", "sig"];
 
-/// Names that end like one of a secret and are none: paging, progress, parsers.
+/// Suffixes that look secret but are not: paging, progress, parsers.
 const NOT: &[&str] = &[
     "progresstoken",
     "pagetoken",
@@ -60,10 +60,10 @@ const NOT: &[&str] = &[
     "toolsignature",
 ];
 
-/// What may follow the telling part: `password_hash`, `token_value`.
+/// Words that may follow a secret suffix: `password_hash`, `token_value`.
 const TAILS: &[&str] = &["hash", "value", "plain", "plaintext", "base64", "b64", "text"];
 
-/// Literals of which every secret's name has one, in lower case.
+/// Lower-case literals of which every secret name contains one.
 pub const LITERALS: &[&str] = &[
     "pass",
     "pwd",
@@ -111,14 +111,14 @@ pub const LITERALS: &[&str] = &[
     "jwt",
 ];
 
-/// A name without case, `_`, `-`, dots and digits at its end.
+/// Lower-cases a name and removes `_`, `-`, dots and trailing digits.
 pub fn plain(name: &str) -> String {
     let letters: String =
         name.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).collect();
     letters.trim_end_matches(|c: char| c.is_ascii_digit()).to_owned()
 }
 
-/// Longest name that is looked at.
+/// Longer names are ignored.
 const LONGEST: usize = 128;
 
 /// Whether the value of this name is a secret.
@@ -154,7 +154,7 @@ fn without_digits(name: &[u8]) -> &[u8] {
     &name[..name.len() - digits]
 }
 
-/// The last word of a name: behind the last `_`, `-`, dot, or capital after a small letter.
+/// The last word of a name, split at `_`, `-`, dots and camel-case boundaries.
 fn last_word(name: &[u8]) -> &[u8] {
     let name = without_digits(name);
     let separator = name.iter().rposition(|b| matches!(b, b'_' | b'-' | b'.')).map_or(0, |at| at + 1);
@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_secrets_are_told_from_names_like_them() {
+    fn secret_names_are_distinguished_from_similar_names() {
         for name in [
             "password",
             "DB_PASSWORD",

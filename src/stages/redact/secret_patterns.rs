@@ -1,7 +1,7 @@
-//! What secrets look like in plain text.
+//! The rules that detect secrets in unescaped text.
 //!
-//! * Every rule has literals; a text that has none of them is not looked at further.
-//! * A rule finds the secret alone: names, schemes and users around it stay readable.
+//! * Every built-in rule has prefilter literals; text without any of them is skipped.
+//! * A rule matches only the secret, so surrounding names, schemes and users stay readable.
 
 use std::ops::Range;
 
@@ -12,20 +12,20 @@ use super::mask::{Mask, in_json_number};
 use super::secret_names;
 use super::secret_values::{ValueExtents, find_value, in_pem, in_url, looks_made, name_around};
 
-/// Which rules a literal stands for.
+/// Flags for the rules that a literal triggers.
 const TOKEN: u8 = 1;
 const NAME: u8 = 1 << 1;
 const URL: u8 = 1 << 2;
 const EMAIL: u8 = 1 << 3;
 const SCHEME: u8 = 1 << 4;
 const PEM: u8 = 1 << 5;
-/// Letters or slashes may be written as escapes; only the unescaped text tells.
+/// Escapes may hide letters or slashes, so the unescaped text must be checked.
 const ESCAPE: u8 = 1 << 6;
 
-/// Tokens that are known by their form alone. The comment behind a group names who issues it.
+/// Tokens that are recognised by their format alone. The trailing comments name the issuers.
 const TOKENS: &str = concat!(
     r"(?-u)\b(?:",
-    r"sk-[A-Za-z0-9_-]{16,}", // OpenAI, Anthropic and those who copy them
+    r"sk-[A-Za-z0-9_-]{16,}", // OpenAI, Anthropic and compatible APIs
     r"|[srp]k_(?:live|test)_[A-Za-z0-9]{10,}|whsec_[A-Za-z0-9+/=]{16,}", // Stripe
     r"|gh[pousr]_[A-Za-z0-9]{16,}|github_pat_[A-Za-z0-9_]{20,}", // GitHub
     r"|gl(?:pat|dt|rt|cbt|ptt|ft|soat)-[A-Za-z0-9_.-]{16,}", // GitLab
@@ -44,7 +44,7 @@ const TOKENS: &str = concat!(
     r")",
 );
 
-/// One of these stands in every text that [`TOKENS`] matches.
+/// The prefilter literals for [`TOKENS`]. Every match must contain one.
 const TOKEN_LITERALS: &[&str] = &[
     "sk-",
     "sk_",
@@ -104,14 +104,14 @@ const TOKEN_LITERALS: &[&str] = &[
     ":aa",
 ];
 
-/// What a first look at a text says.
+/// The result of the prefilter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SecretHint {
-    /// Nothing that secrets come with.
+    /// No literal matched.
     None,
-    /// Nothing but escapes, which may hide something.
+    /// Only escapes matched, which may hide a literal.
     Escapes,
-    /// Something that secrets come with.
+    /// The text may contain a secret.
     Some,
 }
 
@@ -127,7 +127,7 @@ pub struct SecretPatterns {
 }
 
 impl SecretPatterns {
-    /// The built-in rules and the user's.
+    /// Compiles the built-in and custom rules.
     pub fn new(email: bool, patterns: Vec<Regex>, names: &[String]) -> SecretPatterns {
         let mut literals: Vec<(String, u8)> = Vec::new();
         literals.extend(TOKEN_LITERALS.iter().map(|l| ((*l).to_owned(), TOKEN)));
@@ -166,12 +166,12 @@ impl SecretPatterns {
         }
     }
 
-    /// Whether the user has patterns of their own, which may need the text of every field by itself.
+    /// Whether there are custom patterns, which must be matched against each field separately.
     pub fn has_patterns(&self) -> bool {
         !self.patterns.is_empty()
     }
 
-    /// Whether a text needs a closer look.
+    /// Checks whether a text needs a full search.
     pub fn suspects(&self, text: &[u8]) -> SecretHint {
         if self.has_patterns() {
             return SecretHint::Some;
@@ -198,7 +198,7 @@ impl SecretPatterns {
         self.names.iter().any(|own| plain.ends_with(own))
     }
 
-    /// Whether a number is what the user's patterns look for.
+    /// Whether a custom pattern matches a number.
     pub fn is_secret_number(&self, number: &str) -> bool {
         self.patterns.iter().any(|pattern| pattern.is_match(number.as_bytes()))
     }

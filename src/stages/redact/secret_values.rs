@@ -1,12 +1,13 @@
-//! Where a secret stands that something beside it tells of: a name, a URL, the head of a key.
+//! Locates secrets by their context: a name, a URL or a PEM header.
 //!
-//! * Nothing is copied; every function looks at a bounded part of the text, or goes over it once for all names of a text ([`ValueExtents`]).
+//! * Nothing is copied. Each function scans a bounded part of the text, or scans it once for all names
+//!   ([`ValueExtents`]).
 
 use std::ops::Range;
 
 use super::mask::Mask;
 
-/// Words behind a name that tell of a secret and give none.
+/// Words that indicate prose instead of a value when they follow a secret name.
 const PROSE: &[&str] = &[
     "a",
     "an",
@@ -59,13 +60,13 @@ const PROSE: &[&str] = &[
     "yes",
 ];
 
-/// Schemes that stand before the secret in an `Authorization` header.
+/// Schemes that precede the secret in an `Authorization` header.
 const SCHEMES: &[&str] = &["basic", "bearer", "token", "apikey", "negotiate", "ntlm", "bot", "key"];
 
-/// Schemes whose parameters are secret together.
+/// Schemes whose whole parameter list is secret.
 const LONG_SCHEMES: &[&str] = &["digest", "oauth", "hawk", "hmac", "signature", "aws4-hmac-sha256"];
 
-/// Name characters to either side of a telling literal; longer names are not names.
+/// Maximum number of name characters scanned on each side of a literal.
 const NAME_REACH: usize = 64;
 
 fn is_name_byte(b: u8) -> bool {
@@ -83,14 +84,14 @@ pub fn name_around(text: &[u8], literal: Range<usize>) -> Range<usize> {
     start..end - trimmed
 }
 
-/// An opening quote: how many backslashes stand before it, and which it is.
+/// An opening quote character and the number of backslashes before it.
 #[derive(Clone, Copy)]
 struct OpeningQuote {
     slashes: usize,
     mark: u8,
 }
 
-/// The quote that stands at `at`, and the offset behind it.
+/// Returns the quote at `at` and the offset after it.
 fn quote_at(text: &[u8], at: usize) -> Option<(OpeningQuote, usize)> {
     let slashes = text[at..].iter().take_while(|b| **b == b'\\').count();
     let mark = *text.get(at + slashes)?;
@@ -101,20 +102,21 @@ fn blanks(text: &[u8], at: usize) -> usize {
     at + text[at..].iter().take_while(|b| matches!(**b, b' ' | b'\t')).count()
 }
 
-/// Values that begin within another one and are masked on their own, too: a part may stand elsewhere alone.
+/// Maximum number of values inside another value that are also reported separately, because they may occur alone
+/// elsewhere.
 const INNER: usize = 8;
 
-/// How far a value was seen to go.
+/// The cached end of the last value.
 #[derive(Default)]
 struct ValueExtent {
     end: usize,
-    /// Values that began within it since.
+    /// Number of values that have started inside it.
     inner: usize,
 }
 
 impl ValueExtent {
-    /// The end of a value that begins at `start`. What ends one ends each that begins before: it is searched once. `None`: it is within a
-    /// masked one, like many others.
+    /// Returns the end of the value at `start`. Values that start inside another share its end, so `find` runs once.
+    /// `None` beyond the limit of inner values, which are masked with the outer one anyway.
     fn end_from(&mut self, start: usize, find: impl FnOnce() -> usize) -> Option<usize> {
         if start >= self.end {
             *self = ValueExtent { end: find(), inner: 0 };
@@ -125,12 +127,12 @@ impl ValueExtent {
     }
 }
 
-/// How far the values in one text go, by what ends them. Asked for names in their order.
+/// The cached value ends of one text, by terminator. Names must be looked up in order.
 #[derive(Default)]
 pub struct ValueExtents {
     word: ValueExtent,
     header: ValueExtent,
-    /// Of parameters of a scheme, which end where the quote does that stands before the name: without one, behind `"`, behind `'`.
+    /// For scheme parameters, by the quote that encloses the header: none, `"` or `'`.
     lines: [ValueExtent; 3],
     nested: ValueExtent,
     key: ValueExtent,
@@ -190,7 +192,7 @@ pub fn find_value(
     let long = if header { behind_scheme(text, at, LONG_SCHEMES) } else { at };
     let start = short.max(long);
     let end = if long > at {
-        // Quotes in it are its own, unless the whole header stands in quotes.
+        // Quotes are part of the value, unless the whole header is quoted.
         let around =
             name.start.checked_sub(1).map(|before| text[before]).filter(|b| matches!(b, b'"' | b'\''));
         let stop = |b: &u8| matches!(b, b'\n' | b'\r') || around == Some(*b);
@@ -214,7 +216,7 @@ pub fn find_value(
     f(start..end, if number { Mask::Zero } else { Mask::Stars });
 }
 
-/// Whether an unquoted value behind a quoted key is a JSON number.
+/// Whether an unquoted value after a quoted key is a JSON number.
 fn in_json_value(text: &[u8], range: Range<usize>) -> bool {
     let number = std::str::from_utf8(&text[range]).ok().and_then(|t| t.parse::<f64>().ok());
     number.is_some_and(f64::is_finite)
@@ -226,7 +228,7 @@ fn is_prose(word: &[u8]) -> bool {
     word.is_empty() || PROSE.iter().any(|prose| word.eq_ignore_ascii_case(prose))
 }
 
-/// The offset behind a scheme and its blank, if one stands at `at`.
+/// Skips a scheme and the following spaces at `at`, if there is one.
 fn behind_scheme(text: &[u8], at: usize, schemes: &[&str]) -> usize {
     let len = text[at..].iter().take(20).take_while(|b| b.is_ascii_alphanumeric() || **b == b'-').count();
     let word = &text[at..at + len];
@@ -259,7 +261,7 @@ fn closing(text: &[u8], start: usize, quote: OpeningQuote) -> usize {
     start + memchr::memchr(b'\n', &text[start..]).unwrap_or(text.len() - start)
 }
 
-/// Finds the strings and numbers of an object or list that belongs to the name of a secret; keys stay. Returns where it ends.
+/// Finds the strings and numbers, except keys, in an object or list with a secret name. Returns its end offset.
 fn find_nested(text: &[u8], open: usize, f: &mut dyn FnMut(Range<usize>, Mask)) -> usize {
     let (mut at, mut depth) = (open, 0usize);
     while at < text.len() {
@@ -290,7 +292,7 @@ fn find_nested(text: &[u8], open: usize, f: &mut dyn FnMut(Range<usize>, Mask)) 
     at
 }
 
-/// The end of a header's value: of its line, or the quote around the header.
+/// The end of a header's value: the end of the line or the quote that encloses the header.
 fn end_of_header(text: &[u8], start: usize) -> usize {
     let stop = |at: &usize| {
         matches!(text[*at], b'\n' | b'\r' | b'"' | b'\'')
@@ -337,7 +339,8 @@ fn closes(text: &[u8], at: usize) -> bool {
     }
 }
 
-/// The password of a URL, or its user if that is all and looks made by a machine. `at` is behind `://`.
+/// Finds a URL's password, or its user if there is no password and the user looks generated. `at` is the offset after
+/// `://`.
 pub fn in_url(text: &[u8], at: usize) -> Option<Range<usize>> {
     let word_end = |b: &u8| b.is_ascii_whitespace() || matches!(b, b'"' | b'\'' | b'<' | b'>' | b'`' | b'\\');
     let rest = &text[at..];
@@ -346,7 +349,7 @@ pub fn in_url(text: &[u8], at: usize) -> Option<Range<usize>> {
     let end = match memchr::memrchr(b'@', &rest[..authority]) {
         Some(end) => end,
         None => {
-            // A password with an unescaped `/`, unless what stands behind the colon is a port.
+            // A password with an unescaped `/`, unless a port follows the colon.
             let colon = memchr::memchr(b':', &rest[..authority])?;
             if rest[0] == b'[' || rest[colon + 1..authority].iter().all(u8::is_ascii_digit) {
                 return None;
@@ -361,7 +364,7 @@ pub fn in_url(text: &[u8], at: usize) -> Option<Range<usize>> {
     }
 }
 
-/// The body of a private key, line by line; `at` is behind its head.
+/// Finds the body of a private key, line by line. `at` is the offset after its header.
 pub fn in_pem(text: &[u8], at: usize, ends: &mut ValueExtents, f: &mut dyn FnMut(Range<usize>, Mask)) {
     let head = text[..at].len().saturating_sub(64);
     if memchr::memmem::find(&text[head..at], b"BEGIN").is_none() {
@@ -373,11 +376,11 @@ pub fn in_pem(text: &[u8], at: usize, ends: &mut ValueExtents, f: &mut dyn FnMut
         memchr::memmem::find(&text[at..], b"-----END").map_or(text.len(), |end| at + end)
     });
     let Some(end) = end.filter(|_| is_new) else { return };
-    // Behind the last of them a short word is no key.
+    // A short word after the last `=` or newline is not part of the key.
     let last = memchr::memrchr2(b'=', b'\n', &text[at..end]).map_or(0, |last| at + last + 1);
     let mut start = at;
     while start < end {
-        // The `n` of a written `\n` is no part of the key.
+        // The `n` of an escaped `\n` is not part of the key.
         let slashes = text[start..end].iter().take_while(|b| **b == b'\\').count();
         if slashes > 0 {
             start += slashes + 1;
@@ -392,7 +395,7 @@ pub fn in_pem(text: &[u8], at: usize, ends: &mut ValueExtents, f: &mut dyn FnMut
     }
 }
 
-/// Whether a machine made a word: prose has no digits, and capitals only in front.
+/// Whether a word looks machine-generated. Prose has no digits and only leading capitals.
 pub fn looks_made(word: &[u8]) -> bool {
     let digit = word.iter().any(u8::is_ascii_digit);
     let inner_capital = word.windows(2).any(|two| two[0].is_ascii_lowercase() && two[1].is_ascii_uppercase());

@@ -9,14 +9,14 @@ fn redact(settings: serde_json::Value) -> Stage {
     stage("redact", settings).unwrap()
 }
 
-/// One raw line through the stage.
+/// Runs one raw line through the stage.
 fn line(stage: &Stage, text: &str) -> String {
     let mut batch = batch(&[text]);
     apply(stage, &mut batch);
     alive(&batch).remove(0)
 }
 
-/// The secret parts stand between `«` and `»`.
+/// Secrets are marked with `«` and `»`.
 fn marked(text: &str) -> (String, String) {
     let (mut plain, mut masked, mut inside) = (String::new(), String::new(), false);
     for c in text.chars() {
@@ -108,7 +108,7 @@ fn masking_again_changes_nothing() {
 }
 
 #[test]
-fn escaped_text_is_searched_by_its_meaning() {
+fn escaped_text_is_searched_unescaped() {
     let stage = redact(json!({}));
     for text in SECRETS {
         let (plain, masked) = marked(text);
@@ -127,7 +127,7 @@ fn escaped_text_is_searched_by_its_meaning() {
                 unescape_into(&read, &mut out);
                 read = out;
             }
-            // An escape inside a secret has more bytes than what it means.
+            // An escape inside a secret is longer than the character it encodes.
             let stars = |s: &str| s.split(|c| c != '*').map(|run| run.len().min(1)).collect::<Vec<_>>();
             let rest = |s: &str| s.replace('*', "");
             let read = String::from_utf8(read).unwrap();
@@ -164,7 +164,7 @@ fn numbers_stay_numbers_and_json_stays_json() {
 }
 
 #[test]
-fn own_fields_and_columns_show_nothing_wherever_their_text_lies() {
+fn record_fields_and_columns_are_masked_in_both_buffers() {
     let stage = redact(json!({}));
     let mut batch = json_batch(&[r#"{"a":"hunter2 x","n":1}"#]);
     let made = |batch: &mut Batch, text: &str| Cell::Text(batch.text.push(text.as_bytes()));
@@ -190,7 +190,7 @@ fn own_fields_and_columns_show_nothing_wherever_their_text_lies() {
 }
 
 #[test]
-fn a_record_that_was_wrapped_inside_a_secret_shows_no_half_of_it() {
+fn both_halves_of_a_line_wrapped_secret_are_masked() {
     let stage = redact(json!({}));
     let raw = "INFO  using sk-abcdefgh12345678      server.py:12\n      ijklMNOP90 now";
     let mut batch = batch(&[raw]);
@@ -201,7 +201,7 @@ fn a_record_that_was_wrapped_inside_a_secret_shows_no_half_of_it() {
 }
 
 #[test]
-fn mail_patterns_and_names_are_masked_if_asked() {
+fn email_patterns_and_names_are_masked_if_configured() {
     let stage =
         redact(json!({"email": true, "patterns": ["CUST-[0-9]+", "order (\\d+)"], "names": ["X-Session"]}));
     for text in [
@@ -214,7 +214,7 @@ fn mail_patterns_and_names_are_masked_if_asked() {
 }
 
 #[test]
-fn patterns_see_each_field_by_itself() {
+fn patterns_match_each_field_separately() {
     let stage = redact(json!({"patterns": ["^abc$"]}));
     let mut batch = json_batch(&[r#"{"a":"abc","b":"abcd"}"#]);
     apply(&stage, &mut batch);
@@ -222,7 +222,7 @@ fn patterns_see_each_field_by_itself() {
 }
 
 #[test]
-fn patterns_that_take_json_apart_leave_text() {
+fn json_broken_by_a_pattern_becomes_text() {
     let stage = redact(json!({"patterns": ["\"k\":.*"]}));
     let mut batch = json_batch(&[r#"{"o":{"k":1},"z":2}"#]);
     apply(&stage, &mut batch);
@@ -241,14 +241,14 @@ fn another_branch_keeps_its_text() {
 }
 
 #[test]
-fn places_are_counted() {
+fn masked_ranges_are_counted() {
     let mut batch = batch(&["password=a1 token=b2", "x", "secret=c3"]);
     apply(&redact(json!({})), &mut batch);
     assert_eq!(batch.tally.redacted, 3);
 }
 
 #[test]
-fn constants_of_the_settings_stay() {
+fn configured_constants_are_not_masked() {
     let mut batch = batch(&["x"]);
     let column = Column::All(crate::event::Constant::Text("sk-abcdefgh12345678ijkl".into()));
     batch.set_column(Field::named("note"), column);
@@ -257,11 +257,11 @@ fn constants_of_the_settings_stay() {
 }
 
 #[test]
-fn bad_settings_are_refused() {
+fn invalid_settings_are_rejected() {
     for (settings, message) in [
         (json!({"patterns": ["("]}), "not a regular expression: unclosed group"),
-        (json!({"patterns": ["x*"]}), "this pattern matches everywhere, even nothing"),
-        (json!({"names": ["-"]}), "`-` is no name of a secret"),
+        (json!({"patterns": ["x*"]}), "this pattern matches the empty string"),
+        (json!({"names": ["-"]}), "`-` is not a valid secret name"),
     ] {
         assert_eq!(stage("redact", settings).err().unwrap(), [message]);
     }

@@ -27,7 +27,7 @@ fn closed(
 }
 
 #[test]
-fn a_tumbling_window_is_over_once_everything_before_its_end_was_read() {
+fn tumbling_window_closes_when_the_watermark_passes_its_end() {
     let rules = rules(WindowKind::Grid { length: 10, every: 10 });
     let mut windows = of(&rules, &[(1, "a"), (9, "b"), (10, "a"), (-1, "a"), (9, "a"), (25, "a")]);
     let mut at = NO_TIME;
@@ -38,7 +38,7 @@ fn a_tumbling_window_is_over_once_everything_before_its_end_was_read() {
     );
     assert_eq!(closed(&mut windows, &rules, Nanos::MAX, &mut at), [(20, 30, "a".into(), 1)]);
     assert_eq!((at, windows.len()), (30, 0));
-    // What comes now for a window that is over is late, and the rest is not.
+    // Only events for closed windows are late.
     let late = windows.take(&rules, of(&rules, &[(29, "a"), (30, "a"), (5, "b")]), Some(at));
     assert_eq!((late.len(), windows.len()), (2, 1));
 }
@@ -62,20 +62,20 @@ fn sliding_windows_overlap() {
 }
 
 #[test]
-fn sessions_that_meet_become_one() {
+fn touching_sessions_are_merged() {
     let rules = rules(WindowKind::Session { pause: 10 });
     let mut windows = of(&rules, &[(0, "a"), (15, "a"), (30, "a"), (8, "a"), (5, "b")]);
     let mut at = NO_TIME;
     assert_eq!(closed(&mut windows, &rules, 15, &mut at), [(5, 5, "b".into(), 1)]);
     assert_eq!(closed(&mut windows, &rules, 25, &mut at), [(0, 15, "a".into(), 3)]);
-    // One that is over does not begin again; one that is open goes on.
+    // A closed session does not reopen; an open one is extended.
     let late = windows.take(&rules, of(&rules, &[(3, "a"), (38, "a"), (22, "a")]), Some(at));
     assert_eq!(late.len(), 1);
     assert_eq!(closed(&mut windows, &rules, Nanos::MAX, &mut at), [(22, 38, "a".into(), 3)]);
 }
 
 #[test]
-fn groups_beyond_the_limit_are_counted_in_one() {
+fn groups_beyond_the_limit_share_the_overflow_group() {
     let rules = WindowRules { most: 2, ..rules(WindowKind::Grid { length: 10, every: 10 }) };
     let mut windows = of(&rules, &[(1, "a"), (1, "b"), (1, "c"), (2, "d"), (3, "a")]);
     let more = of(&rules, &[(1, "e"), (1, "a")]);
@@ -86,7 +86,7 @@ fn groups_beyond_the_limit_are_counted_in_one() {
 }
 
 #[test]
-fn groups_of_other_windows_take_no_room() {
+fn group_limit_applies_per_window() {
     let rules = WindowRules { most: 2, ..rules(WindowKind::Grid { length: 10, every: 10 }) };
     let mut windows = of(&rules, &[(1, "a"), (1, "b"), (11, "c"), (12, "d"), (21, "e"), (13, "e")]);
     assert_eq!(windows.over, 1);
@@ -102,7 +102,7 @@ fn groups_of_other_windows_take_no_room() {
 }
 
 #[test]
-fn what_lies_too_far_ahead_goes() {
+fn panes_too_far_ahead_are_dropped() {
     let rules = rules(WindowKind::Grid { length: 10, every: 10 });
     let mut windows = of(&rules, &[(1, "a"), (19, "a"), (20, "a"), (21, "a"), (95, "a"), (95, "b")]);
     assert_eq!((windows.drop_from(20), windows.len(), windows.drop_from(20)), (4, 2, 0));
@@ -111,7 +111,7 @@ fn what_lies_too_far_ahead_goes() {
 }
 
 #[test]
-fn with_too_many_open_the_oldest_close() {
+fn oldest_windows_close_when_too_many_are_open() {
     let rules = rules(WindowKind::Grid { length: 10, every: 10 });
     let events: Vec<(Nanos, &str)> = (0..=MOST_PIECES as Nanos).map(|n| (n * 10, "a")).collect();
     let mut windows = of(&rules, &events);
@@ -123,7 +123,7 @@ fn with_too_many_open_the_oldest_close() {
 
 proptest! {
     #[test]
-    fn it_does_not_matter_how_events_are_split_up(
+    fn result_does_not_depend_on_how_events_are_split(
         events in proptest::collection::vec((0..200i64, prop_oneof![Just("a"), Just("b")]), 0..40),
         cut in 0usize..40, session in any::<bool>()
     ) {

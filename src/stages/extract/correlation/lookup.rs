@@ -1,4 +1,4 @@
-//! Which of the calls under way, or of those that are over, a line belongs to.
+//! Finds the open or finished call that a line belongs to.
 
 use super::super::json_rpc::may_answer;
 use super::super::observation::{CallFormat, CallPhase, Observation};
@@ -7,7 +7,7 @@ use super::{CallSlot, ContainerCalls, MOMENT, again, by_id};
 use crate::event::SECOND;
 
 impl ContainerCalls {
-    /// The call whose beginning this is too, told by another notation (or printed twice).
+    /// Finds the call whose start was already reported in another format, or was logged twice.
     pub(super) fn beginning(&self, seen: &Observation, name: u32, place: &RecordRef) -> Option<CallSlot> {
         let bit = seen.notation.bit();
         let mut best: Option<(u8, CallSlot)> = None;
@@ -21,7 +21,7 @@ impl ContainerCalls {
                 continue;
             }
             if call.starts & bit != 0 {
-                // Printed twice: the same request in other words.
+                // The same request, logged twice with different wording.
                 if seen.id != 0 && call.id == seen.id && call.views.0 != seen.view {
                     return Some(CallSlot::Open(at));
                 }
@@ -45,7 +45,7 @@ impl ContainerCalls {
         best.map(|(_, slot)| slot)
     }
 
-    /// The running call that ends here.
+    /// Finds the open call that this line ends.
     pub(super) fn running(&self, seen: &Observation, name: u32, place: &RecordRef) -> Option<CallSlot> {
         let bit = seen.notation.bit();
         let mut best: Option<((u8, i64), usize)> = None;
@@ -77,11 +77,12 @@ impl ContainerCalls {
                 (_, false, true) => 2,
                 (_, false, false) => 1,
             };
-            // Another notation's call is this one only if the times fit.
+            // A call from another format matches only if the times agree.
             if class <= 2 && off.is_some_and(|off| off > MOMENT + SECOND) {
                 continue;
             }
-            // In order; but an end that names nobody is rather the last one's: short calls overtake long ones.
+            // Prefer the oldest call. For an end without name or id prefer the newest, because short calls overtake
+            // long ones.
             let order = if own && name == NAMELESS && seen.id == 0 { at as i64 } else { -(at as i64) };
             let score = (class, off.map_or(order, |off| -off));
             if best.is_none_or(|(s, _)| score > s || (score == s && order > 0)) {
@@ -91,8 +92,8 @@ impl ContainerCalls {
         best.map(|(_, at)| CallSlot::Open(at))
     }
 
-    /// The error line that told just now of the running call that fails here: it had a name, and no call of that name was
-    /// known. Where this end has none either, the line must have come while the call ran.
+    /// Removes the recent error stub that belongs to this failing call: an error line whose tool name matched no call.
+    /// If the call is still unnamed, the error must have been logged after it started.
     pub(super) fn take_error(
         &mut self,
         call: &ToolCall,
@@ -111,7 +112,7 @@ impl ContainerCalls {
         self.done.remove(at)
     }
 
-    /// The call that is over already, or the error, that this end tells of once more.
+    /// Finds the finished call or error stub that this end reports again.
     pub(super) fn over(&self, seen: &Observation, name: u32, place: &RecordRef) -> Option<CallSlot> {
         if by_id(seen) {
             return None;

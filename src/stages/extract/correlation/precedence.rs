@@ -1,4 +1,4 @@
-//! Who counts: the most complete notation that has shown a signal, for each tool.
+//! Format precedence: for each tool, a signal is counted from the most complete format that has reported it.
 
 use std::sync::Arc;
 
@@ -6,11 +6,11 @@ use super::super::observation::CallFormat;
 use super::super::tool_call::NAMELESS;
 use super::{CallSignal, ContainerCalls};
 
-/// Tools of a container that have an authority of their own; the others share one.
+/// Maximum number of tools per container with their own precedence. Further tools share one.
 const TOOLS: usize = 256;
 
 impl ContainerCalls {
-    /// Whether a notation may count a signal of a tool, now that it has shown it.
+    /// Records that a format reported a signal of a tool, and returns whether that format may count it.
     #[inline(always)]
     pub(super) fn may(&mut self, notation: CallFormat, signal: CallSignal, name: u32) -> bool {
         let (rank, at) = (notation.rank(), signal as usize);
@@ -28,7 +28,7 @@ impl ContainerCalls {
         true
     }
 
-    /// Rank of the most complete notation that has shown a signal of a tool; 255: none.
+    /// Rank of the most complete format that has reported a signal of a tool; 255 if none.
     #[inline(always)]
     pub fn best(&self, signal: CallSignal, name: u32) -> u8 {
         let at = signal as usize;

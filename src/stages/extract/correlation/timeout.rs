@@ -1,12 +1,12 @@
-//! Calls that end without a line of their own: at the limit, with their container, or because there are too many.
+//! Calls that finish without an end line: by timeout, container exit or eviction.
 
 use super::super::observation::ErrorClass;
 use super::super::tool_call::ToolCall;
 use super::{CallSignal, ContainerCalls, RecordOutcome};
 
 impl ContainerCalls {
-    /// Lets go of beginnings that wait no longer: those for which `due` holds. `f` gets each call that counts now,
-    /// with what it counts. `lost`: the container has ended.
+    /// Flushes the pending calls for which `due` is true. `f` receives each one that changes the counts, with its
+    /// outcome. `lost` means that the container has exited.
     pub fn settle(
         &mut self,
         lost: bool,
@@ -29,7 +29,7 @@ impl ContainerCalls {
             if counts || (call.counted && class.is_some()) {
                 call.class = call.class.or(class);
                 let over = if stays { None } else { call.close() };
-                // What its end told and nobody has counted.
+                // The error and duration that the end line reported but that are not counted yet.
                 let error = class.or(call.class.filter(|_| call.unnamed.is_some() && !call.failed));
                 let duration = call.duration.filter(|_| call.unnamed.is_some() && !call.measured);
                 (call.failed, call.measured) =
@@ -53,12 +53,12 @@ impl ContainerCalls {
         }
     }
 
-    /// Whether the end of a call is missing: whoever prints ends has not printed this one's.
+    /// Whether the call has no end although its format logs ends.
     pub fn misses(&self, call: &ToolCall) -> bool {
         !call.failed && call.ends == 0 && self.ended & call.starts != 0
     }
 
-    /// Lets the oldest running call go, because there are too many. `f` gets it if it counts now.
+    /// Evicts the oldest open call, and passes it to `f` if it must still be counted.
     pub fn evict(&mut self, mut f: impl FnMut(&ToolCall, RecordOutcome)) {
         if let Some(mut call) = self.open.pop_front()
             && !call.counted
@@ -69,12 +69,12 @@ impl ContainerCalls {
         }
     }
 
-    /// The first beginning that waits.
+    /// The oldest open call that is not counted yet.
     pub fn waiting(&self) -> Option<&ToolCall> {
         self.open.iter().find(|call| !call.counted)
     }
 
-    /// Forgets a life: the next one may log otherwise.
+    /// Resets the state after a container run, because the next run may log differently.
     pub fn forget(&mut self) {
         let (key, origin, changes) = (self.key.clone(), self.origin.clone(), self.changes);
         *self = ContainerCalls { changes, ..ContainerCalls::new(key, origin) };

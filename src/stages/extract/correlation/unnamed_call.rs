@@ -1,16 +1,16 @@
-//! The first call whose end names no tool: a line that does may follow at once. From then on that notation counts, and if none
-//! comes, no other call has to wait.
+//! Defers the first call that ends without a tool name, because a line with the name may follow immediately. If it
+//! does, its format takes precedence. Either way, no later call waits.
 
 use super::super::observation::{CallFormat, Observation};
 use super::super::tool_call::{NAMELESS, RecordRef, ToolCall};
 use super::{CallSlot, ContainerCalls, MOMENT, RecordOutcome};
 use crate::event::{Nanos, SECOND};
 
-/// How long it waits.
+/// How long the call waits for its name.
 pub const WAIT: Nanos = MOMENT + SECOND;
 
 impl ContainerCalls {
-    /// Whether this end is to count later, with a name if there is one. What it would have counted is taken back then.
+    /// Defers counting this end if a name may follow, clearing `outcome`. Returns whether it was deferred.
     pub(super) fn waits_for_name(
         &mut self,
         seen: &Observation,
@@ -37,7 +37,7 @@ impl ContainerCalls {
         if let Some(CallSlot::Open(at)) = found {
             self.open.remove(at);
         }
-        // It waits less than the others.
+        // Queue it first, because its timeout is the shortest.
         self.open.push_front(call);
         *outcome = RecordOutcome::of(NAMELESS);
         true
@@ -45,7 +45,7 @@ impl ContainerCalls {
 }
 
 impl ToolCall {
-    /// Whether a line that names an error just now tells of this call, which has failed and waits for its name.
+    /// Whether a named error line belongs to this call, which has just failed and is waiting for its name.
     pub(super) fn is_unnamed_failure(&self, name: u32, place: &RecordRef) -> bool {
         self.unnamed.is_some() && name != NAMELESS && self.class.is_some() && self.is_near(place, WAIT)
     }

@@ -1,4 +1,4 @@
-//! How records begin: what the first line says about the lines to come.
+//! Classifies a record by its first line.
 
 use super::super::line_shape::{
     indent, is_blank, is_document_line, is_goroutine, is_python_warning, is_script_line, starts_box, trim_end,
@@ -8,7 +8,7 @@ use super::markers::{armour, is_art, is_frame, opens, starts_traceback};
 use super::{ContinuationState, RecordClass};
 
 impl ContinuationState {
-    /// A record that starts with this line.
+    /// Creates the state for a record that starts with `line`.
     pub fn begin(line: &[u8]) -> ContinuationState {
         let mut state = ContinuationState::of(RecordClass::Text);
         state.kind = state.classify(line);
@@ -34,7 +34,7 @@ impl ContinuationState {
         yes
     }
 
-    /// A record that starts with any line.
+    /// Creates the initial state for a record of class `kind`.
     pub fn of(kind: RecordClass) -> ContinuationState {
         ContinuationState {
             kind,
@@ -149,7 +149,7 @@ impl ContinuationState {
     }
 }
 
-/// First lines of crash reports that have no shape of their own.
+/// Whether the line starts a crash report that has no dedicated class.
 fn is_crash_line(line: &[u8]) -> bool {
     const STARTS: [&[u8]; 17] = [
         b"Exception in thread ",
@@ -170,9 +170,9 @@ fn is_crash_line(line: &[u8]) -> bool {
         b"Fatal error: ",
         b"# A fatal error has been detected",
     ];
-    // Asked of many lines, and two letters tell nearly all of them.
+    // Hot path: the first two letters rule out almost every line.
     line.len() > 1
         && STARTS.iter().any(|start| start[..2] == line[..2] && line.starts_with(start))
-        // PHP prints a stack behind what nobody has caught, and nothing behind other errors.
+        // PHP prints a stack trace only for uncaught exceptions.
         && (!line.starts_with(b"PHP Fatal error: ") || memchr::memmem::find(line, b"Uncaught ").is_some())
 }

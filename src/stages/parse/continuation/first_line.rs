@@ -1,4 +1,4 @@
-//! What the first line of a record says of it.
+//! Properties of a record's first line that the multiline rules use.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,33 +6,33 @@ use super::super::line_shape::{is_blank, is_exception, names_error, speaks_of_fa
 use super::markers::announces_arguments;
 use crate::event::Level;
 
-/// What the first line says, found when first asked for.
+/// Properties of a record's first line, computed lazily.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct FirstLine {
-    /// A notation fits.
+    /// The line matches a log format.
     pub headed: bool,
-    /// Its level.
+    /// The level in the header.
     pub level: Option<Level>,
-    /// There is a head and nothing behind it.
+    /// The line has a header but no message.
     pub empty: bool,
-    /// It speaks of a failure.
+    /// The message mentions a failure.
     pub failure: bool,
-    /// It says that something is wrong, in words that only an error's level makes telling.
+    /// The message has words that indicate a failure only at an error level.
     pub trouble: bool,
-    /// It names an error.
+    /// The message names an error.
     pub error: bool,
-    /// It is an error alone, `Error: text`, as programs print what they have caught.
+    /// The line is a bare `Error: text`, as printed for a caught exception.
     #[serde(default)]
     pub caught: bool,
-    /// It announces a list of wrong arguments.
+    /// The message introduces a list of validation errors.
     pub validation: bool,
-    /// It ends with a colon: there is more to come.
+    /// The message ends with a colon, so more text follows.
     #[serde(default)]
     pub announces: bool,
 }
 
 impl FirstLine {
-    /// Reads a first line; `headed`, `level` and `message` come from its notation.
+    /// Analyses a first line. `headed`, `level` and `message` come from its log format.
     pub fn read(headed: bool, level: Option<Level>, message: &[u8]) -> FirstLine {
         FirstLine {
             headed,

@@ -1,24 +1,24 @@
-//! Marks by which a line says that it goes on with a record, or that it cannot.
+//! Markers that show that a line continues a record, or cannot continue one.
 //!
-//! * Each looks at one line alone; what it means for the record is the [`State`](super::ContinuationState)'s to say.
+//! Each function examines a single line; [`ContinuationState`](super::ContinuationState) interprets the result.
 
 use memchr::memmem;
 
 use super::super::line_shape::{is_goroutine, is_python_warning, starts_box, trim_end};
 use crate::event::Level;
 
-/// Whether a line begins with a pair, as logfmt does: `time=… level=…`.
+/// Whether the line starts with a logfmt pair: `time=… level=…`.
 pub(super) fn is_pair(line: &[u8]) -> bool {
     let end = line.iter().position(|b| !(b.is_ascii_alphanumeric() || matches!(b, b'_' | b'.' | b'@')));
     end.is_some_and(|end| end > 0 && line[end] == b'=')
 }
 
-/// Whether a line starts a report of its own wherever it stands.
+/// Whether the line starts a new record regardless of context.
 pub(super) fn starts_record(line: &[u8]) -> bool {
     starts_traceback(line) || line.starts_with(b"panic: ") || starts_box(line) || is_python_warning(line)
 }
 
-/// Also one that Rich has drawn a box around.
+/// Also matches a traceback in a Rich box.
 pub(super) fn starts_traceback(line: &[u8]) -> bool {
     line.starts_with(b"Traceback (most recent call last)")
         || starts_box(line) && memmem::find(line, b" Traceback (most recent call last) ").is_some()
@@ -26,7 +26,7 @@ pub(super) fn starts_traceback(line: &[u8]) -> bool {
         || line.starts_with(b"Exception Group Traceback (most recent call last)")
 }
 
-/// Lines that continue whatever stands before them.
+/// Whether the line continues any preceding record.
 pub(super) fn is_strong(line: &[u8]) -> bool {
     match line[0] {
         b'C' => line.starts_with(b"Caused by:"),
@@ -50,7 +50,7 @@ pub(super) fn is_strong(line: &[u8]) -> bool {
     }
 }
 
-/// `at f (file:1:2)`, `File "x", line 1`, `/srv/main.go:12`, `0: std::panicking`, behind the indentation.
+/// Matches a stack frame after the indentation: `at f (file:1:2)`, `File "x", line 1`, `... 12 more`.
 pub(super) fn is_frame(rest: &[u8]) -> bool {
     match rest.first() {
         Some(b'a') => rest.starts_with(b"at ") && memchr::memchr3(b'(', b':', b'.', rest).is_some(),
@@ -64,7 +64,7 @@ pub(super) fn is_frame(rest: &[u8]) -> bool {
     }
 }
 
-/// `panic({0x5f3a80?, 0x6b4d10?})`: a function of a Go stack that belongs to no package.
+/// A Go stack frame without a package: `panic({0x5f3a80?, 0x6b4d10?})`.
 pub(super) fn is_call(line: &[u8]) -> bool {
     let name = line.iter().take_while(|b| b.is_ascii_alphanumeric() || **b == b'_').count();
     name > 0 && line.get(name) == Some(&b'(') && trim_end(line).ends_with(b")")
@@ -75,16 +75,16 @@ pub(super) fn is_register(line: &[u8]) -> bool {
     end <= 6 && line[end..].trim_ascii_start().starts_with(b"0x")
 }
 
-/// Most lines of a key or certificate: one of 16384 bits has 200.
+/// Maximum lines in a PEM block. A 16384-bit key has 200.
 const ARMOUR: u8 = 250;
 
-/// How many lines may follow if a line ends with the beginning of a key or certificate.
+/// Returns the number of lines allowed to follow if the line opens a PEM block, otherwise 0.
 pub(super) fn armour(line: &[u8]) -> u8 {
     let begins = trim_end(line).ends_with(b"-----") && memmem::rfind(line, b"-----BEGIN ").is_some();
     if begins && memmem::find(line, b"-----END ").is_none() { ARMOUR } else { 0 }
 }
 
-/// Whether a line can stand in a key or certificate: base64, its few headers, its end.
+/// Whether the line is valid inside a PEM block: base64, a header or the end marker.
 pub(super) fn is_armour(line: &[u8]) -> bool {
     const HEADERS: [&[u8]; 5] = [b"-----END ", b"Proc-Type: ", b"DEK-Info: ", b"Version: ", b"Comment: "];
     let line = line.trim_ascii();
@@ -92,12 +92,12 @@ pub(super) fn is_armour(line: &[u8]) -> bool {
         || HEADERS.iter().any(|header| line.starts_with(header))
 }
 
-/// Whether a text announces a list of wrong arguments, each under its name.
+/// Whether the text introduces a list of per-argument validation errors.
 pub(super) fn announces_arguments(text: &[u8]) -> bool {
     memmem::find(text, b"validation error").is_some()
 }
 
-/// What PostgreSQL and SQLAlchemy add to an exception's text.
+/// Whether the line is a note that PostgreSQL or SQLAlchemy appends to an exception message.
 pub(super) fn is_database_note(line: &[u8]) -> bool {
     const STARTS: [&[u8]; 6] = [
         b"DETAIL:  ",
@@ -110,12 +110,12 @@ pub(super) fn is_database_note(line: &[u8]) -> bool {
     STARTS.iter().any(|start| line.starts_with(start))
 }
 
-/// `[stacktrace]`: where the stack begins that Monolog writes behind its message.
+/// `[stacktrace]`: the start of the stack trace that Monolog appends to a message.
 pub(super) fn is_monolog_stack(line: &[u8]) -> bool {
     line.starts_with(b"[stacktrace]") || line.starts_with(b"[previous exception]")
 }
 
-/// `com.acme.UserNotFound: no such user`: Java prints exceptions of any name in front of their stack.
+/// `com.acme.UserNotFound: no such user`: a Java exception of any name, printed before its stack trace.
 pub(super) fn is_class(line: &[u8]) -> bool {
     let Some(colon) = memmem::find(line, b": ") else { return false };
     let mut parts = line[..colon].split(|b| *b == b'.');
@@ -128,7 +128,7 @@ pub(super) fn is_class(line: &[u8]) -> bool {
         && parts.all(|part| is_name(part) && part[0].is_ascii_lowercase())
 }
 
-/// Whether a line's end opens something that following lines fill.
+/// Whether the line ends with an opening bracket.
 pub(super) fn opens(line: &[u8]) -> bool {
     matches!(trim_end(line).last(), Some(b'{' | b'[' | b'('))
 }
@@ -141,7 +141,7 @@ pub(super) fn jul_second(line: &[u8]) -> Option<(Level, &[u8])> {
     Some((level, rest.trim_ascii_start()))
 }
 
-/// Whether a line is drawn with signs rather than written.
+/// Whether the line consists mostly of symbols.
 pub(super) fn is_art(line: &[u8]) -> bool {
     let (mut letters, mut signs) = (0, 0);
     for b in line {

@@ -1,6 +1,6 @@
-//! Groups of a rule whose text is never of their type, so that the field stays missing.
+//! Detects groups whose matches never parse as their declared type, so that the field is always missing.
 //!
-//! A group is tried on texts: if it takes one that its type refuses, and none of those that its type reads, something is missing in it,
+//! Each group is tested against sample texts. If it matches an invalid sample and no valid one, it lacks something,
 //! such as a duration's unit.
 
 use std::ops::Range;
@@ -12,7 +12,7 @@ use super::{GroupReader, GroupTarget, PatternError, to_cell};
 use crate::config::units::{self, Unit};
 use crate::event::{FieldType, Span};
 
-/// Numbers of many forms: a pattern may ask for any number of digits.
+/// Sample numbers of many lengths, since a pattern may require any number of digits.
 const NUMBERS: [&str; 18] = [
     "12",
     "0",
@@ -47,7 +47,7 @@ const TIMES: [&str; 10] = [
     "1769532450123",
 ];
 
-/// Texts that may be meant to be of a type; which of them are, [`to_cell`] says.
+/// Returns valid and invalid samples for a type; [`to_cell`] distinguishes them.
 fn texts_for(ty: FieldType) -> Vec<String> {
     let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>();
     let mut texts = words(&NUMBERS);
@@ -82,7 +82,7 @@ fn texts_for(ty: FieldType) -> Vec<String> {
     texts
 }
 
-/// What is wrong with the group `g{number}` of a regular expression; `place` is where its name and type stand.
+/// Checks the regex group `g{number}`. `location` is the range of its name and type.
 pub(super) fn of_group(
     regex: &str,
     number: usize,
@@ -105,32 +105,32 @@ pub(super) fn of_group(
     let refused = refused.filter(|_| !is_read)?;
     let help = match read.ty {
         FieldType::Duration => format!(
-            "name the unit of the number, (?P<{name}:ms>…), or take the unit into the group, (?P<{name}:duration>\\d+ms)"
+            "name the unit of the number, (?P<{name}:ms>…), or include the unit in the group, (?P<{name}:duration>\\d+ms)"
         ),
         FieldType::Int => format!("write (?P<{name}:float>…) for a number with a fraction"),
         FieldType::Time => {
-            "a time of day has no date: name the group `timestamp`, or read it as text".to_owned()
+            "a time of day has no date: name the group `timestamp`, or capture it as text".to_owned()
         }
         FieldType::Bool => {
-            "true, yes, 1, false, no and 0 are read: take the word as text and compare it".to_owned()
+            "bool accepts true, yes, 1, false, no and 0; capture other words as text and compare them".to_owned()
         }
-        _ => "take only the number into the group, or read it as text".to_owned(),
+        _ => "capture only the number, or capture it as text".to_owned(),
     };
     Some(PatternError {
         part: place,
-        message: format!("`{name}` takes {}, such as {refused}", what(*read)),
+        message: format!("`{name}` matches {}, such as {refused}", what(*read)),
         help,
     })
 }
 
 fn what(read: GroupReader) -> String {
     match read.ty {
-        FieldType::Duration => "numbers without a unit, which are no durations".to_owned(),
+        FieldType::Duration => "numbers without a unit, which are not durations".to_owned(),
         ty => format!("only text that is not of type {ty}"),
     }
 }
 
-/// What is wrong with a placeholder; `behind` is the text that follows it in the pattern.
+/// Checks a placeholder. `after` is the text that follows it in the pattern.
 pub(super) fn of_placeholder(
     target: &GroupTarget,
     behind: &str,
@@ -145,13 +145,13 @@ pub(super) fn of_placeholder(
     Some(PatternError {
         part: place,
         message: format!(
-            "`{name}` takes numbers without a unit, which are no durations: `{word}` follows the placeholder"
+            "`{name}` matches numbers without a unit, which are not durations: `{word}` follows the placeholder"
         ),
         help: format!("write <{name}:{word}>"),
     })
 }
 
-/// The group of that name.
+/// Finds the capture group called `name`.
 fn find<'a>(hir: &'a Hir, name: &str) -> Option<&'a Hir> {
     match hir.kind() {
         HirKind::Capture(capture) if capture.name.as_deref() == Some(name) => Some(&capture.sub),
@@ -169,7 +169,7 @@ mod tests {
     use super::super::PatternRule;
 
     #[test]
-    fn a_group_that_is_never_of_its_type_is_reported() {
+    fn reports_group_that_never_matches_its_type() {
         for (regex, reported) in [
             (r"took (?P<took:duration>\d+)", Some("(?P<took:ms>…)")),
             (r"took (?P<took:duration>\d+)ms", Some("(?P<took:ms>…)")),
@@ -184,7 +184,7 @@ mod tests {
             (r"(?P<n:int>-?\d+) (?P<m:int>[\d,]+) (?P<o:int>\d{11})", None),
             (r"(?P<n:float>\d+%)", Some("only the number")),
             (r"(?P<n:float>\d+(\.\d+)?)", None),
-            (r"(?P<up:bool>on|off)", Some("compare it")),
+            (r"(?P<up:bool>on|off)", Some("compare them")),
             (r"(?P<up:bool>true|false) (?P<down:bool>\w+)", None),
             (r"(?P<at:time>\d\d:\d\d:\d\d)", Some("timestamp")),
             (r"(?P<at:time>\d{4}-\d\d-\d\d \d\d:\d\d:\d\d) (?P<b:time>\d{2}/\w{3}/\d{4}:\S+ \S+)", None),
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_unit_behind_a_placeholder_is_not_in_it() {
+    fn reports_unit_outside_the_placeholder() {
         for (pattern, help) in [
             ("took <took:duration>ms", Some("write <took:ms>")),
             ("took <took:duration> s, <rest>", Some("write <took:s>")),

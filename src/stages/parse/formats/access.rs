@@ -1,7 +1,7 @@
-//! Requests as web servers log them: common and combined lines, uvicorn, morgan, gin, nginx's error log.
+//! Web server logs: common and combined format, uvicorn, morgan, gin, nginx's error log.
 //!
-//! * An access line has no level: none is written.
-//! * The message begins at the request; who asked is in fields.
+//! * Access lines have no level.
+//! * The message starts at the request; client details become fields.
 
 use std::ops::Range;
 
@@ -10,8 +10,8 @@ use super::time_first::trimmed;
 use super::timestamps::{self, TimeFormat};
 use super::{FieldValue, key_values};
 
-/// `127.0.0.1 - - [22/Nov/2026:20:00:21 +0000] "POST /mcp HTTP/1.1" 200 237 "-" "agent"`, at times with the name of a
-/// virtual host before it; and uvicorn's and morgan's shorter lines.
+/// Parses `127.0.0.1 - - [22/Nov/2026:20:00:21 +0000] "POST /mcp HTTP/1.1" 200 237 "-" "agent"`, optionally prefixed
+/// with a virtual host, and the shorter lines of uvicorn and morgan.
 pub(super) fn line(f: &mut LineScanner) -> bool {
     let first = f.word_end(0);
     if f.at(first) != Some(b' ') {
@@ -53,7 +53,7 @@ pub(super) fn line(f: &mut LineScanner) -> bool {
     f.done("access", request)
 }
 
-/// Reads `"METHOD path HTTP/1.1" status bytes "referrer" "agent"` at `at`; `None` if it is none.
+/// Parses `"METHOD path HTTP/1.1" status bytes "referrer" "agent"` at `at`. Returns `None` on a mismatch.
 fn behind(f: &mut LineScanner, at: usize) -> Option<()> {
     let close = quote_end(f.line, at)?;
     let status = f.skip(close + 1);
@@ -85,7 +85,7 @@ fn quoted(f: &mut LineScanner, name: &'static str, range: Range<usize>) {
     }
 }
 
-/// The quote that closes the one at `at`.
+/// Returns the offset of the quote that closes the one at `at`.
 fn quote_end(b: &[u8], at: usize) -> Option<usize> {
     if b.get(at) != Some(&b'"') {
         return None;
@@ -123,7 +123,7 @@ fn is_method(word: &[u8]) -> bool {
     )
 }
 
-/// Who asked: an address, at times with a port.
+/// Parses the client address and optional port.
 fn client(f: &mut LineScanner, range: Range<usize>) {
     let text = &f.line[range.clone()];
     let colon = text.iter().rposition(|c| *c == b':');
@@ -140,7 +140,7 @@ fn client(f: &mut LineScanner, range: Range<usize>) {
     }
 }
 
-/// Digits, dots and colons: an address and perhaps a port.
+/// Whether `word` looks like an IP address with an optional port.
 fn address(word: &[u8]) -> bool {
     word.len() >= 3
         && word.iter().all(|c| c.is_ascii_hexdigit() || matches!(c, b'.' | b':' | b'[' | b']'))
@@ -155,7 +155,7 @@ fn host(word: &[u8]) -> bool {
                 .all(|c| c.is_ascii_alphanumeric() || matches!(c, b'.' | b':' | b'-' | b'_' | b'[' | b']'))
 }
 
-/// The request inside a message (`127.0.0.1:53628 - "POST /mcp HTTP/1.1" 200 OK`): its parts become fields.
+/// Extracts fields from a request inside a message: `127.0.0.1:53628 - "POST /mcp HTTP/1.1" 200 OK`.
 pub(super) fn message(f: &mut LineScanner, at: usize) {
     if !f.at(at).is_some_and(|c| c.is_ascii_digit() || c == b'[') {
         return;
@@ -204,7 +204,7 @@ fn duration(f: &mut LineScanner, range: Range<usize>) {
     }
 }
 
-/// nginx's errors, behind the level: `12#12: *1 text, client: 10.0.0.1, …`. Where the message begins.
+/// Parses an nginx error after the level: `12#12: *1 text, client: 10.0.0.1, …`. Returns the message offset.
 pub(super) fn nginx_error(f: &mut LineScanner, at: usize) -> Option<usize> {
     let at = f.skip(at);
     let pid = timestamps::run(f.line, at, 10);
@@ -231,7 +231,8 @@ pub(super) fn nginx_error(f: &mut LineScanner, at: usize) -> Option<usize> {
     Some(message)
 }
 
-/// gin, at times behind `[GIN]`: `2026/11/22 - 19:46:55 | 200 |  1.2ms |  127.0.0.1 | POST     "/mcp"`, behind the time's bar.
+/// Parses a gin line after its first `|`: `2026/11/22 - 19:46:55 | 200 | 1.2ms | 127.0.0.1 | POST "/mcp"`, optionally
+/// prefixed with `[GIN]`.
 pub(super) fn gin(f: &mut LineScanner, at: usize) -> bool {
     let start = f.skip(at);
     if timestamps::run(f.line, start, 4) != 3 {

@@ -1,4 +1,4 @@
-//! Parts of a head in brackets: levels, processes, threads, loggers, places in the code.
+//! Bracketed header parts: levels, process ids, threads, loggers, code locations.
 
 use std::ops::Range;
 
@@ -7,7 +7,7 @@ use super::scanner::{LetterCase, LevelWord, LineScanner, is_logger, is_name, lev
 use super::time_first::{HEAD, KeyValuePolicy, finish, named_message, trimmed};
 use super::{key_values, timestamps, trailing_json};
 
-/// Keeps the groups and the names that stood before the level.
+/// Stores the groups and names that precede the level.
 pub(super) fn commit(f: &mut LineScanner, groups: &[Range<usize>], host: Range<usize>, name: Range<usize>) {
     f.named_text("syslog.host", host);
     if !name.is_empty() {
@@ -23,16 +23,16 @@ pub(super) fn commit(f: &mut LineScanner, groups: &[Range<usize>], host: Range<u
             f.logger(name);
         }
     }
-    // Threads have names of their own; levels in lower case are those of spdlog and winston, which name loggers.
+    // A lower-case level indicates spdlog or winston, whose groups name loggers rather than threads.
     let lower = f.line[f.out.level_text.start].is_ascii_lowercase();
     for group in groups {
         keep(f, group.clone(), lower || is_logger(&f.line[group.clone()]));
     }
 }
 
-/// Keeps what a pair of brackets says: a process, a place in the code, a logger with its line, a thread.
+/// Stores a group as a process id, a code location, a logger with a line number, or a thread.
 ///
-/// `logger`: a name is the logger, not the thread.
+/// `logger`: treat a name as the logger rather than the thread.
 pub(super) fn keep(f: &mut LineScanner, group: Range<usize>, logger: bool) {
     let word = &f.line[group.clone()];
     if word.is_empty() {
@@ -54,7 +54,7 @@ pub(super) fn keep(f: &mut LineScanner, group: Range<usize>, logger: bool) {
     }
 }
 
-/// `MY-010931`, the number of a message.
+/// A MySQL message code: `MY-010931`.
 fn is_mysql(word: &[u8]) -> bool {
     word.strip_prefix(b"MY-").is_some_and(|number| number.iter().all(u8::is_ascii_digit))
 }
@@ -80,19 +80,19 @@ fn apache(f: &mut LineScanner, group: Range<usize>) {
     }
 }
 
-/// A level in a group, and the name beside it.
+/// A bracketed level with an optional name.
 struct LevelGroup {
     at: usize,
     word: LevelWord,
     name: Range<usize>,
-    /// What stands between the two; 0 where there is no name.
+    /// The byte between level and name; 0 if there is no name.
     separator: u8,
 }
 
-/// Takes a group that holds a level: `[INFO]`, `[info     ]`, `[INFO  target]`, `[FastMCP info]`, `[core:error]`,
+/// Parses a group that contains a level: `[INFO]`, `[info ]`, `[INFO target]`, `[FastMCP info]`, `[core:error]`,
 /// `[INFO/MainProcess]`.
 ///
-/// `close`: a level and a name must touch, so that prose in brackets is none.
+/// `strict`: reject a space between level and name, so that bracketed prose does not match.
 pub(super) fn take_level(f: &mut LineScanner, group: Range<usize>, close: bool) -> bool {
     let Some(found) = leveled(f.line, group) else { return false };
     if close && found.separator == b' ' {
@@ -113,7 +113,7 @@ fn leveled(b: &[u8], group: Range<usize>) -> Option<LevelGroup> {
         let at = group.start;
         if word.end == group.end {
             let spelled = &b[group];
-            // `[config]` and `[all]` are parts of a program; `[SUCCESS]` and `[notice]` are levels.
+            // `[config]` and `[all]` are component names; `[SUCCESS]` and `[notice]` are levels.
             let part = [&b"config"[..], b"all", b"fine"].iter().any(|p| spelled.eq_ignore_ascii_case(p))
                 || matches!(spelled, b"alert" | b"panic");
             return (!part).then_some(LevelGroup { at, word, name: 0..0, separator: 0 });
@@ -131,7 +131,7 @@ fn leveled(b: &[u8], group: Range<usize>) -> Option<LevelGroup> {
     is_name(&b[name.clone()]).then_some(LevelGroup { at, word, name, separator: b[at - 1] })
 }
 
-/// Behind a level in brackets: more groups, a name, the message.
+/// Parses the text after a bracketed level: more groups, a name, the message.
 pub(super) fn behind(f: &mut LineScanner, at: usize) -> bool {
     let mut at = at;
     if f.at(at) == Some(b':') {
@@ -147,9 +147,9 @@ pub(super) fn behind(f: &mut LineScanner, at: usize) -> bool {
     named_message(f, "brackets", at)
 }
 
-/// Takes the groups at `at` that are part of a head, and says where they end.
+/// Parses the header groups at `at` and returns their end offset.
 ///
-/// A tag such as `[tool]` names the logger and stays in the message: what follows may make sense only with it.
+/// A tag such as `[tool]` sets the logger but stays in the message, which may not make sense without it.
 pub(super) fn kept(f: &mut LineScanner, at: usize) -> usize {
     let mut at = at;
     for _ in 0..4 {
@@ -202,14 +202,14 @@ pub(super) fn kept(f: &mut LineScanner, at: usize) -> usize {
     at
 }
 
-/// Whether a name is a package's or a module's.
+/// Whether `name` is a package or module path.
 fn is_dotted(name: &[u8]) -> bool {
     is_name(name) && name.contains(&b'.') && !name.contains(&b':')
 }
 
-/// `[info     ] event      [logger] key=value`.
+/// `[info ] event [logger] key=value`.
 ///
-/// structlog pads its levels, which are in lower case; where it does not, it still pads the event.
+/// structlog pads its lower-case levels. If the level is unpadded, the event is still padded.
 fn structlog(f: &mut LineScanner, at: usize) -> bool {
     let level = f.out.level_text.clone();
     let lower = f.line[level.start].is_ascii_lowercase();
@@ -247,7 +247,7 @@ fn structlog(f: &mut LineScanner, at: usize) -> bool {
     true
 }
 
-/// A pair of Elixir's metadata before the level: `request_id=abc`.
+/// Parses an Elixir metadata pair before the level: `request_id=abc`.
 pub(super) fn metadata(f: &mut LineScanner, word: Range<usize>) -> bool {
     let Some(equals) = f.line[word.clone()].iter().position(|c| *c == b'=') else { return false };
     let key = word.start..word.start + equals;

@@ -8,7 +8,7 @@ use super::{LineTime, go, node, rust, single_programs};
 use crate::event::{Level, Nanos};
 use crate::stages::parse::time_resolution::DefaultZone;
 
-/// A line whose first byte is `[`.
+/// Parses a line that starts with `[`.
 pub(super) fn line(f: &mut LineScanner) -> bool {
     if let Some(stamp) = timestamps::stamp(f.line, 1) {
         if f.at(stamp.end) == Some(b']') {
@@ -49,7 +49,7 @@ fn timed_group(f: &mut LineScanner, stamp: ParsedTime) -> bool {
     let at = f.skip(stamp.end + 1);
     match f.at(at) {
         None => return false,
-        // Whatever follows a time, something is made of it.
+        // Any text after a timestamp matches some format.
         Some(first) if !f.fields && first != b':' => return true,
         Some(_) => {}
     }
@@ -69,7 +69,7 @@ fn in_zone(f: &LineScanner, stamp: &ParsedTime) -> Option<ParsedTime> {
     Some(ParsedTime { time, end: close, ..*stamp })
 }
 
-/// Behind `[LEVEL]`: at times the time, groups, a name.
+/// Parses the text after `[LEVEL]`: an optional timestamp, groups, a name.
 fn leveled(f: &mut LineScanner, at: usize) -> bool {
     let mut at = at;
     let start = f.skip(at);
@@ -97,7 +97,7 @@ fn leveled(f: &mut LineScanner, at: usize) -> bool {
     bracket_groups::behind(f, at)
 }
 
-/// `123 [main] INFO logger - text`: milliseconds since the start, then as [`line()`].
+/// `123 [main] INFO logger - text`: milliseconds since startup, then as in [`line()`].
 pub(super) fn counted(f: &mut LineScanner) -> bool {
     let open = timestamps::run(f.line, 0, 10) + 1;
     if !f.starts(open - 1, b" [") {
@@ -139,7 +139,7 @@ fn named_group(f: &mut LineScanner, group: std::ops::Range<usize>, at: usize) ->
     }
     if let Some(word) = upper_level(f, start) {
         f.level(start, word);
-        // What stands before a level without separators is the thread if a logger follows, else the logger.
+        // The group before the level is the thread if a logger follows, otherwise the logger.
         let stamp =
             ParsedTime { time: LineTime::OfDay(0), end: start, spelling: TimeFormat::MonthFirst, t: false };
         behind_level(f, word.end, &stamp);
@@ -151,7 +151,7 @@ fn named_group(f: &mut LineScanner, group: std::ops::Range<usize>, at: usize) ->
     if !name || f.at(start).is_none() || f.line[group.start].is_ascii_digit() {
         return false;
     }
-    // The tag stays in the message: what follows may make sense only with it.
+    // The tag stays in the message, which may not make sense without it.
     f.logger(group);
     f.done("tagged", 0)
 }

@@ -1,4 +1,4 @@
-//! Dates with the name of a month, and dates that do not begin with the year.
+//! Dates that contain a month name or do not start with the year.
 
 use super::LineTime;
 use super::timestamps::{ParsedTime, TimeFormat, midnight, number, of_day, offset, run, zoned};
@@ -45,7 +45,7 @@ pub(super) fn day_first(b: &[u8], at: usize, digits: usize) -> Option<ParsedTime
     Some(ParsedTime { time, end, spelling, t: false })
 }
 
-/// Times that begin with the name of a month or a day of the week.
+/// Parses a timestamp that starts with a month or weekday name.
 pub(super) fn named(b: &[u8], at: usize) -> Option<ParsedTime> {
     let mut next = at;
     let mut weekday = false;
@@ -83,7 +83,7 @@ pub(super) fn named(b: &[u8], at: usize) -> Option<ParsedTime> {
     let (of_day, mut end, _) = of_day(b, next)?;
     let mut zone = None;
     if year.is_none() {
-        // ctime and `date`: the year stands last, at times behind a zone.
+        // ctime and `date` put the year last, sometimes after a zone.
         let mut behind = end;
         if let Some((offset, after)) = offset(b, end) {
             (zone, behind) = (Some(offset), after);
@@ -110,7 +110,7 @@ pub(super) fn named(b: &[u8], at: usize) -> Option<ParsedTime> {
     Some(ParsedTime { time, end, spelling: TimeFormat::Month, t: false })
 }
 
-/// The digits of a month's or weekday's name at `at`: three letters, then no letter unless the name goes on.
+/// Returns the number of the month whose three-letter abbreviation is at `at`.
 fn month(b: &[u8], at: usize) -> Option<i64> {
     let name = b.get(at..at + 3)?;
     let at = [b"Jan", b"Feb", b"Mar", b"Apr", b"May", b"Jun", b"Jul", b"Aug", b"Sep", b"Oct", b"Nov", b"Dec"]
@@ -119,7 +119,7 @@ fn month(b: &[u8], at: usize) -> Option<i64> {
     Some(at as i64 + 1)
 }
 
-/// Where the text behind a day of the week goes on.
+/// Returns the offset after a weekday name and its separator.
 fn day_of_week(b: &[u8], at: usize) -> Option<usize> {
     let name = b.get(at..at + 3)?;
     if ![b"Mon", b"Tue", b"Wed", b"Thu", b"Fri", b"Sat", b"Sun"].iter().any(|day| name == *day) {
@@ -129,7 +129,7 @@ fn day_of_week(b: &[u8], at: usize) -> Option<usize> {
     blanks(b, at + 3 + comma)
 }
 
-/// Behind one blank or two; a day below ten is padded.
+/// Skips one or two spaces; single-digit days are padded.
 fn blanks(b: &[u8], at: usize) -> Option<usize> {
     match (b.get(at)?, b.get(at + 1)) {
         (b' ', Some(b' ')) => Some(at + 2),

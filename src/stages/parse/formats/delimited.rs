@@ -1,14 +1,15 @@
-//! Heads whose parts stand between bars or dashes: loguru, and formats of Python, .NET and others.
+//! Headers delimited by pipes or dashes: loguru and formats from Python, .NET and others.
 //!
-//! * Parts are taken in any order until one is text: a level, a name, a process, a thread, a place in the code.
-//! * Without a level among them there is no head: all is message.
+//! * Segments (level, name, process id, thread, code location) are parsed in any order, up to the first that is free
+//!   text.
+//! * If no segment is a level, there is no header and everything is the message.
 
 use std::ops::Range;
 
 use super::scanner::{LevelWord, LineScanner, is_name, level_at, place};
 use super::time_first::{HEAD, KeyValuePolicy, colons, finish, name_at, trimmed};
 
-/// Parts between bars: loguru, and formats of Python, .NET and others.
+/// Parses pipe-delimited segments.
 pub(super) fn pipes(f: &mut LineScanner, at: usize) -> bool {
     let (first, mut at) = (at, at);
     for _ in 0..5 {
@@ -40,7 +41,7 @@ pub(super) fn pipes(f: &mut LineScanner, at: usize) -> bool {
     finish(f, "bars", start, KeyValuePolicy::Keep)
 }
 
-/// `module:function:line - text`, or with a bar.
+/// `module:function:line - text`, with a dash or a pipe.
 fn loguru(f: &mut LineScanner, at: usize) -> bool {
     let end = f.word_end(at);
     let word = &f.line[at..end];
@@ -58,7 +59,7 @@ fn loguru(f: &mut LineScanner, at: usize) -> bool {
     finish(f, "loguru", end + 2, KeyValuePolicy::Keep)
 }
 
-/// Parts between dashes: `asctime - name - LEVEL - text` in any order.
+/// Parses dash-delimited segments in any order: `asctime - name - LEVEL - text`.
 pub(super) fn dashes(f: &mut LineScanner, at: usize) -> bool {
     let start = at;
     let mut at = at;
@@ -78,7 +79,7 @@ pub(super) fn dashes(f: &mut LineScanner, at: usize) -> bool {
         if whole && (f.has_level() || level_in(f, segment_range.clone()).is_none()) {
             break;
         }
-        // A first part may be any name; behind the level only what looks like one.
+        // Any first segment is accepted as a name; after the level it must look like one.
         let loose = part == 0 && !f.has_level() && next_is_level(f, end + 3);
         if loose && !level_segment(f, segment_range.clone()) {
             f.logger(segment_range);
@@ -91,7 +92,7 @@ pub(super) fn dashes(f: &mut LineScanner, at: usize) -> bool {
         if f.out.time.is_none() {
             return false;
         }
-        // No level, no head: what looked like names was text.
+        // Without a level there is no header, so the supposed names were message text.
         f.out.logger = 0..0;
         f.out.named.clear();
         return finish(f, "timestamp", start, KeyValuePolicy::Keep);
@@ -114,7 +115,7 @@ fn level_segment(f: &LineScanner, part: Range<usize>) -> bool {
         || f.line[part.clone()].starts_with(b"[") && level_in(f, part.start + 1..part.end - 1).is_some()
 }
 
-/// Takes one part between separators; `false` if it is text.
+/// Parses one segment. Returns `false` if it is message text.
 fn segment(f: &mut LineScanner, part: Range<usize>) -> bool {
     let mut part = part;
     if f.line[part.clone()].starts_with(b"[") && f.line[part.clone()].ends_with(b"]") && part.len() > 2 {
@@ -137,7 +138,7 @@ fn segment(f: &mut LineScanner, part: Range<usize>) -> bool {
     } else if thread(word) {
         f.named_text("thread.name", part);
     } else if !is_name(word) || f.has_logger() && f.has_level() {
-        return false; // text, or what may be a text of one word
+        return false; // message text, possibly a single word
     } else if f.has_logger() {
         f.named_text("thread.name", part);
     } else {
@@ -155,7 +156,7 @@ pub(super) fn thread(word: &[u8]) -> bool {
     }
 }
 
-/// Where the name of a thread at `at` ends, if it is one that Python gives: `MainThread`, `Thread-1 (worker)`.
+/// Returns the end of a default Python thread name at `at`: `MainThread`, `Thread-1 (worker)`.
 pub(super) fn thread_end(f: &LineScanner, at: usize) -> Option<usize> {
     let end = f.word_end(at);
     if !thread(&f.line[at..end]) {

@@ -5,7 +5,7 @@ use super::time_first::{KeyValuePolicy, finish};
 use super::timestamps;
 use super::{access, bracket_groups, trailing_json};
 
-/// Behind `2026/11/22 19:46:55 `: Go's `log`, slog's default, nginx errors.
+/// Parses the text after `2026/11/22 19:46:55 `: Go's `log`, slog's default handler, nginx errors.
 pub(super) fn log(f: &mut LineScanner, at: usize) -> bool {
     let mut at = at;
     let end = f.word_end(at);
@@ -37,7 +37,7 @@ pub(super) fn log(f: &mut LineScanner, at: usize) -> bool {
             f.level(at, word);
             finish(f, "slog", word.end, KeyValuePolicy::Cut)
         }
-        // slog writes levels between its own as `INFO+2`.
+        // slog writes intermediate levels as `INFO+2`.
         Some(b'+' | b'-')
             if plain && word.case == LetterCase::Upper && timestamps::run(f.line, word.end + 1, 3) > 0 =>
         {
@@ -49,7 +49,7 @@ pub(super) fn log(f: &mut LineScanner, at: usize) -> bool {
     }
 }
 
-/// zap's console behind the time and a tab: `LEVEL\tlogger\tfile.go:12\ttext\t{"key": …}`.
+/// Parses zap's console format after the timestamp and tab: `LEVEL\tlogger\tfile.go:12\ttext\t{"key": …}`.
 pub(super) fn zap(f: &mut LineScanner, at: usize) -> bool {
     let Some(word) = level_at(f.line, at).filter(|word| matches!(f.at(word.end), None | Some(b'\t'))) else {
         return false;
@@ -61,7 +61,7 @@ pub(super) fn zap(f: &mut LineScanner, at: usize) -> bool {
     zap_fields(f, word.end + 1)
 }
 
-/// zap's console behind the level and a tab.
+/// Parses zap's console format after the level and tab.
 pub(super) fn zap_fields(f: &mut LineScanner, at: usize) -> bool {
     let mut at = at;
     for _ in 0..2 {
@@ -80,7 +80,7 @@ pub(super) fn zap_fields(f: &mut LineScanner, at: usize) -> bool {
     trailing_json::finish(f, "zap", at, KeyValuePolicy::Cut)
 }
 
-/// zerolog's console and others with shortened levels: `INF text key=value`; behind the level.
+/// Parses the text after an abbreviated level, as in zerolog's console format: `INF text key=value`.
 pub(super) fn zerolog(f: &mut LineScanner, end: usize) -> bool {
     let level = f.out.level_text.clone();
     let short = matches!(
@@ -99,14 +99,14 @@ pub(super) fn zerolog(f: &mut LineScanner, end: usize) -> bool {
     finish(f, "zerolog", at, KeyValuePolicy::Cut)
 }
 
-/// `<nil> INF text key=value`: zerolog's console where no time is logged.
+/// `<nil> INF text key=value`: zerolog's console format without a timestamp.
 pub(super) fn zerolog_untimed(f: &mut LineScanner) -> bool {
     let Some(word) = level_at(f.line, 6).filter(|_| f.starts(0, b"<nil> ")) else { return false };
     f.level(6, word);
     zerolog(f, word.end)
 }
 
-/// `INFO[0012] text key=value`: logrus on a terminal, seconds since the start or a time in the brackets.
+/// `INFO[0012] text key=value`: logrus on a terminal. The brackets contain the uptime in seconds or a timestamp.
 pub(super) fn logrus(f: &mut LineScanner) -> bool {
     let Some(word) =
         level_at(f.line, 0).filter(|word| word.case == LetterCase::Upper && f.at(word.end) == Some(b'['))
@@ -143,7 +143,8 @@ pub(super) fn klog(f: &mut LineScanner) -> bool {
     f.out.level_text = 0..1;
     f.named_number("process.pid", at..at + digits);
     f.code(place_at..close);
-    // klog's structured calls quote the text: `"Pod status updated" pod="x"`. Pairs behind any other are the author's.
+    // Structured klog calls quote the message: `"Pod status updated" pod="x"`. Pairs after an unquoted message are part
+    // of it.
     let tail = if f.at(f.skip(close + 1)) == Some(b'"') { KeyValuePolicy::Cut } else { KeyValuePolicy::Keep };
     finish(f, "klog", close + 1, tail);
     let message = f.out.message.clone();
@@ -158,7 +159,7 @@ pub(super) fn klog(f: &mut LineScanner) -> bool {
     true
 }
 
-/// The level of klog's and glog's first letter.
+/// Maps the first letter of a klog or glog line to a level.
 pub(super) fn klog_level(letter: u8) -> Option<crate::event::Level> {
     use crate::event::Level;
     Some(match letter {

@@ -1,11 +1,11 @@
-//! Java: Spring Boot's layout and `java.util.logging` in two lines. Logback, log4j2 and slf4j-simple share their
-//! layouts with others: see [`timed`](super::time_first).
+//! Java: Spring Boot and two-line `java.util.logging`. Logback, log4j2 and slf4j-simple use the shared layouts in
+//! [`time_first`](super::time_first).
 
 use super::scanner::{LineScanner, level_at};
 use super::time_first::{KeyValuePolicy, finish, trimmed};
 use super::timestamps::{self, TimeFormat};
 
-/// Spring Boot, behind the level: `PID --- [app] [thread] logger : text`. Where the message begins.
+/// Parses Spring Boot's layout after the level: `PID --- [app] [thread] logger : text`. Returns the message offset.
 pub(super) fn spring(f: &mut LineScanner, at: usize) -> Option<usize> {
     let digits = timestamps::run(f.line, at, 10);
     let dashes = if digits > 0 { f.skip(at + digits) } else { at };
@@ -16,7 +16,7 @@ pub(super) fn spring(f: &mut LineScanner, at: usize) -> Option<usize> {
     let mut groups = 0;
     let mut thread = 0..0;
     while f.at(next) == Some(b'[') && groups < 4 {
-        // The thread stands behind the application; a trace's identifiers may stand behind both.
+        // The order is application, thread, optional trace ids.
         let close = f.find(next, b']', 300)?;
         let group = trimmed(f.line, next + 1..close);
         if groups == 0 || !trace(&f.line[group.clone()]) {
@@ -36,7 +36,7 @@ pub(super) fn spring(f: &mut LineScanner, at: usize) -> Option<usize> {
     Some(colon + 1)
 }
 
-/// Whether a group is a trace's and a span's identifier, or the blanks in their place.
+/// Whether a group contains trace and span ids, or their blank placeholder.
 fn trace(group: &[u8]) -> bool {
     group.len() != 1 && group.iter().all(|c| c.is_ascii_hexdigit() || matches!(c, b'-' | b',' | b' '))
 }
@@ -47,13 +47,13 @@ pub fn is_jul_first(line: &[u8]) -> bool {
     first(line.trim_ascii_end()).is_some()
 }
 
-/// The time, then the class, and where the method begins.
+/// Returns the timestamp and the start and end offsets of the class name.
 fn first(line: &[u8]) -> Option<(timestamps::ParsedTime, usize, usize)> {
     if !line.first()?.is_ascii_alphabetic() {
         return None;
     }
     let stamp = timestamps::stamp(line, 0).filter(|stamp| stamp.spelling == TimeFormat::Month)?;
-    // Others write `Nov 22 19:46:55 host …`: Java's has a year and half days.
+    // Unlike syslog's `Nov 22 19:46:55 host …`, Java's timestamp has a year and AM/PM.
     let half = &line[..stamp.end];
     if !(half.ends_with(b"M") || half.ends_with(b"m")) || line.get(stamp.end) != Some(&b' ') {
         return None;

@@ -1,22 +1,22 @@
-//! `key=value` behind a message.
+//! Trailing `key=value` pairs (the tail) of a message.
 //!
-//! * Strict tails (slog, structlog, zerolog) are pairs to the end of the line; anything else there is message.
-//! * Tails of Rust's `tracing` hold values with blanks: a value ends where the next ` key=` begins outside of brackets
-//!   and quotes.
-//! * Every search is linear in the line: hostile lines get fewer fields, never more time.
+//! * A strict tail (slog, structlog, zerolog) has only pairs up to the end of the line; otherwise it is message text.
+//! * A loose tail (Rust's `tracing`) allows spaces in values: a value ends at the next ` key=` outside brackets and
+//!   quotes.
+//! * All searches take linear time. Pathological lines yield fewer fields rather than take longer.
 
 use std::ops::Range;
 
 use super::FieldValue;
 
-/// Fields kept of one line; more are left in the record's text.
+/// Maximum fields per line. Further pairs remain in the record's text.
 pub(super) const MOST: usize = 64;
-/// Starts of a strict tail that are tried; prose with many `=` has none that fits.
+/// Maximum start positions tried for a strict tail, which bounds the cost of prose with many `=`.
 const TRIES: usize = 8;
 
 type KeyValues = Vec<(Range<usize>, FieldValue)>;
 
-/// Finds the strict tail of `b[from..end]`: where it begins; its pairs go to `out`.
+/// Parses the strict tail of `b[from..end]` into `out` and returns its start.
 pub(super) fn strict(b: &[u8], from: usize, end: usize, out: &mut KeyValues) -> Option<usize> {
     let mut search = from;
     let before = out.len();
@@ -31,7 +31,7 @@ pub(super) fn strict(b: &[u8], from: usize, end: usize, out: &mut KeyValues) -> 
     None
 }
 
-/// Whether `b[start..end]` is pairs throughout.
+/// Parses `b[start..end]` into `out`. Returns `false` unless it consists only of pairs.
 fn pairs(b: &[u8], start: usize, end: usize, out: &mut KeyValues) -> bool {
     let mut at = start;
     while at < end {
@@ -73,7 +73,7 @@ fn strict_value(b: &[u8], at: usize, end: usize) -> Option<(FieldValue, usize)> 
     }
 }
 
-/// Finds the first ` key=` of a loose tail in `b[from..end]` and reads from there on: where it begins.
+/// Parses a loose tail from the first ` key=` in `b[from..end]` and returns its start.
 pub(super) fn loose(b: &[u8], from: usize, end: usize, out: &mut KeyValues) -> Option<usize> {
     let (start, mut equals) = next_key(b, from, end)?;
     let mut key = start;
@@ -91,7 +91,7 @@ pub(super) fn loose(b: &[u8], from: usize, end: usize, out: &mut KeyValues) -> O
     }
 }
 
-/// Where a loose value ends and the next pair's key begins and ends.
+/// Returns the end of a loose value and the start and end of the next key.
 fn loose_end(b: &[u8], from: usize, end: usize) -> Option<(usize, usize, usize)> {
     let (mut at, mut depth) = (from, 0usize);
     while at < end {
@@ -122,14 +122,14 @@ fn loose_value(b: &[u8], range: Range<usize>) -> FieldValue {
     bare(b, range)
 }
 
-/// The pairs inside the braces of a span, `tool=read_file id=4`.
+/// Parses the pairs in the braces of a `tracing` span: `tool=read_file id=4`.
 pub(super) fn span(b: &[u8], range: Range<usize>, out: &mut KeyValues) {
     if key_end(b, range.start, range.end).is_some() {
         loose(b, range.start, range.end, out);
     }
 }
 
-/// The next `key=` at the start of a word: where the key begins, and its `=`.
+/// Finds the next `key=` at the start of a word. Returns the offsets of the key and the `=`.
 fn next_key(b: &[u8], from: usize, end: usize) -> Option<(usize, usize)> {
     let mut at = from;
     loop {
@@ -149,7 +149,7 @@ fn next_key(b: &[u8], from: usize, end: usize) -> Option<(usize, usize)> {
     }
 }
 
-/// The `=` of a key that begins at `at`.
+/// Returns the offset of the `=` after a key that starts at `at`.
 fn key_end(b: &[u8], at: usize, end: usize) -> Option<usize> {
     if !b[..end].get(at).copied().is_some_and(begins_key) {
         return None;
@@ -169,7 +169,7 @@ fn is_key(c: u8) -> bool {
     c.is_ascii_alphanumeric() || matches!(c, b'_' | b'.' | b'-' | b'/' | b'@' | b'$' | b'#')
 }
 
-/// The quote that closes the one before `from`.
+/// Finds the quote that closes the one before `from`.
 pub fn closing_quote(b: &[u8], from: usize, end: usize, quote: u8) -> Option<usize> {
     let mut at = from;
     while at < end {
@@ -182,7 +182,7 @@ pub fn closing_quote(b: &[u8], from: usize, end: usize, quote: u8) -> Option<usi
     None
 }
 
-/// The bracket that closes the one at `at`; quoted text inside is skipped.
+/// Finds the bracket that closes the one at `at`, skipping quoted text.
 pub fn closing_bracket(b: &[u8], at: usize, end: usize) -> Option<usize> {
     let (mut at, mut depth) = (at, 0usize);
     while at < end {
@@ -202,7 +202,7 @@ pub fn closing_bracket(b: &[u8], at: usize, end: usize) -> Option<usize> {
     None
 }
 
-/// The inside of quotes: escaped where all of its escapes are JSON's, else as it stands.
+/// Classifies quoted content: `Escaped` if it has escapes and all are valid JSON, otherwise literal text.
 pub(super) fn text(b: &[u8], range: Range<usize>) -> FieldValue {
     let inside = &b[range.clone()];
     let mut at = 0;
@@ -235,7 +235,7 @@ fn quotes_escaped(inside: &[u8]) -> bool {
     true
 }
 
-/// A value without quotes: a number, true or false where it is written so, else text.
+/// Parses an unquoted value as a number, a boolean or text.
 pub(super) fn bare(b: &[u8], range: Range<usize>) -> FieldValue {
     let value = &b[range.clone()];
     if matches!(value, b"true" | b"false") {

@@ -1,7 +1,7 @@
-//! Lines that begin with a level, and plain lines in which one stands at a clear place.
+//! Lines that start with a level, and plain lines with a level in an unambiguous position.
 //!
-//! * `ERROR: text` and `error: text` are levels; `Error: text` is an exception's name and `Status: ERROR` a status.
-//! * In a line without head only a name may stand before the level, and separators around it.
+//! * `ERROR: text` and `error: text` have levels; `Error: text` names an exception and `Status: ERROR` is a status.
+//! * In a plain line, only a name may precede the level, and the level must be delimited.
 
 use super::scanner::{LetterCase, LevelWord, LineScanner, is_name, level_at, place};
 use super::time_first::{self, KeyValuePolicy, behind_level, colons, finish, trimmed};
@@ -9,11 +9,11 @@ use super::timestamps::{self, ParsedTime, TimeFormat};
 use super::{FieldValue, LineTime, bracket_groups, delimited, go, rust, trailing_json};
 use crate::event::Level;
 
-/// A stamp for lines that have none.
+/// Placeholder for lines without a timestamp.
 const NONE: ParsedTime =
     ParsedTime { time: LineTime::OfDay(0), end: 0, spelling: TimeFormat::MonthFirst, t: false };
 
-/// A line whose first word is a level.
+/// Parses a line whose first word is a level.
 pub(super) fn line(f: &mut LineScanner) -> bool {
     let Some(word) = level_at(f.line, 0) else { return dotnet(f) };
     let spelled = &f.line[..word.end];
@@ -116,14 +116,14 @@ fn date(f: &LineScanner, at: usize) -> Option<ParsedTime> {
     stamp.filter(|stamp| !matches!(stamp.spelling, TimeFormat::OfDay | TimeFormat::Number))
 }
 
-/// `[main] 2026-11-22 19:46:55,123` of Cassandra.
+/// Cassandra: `[main] 2026-11-22 19:46:55,123`.
 fn thread_and_date(f: &LineScanner, at: usize) -> Option<(std::ops::Range<usize>, ParsedTime)> {
     let close = f.find(at, b']', 120).filter(|_| f.at(at) == Some(b'['))?;
     let stamp = timestamps::usual(f.line, f.skip(close + 1))?;
     Some((at + 1..close, stamp))
 }
 
-/// Behind `LEVEL time`: separators, a name, the message. Django adds module, process and thread.
+/// Parses the text after `LEVEL time`: separators, a name, the message. Django adds module, process and thread.
 fn behind_date(f: &mut LineScanner, stamp: ParsedTime) -> bool {
     let mut at = f.skip(stamp.end);
     if stamp.spelling == TimeFormat::Slashes && f.starts(stamp.end, b" ") {
@@ -150,7 +150,7 @@ fn behind_date(f: &mut LineScanner, stamp: ParsedTime) -> bool {
     time_first::named_level(f, "python", at)
 }
 
-/// `info: text {"key": …}` of winston, `info: Category[14]` of .NET.
+/// winston's `info: text {"key": …}` and .NET's `info: Category[14]`.
 fn winston(f: &mut LineScanner, at: usize) -> bool {
     if !matches!(f.at(at), None | Some(b' ' | b'\t')) {
         return false;
@@ -191,12 +191,12 @@ pub(super) fn redis(f: &mut LineScanner) -> bool {
     f.done("redis", stamp.end + 3)
 }
 
-/// .NET's console: `fail: Acme.Category[14]`, and the text on lines of its own.
+/// .NET's console format: `fail: Acme.Category[14]`, with the message on the following lines.
 fn dotnet(f: &mut LineScanner) -> bool {
     dotnet_at(f, 0)
 }
 
-/// The same behind a time.
+/// Parses .NET's console format at `at`, for example after a timestamp.
 pub(super) fn dotnet_at(f: &mut LineScanner, at: usize) -> bool {
     let level = match f.line.get(at..at + 5) {
         Some(b"trce:") => Level::Trace,
@@ -252,23 +252,23 @@ pub(super) fn ruby(f: &mut LineScanner) -> bool {
     finish(f, "ruby", name, KeyValuePolicy::Keep)
 }
 
-/// Whether a line is one about a tool, `tool_call: NAME …`, in which [`plain`] and the others find no head: they all need
-/// a sign that does not stand in it. `false` says nothing.
+/// Fast check for a tool line (`tool_call: NAME …`) that has none of the markers that [`plain`] and the other formats
+/// need to find a header. `false` is inconclusive.
 pub fn is_headless(line: &[u8]) -> bool {
     let Some(rest) = line.strip_prefix(b"tool_") else { return false };
     let tells = [&b"call: "[..], b"error: ", b"duration: "].iter().any(|word| rest.starts_with(word));
     tells && !has_sign(rest)
 }
 
-/// Whether a text holds `=`, `[`, `W` or, near its beginning, what may be a date with slashes.
+/// Whether the text contains `=`, `[`, `W` or, near its start, a possible slash-separated date.
 fn has_sign(text: &[u8]) -> bool {
     memchr::memchr3(b'=', b'[', b'W', text).is_some() || has_month(&text[..text.len().min(64)])
 }
 
-/// Places that are looked at at once for a date.
+/// Number of offsets tested for a date at once.
 const PLACES: usize = 16;
 
-/// Whether a month and a day may stand there: `/11/2`.
+/// Whether the text may contain a month and day: `/11/2`.
 fn has_month(text: &[u8]) -> bool {
     let Some(last) = text.last_chunk() else {
         let mut short = [0; PLACES + 4];
@@ -285,8 +285,8 @@ fn has_month(text: &[u8]) -> bool {
     is_dated(last)
 }
 
-/// Whether one begins at one of the first places.
-// A function of its own becomes a dozen vector instructions; inlined it becomes hundreds of others.
+/// Whether a month and day start within the first `BLOCK_LEN` bytes.
+// Out of line this compiles to a dozen vector instructions; inlined, to hundreds of scalar ones.
 #[inline(never)]
 fn is_dated(text: &[u8; PLACES + 4]) -> bool {
     let mut dates = [0; PLACES];
@@ -297,12 +297,12 @@ fn is_dated(text: &[u8; PLACES + 4]) -> bool {
     dates != [0; PLACES]
 }
 
-/// A line without head: a level that stands at a clear place, or a head without level.
+/// Fallback for lines without a regular header: finds an unambiguous level, or a header without a level.
 pub(super) fn plain(f: &mut LineScanner) -> bool {
     warning(f) || named(f) || npm(f) || go_prefix(f) || pairs_level(f)
 }
 
-/// `path.py:10: DeprecationWarning: text` and `(node:12) Warning: text`. A category is no level.
+/// `path.py:10: DeprecationWarning: text` and `(node:12) Warning: text`. The category is not treated as a level.
 fn warning(f: &mut LineScanner) -> bool {
     let window = &f.line[..f.line.len().min(400)];
     let Some(found) = f.find_text(0, b"Warning: ", 400) else { return false };
@@ -422,11 +422,11 @@ pub(super) fn go_prefix(f: &mut LineScanner) -> bool {
     false
 }
 
-/// Text that ends in `key=value`, one of them the level.
+/// Parses text with trailing `key=value` pairs that include the level.
 fn pairs_level(f: &mut LineScanner) -> bool {
     let mut at = f.word_end(0);
     if f.line[..at].contains(&b'=') {
-        return false; // logfmt throughout
+        return false; // the whole line is logfmt
     }
     loop {
         let Some(equals) = f.find(at, b'=', usize::MAX) else { return false };

@@ -1,12 +1,12 @@
-//! Notations: how libraries write a record's head on one line.
+//! Parsers for the line headers of common logging libraries.
 //!
-//! * A notation only looks at bytes; it makes no spans and keeps no memory. What it finds are ranges of the line.
-//! * Which one a line has follows from the line alone, its first byte first: the same line reads the same everywhere.
-//! * A level is where a head has its level. Words in prose are none, and a status is none.
-//! * Fields that the logger wrote behind the message are cut from it (slog, zap, zerolog, tracing, structlog, winston);
-//!   where the author may have written them (Python, Java) they are fields and stay in the message.
+//! * Parsers are stateless and return byte ranges of the line, not spans.
+//! * The format is detected from the line alone, starting with its first byte, so context never changes the result.
+//! * A level is recognised only at its position in a header, never in prose or a status.
+//! * Trailing fields written by the logger (slog, zap, zerolog, tracing, structlog, winston) are removed from the
+//!   message. If the application may have written them (Python, Java), they are extracted but stay in the message.
 //!
-//! JSON, logfmt as a whole line and Rich's columns are not read here, and lines are not joined.
+//! JSON, whole-line logfmt, Rich's columns and multiline joining are handled elsewhere.
 
 mod access;
 mod bracket_groups;
@@ -41,15 +41,14 @@ use timestamps::TimeFormat;
 
 use crate::event::{Level, Nanos};
 
-/// A record's own time, as far as the line says it.
+/// A timestamp as written in a line, possibly incomplete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LineTime {
     /// A full time with its zone: nanoseconds since the epoch.
     Known(Nanos),
     /// A date and time without zone: nanoseconds as if it were UTC.
     Local(Nanos),
-    /// A date and time without year or zone (RFC 3164, klog): as if it were UTC in 1970 (a leap-year-safe month and day
-    /// are kept in the fields): month 1–12, day 1–31, nanoseconds of the day.
+    /// A date and time without year or zone (RFC 3164, klog).
     NoYear {
         /// 1–12.
         month: u8,
@@ -65,22 +64,22 @@ pub enum LineTime {
 /// The value of a field found in a line.
 #[derive(Clone, Debug, PartialEq)]
 pub enum FieldValue {
-    /// Text as it stands.
+    /// Literal text.
     Text(Range<usize>),
     /// The inside of a quoted string with JSON escapes (logfmt, slog).
     Escaped(Range<usize>),
-    /// A JSON value as it stands.
+    /// A raw JSON value.
     Json(Range<usize>),
-    /// A number that stands there.
+    /// An integer.
     Int(i64),
-    /// A number that stands there.
+    /// A floating-point number.
     Float(f64),
 }
 
-/// What a notation found in one line. Reused between lines: `clear` it first.
+/// The result of parsing one line. Reused between lines: `clear` it first.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ParsedLine {
-    /// Name of the notation, for statistics and `--explain` (`python`, `logfmt`, `klog`).
+    /// Name of the log format, for statistics and `--explain` (`python`, `logfmt`, `klog`).
     pub notation: &'static str,
     /// The line's time.
     pub time: Option<LineTime>,
@@ -90,16 +89,16 @@ pub struct ParsedLine {
     pub level_text: Range<usize>,
     /// Logger, target, module.
     pub logger: Range<usize>,
-    /// What is left: the message.
+    /// The message.
     pub message: Range<usize>,
     /// The record's own fields: name and value. Names are ranges of the line.
     pub fields: Vec<(Range<usize>, FieldValue)>,
-    /// Fields whose names the notation knows and the line does not hold (`http.method` of an access line).
+    /// Fields whose names come from the format rather than the line, such as `http.method` in an access log.
     pub named: Vec<(&'static str, FieldValue)>,
 }
 
 impl ParsedLine {
-    /// Makes it empty and keeps the memory.
+    /// Resets all fields but keeps the allocations.
     pub fn clear(&mut self) {
         let (mut fields, mut named) = (std::mem::take(&mut self.fields), std::mem::take(&mut self.named));
         fields.clear();
@@ -108,10 +107,10 @@ impl ParsedLine {
     }
 }
 
-/// Finds the head of a line and fills `parsed`; `false` if no notation fits, and `parsed` is empty then.
+/// Parses a line's header into `parsed`. Returns `false` and leaves `parsed` empty if no format matches.
 ///
-/// `line` has no ANSI codes; a joined record is given with its newlines, and only its first line is read for the head
-/// (of `java.util.logging` the first two).
+/// `line` must not contain ANSI codes. For a multiline record, the header is read from the first line (the first two
+/// for `java.util.logging`).
 pub fn parse_line(line: &[u8], parsed: &mut ParsedLine) -> bool {
     let understood = dispatch(&mut LineScanner::new(line, parsed, true));
     if !understood {
@@ -120,17 +119,17 @@ pub fn parse_line(line: &[u8], parsed: &mut ParsedLine) -> bool {
     understood
 }
 
-/// The same for what stands behind another head.
+/// Like [`parse_line`], for the text after another header.
 fn parse_behind(line: &[u8], parsed: &mut ParsedLine) -> bool {
     dispatch(&mut LineScanner { behind: true, ..LineScanner::new(line, parsed, true) })
 }
 
-/// Whether a line begins a record by itself: [`parse_line`] without its fields.
+/// Whether a line has a header and so starts a record: [`parse_line`] without field extraction.
 pub fn is_head(line: &[u8]) -> bool {
     dispatch(&mut LineScanner::new(line, &mut ParsedLine::default(), false))
 }
 
-/// Whether a text begins with a level as heads have one: `ERROR: text`, `[ERROR] text`.
+/// Whether the text starts with a header-style level: `ERROR: text`, `[ERROR] text`.
 pub fn starts_with_level(text: &[u8]) -> bool {
     let at = usize::from(text.first() == Some(&b'['));
     scanner::level_at(text, at).is_some_and(|word| word.case == scanner::LetterCase::Upper && !word.everyday)
@@ -152,7 +151,7 @@ fn dispatch(f: &mut LineScanner) -> bool {
     understood || first != b' ' && again(f, level_first::plain)
 }
 
-/// Tries another notation with nothing left of the one before.
+/// Discards the partial result and tries another format.
 fn again(f: &mut LineScanner, notation: fn(&mut LineScanner) -> bool) -> bool {
     f.out.clear();
     notation(f)
@@ -162,7 +161,7 @@ fn numeric(f: &mut LineScanner) -> bool {
     let Some(stamp) = timestamps::stamp(f.line, 0) else {
         return access::line(f) || again(f, bracketed::counted) || again(f, level_first::redis);
     };
-    // Numbers and `7:46PM` begin many lines: they are times where a level follows.
+    // Many lines start with a number or `7:46PM`. These count as timestamps only if a level follows.
     let needs_level = match stamp.spelling {
         TimeFormat::Number => true,
         TimeFormat::OfDay => f.line[..stamp.end].iter().filter(|c| **c == b':').count() < 2,

@@ -84,7 +84,7 @@ pub(super) fn nest(f: &mut LineScanner, at: usize) -> bool {
     f.done("nest", message)
 }
 
-/// `INFO (123): text`, `INFO (name/123 on host): text`; behind the level.
+/// Parses the text after the level in `INFO (123): text` or `INFO (name/123 on host): text`.
 pub(super) fn pino_pretty(f: &mut LineScanner, at: usize) -> bool {
     let Some(close) = f.find(at, b')', 80).filter(|close| f.at(close + 1) == Some(b':')) else {
         return false;
@@ -93,7 +93,7 @@ pub(super) fn pino_pretty(f: &mut LineScanner, at: usize) -> bool {
     trailing_json::finish(f, "pino-pretty", close + 2, KeyValuePolicy::Keep)
 }
 
-/// `[time]  INFO: name/123 on host: text`; behind the level's colon.
+/// Parses the text after the level's colon in `[time] INFO: name/123 on host: text`.
 pub(super) fn bunyan(f: &mut LineScanner, at: usize) -> bool {
     let at = f.skip(at);
     let Some(colon) = f.find(at, b':', 120).filter(|colon| f.at(colon + 1) == Some(b' ')) else {

@@ -1,19 +1,19 @@
-//! Notations by name: `parse: syslog` reads nothing but syslog.
+//! Log formats selected by name: `parse: syslog` accepts only syslog.
 //!
-//! * A named notation refuses what is not its own, where [`parse_line`](super::parse_line) would find another one.
-//! * Where a line alone is ambiguous, the name decides (`tracing` with a local time, `access` behind a host's name).
+//! * A named format rejects lines in other formats, which [`parse_line`](super::parse_line) would detect.
+//! * The name resolves ambiguous lines (`tracing` with a local time, `access` after a host name).
 
 use super::scanner::{LineScanner, level_at};
 use super::time_first::{KeyValuePolicy, finish};
 use super::timestamps;
 use super::{ParsedLine, access, dispatch, go, java, level_first, rust, syslog};
 
-/// A notation that can be asked for by name.
+/// A log format that can be selected by name.
 struct NamedFormat {
     name: &'static str,
-    /// What [`parse_line`](super::parse_line) calls lines of it.
+    /// The names under which [`parse_line`](super::parse_line) detects this format.
     finds: &'static [&'static str],
-    /// Reads lines that are ambiguous without the name; tried first.
+    /// Parser for lines that are ambiguous without the name. Tried first.
     reads: Option<fn(&mut LineScanner) -> bool>,
 }
 
@@ -25,7 +25,7 @@ const fn read(name: &'static str, reads: fn(&mut LineScanner) -> bool) -> NamedF
     NamedFormat { name, finds: &[], reads: Some(reads) }
 }
 
-/// Layouts that languages share and a line alone does not tell apart.
+/// Layouts shared between languages, which a single line cannot distinguish.
 const SHARED: &[&str] = &[
     "python",
     "logback",
@@ -88,7 +88,7 @@ const NAMED: &[NamedFormat] = &[
     found("zerolog", &["zerolog"]),
 ];
 
-/// Names that [`parse_as`] knows.
+/// Format names that [`parse_as`] accepts.
 pub const NAMES: [&str; NAMED.len()] = {
     let mut names = [""; NAMED.len()];
     let mut at = 0;
@@ -99,7 +99,7 @@ pub const NAMES: [&str; NAMED.len()] = {
     names
 };
 
-/// Fills `parsed` if the line is of the named notation; `false`, and `parsed` empty, if it is not or the name is unknown.
+/// Parses a line in the named format. Returns `false` and leaves `parsed` empty on a mismatch or an unknown name.
 pub fn parse_as(name: &str, line: &[u8], parsed: &mut ParsedLine) -> bool {
     let Some(named) = NAMED.iter().find(|named| named.name == name) else {
         parsed.clear();
@@ -128,7 +128,7 @@ fn access_line(f: &mut LineScanner) -> bool {
     }
 }
 
-/// Go's `log` also with levels that only slog writes.
+/// Go's `log`, including levels that only slog writes.
 fn go_log(f: &mut LineScanner) -> bool {
     let Some(stamp) = timestamps::stamp(f.line, 0).filter(|stamp| f.at(stamp.end) == Some(b' ')) else {
         f.out.clear();
@@ -149,7 +149,7 @@ fn syslog_line(f: &mut LineScanner) -> bool {
     syslog::unprioritised(f, stamp.end)
 }
 
-/// `tracing` whatever its timer writes, or without one.
+/// `tracing` with any timestamp format, or none.
 fn tracing_line(f: &mut LineScanner) -> bool {
     let start = f.skip(0);
     let at = match timestamps::stamp(f.line, start) {

@@ -1,8 +1,7 @@
 //! Rust: `tracing` (full, compact, the first line of pretty) and env_logger.
 //!
-//! * A context is spans, then the target: `outer:inner{tool=read_file}: my_crate::module: text key=value`.
-//! * The event's own fields come first, then those of its spans, the innermost first; a name that is there already is
-//!   not added again.
+//! * The context lists spans, then the target: `outer:inner{tool=read_file}: my_crate::module: text key=value`.
+//! * Event fields come first, then span fields, innermost first. Span fields with duplicate names are skipped.
 
 use std::ops::Range;
 
@@ -12,7 +11,7 @@ use super::scanner::{LineScanner, is_tool_word, level_at, place};
 use super::time_first::{self, trimmed};
 use super::timestamps::{self, ParsedTime, TimeFormat};
 
-/// Reads what stands behind the level, if it is tracing's. `t`: the time is RFC 3339, which is tracing's own.
+/// Parses a `tracing` line after the level. `default_timer`: the timestamp is RFC 3339, as `tracing` writes by default.
 pub(super) fn tracing(f: &mut LineScanner, at: usize, t: bool) -> bool {
     let mut start = at;
     let word = f.word_end(at);
@@ -72,7 +71,7 @@ pub(super) fn tracing(f: &mut LineScanner, at: usize, t: bool) -> bool {
     true
 }
 
-/// Cuts the event's fields from the message; a message of nothing but fields stays.
+/// Extracts the event's fields and removes them from the message, unless that would leave it empty.
 fn tail(f: &mut LineScanner) {
     let message = f.out.message.clone();
     if let Some(start) = key_values::loose(f.line, message.start, message.end, &mut f.out.fields)
@@ -82,7 +81,7 @@ fn tail(f: &mut LineScanner) {
     }
 }
 
-/// Spans whose fields are kept.
+/// Maximum number of spans whose fields are extracted.
 const SPANS: usize = 16;
 
 fn span_fields(f: &mut LineScanner, spans: Range<usize>) {
@@ -110,13 +109,13 @@ fn span_fields(f: &mut LineScanner, spans: Range<usize>) {
 }
 
 struct SpanContext {
-    /// Where it ends, before its last `: `.
+    /// Offset of the final `: `.
     end: usize,
-    /// Whether it holds what only spans hold: fields, or several names.
+    /// Whether the context has fields or several names, which only spans do.
     spans: bool,
 }
 
-/// Names joined by colons, each at times with fields in braces, ended by `: ` or a colon at the line's end.
+/// Parses colon-separated names, each with optional fields in braces, up to `: ` or a colon at the end of the line.
 fn context(b: &[u8], at: usize) -> Option<SpanContext> {
     let (start, mut at, mut spans) = (at, at, false);
     loop {
@@ -144,13 +143,13 @@ fn context(b: &[u8], at: usize) -> Option<SpanContext> {
     }
 }
 
-/// Whether a text is a path of Rust names.
+/// Whether `name` is a Rust path.
 fn path(name: &[u8]) -> bool {
     name.first().is_some_and(|c| c.is_ascii_alphabetic() || *c == b'_')
         && name.iter().all(|c| c.is_ascii_alphanumeric() || matches!(c, b'_' | b':' | b'-' | b'.' | b'/'))
 }
 
-/// Whether a text can be a target: a crate's name begins in lower case, `Error: text` is a message.
+/// Whether `name` can be a target. Crate names start in lower case; `Error: text` is a message.
 fn target(name: &[u8]) -> bool {
     path(name)
         && !is_tool_word(name)
@@ -161,7 +160,7 @@ fn plain(name: &[u8]) -> bool {
     name.iter().all(|c| c.is_ascii_alphanumeric() || matches!(c, b'_' | b'-' | b'/'))
 }
 
-/// ` INFO target: text`: tracing without a time pads its levels to five.
+/// ` INFO target: text`: tracing without a timestamp, with levels padded to five characters.
 pub(super) fn untimed(f: &mut LineScanner) -> bool {
     let at = usize::from(f.at(0) == Some(b' '));
     let Some(word) = level_at(f.line, at).filter(|word| word.end == 5 && f.at(5) == Some(b' ')) else {
@@ -177,7 +176,7 @@ pub(super) fn untimed(f: &mut LineScanner) -> bool {
     tracing(f, 6, at == 1)
 }
 
-/// `[2026-11-22T19:46:55Z INFO  target] text`, behind the time: env_logger and others that put the level in there.
+/// Parses the rest of `[2026-11-22T19:46:55Z INFO target] text` after the timestamp: env_logger and similar formats.
 pub(super) fn env_logger(f: &mut LineScanner, stamp: &ParsedTime) -> bool {
     let Some(close) = f.find(stamp.end, b']', 240) else { return false };
     let mut start = stamp.end;

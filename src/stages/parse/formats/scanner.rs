@@ -1,4 +1,4 @@
-//! The work on one line: what the notations share.
+//! Line-scanning helpers shared by all log formats.
 
 use std::ops::Range;
 
@@ -6,14 +6,14 @@ use super::timestamps::ParsedTime;
 use super::{FieldValue, ParsedLine};
 use crate::event::Level;
 
-/// One line on its way into [`ParsedLine`].
+/// Scans one line and fills a [`ParsedLine`].
 pub(super) struct LineScanner<'a> {
-    /// The line without the white space at its end.
+    /// The line without trailing whitespace.
     pub line: &'a [u8],
     pub out: &'a mut ParsedLine,
-    /// Whether fields are wanted; only the head is, where a line is asked whether it begins a record.
+    /// Whether to extract fields. `false` when only testing for a header.
     pub fields: bool,
-    /// Whether the line stands behind the head of another one.
+    /// Whether the text follows another header.
     pub behind: bool,
 }
 
@@ -23,11 +23,11 @@ pub(super) struct LevelWord {
     pub level: Level,
     pub end: usize,
     pub case: LetterCase,
-    /// Whether it is also an everyday word, or a part of a program: only clear marks around it make it a level.
+    /// Whether the word is also common in prose or as a component name. If so, it is a level only when clearly
+    /// delimited.
     pub everyday: bool,
 }
 
-/// How a word's letters are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LetterCase {
     Upper,
@@ -49,17 +49,17 @@ impl<'a> LineScanner<'a> {
         self.line.get(at..).is_some_and(|rest| rest.starts_with(with))
     }
 
-    /// Behind blanks and tabs.
+    /// Returns the offset after any spaces and tabs at `at`.
     pub fn skip(&self, at: usize) -> usize {
         skip(self.line, at)
     }
 
-    /// Where the word at `at` ends: at a blank, a tab or the line's end.
+    /// Returns the end of the word at `at`: the next space, tab or end of line.
     pub fn word_end(&self, at: usize) -> usize {
         word_end(self.line, at)
     }
 
-    /// Whether `what` stands in the next `most` bytes; where.
+    /// Finds `text` starting within the next `limit` bytes.
     pub fn find_text(&self, at: usize, what: &[u8], most: usize) -> Option<usize> {
         let mut at = at;
         let end = self.line.len().min(at.saturating_add(most));
@@ -72,7 +72,7 @@ impl<'a> LineScanner<'a> {
         }
     }
 
-    /// The position of `byte` in the next `most` bytes.
+    /// Finds `byte` within the next `limit` bytes.
     pub fn find(&self, at: usize, byte: u8, most: usize) -> Option<usize> {
         let end = self.line.len().min(at.saturating_add(most));
         Some(at + memchr::memchr(byte, self.line.get(at..end)?)?)
@@ -99,36 +99,36 @@ impl<'a> LineScanner<'a> {
         self.out.logger = range;
     }
 
-    /// Adds a field whose name the notation knows.
+    /// Adds a field whose name is implied by the format.
     pub fn named(&mut self, name: &'static str, value: FieldValue) {
-        // The first one counts: a second thread or process is a group nobody can name.
+        // The first value wins: a second thread or process group has an unknown meaning.
         if self.fields && !self.out.named.iter().any(|(known, _)| *known == name) {
             self.out.named.push((name, value));
         }
     }
 
-    /// Adds a field of text, unless it is empty.
+    /// Adds a text field unless it is empty.
     pub fn named_text(&mut self, name: &'static str, range: Range<usize>) {
         if !range.is_empty() {
             self.named(name, FieldValue::Text(range));
         }
     }
 
-    /// Adds a field of digits.
+    /// Adds an integer field if the range contains only digits.
     pub fn named_number(&mut self, name: &'static str, range: Range<usize>) {
         if let Some(number) = super::timestamps::number(self.line, range.start, range.len()) {
             self.named(name, FieldValue::Int(number));
         }
     }
 
-    /// Adds where in the code a record was written: `main.go:120`, `src/main.rs:12:5`.
+    /// Adds the fields of a code location: `main.go:120`, `src/main.rs:12:5`.
     pub fn code(&mut self, range: Range<usize>) {
         let Some((file, line)) = place(self.line, range.clone()) else { return };
         self.named_text("code.file", file);
         self.named_number("code.line", line);
     }
 
-    /// `org.acme.Main:42`: the name, without the line that is kept beside it.
+    /// Splits `org.acme.Main:42`: stores the line number as a field and returns the name.
     pub fn logger_line(&mut self, name: Range<usize>) -> Range<usize> {
         let text = &self.line[name.clone()];
         if !text.last().is_some_and(u8::is_ascii_digit) {
@@ -143,7 +143,7 @@ impl<'a> LineScanner<'a> {
         name.start..name.start + colon
     }
 
-    /// What is left is the message; the line is understood.
+    /// Completes a match: sets the format and uses the rest of the line as the message. Always returns `true`.
     pub fn done(&mut self, notation: &'static str, message: usize) -> bool {
         let start = message.min(self.line.len());
         self.out.notation = notation;
@@ -168,7 +168,7 @@ pub(super) fn word_end(b: &[u8], at: usize) -> usize {
     end
 }
 
-/// A file and a line of it: `dir/main.go:12`, at times with a column behind it.
+/// Splits a code location such as `dir/main.go:12` into file and line, ignoring an optional column.
 pub(super) fn place(b: &[u8], range: Range<usize>) -> Option<(Range<usize>, Range<usize>)> {
     let text = &b[range.clone()];
     if !text.last()?.is_ascii_digit() {
@@ -197,7 +197,7 @@ pub(super) fn place(b: &[u8], range: Range<usize>) -> Option<(Range<usize>, Rang
     Some((range.start..range.start + colon, range.start + colon + 1..range.start + end))
 }
 
-/// Endings of source files; `mcp.server:42` is a logger and its line.
+/// Source file extensions. Without one, `mcp.server:42` is a logger and a line number.
 const SOURCES: [&[u8]; 28] = [
     b"py", b"pyx", b"go", b"rs", b"js", b"mjs", b"cjs", b"ts", b"mts", b"cts", b"tsx", b"jsx", b"java",
     b"kt", b"scala", b"rb", b"php", b"c", b"cc", b"cpp", b"cxx", b"h", b"hpp", b"cs", b"swift", b"ex",
@@ -213,10 +213,10 @@ fn digits(b: &[u8]) -> bool {
     !b.is_empty() && b.len() < 10 && b.iter().all(u8::is_ascii_digit)
 }
 
-/// The level a whole word at `at` names.
+/// Parses the whole word at `at` as a level.
 pub(super) fn level_at(b: &[u8], at: usize) -> Option<LevelWord> {
     let rest = b.get(at..)?;
-    // Most words are no levels: two letters tell.
+    // The length and first letter rule out most words.
     if rest.len() < 3
         || !matches!(rest[0] | 0x20, b'a' | b'c'..=b'f' | b'i' | b'n' | b'p' | b's'..=b't' | b'v' | b'w')
     {
@@ -244,7 +244,7 @@ pub(super) fn level_at(b: &[u8], at: usize) -> Option<LevelWord> {
     Some(LevelWord { level, end: at + len, case, everyday })
 }
 
-/// A word of up to eight letters as a number, in lower case.
+/// Packs up to eight letters, lower-cased, into an integer.
 const fn key(word: &[u8]) -> u64 {
     let (mut number, mut at) = (0, 0);
     while at < word.len() {
@@ -254,7 +254,7 @@ const fn key(word: &[u8]) -> u64 {
     number
 }
 
-/// As [`Level::parse`] for a [`key`], and whether the level is also an everyday word or a part of a program.
+/// Like [`Level::parse`] for a [`key`]. Also returns whether the word is ambiguous.
 fn level(name: u64) -> Option<(Level, bool)> {
     macro_rules! keys {
         ($($name:ident $word:literal;)*) => { $(const $name: u64 = key($word);)* };
@@ -281,7 +281,7 @@ fn level(name: u64) -> Option<(Level, bool)> {
     })
 }
 
-/// Which bytes names hold.
+/// Lookup table of the bytes allowed in names.
 const NAME: [bool; 256] = {
     let mut table = [false; 256];
     let mut c = 0u8;
@@ -293,7 +293,7 @@ const NAME: [bool; 256] = {
     table
 };
 
-/// Whether a name can be a logger's: letters, digits and the marks of modules, classes and packages.
+/// Whether `word` is a valid logger name: letters, digits and module, class or package separators.
 pub(super) fn is_name(word: &[u8]) -> bool {
     let Some(first) = word.first() else { return false };
     (first.is_ascii_alphabetic() || matches!(first, b'_' | b'.' | b'o' | b'$'))
@@ -303,13 +303,13 @@ pub(super) fn is_name(word: &[u8]) -> bool {
         && !is_tool_word(word)
 }
 
-/// Whether a name is a logger's wherever it stands: a module's or a package's, or Python's own two.
+/// Whether `name` is a logger in any position: a module or package path, `root` or `__main__`.
 pub(super) fn is_logger(name: &[u8]) -> bool {
     let dotted = name.contains(&b'.') || name.windows(2).any(|pair| pair == b"::");
     is_name(name) && (dotted || matches!(name, b"root" | b"__main__"))
 }
 
-/// Whether a word begins a line about a tool (`tool_call: NAME …`): it is text and never a logger.
+/// Whether `word` starts a tool line (`tool_call: NAME …`). Such a word is never a logger.
 pub(super) fn is_tool_word(word: &[u8]) -> bool {
     matches!(word, b"tool_call" | b"tool_error" | b"tool_duration")
 }

@@ -1,4 +1,4 @@
-//! Heads that single programs write behind the time.
+//! Program-specific headers that follow the timestamp.
 
 use std::ops::Range;
 
@@ -24,7 +24,7 @@ pub(super) fn lambda(f: &mut LineScanner, at: usize) -> bool {
     finish(f, "lambda", word.end, KeyValuePolicy::Keep)
 }
 
-/// `2026-11-22 19:46:55.123456: E tensorflow/x.cc:467] text`, behind the time.
+/// Parses the rest of `2026-11-22 19:46:55.123456: E tensorflow/x.cc:467] text` after the timestamp.
 pub(super) fn tensorflow(f: &mut LineScanner, at: usize) -> bool {
     let at = f.skip(at);
     let Some(level) = f.at(at).and_then(go::klog_level).filter(|_| f.at(at + 1) == Some(b' ')) else {
@@ -38,7 +38,7 @@ pub(super) fn tensorflow(f: &mut LineScanner, at: usize) -> bool {
     finish(f, "klog", close + 1, KeyValuePolicy::Keep)
 }
 
-/// `[Note]` and `[System]` of MySQL.
+/// MySQL's `[Note]` and `[System]` levels.
 pub(super) fn mysql(f: &mut LineScanner, group: Range<usize>) -> bool {
     let is_level = matches!(&f.line[group.clone()], b"Note" | b"System");
     if is_level {
@@ -47,7 +47,7 @@ pub(super) fn mysql(f: &mut LineScanner, group: Range<usize>) -> bool {
     is_level
 }
 
-/// `PHP Warning:  text` of PHP's error log.
+/// PHP's error log: `PHP Warning: text`.
 pub(super) fn php(f: &mut LineScanner, at: usize) -> bool {
     const KINDS: [(&[u8], Level); 10] = [
         (b"Fatal error:", Level::Fatal),

@@ -1,8 +1,7 @@
-//! Syslog: RFC 3164 with and without priority, RFC 5424, and the RFC 3339 head of rsyslog and journalctl.
+//! Syslog: RFC 3164 with or without priority, RFC 5424, and the RFC 3339 header of rsyslog and journalctl.
 //!
-//! * The level is the priority's severity; without priority there is none but what the text says, which may have a head of
-//!   its own.
-//! * Parameters of structured data are fields.
+//! * The level is the priority's severity. Without a priority it comes from the message, which may have its own header.
+//! * Structured data parameters become fields.
 
 use std::ops::Range;
 
@@ -35,7 +34,7 @@ pub(super) fn priority(f: &mut LineScanner) -> bool {
     f.at(stamp.end) == Some(b' ') && tagged(f, stamp.end + 1, true)
 }
 
-/// `Nov 22 19:46:55 host app[12]: text`, behind the time.
+/// Parses the rest of `Nov 22 19:46:55 host app[12]: text` after the timestamp.
 pub(super) fn unprioritised(f: &mut LineScanner, at: usize) -> bool {
     tagged(f, at, true) && f.has_logger()
 }
@@ -56,7 +55,7 @@ fn tagged(f: &mut LineScanner, at: usize, host: bool) -> bool {
     said(f, start)
 }
 
-/// `app[12]:`; a name alone needs the colon.
+/// Parses the tag `app[12]:`. The pid is optional, the colon is required.
 fn tag(f: &mut LineScanner, at: usize, end: usize) -> bool {
     let Some(word) = f.line[at..end].strip_suffix(b":") else { return false };
     let name = word.iter().position(|c| *c == b'[').unwrap_or(word.len());
@@ -73,7 +72,7 @@ fn tag(f: &mut LineScanner, at: usize, end: usize) -> bool {
     true
 }
 
-/// The text; without a priority it may begin with a level.
+/// Parses the message. Without a priority, it may start with a level.
 fn said(f: &mut LineScanner, at: usize) -> bool {
     let start = f.skip(at);
     if !f.has_level() {
@@ -94,7 +93,7 @@ fn said(f: &mut LineScanner, at: usize) -> bool {
     finish(f, "syslog", start, KeyValuePolicy::Keep)
 }
 
-/// What a program has logged with a head of its own, where that has a level: `app[12]: time=… level=error msg="x"`.
+/// Parses a message that has its own header with a level: `app[12]: time=… level=error msg="x"`.
 fn program(f: &mut LineScanner, at: usize) -> bool {
     let (line, mut own) = (&f.line[at..], ParsedLine::default());
     if !(logfmt::read(line, false, &mut own) || parse_behind(line, &mut own)) || own.level.is_none() {
@@ -107,7 +106,7 @@ fn program(f: &mut LineScanner, at: usize) -> bool {
         FieldValue::Json(range) => FieldValue::Json(moved(range)),
         number => number,
     };
-    // The year may be missing in syslog's.
+    // The syslog timestamp may lack the year.
     if !matches!(f.out.time, Some(LineTime::Known(_) | LineTime::Local(_))) && own.time.is_some() {
         f.out.time = own.time;
     }
@@ -122,7 +121,7 @@ fn program(f: &mut LineScanner, at: usize) -> bool {
     true
 }
 
-/// Behind the version: `TIME HOST APP PROCID MSGID [id key="value"] text`.
+/// Parses the text after the version: `TIME HOST APP PROCID MSGID [id key="value"] text`.
 fn rfc5424(f: &mut LineScanner, at: usize) -> bool {
     let time_end = f.word_end(at);
     if f.line[at..time_end] != b"-"[..] {
@@ -168,7 +167,7 @@ fn rfc5424(f: &mut LineScanner, at: usize) -> bool {
     f.done("syslog", at)
 }
 
-/// One element of structured data: where it ends.
+/// Parses one structured data element and returns its end.
 fn element(f: &mut LineScanner, at: usize) -> Option<usize> {
     let mut next = at + 1;
     while !matches!(f.at(next)?, b' ' | b']') {
@@ -198,7 +197,7 @@ fn element(f: &mut LineScanner, at: usize) -> Option<usize> {
     (f.at(next) == Some(b']')).then_some(next + 1)
 }
 
-/// `host app[12]: text` behind an RFC 3339 time, as rsyslog and journalctl write it.
+/// `host app[12]: text` after an RFC 3339 timestamp, as written by rsyslog and journalctl.
 pub(super) fn rsyslog(f: &mut LineScanner, at: usize) -> bool {
     let start = f.skip(at);
     let first = f.word_end(start);

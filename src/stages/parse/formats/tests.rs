@@ -1,4 +1,4 @@
-//! What is read of lines, notation by notation, and what must hold for any bytes.
+//! Expected results for each log format, and invariants for arbitrary input.
 
 mod by_name;
 mod go;
@@ -22,7 +22,7 @@ use super::*;
 use crate::event::time::to_rfc3339;
 use proptest::prelude::*;
 
-/// What is read of a line, as one line: notation, time, level, [logger], message, fields; `none` if nothing is.
+/// Renders a parse result as format, time, level, `[logger]`, message and fields, or as `none`.
 fn shown(line: &[u8]) -> String {
     let mut parsed = ParsedLine::default();
     if !parse_line(line, &mut parsed) {
@@ -87,7 +87,7 @@ const LINES: &[&str] = &[
     "[Nest] 123  - 11/22/2026, 7:46:55 PM     LOG [NestFactory] Starting",
 ];
 
-/// The ranges of everything found lie in the line.
+/// Asserts that all ranges are within the line.
 fn check(line: &[u8], parsed: &ParsedLine) {
     let found = |value: &FieldValue| match value {
         FieldValue::Text(range) | FieldValue::Escaped(range) | FieldValue::Json(range) => range.clone(),
@@ -132,17 +132,17 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
     #[test]
-    fn any_bytes_are_read_without_panic(line in proptest::collection::vec(any::<u8>(), 0..80)) {
+    fn arbitrary_bytes_do_not_panic(line in proptest::collection::vec(any::<u8>(), 0..80)) {
         holds(&line);
     }
 
     #[test]
-    fn any_marks_are_read_without_panic(line in r#"[\[\]<>(){}"'=:|,./ \-+T0-9A-Za-z\\\t\n]{0,60}"#) {
+    fn arbitrary_punctuation_does_not_panic(line in r#"[\[\]<>(){}"'=:|,./ \-+T0-9A-Za-z\\\t\n]{0,60}"#) {
         holds(line.as_bytes());
     }
 
     #[test]
-    fn what_is_seen_at_a_glance_is_what_reading_says(
+    fn fast_paths_agree_with_full_parse(
         head in proptest::sample::select(vec![
             "2026-11-22 19:46:55,898 ", "2026-11-22T19:46:55.123456Z  ", "2026-11-22 19:46:55 +0200 ", "tool_call: ", "tool_duration: ",
         ]),
@@ -156,7 +156,7 @@ proptest! {
     }
 
     #[test]
-    fn cut_and_changed_heads_are_read_without_panic(
+    fn truncated_and_mutated_headers_do_not_panic(
         line in 0..LINES.len(), other in 0..LINES.len(), cut in 0usize..120, from in 0usize..120, at in 0usize..120, byte: u8,
     ) {
         let (line, other) = (LINES[line].as_bytes(), LINES[other].as_bytes());
@@ -172,7 +172,7 @@ proptest! {
 }
 
 #[test]
-fn every_head_is_understood_and_begins_a_record() {
+fn every_header_parses_and_starts_a_record() {
     for line in LINES {
         assert!(is_head(line.as_bytes()), "{line}");
         holds(line.as_bytes());
@@ -180,7 +180,7 @@ fn every_head_is_understood_and_begins_a_record() {
 }
 
 #[test]
-fn long_hostile_lines_are_read_without_panic_or_recursion() {
+fn long_pathological_lines_do_not_panic_or_recurse() {
     let heads = [
         "",
         "INFO ",

@@ -1,8 +1,7 @@
-//! What follows a time at the head of a line, and what follows a level: the layouts that Python, Java, Node and others
-//! share.
+//! Header parts after a leading timestamp or level: the layouts shared by Python, Java, Node and others.
 //!
-//! * A level is a word at its place: behind the time, in brackets of its own, between separators. Words in prose are none.
-//! * A name is a logger only where a separator says so, and only the first one: the next word is the message's.
+//! * A level is recognised by its position: after the timestamp, in brackets or between separators, never in prose.
+//! * Only the first name followed by a separator is a logger. The next word starts the message.
 
 use std::ops::Range;
 
@@ -15,19 +14,19 @@ use super::{
 };
 use crate::event::Level;
 
-/// Bytes in which the parts of a head must lie.
+/// Search limit for the end of a header part.
 pub(super) const HEAD: usize = 240;
 
-/// What becomes of `key=value` behind the message.
+/// How to treat trailing `key=value` pairs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum KeyValuePolicy {
-    /// Fields, and no part of the message: the logger wrote them.
+    /// Extract them and remove them from the message, because the logger appended them.
     Cut,
-    /// Fields, and part of the message: the author wrote them.
+    /// Extract them and keep them in the message, because the application wrote them.
     Keep,
 }
 
-/// Reads what follows a time at the line's start.
+/// Parses the text after a leading timestamp.
 pub(super) fn read(f: &mut LineScanner, stamp: ParsedTime) -> bool {
     f.time(stamp);
     let at = match f.at(stamp.end) {
@@ -54,8 +53,8 @@ pub(super) fn read(f: &mut LineScanner, stamp: ParsedTime) -> bool {
     single_programs::tensorflow(f, at) || after(f, at, stamp)
 }
 
-/// Time and level of a line that begins with just these, `2026-11-22 19:46:55,898 INFO server: text`: what
-/// [`parse_line`](super::parse_line) says of it, without a look at the rest. `None`: the line may have both all the same.
+/// Fast path for lines like `2026-11-22 19:46:55,898 INFO server: text`. Returns the same time and level as
+/// [`parse_line`](super::parse_line) without scanning the rest. `None` is inconclusive.
 pub fn leading(line: &[u8]) -> Option<(LineTime, Level)> {
     let stamp = super::timestamps::usual(line, 0).filter(|stamp| stamp.spelling == TimeFormat::Dashes)?;
     if line.get(stamp.end) != Some(&b' ') {
@@ -67,13 +66,13 @@ pub fn leading(line: &[u8]) -> Option<(LineTime, Level)> {
     (clear && behind[0] == b' ' && behind[1].is_ascii_alphabetic()).then_some((stamp.time, word.level))
 }
 
-/// Whether a head follows the time for certain: whatever stands there, [`read`] makes something of it.
+/// Whether [`parse`] is certain to accept the text after the timestamp.
 pub(super) fn is_head(f: &LineScanner, stamp: &ParsedTime) -> bool {
     matches!(f.at(stamp.end), Some(b' ' | b'\t' | b'|' | b';' | b'['))
         && f.at(f.skip(stamp.end + 1)).is_some_and(|c| c != b':')
 }
 
-/// Reads what follows a time and the separator behind it.
+/// Parses the text after a timestamp and its separator.
 pub(super) fn after(f: &mut LineScanner, at: usize, stamp: ParsedTime) -> bool {
     let at = f.skip(at);
     let Some(first) = f.at(at) else { return false };
@@ -94,7 +93,7 @@ pub(super) fn after(f: &mut LineScanner, at: usize, stamp: ParsedTime) -> bool {
     items(f, at, stamp)
 }
 
-/// Groups in brackets, names and a level in any usual order, then the message.
+/// Parses bracketed groups, names and a level in any common order, then the message.
 fn items(f: &mut LineScanner, start: usize, stamp: ParsedTime) -> bool {
     let mut at = start;
     let mut seen: [Range<usize>; 4] = Default::default();
@@ -135,7 +134,7 @@ fn items(f: &mut LineScanner, start: usize, stamp: ParsedTime) -> bool {
         if first == b'{'
             && let Some(close) = f.find(at, b'}', HEAD)
         {
-            // Airflow has a place in the code there, ClickHouse a query before its level.
+            // Airflow puts a code location in braces before the level, ClickHouse a query id.
             let is_place = f.at(at + 1) != Some(b'"') && place(f.line, at + 1..close).is_some();
             if is_place {
                 f.code(at + 1..close);
@@ -169,7 +168,7 @@ fn items(f: &mut LineScanner, start: usize, stamp: ParsedTime) -> bool {
             continue;
         }
         let candidate = bare_name(f.line, at..end);
-        // A second name is a process on the host that the first one is.
+        // With two names, the first is a host and the second a process.
         let second = !name.is_empty() && host.is_empty() && f.line[at..end].ends_with(b"]");
         if candidate.is_empty() || !name.is_empty() && !second || count == seen.len() {
             break;
@@ -194,7 +193,7 @@ fn items(f: &mut LineScanner, start: usize, stamp: ParsedTime) -> bool {
     finish(f, "timestamp", start, KeyValuePolicy::Keep)
 }
 
-/// A thread of any name: a word before a level that a logger's name follows, `worker INFO my.app: text`. Where it ends.
+/// Returns the end of an arbitrary thread name followed by a level and a logger: `worker INFO my.app: text`.
 fn thread_before(f: &LineScanner, at: usize) -> Option<usize> {
     let end = f.word_end(at);
     let word = &f.line[at..end];
@@ -202,7 +201,7 @@ fn thread_before(f: &LineScanner, at: usize) -> Option<usize> {
     (is_name(word) && !is_logger(word) && name_at(f, f.skip(level.end)).is_some()).then_some(end)
 }
 
-/// A name that may stand before a level without separators: `mcp.server`, `app[12]`, `worker:`, `1234`.
+/// A name that may precede a level without separators: `mcp.server`, `app[12]`, `worker:`, `1234`.
 fn bare_name(b: &[u8], range: Range<usize>) -> Range<usize> {
     let mut end = range.end;
     if b[range.clone()].ends_with(b":") {
@@ -219,7 +218,7 @@ fn bare_name(b: &[u8], range: Range<usize>) -> Range<usize> {
     if digits || is_name(word) && (module || word[0].is_ascii_lowercase()) { range.start..end } else { 0..0 }
 }
 
-/// `channel.LEVEL:` as PHP's Monolog writes it: the level and where it begins.
+/// Parses Monolog's `channel.LEVEL:`. Returns the level and its offset.
 fn monolog(f: &LineScanner, at: usize, end: usize) -> Option<(usize, LevelWord)> {
     let word = &f.line[at..end];
     let dot = word.strip_suffix(b":")?.iter().rposition(|c| *c == b'.')?;
@@ -227,7 +226,7 @@ fn monolog(f: &LineScanner, at: usize, end: usize) -> Option<(usize, LevelWord)>
     (dot > 0 && level.case == LetterCase::Upper && level.end == end - 1).then_some((at + dot + 1, level))
 }
 
-/// A level in a word of its own behind a time (or behind a name or group that follows one).
+/// Parses an unbracketed level after a timestamp, name or group.
 fn bare_level(f: &LineScanner, at: usize, stamp: &ParsedTime, behind_name: bool) -> Option<LevelWord> {
     if f.starts(at, b"LOG:  ") {
         // PostgreSQL
@@ -250,7 +249,7 @@ fn bare_level(f: &LineScanner, at: usize, stamp: &ParsedTime, behind_name: bool)
     };
     let accepted = match word.case {
         LetterCase::Upper => marked || !word.everyday,
-        // winston's own.
+        // Levels specific to winston.
         LetterCase::Lower if next == Some(b':') && matches!(&f.line[at..word.end], b"verbose" | b"silly") => {
             true
         }
@@ -260,19 +259,19 @@ fn bare_level(f: &LineScanner, at: usize, stamp: &ParsedTime, behind_name: bool)
     accepted.then_some(word)
 }
 
-/// Whether a time is written with a fraction: a logger wrote it, no author.
+/// Whether the timestamp has fractional seconds, which suggests that a logger wrote it.
 fn exact(b: &[u8], stamp: &ParsedTime) -> bool {
     let end = &b[stamp.end.saturating_sub(14)..stamp.end];
     stamp.spelling == TimeFormat::Dashes && end.iter().any(|c| matches!(c, b'.' | b','))
 }
 
-/// Whether a time tells microseconds or less, as tracing's does: most others stop at milliseconds.
+/// Whether the timestamp has at least microsecond precision, like tracing's. Most loggers stop at milliseconds.
 fn micros(b: &[u8], stamp: &ParsedTime) -> bool {
     let Some(dot) = b[..stamp.end].iter().rposition(|c| *c == b'.') else { return false };
     timestamps::run(b, dot + 1, 6) == 6
 }
 
-/// Behind a level.
+/// Parses the text after a level.
 pub(super) fn behind_level(f: &mut LineScanner, end: usize, stamp: &ParsedTime) -> bool {
     let notation = match stamp.spelling {
         TimeFormat::OfDay => "logback",
@@ -302,7 +301,7 @@ pub(super) fn behind_level(f: &mut LineScanner, end: usize, stamp: &ParsedTime) 
     if let Some(message) = java::spring(f, at) {
         return finish(f, "spring-boot", message, KeyValuePolicy::Keep);
     }
-    // A comma before the milliseconds is Python's or Java's.
+    // A comma before the milliseconds indicates Python or Java.
     let comma = stamp.end >= 4 && f.line[stamp.end - 4] == b',';
     if stamp.spelling == TimeFormat::Dashes
         && !comma
@@ -325,7 +324,7 @@ pub(super) fn behind_level(f: &mut LineScanner, end: usize, stamp: &ParsedTime) 
     named_level(f, notation, at)
 }
 
-/// Behind a level and blanks, where the notation is one of many.
+/// Parses the text after a level and spaces in layouts common to many formats.
 pub(super) fn named_level(f: &mut LineScanner, notation: &'static str, at: usize) -> bool {
     match f.at(at) {
         Some(b'[') => {
@@ -357,11 +356,10 @@ pub(super) fn named_level(f: &mut LineScanner, notation: &'static str, at: usize
     }
 }
 
-/// A logger's name with the separator behind it: `a.name: `, `a.name - `, `name : `. Gives the name and where the message
-/// begins.
+/// Parses a logger name and its separator: `a.name: `, `a.name - `, `name : `. Returns the name and the message offset.
 ///
-/// Any text may begin with a word and a colon (`redis: connection refused`) or a dash, so the name itself must be a
-/// logger's there; parts in brackets before a dash prove it as well (logback, log4js).
+/// A message may also start with a word and a colon (`redis: connection refused`) or dash, so the word must look like a
+/// logger. For a dash, a preceding bracketed group is also sufficient (logback, log4js).
 pub(super) fn name_at(f: &LineScanner, at: usize) -> Option<(Range<usize>, usize)> {
     let end = f.word_end(at);
     let word = &f.line[at..end];
@@ -385,7 +383,7 @@ pub(super) fn name_at(f: &LineScanner, at: usize) -> Option<(Range<usize>, usize
     (proven && is_name(word)).then_some((at..end, behind + length))
 }
 
-/// A logger's name if one follows, then the message.
+/// Parses an optional logger name, then the message.
 pub(super) fn named_message(f: &mut LineScanner, notation: &'static str, at: usize) -> bool {
     let mut at = f.skip(at);
     if f.starts(at, b"in ")
@@ -416,8 +414,8 @@ pub(super) fn named_message(f: &mut LineScanner, notation: &'static str, at: usi
     finish(f, notation, message, KeyValuePolicy::Keep)
 }
 
-/// A place in the code before the message: `server.py:42: `, `main.go:42 - `, pytest's `logger:server.py:42 `. Where it
-/// ends.
+/// Parses a code location before the message and returns its end: `server.py:42: `, `main.go:42 - `, pytest's
+/// `logger:server.py:42 `.
 fn code_word(f: &mut LineScanner, at: usize, end: usize) -> Option<usize> {
     let stop = end - usize::from(f.line[at..end].ends_with(b":"));
     place(f.line, at..stop)?;
@@ -435,7 +433,7 @@ fn code_word(f: &mut LineScanner, at: usize, end: usize) -> Option<usize> {
     Some(if f.starts(next, b"- ") || f.starts(next, b"| ") { next + 2 } else { next })
 }
 
-/// Behind `LEVEL:`.
+/// Parses the text after `LEVEL:`.
 pub(super) fn colons(f: &mut LineScanner, notation: &'static str, at: usize) -> bool {
     if matches!(f.at(at), None | Some(b' ' | b'\t')) {
         if f.line[f.out.level_text.start].is_ascii_lowercase() {
@@ -460,7 +458,7 @@ pub(super) fn colons(f: &mut LineScanner, notation: &'static str, at: usize) -> 
     finish(f, notation, at, KeyValuePolicy::Keep)
 }
 
-/// The message begins at `at`; `key=value` at its end become fields.
+/// Starts the message at `at` and extracts its trailing `key=value` pairs.
 pub(super) fn finish(f: &mut LineScanner, notation: &'static str, at: usize, tail: KeyValuePolicy) -> bool {
     f.done(notation, at);
     if !f.fields {
@@ -478,7 +476,7 @@ pub(super) fn finish(f: &mut LineScanner, notation: &'static str, at: usize, tai
     true
 }
 
-/// A range without the blanks around it.
+/// Trims spaces and tabs from both ends of a range.
 pub(super) fn trimmed(b: &[u8], range: Range<usize>) -> Range<usize> {
     let (mut start, mut end) = (range.start, range.end.max(range.start));
     while start < end && matches!(b[start], b' ' | b'\t') {

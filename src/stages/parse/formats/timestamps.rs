@@ -1,17 +1,17 @@
-//! Times as loggers write them.
+//! Timestamp parsing.
 //!
-//! * A time is read from its first byte on; what stands behind it is the caller's.
-//! * What is no time in any usual spelling is `None`, never a guess: months, days and hours are in range.
-//! * Nothing here knows the present: a time without year, date or zone says so ([`LineTime`]).
+//! * Parsing starts at the timestamp's first byte; the caller handles the text after it.
+//! * An unknown format or an out-of-range month, day or hour gives `None`, never a guess.
+//! * The current time is never used: [`LineTime`] records a missing year, date or zone.
 
 use super::{LineTime, dates};
 use crate::event::time::days_from_civil;
 use crate::event::{Nanos, SECOND};
 
-/// How a time is spelled; some heads follow only one of these.
+/// The format of a timestamp. Some headers occur with only one of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TimeFormat {
-    /// `2026-11-22T19:46:55.123Z`, with anything from a blank to a `T` in the middle.
+    /// `2026-11-22T19:46:55.123Z`, with a `T`, space or other separator.
     Dashes,
     /// `2026/11/22 19:46:55`: Go's `log`, nginx.
     Slashes,
@@ -25,18 +25,18 @@ pub(super) enum TimeFormat {
     Number,
 }
 
-/// A time found in a text.
+/// A timestamp found in a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ParsedTime {
     pub time: LineTime,
-    /// Where it ends.
+    /// End offset.
     pub end: usize,
     pub spelling: TimeFormat,
     /// Whether date and time are joined by a `T`.
     pub t: bool,
 }
 
-/// Reads a time at the start of a line, in brackets or not: what it says and where it ends, brackets included.
+/// Parses a leading, optionally bracketed timestamp. Returns it and its end offset, including the bracket.
 pub fn parse_time_prefix(line: &[u8]) -> Option<(LineTime, usize)> {
     if line.first() == Some(&b'[') {
         let stamp = stamp(line, 1)?;
@@ -45,7 +45,7 @@ pub fn parse_time_prefix(line: &[u8]) -> Option<(LineTime, usize)> {
     stamp(line, 0).map(|stamp| (stamp.time, stamp.end))
 }
 
-/// The time that a whole text says: any spelling of [`parse_time_prefix`], a date alone, or a number since the epoch.
+/// Parses the whole text as a timestamp: any format of [`parse_time_prefix`], a bare date or an epoch number.
 pub fn parse_time(text: &[u8]) -> Option<LineTime> {
     let text = text.trim_ascii();
     if let Some((time, end)) = parse_time_prefix(text)
@@ -57,10 +57,10 @@ pub fn parse_time(text: &[u8]) -> Option<LineTime> {
     Some(LineTime::Local(date))
 }
 
-/// The time a whole number since the epoch says: seconds, milliseconds, microseconds or nanoseconds by its size.
+/// Parses an epoch number as seconds, milliseconds, microseconds or nanoseconds, depending on its magnitude.
 ///
-/// Seconds reach to the year 5138 before they would be taken for milliseconds. Numbers below 100,000,000, which is in 1973, are no
-/// times: many a field called `time` says how long something took.
+/// Values up to the year 5138 count as seconds. Values below 100,000,000 (1973) are rejected, because a field called
+/// `time` often holds a duration.
 pub fn parse_epoch(number: i64) -> Option<LineTime> {
     if let Some(time) = written_together(number) {
         return Some(LineTime::Local(time));
@@ -75,7 +75,8 @@ pub fn parse_epoch(number: i64) -> Option<LineTime> {
     Some(LineTime::Known(nanos))
 }
 
-/// `20261122194655`, and with milliseconds `20261122194655123`: such numbers are no times since the epoch for centuries.
+/// Parses `20261122194655` or, with milliseconds, `20261122194655123`. As epoch values these would be centuries in the
+/// future.
 fn written_together(number: i64) -> Option<Nanos> {
     let (whole, millis) = match number {
         19_700_101_000_000..=22_001_231_235_959 => (number, 0),
@@ -97,12 +98,12 @@ pub fn parse_epoch_float(number: f64) -> Option<LineTime> {
         _ => 1.0,
     };
     let whole = number.trunc();
-    // Apart, and rounded to microseconds: a float of seconds today holds no more.
+    // Convert the fraction separately and round to microseconds, the precision of current epoch seconds in an `f64`.
     let fraction = ((number - whole) * unit / 1e3).round() as i64 * 1_000;
     (whole as i64).checked_mul(unit as i64)?.checked_add(fraction).map(LineTime::Known)
 }
 
-/// Reads a time at `at`.
+/// Parses a timestamp at `at`.
 pub(super) fn stamp(b: &[u8], at: usize) -> Option<ParsedTime> {
     match b.get(at)? {
         b'0'..=b'9' => numeric(b, at),
@@ -165,7 +166,7 @@ fn dated(b: &[u8], at: usize) -> Option<ParsedTime> {
     Some(ParsedTime { time, end, spelling, t })
 }
 
-/// The fast way of [`dated`]: nineteen bytes in their usual places. What is not there may still be a time.
+/// Fast path of [`year_first`] for the fixed 19-byte layout. `None` is inconclusive.
 pub(super) fn usual(b: &[u8], at: usize) -> Option<ParsedTime> {
     let d: &[u8; 19] = b.get(at..at + 19)?.try_into().ok()?;
     if d[4] != d[7]
@@ -187,7 +188,7 @@ pub(super) fn usual(b: &[u8], at: usize) -> Option<ParsedTime> {
     let day = midnight(two(0) * 100 + two(2), two(5), two(8))?;
     let of_day = clock_nanos(two(11), two(14), two(17))?;
     let (nanos, end) = fraction(b, at + 19);
-    // Behind it may stand half of the day, or a digit that makes it none: rare enough for the slow way.
+    // AM/PM or an invalid extra digit may follow. Both are rare, so leave them to the slow path.
     let next = b.get(end).copied().unwrap_or(b'\n');
     let behind = if next == b' ' { b.get(end + 1).copied().unwrap_or(b'\n') } else { next };
     if next.is_ascii_digit()
@@ -205,7 +206,7 @@ pub(super) fn usual(b: &[u8], at: usize) -> Option<ParsedTime> {
     Some(ParsedTime { time, end, spelling, t: d[10] == b'T' })
 }
 
-/// A date, year first, in nanoseconds, and where it ends.
+/// Parses a year-first date. Returns nanoseconds and the end offset.
 fn date(b: &[u8], at: usize) -> Option<(Nanos, usize)> {
     let d = b.get(at..at + 10)?;
     if d[4] != d[7] || !matches!(d[4], b'-' | b'/' | b'.') {
@@ -273,7 +274,7 @@ fn exponent(b: &[u8], at: usize) -> Option<ParsedTime> {
     })
 }
 
-/// A time of day in nanoseconds, where it ends, and whether seconds are written.
+/// Parses a time of day. Returns nanoseconds, the end offset and whether seconds are present.
 pub(super) fn of_day(b: &[u8], at: usize) -> Option<(Nanos, usize, bool)> {
     let digits = run(b, at, 2);
     if digits == 0 || b.get(at + digits) != Some(&b':') {
@@ -305,13 +306,13 @@ pub(super) fn of_day(b: &[u8], at: usize) -> Option<(Nanos, usize, bool)> {
     Some((clock_nanos(hour, minute, second)? + nanos, end, seconds))
 }
 
-/// `PM` behind a time, at times behind a blank: whether afternoon, and where it ends.
+/// Parses `AM` or `PM` after an optional space. Returns whether it is PM, and the end offset.
 fn half_day(b: &[u8], at: usize) -> Option<(bool, usize)> {
     let mut at = at;
     if b.get(at) == Some(&b' ') {
         at += 1;
     } else if b[at..].starts_with("\u{202f}".as_bytes()) {
-        at += 3; // Java since 20
+        at += 3; // Java 20 and later
     }
     let afternoon = match b.get(at..at + 2)? {
         b"PM" | b"pm" => true,
@@ -321,7 +322,7 @@ fn half_day(b: &[u8], at: usize) -> Option<(bool, usize)> {
     b.get(at + 2).is_none_or(|c| !c.is_ascii_alphanumeric()).then_some((afternoon, at + 2))
 }
 
-/// The fraction behind seconds and where it ends: `.123456`, `,126`, `:126`.
+/// Parses fractional seconds (`.123456`, `,126`, `:126`). Returns nanoseconds and the end offset.
 fn fraction(b: &[u8], at: usize) -> (Nanos, usize) {
     let (mut end, mut nanos, mut scale) = (at + 1, 0, SECOND);
     match b.get(at) {
@@ -336,12 +337,12 @@ fn fraction(b: &[u8], at: usize) -> (Nanos, usize) {
         }
         end += 1;
     }
-    // Between commas it is a column.
+    // Digits between commas are a CSV column.
     let is_column = b[at] == b',' && b.get(end) == Some(&b',');
     if end == at + 1 || is_column { (0, at) } else { (nanos, end) }
 }
 
-/// A local time with the zone that stands behind it, if one does.
+/// Applies the zone that follows a local time, if any.
 pub(super) fn zoned(b: &[u8], local: Nanos, end: usize) -> (LineTime, usize) {
     match offset(b, end) {
         Some((offset, end)) => (LineTime::Known(local - offset * SECOND), end),
@@ -349,7 +350,7 @@ pub(super) fn zoned(b: &[u8], local: Nanos, end: usize) -> (LineTime, usize) {
     }
 }
 
-/// Zones by name that mean one thing in logs, with their offset in minutes.
+/// Zone abbreviations that are unambiguous in logs, with offsets in minutes.
 const ZONES: [(&[u8], i64); 16] = [
     (b"UTC", 0),
     (b"GMT", 0),
@@ -369,7 +370,7 @@ const ZONES: [(&[u8], i64); 16] = [
     (b"PDT", -420),
 ];
 
-/// A zone at `at`, at times behind a blank: its offset from UTC in seconds and where it ends.
+/// Parses a zone at `at`, after an optional space. Returns its UTC offset in seconds and its end.
 pub(super) fn offset(b: &[u8], at: usize) -> Option<(i64, usize)> {
     let (blank, at) = match b.get(at)? {
         b' ' => (true, at + 1),
@@ -403,7 +404,7 @@ pub(super) fn offset(b: &[u8], at: usize) -> Option<(i64, usize)> {
         return None;
     }
     if blank && b.get(end) == Some(&b' ') {
-        // Go prints a zone's name behind its offset.
+        // Go prints the zone name after the offset.
         end += if b[end..].starts_with(b" UTC") { 4 } else { 0 };
     }
     if b.get(end) == Some(&b'[')
@@ -421,12 +422,12 @@ pub(super) fn two(b: &[u8], at: usize) -> Option<i64> {
     (tens < 10 && ones < 10).then(|| i64::from(tens) * 10 + i64::from(ones))
 }
 
-/// How many of the next `most` bytes are digits.
+/// Counts consecutive digits at `at`, up to `limit`.
 pub(super) fn run(b: &[u8], at: usize, most: usize) -> usize {
     b.get(at..).map_or(0, |b| b.iter().take(most).take_while(|c| c.is_ascii_digit()).count())
 }
 
-/// The number in `digits` digits at `at`; `None` if there are none.
+/// Parses exactly `digits` digits at `at`.
 pub(super) fn number(b: &[u8], at: usize, digits: usize) -> Option<i64> {
     if digits == 0 || digits > 18 {
         return None;
@@ -492,7 +493,7 @@ pub(super) fn short_date(b: &[u8], at: usize) -> Option<(LineTime, usize)> {
     seconds.then_some((LineTime::Local(day + of_day), end))
 }
 
-/// `[2026-11-22][19:46:55]`: date and time in brackets of their own, at the line's start. Where the second ends.
+/// Parses a leading `[2026-11-22][19:46:55]`. Also returns the offset of the last bracket.
 pub(super) fn split(b: &[u8]) -> Option<(ParsedTime, usize)> {
     let (day, end) = date(b, 1)?;
     let clock = end + if b.get(end + 1) == Some(&b' ') { 3 } else { 2 };

@@ -1,7 +1,8 @@
-//! A JSON object behind a message: winston, zap, Monolog.
+//! A JSON object after the message: winston, zap, Monolog.
 //!
-//! * The object must be whole and end the line (Monolog's empty `[]` behind it apart); else it stays in the message.
-//! * Its keys become fields; values stay as they are written.
+//! * The object must be complete and end the line (apart from Monolog's trailing `[]`); otherwise it stays in the
+//!   message.
+//! * Its members become fields, with values as written.
 
 use std::ops::Range;
 
@@ -10,8 +11,8 @@ use super::scanner::LineScanner;
 use super::time_first::{KeyValuePolicy, trimmed};
 use super::{FieldValue, timestamps};
 
-/// The message begins at `at`; the keys of a JSON object that ends it become fields. [`KeyValuePolicy::Keep`] leaves the object
-/// in the message as well: the author may have put it there.
+/// Starts the message at `at` and extracts the members of a trailing JSON object. [`KeyValuePolicy::Keep`] also leaves
+/// the object in the message, since the application may have written it.
 pub(super) fn finish(f: &mut LineScanner, notation: &'static str, at: usize, tail: KeyValuePolicy) -> bool {
     f.done(notation, at);
     if !f.fields {
@@ -55,7 +56,7 @@ pub(super) fn finish(f: &mut LineScanner, notation: &'static str, at: usize, tai
     true
 }
 
-/// The first ` {"` from which on a JSON object reaches to `end`.
+/// Finds the first ` {"` that starts an object ending at `end`.
 fn object_start(b: &[u8], from: usize, end: usize) -> Option<usize> {
     let mut at = from;
     for _ in 0..8 {
@@ -72,7 +73,7 @@ fn object_start(b: &[u8], from: usize, end: usize) -> Option<usize> {
     None
 }
 
-/// The keys and values of the object in `range`; false if it is none.
+/// Appends the members of the object in `range` to `out`. Returns `false` if it is invalid.
 fn object(b: &[u8], range: Range<usize>, out: &mut Vec<(Range<usize>, FieldValue)>) -> bool {
     let end = range.end - 1;
     let mut at = white(b, range.start + 1, end);
@@ -104,7 +105,7 @@ fn object(b: &[u8], range: Range<usize>, out: &mut Vec<(Range<usize>, FieldValue
                 let Some(close) = closing_bracket(b, at, end) else { return false };
                 let value = at..close + 1;
                 at = close + 1;
-                // Whether it is JSON inside decides how it is kept.
+                // Invalid nested JSON is stored as text.
                 Some(if serde_json::from_slice::<serde::de::IgnoredAny>(&b[value.clone()]).is_ok() {
                     FieldValue::Json(value)
                 } else {

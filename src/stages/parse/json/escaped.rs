@@ -1,19 +1,19 @@
-//! Objects of plain members in escaped text, read where they stand: what a program's line of JSON is inside a container
-//! engine's line of JSON.
+//! In-place parsing of flat JSON objects in escaped text, such as an application's JSON line inside a container
+//! engine's JSON log.
 //!
-//! * There every quote stands behind a backslash. If nothing else does, no string inside has an escape of its own, and
-//!   the members can be told without undoing any.
-//! * Members are strings, numbers, `true`, `false` and `null`. Whatever else a text is, `None` is the answer: undo its
-//!   escapes and ask the JSON reader then, which is the specification.
+//! * Every quote is preceded by a backslash. If there are no other backslashes, no inner string has escapes, and the
+//!   members can be found without unescaping.
+//! * Values must be strings, numbers, `true`, `false` or `null`. Anything else gives `None`; the caller then unescapes
+//!   the text and uses the general JSON reader, which is the reference implementation.
 
 use fearless_simd::{Level, Simd, dispatch, prelude::*};
 
 use crate::event::json::{self, JsonMember, JsonType};
 
-/// Calls `f` for each member of the object that fills `text`, the inside of a valid JSON string. The inside of a string's
-/// value is where it is in a [`JsonMember`] of plain text: behind its first byte and before its last.
+/// Calls `f` for each member of the object in `text`, the content of a valid JSON string. As in any [`JsonMember`], the
+/// range of a string value includes one extra byte at each end.
 ///
-/// `f` may have been called for some members when the answer is `None`. `marks` is used again from call to call.
+/// `f` may already have been called when `None` is returned. `backslashes` is a reusable buffer.
 pub(super) fn members(text: &[u8], marks: &mut Vec<u32>, mut f: impl FnMut(JsonMember)) -> Option<()> {
     if text.first() != Some(&b'{') {
         return None;
@@ -22,7 +22,7 @@ pub(super) fn members(text: &[u8], marks: &mut Vec<u32>, mut f: impl FnMut(JsonM
     let level = Level::new();
     dispatch!(level, simd => find_backslashes(simd, text, marks));
     let mut marks = marks.iter();
-    // Where the next quote begins, with its backslash.
+    // Returns the offset of the next quote's backslash.
     let mut quote = || {
         let at = *marks.next()? as usize;
         (text.get(at + 1) == Some(&b'"')).then_some(at)
@@ -96,7 +96,7 @@ mod tests {
 
     type Seen = (String, String, JsonType);
 
-    /// What the JSON reader makes of the text without its escapes; strings without their quotes.
+    /// Members that the general reader finds in the unescaped text, with strings unquoted.
     fn reference(text: &[u8]) -> Option<Vec<Seen>> {
         let mut plain = Vec::new();
         escape::unescape_into(text, &mut plain);
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_members_are_read_where_they_stand() {
+    fn flat_members_are_parsed_in_place() {
         let long = "x".repeat(150);
         for text in [
             r#"{"a":"b","n":-1.5e3, "t": true,"f":false ,"z":null}"#,
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_left_to_the_json_reader() {
+    fn other_input_falls_back_to_the_json_reader() {
         for text in [
             "",
             "{",
@@ -163,7 +163,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_read_is_what_the_json_reader_reads(pieces in proptest::collection::vec(
+        fn agrees_with_the_json_reader(pieces in proptest::collection::vec(
             proptest::sample::select(vec![
                 "{", "}", "\"", "\"", "\":", "\":\"", "\",\"", "\\", ",", ":", " ", "1", "-2.5", "true", "null", "[", "]", "a", "é",
                 "\n", "<", "xxxxxxxxxxxxxxxxxxxxxxxx",
@@ -179,7 +179,7 @@ mod tests {
         }
 
         #[test]
-        fn members_of_any_text_are_found(members in proptest::collection::vec(
+        fn finds_members_with_arbitrary_text(members in proptest::collection::vec(
             ("[a-z_.é{:,]{0,9}", prop_oneof!["\"[ -!#-\\[\\]-~]{0,70}\"", "-?[1-9][0-9]{0,5}", Just("true".to_owned())]), 1..9))
         {
             let text: Vec<String> = members.iter().map(|(key, value)| format!("\"{key}\":{value}")).collect();

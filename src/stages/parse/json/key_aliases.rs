@@ -1,8 +1,8 @@
-//! What the names of members say, in the spellings that libraries use.
+//! Maps the JSON keys of common logging libraries to their roles.
 
 use crate::event::Field;
 
-/// What a member's name says it is, most telling first within each.
+/// The role of a key. Within a role, the lowest rank wins.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum KeyRole {
     Time(u8),
@@ -11,7 +11,7 @@ pub(super) enum KeyRole {
     Logger(u8),
     /// `name`: the logger in the records of bunyan, pino and Python.
     Name,
-    /// Only those libraries write it.
+    /// `pid` and `hostname`, which identify bunyan and pino.
     Family,
     /// ECS: `log: {level, logger}`.
     Log,
@@ -31,13 +31,13 @@ pub(super) enum KeyRole {
     ToolDuration,
 }
 
-/// Times and levels from this rank on are named by a letter (zap's development form): only text in them is one.
+/// First rank of single-letter time and level keys (zap's development format). Their values must be strings.
 pub(super) const LETTER: u8 = 5;
 
-/// Messages from this rank on have names that other records use as well: a time or a level must stand beside them.
+/// First rank of ambiguous message keys, which count only if the record also has a time or level.
 pub(super) const EVENT: u8 = 6;
 
-/// The field that a member of that name becomes, if it does.
+/// Returns the built-in field that `key` is an alias of, if any.
 pub(in crate::stages) fn field_of(key: &[u8]) -> Option<Field> {
     Some(match role(key)? {
         KeyRole::Time(_) => Field::TIMESTAMP,
@@ -50,7 +50,7 @@ pub(in crate::stages) fn field_of(key: &[u8]) -> Option<Field> {
 
 macro_rules! roles {
     ($($length:literal { $($($key:literal)|+ => $role:expr,)+ })+) => {
-        /// The role of a member of that name.
+        /// Returns the role of `key`.
         pub(super) fn role(key: &[u8]) -> Option<KeyRole> {
             use KeyRole::*;
             Some(match key.len() {
@@ -68,7 +68,7 @@ macro_rules! roles {
     };
 }
 
-// By the length of the name.
+// Grouped by key length.
 roles! {
     1 {
         b"T" | b"t" => Time(LETTER),
@@ -179,7 +179,7 @@ mod tests {
     use crate::event::field::ALIASES;
 
     #[test]
-    fn the_list_of_aliases_holds_every_name_that_is_read_as_a_field() {
+    fn alias_list_contains_every_mapped_key() {
         let text = |name: &[u8]| String::from_utf8(name.to_vec()).unwrap();
         let mut read: Vec<_> = NAMES.iter().filter_map(|name| Some((field_of(name)?, text(name)))).collect();
         let mut listed: Vec<_> = ALIASES

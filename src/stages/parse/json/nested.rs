@@ -1,4 +1,4 @@
-//! Records whose time, level or logger stand in an object of their own.
+//! JSON records with the time, level or logger in a nested object.
 
 use super::key_aliases::{KeyRole, role};
 use super::{IsoReader, JsonRecord, PickedMembers, read_level, read_time, scalar, shift};
@@ -6,7 +6,7 @@ use crate::event::json::{self, JsonMember, JsonType};
 use crate::event::{Level, Span, Value};
 use crate::stages::parse::formats;
 
-/// ECS: `"log":{"level":"INFO","logger":"x"}`; others have the whole record in there.
+/// ECS: `"log":{"level":"INFO","logger":"x"}`. Other formats nest the whole record under `log`.
 pub(super) fn read_log(
     text: &[u8],
     span: Span,

@@ -1,11 +1,12 @@
-//! Our own export, known by how it is written: the names in their order, the time to the nanosecond, the level in one word.
+//! Detects mcpp's NDJSON export by its key order, nanosecond timestamps and canonical level names.
 //!
-//! Of a container's line more is asked: servers may write nearly the same, mcpp seldom writes to a log that it reads.
+//! The test is stricter for container logs: servers may write a similar format, and mcpp rarely reads its own output
+//! there.
 
 use super::{JsonMember, JsonType, KeyRole, role};
 use crate::event::{Level, json};
 
-/// The first names of a line, in order; see `sinks/ndjson.rs`.
+/// The leading keys of an exported line, in order; see `sinks/ndjson.rs`.
 const ORDER: [&[u8]; 14] = [
     b"timestamp",
     b"level",
@@ -25,15 +26,15 @@ const ORDER: [&[u8]; 14] = [
 const MESSAGE: usize = 2;
 const LOGGER: usize = ORDER.len() - 1;
 
-/// What the names of a document that begins as one of it say.
+/// Properties of a document whose leading keys match the export format.
 struct ExportHeader {
     timed: bool,
     named: bool,
-    /// A name is left over that the parser would have taken.
+    /// The document has a key that `parse` would have consumed before exporting.
     odd: bool,
 }
 
-/// Reads them; `None`: no export is written so.
+/// Inspects the keys. Returns `None` if the document cannot be an export.
 fn head<'a>(text: &'a [u8], members: &mut dyn Iterator<Item = &'a JsonMember>) -> Option<ExportHeader> {
     let key = |m: &JsonMember| &text[m.key.0..m.key.1];
     let (mut seen, mut behind, mut odd) = (0u32, false, false);
@@ -48,7 +49,7 @@ fn head<'a>(text: &'a [u8], members: &mut dyn Iterator<Item = &'a JsonMember>) -
             };
             continue;
         };
-        // A string without its quotes; another value is none of what the first names have.
+        // Strip the quotes. Non-string values are invalid for the first three keys.
         let value = if m.kind == JsonType::String { &text[m.value.0 + 1..m.value.1 - 1] } else { b"" };
         let fits = match at {
             0 => is_time(value),
@@ -65,20 +66,20 @@ fn head<'a>(text: &'a [u8], members: &mut dyn Iterator<Item = &'a JsonMember>) -
     has(MESSAGE).then(|| ExportHeader { timed: has(0), named: (MESSAGE + 1..MESSAGE + 4).any(has), odd })
 }
 
-/// Whether a document is a line of it; `file`: it was read from no container.
+/// Whether a document is an exported record. `is_file`: the source is not a container.
 pub(super) fn is_export(text: &[u8], members: &[(JsonMember, Option<KeyRole>)], file: bool) -> bool {
     let head = head(text, &mut members.iter().map(|(m, _)| m));
     head.is_some_and(|head| head.timed && (head.named || file && !head.odd))
 }
 
-/// Whether a line is written as one of it, though it may say neither a time nor a name.
+/// Whether a line matches the export format, even without a timestamp or origin.
 pub(in crate::stages) fn may_be_export(line: &[u8]) -> bool {
     let mut members = Vec::new();
     json::members(line, |m| members.push(m)).is_some()
         && head(line, &mut members.iter()).is_some_and(|head| !head.odd)
 }
 
-/// Whether a text is a time as we write it: `2026-11-22T12:00:00.000000001Z`.
+/// Whether the text has the export's timestamp format: `2026-11-22T12:00:00.000000001Z`.
 fn is_time(text: &[u8]) -> bool {
     text.len() == 30 && text[19] == b'.' && text[29] == b'Z'
 }

@@ -1,13 +1,13 @@
-//! Objects that are nearly JSON: what Python and JavaScript write of values that JSON has no words for.
+//! Repairs the invalid JSON that Python and JavaScript write for values that JSON cannot represent.
 //!
-//! * `NaN` and `Infinity` are numbers that are none, so they are left out as `null` is.
-//! * Half a surrogate pair (`\udce9`: a byte of a file name that was no UTF-8) is U+FFFD.
+//! * `NaN` and `Infinity` become `null`, so the field is omitted.
+//! * A lone surrogate (`\udce9`, from a non-UTF-8 file name) becomes U+FFFD.
 
 use memchr::memmem;
 
 use crate::event::json;
 
-/// The same object in JSON; `None`: nothing of that is in it.
+/// Returns the repaired text, or `None` if no repair applies.
 pub(super) fn mend(text: &[u8]) -> Option<Vec<u8>> {
     const SIGNS: [&[u8]; 4] = [b"NaN", b"Infinity", b"\\ud", b"\\uD"];
     if !SIGNS.iter().any(|sign| memmem::find(text, sign).is_some()) {
@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_json_has_no_words_for_is_left_out() {
+    fn repairs_values_that_json_cannot_represent() {
         for (text, mended) in [
             (r#"{"a":NaN,"b":[-Infinity,Infinity],"c":-1}"#, r#"{"a":null,"b":[null,null],"c":-1}"#),
             (r#"{"a":"NaN \" Infinity","b":NaN}"#, r#"{"a":"NaN \" Infinity","b":null}"#),

@@ -1,9 +1,8 @@
-//! Documents that are like an earlier one but for their values, as the lines of a program are.
+//! Fast path for documents that differ from an earlier one only in their values, as most lines of a program do.
 //!
-//! * Of such a document everything but the values is known, so it is compared and not read: names, what they say, what becomes a
-//!   field of its own.
-//! * Only plain ones are remembered: no two members that say the same, nothing of an export. [`JsonReader`] is the
-//!   specification; whatever differs is left to it, and a test holds them together.
+//! * The text between values is compared rather than parsed; keys and their roles come from the cache.
+//! * Only simple shapes are cached: no duplicate roles and no export keys. Everything else falls back to the general
+//!   path of [`JsonReader`], and a test checks that both agree.
 
 use super::{
     JsonReader, JsonRecord, KeyRole, PickedMembers, has_text, is_in_seconds, push_pair, read_level,
@@ -12,43 +11,42 @@ use super::{
 use crate::event::json::{self, JsonMember, JsonType};
 use crate::event::{Batch, Levels, Span};
 
-/// Documents that are remembered: programs print lines of a few forms.
+/// Cache capacity. Programs print only a few different shapes.
 const SHAPES: usize = 4;
 
 /// A document without its values.
 #[derive(Debug, Default)]
 struct DocumentShape {
-    /// What stands before the first value, between the values, and behind the last one.
+    /// The text before, between and after the values, concatenated.
     glue: Vec<u8>,
     members: Vec<ShapeMember>,
     picked: PickedMembers,
 }
 
-/// One member.
 #[derive(Clone, Copy, Debug)]
 struct ShapeMember {
-    /// Where the glue before its value ends.
+    /// End offset in `skeleton` of the text before the value.
     glue: usize,
-    /// How far before its value its name begins and ends.
+    /// Distances from the start and end of the key to the value.
     key: (usize, usize),
     kind: JsonType,
-    /// It is a field of the record, and not its time, level, message or logger.
+    /// The member is a record field, not the time, level, message or logger.
     is_field: bool,
 }
 
-/// The documents that were read last.
+/// Recently seen document shapes.
 #[derive(Debug, Default)]
 pub(super) struct ShapeCache {
     known: Vec<DocumentShape>,
-    /// The one that the last document was like.
+    /// Index of the most recent match.
     last: usize,
-    /// The one that makes room next.
+    /// Index of the next shape to evict.
     oldest: usize,
-    /// Where the values of the last document begin and end: of a string its inside.
+    /// Value ranges of the last document, excluding quotes.
     values: Vec<(u32, u32)>,
 }
 
-/// The text of a value: of a string what is inside.
+/// Returns the range of a value, excluding quotes.
 fn inside(m: &JsonMember) -> (usize, usize) {
     match m.kind {
         JsonType::String => (m.value.0 + 1, m.value.1 - 1),
@@ -57,7 +55,7 @@ fn inside(m: &JsonMember) -> (usize, usize) {
 }
 
 impl DocumentShape {
-    /// `text`: escaped text, in which quotes stand behind backslashes.
+    /// `text` is escaped: each quote is preceded by a backslash.
     fn of(
         text: &[u8],
         members: &[(JsonMember, Option<KeyRole>)],
@@ -83,7 +81,7 @@ impl DocumentShape {
         Some(shape)
     }
 
-    /// Finds the values of a document, if it is like this one.
+    /// Finds the document's values if it has this shape.
     #[inline(always)]
     fn follow(&self, text: &[u8], values: &mut Vec<(u32, u32)>) -> Option<()> {
         values.clear();
@@ -105,19 +103,19 @@ impl DocumentShape {
             values.push((start as u32, at as u32));
             glue = part.glue;
         }
-        // A string that did not end there has an escape of its own.
+        // A string that does not end here contains an escape.
         (text[at..] == self.glue[glue..]).then_some(())
     }
 }
 
-/// Where the first backslash stands. Most values are short: for them a call to what searches long texts costs more than the search.
+/// Finds the first backslash. Most values are so short that calling `memchr` costs more than the search.
 #[inline]
 fn backslash(text: &[u8]) -> Option<usize> {
     const ONES: u64 = u64::from_ne_bytes([1; 8]);
     let (words, _) = text[..text.len().min(32)].as_chunks();
     for (number, word) in words.iter().enumerate() {
         let others = u64::from_le_bytes(*word) ^ (ONES * b'\\' as u64);
-        // The lowest bit set is that of the first byte that is zero.
+        // The lowest set bit marks the first zero byte.
         let zeros = others.wrapping_sub(ONES) & !others & (ONES << 7);
         if zeros != 0 {
             return Some(number * 8 + zeros.trailing_zeros() as usize / 8);
@@ -127,8 +125,8 @@ fn backslash(text: &[u8]) -> Option<usize> {
     memchr::memchr(b'\\', &text[searched..]).map(|at| searched + at)
 }
 
-/// Whether two texts of one length are the same. What stands between two values has mostly 8 to 32 bytes: as two words that may
-/// overlap they are compared without a call.
+/// Compares two slices of equal length. The text between values is usually 8 to 32 bytes, which two overlapping word
+/// comparisons cover without a call.
 #[inline]
 fn is_same(a: &[u8], b: &[u8]) -> bool {
     fn ends<const WORD: usize>(a: &[u8], b: &[u8]) -> bool {
@@ -142,7 +140,7 @@ fn is_same(a: &[u8], b: &[u8]) -> bool {
 }
 
 impl ShapeMember {
-    /// The member whose value was found there.
+    /// Reconstructs the member from the range of its value.
     #[inline(always)]
     fn member(&self, (start, end): (u32, u32)) -> JsonMember {
         let (start, end) = (start as usize, end as usize);
@@ -154,14 +152,14 @@ impl ShapeMember {
     }
 }
 
-/// The member of that number, if there is one.
+/// Returns the member at index `at`, if any.
 #[inline(always)]
 fn member(members: &[ShapeMember], values: &[(u32, u32)], at: u32) -> Option<JsonMember> {
     Some(members.get(at as usize)?.member(*values.get(at as usize)?))
 }
 
 impl ShapeCache {
-    /// Remembers a document that was read.
+    /// Caches the shape of a parsed document.
     pub(super) fn learn(
         &mut self,
         text: &[u8],
@@ -177,7 +175,7 @@ impl ShapeCache {
         self.oldest = (self.oldest + 1) % SHAPES;
     }
 
-    /// The shape that a document has; see `values`.
+    /// Returns the index of the matching shape and fills `values`.
     #[inline(always)]
     fn find(&mut self, text: &[u8]) -> Option<usize> {
         let values = &mut self.values;
@@ -189,14 +187,14 @@ impl ShapeCache {
 }
 
 impl JsonReader {
-    /// Reads the object that fills a span of escaped text, if it is like an earlier one.
-    // What it returns is large, and would be copied once for every call.
+    /// Parses an object in escaped text if it matches a cached shape.
+    // Inlined to avoid copying the large return value.
     #[inline(always)]
     pub(super) fn read_alike(&mut self, batch: &mut Batch, span: Span, dull: Levels) -> Option<JsonRecord> {
         let text = batch.text.stored(span);
         let at = self.shapes.find(text)?;
         let (values, DocumentShape { members, picked, .. }) = (&self.shapes.values, &self.shapes.known[at]);
-        // Without its quotes nothing in it is escaped.
+        // Only the quotes are escaped, and the values exclude them.
         let span = span.escaped(false);
         let mut doc = JsonRecord::default();
         let time = member(members, values, picked.time)?;
@@ -208,7 +206,7 @@ impl JsonReader {
         }
         doc.message = member(members, values, picked.message).map(|m| scalar(span, m));
         if let Some(logger) = member(members, values, picked.logger) {
-            // One without a name stays a field.
+            // An empty logger stays a record field.
             has_text(&logger).then_some(())?;
             doc.extra.logger = scalar(span, logger);
         }
@@ -250,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_of_a_program_are_alike() {
+    fn lines_of_one_program_hit_the_cache() {
         let mut reader = JsonReader::default();
         let line = |text: &str, n: u32| {
             format!(
@@ -289,7 +287,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_alike_reads_as_it_does_alone(
+        fn cached_and_uncached_results_agree(
             keys in proptest::collection::vec(0..KEYS.len(), 1..7),
             values in proptest::collection::vec(proptest::collection::vec(0..VALUES.len(), 7), 2..5),
         ) {

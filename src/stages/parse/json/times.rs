@@ -1,4 +1,4 @@
-//! Times of JSON records: in text, as numbers, in parts.
+//! Timestamps in JSON records: strings, numbers and objects.
 
 use super::super::formats::{self, LineTime};
 use super::super::time_resolution::IsoReader;
@@ -8,8 +8,8 @@ use crate::event::json::{self, JsonMember, JsonType};
 use crate::event::{Batch, Row, Span, Value};
 
 impl JsonReader {
-    /// Keeps what a document said as its time, where that cannot be the event's: as a field of the record. The document's fields are the
-    /// last of the batch.
+    /// Keeps a timestamp that was rejected as the event time as a record field. The document's fields must be the last
+    /// in the batch.
     #[cold]
     pub fn keep_time(&mut self, batch: &mut Batch, row: &mut Row, span: Span, time: LineTime) {
         let span = batch.text.make_plain(span);
@@ -32,7 +32,7 @@ impl JsonReader {
 
 /// Whether a time has no fraction: `"2026-01-27T16:47:30Z"`, `1769532450`.
 pub(super) fn is_in_seconds(value: &[u8]) -> bool {
-    // Behind `"2026-01-27T16:47:30`, as most have it.
+    // Fast path: the dot usually follows `"2026-01-27T16:47:30`.
     if value.get(20) == Some(&b'.') {
         return false;
     }
@@ -65,7 +65,7 @@ pub(super) fn read_time(text: &[u8], m: &JsonMember, iso: &mut IsoReader) -> Opt
             _ => None,
         },
         JsonType::Object => {
-            // log4j2 and Google: seconds and nanoseconds apart.
+            // log4j2 and Google use separate seconds and nanoseconds.
             let number = |name: &[u8]| match json::walk(value, name) {
                 Value::Int(n) => Some(n),
                 _ => None,

@@ -1,12 +1,11 @@
-//! Where any of many literals stands in a text, or may stand unseen.
+//! SIMD multi-literal search, a variant of the Teddy algorithm.
 //!
-//! * Of each literal a few bytes are looked up, its [`window`](fingerprints). Literals are in groups, a bit each; for every place in a window
-//!   a table says in which groups a window has such a byte there. Vector instructions look dozens of places up at once by
-//!   the lower halves of their bytes alone, which costs an instruction a place. Where a group is left after all tables,
-//!   the bytes are compared.
-//! * So it depends on the choice of windows and groups how often that is for nothing.
-//! * Every place is found, also of literals that overlap.
-//! * JSON may spell a character by its number (`\u0074`): such digits are looked up as literals are, in groups of their own.
+//! * Each literal is represented by a few of its bytes, its [`window`](fingerprints), and belongs to a group with one
+//!   bit. For each window position, a table maps a byte's low nibble to the matching groups. One vector instruction per
+//!   table tests dozens of offsets. Offsets where a group matches in all tables are then verified.
+//! * The false positive rate depends on the choice of windows and groups.
+//! * All occurrences are found, including overlapping ones.
+//! * JSON escapes that could hide a literal (`\u0074`) are searched for too, in separate groups.
 
 mod fingerprints;
 
@@ -20,52 +19,51 @@ const ESC: u8 = 0x1b;
 /// Bytes in the widest vector.
 const WIDEST: usize = 64;
 
-/// Bytes whose places fit a word.
+/// Bytes per block, one for each bit of a `u64` mask.
 const BLOCK: usize = 64;
 
-/// Blocks that are looked at before anything is compared: the tables stay in registers meanwhile.
+/// Blocks scanned before candidates are verified, so that the tables stay in registers.
 const ROUND: usize = 32;
 
-/// By the lower half of a byte, the groups in which a window has such a byte at one place; sixteen entries, repeated.
+/// Maps a low nibble to the groups that have it at one window position. Sixteen entries, repeated.
 type NibbleTable = [u8; WIDEST];
 
 /// A set of literals.
 #[derive(Clone, Debug)]
 pub(super) struct LiteralSearch {
     tables: Box<[NibbleTable; WINDOW]>,
-    /// Bytes of a window that are looked up: as many as the shortest literal has.
+    /// Window length, limited by the shortest literal.
     length: usize,
     literals: Vec<SearchLiteral>,
-    /// By [`slot`], the number of the literal that was put there last, from 1.
+    /// Hash table indexed by [`slot`]: the 1-based index of the first literal in each chain.
     slots: Box<[u16; SLOTS]>,
-    /// Characters that may not be spelt by their number, by their code.
+    /// Characters whose `\u` escape counts as a hit.
     hidden: Box<[bool; 256]>,
 }
 
-/// A literal around its window.
+/// A literal, split around its window.
 #[derive(Clone, Debug)]
 struct SearchLiteral {
     window: u32,
     before: Box<[u8]>,
     behind: Box<[u8]>,
-    /// The number of the one that had its slot before, from 1.
+    /// The 1-based index of the next literal in the hash chain.
     next: u16,
 }
 
-/// Many more than literals, so that what is none mostly meets an empty one.
+/// Hash table size. Much larger than the number of literals, so most false positives hit an empty slot.
 const SLOTS: usize = 1 << 10;
 
 /// The slot of a window.
 fn slot(window: u32) -> usize {
-    // Knuth's multiplicative hashing: the upper bits depend on all of them.
+    // Knuth's multiplicative hashing: the high bits depend on all input bits.
     (window.wrapping_mul(0x9e37_79b1) >> 22) as usize
 }
 
 impl LiteralSearch {
-    /// A search for literals of at least [`SHORTEST`](fingerprints::SHORTEST) bytes.
+    /// Builds a search for literals of at least [`MIN_LITERAL_LEN`](fingerprints::MIN_LITERAL_LEN) bytes.
     ///
-    /// `hidden`: what it means if one of these characters, by their codes, is spelt by its number cannot be told here, so that
-    /// is found too.
+    /// The `\u` escapes of the characters in `escapable` are reported too, because they may hide a match.
     pub(super) fn new(literals: &[&[u8]], hidden: Box<[bool; 256]>) -> LiteralSearch {
         let length = literals.iter().map(|literal| literal.len()).min().unwrap_or(WINDOW).min(WINDOW);
         let mut tables = Box::new([[0; WIDEST]; WINDOW]);
@@ -82,7 +80,8 @@ impl LiteralSearch {
         }
         for code in (0..=u8::MAX).filter(|code| hidden[usize::from(*code)]) {
             for digits in [format!("u{code:04x}"), format!("u{code:04X}")] {
-                // Engines spell `<`, `>` and `&` so in any text: what has a digit in common with them makes work.
+                // Container engines always escape `<`, `>` and `&`. Codes that share a digit with them get a separate
+                // group to limit false positives.
                 match code >> 4 {
                     3 => add(&mut tables, GROUPS + 1, &digits.as_bytes()[1..]),
                     _ => add(&mut tables, GROUPS, digits.as_bytes()),
@@ -92,8 +91,8 @@ impl LiteralSearch {
         LiteralSearch { tables, length, literals: known, slots, hidden }
     }
 
-    /// Appends where windows of literals, spelt numbers of hidden characters and terminal codes begin, and where lines end; both
-    /// ascending, each place once.
+    /// Appends the offsets of matching windows, relevant `\u` escapes and ANSI codes to `found`, and of newlines to
+    /// `line_ends`. Both are ascending, without duplicates.
     pub(super) fn find(&self, text: &[u8], found: &mut Vec<u32>, line_ends: &mut Vec<u32>) {
         let level = Level::new();
         match self.length {
@@ -115,7 +114,7 @@ impl LiteralSearch {
         let tables: [S::u8s; LENGTH] =
             std::array::from_fn(|place| S::u8s::from_slice(simd, &self.tables[place][..S::u8s::LEN]));
         let (mut starts, mut ends) = ([(0, 0); ROUND + 1], [0; ROUND + 1]);
-        // The last bytes, with nothing behind them.
+        // Zero-padded copy of the final bytes.
         let mut last = [0; ROUND * BLOCK + WINDOW];
         let mut at = 0;
         while at < text.len() {
@@ -124,7 +123,7 @@ impl LiteralSearch {
                 last[..rest.len()].copy_from_slice(rest);
                 &last[..rest.len().min(ROUND * BLOCK).next_multiple_of(BLOCK) + LENGTH]
             });
-            // Whether a block has any is not asked: processors guess that wrong too often.
+            // Branchless, because the CPU would often mispredict whether a block has candidates.
             let (mut count, mut lines) = (0, 0);
             for block in (0..bytes.len() - LENGTH).step_by(BLOCK) {
                 let (places, mut newlines) = look(simd, &tables, &bytes[block..block + BLOCK + LENGTH]);
@@ -146,7 +145,7 @@ impl LiteralSearch {
         }
     }
 
-    /// Appends those places where something is found; a bit each for the bytes from the start of a block on.
+    /// Verifies candidates and appends the matches. Each block is a base offset and a bit mask.
     fn compare(&self, text: &[u8], blocks: &[(u32, u64)], found: &mut Vec<u32>) {
         for (base, places) in blocks {
             let mut places = *places;
@@ -160,10 +159,10 @@ impl LiteralSearch {
         }
     }
 
-    /// Whether the window of a literal begins at `at`, or what may hide one.
+    /// Whether a literal's window, or an escape that may hide one, starts at `at`.
     #[inline]
     fn is_at(&self, text: &[u8], at: usize) -> bool {
-        // Behind the end zeros were looked at, and zeros are half of what `0` and `p` are.
+        // The zero padding can produce candidates, since it shares its low nibble with `0` and `p`.
         let Some((before, rest)) = text.split_at_checked(at).filter(|(_, rest)| !rest.is_empty()) else {
             return false;
         };
@@ -178,7 +177,7 @@ impl LiteralSearch {
         rest[0] == ESC || self.hides(text, at)
     }
 
-    /// Whether the number of a hidden character stands at `at`: its digits, or the letter before them.
+    /// Whether `at` points to the `u` or the digits of a relevant `\u` escape.
     fn hides(&self, text: &[u8], at: usize) -> bool {
         let at = at + usize::from(text[at] == b'u');
         let Some([b'0', b'0', upper, lower]) = text.get(at..at + 4) else { return false };
@@ -188,7 +187,7 @@ impl LiteralSearch {
     }
 }
 
-/// In `group` a window may have these bytes.
+/// Adds a window's nibbles to the tables for `group`.
 fn add(tables: &mut [NibbleTable; WINDOW], group: usize, window: &[u8]) {
     for (table, byte) in tables.iter_mut().zip(window) {
         table.iter_mut().skip(usize::from(byte & 15)).step_by(16).for_each(|groups| *groups |= 1 << group);
@@ -197,7 +196,7 @@ fn add(tables: &mut [NibbleTable; WINDOW], group: usize, window: &[u8]) {
 
 impl SearchLiteral {
     fn is_between(&self, before: &[u8], behind: &[u8]) -> bool {
-        // Mostly they are a few bytes: a loop is faster than a call that compares memory.
+        // These are usually a few bytes, so a loop is faster than `memcmp`.
         let is_same = |text: &[u8], own: &[u8]| text.iter().zip(own).all(|(a, b)| a == b);
         behind.len() >= self.behind.len()
             && before.len() >= self.before.len()
@@ -206,7 +205,7 @@ impl SearchLiteral {
     }
 }
 
-/// The first `length` bytes of a text as a number. Of a shorter text it is none of a window, for that has no zeros.
+/// Packs the first `length` bytes into an integer. Shorter text is zero-padded and so matches no window.
 #[inline]
 fn key(text: &[u8], length: usize) -> u32 {
     let first = text.first_chunk().copied().unwrap_or_else(|| {
@@ -217,8 +216,7 @@ fn key(text: &[u8], length: usize) -> u32 {
     u32::from_le_bytes(first) & (u32::MAX >> (8 * (WINDOW - length)))
 }
 
-/// Where windows may begin and where lines end: a bit for each byte of a block. `bytes` are those and as many behind them as a
-/// window has.
+/// Returns bit masks of the candidates and newlines in a block. `bytes` is the block plus one window length.
 #[inline(always)]
 fn look<S: Simd, const LENGTH: usize>(simd: S, tables: &[S::u8s; LENGTH], bytes: &[u8]) -> (u64, u64) {
     let width = S::u8s::LEN;
@@ -228,7 +226,7 @@ fn look<S: Simd, const LENGTH: usize>(simd: S, tables: &[S::u8s; LENGTH], bytes:
         let mut groups = S::u8s::splat(simd, u8::MAX);
         for (place, table) in tables.iter().enumerate() {
             let bytes = S::u8s::from_slice(simd, &bytes[at + place..at + place + width]);
-            // No literal has a byte from 0x80 on: those are looked up past the end, where there is nothing or anything.
+            // Literals are ASCII. Bytes from 0x80 index out of range, where any result is harmless.
             groups &= table.swizzle_dyn_within_blocks(bytes & 0x8f);
         }
         places |= (groups.simd_ne(0) | first.simd_eq(ESC)).to_bitmask() << at;
@@ -243,7 +241,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn characters_that_are_spelt_by_their_numbers_are_found() {
+    fn finds_unicode_escapes() {
         let mut hidden = Box::new([false; 256]);
         [ESC, b'"', b'.', b'o', b'=', b'J'].iter().for_each(|code| hidden[usize::from(*code)] = true);
         for literal in [&b"tool"[..], b"too"] {
@@ -281,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn literals_are_found_wherever_they_stand() {
+    fn finds_literals_at_any_offset() {
         let literals = [b"abcd".to_vec(), b"tool_x".to_vec(), b"ol_x".to_vec(), b"zzzz".to_vec()];
         for length in (0..300).chain(4000..4200) {
             let mut text = vec![b'.'; length];
@@ -295,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_stands_behind_the_end() {
+    fn finds_nothing_past_the_end() {
         for literal in [&b"000"[..], b"pp0@", b"   "] {
             for length in 0..70 {
                 agree(&[literal.to_vec()], &b"0p".repeat(length));
@@ -306,7 +304,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn nothing_is_missed_and_nothing_made_up(
+        fn no_false_negatives_or_positives(
             literals in proptest::collection::vec(proptest::collection::vec(97..101u8, 3..7), 1..30),
             text in proptest::collection::vec(prop_oneof![96..102u8, Just(0xe3), Just(b'\n')], 0..400),
             before in 0..9000usize,

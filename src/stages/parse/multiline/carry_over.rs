@@ -1,5 +1,4 @@
-//! Text of records that are more than one line of one batch: joined lines, records held between batches, and the
-//! columns that follow their rows.
+//! Records that span lines or batches: joining their text, buffering them between batches, and remapping columns.
 
 use std::sync::Arc;
 
@@ -8,10 +7,10 @@ use super::super::state::{OpenRecordState, SLOTS, StreamState};
 use super::MultilineBatch;
 use crate::event::{Cell, Column, Field, Row, RowFlags, SharedOrigin, Span, Text, escape};
 
-/// Bytes of all open records of a partition together.
+/// Maximum total size of a partition's open records.
 const HELD: usize = 8 << 20;
 
-/// Columns that `parse` itself makes.
+/// Columns that `parse` produces.
 pub(super) const PARSED: [Field; 6] = [
     Field::LOGGER,
     Field::LEVEL_TEXT,
@@ -22,7 +21,7 @@ pub(super) const PARSED: [Field; 6] = [
 ];
 
 impl MultilineBatch<'_> {
-    /// Lines of this batch become one text. The second value is the length of the first line.
+    /// Joins lines of this batch. Returns the row and the length of its first line.
     pub(super) fn join_lines(&mut self, slot: usize) -> (Row, usize) {
         let open = &mut self.desk.open[slot];
         let mut row = open.row;
@@ -54,7 +53,7 @@ impl MultilineBatch<'_> {
         (row, length)
     }
 
-    /// A record that began in an earlier batch becomes a row of this one.
+    /// Builds a row for a record that began in an earlier batch.
     pub(super) fn rebuild(&mut self, slot: usize, held: OpenRecordState) -> (Row, usize) {
         let open = &self.desk.open[slot];
         let joined = &mut self.desk.joined;
@@ -120,7 +119,7 @@ impl MultilineBatch<'_> {
         u16::try_from(at).unwrap_or(0)
     }
 
-    /// What the batch leaves open goes to the state.
+    /// Moves the records that are still open into the stage state.
     pub(super) fn hold(&mut self) {
         let slots = self.memory.slots.len();
         for slot in 0..slots {
@@ -166,7 +165,7 @@ impl MultilineBatch<'_> {
                 }
             };
             if !open.lines.is_empty() {
-                // Before a second line joins, the first one's escapes go.
+                // Unescape the first line before appending to it.
                 held.make_plain();
                 let mut more = Vec::with_capacity(open.lines.iter().map(|l| l.len() + 1).sum());
                 for line in &open.lines {
@@ -185,7 +184,7 @@ impl MultilineBatch<'_> {
         }
     }
 
-    /// Lets the longest unused slots go, and open records where all of them together are too long.
+    /// Evicts the least recently used open records and slots until their total size and count are within the limits.
     pub(super) fn evict(&mut self) {
         let held = |slots: &[StreamState]| {
             slots.iter().filter_map(|s| s.held.as_ref()).map(OpenRecordState::len).sum::<usize>()
@@ -206,7 +205,7 @@ impl MultilineBatch<'_> {
         }
     }
 
-    /// Lets out what a slot holds.
+    /// Flushes the slot's buffered record.
     fn let_go(&mut self, slot: usize) {
         let Some(held) = self.memory.slots[slot].held.take() else { return };
         let open = &mut self.desk.open[slot];
@@ -240,7 +239,7 @@ impl MultilineBatch<'_> {
         }
     }
 
-    /// Cells of sparse columns follow their rows.
+    /// Updates sparse columns to the new row indexes.
     pub(super) fn move_columns(&mut self) {
         let moved = &self.desk.moved;
         let sparse: Vec<(Field, Vec<_>)> = self

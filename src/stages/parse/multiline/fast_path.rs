@@ -1,8 +1,8 @@
-//! Lines of which a glance tells what they are, where calls are looked for: nearly all of them.
+//! Fast path for prefiltered batches: classifies most lines by their first bytes.
 //!
-//! * Dates, documents and lines about a tool begin records by themselves, unless the one before says otherwise.
-//! * What nobody looks for is dropped as soon as the next line has come, and nothing of it is read.
-//! * What is not sure takes the normal path, which comes to the same.
+//! * Dates, JSON documents and tool lines start a record unless the open record can continue with them.
+//! * A line without a prefilter hit is dropped unparsed as soon as the next line arrives.
+//! * Uncertain lines take the normal path, which gives the same result.
 
 use super::super::formats;
 use super::super::line_shape::is_document_line;
@@ -14,23 +14,23 @@ use crate::event::{Levels, NO_TIME, Nanos, Row, RowFlags};
 /// How a line begins.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum LineStart {
-    /// With a digit, as dates do.
+    /// A digit, as in a date.
     Date,
-    /// It is a JSON document.
+    /// A JSON document.
     Document,
     /// `tool_call: …`
     Call,
 }
 
 impl MultilineBatch<'_> {
-    /// Whether lines can be told at a glance at all: records are told by their lines, and none is wanted for its level.
+    /// Whether the fast path applies to this batch. It requires automatic multiline rules and no level filter.
     pub(super) fn may_pass(&self) -> bool {
         let parse = self.parse;
         let by_lines = parse.starts.is_none() && matches!(parse.multiline, Multiline::Auto);
         self.guarded && by_lines && parse.dull.is_empty() && !self.tracked && !self.codes
     }
 
-    /// Takes a row that surely begins a record; false if it may be any other.
+    /// Processes a row that definitely starts a record. Returns `false` if the normal path must handle it.
     pub(super) fn pass(&mut self, at: u32, row: &Row) -> bool {
         let is_unseen = row.flags == RowFlags::UNSEEN;
         if !is_unseen && row.flags != RowFlags::default() || row.origin != 0 || row.raw.is_side() {
@@ -44,11 +44,11 @@ impl MultilineBatch<'_> {
         if time != NO_TIME && time > self.deadline {
             return false;
         }
-        // Until a time is known, and where times say little, every line is read.
+        // Every line must be parsed until a timestamp is known, or if timestamps are incomplete.
         let is_told = known.clock.warm && !known.clock.partial;
         let open = &mut self.desk.open[slot];
         if is_unseen && is_told && head == LineStart::Date && open.live && open.glance == LineHint::Idle {
-            // As most lines are, and the one before was.
+            // The common case: neither this line nor the previous one has a hit.
             let before = open.give_way(at, row);
             self.pass_over(&before);
             self.begun(time);
@@ -70,7 +70,7 @@ impl MultilineBatch<'_> {
             self.end(slot);
         }
         if head == LineStart::Document {
-            // Nothing can follow it.
+            // A JSON document has no continuation lines.
             match hit {
                 true => self.read_alone(
                     slot,
@@ -90,14 +90,14 @@ impl MultilineBatch<'_> {
         true
     }
 
-    /// A record that may go on has begun at this time.
+    /// Updates the deadline for an open record whose last line arrived at `time`.
     pub(super) fn begun(&mut self, time: Nanos) {
         if time != NO_TIME {
             self.deadline = self.deadline.min(time + gap_after(time));
         }
     }
 
-    /// Closes a record, at once where a glance has told everything.
+    /// Closes a record, without parsing it if its hint is sufficient.
     #[inline]
     fn end(&mut self, slot: usize) {
         let open = &mut self.desk.open[slot];
@@ -114,7 +114,7 @@ impl MultilineBatch<'_> {
                 self.batch.tally.unparsed += 1;
                 self.batch.rows.push(open.row);
                 if let Some(row) = self.batch.rows.last_mut() {
-                    // It has no head, so it is all message.
+                    // Without a header, the whole line is the message.
                     row.message = row.raw;
                 }
             }
@@ -127,14 +127,14 @@ impl MultilineBatch<'_> {
     }
 }
 
-/// How a line begins; `None`: otherwise, or its end says something of the lines to come.
+/// Classifies the start of a line. Returns `None` for any other start, or if the line's end suggests a continuation.
 fn head_of(line: &[u8]) -> Option<LineStart> {
     let (first, [.., before, last]) = (line.first()?, line) else { return None };
     match first {
         b'{' => (*last == b'}').then_some(LineStart::Document),
         b'0'..=b'9' | b't' => {
             let opens = matches!(last, b'{' | b'[' | b'(' | b'-') || last.is_ascii_whitespace();
-            // An escape may stand for a blank; those of `<`, `>` and `&` are in any text.
+            // A trailing escape may encode whitespace. The very common escapes of `<`, `>` and `&` do not.
             let number = line[line.len().saturating_sub(6)..].strip_prefix(b"\\u");
             let escape =
                 *before == b'\\' || number.is_some_and(|code| !matches!(code, b"003c" | b"003e" | b"0026"));

@@ -1,44 +1,44 @@
-//! Records that may go on.
+//! Records that can still receive continuation lines.
 
 use super::super::continuation::ContinuationState;
 use super::super::state::OpenRecordState;
 use crate::event::{Nanos, Row, RowFlags, Span};
 
-/// What is known of a record of one line before it is read.
+/// The fast path's classification of an unparsed single-line record.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum LineHint {
-    /// Nothing.
+    /// Not classified.
     #[default]
     None,
-    /// Nobody looks for anything in it.
+    /// No prefilter hit.
     Idle,
-    /// It tells of a tool, and has no head.
+    /// A headerless tool line.
     Call,
 }
 
-/// A record that may go on, of one origin and stream.
+/// The open record of one origin and stream.
 #[derive(Default)]
 pub(super) struct OpenRecord {
     pub(super) live: bool,
     pub(super) row: Row,
-    /// Text and key, if it began in an earlier batch; `row` is of no use then.
+    /// Text and key of a record that began in an earlier batch. If set, `row` is stale.
     pub(super) held: Option<OpenRecordState>,
-    /// Its lines in this batch, the first one included once there are two.
+    /// The record's lines in this batch. The first line is added only when a second joins.
     pub(super) lines: Vec<Span>,
     pub(super) state: Option<ContinuationState>,
     pub(super) last_time: Nanos,
     pub(super) bytes: usize,
     pub(super) records: u32,
-    /// Something the guard looks for stands in its first line, or may.
+    /// The first line matches, or may match, the prefilter.
     pub(super) hit: bool,
-    /// What [`pass`](super::fast_path) saw, as long as no other line has joined it.
+    /// Set by the [`fast_path`](super::fast_path) and cleared when another line joins.
     pub(super) glance: LineHint,
-    /// Number of its row before.
+    /// Index of the record's row in the input batch.
     pub(super) from: u32,
 }
 
 impl OpenRecord {
-    /// A line that nobody looks for anything in gives way to another such one; returns it. Nothing else has changed.
+    /// Replaces a line without a prefilter hit by another such line and returns the old one. Other state is unchanged.
     #[inline]
     pub(super) fn give_way(&mut self, from: u32, row: &Row) -> Row {
         let before = std::mem::replace(&mut self.row, *row);
@@ -48,7 +48,7 @@ impl OpenRecord {
         before
     }
 
-    /// A record begins with this row, the one of that number.
+    /// Starts a record with `row`, which has index `input_row` in the input batch.
     #[inline(always)]
     pub(super) fn begin(&mut self, from: u32, row: &Row, state: ContinuationState, hit: bool) {
         self.live = true;

@@ -1,4 +1,4 @@
-//! Lines as joining and notations look at them: without terminal codes, and without escapes where those would hide something.
+//! Views of a line for the multiline rules and log formats: ANSI codes stripped, JSON escapes decoded if they matter.
 
 use std::borrow::Cow;
 
@@ -7,7 +7,7 @@ use memchr::{memchr, memmem};
 use super::super::ansi::{self, ESC};
 use super::super::line_shape::is_document_line;
 
-/// The line as joining looks at it: without terminal codes, without escapes where they would hide its beginning.
+/// Returns the line for the multiline rules: without ANSI codes, and unescaped if escapes could affect the result.
 pub(super) fn view_of<'a>(
     stored: &'a [u8],
     escaped: bool,
@@ -15,9 +15,9 @@ pub(super) fn view_of<'a>(
     scratch: &'a mut Vec<u8>,
 ) -> Cow<'a, [u8]> {
     if escaped {
-        // What other lines of the batch hold must change nothing.
+        // The result must not depend on other lines in the batch.
         let codes = codes && memmem::find(stored, b"\\u001").is_some();
-        // Of dates, documents and calls the first bytes tell enough; most lines are such.
+        // Most lines are dates, documents or tool calls, for which the first bytes suffice.
         let told = match stored.first() {
             None | Some(b'0'..=b'9' | b'{') => true,
             Some(b't') => is_document_line(stored),
@@ -44,12 +44,12 @@ pub(super) fn view_of<'a>(
     Cow::Borrowed(stored)
 }
 
-/// Whether an escape ends the text that may stand for a blank: what stands before it is its end.
+/// Whether the text ends with an escape that may encode trailing whitespace.
 fn ends_blank(stored: &[u8]) -> bool {
     matches!(stored, [.., b'\\', b't' | b'r' | b'n'] | [.., b'\\', b'u', b'0', b'0', _, _])
 }
 
-/// A first line as its notation sees it.
+/// Returns a first line for format detection: unescaped and without ANSI codes.
 pub(super) fn plain_view<'a>(
     stored: &'a [u8],
     escaped: bool,

@@ -1,7 +1,7 @@
-//! A `parse` behind another one: it reads the text of records once more and adds what it finds.
+//! A second `parse` stage: parses each record's text again and merges the results.
 //!
-//! * Records are complete, so none is joined or held back, and rows keep their places.
-//! * What this one finds counts. What it does not find stays as the first one has left it.
+//! * Records are already complete, so nothing is joined or buffered and row indexes do not change.
+//! * New values override those of the first `parse`; all others are kept.
 
 use memchr::memchr;
 
@@ -15,9 +15,9 @@ use super::{ContinuationState, MultilineBatch, RecordClass, push_plain};
 use crate::event::{Levels, NO_TIME, Row, RowFlags};
 
 impl MultilineBatch<'_> {
-    /// Reads every record of the batch once more.
+    /// Parses every record in the batch again.
     pub fn read_again(mut self) {
-        // Of a run that still joined here, a record may be open.
+        // Saved state may contain an open record from a run in which this stage joined lines.
         for slot in 0..self.memory.slots.len() {
             if self.desk.open[slot].live {
                 self.close(slot);
@@ -40,7 +40,7 @@ impl MultilineBatch<'_> {
                 row.timestamp = before.timestamp;
             }
             if self.is_whole(&row) {
-                // It has found no message.
+                // This stage found no message.
                 row.message = before.message;
             }
             row.level = row.level.or(before.level);
@@ -99,7 +99,7 @@ impl MultilineBatch<'_> {
         is_whole
     }
 
-    /// The fields that a record had stand before those that were found now: of equal names the last counts.
+    /// Puts the record's existing fields before the new ones, because the last of equal names wins.
     fn add_own(&mut self, before: &Row, row: &mut Row) {
         if row.rest_len == 0 {
             (row.rest_at, row.rest_len) = (before.rest_at, before.rest_len);

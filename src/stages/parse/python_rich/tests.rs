@@ -1,7 +1,7 @@
 use super::*;
 use proptest::prelude::*;
 
-/// Wraps as Rich does: words at blanks, longer words folded, columns padded, the path at the right.
+/// Wraps like Rich: breaks at spaces, splits long words, pads columns and right-aligns the path.
 fn wrap(message: &str, console: usize, path: &str) -> Vec<String> {
     let width = console - 29 - 1 - path.len();
     let mut rows: Vec<String> = Vec::new();
@@ -50,7 +50,7 @@ fn undo(lines: &[String]) -> String {
 }
 
 #[test]
-fn heads_are_known_and_other_brackets_are_not() {
+fn recognises_headers_but_not_other_brackets() {
     for (line, level, column) in [
         ("[11/22/26 14:39:43] INFO     Starting         server.py:1", Some(Level::Info), 20),
         ("[14:39:43] WARNING  careful                    a.py:1", Some(Level::Warn), 11),
@@ -73,14 +73,14 @@ fn heads_are_known_and_other_brackets_are_not() {
 }
 
 #[test]
-fn newlines_of_the_author_stay() {
+fn keeps_newlines_of_the_message() {
     let lines = wrap("first line\nsecond line", 80, "server.py:12");
     assert_eq!(undo(&lines), "first line\nsecond line");
 }
 
 #[test]
-fn a_drawn_line_that_fills_its_column_is_no_cut_word() {
-    // 29 before the message, a blank and the path behind it, two corners.
+fn full_width_box_line_is_not_a_split_word() {
+    // 29 cells before the message, a space and the path after it, and two corners.
     let message = format!("broken\n╰{}╯\nKeyError: 'zzz'", "─".repeat(80 - 29 - 1 - 11 - 2));
     assert_eq!(undo(&wrap(&message, 80, "server.py:1")), message);
 }
@@ -102,20 +102,20 @@ proptest! {
             .enumerate()
             .map(|(at, word)| (format!("k{at}"), serde_json::Value::from(word.as_str())))
             .collect();
-        // As Python writes it: a blank behind every colon and comma.
+        // Python's style: a space after every colon and comma.
         let text = serde_json::to_string(&value).unwrap().replace("\",\"", "\", \"").replace("\":\"", "\": \"");
         let undone = undo(&wrap(&text, console, "logging.py:122"));
         prop_assert!(json::is_object(undone.as_bytes()), "{}\n{}", text, undone);
     }
 
     #[test]
-    fn words_come_back(words in proptest::collection::vec("[a-zA-Z]{1,12}", 1..40), console in 70usize..160) {
+    fn words_survive_wrapping(words in proptest::collection::vec("[a-zA-Z]{1,12}", 1..40), console in 70usize..160) {
         let text = words.join(" ");
         prop_assert_eq!(undo(&wrap(&text, console, "server.py:1")), text);
     }
 
     #[test]
-    fn anything_is_survived(lines in proptest::collection::vec("\\PC{0,60}", 1..6)) {
+    fn arbitrary_input_does_not_panic(lines in proptest::collection::vec("\\PC{0,60}", 1..6)) {
         let mut lines = lines;
         lines[0] = format!("[11/22/26 14:39:43] INFO     {}", lines[0]);
         let _ = undo(&lines);

@@ -1,4 +1,4 @@
-//! What of a record's text is its message: without terminal codes, and without blank lines around it.
+//! Message clean-up: removes ANSI codes and surrounding blank lines.
 
 use memchr::{memchr, memmem};
 
@@ -8,7 +8,7 @@ use super::super::formats::ParsedLine;
 use super::super::json::{field_of, push_members};
 use crate::event::{Batch, Cell, Field, Level, Row, RowFlags, Span};
 
-/// A head line that says nothing itself: the message begins below it.
+/// If the header line has no message, starts the message on the next non-empty line.
 pub(super) fn skip_empty_first_line(batch: &Batch, row: &mut Row) {
     let text = batch.text.stored(row.message);
     let newline: &[u8] = if row.message.is_escaped() { b"\\n" } else { b"\n" };
@@ -21,7 +21,7 @@ pub(super) fn skip_empty_first_line(batch: &Batch, row: &mut Row) {
     }
 }
 
-/// Blank lines at a record's end are no part of what it says.
+/// Removes trailing whitespace and blank lines from the message.
 pub(super) fn trim_message(batch: &Batch, row: &mut Row) {
     let text = batch.text.stored(row.message);
     let mut end = text.len();
@@ -31,13 +31,13 @@ pub(super) fn trim_message(batch: &Batch, row: &mut Row) {
     row.message = row.message.slice(0, end);
 }
 
-/// Whether a text holds terminal codes.
+/// Whether the text contains ANSI codes.
 pub(super) fn has_codes(text: &[u8], escaped: bool) -> bool {
     memchr(ESC, text).is_some()
         || escaped && (memmem::find(text, b"\\u001b").is_some() || memmem::find(text, b"\\u001B").is_some())
 }
 
-/// The text without terminal codes, as a plain span.
+/// Returns an unescaped copy of the text without ANSI codes.
 pub(super) fn strip_codes(batch: &mut Batch, span: Span, scratch: &mut Vec<u8>) -> Span {
     let mut made = Vec::new();
     scratch.clear();
@@ -45,12 +45,12 @@ pub(super) fn strip_codes(batch: &mut Batch, span: Span, scratch: &mut Vec<u8>) 
     batch.text.push(scratch)
 }
 
-/// Whether a head found in `stored[..clean]` reads the same in the whole line, so that the message is all the rest.
+/// Whether a header parsed from `stored[..clean]` is also valid for the whole line, with all the rest as the message.
 pub(super) fn is_open_ended(parsed: &ParsedLine, stored: &[u8], clean: usize) -> bool {
     let message = parsed.message.clone();
-    // These read documents behind the message, or quotes anywhere.
+    // These formats parse trailing JSON or quoted parts.
     const CLOSED: [&str; 5] = ["zap", "winston", "monolog", "access", "nginx-error"];
-    // Blanks in front of the backslash are no end of the line.
+    // Spaces before the backslash are not trailing whitespace.
     stored[message.end..clean].iter().all(|&b| b == b' ')
         && message.start < message.end
         && parsed.fields.is_empty()
@@ -63,7 +63,7 @@ pub(super) fn is_open_ended(parsed: &ParsedLine, stored: &[u8], clean: usize) ->
         && !stored.ends_with(b" ")
 }
 
-/// A JSON document that is the whole message of a headed record: its members are the record's fields.
+/// If the message after a header is a JSON object, adds its members as record fields.
 pub(super) fn read_document_behind(batch: &mut Batch, row: &mut Row) {
     let text = batch.text.stored(row.message);
     if text.first() != Some(&b'{') || text.last() != Some(&b'}') || row.message.is_escaped() {
@@ -75,7 +75,7 @@ pub(super) fn read_document_behind(batch: &mut Batch, row: &mut Row) {
         row.rest_len = before.saturating_add(len);
         row.flags.set(RowFlags::JSON);
         if row.level.is_none() {
-            // The head has none: a program behind syslog, say.
+            // The header has no level, for example if a program logs through syslog.
             let own = batch
                 .rest(row)
                 .iter()
@@ -90,10 +90,10 @@ pub(super) fn read_document_behind(batch: &mut Batch, row: &mut Row) {
     }
 }
 
-/// What the Python SDK prints, with a traceback, when a client closes its connection: nothing has failed.
+/// The Python SDK prints this with a traceback when a client disconnects. It is not a failure.
 const CLIENT_LEFT: &[u8] = b"Error in standalone SSE writer";
 
-/// Level and flag of crash output, count of what nothing fits.
+/// Sets the level and flags of crash output, and counts unparsed records.
 pub fn conclude(batch: &mut Batch, row: &mut Row, state: &ContinuationState) {
     let is_crash = state.is_crash() && !batch.text.stored(row.message).starts_with(CLIENT_LEFT);
     if is_crash && row.level.is_none() {
@@ -107,8 +107,7 @@ pub fn conclude(batch: &mut Batch, row: &mut Row, state: &ContinuationState) {
     }
 }
 
-/// The level that a line without a head begins with, as programs write that are no loggers: `Error: no such file`. The words
-/// stay in the message.
+/// Infers the level of a headerless line from its prefix, as in `Error: no such file`. The prefix stays in the message.
 fn announced(text: &[u8]) -> Option<Level> {
     const WORDS: [(&[u8], Level); 6] = [
         (b"PHP Fatal error: ", Level::Fatal),

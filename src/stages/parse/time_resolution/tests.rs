@@ -8,7 +8,7 @@ fn at(time: LineTime, engine: Nanos, clock: &mut ZoneState) -> (Option<Nanos>, b
 }
 
 #[test]
-fn a_time_without_zone_takes_the_offset_that_it_shows() {
+fn zoneless_time_uses_the_inferred_offset() {
     for (offset, late) in
         [(0, 0), (2 * HOUR, 3 * SECOND), (-5 * HOUR, SECOND), (5 * HOUR + 3 * QUARTER, 60 * SECOND)]
     {
@@ -19,20 +19,20 @@ fn a_time_without_zone_takes_the_offset_that_it_shows() {
 }
 
 #[test]
-fn the_offset_is_remembered_for_lines_that_come_late() {
+fn offset_is_remembered_for_late_lines() {
     let mut clock = ZoneState::default();
     at(LineTime::Local(ENGINE + 2 * HOUR), ENGINE, &mut clock);
     // Written twelve minutes before it was flushed.
     let written = ENGINE + 60 * SECOND;
     let flushed = written + 12 * 60 * SECOND;
     assert_eq!(at(LineTime::Local(written + 2 * HOUR), flushed, &mut clock), (Some(written), false));
-    // A change of the clocks is an hour, and noticed.
+    // A one-hour daylight saving change is detected.
     let winter = ENGINE + 24 * HOUR;
     assert_eq!(at(LineTime::Local(winter + HOUR), winter, &mut clock), (Some(winter), false));
 }
 
 #[test]
-fn a_line_that_comes_late_shifts_no_other() {
+fn late_line_does_not_shift_others() {
     for late in [300, 600, 840, 960, 1500, 1860, 2700, 3660, 9500, 40_000] {
         let mut clock = ZoneState::default();
         for (line, late) in [late, late - 100, 0, 0, late, 3600, 0].into_iter().enumerate() {
@@ -45,7 +45,7 @@ fn a_line_that_comes_late_shifts_no_other() {
 }
 
 #[test]
-fn one_line_that_speaks_of_a_time_to_come_shifts_no_other() {
+fn single_future_time_does_not_shift_others() {
     for first in [true, false] {
         let mut clock = ZoneState::default();
         if !first {
@@ -56,15 +56,15 @@ fn one_line_that_speaks_of_a_time_to_come_shifts_no_other() {
         for line in 1..20 {
             let engine = ENGINE + line * SECOND;
             let (found, _) = at(LineTime::Local(engine), engine, &mut clock);
-            // Where it came first, it takes some lines to show that.
+            // If it was the first line, the correction takes several lines.
             assert!(found == Some(engine) || first && line < 5, "line {line}");
         }
     }
 }
 
 #[test]
-fn an_offset_that_puts_a_line_into_the_future_is_given_up() {
-    // Where clocks are ahead of UTC by `offset`, a first line that comes so late shows another one.
+fn offset_that_puts_a_line_in_the_future_is_discarded() {
+    // In a zone `offset` ahead of UTC, a first line delayed by `late` suggests a wrong offset.
     for (offset, late) in [(0, HOUR), (2 * HOUR, HOUR + 60 * SECOND), (5 * HOUR + 2 * QUARTER, 2 * QUARTER)] {
         let mut clock = ZoneState::default();
         let (first, _) = at(LineTime::Local(ENGINE - late + offset), ENGINE, &mut clock);
@@ -72,13 +72,13 @@ fn an_offset_that_puts_a_line_into_the_future_is_given_up() {
         let next = ENGINE + SECOND;
         assert_eq!(at(LineTime::Local(next + offset), next, &mut clock), (Some(next), false), "{offset}");
     }
-    // The clock of who writes may be ahead a little.
+    // The writer's clock may be slightly ahead.
     let ahead = ENGINE + 180 * SECOND;
     assert_eq!(at(LineTime::Local(ahead), ENGINE, &mut ZoneState::default()), (Some(ahead), false));
 }
 
 #[test]
-fn a_zone_of_the_settings_holds_whatever_lines_show() {
+fn configured_zone_overrides_inference() {
     let zone = DefaultZone::parse("Europe/Berlin");
     let mut clock = ZoneState::default();
     let of_day = (ENGINE - HOUR).rem_euclid(DAY);
@@ -90,7 +90,7 @@ fn a_zone_of_the_settings_holds_whatever_lines_show() {
     ] {
         assert_eq!(resolve(time, ENGINE, NO_TIME, zone, &mut clock), (Some(found), false), "{time:?}");
     }
-    // Half past two comes twice when summer time ends.
+    // 02:30 occurs twice when daylight saving ends.
     let time = |text: &str| DateTime::parse_from_rfc3339(text).unwrap().timestamp_nanos_opt().unwrap();
     let local = LineTime::Local(time("2026-10-25T02:30:00Z"));
     for come in [time("2026-10-25T00:30:00.1Z"), time("2026-10-25T01:30:00.1Z")] {
@@ -114,7 +114,7 @@ fn a_time_over_a_day_away_is_replaced_and_counted() {
 }
 
 #[test]
-fn what_a_line_leaves_out_comes_from_what_is_near() {
+fn missing_parts_come_from_the_nearest_reference() {
     let mut clock = ZoneState::default();
     let january =
         DateTime::parse_from_rfc3339("2027-01-01T00:00:30Z").unwrap().timestamp_nanos_opt().unwrap();
@@ -122,7 +122,7 @@ fn what_a_line_leaves_out_comes_from_what_is_near() {
     assert_eq!(at(december, january, &mut clock), (Some(january - 31 * SECOND), false));
     let mut clock = ZoneState::default();
     assert_eq!(at(LineTime::OfDay(DAY - SECOND), january, &mut clock), (Some(january - 31 * SECOND), false));
-    // Without engine time the last full time of the stream tells the day.
+    // Without an engine time, the stream's last full timestamp supplies the date.
     let mut clock = ZoneState::default();
     assert_eq!(at(LineTime::OfDay(0), NO_TIME, &mut clock), (None, false));
     at(LineTime::Known(ENGINE + 11 * HOUR), NO_TIME, &mut clock);
@@ -130,13 +130,13 @@ fn what_a_line_leaves_out_comes_from_what_is_near() {
         at(LineTime::OfDay(5 * SECOND), NO_TIME, &mut clock),
         (Some(ENGINE + 12 * HOUR + 5 * SECOND), false)
     );
-    // A day that the year does not have.
+    // A date that does not exist in this year.
     let leap = LineTime::NoYear { month: 2, day: 29, of_day: 0 };
     assert_eq!(at(leap, ENGINE, &mut clock), (None, false));
 }
 
 #[test]
-fn without_engine_time_nothing_has_yet_to_come() {
+fn without_engine_time_completed_times_are_not_in_the_future() {
     let time = |text: &str| DateTime::parse_from_rfc3339(text).unwrap().timestamp_nanos_opt().unwrap();
     let date = |month, day| LineTime::NoYear { month, day, of_day: 16 * HOUR };
     let read = time("2026-12-17T06:00:00Z");
@@ -144,13 +144,13 @@ fn without_engine_time_nothing_has_yet_to_come() {
         (date(1, 27), "2026-01-27T16:00:00Z"),
         (date(5, 20), "2026-05-20T16:00:00Z"),
         (date(12, 31), "2025-12-31T16:00:00Z"),
-        // East of the zone that is assumed it may be tomorrow.
+        // East of the assumed zone it may already be tomorrow.
         (date(12, 17), "2026-12-17T16:00:00Z"),
         (LineTime::OfDay(16 * HOUR), "2026-12-16T16:00:00Z"),
         (LineTime::OfDay(5 * HOUR), "2026-12-17T05:00:00Z"),
         (LineTime::OfDay(6 * HOUR + SECOND), "2026-12-17T06:00:01Z"),
     ] {
-        // Each line on its own: one that was completed says nothing of the next.
+        // A completed timestamp is not a reference for the next line.
         let mut clock = ZoneState::default();
         for _ in 0..2 {
             assert_eq!(
@@ -161,7 +161,7 @@ fn without_engine_time_nothing_has_yet_to_come() {
             resolve(date(12, 1), NO_TIME, read, None, &mut clock);
         }
     }
-    // A full time tells more than the time of reading, but no line is from the future.
+    // A full timestamp takes precedence over the read time, but results are never in the future.
     let mut clock = ZoneState::default();
     resolve(LineTime::Known(time("2019-12-31T23:00:00Z")), NO_TIME, read, None, &mut clock);
     let january = resolve(date(1, 1), NO_TIME, read, None, &mut clock);
@@ -188,7 +188,7 @@ fn zones_are_read_and_used() {
 }
 
 #[test]
-fn iso_times_are_read_in_their_spellings() {
+fn parses_iso_8601_variants() {
     let mut reader = IsoReader::default();
     for (text, time) in [
         ("2026-11-22T12:00:00Z", Some(LineTime::Known(ENGINE))),

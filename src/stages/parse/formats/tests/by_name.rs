@@ -1,11 +1,11 @@
-//! Notations asked for by name.
+//! Log formats selected by name.
 
 use super::{check, shown};
 use crate::event::Level;
 use crate::stages::parse::formats::{NAMES, ParsedLine, parse_as, parse_line};
 
 #[test]
-fn a_named_notation_takes_its_own_lines_and_refuses_others() {
+fn named_format_accepts_only_its_own_lines() {
     let lines = [
         ("access", "127.0.0.1 - - [22/Nov/2026:20:00:21 +0000] \"GET / HTTP/1.1\" 200 12"),
         ("klog", "I1122 19:46:55.123456       1 file.go:12] msg"),
@@ -30,7 +30,7 @@ fn a_named_notation_takes_its_own_lines_and_refuses_others() {
 }
 
 #[test]
-fn a_name_decides_where_a_line_is_ambiguous() {
+fn format_name_resolves_ambiguous_lines() {
     let line = b"2026-11-22 19:46:45  INFO my.server: text a=b c d=e";
     let mut parsed = ParsedLine::default();
     assert!(parse_line(line, &mut parsed));
@@ -41,7 +41,7 @@ fn a_name_decides_where_a_line_is_ambiguous() {
 }
 
 #[test]
-fn an_unknown_name_reads_nothing() {
+fn unknown_format_matches_nothing() {
     let mut parsed = ParsedLine::default();
     assert!(!parse_as("nothing", b"ERROR: text", &mut parsed));
     assert_eq!(parsed, ParsedLine::default());
@@ -49,7 +49,7 @@ fn an_unknown_name_reads_nothing() {
 }
 
 #[test]
-fn every_name_reads_something() {
+fn every_named_format_matches_a_line() {
     let samples = [
         "2026-11-22 19:46:55,123 - a.b - INFO - text",
         "127.0.0.1 - - [22/Nov/2026:20:00:21 +0000] \"GET / HTTP/1.1\" 200 12",

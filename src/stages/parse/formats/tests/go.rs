@@ -1,9 +1,9 @@
-//! Lines and what is read of them.
+//! Go log formats.
 
 use super::table;
 
 #[test]
-fn lines_of_go() {
+fn parses_go_lines() {
     table(&[
         (
             "2026/11/22 19:45:24 HTTP server listening on :21234/mcp",

@@ -1,9 +1,9 @@
-//! Lines and what is read of them.
+//! Java log formats.
 
 use super::table;
 
 #[test]
-fn lines_of_java() {
+fn parses_java_lines() {
     table(&[
         (
             "19:53:44.348 [main] DEBUG io.modelcontextprotocol.server.McpAsyncServer -- Added tool handler: read_file",

@@ -1,9 +1,9 @@
-//! Lines and what is read of them.
+//! Layouts shared by many libraries.
 
 use super::table;
 
 #[test]
-fn lines_of_layouts() {
+fn parses_shared_layouts() {
     table(&[
         ("2026/11/22 19:46:55 INFO msg key=value", "slog 2026-11-22T19:46:55 INFO [] msg | key=value"),
         ("INFO msg key=value", "leveled - INFO [] msg key=value | key=value"),

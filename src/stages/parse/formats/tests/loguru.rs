@@ -1,9 +1,9 @@
-//! Lines and what is read of them.
+//! loguru formats.
 
 use super::table;
 
 #[test]
-fn lines_of_loguru() {
+fn parses_loguru_lines() {
     table(&[
         (
             "2026-11-22 14:42:09.530 | INFO     | __main__:app_log:69 - reading file",

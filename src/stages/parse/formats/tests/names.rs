@@ -1,9 +1,9 @@
-//! Which word is a logger or a thread, and which begins what the line says.
+//! Distinguishing logger and thread names from the start of the message.
 
 use super::table;
 
 #[test]
-fn the_first_word_of_a_message_is_no_name() {
+fn first_message_word_is_not_a_name() {
     table(&[
         (
             "[2026-01-27 16:47:01,123] [ERROR] [my.app] redis: connection refused",
@@ -40,7 +40,7 @@ fn the_first_word_of_a_message_is_no_name() {
 }
 
 #[test]
-fn a_thread_may_stand_before_the_level() {
+fn thread_may_precede_the_level() {
     table(&[
         (
             "2026-01-27 16:47:01,123 MainThread INFO my.app: hello",

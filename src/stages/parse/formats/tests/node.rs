@@ -1,9 +1,9 @@
-//! Lines and what is read of them.
+//! Node log formats.
 
 use super::table;
 
 #[test]
-fn lines_of_node() {
+fn parses_node_lines() {
     table(&[
         (
             "2026-11-22 19:59:44 [ERROR]: Tool call failed: broken (1ms) - no such key",

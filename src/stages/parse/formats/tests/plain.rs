@@ -1,9 +1,9 @@
-//! Lines and what is read of them.
+//! Lines without a regular header.
 
 use super::table;
 
 #[test]
-fn lines_of_plain() {
+fn parses_plain_lines() {
     table(&[
         ("[ERROR] foo", "brackets - ERROR [] foo"),
         ("[Error] foo", "brackets - ERROR [] foo"),

@@ -1,9 +1,9 @@
-//! Lines and what is read of them.
+//! Program-specific log formats.
 
 use super::table;
 
 #[test]
-fn lines_of_single_programs() {
+fn parses_program_specific_lines() {
     table(&[
         ("27.01.2026 16:47:30 ERROR Datei fehlt", "python 2026-01-27T16:47:30 ERROR [] Datei fehlt"),
         (

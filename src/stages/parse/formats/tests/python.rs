@@ -1,9 +1,9 @@
-//! Lines and what is read of them.
+//! Python log formats.
 
 use super::table;
 
 #[test]
-fn lines_of_python() {
+fn parses_python_lines() {
     table(&[
         (
             "2025-01-27 16:47:30,126 ERROR a.server: text",

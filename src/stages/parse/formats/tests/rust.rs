@@ -1,9 +1,9 @@
-//! Lines and what is read of them.
+//! Rust log formats.
 
 use super::table;
 
 #[test]
-fn lines_of_rust() {
+fn parses_rust_lines() {
     table(&[
         (
             "2026-11-22T19:46:45.060702Z  INFO rmcp_server: listening on http://127.0.0.1:33443/mcp",

@@ -1,11 +1,10 @@
-//! Recorded output of real servers: the levels that are read of its lines are those that stand there.
+//! Checks parsed levels against the recorded output of real servers.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use crate::stages::parse::formats::{ParsedLine, parse_line};
 
-/// A line without its colours.
 fn plain(line: &[u8]) -> Vec<u8> {
     let (mut out, mut at) = (Vec::new(), 0);
     while at < line.len() {
@@ -22,14 +21,14 @@ fn plain(line: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Whether a line is JSON, logfmt or of Rich's columns: read elsewhere.
+/// Whether a line is JSON, logfmt or Rich output, which other modules parse.
 fn foreign(line: &[u8]) -> bool {
     let rich = line.len() > 19 && line[0] == b'[' && line[3] == b'/' && line[6] == b'/';
     rich || [&b"{"[..], b"time=", b"level="].iter().any(|start| line.starts_with(start))
 }
 
 #[test]
-fn the_levels_of_recorded_output_are_those_written() {
+fn parses_levels_in_recorded_output() {
     let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/samples");
     let cases = std::fs::read(samples.join("cases.json")).unwrap();
     let cases: Vec<serde_json::Value> = serde_json::from_slice(&cases).unwrap();

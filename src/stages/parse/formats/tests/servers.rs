@@ -1,9 +1,9 @@
-//! Lines and what is read of them.
+//! Server log formats.
 
 use super::table;
 
 #[test]
-fn lines_of_servers() {
+fn parses_server_lines() {
     table(&[
         (
             "127.0.0.1 - - [22/Nov/2026:20:00:21 +0000] \"POST /mcp HTTP/1.1\" 400 105 \"-\" \"python-httpx2/2.16.2\"",

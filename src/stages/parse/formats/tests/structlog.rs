@@ -1,9 +1,9 @@
-//! Lines and what is read of them.
+//! structlog formats.
 
 use super::table;
 
 #[test]
-fn lines_of_structlog() {
+fn parses_structlog_lines() {
     table(&[
         (
             "2026-11-22 19:58:54 [error    ] tool call failed               duration_ms=92.15 tool=broken",

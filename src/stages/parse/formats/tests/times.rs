@@ -1,4 +1,4 @@
-//! Times as loggers write them, and what is none.
+//! Valid and invalid timestamps.
 
 use crate::event::SECOND;
 use crate::event::time::{parse_rfc3339, to_rfc3339};
@@ -12,7 +12,7 @@ fn ns(text: &str) -> i64 {
 }
 
 #[test]
-fn every_usual_spelling_of_a_time_is_read() {
+fn parses_common_timestamp_formats() {
     let (known, local) = (LineTime::Known, LineTime::Local);
     let whole = "2026-11-22T19:46:55Z";
     let exact = "2026-11-22T19:46:55.123Z";
@@ -74,7 +74,7 @@ fn every_usual_spelling_of_a_time_is_read() {
 }
 
 #[test]
-fn what_is_no_time_is_none() {
+fn rejects_non_timestamps() {
     for text in [
         "",
         "x",
@@ -112,7 +112,7 @@ fn what_is_no_time_is_none() {
 }
 
 #[test]
-fn a_time_at_the_start_ends_where_it_ends() {
+fn timestamp_prefix_reports_its_end() {
     for (line, end) in [
         ("2026-11-22 19:46:55,123 INFO x", 23),
         ("2026-11-22 19:46:55 - x", 19),
@@ -127,14 +127,14 @@ fn a_time_at_the_start_ends_where_it_ends() {
 }
 
 #[test]
-fn numbers_tell_their_unit_by_their_size() {
+fn epoch_unit_is_inferred_from_magnitude() {
     let expected = Some(LineTime::Known(ns("2026-11-22T19:46:55.123Z")));
     assert_eq!(parse_epoch(1_795_376_815_123), expected);
     assert_eq!(parse_epoch(1_795_376_815_123_000), expected);
     assert_eq!(parse_epoch(1_795_376_815_123_000_000), expected);
     assert_eq!(parse_epoch_float(1_795_376_815.123), expected);
     assert_eq!(parse_epoch_float(1_795_376_815_123.0), expected);
-    // What took five seconds did not happen in 1970.
+    // Small numbers are durations, not times in 1970.
     assert_eq!((parse_epoch(0), parse_epoch(5), parse_epoch_float(0.35)), (None, None, None));
     assert_eq!(parse_epoch(-1), None);
     assert_eq!(parse_epoch(i64::MAX), Some(LineTime::Known(i64::MAX)));
@@ -144,7 +144,7 @@ fn numbers_tell_their_unit_by_their_size() {
 }
 
 #[test]
-fn the_first_line_of_java_util_logging_is_known() {
+fn recognises_first_line_of_java_util_logging() {
     for (line, expected) in [
         ("Nov 22, 2026 7:46:55 PM org.apache.catalina.core.StandardService startInternal", true),
         ("Nov 22, 2026 7:46:55 PM Main main", true),
@@ -160,7 +160,7 @@ fn the_first_line_of_java_util_logging_is_known() {
 
 proptest! {
     #[test]
-    fn reading_agrees_with_chrono(seconds in 0i64..4_000_000_000, nanos in 0i64..SECOND, minutes in -840i32..840) {
+    fn parsing_agrees_with_chrono(seconds in 0i64..4_000_000_000, nanos in 0i64..SECOND, minutes in -840i32..840) {
         let whole = chrono::DateTime::from_timestamp(seconds, nanos as u32).unwrap();
         let offset = chrono::FixedOffset::east_opt(minutes * 60).unwrap();
         let there = whole.with_timezone(&offset);

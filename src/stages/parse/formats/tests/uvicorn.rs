@@ -1,9 +1,9 @@
-//! Lines and what is read of them.
+//! uvicorn formats.
 
 use super::table;
 
 #[test]
-fn lines_of_uvicorn() {
+fn parses_uvicorn_lines() {
     table(&[
         (
             "INFO:     127.0.0.1:59444 - \"POST /mcp HTTP/1.1\" 200 OK",

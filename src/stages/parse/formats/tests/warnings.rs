@@ -1,9 +1,9 @@
-//! Lines and what is read of them.
+//! Runtime warnings.
 
 use super::table;
 
 #[test]
-fn lines_of_warnings() {
+fn parses_warning_lines() {
     table(&[
         (
             "/srv/crash.py:57: DeprecationWarning: the 'old' option is deprecated, use 'new'",

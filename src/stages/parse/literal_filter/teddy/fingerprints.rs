@@ -1,19 +1,19 @@
-//! Which bytes of a literal are looked up, and together with which others.
+//! Chooses the window and group of each literal.
 //!
-//! * Windows of one group are looked up together: also what has the first byte of one and the second of another is compared.
-//! * What that costs is counted on lines as servers print them all day: their four bytes at a time are what a good choice
-//!   hardly ever meets.
+//! * Windows in a group share table entries, so the first byte of one followed by the second of another is a false
+//!   positive.
+//! * The choice minimises false positives on a sample of typical server logs.
 
-/// Bytes of a literal that are looked up; of shorter ones all.
+/// Maximum window length in bytes.
 pub(super) const WINDOW: usize = 4;
 
-/// Shortest literal.
+/// Minimum literal length in bytes.
 pub(super) const SHORTEST: usize = 3;
 
-/// Groups of literals; the other bits of a byte are those of digits.
+/// Number of literal groups. The other two bits of a table entry are for `\u` escapes.
 pub(super) const GROUPS: usize = 6;
 
-/// What is looked up of a literal.
+/// The window and group chosen for a literal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct LiteralWindow {
     /// Offset in the literal.
@@ -21,16 +21,16 @@ pub(super) struct LiteralWindow {
     pub(super) group: usize,
 }
 
-/// Lines as containers' logs are full of.
+/// A sample of typical container logs.
 const USUAL: &[u8] = include_bytes!("usual.log");
 
-/// How often the choice is gone over: a literal's place depends on all others.
+/// Number of optimisation passes. The best choice for one literal depends on all the others.
 const ROUNDS: usize = 3;
 
-/// Places in [`USUAL`], a bit each.
+/// A bit set of offsets in [`SAMPLE`].
 type WindowPositions = [u64; USUAL.len() / 64];
 
-/// The places where the byte so far behind has this lower half.
+/// The matching sample offsets for each window position and low nibble.
 type CommonBytes = [[WindowPositions; 16]; WINDOW];
 
 /// Chooses a window of `length` bytes for each literal.
@@ -61,7 +61,7 @@ pub(super) fn choose(literals: &[&[u8]], length: usize) -> Vec<LiteralWindow> {
     chosen.into_iter().flatten().collect()
 }
 
-/// By place in a window, the lower halves of the bytes that windows of a group have there, a bit each.
+/// For each window position, a bit set of the low nibbles that occur in a group.
 #[derive(Clone, Copy, Default)]
 struct NibbleSet([u16; WINDOW]);
 
@@ -75,7 +75,7 @@ impl NibbleSet {
         self
     }
 
-    /// How often a group is looked up for nothing in usual lines; and a little for what may stand in others.
+    /// Counts the group's false positives in the sample, plus a small penalty for other text.
     fn cost(&self, usual: &CommonBytes, length: usize) -> f64 {
         let mut places = [u64::MAX; USUAL.len() / 64];
         let mut share = 1.0;
@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn windows_are_what_usual_lines_lack() {
+    fn windows_avoid_common_text() {
         for literal in ["serve_inner", "tool=", "Calling tool", "s/call"] {
             let at = choose(&[literal.as_bytes()], WINDOW)[0].at;
             let window = &literal.as_bytes()[at..at + WINDOW];
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_alike_shares_a_group() {
+    fn similar_windows_share_a_group() {
         let literals: [&[u8]; 8] =
             [b"tool=", b"tool:", b"tool_", b"onrpc", b".busy", b"lToolResult", b"s/call", b"nse error"];
         let chosen = choose(&literals, WINDOW);
