@@ -1,14 +1,14 @@
-//! Named points where a test can end the process as `kill -9` would.
+//! Failpoints: named points at which a test can abort the process, like `kill -9`.
 //!
-//! Built only with the feature `faults`; without it a point is nothing at all. `MCPP_FAULT=NAME:N` ends the process at
-//! the N-th time that the point NAME is passed.
+//! They are no-ops without the `faults` feature. `MCPP_FAULT=NAME:N` aborts the N-th time that failpoint NAME is
+//! reached.
 
-/// Passes a named point.
+/// Marks a failpoint; a no-op in this build.
 #[cfg(not(feature = "faults"))]
 #[inline(always)]
 pub fn point(_name: &str) {}
 
-/// Passes a named point.
+/// Marks a failpoint and aborts if `MCPP_FAULT` selects this hit.
 #[cfg(feature = "faults")]
 pub fn point(name: &str) {
     use std::sync::OnceLock;
@@ -23,7 +23,7 @@ pub fn point(name: &str) {
         && at == name
         && left.fetch_sub(1, Ordering::SeqCst) == 1
     {
-        // No destructor runs and nothing is flushed: what a kill leaves behind.
+        // As with a kill, no destructor runs and nothing is flushed.
         std::process::abort();
     }
 }

@@ -1,7 +1,7 @@
-//! What following containers met, over all sources of the process: for whoever shows it to a person.
+//! Process-wide status of followed containers, for display to the user.
 //!
-//! * Sources write here once a batch and once a change, never once a line.
-//! * Notes that nobody takes do not gather: the oldest go.
+//! * Sources update it per batch or per change, never per line.
+//! * The notice queue is bounded and drops the oldest entries.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -10,25 +10,25 @@ use std::time::Instant;
 
 use super::Counter;
 
-/// Notes that wait for somebody to show them.
+/// Capacity of the notice queue.
 const WAITING: usize = 256;
 
-/// Something that a person who follows wants to know.
+/// A change that is reported to the user while following.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FollowNotice {
-    /// A deployment is read from now on.
+    /// mcpp started following a deployment.
     Joined(String),
-    /// A deployment has exited; with its code, if the engine says it.
+    /// A deployment exited, with its exit code if known.
     Exited(String, Option<i64>),
-    /// A deployment that had ended runs again.
+    /// A stopped deployment restarted.
     StartedAgain(String),
-    /// A deployment has another name: the old one and the new one.
+    /// A deployment was renamed: old name, new name.
     Renamed(String, String),
-    /// A deployment is gone for good.
+    /// A deployment was removed.
     Removed(String),
-    /// The engine does not answer any more.
+    /// The container engine became unreachable.
     EngineLost(String),
-    /// The engine answers again.
+    /// The container engine is reachable again.
     EngineBack,
 }
 
@@ -39,22 +39,22 @@ impl fmt::Display for FollowNotice {
             FollowNotice::Exited(name, None) => write!(f, "{name} exited"),
             FollowNotice::Exited(name, Some(code)) => write!(f, "{name} exited with code {code}"),
             FollowNotice::StartedAgain(name) => write!(f, "{name} started again"),
-            FollowNotice::Renamed(old, new) => write!(f, "{old} is called {new} now"),
+            FollowNotice::Renamed(old, new) => write!(f, "{old} was renamed to {new}"),
             FollowNotice::Removed(name) => write!(f, "{name} was removed"),
-            FollowNotice::EngineLost(why) => write!(f, "the container engine does not answer: {why}"),
+            FollowNotice::EngineLost(why) => write!(f, "the container engine is unreachable: {why}"),
             FollowNotice::EngineBack => f.write_str("the container engine is back"),
         }
     }
 }
 
-/// What is known now.
+/// Counters and pending notices for followed containers.
 #[derive(Debug)]
 pub struct FollowStatus {
-    /// Deployments that are read now.
+    /// Deployments currently being followed.
     pub deployments: Counter,
-    /// Containers that went on by another reader (the engine's API for its log file) than before.
+    /// Times that a container switched between the API reader and the file reader.
     pub reader_changes: Counter,
-    /// Times that the engine was reached again after it was lost.
+    /// Reconnections to the container engine.
     pub reconnects: Counter,
     state: Mutex<FollowState>,
 }
@@ -65,7 +65,7 @@ struct FollowState {
     last: Option<(String, Instant)>,
 }
 
-/// That of this process.
+/// The process-wide instance.
 pub static FOLLOW: FollowStatus = FollowStatus {
     deployments: Counter::new(),
     reader_changes: Counter::new(),
@@ -73,28 +73,28 @@ pub static FOLLOW: FollowStatus = FollowStatus {
     state: Mutex::new(FollowState { notes: VecDeque::new(), last: None }),
 };
 
-/// What stands on the terminal. Who writes there holds it.
+/// The state of the terminal. Writers must hold its lock.
 #[derive(Debug)]
 pub struct Terminal {
-    /// A line without an end, which is rewritten in place and taken away before others are written.
+    /// Whether a status line is shown. It has no newline, is redrawn in place, and is cleared before other output.
     pub line: bool,
-    /// Others were written.
+    /// Whether regular output has been written.
     pub used: bool,
-    /// That line is a progress bar: no other status line replaces it.
+    /// Whether the status line is a progress bar, which no other status line may replace.
     pub bar: bool,
-    /// When a sink wrote lines last.
+    /// When a sink last wrote output.
     pub written: Option<Instant>,
 }
 
 static TERMINAL: Mutex<Terminal> =
     Mutex::new(Terminal { line: false, used: false, bar: false, written: None });
 
-/// Keeps others from writing to the terminal while it lives; a line that is rewritten in place is left there.
+/// Locks the terminal without clearing the status line.
 pub fn lock_terminal() -> MutexGuard<'static, Terminal> {
     TERMINAL.lock().unwrap_or_else(|e| e.into_inner())
 }
 
-/// The same for writing lines that stay; one that is rewritten in place is taken away.
+/// Locks the terminal for regular output and clears the status line.
 pub fn take_terminal() -> MutexGuard<'static, Terminal> {
     let mut terminal = clear_status_line();
     terminal.used = true;
@@ -116,7 +116,7 @@ impl FollowStatus {
         self.state.lock().unwrap_or_else(|e| e.into_inner())
     }
 
-    /// Leaves a note.
+    /// Queues a notice.
     pub fn note(&self, note: FollowNotice) {
         let notes = &mut self.lock().notes;
         if notes.len() == WAITING {
@@ -125,12 +125,12 @@ impl FollowStatus {
         notes.push_back(note);
     }
 
-    /// Takes the notes that wait, oldest first.
+    /// Removes and returns the pending notices, oldest first.
     pub fn take_notes(&self) -> Vec<FollowNotice> {
         self.lock().notes.drain(..).collect()
     }
 
-    /// Lines of a deployment were read now.
+    /// Records that lines of a deployment were just read.
     pub fn read(&self, name: &str) {
         let last = &mut self.lock().last;
         match last {

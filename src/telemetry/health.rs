@@ -1,41 +1,41 @@
-//! How a sink is doing: what `/readyz`, `/metrics` and the log say of it.
+//! Sink health, as reported by `/readyz`, `/metrics` and the log.
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use super::Counter;
 
-/// One sink's state, written by its delivery, read by whoever asks.
+/// The health of one sink, updated by its delivery code.
 #[derive(Debug, Default)]
 pub struct SinkHealth {
-    /// Requests that were answered, whatever the answer.
+    /// Requests that received any response.
     pub requests: Counter,
     /// Requests that failed and were sent again.
     pub retries: Counter,
-    /// Bytes of bodies sent, packed as they were.
+    /// Request body bytes sent, after compression.
     pub bytes: Counter,
-    /// Bytes that its spool takes on the disk.
+    /// Size of the spool on disk, in bytes.
     pub spool_bytes: Counter,
-    /// Bytes that its spool may take; 0 without one.
+    /// Maximum spool size in bytes; 0 without a spool.
     pub spool_max: Counter,
-    /// Events of broken spool entries.
+    /// Events lost in corrupt spool entries.
     pub spool_lost: Counter,
-    /// Events that a full spool dropped, as it was told to.
+    /// Events dropped by a full spool, as configured.
     pub spool_dropped: Counter,
     trouble: Mutex<Option<Failing>>,
 }
 
-/// Since when and why a sink fails.
+/// An ongoing sink failure.
 #[derive(Clone, Debug)]
 pub struct Failing {
-    /// When it began.
+    /// When the failure began.
     pub since: Instant,
-    /// What happened last, for people.
+    /// The latest error message.
     pub reason: String,
 }
 
 impl SinkHealth {
-    /// The sink fails; returns whether it did not before.
+    /// Records a failure. Returns `true` if the sink was healthy before.
     pub fn fails(&self, reason: &str) -> bool {
         let mut trouble = self.trouble.lock().unwrap_or_else(|e| e.into_inner());
         match &mut *trouble {
@@ -52,13 +52,13 @@ impl SinkHealth {
         }
     }
 
-    /// The sink works; returns for how long it did not, if it did not.
+    /// Records a success. Returns the length of the outage, if the sink was failing.
     pub fn works(&self) -> Option<Duration> {
         let mut trouble = self.trouble.lock().unwrap_or_else(|e| e.into_inner());
         trouble.take().map(|failing| failing.since.elapsed())
     }
 
-    /// Since when and why it fails.
+    /// Returns the ongoing failure, if any.
     pub fn failing(&self) -> Option<Failing> {
         self.trouble.lock().unwrap_or_else(|e| e.into_inner()).clone()
     }

@@ -1,9 +1,9 @@
-//! What Kafka's library says of itself, in our own log.
+//! Forwards librdkafka's log to mcpp's own.
 
 use rdkafka::config::RDKafkaLogLevel;
 
-/// Takes a line of the library's log. Trouble with a broker is told by who waits for it, with its consequences; here it
-/// is for those who look closely.
+/// Logs one librdkafka line. Errors and warnings are lowered to debug, because the affected source or sink reports
+/// broker failures itself, with their consequences.
 pub fn log(level: RDKafkaLogLevel, facility: &str, text: &str) {
     match level {
         RDKafkaLogLevel::Emerg | RDKafkaLogLevel::Alert | RDKafkaLogLevel::Critical => {

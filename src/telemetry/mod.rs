@@ -1,9 +1,8 @@
-//! What mcpp says about itself: counters and its own log.
+//! mcpp's own counters and log.
 //!
-//! * Counters are added to once a batch, never once an event.
-//! * Per branch, read together at a batch boundary:
-//!   `read + made + recovered = delivered + spooled + absorbed + joined + dropped + replayed + dead_lettered + held +
-//!   left_behind + in_flight`.
+//! * Counters are updated per batch, never per event.
+//! * Invariant per branch, at every batch boundary:
+//!   `read + made + recovered = delivered + spooled + absorbed + joined + dropped + replayed + dead_lettered + held + left_behind + in_flight`.
 
 pub mod failpoint;
 pub mod follow_status;
@@ -16,43 +15,43 @@ pub mod receive_counters;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard};
 
-/// What a run has done so far; read by progress lines and by the closing report.
+/// Counters of a run, read by progress lines and the final report.
 #[derive(Debug, Default)]
 pub struct Progress {
     /// Bytes that lanes have taken from sources.
     pub bytes: Counter,
     /// Physical records read.
     pub records: Counter,
-    /// Lines kept as text because no notation fits.
+    /// Lines kept as text because no log format matches.
     pub unparsed: Counter,
-    /// Lines that are not what the source's framing says, kept as text.
+    /// Lines kept as text because they violate the source's framing.
     pub misframed: Counter,
-    /// Records cut at the limit.
+    /// Records truncated at the size limit.
     pub cut: Counter,
-    /// Cells missing because their value breaks the type.
+    /// Cells left empty because the value has the wrong type.
     pub type_misses: Counter,
-    /// Times over a day from engine time, replaced by it.
+    /// Timestamps replaced by the container engine's time because they differ from it by over a day.
     pub implausible_times: Counter,
-    /// Places masked.
+    /// Matches masked by redaction.
     pub redacted: Counter,
-    /// Memory entries that left because it was full.
+    /// Entries evicted from a full stage state.
     pub evicted: Counter,
-    /// Events with a time that a `period` holds.
+    /// Events whose time is within a `period` stage's range.
     pub in_period: Counter,
     /// Batches run again after a panic.
     pub panics: Counter,
-    /// Per branch, by name, how its destination is doing; there once the run has begun.
+    /// Sink health by branch name; set once the run has started.
     pub sinks: OnceLock<Vec<(String, Arc<health::SinkHealth>)>>,
-    /// Per branch, by name, what became of its events; there once the run has begun.
+    /// Event counters by branch name; set once the run has started.
     pub branches: OnceLock<Vec<(String, Arc<BranchCounters>)>>,
 }
 
-/// What became of the events of one branch.
+/// Event accounting for one branch.
 #[derive(Debug, Default)]
 pub struct BranchCounters {
-    /// Records read for it.
+    /// Records read for the branch.
     pub read: Counter,
-    /// Events made from others.
+    /// Events emitted by stages.
     pub made: Counter,
     /// Found in the spool at the start.
     pub recovered: Counter,
@@ -60,29 +59,29 @@ pub struct BranchCounters {
     pub spooled: Counter,
     /// Stored by the destination.
     pub delivered: Counter,
-    /// Taken in by a fold.
+    /// Consumed by an aggregator.
     pub absorbed: Counter,
-    /// Records that became part of another's event.
+    /// Records joined into another record's event.
     pub joined: Counter,
-    /// Taken out on purpose, for any reason.
+    /// Dropped intentionally, for any reason.
     pub dropped: Counter,
-    /// Seen before the last restart.
+    /// Skipped because they were processed before the last restart.
     pub replayed: Counter,
-    /// Refused by the destination for good, or lost to a panic; kept as dead letters.
+    /// Dead letters: permanently rejected by the destination, or caused a panic.
     pub dead_lettered: Counter,
-    /// Handed to the sink and not answered yet.
+    /// Passed to the sink and not yet acknowledged.
     pub in_flight: Counter,
-    /// Begun and still held in Memory.
+    /// Buffered in stage state.
     pub held: Counter,
-    /// Begun here and left to whoever reads the partition next.
+    /// Unfinished and left to the partition's next reader.
     pub left_behind: Counter,
-    /// Events that came when their window was over; they are absorbed, too.
+    /// Events that arrived after their window closed; also counted as absorbed.
     pub late: Counter,
-    /// Events that were counted in a group for the rest.
+    /// Events counted in the overflow group.
     pub over: Counter,
-    /// Values that a stage which counts had no use for.
+    /// Values that an aggregator could not use.
     pub refused: Counter,
-    /// Held for reading while events move from one counter to another, for writing while all are read.
+    /// Read-locked while events move between counters, write-locked for a snapshot.
     moving: RwLock<()>,
 }
 
@@ -109,7 +108,7 @@ pub struct BranchSnapshot {
 }
 
 impl BranchSnapshot {
-    /// Events that went in and came out nowhere: 0, or something is wrong.
+    /// Returns inflow minus outflow. Anything but 0 is a bug.
     pub fn unaccounted(&self) -> i64 {
         let inward = self.read + self.made + self.recovered;
         let outward = self.spooled
@@ -127,7 +126,7 @@ impl BranchSnapshot {
 }
 
 impl BranchCounters {
-    /// Held while events move from one counter to another: no snapshot is taken in between.
+    /// Returns a guard that blocks snapshots while events move between counters.
     pub fn moving(&self) -> RwLockReadGuard<'_, ()> {
         self.moving.read().unwrap_or_else(PoisonError::into_inner)
     }
@@ -155,13 +154,13 @@ impl BranchCounters {
         }
     }
 
-    /// Events that went in and came out nowhere: 0, or something is wrong.
+    /// Returns inflow minus outflow. Anything but 0 is a bug.
     pub fn unaccounted(&self) -> i64 {
         self.snapshot().unaccounted()
     }
 }
 
-/// A counter that many threads add to.
+/// An atomic counter shared between threads.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
 
@@ -178,7 +177,7 @@ impl Counter {
         }
     }
 
-    /// Takes `n` away (counters of what is under way).
+    /// Subtracts `n`, for counters used as gauges.
     pub fn sub(&self, n: u64) {
         self.0.fetch_sub(n, Ordering::Relaxed);
     }

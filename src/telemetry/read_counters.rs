@@ -1,15 +1,15 @@
-//! What reading files met, over all sources of the process.
+//! Process-wide counters for file input.
 
 use super::Counter;
 
-/// The counters.
+/// File reader counters, summed over all sources.
 #[derive(Debug)]
 pub struct ReadCounters {
-    /// Bytes of text that there were to read when the sources began.
+    /// Unread bytes when the sources started.
     pub backlog: Counter,
-    /// Logs that had such text.
+    /// Logs that had a backlog.
     pub backlog_logs: Counter,
-    /// Files of the backlog whose text is longer than they are: compressed ones.
+    /// Compressed files in the backlog, whose text size is unknown.
     pub backlog_unknown: Counter,
     /// Files opened.
     pub files: Counter,
@@ -17,13 +17,13 @@ pub struct ReadCounters {
     pub failed: Counter,
     /// Renamed files that were drained before their successor.
     pub rotations: Counter,
-    /// Files that were cut off or written anew while they were read.
+    /// Files truncated or rewritten while being read.
     pub truncations: Counter,
-    /// Times that text was gone before it could be read.
+    /// Times that data was deleted before it could be read.
     pub gaps: Counter,
     /// Bytes that are known to be lost in gaps.
     pub gap_bytes: Counter,
-    /// Lines cut by the reader because they were longer than the longest record.
+    /// Lines truncated by the reader at the maximum record size.
     pub cut: Counter,
     /// Bytes of such lines that were skipped.
     pub skipped: Counter,

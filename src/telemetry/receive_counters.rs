@@ -1,15 +1,15 @@
-//! What servers that take events met, over all sources of the process.
+//! Process-wide counters for sources that receive events over HTTP.
 
 use super::Counter;
 
-/// The counters.
+/// Request counters, summed over all sources.
 #[derive(Debug)]
 pub struct ReceiveCounters {
-    /// Requests that began.
+    /// Requests received.
     pub requests: Counter,
-    /// Events of requests that were answered 200.
+    /// Events in requests answered with 200.
     pub events: Counter,
-    /// Lines that were no JSON though their sender said so; kept as text.
+    /// Lines declared as JSON that failed to parse; kept as text.
     pub not_json: Counter,
     /// Requests answered 429.
     pub busy: Counter,
@@ -19,7 +19,7 @@ pub struct ReceiveCounters {
     pub unauthorized: Counter,
     /// Requests answered 400, 408 or 415.
     pub unreadable: Counter,
-    /// Requests answered 503: nobody knows that all their events are safe.
+    /// Requests answered with 503 because not all their events were acknowledged.
     pub unsure: Counter,
 }
 
