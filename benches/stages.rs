@@ -1,5 +1,6 @@
-//! Single parts of the way of a line: decode, parse, filter, extract, redact, encode. `cargo bench --bench stages -- parse`
-#![allow(missing_docs, reason = "criterion's macros make functions without comments")]
+//! Microbenchmarks for each step: decode, parse, filter, extract, redact, encode. Run one with
+//! `cargo bench --bench stages -- parse`.
+#![allow(missing_docs, reason = "criterion's macros generate undocumented functions")]
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 
@@ -12,7 +13,7 @@ const FILE: &str = r#"{"file":{"path":"/nonexistent/out.ndjson"}}"#;
 /// About one batch.
 const LINES: usize = 600;
 
-/// A stage alone, behind those that it needs; the time of those is not counted.
+/// Benchmarks one stage. Its prerequisites in `before` are not timed.
 fn stage(c: &mut Criterion, name: &str, before: &str, stage: &str) {
     let log = docker_log(LINES);
     let piece = cut(&log)[0].to_vec();

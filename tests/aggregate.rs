@@ -1,5 +1,5 @@
-//! Windows: each line is counted in one, whatever happens to the process, and a log that is read again gives the same ones.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! Each line is counted in exactly one window despite crashes, and re-reading a log gives the same windows.
+#![allow(clippy::unwrap_used, reason = "test code")]
 
 mod harness;
 
@@ -16,10 +16,10 @@ use harness::web::{Say, Web};
 use harness::{append, folder, mcpp, needs_faults, put, wait_for, wait_until};
 use serde_json::Value;
 
-/// How often the process is ended.
+/// Number of times the process is killed.
 const LIVES: usize = 40;
 
-/// Where windows, what they make and both checkpoints can be hurt.
+/// Failpoints that affect windows, their emitted events and both checkpoints.
 const POINTS: &[&str] = &[
     "lane-encoded",
     "lane-marked",
@@ -31,12 +31,12 @@ const POINTS: &[&str] = &[
     "after-checkpoint",
 ];
 
-/// A line each tenth of a second of the log's own time, of three users.
+/// Generates lines for three users, 100 ms apart in event time.
 fn line(number: u64) -> String {
     line_at(number, number)
 }
 
-/// One with the time of another.
+/// Line `number` with the timestamp of line `time`.
 fn line_at(number: u64, time: u64) -> String {
     let time = 1_769_500_000_000_000_000 + time as i64 * 100_000_000;
     let time =
@@ -62,14 +62,14 @@ sinks:
     put(dir, name, text)
 }
 
-/// The sink of windows was given so many rows.
+/// Whether the window sink has received `rows` rows.
 fn made(metrics: &str, rows: usize) -> bool {
     metrics.contains(&format!(
         "mcpp_sink_events_in_total{{pipeline=\"windows\",sink=\"rows\",origin=\"made\"}} {rows}\n"
     ))
 }
 
-/// Rows by window and user: what they hold, and that none is there twice.
+/// Indexes rows by window and user, and asserts that there are no duplicates.
 fn rows(lines: &str) -> BTreeMap<(String, String), Value> {
     let (mut rows, mut ids) = (BTreeMap::new(), HashSet::new());
     for line in lines.lines() {
@@ -86,14 +86,14 @@ fn rows(lines: &str) -> BTreeMap<(String, String), Value> {
 }
 
 #[test]
-fn over_forty_kills_every_line_is_in_one_window_and_reading_again_gives_the_same() {
+fn windows_are_exact_and_reproducible_over_forty_kills() {
     needs_faults();
     let dir = folder();
     let out = dir.path().join("rows.ndjson");
     let aggregate = "window: 5s, by: user, lateness: 0s, idle: 200ms, \
                      fields: { n: count, sum: sum(took), p95: p95(took), kinds: distinct(took) }";
     let sink = format!("    file: {{ path: '{}', id: true }}\n", out.display());
-    // Another sink stands still now and then, so that lives begin before what was counted already.
+    // Another sink stalls occasionally, so restarts replay lines that were already counted.
     let begun = std::time::Instant::now();
     let web = Web::start(move |_| match begun.elapsed().as_millis() / 700 % 2 {
         0 => Say::status(503),
@@ -147,7 +147,7 @@ fn over_forty_kills_every_line_is_in_one_window_and_reading_again_gives_the_same
 }
 
 #[test]
-fn rows_wait_for_a_destination_that_is_away() {
+fn rows_wait_for_an_unreachable_destination() {
     let dir = folder();
     append(dir.path().join("app.log"), (0..1_000).map(line).collect::<String>());
     let away = Arc::new(AtomicBool::new(true));
@@ -170,7 +170,7 @@ fn rows_wait_for_a_destination_that_is_away() {
     away.store(false, Ordering::Relaxed);
     let back = std::time::Instant::now();
     let life = run().start();
-    // What was under way at the kill comes again, to the letter.
+    // Rows in flight at the kill are resent unchanged.
     let taken = || {
         let heard = web.heard();
         let taken = heard.iter().filter(|request| request.at >= back);
@@ -191,7 +191,7 @@ fn rows_wait_for_a_destination_that_is_away() {
 }
 
 #[test]
-fn a_stop_in_the_middle_of_a_log_ends_no_window() {
+fn shutdown_mid_log_closes_no_window() {
     let dir = folder();
     let lines = 100_000;
     append(dir.path().join("app.log"), (0..lines).map(line).collect::<String>());
@@ -202,7 +202,7 @@ fn a_stop_in_the_middle_of_a_log_ends_no_window() {
         false => Say::status(200),
     });
     let out = dir.path().join("rows.ndjson");
-    // Reading waits for this one.
+    // This sink applies backpressure to the source.
     let sinks = format!(
         "    file: {{ path: '{}', id: true }}\n  slow:\n    http: {{ url: '{}/in' }}\n    delivery: {{ retry_most: 50ms }}\n    spool: false\n\
          memory: 1MiB\nshutdown: 2s\n",
@@ -223,20 +223,20 @@ fn a_stop_in_the_middle_of_a_log_ends_no_window() {
         let rows = rows(&text[..text.rfind('\n').map_or(0, |at| at + 1)]);
         rows.values().map(|row| row["count"].as_u64().unwrap()).sum::<u64>()
     };
-    // The last window has had 200 of its 600 seconds.
+    // The last window covers only 200 of its 600 seconds so far.
     let whole = lines - 2_000;
     wait_until("every window that is over", || count() >= whole);
     life.stop().exits(0);
     assert_eq!(count(), whole);
 }
 
-/// Lines of a log from ten minutes past ten on, one each second, by their number; some with another time.
+/// Numbered lines, one per second from 10:10. `time` overrides individual timestamps.
 fn dated(numbers: std::ops::Range<u64>, time: impl Fn(u64) -> Option<&'static str>) -> String {
     let own = |n: u64| format!("2026-01-05T{:02}:{:02}:{:02}Z", 10 + n / 3_600, n / 60 % 60, n % 60);
     numbers.map(|n| format!("{} INFO request {n}\n", time(n).map_or_else(|| own(n), str::to_owned))).collect()
 }
 
-/// Events in all windows, without those that are marked as late.
+/// Counts the events in all windows, excluding those marked as late.
 fn counted(events: &[Value]) -> u64 {
     events.iter().filter(|event| event["late"].is_null()).map(|event| event["count"].as_u64().unwrap()).sum()
 }
@@ -245,7 +245,7 @@ fn counted(events: &[Value]) -> u64 {
 fn lines_with_a_wrong_date_make_no_other_line_late() {
     let years = ["2062-01-05T10:00:00Z", "2026-06-05T10:00:00Z"];
     for (log, lines) in [
-        // One from the future is in no window, and one from another month is in one of its own.
+        // A line from the future is in no window; one from another month gets its own.
         (dated(0..600, |n| (n == 100).then_some(years[0])), 599),
         (dated(0..600, |n| (n == 100).then_some(years[1])), 600),
         (dated(0..600, |n| (n == 0).then_some(years[0])), 599),
@@ -266,7 +266,7 @@ fn lines_with_a_wrong_date_make_no_other_line_late() {
 }
 
 #[test]
-fn a_restart_behind_a_line_with_a_wrong_date_makes_no_other_line_late() {
+fn restart_after_a_misdated_line_makes_no_other_line_late() {
     let dir = folder();
     let out = dir.path().join("rows.ndjson");
     let sink = format!("    file: {{ path: '{}' }}\n", out.display());
@@ -310,7 +310,7 @@ sinks:
     let pipeline = put(dir.path(), "two.yaml", text);
     let data = dir.path().join("data");
     append(dir.path().join("app.log"), dated(0..330, |_| None));
-    // No window ends without this one.
+    // This partition holds back the watermark.
     append(dir.path().join("other.log"), dated(0..1, |_| None));
     let port = port();
     let life =
@@ -330,7 +330,7 @@ sinks:
 }
 
 #[test]
-fn a_window_that_no_other_run_goes_on_with_ends_at_a_stop() {
+fn window_that_cannot_be_resumed_closes_at_shutdown() {
     let dir = folder();
     let text = "
 sources: { in: { stdin: {} } }
@@ -349,7 +349,7 @@ sinks:
 }
 
 #[test]
-fn what_another_run_is_given_is_not_late_though_all_windows_were_over() {
+fn input_of_the_next_run_is_not_late_after_all_windows_closed() {
     let dir = folder();
     let out = dir.path().join("out.ndjson");
     let text = format!(
@@ -376,7 +376,7 @@ sinks:
 }
 
 #[test]
-fn a_sink_for_events_gets_metrics_as_events_and_stages_behind_see_them() {
+fn metrics_reach_event_sinks_and_downstream_stages_as_events() {
     let dir = folder();
     let calls = "2026-01-27T16:47:00Z INFO tool_call: read_file id=1\n2026-01-27T16:47:01Z INFO tool_duration: read_file 0.25s\n\
                  2026-01-27T16:47:02Z INFO tool_call: search id=2\n";
@@ -401,7 +401,7 @@ sinks:
 }
 
 #[test]
-fn over_forty_kills_every_line_is_in_one_window_or_comes_late_to_a_sink_of_its_own() {
+fn every_line_is_in_one_window_or_the_late_sink_over_forty_kills() {
     needs_faults();
     let dir = folder();
     let (out, late) = (dir.path().join("rows.ndjson"), dir.path().join("late.ndjson"));
@@ -419,7 +419,7 @@ fn over_forty_kills_every_line_is_in_one_window_or_comes_late_to_a_sink_of_its_o
     let growing = std::thread::spawn(move || {
         let mut number = 1;
         while !told.load(Ordering::Relaxed) {
-            // Each seventh is up to a hundred seconds old: some of their windows are over, and some are not.
+            // Every seventh line is up to 100 seconds old, so some of their windows are closed and some open.
             let time = |n: u64| if n.is_multiple_of(7) { n.saturating_sub(n % 1000) } else { n };
             let lines: String = (number..number + 20).map(|number| line_at(number, time(number))).collect();
             log.write_all(lines.as_bytes()).unwrap();
@@ -442,7 +442,7 @@ fn over_forty_kills_every_line_is_in_one_window_or_comes_late_to_a_sink_of_its_o
         let text = std::fs::read_to_string(path).unwrap_or_default();
         text[..text.rfind('\n').map_or(0, |at| at + 1)].to_owned()
     };
-    // What the last life finds at its start is counted together, and none of it may be late.
+    // The last run counts its backlog in one step, so possibly none of it is late.
     wait_until("a late line", || !whole(&late).is_empty());
     stop.store(true, Ordering::Relaxed);
     let written = growing.join().unwrap();
@@ -462,14 +462,14 @@ fn over_forty_kills_every_line_is_in_one_window_or_comes_late_to_a_sink_of_its_o
     }
     assert!(metrics.contains("sink=\"late\""), "{metrics}");
     life.stop().exits(0);
-    // Those, and no others.
+    // Exactly these lines are late.
     let numbers: BTreeSet<u64> = came_late
         .lines()
         .map(|line| serde_json::from_str::<Value>(line).unwrap()["number"].as_u64().unwrap())
         .collect();
     assert_eq!(numbers.len(), came_late.lines().count());
     assert_eq!(numbers.iter().sum::<u64>() + sum(&rows, "sum"), (0..written).sum::<u64>());
-    // As any sink shows them, with the ids that they have there.
+    // Late events have the same content and ids as in any other sink.
     let text = format!(
         "name: plain\nsources: {{ app: {{ file: {{ paths: ['{}'] }} }} }}\nstages: [ {{ parse: auto }} ]\n\
          sinks: {{ out: {{ console: {{ format: json, id: true }} }} }}\n",
@@ -484,7 +484,7 @@ fn over_forty_kills_every_line_is_in_one_window_or_comes_late_to_a_sink_of_its_o
 }
 
 #[test]
-fn late_events_wait_for_a_destination_that_is_away_and_reading_waits_with_them() {
+fn unreachable_late_sink_applies_backpressure() {
     let dir = folder();
     let first: String = (100_000..100_100).map(line).collect();
     append(dir.path().join("app.log"), first);
@@ -532,7 +532,7 @@ fn late_events_wait_for_a_destination_that_is_away_and_reading_waits_with_them()
 }
 
 #[test]
-fn rows_of_a_sink_that_was_renamed_are_told_of_and_wait_until_the_name_is_back() {
+fn rows_of_a_renamed_sink_are_reported_and_kept_until_it_returns() {
     let dir = folder();
     append(dir.path().join("app.log"), (0..1_000).map(line).collect::<String>());
     let web = Web::start(|_| Say::status(503));
@@ -552,7 +552,7 @@ fn rows_of_a_sink_that_was_renamed_are_told_of_and_wait_until_the_name_is_back()
     for _ in 0..2 {
         let life = run(&renamed).start();
         std::thread::sleep(Duration::from_secs(2));
-        life.stop().exits(0).says("30 events wait for the sink `rows`");
+        life.stop().exits(0).says("30 events from an aggregating stage are queued for sink `rows`");
     }
     let back = Web::start(|_| Say::status(200));
     let again = pipeline(dir.path(), "again.yaml", aggregate, &sink(&back.url()));

@@ -1,16 +1,16 @@
-//! The budget of allocations on the hot path: at most one for ten events, on a warm lane.
+//! The hot path's allocation budget: at most one allocation per ten events on a warmed-up lane.
 //!
-//! Timings change with the machine; this does not.
+//! Unlike timings, this is independent of the machine.
 
 #[path = "../benches/lane/mod.rs"]
 mod lane;
 
 use lane::{Lane, cut, docker_log};
 
-/// Enough for a few batches after the warm ones.
+/// Enough for a few batches after warm-up.
 const LINES: usize = 12_000;
 
-/// Allocations for each event of the second half of the data, from decoding to encoding.
+/// Allocations per event in the second half of the data, from decoding to encoding.
 fn per_event(stages: &str, sink: &str) -> f64 {
     let log = docker_log(LINES);
     let pieces: Vec<Vec<u8>> = cut(&log).into_iter().map(<[u8]>::to_vec).collect();

@@ -1,7 +1,7 @@
-//! Bad pipeline files: what `mcpp check` says of each, to the letter.
+//! Snapshot tests of `mcpp check` diagnostics for invalid pipeline files.
 //!
-//! `MCPP_BLESS=1 cargo test --test bad` writes the expected output anew; read the difference before you commit it.
-#![allow(clippy::unwrap_used)] // All of it is test code.
+//! `MCPP_BLESS=1 cargo test --test bad` regenerates the expected output; review the diff before committing.
+#![allow(clippy::unwrap_used)] // Test code.
 
 use std::path::{Path, PathBuf};
 
@@ -18,7 +18,7 @@ fn fixtures() -> Vec<PathBuf> {
     files
 }
 
-/// The report of a file, with the same variables on every machine.
+/// Returns the diagnostics for a file, using fixed environment variables.
 fn report(path: &Path) -> String {
     let variables = |name: &str| match name {
         "SECRET" => Some("hunter2-is-secret".to_owned()),
@@ -36,7 +36,7 @@ fn report(path: &Path) -> String {
 }
 
 #[test]
-fn every_bad_file_is_reported_as_written_down() {
+fn every_report_matches_its_snapshot() {
     let files = fixtures();
     assert!(files.len() >= 25, "only {} files", files.len());
     let bless = std::env::var_os("MCPP_BLESS").is_some();
@@ -65,7 +65,7 @@ fn every_report_names_file_line_and_column_and_underlines() {
 }
 
 #[test]
-fn a_file_with_ten_mistakes_gives_ten_reports() {
+fn a_file_with_ten_errors_gives_ten_reports() {
     let found = report(Path::new("fixtures/bad/ten-mistakes.yaml"));
     assert!(found.ends_with("10 errors\n"), "{found}");
 }
@@ -79,7 +79,7 @@ fn no_report_shows_a_secret() {
 }
 
 #[test]
-fn the_program_exits_78_and_writes_the_same() {
+fn cli_exits_78_with_the_same_report() {
     let path = "fixtures/bad/ten-mistakes.yaml";
     let output =
         std::process::Command::new(env!("CARGO_BIN_EXE_mcpp")).args(["check", path]).output().unwrap();

@@ -1,5 +1,5 @@
-//! Commands as people type them: what they print, and how they exit.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! End-to-end CLI tests: output and exit codes.
+#![allow(clippy::unwrap_used, reason = "test code")]
 
 mod harness;
 
@@ -8,7 +8,7 @@ use std::path::Path;
 use harness::web::{Say, Web};
 use harness::{Done, export, mcpp, put, wait_until};
 
-/// Two deployments: one prints JSON, the other Python's and its own lines about tools.
+/// Writes the logs of two deployments: one in JSON, the other in Python's format with tool lines.
 fn logs(dir: &Path) -> [String; 2] {
     let weather = "\
 {\"time\":\"2026-01-27T16:47:00.000Z\",\"level\":\"info\",\"message\":\"started\"}\n\
@@ -27,7 +27,7 @@ Traceback (most recent call last):\n  File \"/a.py\", line 1, in f\nValueError: 
     ]
 }
 
-/// Runs `mcpp logs --format json` over both with more flags.
+/// Runs `mcpp logs --format json` on both logs with additional flags.
 fn with(flags: &[&str]) -> Done {
     let dir = harness::folder();
     let [weather, files] = logs(dir.path());
@@ -86,7 +86,7 @@ fn every_flag_has_a_variable() {
 }
 
 #[test]
-fn variables_are_read_as_people_write_them() {
+fn environment_variables_accept_common_spellings() {
     let dir = harness::folder();
     let [weather, files] = logs(dir.path());
     let done = mcpp(["logs", "--tail", "1"])
@@ -169,7 +169,7 @@ fn many_files_with_many_lines_come_out_in_time_order() {
 }
 
 #[test]
-fn conditions_choose_records() {
+fn filters_select_records() {
     for (flags, expected) in [
         (&["--tail", "2"] as &[&str], &["upstream back", "idle"] as &[&str]),
         (&["-n", "1"], &["idle"]),
@@ -209,7 +209,7 @@ fn conditions_choose_records() {
 }
 
 #[test]
-fn a_tail_counts_what_passes_and_shows_it_with_its_neighbours() {
+fn tail_counts_matches_and_shows_their_context() {
     let dir = harness::folder();
     let text: String =
         (0..20).map(|n| format!("INFO {} {n}\n", if n % 5 == 2 { "hit" } else { "no" })).collect();
@@ -227,19 +227,19 @@ fn a_tail_counts_what_passes_and_shows_it_with_its_neighbours() {
         let numbers: Vec<&str> = logs.text().lines().map(|line| line.rsplit(' ').next().unwrap()).collect();
         assert_eq!(numbers.join(" "), expected, "{flags:?}");
     }
-    // Without a filter nothing stands beside what passes.
+    // Without a filter there are no context records.
     for flags in [["-A", "2"], ["-B", "2"], ["-C", "2"]] {
         let last = mcpp(["logs", "--file", &path, "--format", "raw", "-n", "1"]).args(flags).done().exits(0);
         assert_eq!(last.quietly().text(), "INFO no 19\n", "{flags:?}");
     }
-    // The last record comes on its own: it may go on until the end of the text.
+    // The last record is flushed separately, because it stays open until the input ends.
     let path = put(dir.path(), "b.log", "INFO hit one\nINFO between\nINFO hit two\n");
     let last = mcpp(["logs", "--file", &path, "--format", "raw", "--grep", "hit", "-C", "1", "-n", "1"]);
     assert_eq!(last.done().exits(0).text(), "INFO between\nINFO hit two\n");
 }
 
 #[test]
-fn a_client_that_leaves_is_no_error() {
+fn client_disconnect_is_not_an_error() {
     let dir = harness::folder();
     let text = "Error in standalone SSE writer\nTraceback (most recent call last):\n  File \"x.py\", line 37, in f\n    raise ClosedResourceError from None\nanyio.ClosedResourceError\n";
     let path = put(dir.path(), "a.log", text);
@@ -255,7 +255,7 @@ fn a_field_without_a_name_is_shown_like_any_other() {
 }
 
 #[test]
-fn what_is_left_of_a_log_that_was_renamed_is_read_once() {
+fn remainder_of_a_renamed_log_is_read_once() {
     let dir = harness::folder();
     let log = put(dir.path(), "app.log", "one\n");
     let pipeline = format!(
@@ -306,7 +306,7 @@ fn the_human_form_has_time_name_level_and_message() {
 }
 
 #[test]
-fn raw_is_what_was_read() {
+fn raw_format_prints_the_input() {
     let dir = harness::folder();
     let [_, files] = logs(dir.path());
     let done = mcpp(["logs", "--file", &files, "--format", "raw"]).done().exits(0);
@@ -314,7 +314,7 @@ fn raw_is_what_was_read() {
 }
 
 #[test]
-fn output_goes_into_a_file() {
+fn output_is_written_to_a_file() {
     let dir = harness::folder();
     let [weather, _] = logs(dir.path());
     let out = dir.path().join("out.txt");
@@ -330,7 +330,7 @@ fn output_goes_into_a_file() {
 }
 
 #[test]
-fn what_is_read_is_not_written_over() {
+fn output_does_not_overwrite_input() {
     let dir = harness::folder();
     let text = "INFO one\nINFO two\n";
     put(dir.path(), "keep.log", text);
@@ -346,7 +346,7 @@ fn what_is_read_is_not_written_over() {
         ("*.log", "new.log"),
     ] {
         let done = mcpp(["logs", "--file", read, "--filter", "one", "-o", written]).at(dir.path()).done();
-        done.exits(2).says(&format!("read again, by `{read}`")).says("[--output:1:1]");
+        done.exits(2).says(&format!("read as input by `{read}`")).says("[--output:1:1]");
         assert_eq!(std::fs::read_to_string(dir.path().join("keep.log")).unwrap(), text, "{read} {written}");
     }
     assert!(!dir.path().join("new.log").exists());
@@ -356,7 +356,7 @@ fn what_is_read_is_not_written_over() {
 }
 
 #[test]
-fn as_names_the_deployment_of_lines_that_do_not() {
+fn as_flag_sets_the_default_deployment() {
     let done = mcpp(["logs", "-", "--as", "mcp-demo-0127-164700-0a1b2c3d", "--format", "json"])
         .stdin("one\ntwo")
         .done()
@@ -369,7 +369,7 @@ fn as_names_the_deployment_of_lines_that_do_not() {
 }
 
 #[test]
-fn text_of_flags_is_taken_as_it_is() {
+fn flag_values_are_literal() {
     let done = mcpp([
         "logs",
         "-",
@@ -404,7 +404,7 @@ mcp-files-0127-164700-1b2c3d4e    | 2026-01-27T16:47:01.5Z started too\n";
 }
 
 #[test]
-fn our_own_export_reads_back_as_it_was_written() {
+fn export_round_trips() {
     let first = with(&[]).exits(0);
     let dir = harness::folder();
     let path = put(dir.path(), "export.json", &first.stdout);
@@ -417,7 +417,7 @@ fn our_own_export_reads_back_as_it_was_written() {
 }
 
 #[test]
-fn what_is_typed_wrong_is_a_usage_error() {
+fn invalid_arguments_are_usage_errors() {
     let dir = harness::folder();
     let [weather, _] = logs(dir.path());
     for (args, part) in [
@@ -430,7 +430,7 @@ fn what_is_typed_wrong_is_a_usage_error() {
         (&["logs", "--file", &weather, "--filter", "(["], "(["),
         (&["logs", "--file", &weather, "--format", "xml"], "xml"),
         (&["logs", "--file", &weather, "--tail", "many"], "many"),
-        (&["logs", "--file", &weather, "--tail", "-5"], "'-5' for '--tail <N>': write a number, or all"),
+        (&["logs", "--file", &weather, "--tail", "-5"], "'-5' for '--tail <N>': expected a number or `all`"),
         (&["logz"], "logs"),
     ] {
         mcpp(args).done().exits(2).says(part);
@@ -438,7 +438,7 @@ fn what_is_typed_wrong_is_a_usage_error() {
 }
 
 #[test]
-fn what_is_no_file_says_what_it_is() {
+fn non_file_input_reports_its_type() {
     let dir = harness::folder();
     let (folder, none) =
         (dir.path().display().to_string(), dir.path().join("none.log").display().to_string());
@@ -447,19 +447,19 @@ fn what_is_no_file_says_what_it_is() {
     let done = logs(&[&folder]).exits(1);
     assert_eq!(
         done.stderr,
-        format!("mcpp: source input: {folder} is a folder; '{folder}/*' are the files in it\n")
+        format!("mcpp: source input: {folder} is a directory; use '{folder}/*' to read the files in it\n")
     );
     assert_eq!(logs(&[&none]).exits(1).stderr, format!("mcpp: source input: no such file: {none}\n"));
     let some = logs(&[&none, &there]).exits(0).says(&format!("WARN no such file: {none}\n"));
     assert_eq!(some.text(), "INFO one\n");
     let pattern = dir.path().join("*.none").display().to_string();
-    for (missing, why) in [(&none, "no such file"), (&pattern, "no file matches"), (&folder, "is a folder")] {
+    for (missing, why) in [(&none, "no such file"), (&pattern, "no file matches"), (&folder, "is a directory")] {
         assert_eq!(logs(&[&there, missing, "--strict"]).exits(1).says(why).text(), "INFO one\n");
     }
 }
 
 #[test]
-fn mistakes_are_shown_in_the_text_that_was_typed() {
+fn errors_point_into_the_argument_text() {
     let secret = ["--to", "http://user:hunter2@localhost:1/", "--header", "Authorization: Bearer hunter3"];
     for (flags, place, line) in [
         (
@@ -482,7 +482,7 @@ fn mistakes_are_shown_in_the_text_that_was_typed() {
     }
     for (flags, place) in [
         (["--to", "http://h/", "--header", "X Y: hunter4"], "--header:1:1"),
-        (["--to", "ftp://u:hunter2@h/", "--header", "X: y"], "× --to: an address begins with http"),
+        (["--to", "ftp://u:hunter2@h/", "--header", "X: y"], "× --to: the address must start with http"),
     ] {
         let done = mcpp(["logs", "--file", "a.log"]).args(flags).done().exits(2).says(place);
         assert!(!done.stderr.contains("hunter"), "{}", done.stderr);
@@ -492,7 +492,7 @@ fn mistakes_are_shown_in_the_text_that_was_typed() {
 }
 
 #[test]
-fn a_record_without_a_time_is_of_the_time_of_the_one_before_it() {
+fn record_without_time_inherits_the_previous_time() {
     let path = "fixtures/samples/fastmcp2/http-all.stderr.log";
     for flags in [["--since", "1h"], ["--until", "2020-01-01"]] {
         let done = mcpp(["logs", "--file", path]).args(flags).done().exits(0).quietly();
@@ -512,7 +512,7 @@ fn a_record_without_a_time_is_of_the_time_of_the_one_before_it() {
 }
 
 #[test]
-fn without_an_engine_every_place_that_was_tried_is_told() {
+fn missing_container_engine_lists_every_location_tried() {
     for args in [&["logs"] as &[&str], &["logs", "--all", "--follow"]] {
         let done = mcpp(args).done().exits(1);
         done.says("DOCKER_HOST").says("/nonexistent/engine.sock: no such socket");
@@ -520,7 +520,7 @@ fn without_an_engine_every_place_that_was_tried_is_told() {
 }
 
 #[test]
-fn fail_on_shows_what_it_found_and_exits_with_4() {
+fn fail_on_shows_the_match_and_exits_with_4() {
     let dir = harness::folder();
     let path = put(dir.path(), "a.log", "INFO fine\nERROR broken\nWARN slow\n");
     let logs = |more: &[&str]| mcpp(["logs", "--file", &path, "--format", "raw"]).args(more).done();
@@ -540,7 +540,7 @@ fn fail_on_shows_what_it_found_and_exits_with_4() {
 }
 
 #[test]
-fn fail_on_ends_what_follows_at_the_first_match() {
+fn fail_on_stops_following_at_the_first_match() {
     let dir = harness::folder();
     let path = put(dir.path(), "a.log", "INFO fine\n");
     let args = ["logs", "--file", &path, "--follow", "--format", "raw", "--filter", "INFO"];
@@ -550,12 +550,12 @@ fn fail_on_ends_what_follows_at_the_first_match() {
 }
 
 #[test]
-fn the_last_lines_of_a_file_that_is_written_to_are_shown_and_then_every_new_one() {
+fn follow_shows_the_tail_of_a_growing_file_then_new_lines() {
     let dir = harness::folder();
     let path = put(dir.path(), "live.log", "INFO 1\nINFO 2\nINFO 3\n");
     let life = mcpp(["logs", "--file", &path, "--follow", "--tail", "2", "--format", "raw"]).start();
     let mut last = 3;
-    // It is never quiet for long.
+    // Keep writing, so that the file is never idle for long.
     wait_until("ten lines", || {
         last += 1;
         harness::append(&path, format!("INFO {last}\n"));
@@ -569,7 +569,7 @@ fn the_last_lines_of_a_file_that_is_written_to_are_shown_and_then_every_new_one(
 }
 
 #[test]
-fn what_follows_up_to_a_time_ends_behind_it() {
+fn follow_stops_after_the_until_time() {
     let dir = harness::folder();
     let end = chrono::Utc::now() + chrono::Duration::seconds(8);
     let (in_time, late) = (end - chrono::Duration::seconds(1), end + chrono::Duration::seconds(1));
@@ -582,29 +582,29 @@ fn what_follows_up_to_a_time_ends_behind_it() {
 }
 
 #[test]
-fn ctrl_c_tells_what_was_not_delivered() {
+fn ctrl_c_reports_undelivered_events() {
     let dir = harness::folder();
     let path = put(dir.path(), "a.log", "INFO one\nINFO two\n");
     let server = Web::start(|_| Say::status(503));
     let life = mcpp(["logs", "--file", &path, "--to", &server.url()]).start();
     wait_until("a request", || !server.heard().is_empty());
     life.signal("INT");
-    let done = life.wait().exits(130).says("delivering what is left; Ctrl-C again ends now");
+    let done = life.wait().exits(130).says("delivering remaining events; press Ctrl-C again to exit immediately");
     done.says("stopped with 2 events not delivered");
 }
 
 #[test]
-fn a_data_directory_that_is_not_there_is_an_error_where_it_is_only_read() {
+fn missing_data_directory_fails_read_only_commands() {
     let dir = harness::folder();
     for args in [&["metrics", "--duration", "1h"] as &[&str], &["spool", "inspect"], &["dlq", "list"]] {
         let ask = |data: &str| mcpp(args).args(["--data-dir", data]).at(dir.path()).done();
-        ask("none").exits(1).says("mcpp: --data-dir: there is no folder none\n");
+        ask("none").exits(1).says("mcpp: --data-dir: no such directory none\n");
         ask(".").exits(0);
     }
 }
 
 #[test]
-fn run_and_check_tell_a_bad_pipeline_from_a_missing_one() {
+fn run_and_check_distinguish_invalid_from_missing_pipeline() {
     let dir = harness::folder();
     let bad = put(
         dir.path(),
@@ -615,13 +615,13 @@ fn run_and_check_tell_a_bad_pipeline_from_a_missing_one() {
         mcpp([command, &bad]).done().exits(78).says("bad.yaml:2:").says("`file`");
         mcpp([command, "missing.yaml"]).at(dir.path()).done().exits(1).says("missing.yaml");
         mcpp([command, "bda.yaml"]).at(dir.path()).done().exits(1).says("did you mean `bad.yaml`?");
-        mcpp([command, "."]).at(dir.path()).done().exits(1).says("it is a folder");
+        mcpp([command, "."]).at(dir.path()).done().exits(1).says("is a directory");
         mcpp([command]).at(dir.path()).done().exits(78).says("mcpp.yaml");
     }
 }
 
 #[test]
-fn a_pipeline_runs_once_dry_or_for_good() {
+fn pipeline_runs_once_with_and_without_dry_run() {
     let dir = harness::folder();
     let [weather, _] = logs(dir.path());
     let out = dir.path().join("out.ndjson");
@@ -641,7 +641,7 @@ fn a_pipeline_runs_once_dry_or_for_good() {
 }
 
 #[test]
-fn a_sink_may_write_beside_what_is_read_if_that_is_left_out() {
+fn sink_may_write_next_to_the_input_if_excluded() {
     let dir = harness::folder();
     for (exclude, code) in [("out.log", 0), ("logs/out.log", 0), ("*.txt", 78)] {
         let text = format!(
@@ -653,7 +653,7 @@ fn a_sink_may_write_beside_what_is_read_if_that_is_left_out() {
 }
 
 #[test]
-fn run_and_check_warn_of_files_that_are_not_there() {
+fn run_and_check_warn_about_missing_files() {
     let dir = harness::folder();
     put(dir.path(), "logs/server.log", "INFO one\n");
     let file = |paths: &str| {
@@ -669,27 +669,27 @@ fn run_and_check_warn_of_files_that_are_not_there() {
         .says(&format!("no file matches {}", at("logs/x*.log")))
         .says("1 warning");
     check("[logs/sever.log]").says("did you mean `server.log`?");
-    check("[logs]").says("are the files in that folder");
+    check("[logs]").says("for the files in that directory");
     check("['lgos/a/*.log']").says("lgos does not exist");
     let json = mcpp(["check", "--format", "json", &file("['lgos/*.log']")]).done().exits(0).json_document();
     let finding = &json["files"][0]["findings"][0];
     assert_eq!((&finding["severity"], &finding["line"]), (&"warning".into(), &1.into()), "{finding}");
-    assert_eq!(finding["label"], format!("the folder {} does not exist", at("lgos")));
-    // The value of a variable is not shown, nor is a part of it.
+    assert_eq!(finding["label"], format!("the directory {} does not exist", at("lgos")));
+    // No part of a variable's value is shown.
     let expanded = mcpp(["check", &file("['${LOGS}/x.log']")]).env("LOGS", "/nowhere/s3cret").done().exits(0);
     let expanded =
-        expanded.says("no file matches ${LOGS}/x.log").says("a folder of ${LOGS}/x.log does not exist");
+        expanded.says("no file matches ${LOGS}/x.log").says("a directory in ${LOGS}/x.log does not exist");
     assert!(!expanded.stderr.contains("nowhere"), "{}", expanded.stderr);
-    // A run waits for what comes later.
+    // `run` waits for files that appear later.
     let data = at("data");
     let life = mcpp(["run", &file("['lgos/*.log']"), "--data-dir", &data]).start();
     harness::wait_until("the checkpoint", || dir.path().join("data/p/p.checkpoint").exists());
-    let done = life.stop().exits(0).says(&format!("source in: the folder {} does not exist", at("lgos")));
+    let done = life.stop().exits(0).says(&format!("source in: the directory {} does not exist", at("lgos")));
     done.says("no file matches");
 }
 
 #[test]
-fn run_and_check_warn_of_containers_that_are_not_there() {
+fn run_and_check_warn_about_missing_containers() {
     let container = |name: &str, state: &str| serde_json::json!({ "Id": format!("{name:0<64}"), "Names": [format!("/{name}")], "State": state });
     let all = ["web", "github", "a\u{1b}[2J"].map(|name| container(name, "running"));
     let all = serde_json::json!([all[0], all[1], all[2], container("gone", "exited")]);
@@ -706,7 +706,7 @@ fn run_and_check_warn_of_containers_that_are_not_there() {
     let done = mcpp(["check", "--format", "json", &file("[web, gihtub]")]).done().exits(0);
     assert_eq!(done.json_document()["files"][0]["findings"][0]["message"], expected);
     mcpp(["run", "--once", &file("[gihtub]")]).done().exits(0).says(expected);
-    // An engine that is not here is no mistake of the file, unless it is asked for.
+    // An unreachable container engine is reported only with `--connect`.
     let text = "sources: { in: { docker: { host: 'unix:///nonexistent/engine.sock' } } }\nsinks: { out: { blackhole: {} } }\n";
     let away = put(dir.path(), "away.yaml", text);
     mcpp(["check", &away]).done().exits(0).quietly();

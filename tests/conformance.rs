@@ -1,9 +1,9 @@
-//! Every sink behind a network against the same faults: what its server refuses is a dead letter, what it was too busy for or
-//! did not answer is sent again, and nothing else happens.
+//! Tests every network sink against the same faults. Rejected events must become dead letters, throttled or unanswered
+//! ones must be retried, and no others are affected.
 //!
-//! A new kind is one line in [`KINDS`]: its server, which says each [`Word`] in its protocol. One behind HTTP needs the
-//! settings of its sink, how its requests are read, and how its server says what became of each event.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! To add a sink, add an entry to [`KINDS`] with a mock server that expresses each [`MockResponse`] in its protocol. An
+//! HTTP sink only needs its settings, a request parser, and a function that encodes per-event results.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod harness;
 #[cfg(feature = "kafka")]
@@ -20,7 +20,7 @@ use harness::web::{Heard, Say, Web};
 use harness::{export, folder, mcpp, put};
 use serde_json::{Value, json};
 
-/// What a server does with one event.
+/// The server's result for one event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
     Stored,
@@ -28,36 +28,36 @@ enum Fate {
     Busy,
 }
 
-/// What a server says to a request.
+/// A protocol-independent response to a request.
 #[derive(Clone, Debug)]
 enum Word {
-    /// What became of each event.
+    /// One result per event.
     Fates(Vec<Fate>),
-    /// That all is well, but for the end of it.
+    /// A success response that is cut short.
     Cut,
-    /// "Not now, but in a second."
+    /// Retry after one second.
     Slowly,
-    /// Nothing.
+    /// No response.
     Silence,
-    /// "Oh dear."
+    /// A server error.
     Trouble,
-    /// Nothing, and the connection is closed.
+    /// The connection is closed without a response.
     Gone,
-    /// "Who are you?"
+    /// An authentication failure.
     Denied,
-    /// "That is too much at once."
+    /// The request is too large.
     TooLarge,
 }
 
-/// What the server says to its N-th request for events.
+/// Returns the response to the N-th request that contains events.
 type Plan = fn(usize, &[String]) -> Word;
 
-/// Requests for events: when they came and what was in them.
+/// Arrival time and messages of each request that contains events.
 type Requests = Vec<(Instant, Vec<String>)>;
 
 /// A running server.
 struct Server {
-    /// The entry of a sink that talks to it.
+    /// Configuration of a sink that sends to this server.
     sink: String,
     requests: Box<dyn Fn() -> Requests>,
 }
@@ -66,17 +66,17 @@ struct Server {
 #[derive(Clone, Copy)]
 struct Kind {
     name: &'static str,
-    /// Starts a server that follows a plan; `None`: its protocol has no such word.
+    /// Starts a server that follows a plan; `None` if the protocol cannot express its responses.
     start: fn(Plan) -> Option<Server>,
-    /// Whether the server judges each event; else a request is refused as a whole.
+    /// Whether the server returns a result per event instead of rejecting the whole request.
     judges_each: bool,
-    /// Status of a refusal, where it has one.
+    /// Status code of a rejection, if any.
     refusal: Option<u16>,
-    /// Its library tries again by itself and tells nobody.
+    /// Whether the client library retries internally without reporting it.
     is_quiet: bool,
 }
 
-/// The messages of the events, one a second.
+/// The test messages, one second apart.
 const MESSAGES: [&str; 5] = ["one", "two bad", "three", "four bad", "five"];
 
 const HTTP: Kind = Kind {
@@ -99,8 +99,8 @@ const KINDS: &[Kind] = &[
     Kind { name: "kafka", start: brokers, judges_each: true, refusal: None, is_quiet: true },
 ];
 
-/// A server of HTTP, given the sink's entry for its address, the messages in a request for events (`None` for any other
-/// request), and how it says what became of them.
+/// Starts an HTTP server. The callbacks build the sink configuration from the URL, extract the messages of a request
+/// (`None` if it has no events), and encode the results.
 fn web(
     plan: Plan,
     sink: fn(&str) -> String,
@@ -126,7 +126,7 @@ fn web(
     Some(Server { sink, requests: Box::new(requests) })
 }
 
-/// A server of gRPC.
+/// Starts a gRPC server.
 fn grpc(plan: Plan) -> Option<Server> {
     let read = |call: &otlp::Call| -> Vec<String> {
         call.records.iter().map(|record| record.message().to_owned()).collect()
@@ -149,8 +149,8 @@ fn grpc(plan: Plan) -> Option<Server> {
     Some(Server { sink, requests: Box::new(requests) })
 }
 
-/// Brokers that are told beforehand what to say to each request; every request has one event. What they were asked is what
-/// they have stored.
+/// Starts mock brokers with responses scripted in advance. Each request has one event; the stored messages serve as the
+/// request log.
 #[cfg(feature = "kafka")]
 fn brokers(plan: Plan) -> Option<Server> {
     use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr as Error};
@@ -231,7 +231,7 @@ fn loki_read(heard: &Heard) -> Option<Vec<String>> {
     Some(streams.iter().flat_map(|stream| &stream.entries).map(|entry| entry.line.clone()).collect())
 }
 
-/// As Loki says it: what it ignored of a stream, by the times of the events.
+/// Loki's response, which identifies the ignored events of a stream by timestamp.
 fn loki_say(messages: &[String], fates: &[Fate]) -> Say {
     let mut ignored = 0;
     let mut text = String::new();
@@ -244,7 +244,7 @@ fn loki_say(messages: &[String], fates: &[Fate]) -> Say {
         ignored += 1;
     }
     let status = match (ignored, fates.contains(&Fate::Busy)) {
-        // Loki says 204, of which there is nothing to cut; a gateway before it may say 200.
+        // Loki's 204 has no body to truncate, but a gateway in front of it may return 200.
         (0, _) => return Say::Answer(200, vec![], b"thank you".to_vec()),
         (_, false) => 400,
         (_, true) => 429,
@@ -268,7 +268,7 @@ fn otlp_read(heard: &Heard) -> Option<Vec<String>> {
     Some(harness::otlp::of_http(heard).iter().map(|record| record.message().to_owned()).collect())
 }
 
-/// What becomes of events, by their messages.
+/// Builds a response with one result per message.
 fn fates(messages: &[String], fate: impl Fn(&str) -> Fate) -> Word {
     Word::Fates(messages.iter().map(|message| fate(message)).collect())
 }
@@ -277,18 +277,18 @@ fn good(messages: &[String]) -> Word {
     fates(messages, |_| Fate::Stored)
 }
 
-/// What came of a run.
+/// Result of one run.
 struct Came {
-    /// How often each message was in a request, whatever became of it.
+    /// How often each message was sent, regardless of the result.
     sent: BTreeMap<String, usize>,
-    /// Messages of dead letters.
+    /// The dead letters.
     dead: Vec<Value>,
     requests: Requests,
     stderr: String,
 }
 
 impl Came {
-    /// Whether a message was in the first request: on a busy machine the last line may come behind it.
+    /// Whether a message was in the first request. On a busy machine the last line may be sent later.
     fn was_first(&self, message: &str) -> bool {
         self.requests[0].1.iter().any(|first| first == message)
     }
@@ -299,7 +299,7 @@ impl Came {
     }
 }
 
-/// Runs five events through a sink whose server follows a plan, if it can.
+/// Runs five events through a sink whose server follows `plan`; `None` if the server does not support it.
 fn run(kind: Kind, plan: Plan) -> Option<Came> {
     let server = (kind.start)(plan)?;
     let dir = folder();
@@ -329,7 +329,7 @@ fn run(kind: Kind, plan: Plan) -> Option<Came> {
     Some(Came { sent, dead, requests, stderr: done.stderr })
 }
 
-/// After a first request that failed as a whole everything is sent once more, and no more.
+/// Asserts that after the first request fails as a whole, its events are resent exactly once.
 fn all_again(name: &str, kind: Kind, plan: Plan) -> Option<Came> {
     let came = run(kind, plan)?;
     assert_eq!(came.dead, Vec::<Value>::new(), "{name}, {}", kind.name);
@@ -343,7 +343,7 @@ fn all_again(name: &str, kind: Kind, plan: Plan) -> Option<Came> {
 }
 
 #[test]
-fn two_of_five_are_refused_and_only_they_are_dead_letters() {
+fn only_rejected_events_become_dead_letters() {
     for kind in KINDS {
         let came = run(*kind, |_, messages| {
             fates(messages, |message| if message.contains("bad") { Fate::Refused } else { Fate::Stored })
@@ -367,7 +367,7 @@ fn two_of_five_are_refused_and_only_they_are_dead_letters() {
 }
 
 #[test]
-fn two_of_five_are_busy_and_only_they_are_sent_again() {
+fn only_throttled_events_are_retried() {
     for kind in KINDS.iter().filter(|kind| kind.judges_each) {
         let came = run(*kind, |number, messages| {
             let busy = |message: &str| number == 1 && message.contains("bad");
@@ -384,14 +384,14 @@ fn two_of_five_are_busy_and_only_they_are_sent_again() {
 }
 
 #[test]
-fn an_answer_that_is_cut_is_no_answer() {
+fn truncated_response_is_retried() {
     for kind in KINDS {
         all_again("cut", *kind, |number, messages| if number == 1 { Word::Cut } else { good(messages) });
     }
 }
 
 #[test]
-fn a_server_that_asks_for_time_gets_it() {
+fn requested_retry_delay_is_respected() {
     for kind in KINDS {
         let came = all_again(
             "slowly",
@@ -403,7 +403,7 @@ fn a_server_that_asks_for_time_gets_it() {
 }
 
 #[test]
-fn silence_is_waited_for_no_longer_than_said() {
+fn missing_response_times_out_as_configured() {
     for kind in KINDS {
         let came = all_again(
             "silence",
@@ -415,7 +415,7 @@ fn silence_is_waited_for_no_longer_than_said() {
 }
 
 #[test]
-fn a_server_in_trouble_gets_the_same_again() {
+fn server_error_retries_the_same_events() {
     for kind in KINDS {
         all_again(
             "trouble",
@@ -433,7 +433,7 @@ fn a_server_in_trouble_gets_the_same_again() {
 }
 
 #[test]
-fn who_is_not_let_in_waits_and_says_so() {
+fn denied_sink_backs_off_and_logs_the_error() {
     for kind in KINDS {
         let came = all_again(
             "denied",
@@ -447,7 +447,7 @@ fn who_is_not_let_in_waits_and_says_so() {
 }
 
 #[test]
-fn what_is_too_large_is_sent_in_parts() {
+fn oversized_request_is_split() {
     for kind in KINDS {
         let plan: Plan = |_, messages| if messages.len() == 1 { good(messages) } else { Word::TooLarge };
         let Some(came) = run(*kind, plan) else { continue };

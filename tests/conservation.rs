@@ -1,5 +1,5 @@
-//! Every event that goes into a branch comes out of it somewhere, and is counted there.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! Event accounting: every event that enters a branch is counted under one outcome.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod harness;
 
@@ -30,7 +30,7 @@ sinks:
     blackhole: {}
 ";
 
-/// Lines of which some are dropped, some joined, some tool events, some too many.
+/// A mix of lines to be dropped, joined, extracted as tool events and throttled.
 fn text(lines: u64) -> String {
     let mut text = String::new();
     for number in 0..lines {
@@ -53,7 +53,7 @@ fn plan(steps: Vec<Vec<Step>>, ends: bool) -> mcpp::plan::Plan {
 }
 
 #[test]
-fn filtered_joined_throttled_and_refused_events_are_all_accounted_for() {
+fn filtered_joined_throttled_and_rejected_events_are_accounted_for() {
     let mut plan = plan(vec![batches(&text(400), &[7, 100, 101, 333]), batches(&text(90), &[])], true);
     let (branch, kept) = keep("kept", Answer::Mixed("slow"));
     plan.branches.push(branch);
@@ -74,7 +74,7 @@ fn filtered_joined_throttled_and_refused_events_are_all_accounted_for() {
 }
 
 #[test]
-fn what_a_dead_sink_leaves_is_in_flight_and_a_replay_is_counted_as_such() {
+fn undelivered_events_count_as_in_flight_and_replays_as_replayed() {
     let dir = harness::folder();
     let steps = || vec![batches(&text(300), &[50, 120, 121])];
     let first = |answer| {
@@ -100,7 +100,7 @@ fn what_a_dead_sink_leaves_is_in_flight_and_a_replay_is_counted_as_such() {
 }
 
 #[test]
-fn held_events_are_counted_while_they_are_held() {
+fn buffered_events_count_as_held() {
     let open = "2026-01-27T16:00:00Z ERROR failed\nTraceback (most recent call last):\n  File \"/a.py\", line 1, in f\n";
     let dir = harness::folder();
     let mut plan = plan(vec![batches(open, &[])], false);
@@ -121,7 +121,7 @@ fn held_events_are_counted_while_they_are_held() {
     assert_eq!(counted(&outcome, "kept").held.get(), 0);
 }
 
-/// The counters of a branch in the order of the equation: three that go in, ten that come out.
+/// A branch's counters in the order of the accounting equation: three inputs, ten outputs.
 fn all(counters: &BranchCounters) -> [&Counter; 13] {
     [
         &counters.read,
@@ -140,10 +140,10 @@ fn all(counters: &BranchCounters) -> [&Counter; 13] {
     ]
 }
 
-/// Whoever scrapes sees one increment that a change forgets, whichever counter it is of.
+/// A scrape reveals a single missed increment of any counter.
 #[test]
 fn a_missing_increment_is_seen_at_a_scrape() {
-    // Three tell of events that are counted as absorbed: late, over, refused.
+    // `late`, `over` and `refused` are subsets of `absorbed`.
     let fields = format!("{:?}", BranchSnapshot::default()).matches(": ").count() - 3;
     let scrape = |forgotten: Option<usize>| {
         let counters = Arc::new(BranchCounters::default());
@@ -172,7 +172,7 @@ fn a_missing_increment_is_seen_at_a_scrape() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(16))]
 
-    /// However the input was cut into batches, every branch counts the same.
+    /// Each branch's counts are independent of batch boundaries.
     #[test]
     fn counts_do_not_depend_on_batches(ends in proptest::collection::vec(0usize..120, 0..12)) {
         let run = |ends: &[usize]| {
@@ -183,7 +183,7 @@ proptest! {
     }
 }
 
-/// What a source does behind its last batch instead of ending.
+/// How a source fails after its last batch.
 #[derive(Clone, Copy, PartialEq)]
 enum Fault {
     Hangs,
@@ -209,7 +209,7 @@ impl Source for Faulty {
     ) -> mcpp::event::BoxFuture<'static, Result<(), SourceError>> {
         let Faulty(script, fault) = *self;
         Box::pin(async move {
-            // The hanging one keeps its way to the lanes.
+            // A hanging source keeps its sender open.
             let kept = emit.for_source("kept");
             Box::new(script).run(emit, mode, shutdown).await?;
             assert!(fault == Fault::Hangs, "no thread for it");
@@ -221,10 +221,10 @@ impl Source for Faulty {
 }
 
 #[test]
-fn a_source_that_hangs_or_panics_ends_the_run_and_what_it_read_is_settled() {
+fn hanging_or_panicking_source_ends_the_run_and_its_events_are_acked() {
     for (fault, said) in [
         (Fault::Hangs, "1 of the sources did not stop in time"),
-        (Fault::Panics, "source script: ended in a panic: no thread for it"),
+        (Fault::Panics, "source script: panicked: no thread for it"),
     ] {
         let dir = harness::folder();
         let text = text(100);
@@ -249,13 +249,13 @@ fn a_source_that_hangs_or_panics_ends_the_run_and_what_it_read_is_settled() {
         let (outcome, kept) = run(Script { partitions: steps(), ends: false }, Some(fault));
         assert!(outcome.failed.iter().any(|failed| failed.contains(said)), "{:?}", outcome.failed);
         assert_eq!(kept, text.lines().count());
-        // Positions are saved: nothing comes again.
+        // Positions were saved, so nothing is replayed.
         let (outcome, kept) = run(Script { partitions: steps(), ends: true }, None);
         assert_eq!((outcome.failed.len(), kept), (0, 0));
     }
 }
 
-/// Runs a pipeline where the system has room for the stacks of a few threads only.
+/// Runs a pipeline with only enough memory for `stacks` thread stacks.
 fn with_room_for(stacks: u64, pipeline: &str, data: &std::path::Path) -> std::process::Output {
     const STACK: u64 = 512 << 20;
     let limit = (stacks * STACK + (700 << 20)) / 1024;
@@ -274,7 +274,7 @@ fn with_room_for(stacks: u64, pipeline: &str, data: &std::path::Path) -> std::pr
 }
 
 #[test]
-fn a_run_that_gets_too_few_threads_says_so_and_loses_nothing() {
+fn thread_limit_is_reported_and_loses_nothing() {
     let dir = harness::folder();
     let log: String = (0..2000).map(|n| format!("line <<a-{n}>>\n")).collect();
     let log = harness::put(dir.path(), "a.log", log);

@@ -1,5 +1,5 @@
-//! The data directory: whose what is, how an older version left it, and what a newer one wrote.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! The data directory: per-pipeline state, migration from older versions, and files of newer ones.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod harness;
 
@@ -13,7 +13,7 @@ use harness::web::{Say, Web};
 use harness::{Mcpp, append, export, folder, mcpp, put, wait_until};
 use serde_json::Value;
 
-/// Lines of the recorded log, lines behind the recorded checkpoint's position, and lines that come later.
+/// Line counts: in the recorded log, after the recorded checkpoint, and appended later.
 const RECORDED: u64 = 98;
 const BEHIND: u64 = 50;
 const ALL: u64 = 120;
@@ -22,7 +22,7 @@ fn run(dir: &Path, files: &[&str]) -> Mcpp {
     mcpp(["run"]).args(files).args(["--data-dir", "data"]).at(dir)
 }
 
-/// Every file below a folder with its bytes, but locks: these say which process was the last.
+/// The contents of all files under a directory, except lock files, which hold a pid.
 fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     for entry in fs::read_dir(folder).unwrap() {
@@ -37,7 +37,7 @@ fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 #[test]
-fn positions_are_of_the_pipeline_whatever_runs_beside_it() {
+fn positions_are_independent_of_other_pipelines() {
     let dir = folder();
     let lines: String = (0..100).map(|n| format!("INFO line <<a-{n}>>\n")).collect();
     put(dir.path(), "in.log", lines);
@@ -54,7 +54,7 @@ fn positions_are_of_the_pipeline_whatever_runs_beside_it() {
     assert_eq!(export::read(&dir.path().join("b.ndjson")).len(), 100);
 }
 
-/// What version 1 left when it was killed: half of its log behind the checkpoint, everything in the spool, a dead letter.
+/// The state of a killed version 1: half of its log after the checkpoint, all events spooled, one dead letter.
 struct Old {
     dir: harness::Folder,
     _web: Web,
@@ -62,7 +62,7 @@ struct Old {
     log: PathBuf,
 }
 
-/// Copies a recorded folder; places in files are those of this machine.
+/// Copies a recorded directory, adapting its file positions to this machine.
 fn copy(from: &Path, to: &Path, log: &Path, root: &str) {
     fs::create_dir_all(to).unwrap();
     let there = fs::metadata(log).unwrap();
@@ -115,7 +115,7 @@ impl Old {
         let log = PathBuf::from(log);
         let old = Old { dir, _web: web, stored, log };
         old.leave("data");
-        // Written while nothing ran.
+        // Lines written while mcpp was stopped.
         for n in RECORDED..ALL {
             let time = format!("2026-01-27T16:05:{:02}.000000001Z", n - RECORDED);
             let line = format!("{time} INFO request <<box-{n}>> done\n");
@@ -129,13 +129,13 @@ impl Old {
         self.dir.path()
     }
 
-    /// Puts the recorded data directory there.
+    /// Installs the recorded data directory.
     fn leave(&self, folder: &str) {
         let recorded = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/data/1");
         copy(&recorded, &self.path().join(folder), &self.log, self.path().to_str().unwrap());
     }
 
-    /// Runs to the end; then everything is where it belongs. Returns the lines that the server was sent again.
+    /// Runs to completion and verifies the result. Returns the lines that were resent to the server.
     fn ends_well(&self) -> Vec<u64> {
         run(self.path(), &["app.yaml"]).args(["--once"]).done().exits(0);
         let spool =
@@ -163,44 +163,44 @@ impl Old {
     }
 }
 
-/// A kill repeats what came after the last checkpoint, with the same ids, and nothing else.
+/// A kill repeats only the events after the last checkpoint, with the same ids.
 #[track_caller]
 fn only_behind(again: &[u64]) {
     assert!(again.iter().all(|number| *number >= BEHIND), "{again:?}");
 }
 
 #[test]
-fn what_version_1_left_is_taken_over_whole() {
+fn version_1_state_is_fully_migrated() {
     let old = Old::new();
     let before = fs::read(old.path().join("data/app.checkpoint")).unwrap();
     only_behind(&old.ends_well());
     assert_eq!(fs::read(old.path().join("data/app.checkpoint.v1")).unwrap(), before, "a copy is kept");
     let list =
         mcpp(["dlq", "list", "--pipeline", "app", "--data-dir", "data"]).at(old.path()).done().exits(0);
-    assert!(list.text().starts_with("app/out: 1 letters"), "{}", list.text());
+    assert!(list.text().starts_with("app/out: 1 dead letters"), "{}", list.text());
     let replay = mcpp(["dlq", "replay", "out", "--pipeline", "app.yaml", "--data-dir", "data"])
         .at(old.path())
         .done()
         .exits(0);
     assert!(replay.text().starts_with("1 delivered"), "{}", replay.text());
-    // Nothing is taken over twice.
+    // The migration runs only once.
     only_behind(&old.ends_well());
 }
 
 #[test]
-fn what_version_1_left_in_two_places_becomes_one() {
+fn version_1_state_in_two_directories_is_merged() {
     for last in ["data/app", "data"] {
         let old = Old::new();
         old.leave("data/app");
         old.leave(last);
-        // Each place has a spool with the same events.
+        // Both directories have a spool with the same events.
         old.ends_well();
         assert!(!old.path().join("data/spool").exists());
     }
 }
 
 #[test]
-fn killed_while_it_takes_over_it_loses_nothing() {
+fn kill_during_migration_loses_nothing() {
     harness::needs_faults();
     for point in ["replacement-durable", "replacement-renamed"] {
         for count in 1..=5 {
@@ -213,7 +213,7 @@ fn killed_while_it_takes_over_it_loses_nothing() {
 }
 
 #[test]
-fn what_a_newer_version_wrote_is_left_as_it_is() {
+fn files_of_a_newer_version_are_left_unchanged() {
     let old = Old::new();
     old.ends_well();
     let data = old.path().join("data");
@@ -232,7 +232,7 @@ fn what_a_newer_version_wrote_is_left_as_it_is() {
         fs::write(&path, newer).unwrap();
         let before = files(&data);
         let said = run(old.path(), &["app.yaml"]).done().exits(1).stderr;
-        assert!(said.contains("has version 9, and this mcpp knows version"), "{}: {said}", path.display());
+        assert!(said.contains("has version 9"), "{}: {said}", path.display());
         assert!(said.contains(path.to_str().unwrap().split_once("/data/").unwrap().1), "{said}");
         assert!(files(&data) == before, "{} was there, and something has changed", path.display());
         match known {
@@ -244,7 +244,7 @@ fn what_a_newer_version_wrote_is_left_as_it_is() {
 }
 
 #[test]
-fn letters_are_sent_and_removed_for_their_own_pipeline_only() {
+fn dead_letters_are_replayed_and_purged_per_pipeline() {
     let dir = folder();
     let refuses = Arc::new(std::sync::atomic::AtomicBool::new(true));
     let says = refuses.clone();
@@ -281,17 +281,17 @@ fn letters_are_sent_and_removed_for_their_own_pipeline_only() {
     assert_eq!((shown.len(), &shown[0]["event"]["message"]), (1, &"INFO of two".into()));
     dlq(&["purge", "elastic", "--pipeline", "tow", "--yes"])
         .exits(1)
-        .says("nothing is kept of a pipeline `tow`");
-    let none = "no dead letters of a sink `elastc`, and some of `elastic`";
+        .says("no saved data for pipeline `tow`");
+    let none = "no dead letters for sink `elastc`; sinks with dead letters: `elastic`";
     dlq(&["show", "elastc"]).exits(0).says(none);
     dlq(&["purge", "elastc"]).exits(0).says(none);
-    // By its file as well as by its name.
+    // A pipeline can also be selected by its file.
     dlq(&["purge", "elastic", "--pipeline", "two.yaml", "--yes"]).exits(0);
     assert_eq!(left(), ["one"]);
 }
 
 #[test]
-fn a_first_start_tells_how_much_there_is_to_read() {
+fn first_start_reports_the_backlog_size() {
     let (dir, web) = (folder(), Web::start(|_| Say::status(503)));
     let line = format!("INFO {}\n", "x".repeat(200));
     put(dir.path(), "in.log", line.repeat(30_000));

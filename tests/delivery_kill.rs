@@ -1,5 +1,5 @@
-//! A run whose destination comes and goes is killed wherever delivery and spool can be hurt, and nothing is lost.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! Kills a run with a flapping destination at every delivery and spool failpoint, and checks that nothing is lost.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod harness;
 
@@ -15,11 +15,11 @@ use harness::writer::{Framing, Log, grow};
 use harness::{export, folder, mcpp, needs_faults, put, spooled, wait_until};
 use serde_json::Value;
 
-/// How often the process is ended.
+/// How many times the process is killed.
 const LIVES: usize = 50;
 
-/// Every point of delivery and spool, from the source, so that none is forgotten; but for the one that only a spool passes
-/// that was told to lose events.
+/// All delivery and spool failpoints, collected from the source code so that none is missed. Excludes the one that only
+/// `drop_oldest` reaches.
 fn points() -> Vec<String> {
     let mut found = BTreeSet::new();
     collect(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src/sinks"), &mut found);
@@ -40,7 +40,7 @@ fn collect(folder: &Path, found: &mut BTreeSet<String>) {
     }
 }
 
-/// A destination that takes what comes, but for the times when it is away.
+/// A destination that accepts all events except during simulated outages.
 struct Destination {
     web: Web,
     away: Arc<AtomicBool>,
@@ -62,7 +62,7 @@ impl Destination {
         Destination { web, away, stored }
     }
 
-    /// What it has answered with 200.
+    /// The events that were acknowledged with status 200.
     fn stored(&self) -> Vec<Value> {
         self.stored.lock().unwrap().clone()
     }
@@ -104,8 +104,8 @@ fn logs(dir: &Path) -> Vec<Log> {
     ]
 }
 
-/// A last, undisturbed life delivers the rest; then the set of what was stored is the set of what was written.
-/// Returns how many events came again.
+/// Delivers the rest in a final, uninterrupted run and asserts that exactly the written events were stored. Returns the
+/// number of duplicates.
 fn all_is_there(dir: &Path, pipeline: &str, destination: &Destination, logs: &[Log]) -> usize {
     destination.away.store(false, Ordering::SeqCst);
     let life = mcpp(["run", pipeline, "--data-dir"]).args([dir.join("data")]).start();
@@ -119,7 +119,7 @@ fn all_is_there(dir: &Path, pipeline: &str, destination: &Destination, logs: &[L
     };
     wait_until("the last lines", || has_last(&destination.stored()));
     life.stop().exits(0);
-    // What was sent and not settled comes again, with the id that it had.
+    // Unacknowledged events are resent with the same id.
     let mut by_id: BTreeMap<String, Value> = BTreeMap::new();
     for event in destination.stored() {
         let before = by_id.insert(export::id(&event).to_owned(), event.clone());
@@ -134,7 +134,7 @@ fn all_is_there(dir: &Path, pipeline: &str, destination: &Destination, logs: &[L
         found.sort_unstable();
         assert_eq!(found, (0..*count).collect::<Vec<_>>(), "{name}");
     }
-    // The other sink has never waited and sees nothing twice.
+    // The other sink was never blocked and has no duplicates.
     let other = export::read(&dir.join("other.ndjson"));
     export::no_id_twice(&other);
     assert_eq!(other.len(), events.len());
@@ -143,7 +143,7 @@ fn all_is_there(dir: &Path, pipeline: &str, destination: &Destination, logs: &[L
 }
 
 #[test]
-fn killed_at_every_point_of_delivery_and_spool_it_loses_nothing() {
+fn kill_at_every_delivery_and_spool_failpoint_loses_nothing() {
     needs_faults();
     let dir = folder();
     let destination = Destination::new();
@@ -155,7 +155,7 @@ fn killed_at_every_point_of_delivery_and_spool_it_loses_nothing() {
     for life in 0..LIVES.max(points.len()) {
         let point = &points[life % points.len()];
         let count = 1 + (life / points.len()) as u32 % 3;
-        // It is away when the life begins, and back in the middle of it: to the disk, and back from there.
+        // The destination starts down and recovers mid-run, so events are spooled and read back.
         destination.away.store(true, Ordering::SeqCst);
         let mut started = mcpp(["run", &pipeline, "--data-dir"])
             .args([dir.path().join("data")])
@@ -176,7 +176,7 @@ fn killed_at_every_point_of_delivery_and_spool_it_loses_nothing() {
 }
 
 #[test]
-fn killed_at_any_moment_it_loses_nothing() {
+fn kill_at_a_random_time_loses_nothing() {
     let dir = folder();
     let destination = Destination::new();
     let scraper = Scraper::start();
@@ -198,7 +198,7 @@ fn killed_at_any_moment_it_loses_nothing() {
 }
 
 #[test]
-fn killed_while_it_empties_a_spool_it_sends_again_what_was_under_way() {
+fn kill_while_draining_a_spool_resends_only_in_flight_events() {
     let dir = folder();
     let destination = Destination::new();
     let scraper = Scraper::start();
@@ -223,6 +223,6 @@ fn killed_while_it_empties_a_spool_it_sends_again_what_was_under_way() {
     }
     let again = all_is_there(dir.path(), &pipeline, &destination, &logs);
     scraper.adds_up();
-    // Each life has delivered five thousand and more.
-    assert!(again < 4 * 4000, "{again} events came again");
+    // Each run delivered at least five thousand events.
+    assert!(again < 4 * 4000, "{again} events were resent");
 }

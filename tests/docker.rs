@@ -1,7 +1,7 @@
-//! The `docker` source against a real engine: nothing is lost and nothing stands twice, by the log file and by the API.
+//! The `docker` source against a real container engine: no loss and no duplicates, with the file and API readers.
 //!
-//! Needs the engines that `tests/services/up` starts.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! Needs the container engines that `tests/services/up` starts.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod harness;
 
@@ -51,17 +51,17 @@ fn follows_while_they_come_restart_and_go(read: &str) {
 }
 
 #[test]
-fn by_the_api_it_follows_containers_as_they_come_restart_and_go() {
+fn api_reader_follows_container_lifecycle() {
     follows_while_they_come_restart_and_go("api");
 }
 
 #[test]
-fn by_the_log_files_it_follows_containers_as_they_come_restart_and_go() {
+fn file_reader_follows_container_lifecycle() {
     follows_while_they_come_restart_and_go("file");
 }
 
 #[test]
-fn file_and_api_give_the_same_events_also_of_long_lines_and_terminals() {
+fn file_and_api_events_match_including_long_lines_and_ttys() {
     let (engine, mark) = (docker(), unique("mark"));
     let long = "printf '%40000s\\n' x; printf '%16384s' y; printf '\\001\\000\\000\\000\\377\\377\\377\\377\\n'; \
         echo; echo 'é \"quoted\" \\ \u{1f600}'; printf '%20000s\\n' z >&2; printf half";
@@ -89,7 +89,7 @@ fn rotated_away_while_down(read: &str) {
     let pipeline = pipeline_with(dir.path(), &settings, &scraper.setting(), "");
     let one =
         fast(&engine, &mark, 20_000).option("--log-opt=max-size=1m").option("--log-opt=max-file=3").start();
-    // It rotates its log several times a second meanwhile: the engine may lose its way, mcpp must not.
+    // The log rotates several times a second: the engine may lose its position, but mcpp must not.
     let life = run(&engine, dir.path(), &pipeline).start();
     wait_until("the first run", || has_ended(&stored(dir.path()), one.id(), 0));
     life.stop().exits(0);
@@ -108,7 +108,7 @@ fn rotated_away_while_down(read: &str) {
     let times: Vec<_> = gap.split([' ', ',', ';']).filter_map(|word| word.parse::<Time>().ok()).collect();
     assert!(times.len() == 2 && times[0] < times[1], "{read}: {gap}");
     if read == "file" {
-        // The file was read to somewhere before its end, and is a megabyte long.
+        // The file is a megabyte long and was only partly read.
         let size: u64 =
             gap.split(" bytes at least").next().unwrap().rsplit(' ').next().unwrap().parse().unwrap();
         assert!((1..1_000_000).contains(&size), "{gap}");
@@ -118,11 +118,11 @@ fn rotated_away_while_down(read: &str) {
     scraper.adds_up();
 }
 
-/// Everything that the engine still has of a container was stored.
+/// Asserts that everything left in the container's log was stored.
 fn holds_what_is_left(events: &[Value], one: &Container, what: &str) {
     let (out, err) = one.logs::<&str>([]);
     for (stream, text) in [("stdout", out), ("stderr", err)] {
-        // Behind a gap what may be lost is read again: the same events have the same ids.
+        // After a gap, possibly lost records are read again with the same ids.
         let (got, left): (_, Vec<&str>) = (messages(events, one.id(), stream), text.lines().collect());
         let got: BTreeSet<&str> = got.iter().map(String::as_str).collect();
         assert!(left.len() > 1000, "{}", left.len());
@@ -131,7 +131,8 @@ fn holds_what_is_left(events: &[Value], one: &Container, what: &str) {
     }
 }
 
-/// One sink has had everything, the other has had the first run, or nothing; then the log is rotated past both.
+/// One sink has received everything, the other only the first run or nothing. The log is then rotated past both
+/// positions.
 fn behind_a_gap_nobody_is_thought_to_have_had_what_is_new(read: &str, first: bool) {
     let (engine, dir, mark) = (docker(), folder(), unique("mark"));
     let pipeline = pipeline(dir.path(), &format!("labels: {{ src.test: {mark} }}, read: {read}"));
@@ -166,32 +167,32 @@ fn behind_a_gap_nobody_is_thought_to_have_had_what_is_new(read: &str, first: boo
 }
 
 #[test]
-fn behind_a_gap_in_a_file_every_sink_gets_what_is_new() {
+fn every_sink_gets_new_records_after_a_file_gap() {
     behind_a_gap_nobody_is_thought_to_have_had_what_is_new("file", true);
 }
 
 #[test]
-fn behind_a_gap_of_the_api_every_sink_gets_what_is_new() {
+fn every_sink_gets_new_records_after_an_api_gap() {
     behind_a_gap_nobody_is_thought_to_have_had_what_is_new("api", true);
 }
 
 #[test]
-fn behind_a_gap_every_sink_gets_what_is_new_also_where_another_has_had_nothing() {
+fn every_sink_gets_new_records_after_a_gap_if_one_had_none() {
     behind_a_gap_nobody_is_thought_to_have_had_what_is_new("api", false);
 }
 
 #[test]
-fn text_of_a_file_that_was_rotated_away_while_it_was_down_is_reported() {
+fn file_reader_reports_text_rotated_away_during_downtime() {
     rotated_away_while_down("file");
 }
 
 #[test]
-fn text_of_the_api_that_was_rotated_away_while_it_was_down_is_reported() {
+fn api_reader_reports_text_rotated_away_during_downtime() {
     rotated_away_while_down("api");
 }
 
 #[test]
-fn containers_that_come_and_go_in_a_moment_are_read_to_their_end() {
+fn short_lived_containers_are_fully_read() {
     let (engine, dir, mark) = (docker(), folder(), unique("mark"));
     let pipeline = pipeline(dir.path(), &format!("labels: {{ src.test: {mark} }}, events: true"));
     let life = run(&engine, dir.path(), &pipeline).start();
@@ -221,7 +222,7 @@ fn containers_that_come_and_go_in_a_moment_are_read_to_their_end() {
 }
 
 #[test]
-fn a_driver_that_cannot_be_read_is_told_and_the_rest_goes_on() {
+fn unreadable_log_driver_is_reported_and_skipped() {
     let (engine, dir, mark) = (docker(), folder(), unique("mark"));
     let one = |script: &str| engine.shell(unique("src"), script).label("src.test", &mark);
     let silent = one("echo unheard").option("--log-driver=none").start();
@@ -247,7 +248,7 @@ fn an_engine_that_is_down_at_the_start_and_restarts_midway_loses_nothing() {
     let pipeline = pipeline_with(dir.path(), &settings, &scraper.setting(), "");
     let done = run(&engine, dir.path(), &pipeline).args(["--once"]).done();
     assert_ne!(done.status.code(), Some(0));
-    let _ = done.says("does not answer").says("/s: no such socket");
+    let _ = done.says("cannot reach the container engine").says("/s: no such socket");
     let life: Life = run(&engine, dir.path(), &pipeline).start();
     own.start(true);
     own.load();
@@ -260,7 +261,7 @@ fn an_engine_that_is_down_at_the_start_and_restarts_midway_loses_nothing() {
     let before = stored(dir.path()).len();
     wait_until("lines behind the restart", || stored(dir.path()).len() > before + 200);
     life.kill();
-    // Killed in the very moment when the engine is back.
+    // Kill mcpp just as it reconnects.
     let life = run(&engine, dir.path(), &pipeline).fault("docker-engine-back", 1).start();
     let before = stored(dir.path()).len();
     wait_until("lines again", || stored(dir.path()).len() > before + 50);
@@ -272,10 +273,10 @@ fn an_engine_that_is_down_at_the_start_and_restarts_midway_loses_nothing() {
     scraper.adds_up();
 }
 
-/// A time as messages write it.
+/// A timestamp in a message.
 type Time = chrono::DateTime<chrono::Utc>;
 
-/// Events of a kind, with their messages.
+/// The messages of all events of a kind.
 fn told(events: &[Value], kind: &str) -> Vec<String> {
     let of_kind = events.iter().filter(|event| event["event.kind"] == kind);
     of_kind.map(|event| export::message(event).to_owned()).collect()
@@ -306,12 +307,12 @@ fn restarts_with_its_containers(read: &str) {
 }
 
 #[test]
-fn an_engine_that_restarts_with_its_containers_loses_nothing_by_the_api() {
+fn api_reader_loses_nothing_when_engine_and_containers_restart() {
     restarts_with_its_containers("api");
 }
 
 #[test]
-fn an_engine_that_restarts_with_its_containers_loses_nothing_by_the_files() {
+fn file_reader_loses_nothing_when_engine_and_containers_restart() {
     restarts_with_its_containers("file");
 }
 
@@ -335,7 +336,7 @@ fn removed_while_down(read: &str) {
     wait_for_text(dir.path(), "0 <<out-100>>");
     wait_for_text(dir.path(), "\"whole\"");
     whole.wait();
-    // What has ended is known to be whole a moment later.
+    // It takes a moment to mark an exited container as fully read.
     std::thread::sleep(Duration::from_secs(3));
     life.stop().exits(0);
     let (name, ended) = (steady.name().to_owned(), whole.id().to_owned());
@@ -350,23 +351,23 @@ fn removed_while_down(read: &str) {
         let gaps = told(&stored(dir.path()), "gap");
         assert_eq!(gaps.len(), 1, "{read}: {gaps:?}");
         let says = gaps[0].starts_with(&format!("{name} was removed at 2"))
-            && gaps[0].contains("what it wrote after 2");
+            && gaps[0].contains("its output after 2");
         assert!(says, "{read}: {}", gaps[0]);
     }
-    // Of a container that was read to its end nothing has to be kept.
+    // A fully read container needs no saved position.
     let is_kept = |id: &str| checkpoints(&dir.path().join("data")).contains(&format!("{id}\""));
     assert!(!is_kept(&ended), "{read}");
     scraper.adds_up();
 }
 
 #[test]
-fn text_of_a_container_that_was_removed_while_it_was_down_is_reported_once() {
+fn container_removed_during_downtime_is_reported_once() {
     removed_while_down("file");
     removed_while_down("api");
 }
 
 #[test]
-fn by_the_api_what_vanishes_in_a_moment_is_read_or_told() {
+fn api_reader_reads_or_reports_short_lived_containers() {
     let (engine, dir, mark) = (docker(), folder(), unique("mark"));
     let settings = format!("labels: {{ src.test: {mark} }}, read: api, events: true");
     let pipeline = pipeline(dir.path(), &settings);
@@ -388,11 +389,11 @@ fn by_the_api_what_vanishes_in_a_moment_is_read_or_told() {
     }
     drop(first);
     let said = life.stop().exits(0).stderr;
-    assert!(missing().is_empty(), "neither read nor told: {:?}; {said}", missing());
+    assert!(missing().is_empty(), "neither read nor reported: {:?}; {said}", missing());
 }
 
 #[test]
-fn what_was_read_by_the_api_goes_on_in_the_file_when_that_can_be_read() {
+fn file_reader_resumes_from_api_position() {
     let (engine, dir, mark) = (docker(), folder(), unique("mark"));
     let steady = || engine.shell(unique("src"), STEADY).label("src.test", &mark).start();
     let boxes = [steady(), steady()];
@@ -410,8 +411,8 @@ fn what_was_read_by_the_api_goes_on_in_the_file_when_that_can_be_read() {
             boxes.iter().all(|one| messages(&events, one.id(), "stdout").len() > last)
         });
         let said = if turn < 2 { life.stop().exits(0).stderr } else { life.kill().stderr };
-        let back = said.matches("its log file can be read again: going on there").count();
-        // What a kill leaves behind may be older than the change.
+        let back = said.matches("log file is readable again; resuming from the file").count();
+        // After a kill, the checkpoint may predate the reader change.
         assert!(turn > 1 || back == 2 * turn, "{read}: {said}");
         let now = stored(dir.path());
         last = boxes.iter().map(|one| messages(&now, one.id(), "stdout").len()).max().unwrap_or(0);
@@ -424,12 +425,12 @@ fn what_was_read_by_the_api_goes_on_in_the_file_when_that_can_be_read() {
 }
 
 #[test]
-fn records_of_two_lives_are_not_joined() {
+fn records_of_two_runs_are_not_joined() {
     for read in ["file", "api"] {
         let (engine, dir, mark) = (docker(), folder(), unique("mark"));
         let settings = format!("labels: {{ src.test: {mark} }}, read: {read}");
         let pipeline = pipeline_with(dir.path(), &settings, "stages:\n\x20 - parse: auto\n", "");
-        // Each life begins with lines that would belong to the last record of the one before.
+        // Each run starts with lines that look like a continuation of the previous run's last record.
         let script = "echo '    at Object.first (a.js:1:2)'; echo 'Error: broken'; echo '    at Object.last (b.js:3:4)'";
         let one = engine.shell(unique("src"), script).label("src.test", &mark).create();
         let life = run(&engine, dir.path(), &pipeline).start();
@@ -438,8 +439,8 @@ fn records_of_two_lives_are_not_joined() {
             one.start();
             one.wait();
             if read == "api" {
-                // The API does not say where a life ends: one answer may hold two that are a moment apart.
-                wait_until("the end of a life", || lines() == 3 * lives - 1 || lines() == 3 * lives);
+                // The API does not mark run boundaries, so one response may span two runs in quick succession.
+                wait_until("the end of a run", || lines() == 3 * lives - 1 || lines() == 3 * lives);
                 std::thread::sleep(Duration::from_secs(1));
             }
         }
@@ -453,7 +454,7 @@ fn records_of_two_lives_are_not_joined() {
 }
 
 #[test]
-fn a_container_that_gets_another_name_goes_on_under_that() {
+fn renamed_container_continues_under_its_new_name() {
     for read in ["file", "api"] {
         let (engine, dir, mark) = (docker(), folder(), unique("mark"));
         let settings = format!("labels: {{ src.test: {mark} }}, read: {read}, events: true");

@@ -1,7 +1,7 @@
-//! Containers that do what they should not, in real engines: floods, half lines, codes, bytes that look like frames.
+//! Misbehaving containers on real container engines: floods, partial lines, escape codes, bytes that look like frames.
 //!
-//! Needs the engines that `tests/services/up` starts.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! Needs the container engines that `tests/services/up` starts.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod harness;
 
@@ -12,10 +12,10 @@ use harness::boxes::*;
 use harness::services::{Container, docker, podman, unique};
 use harness::{export, folder, wait_until};
 
-/// Most memory that reading a flood may take, in KiB.
+/// Memory limit for reading a flood, in KiB.
 const FLOOD_MEMORY: u64 = 200 * 1024;
 
-/// Prints as much as it can for some seconds, each line of 1000 bytes with its number.
+/// Prints numbered 1000-byte lines at full speed for a few seconds.
 const FLOOD: &str = "pad=$(printf '%0980d' 0); timeout 2 seq 100000000 | sed \"s/.*/<<flood-&>> $pad/\"; \
     timeout 2 yes \"<<yes>> $pad\"; echo; echo the end; exec sleep 600";
 
@@ -32,7 +32,7 @@ fn floods(read: &str) {
     wait_until("the end of the flood", last);
     let peak = life.peak().unwrap();
     life.stop().exits(0);
-    // Its log is never rotated: all of it is there. Lines are counted, not held.
+    // The log is never rotated, so it is complete. Count the lines rather than collecting them.
     let count = |text: &[u8], what: &[u8]| memchr::memmem::find_iter(text, what).count();
     let log = std::fs::read(one.log_path()).unwrap();
     let stored = export::bytes(&dir.path().join("out.ndjson"));
@@ -45,17 +45,17 @@ fn floods(read: &str) {
 }
 
 #[test]
-fn a_flood_is_read_whole_in_little_memory_by_the_files() {
+fn file_reader_reads_a_flood_in_bounded_memory() {
     floods("file");
 }
 
 #[test]
-fn a_flood_is_read_whole_in_little_memory_by_the_api() {
+fn api_reader_reads_a_flood_in_bounded_memory() {
     floods("api");
 }
 
 #[test]
-fn a_flood_that_is_rotated_away_is_told_where_it_is_not_read() {
+fn flood_lost_to_rotation_is_reported() {
     for read in ["file", "api"] {
         let (engine, dir, mark) = (docker(), folder(), unique("mark"));
         let settings = format!("labels: {{ src.test: {mark} }}, read: {read}, events: true");
@@ -87,7 +87,7 @@ fn a_flood_that_is_rotated_away_is_told_where_it_is_not_read() {
 }
 
 #[test]
-fn half_lines_codes_and_bytes_like_frames_do_no_harm() {
+fn partial_lines_escape_codes_and_fake_frames_are_harmless() {
     for read in ["file", "api"] {
         let (engine, dir, mark) = (docker(), folder(), unique("mark"));
         let settings = format!("labels: {{ src.test: {mark} }}, read: {read}");
@@ -107,7 +107,7 @@ fn half_lines_codes_and_bytes_like_frames_do_no_harm() {
         wait_until("what stands before and behind", || {
             has(&half, "whole") && has(&codes, "behind") && has(&frames, "behind")
         });
-        // The line without an end grows meanwhile: it is cut at the longest record, and nothing piles up.
+        // The unterminated line keeps growing. It is truncated at the size limit, so memory stays bounded.
         std::thread::sleep(Duration::from_secs(4));
         let peak = life.peak().unwrap();
         life.stop().exits(0);
@@ -121,7 +121,7 @@ fn half_lines_codes_and_bytes_like_frames_do_no_harm() {
     }
 }
 
-/// Both streams, numbered, a few lines a second and a long line now and then.
+/// Prints a few numbered lines per second on both streams, with an occasional long line.
 const SPOKEN: &str = "i=0; while [ $i -lt 60 ]; do echo \"<<out-$i>>\"; echo \"<<err-$i>>\" >&2; i=$((i+1)); \
     sleep 0.05; done; printf '%40000s\\n' x; echo the end; sleep 600";
 
@@ -133,7 +133,7 @@ fn podman_is_read_by_file_and_api_within_its_limits() {
         let pipeline = pipeline(dir.path(), &settings);
         let late = unique("late");
         let first = engine.shell(unique("src"), SPOKEN).label("src.test", &mark).start();
-        // Killed on the way: by the API up to a second may come again.
+        // Kill it midway; the API reader may repeat up to a second.
         let life = run(&engine, dir.path(), &pipeline).start();
         wait_for_text(dir.path(), "<<out-5>>");
         let second = engine.shell(&late, SPOKEN).label("src.test", &mark).start();
@@ -170,7 +170,7 @@ fn podman_is_read_by_file_and_api_within_its_limits() {
 }
 
 #[test]
-fn half_a_line_of_a_terminal_is_read_once_it_is_whole_also_behind_a_kill() {
+fn partial_tty_line_is_read_once_complete_even_after_a_kill() {
     let script = "echo first; printf 'half a '; sleep 4; echo line; echo the end; sleep 600";
     let time = regex::Regex::new(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\S* ").unwrap();
     for (engine, what) in [(docker(), "docker"), (podman(), "podman")] {
@@ -187,13 +187,13 @@ fn half_a_line_of_a_terminal_is_read_once_it_is_whole_also_behind_a_kill() {
             wait_for_text(dir.path(), "the end");
             life.stop().exits(0);
             let lines = messages(&stored(dir.path()), one.id(), "stdout");
-            // Podman's second may come again by its API.
+            // Podman's API may repeat up to a second of records.
             let mut seen = BTreeSet::new();
             let lines: Vec<&String> = lines.iter().filter(|line| seen.insert(line.as_str())).collect();
             let text: Vec<&str> = lines.iter().map(|line| line.as_str()).collect();
             if what == "podman" {
-                // Podman writes half lines down at once; one that waits for longer than a second is a record.
-                // Its API writes its own time before the second half, in the middle of the line.
+                // Podman writes partial lines immediately; one that stays incomplete for over a second becomes a
+                // record. Its API inserts a timestamp mid-line, before the second half.
                 let all = text.concat();
                 assert_eq!(time.replace_all(&all, ""), "firsthalf a linethe end", "{what} {read}: {text:?}");
             } else {

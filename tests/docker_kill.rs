@@ -1,7 +1,7 @@
-//! `mcpp run` with the `docker` source is killed wherever it hurts, and nothing is lost and nothing stands twice.
+//! Kills `mcpp run` with the `docker` source at every critical point and checks for loss and duplicates.
 //!
-//! Needs the engines that `tests/services/up` starts.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! Needs the container engines that `tests/services/up` starts.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod harness;
 
@@ -14,21 +14,21 @@ use harness::scrape::Scraper;
 use harness::services::{docker, unique};
 use harness::{folder, needs_faults, wait_until};
 
-/// How often the process is ended at a named point.
+/// Number of kills at failpoints.
 const LIVES: usize = 50;
 
-/// Points that are passed only when a run ends.
+/// Failpoints reached only at shutdown.
 const AT_THE_END: &[&str] = &["lanes-done", "sinks-done"];
 
-/// Prints a line now and then: only silence makes the clock cut a record.
+/// Prints slowly, because only an idle log triggers a timed flush.
 const SLOW: &str = "i=0; while :; do echo \"<<slow-$i>>\"; i=$((i+1)); sleep 2; done";
 
-/// Every point that is passed where containers are read and a file is written, from the source, so that none is forgotten.
+/// All failpoints between containers and a file sink, collected from the source code so that none is missed.
 fn points() -> Vec<String> {
     let mut found = BTreeSet::new();
     collect(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &mut found);
-    // Those of sinks over a network are passed where there is one; the engine of all tests is not ended: see the test
-    // with an engine of its own.
+    // Network sink failpoints need such a sink. Reconnects are tested with a dedicated container engine, since the
+    // shared one must keep running.
     let elsewhere = |point: &String| {
         let kinds = ["kafka-", "deliver-", "spool-"];
         kinds.iter().any(|kind| point.starts_with(kind)) || point == "docker-engine-back"
@@ -50,7 +50,7 @@ fn collect(folder: &Path, found: &mut BTreeSet<String>) {
 }
 
 #[test]
-fn killed_at_every_named_point_it_loses_nothing_and_writes_nothing_twice() {
+fn kill_at_every_failpoint_causes_no_loss_or_duplicates() {
     needs_faults();
     let (engine, dir, mark) = (docker(), folder(), unique("mark"));
     let start = |script: &str| {
@@ -72,14 +72,14 @@ fn killed_at_every_named_point_it_loses_nothing_and_writes_nothing_twice() {
     while_restarted(&boxes[1], || {
         for life in 0..LIVES.max(points.len()) {
             let (point, count) = (&points[life % points.len()], 1 + (life / points.len()) as u32);
-            // Either reader goes on where the other one was ended.
+            // Each reader resumes from the other's position.
             let read = match point {
                 _ if point.starts_with("source-") => "auto",
                 _ if point.starts_with("docker-") => "api",
                 _ => ["api", "auto"][life % 2],
             };
             let count = if point == "docker-listed" || point.contains("cut") { 1 } else { count };
-            // Shown where the test fails.
+            // Shown if the test fails.
             println!("life {life}: {point}:{count}, read: {read}");
             let started = run(&engine, dir.path(), &pipeline(read)).fault(point, count).start();
             if AT_THE_END.contains(&point.as_str()) {
@@ -98,7 +98,7 @@ fn killed_at_every_named_point_it_loses_nothing_and_writes_nothing_twice() {
 }
 
 #[test]
-fn killed_at_any_moment_either_reader_goes_on_where_the_other_was_left() {
+fn readers_resume_from_each_other_after_random_kills() {
     let (engine, dir, mark) = (docker(), folder(), unique("mark"));
     let steady = || engine.shell(unique("src"), STEADY).label("src.test", &mark).start();
     let boxes = [steady(), steady()];

@@ -1,5 +1,5 @@
-//! The sink `elasticsearch` against real servers, read back with curl, and against one that does as it is told.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! Tests of the `elasticsearch` sink against real servers, read back with curl, and against a mock server.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod harness;
 
@@ -14,7 +14,7 @@ use harness::web::{Say, Web};
 use harness::{Mcpp, append, export, folder, mcpp, needs_faults, put, wait_until};
 use serde_json::{Value, json};
 
-/// Line `n` of an hour and a half around midnight UTC.
+/// Line `n` of a log that spans 90 minutes around midnight UTC.
 fn line(n: usize) -> String {
     let time = chrono::DateTime::from_timestamp_millis(1_769_554_800_000 + n as i64 * 2_500).unwrap();
     format!("{} INFO line <<{n}>>\n", time.to_rfc3339_opts(chrono::SecondsFormat::Millis, true))
@@ -42,7 +42,7 @@ fn letters(dir: &Path) -> Vec<Value> {
     harness::letters(&dir.join("data"), "out")
 }
 
-/// The numbers in the documents' messages; every document was written once and has its own id.
+/// The numbers in the documents' messages. Asserts that each document was written once and has a unique id.
 fn numbers(documents: &[Value]) -> BTreeSet<usize> {
     let mut numbers = BTreeSet::new();
     for document in documents {
@@ -85,7 +85,7 @@ fn every_event_is_stored_once_in_the_index_of_its_day() {
     }
 }
 
-/// A thousand records whose field `code` is a number, but for ten of them.
+/// 1000 records whose `code` field is a number in all but ten.
 fn codes() -> String {
     let record = |n| {
         let code = if n % 100 == 42 { json!("none") } else { json!(n) };
@@ -95,10 +95,10 @@ fn codes() -> String {
 }
 
 #[test]
-fn what_does_not_fit_the_mapping_is_a_dead_letter_and_nothing_else_is() {
+fn only_documents_that_violate_the_mapping_become_dead_letters() {
     for search in both() {
         let (indices, dir) = (search.indices("strict"), folder());
-        // An index that takes the text of a record's fields no more than the fields themselves.
+        // An index that also rejects the reduced form.
         let texts = ["level", "message", "deployment", "template", "container", "stream", "id"];
         let mut properties = json!({ "@timestamp": { "type": "date" }, "code": { "type": "long" } });
         for name in texts {
@@ -121,7 +121,7 @@ fn what_does_not_fit_the_mapping_is_a_dead_letter_and_nothing_else_is() {
         assert_eq!((dead, letters.len()), (bad, 10));
         for letter in &letters {
             assert_eq!((&letter["sink"], &letter["status"]), (&json!("out"), &json!(400)));
-            // Why the document was refused, and why its other form was.
+            // The reason covers both the original and the reduced document.
             let reason = letter["reason"].as_str().unwrap();
             assert!(reason.contains("[code]") && reason.contains("[record_json]"), "{letter}");
         }
@@ -137,7 +137,7 @@ fn a_record_that_does_not_fit_the_mapping_is_stored_with_its_fields_as_text() {
         let settings =
             format!("endpoints: ['{}'], index: '{}', compression: gzip", search.url(), indices.name);
         let done = run(dir.path(), &pipeline(dir.path(), &settings, "")).args(["--once"]).done().exits(0);
-        done.says("fields as one text, `record_json`").says("[code]");
+        done.says("fields in one string, `record_json`").says("[code]");
         let documents = search.documents(&indices.name);
         assert_eq!(numbers(&documents), (0..1000).collect());
         assert_eq!(letters(dir.path()), Vec::<Value>::new());
@@ -153,7 +153,7 @@ fn a_record_that_does_not_fit_the_mapping_is_stored_with_its_fields_as_text() {
     }
 }
 
-/// Records that an index refuses for many reasons. The message of each holds its number.
+/// Records that an index rejects for various reasons. Each message holds the record's number.
 fn hostile() -> Vec<String> {
     let nested = |depth: usize| format!("{}1{}", r#"{"deep":"#.repeat(depth), "}".repeat(depth));
     let fields = |name: &str, count: usize| {
@@ -197,7 +197,7 @@ fn hostile() -> Vec<String> {
         let all: Vec<String> = names.iter().map(|name| format!(r#""{name}":{value}"#)).collect();
         members.push(all.join(","));
     }
-    // Each fits, and together they are more than an index takes.
+    // Each record fits alone, but together they exceed the index's field limit.
     members.extend((0..30).map(|n| fields(&format!("new{n}-"), 90)));
     let mut records: Vec<String> = members
         .iter()
@@ -258,7 +258,7 @@ fn every_record_is_stored_whatever_its_fields_are() {
         let letters = letters(dir.path());
         let reasons: Vec<&Value> = letters.iter().map(|letter| &letter["reason"]).collect();
         assert!(letters.is_empty(), "{what}: {} dead letters: {reasons:?}", letters.len());
-        // Some of its numbers are none for the reader of exports.
+        // The harness's export parser rejects some of these numbers, so count lines instead.
         let all = export::bytes(&other).iter().filter(|byte| **byte == b'\n').count();
         assert!(all > 1_000, "{all} events");
         let messages = search.messages(&format!("{}-a", indices.name));
@@ -280,10 +280,10 @@ fn every_record_is_stored_whatever_its_fields_are() {
 }
 
 #[test]
-fn who_loses_a_race_for_the_type_of_a_new_field_is_sent_again() {
+fn document_that_loses_a_mapping_race_is_retried() {
     let search = elasticsearch();
     let (indices, dir) = (search.indices("race"), folder());
-    // Either type takes the values of the other, whichever comes first.
+    // Either type accepts the other's values, whichever is mapped first.
     let text: String = (0..6000)
         .map(|n| {
             let value = if n % 2 == 0 { json!(n) } else { json!(n.to_string()) };
@@ -299,7 +299,7 @@ fn who_loses_a_race_for_the_type_of_a_new_field_is_sent_again() {
 }
 
 #[test]
-fn killed_after_it_was_sent_nothing_is_lost_or_written_twice() {
+fn kill_after_send_causes_no_loss_and_no_duplicates() {
     needs_faults();
     let search = opensearch();
     let (indices, dir) = (search.indices("killed"), folder());
@@ -326,7 +326,7 @@ fn killed_after_it_was_sent_nothing_is_lost_or_written_twice() {
 }
 
 #[test]
-fn a_server_that_stops_for_a_while_holds_up_nobody_and_misses_nothing() {
+fn paused_server_blocks_no_other_sink_and_loses_nothing() {
     let mut node = Node::start("elasticsearch");
     let (search, dir) = (node.search(), folder());
     let input = dir.path().join("in.log");
@@ -342,7 +342,7 @@ fn a_server_that_stops_for_a_while_holds_up_nobody_and_misses_nothing() {
     wait_until("the first lines", || search.count("all") == 500);
     node.stop();
     append(&input, (500..3000).map(line).collect::<String>());
-    // The other sink has everything while this one is away.
+    // The other sink receives everything during the outage.
     wait_until("every line elsewhere", || export::read(&dir.path().join("other")).len() == 3000);
     node.go_on();
     wait_until("what was missed", || search.count("all") >= 3000);
@@ -353,7 +353,7 @@ fn a_server_that_stops_for_a_while_holds_up_nobody_and_misses_nothing() {
 }
 
 #[test]
-fn opensearch_that_is_away_for_a_minute_misses_nothing() {
+fn one_minute_opensearch_outage_loses_nothing() {
     let mut node = Node::start("opensearch");
     let (search, dir, scraper) = (node.search(), folder(), Scraper::start());
     let more = "    spool: true\n".to_owned() + &scraper.setting();
@@ -367,7 +367,7 @@ fn opensearch_that_is_away_for_a_minute_misses_nothing() {
     write(500);
     let life = run(dir.path(), &file).start();
     wait_until("the first lines", || search.count("all") == 500);
-    // It dies with requests in its hands.
+    // Kill it with requests in flight.
     for _ in 0..50 {
         write(10);
         std::thread::sleep(Duration::from_millis(5));
@@ -379,7 +379,7 @@ fn opensearch_that_is_away_for_a_minute_misses_nothing() {
         std::thread::sleep(Duration::from_millis(100));
     }
     let all = write(0);
-    // Reading has gone on: what nobody could take is on the disk.
+    // Reading has continued, and undelivered events are in the spool.
     wait_until("the spool", || harness::spooled(&dir.path().join("data")) >= (all - before) as u64);
     println!("away for {:?} and {} lines", gone.elapsed(), all - before);
     node.go_on();
@@ -406,7 +406,7 @@ fn unruly() -> String {
 }
 
 #[test]
-fn with_its_template_the_common_schema_takes_every_record() {
+fn ecs_format_with_template_accepts_every_record() {
     let search = opensearch();
     let (indices, dir) = (search.indices("mcpp-ecs"), folder());
     put(dir.path(), "in.log", unruly());
@@ -422,7 +422,7 @@ fn with_its_template_the_common_schema_takes_every_record() {
     let documents = search.documents(&indices.name);
     assert_eq!(documents.len(), 70);
     assert_eq!(documents[0]["_source"]["service"]["name"], "demo");
-    // What the template says is what became of it.
+    // The index has the template's mappings.
     let query = json!({ "query": { "term": { "service.name": "demo" } } });
     assert_eq!(
         search.ask("POST", &format!("{}/_search", indices.name), Some(&query)).1["hits"]["total"]["value"],
@@ -431,7 +431,7 @@ fn with_its_template_the_common_schema_takes_every_record() {
 }
 
 #[test]
-fn the_template_of_the_other_server_has_our_types_and_leaves_others_alone() {
+fn elasticsearch_template_sets_types_and_leaves_user_templates_unchanged() {
     let search = elasticsearch();
     let (indices, dir) = (search.indices("mcpp-flat"), folder());
     put(dir.path(), "in.log", "2026-01-27T16:47:30Z INFO tool_duration: read 3ms\n");
@@ -444,12 +444,12 @@ fn the_template_of_the_other_server_has_our_types_and_leaves_others_alone() {
         (&properties["tool"]["type"], &properties["tool_duration_ms"]["type"]),
         (&json!("keyword"), &json!("double"))
     );
-    // One that somebody else has made under our name.
+    // A user's template with the same name.
     let name = format!("_index_template/mcpp-{}", indices.name);
     let theirs = json!({ "index_patterns": [format!("{}-*", indices.name)] });
     assert_eq!(search.ask("PUT", &name, Some(&theirs)).0, 200);
     append(dir.path().join("in.log"), "2026-01-27T16:47:31Z INFO more\n");
-    run(dir.path(), &file).args(["--once"]).done().exits(0).says("was not made by mcpp");
+    run(dir.path(), &file).args(["--once"]).done().exits(0).says("was not created by mcpp");
     assert_eq!(
         search.ask("GET", &name, None).1["index_templates"][0]["index_template"]["_meta"],
         Value::Null
@@ -457,7 +457,7 @@ fn the_template_of_the_other_server_has_our_types_and_leaves_others_alone() {
 }
 
 #[test]
-fn an_installed_template_of_the_first_release_is_brought_up_to_date() {
+fn version_1_template_is_upgraded() {
     for search in both() {
         let (indices, dir) = (search.indices("mcpp-old"), folder());
         let name = format!("_index_template/mcpp-{}", indices.name);
@@ -466,7 +466,7 @@ fn an_installed_template_of_the_first_release_is_brought_up_to_date() {
             "priority": 200,
             "_meta": { "mcpp": 1 },
             "template": {
-                // The user has set the number of copies since.
+                // The user has changed the number of replicas.
                 "settings": { "index.mapping.ignore_malformed": true, "index.number_of_replicas": 0 },
                 "mappings": {
                     "date_detection": false,
@@ -482,7 +482,7 @@ fn an_installed_template_of_the_first_release_is_brought_up_to_date() {
             old["template"]["mappings"]["properties"]["record"] = json!({ "type": "flat_object" });
         }
         assert_eq!(search.ask("PUT", &name, Some(&old)).0, 200);
-        // The index of the day is there already, the next one is not.
+        // The first day's index already exists; the next day's does not.
         assert_eq!(search.ask("PUT", &format!("{}-2026.01.27", indices.name), None).0, 200);
         let record = |day: usize| {
             json!({ "time": format!("2026-01-{day}T16:47:30Z"), "msg": "a", "host": "h", "event": { "id": 1 } })
@@ -510,7 +510,7 @@ fn an_installed_template_of_the_first_release_is_brought_up_to_date() {
 }
 
 #[test]
-fn a_server_that_refuses_settings_gets_a_template_without_them() {
+fn template_omits_settings_that_the_server_rejects() {
     let dir = folder();
     let web = Web::start(|heard| match (heard.method.as_str(), heard.path.as_str()) {
         ("GET", "/") => {
@@ -545,7 +545,7 @@ fn a_server_that_refuses_settings_gets_a_template_without_them() {
 }
 
 #[test]
-fn another_node_is_asked_where_one_does_not_answer() {
+fn requests_fail_over_to_another_node() {
     let search = opensearch();
     let (indices, dir) = (search.indices("nodes"), folder());
     put(dir.path(), "in.log", lines(100));
@@ -558,9 +558,8 @@ fn another_node_is_asked_where_one_does_not_answer() {
     assert_eq!(numbers(&search.documents(&indices.name)), (0..100).collect());
 }
 
-/// An answer to a bulk request: the same status for every document.
 #[test]
-fn an_index_that_a_full_disk_has_closed_is_a_failure_until_it_opens() {
+fn index_blocked_by_a_full_disk_fails_until_unblocked() {
     for search in both() {
         let (indices, dir) = (search.indices("closed"), folder());
         search.create(&indices.name, json!({}));
@@ -602,7 +601,7 @@ fn a_closed_index_and_an_alias_without_a_write_index_are_waited_for() {
         assert_eq!(search.ask("POST", &format!("{one}/_close"), None).0, 200);
         let action = json!({ "add": { "index": one, "alias": alias, "is_write_index": true } });
         assert_eq!(search.ask("POST", "_aliases", Some(&json!({ "actions": [action] }))).0, 200);
-        // Some requests meet the closed index.
+        // Let some requests hit the closed index.
         std::thread::sleep(Duration::from_secs(1));
         assert_eq!(search.ask("POST", &format!("{one}/_open"), None).0, 200);
         wait_until("every line", || search.count(&one) >= 50);
@@ -613,7 +612,7 @@ fn a_closed_index_and_an_alias_without_a_write_index_are_waited_for() {
 }
 
 #[test]
-fn a_cluster_without_room_for_another_index_is_waited_for() {
+fn shard_limit_errors_are_retried() {
     let (node, dir) = (Node::start("opensearch"), folder());
     let search = node.search();
     let limit = |most: Value| {
@@ -635,7 +634,7 @@ fn a_cluster_without_room_for_another_index_is_waited_for() {
 }
 
 #[test]
-fn a_node_that_never_answers_does_not_hold_up_the_others() {
+fn unresponsive_node_does_not_block_the_others() {
     let (silent, dir) = (Web::start(|_| Say::Silence), folder());
     let good = Web::start(|heard| {
         let items = vec![json!({ "create": { "status": 201 } }); heard.lines().len() / 2];
@@ -648,7 +647,7 @@ fn a_node_that_never_answers_does_not_hold_up_the_others() {
     let life = run(dir.path(), &pipeline(dir.path(), &settings, &more)).start();
     let stored = || good.heard().iter().map(|heard| heard.lines().len() / 2).sum::<usize>();
     wait_until("what the good node can take", || stored() >= 290);
-    // Only what was asked while the other was busy too.
+    // It only got requests while the other node was busy too.
     assert!(silent.heard().len() <= 2, "{} requests hang", silent.heard().len());
     wait_until("the rest", || stored() >= 300);
     life.stop().exits(0);
@@ -662,7 +661,7 @@ fn all(status: u16, body: &[u8]) -> Say {
 }
 
 #[test]
-fn settings_reach_the_server_and_nodes_that_it_names_are_asked() {
+fn settings_reach_the_server_and_sniffed_nodes_are_used() {
     let other = Web::start(|heard| all(201, &heard.body));
     let (port, dir) = (other.port(), folder());
     let first = Web::start(move |heard| match heard.path.as_str() {
@@ -697,7 +696,7 @@ fn settings_reach_the_server_and_nodes_that_it_names_are_asked() {
 }
 
 #[test]
-fn what_is_too_large_is_sent_in_parts() {
+fn oversized_request_is_split() {
     let (dir, refused) = (folder(), std::sync::Arc::new(AtomicUsize::new(0)));
     let counted = refused.clone();
     let web = Web::start(move |heard| match export::parse(&heard.body).len() / 2 {
@@ -723,10 +722,10 @@ fn what_is_too_large_is_sent_in_parts() {
 }
 
 #[test]
-fn a_server_that_is_something_else_is_not_mistaken() {
+fn unrelated_server_is_not_mistaken_for_elasticsearch() {
     let dir = folder();
     for (about, part) in [
-        (json!({ "version": { "number": "6.8.0" } }), "version 7 and later"),
+        (json!({ "version": { "number": "6.8.0" } }), "version 7 or later"),
         (json!({ "hello": "world" }), "neither Elasticsearch nor OpenSearch"),
     ] {
         let web = Web::start(move |_| Say::json(200, &about));

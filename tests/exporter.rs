@@ -1,5 +1,5 @@
-//! `mcpp metrics`: deployments and their tools as numbers, and what is said where nobody knows.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! `mcpp metrics`: deployment and tool metrics, and the handling of unknown values.
+#![allow(clippy::unwrap_used, reason = "test code")]
 
 mod harness;
 
@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 
 const HEAD: &[u8] = b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n";
 
-/// Three calls of one tool and one of another that fails, as an engine sends them.
+/// A container engine log stream with three calls of one tool and a failed call of another.
 fn log() -> Vec<u8> {
     let said = [
         "Tool 'read_file' completed in 250ms",
@@ -36,13 +36,13 @@ fn log() -> Vec<u8> {
     out
 }
 
-/// One that runs and prints calls, one that ended badly and printed none. While `away` is set nobody answers; what is
-/// followed stays open.
+/// A mock container engine with a running container that logs calls and a crashed one that logged none. It does not
+/// respond while `down` is set, and keeps followed logs open.
 fn engine(away: Arc<AtomicBool>, follows: bool) -> Scripted {
     engine_with(away, follows, json!([]))
 }
 
-/// The same, with ports of the one that runs.
+/// Like `engine`, with ports for the running container.
 fn engine_with(away: Arc<AtomicBool>, follows: bool, ports: Value) -> Scripted {
     let container = |id: &str, name: &str, state: &str, ports: Value| {
         json!({ "Id": id, "Names": [format!("/{name}")], "State": state, "Ports": ports,
@@ -61,7 +61,7 @@ fn engine_with(away: Arc<AtomicBool>, follows: bool, ports: Value) -> Scripted {
             "/containers/aa11/logs" if path.contains("follow=1") => {
                 return Some(Reply::Silence([HEAD, &log()].concat()));
             }
-            // Who follows has read what is rotated away by now.
+            // The log has been rotated since the follower read it.
             "/containers/aa11/logs" if follows => return Some(Reply::Bytes(HEAD.to_vec())),
             "/containers/aa11/logs" => return Some(Reply::Bytes([HEAD, &log()].concat())),
             "/containers/bb22/logs" => return Some(Reply::Bytes(HEAD.to_vec())),
@@ -101,10 +101,10 @@ fn promtool_finds_no_fault(text: &str) {
 }
 
 #[test]
-fn what_is_known_is_written_in_every_format_and_the_rest_is_no_zero() {
+fn every_format_has_known_values_and_omits_unknown_ones() {
     let engine = engine(Arc::default(), false);
     let ask = |args: &[&str]| mcpp(["metrics", "--host", &engine.host()]).args(args).done().exits(0);
-    let prometheus = ask(&[]).says("tool calls are counted in all that there is of the logs");
+    let prometheus = ask(&[]).says("tool calls are counted in all retained logs");
     let text = prometheus.text();
     for line in [
         r#"mcp_deployment_status{deployment="mcp-a",template="demo, \"one\""} 1"#,
@@ -154,14 +154,14 @@ fn what_is_known_is_written_in_every_format_and_the_rest_is_no_zero() {
 
     let table = ask(&["--format", "table"]);
     let text = table.text();
-    assert!(text.contains("\nTool calls: ≥ 4    Errors: ≥ 1\n– is not known"), "{text}");
+    assert!(text.contains("\nTool calls: ≥ 4    Errors: ≥ 1\n– means unknown"), "{text}");
     assert!(text.contains("│ write_file │ 1     │ 1      │"), "{text}");
     let one = ask(&["mcp-a", "--format", "table"]);
     assert!(one.text().ends_with("\nTool calls: 4    Errors: 1\n"), "{}", one.text());
 }
 
 #[test]
-fn a_log_that_cannot_be_read_leaves_tool_calls_unknown_and_is_no_failure() {
+fn unreadable_log_leaves_tool_calls_unknown_without_failing() {
     let docker = services::docker();
     let mute = docker.deployment("eng-mute", services::BUSYBOX).command(["sleep", "600"]);
     let mute = mute.option("--log-driver=none").start();
@@ -177,12 +177,12 @@ fn a_log_that_cannot_be_read_leaves_tool_calls_unknown_and_is_no_failure() {
     let one = &all["deployments"][0];
     assert_eq!((&one["status"], one.get("tool_calls")), (&json!(1), None), "{all}");
     let both =
-        ask(&[mute.name(), open.name()]).says("tool calls are counted in all that there is of the logs");
+        ask(&[mute.name(), open.name()]).says("tool calls are counted in all retained logs");
     both.says("tool calls of 1 of 2 deployments are not known: their logs cannot be read");
 }
 
 #[test]
-fn an_exporter_goes_on_while_the_engine_is_away() {
+fn exporter_survives_container_engine_outage() {
     let away = Arc::new(AtomicBool::new(false));
     let engine = engine(away.clone(), true);
     let port = port();
@@ -234,7 +234,7 @@ fn real_containers_are_measured_and_new_ones_are_counted_from_their_beginning() 
 }
 
 #[test]
-fn a_running_pipeline_says_what_logs_do_not_hold_any_more() {
+fn running_pipeline_supplies_counts_missing_from_logs() {
     let engine = engine(Arc::default(), true);
     let (dir, port) = (folder(), port());
     let text = format!(
@@ -257,12 +257,12 @@ fn a_running_pipeline_says_what_logs_do_not_hold_any_more() {
     let read = ask(&["--since", "2026-01-01"]).says("tool calls are counted in logs since 2026-01-01T");
     assert!(!read.text().contains("mcp_tool_calls_total{"), "{}", read.text());
     life.stop().exits(0);
-    let read = ask(&[]).says("tool calls are counted in all that there is of the logs");
+    let read = ask(&[]).says("tool calls are counted in all retained logs");
     assert!(!read.text().contains("mcp_tool_calls_total{"), "what ended counts no more: {}", read.text());
 }
 
 #[test]
-fn what_runs_is_noted_every_minute_and_shown_later() {
+fn container_history_is_recorded_every_minute() {
     let docker = services::docker();
     let calls = "for i in 1 2 3 4 5; do echo \"Tool 'read_file' completed in 1.5ms\"; done; sleep 600";
     let container = docker.deployment("eng-trends", services::BUSYBOX).command(["sh", "-c", calls]).start();
@@ -281,7 +281,7 @@ fn what_runs_is_noted_every_minute_and_shown_later() {
     let row = format!(",{},eng-trends,1,", container.name());
     wait_until("a note", || ask(&["--output", "csv"]).text().contains(&row));
     life.stop().exits(0);
-    let done = ask(&[container.name()]).exits(0).says("nothing was noted from ");
+    let done = ask(&[container.name()]).exits(0).says("no samples recorded from ");
     let lines: Vec<&str> = done.text().lines().collect();
     assert!(
         lines[0].starts_with("time,deployment,template,status,uptime_seconds,memory_bytes,"),
@@ -295,11 +295,11 @@ fn what_runs_is_noted_every_minute_and_shown_later() {
     let sample = &all["samples"][0];
     assert!(sample["memory_bytes"].as_u64().unwrap() > 0 && sample["cpu_percent"].is_number(), "{sample}");
     assert!(ask(&["--format", "table"]).exits(0).text().contains(container.name()));
-    ask(&["eng-trend"]).exits(1).says("nothing was noted of 'eng-trend'; did you mean 'eng-trends'?");
-    ask(&["--output", "prometheus"]).exits(2).says("write --output csv, json or table");
+    ask(&["eng-trend"]).exits(1).says("no samples recorded for 'eng-trend'; did you mean 'eng-trends'?");
+    ask(&["--output", "prometheus"]).exits(2).says("use --output csv, json or table");
 }
 
-/// Names of the metrics in a text; each is as its line in the lists says.
+/// Returns the metric names in a scrape and checks each metric against the catalogue.
 fn listed(text: &str) -> BTreeSet<&'static str> {
     let all = || [CONTAINERS, TOOLS, OWN].into_iter().flatten();
     let (mut names, mut last) = (BTreeSet::new(), None::<&MetricInfo>);
@@ -326,7 +326,7 @@ fn listed(text: &str) -> BTreeSet<&'static str> {
 }
 
 #[test]
-fn what_is_shown_stands_in_the_lists_and_what_stands_there_is_shown() {
+fn exposed_metrics_match_the_catalog() {
     let server = Web::start(|heard| mcp::answer(heard, &json!([{ "name": "read_file" }])));
     let ports = json!([{ "IP": "0.0.0.0", "PrivatePort": 8000, "PublicPort": server.port(), "Type": "tcp" }]);
     let engine = engine_with(Arc::default(), false, ports);

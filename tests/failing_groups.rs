@@ -1,6 +1,6 @@
-//! One tenant of a server, or one index, takes nothing: the events of all others arrive, whatever is killed meanwhile, and its
-//! own once it works again.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! One tenant or index accepts no events. All other events arrive despite kills, and the failing group's events arrive
+//! once it recovers.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod harness;
 
@@ -14,16 +14,16 @@ use harness::web::{Say, Web};
 use harness::{folder, mcpp, put, spooled, wait_until};
 use serde_json::json;
 
-/// Lines of the input; every second one is for the tenant that fails.
+/// Number of input lines; every second one is for the failing tenant.
 const LINES: usize = 200_000;
 
-/// Bytes of a line, roughly.
+/// Approximate size of a line in bytes.
 const LINE: usize = 1000;
 
-/// Which lines a server has, by their number.
+/// Whether the server has stored each line, by line number.
 type Stored = Arc<Mutex<Vec<bool>>>;
 
-/// A server that answers the tenant `red` with 429 until it is told otherwise.
+/// A server that returns 429 for the tenant `red` until the returned flag is flipped.
 fn server() -> (Web, Stored, Arc<AtomicBool>) {
     let stored: Stored = Arc::new(Mutex::new(vec![false; LINES]));
     let works = Arc::new(AtomicBool::new(false));
@@ -59,7 +59,7 @@ fn write_log(path: &Path) {
 }
 
 #[test]
-fn half_of_the_input_is_for_a_tenant_that_is_refused_and_the_other_half_arrives_completely() {
+fn throttled_tenant_does_not_block_the_other_half_of_the_input() {
     let dir = folder();
     let data = dir.path().join("data");
     write_log(&dir.path().join("app.log"));
@@ -93,7 +93,7 @@ fn half_of_the_input_is_for_a_tenant_that_is_refused_and_the_other_half_arrives_
     life.stop().exits(0);
 }
 
-/// Sets whether an index may be written to.
+/// Sets or clears the write block of an index.
 fn block(search: &Search, index: &str, is_blocked: bool) {
     let settings = json!({ "index.blocks.write": is_blocked });
     let (status, said) = search.ask("PUT", &format!("{index}/_settings"), Some(&settings));
@@ -101,14 +101,14 @@ fn block(search: &Search, index: &str, is_blocked: bool) {
 }
 
 #[test]
-fn an_old_index_that_is_read_only_holds_up_no_other() {
+fn read_only_index_blocks_no_other() {
     for search in both() {
         let (indices, dir) = (search.indices("readonly"), folder());
         let data = dir.path().join("data");
         let (old, new) = (format!("{}-2026.01.04", indices.name), format!("{}-2026.01.05", indices.name));
         search.create(&old, json!({}));
         block(&search, &old, true);
-        // Every third line is of the day before.
+        // Every third line is from the previous day.
         let text: String = (0..30_000)
             .map(|n| format!("2026-01-0{}T10:00:00Z INFO line <<{n}>>\n", if n % 3 == 0 { 4 } else { 5 }))
             .collect();

@@ -1,8 +1,9 @@
-//! Real FastMCP servers in real containers, called by a real client: what their logs show of the calls is found, and nothing else.
+//! Calls real FastMCP servers in containers with a real client, and checks that mcpp extracts exactly the calls that
+//! their logs show.
 //!
-//! The servers run in the ways to log that FastMCP itself has. What each of those prints differs: [`SETTINGS`] says what can be
-//! known from it. Where names or outcomes are not printed, none may be found.
-#![allow(clippy::unwrap_used)] // All of it is test code.
+//! The servers use FastMCP's built-in logging modes. [`SETTINGS`] lists the information that each mode logs. Names and
+//! outcomes that are not logged must not be reported.
+#![allow(clippy::unwrap_used)] // Test code.
 
 mod harness;
 
@@ -24,13 +25,13 @@ const CALLS: &[(&str, u64)] =
     &[("build_report", 2), ("charge_card", 2), ("refund_order", 1), ("search_orders", 4)];
 const ERRORS: &[(&str, u64)] = &[("charge_card", 2), ("refund_order", 1), ("search_orders", 1)];
 
-/// How much an output shows.
+/// Which events a log shows.
 enum Shown {
-    /// Every one, with its tool.
+    /// All events, with their tool names.
     All,
-    /// Every one; the tool is known of some.
+    /// All events, but only some with a tool name.
     Total,
-    /// These.
+    /// Only the listed events.
     Only(&'static [(&'static str, u64)]),
     /// None at all.
     Nothing,
@@ -38,7 +39,7 @@ enum Shown {
 
 use Shown::{All, Nothing, Only, Total};
 
-/// A way to log: the generation of FastMCP, `LOGGING` of `server.py`, further variables, and what it shows.
+/// A logging mode: FastMCP major version, `LOGGING` for `server.py`, further variables and expected coverage.
 struct Setting {
     generation: u32,
     logging: &'static str,
@@ -51,7 +52,7 @@ struct Setting {
 const DEBUG: &[(&str, &str)] = &[("FASTMCP_LOG_LEVEL", "DEBUG")];
 const PLAIN: &[(&str, &str)] = &[("FASTMCP_ENABLE_RICH_LOGGING", "false"), ("NO_COLOR", "1")];
 
-/// FastMCP 2 logs neither a tool's own kind of error nor wrong arguments; 3 and 4 log no unknown tool.
+/// FastMCP 2 logs neither a tool's own error type nor invalid arguments; 3 and 4 do not log unknown tools.
 const OF_2: Shown = Only(&[("charge_card", 1), ("refund_order", 1)]);
 const OF_3: Shown = Only(&[("charge_card", 2), ("search_orders", 1)]);
 
@@ -83,7 +84,7 @@ fn counts(pairs: &[(&str, u64)]) -> Counts {
     pairs.iter().map(|(tool, n)| ((*tool).to_owned(), *n)).collect()
 }
 
-/// How many events have something, by tool; the empty name is for those that have none.
+/// Counts matching events by tool. Events without a tool use the empty name.
 fn count(events: &[Value], has: impl Fn(&Value) -> bool) -> Counts {
     let mut found = Counts::new();
     for event in events.iter().filter(|event| has(event)) {
@@ -92,7 +93,7 @@ fn count(events: &[Value], has: impl Fn(&Value) -> bool) -> Counts {
     found
 }
 
-/// Compares what was found with what is shown of the truth.
+/// Compares the extracted counts with the part of the ground truth that the log covers.
 fn compare(what: &str, found: &Counts, shown: &Shown, truth: &[(&str, u64)], wrong: &mut Vec<String>) {
     let truth = counts(truth);
     let good = match shown {
@@ -111,7 +112,7 @@ fn compare(what: &str, found: &Counts, shown: &Shown, truth: &[(&str, u64)], wro
     }
 }
 
-/// Checks what was found in one server's log; says what is wrong.
+/// Checks the events of one server and appends mismatches to `failures`.
 fn check(setting: &Setting, events: &[Value], wrong: &mut Vec<String>) {
     let mut say = Vec::new();
     let calls = count(events, |event| event["tool_call"] == true);
@@ -135,7 +136,7 @@ fn check(setting: &Setting, events: &[Value], wrong: &mut Vec<String>) {
         say.push(format!("the longest took {first} ms and {second} ms"));
     }
     for event in events.iter().filter(|event| event["tool_error"].is_string()) {
-        // INFO too: a level that is written stands.
+        // Any explicit level is kept, even INFO.
         if !event["level"].is_string() {
             say.push(format!("an error without a level: {event}"));
         }
@@ -143,7 +144,7 @@ fn check(setting: &Setting, events: &[Value], wrong: &mut Vec<String>) {
     wrong.extend(say.into_iter().map(|what| format!("{}: {what}", setting.name())));
 }
 
-/// Starts the servers of one generation in containers that share a network of their own, each on its port.
+/// Starts the servers of one FastMCP version in containers on a private network, each on its own port.
 fn start(settings: &[&Setting]) -> Vec<Container> {
     let docker = services::docker();
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/services");
@@ -173,7 +174,7 @@ fn port(index: usize) -> String {
     (8000 + index).to_string()
 }
 
-/// Runs the client inside; it must see what this test expects to find.
+/// Runs the client in a container and checks that its results match the ground truth.
 fn call(settings: &[&Setting], containers: &[Container]) {
     let mut command = vec![format!("/opt/fastmcp{}/bin/python", settings[0].generation)];
     command.push("/srv/client.py".to_owned());
@@ -187,7 +188,7 @@ fn call(settings: &[&Setting], containers: &[Container]) {
     }
 }
 
-/// What mcpp finds in a container's log, asked for by its name.
+/// Returns the events that mcpp extracts from a container selected by name.
 fn events(container: &Container) -> Vec<Value> {
     let docker = services::docker();
     let output =
@@ -197,7 +198,7 @@ fn events(container: &Container) -> Vec<Value> {
     events
 }
 
-/// `mcpp doctor` shows the same signals, and says of the others what would show them.
+/// Checks that `mcpp doctor` reports the same signals and explains how to enable the others.
 fn ask_doctor(setting: &Setting, container: &Container, wrong: &mut Vec<String>) {
     let docker = services::docker();
     let output = mcpp(["doctor", "--format", "json", "--host", docker.host(), container.name()]).done();
@@ -216,7 +217,7 @@ fn ask_doctor(setting: &Setting, container: &Container, wrong: &mut Vec<String>)
     }
 }
 
-/// Has the calls of these servers counted while they happen, and sent as spans; metrics are at the port.
+/// Starts a pipeline that counts calls live, exports them as spans and serves metrics on `port`.
 fn count_live(dir: &Path, port: u16, spans: &Web, containers: &[Container]) -> Life {
     let names: Vec<&str> = containers.iter().map(Container::name).collect();
     let pipeline = format!(
@@ -230,7 +231,7 @@ fn count_live(dir: &Path, port: u16, spans: &Web, containers: &[Container]) -> L
     run.env("DOCKER_HOST", services::docker().host()).start()
 }
 
-/// What a scrape says that is not the truth: where a signal is covered every call is counted, and elsewhere nothing is made up.
+/// Compares a scrape with the ground truth. Covered signals must be exact, and others must not overcount.
 fn differences(setting: &Setting, container: &Container, text: &str) -> Vec<String> {
     let mut wrong = Vec::new();
     let of_it = |name: &str| {
@@ -268,7 +269,7 @@ fn differences(setting: &Setting, container: &Container, text: &str) -> Vec<Stri
     wrong
 }
 
-/// How many spans came, by deployment.
+/// Counts the received spans by deployment.
 fn spans(web: &Web) -> Counts {
     let mut found = Counts::new();
     for heard in web.heard() {
@@ -315,7 +316,7 @@ fn generation(generation: u32) {
         let (pairs, spans) = (settings.iter().zip(&containers), spans(&web));
         let said = |(setting, container): (&&Setting, &Container)| {
             let mut found = differences(setting, container, &text);
-            // A call is one span, where its output shows that there was one.
+            // Each call that the log shows produces one span.
             let calls = if matches!(setting.calls, All | Total) { 9 } else { 0 };
             let sent = spans.get(container.name()).copied().unwrap_or(0);
             if sent != calls {
@@ -335,16 +336,16 @@ fn generation(generation: u32) {
 }
 
 #[test]
-fn fastmcp_2_shows_what_it_shows() {
+fn extracts_logged_calls_of_fastmcp_2() {
     generation(2);
 }
 
 #[test]
-fn fastmcp_3_shows_what_it_shows() {
+fn extracts_logged_calls_of_fastmcp_3() {
     generation(3);
 }
 
 #[test]
-fn fastmcp_4_shows_what_it_shows() {
+fn extracts_logged_calls_of_fastmcp_4() {
     generation(4);
 }

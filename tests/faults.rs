@@ -1,5 +1,5 @@
-//! A destination that is away, a disk that is full, a file of dead letters: nothing is lost, and what happens is told.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! Unreachable destinations, full disks and dead letters: nothing is lost, and each failure is reported.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod harness;
 
@@ -16,7 +16,7 @@ use harness::writer::{Framing, Log, grow};
 use harness::{export, folder, mcpp, put, spooled, wait_for, wait_until};
 use serde_json::Value;
 
-/// A server that answers with the status that it is told to, 0 for silence, and keeps what it answered with 200.
+/// A server that responds with a configurable status (0: no response) and stores the requests it accepts with 200.
 struct Server {
     web: Web,
     status: Arc<AtomicU16>,
@@ -43,7 +43,7 @@ impl Server {
         self.status.store(status, Ordering::SeqCst);
     }
 
-    /// What it has stored, once each.
+    /// The stored events, deduplicated.
     fn events(&self) -> Vec<Value> {
         let mut seen = BTreeSet::new();
         let all = self.stored.lock().unwrap().clone();
@@ -54,7 +54,7 @@ impl Server {
         self.stored.lock().unwrap().iter().any(|event| export::message(event).contains(mark))
     }
 
-    /// Everything that these logs were given is stored, in any order. Returns how many events came again.
+    /// Asserts that all lines of the logs are stored, in any order. Returns the number of duplicates.
     fn holds_all(&self, logs: &[Log]) -> usize {
         let events = self.events();
         for (name, count) in logs.iter().flat_map(Log::counts).filter(|(_, count)| *count > 0) {
@@ -79,7 +79,7 @@ fn container(dir: &Path) -> PathBuf {
     dir.join(format!("containers/{id}/{id}-json.log"))
 }
 
-/// A pipeline from a container's log to a server; `more`: settings beside the kind of the sink, and other sinks.
+/// A pipeline from a container's log to a server. `more` adds sink options and further sinks.
 fn pipeline(dir: &Path, url: &str, run: &str, more: &str) -> String {
     let text = format!(
         "name: faults\n\
@@ -100,20 +100,20 @@ fn run(pipeline: &str, data: &Path) -> harness::Mcpp {
 }
 
 #[test]
-fn what_rotates_away_while_the_sink_is_down_waits_in_the_spool() {
+fn spool_keeps_lines_rotated_away_during_an_outage() {
     let (dir, server) = (folder(), Server::new(503));
     let data = dir.path().join("data");
     let more = "delivery: { retry_most: 50ms }\n\x20   spool: { max_size: 64MiB }";
     let scraper = Scraper::start();
     let pipeline = pipeline(dir.path(), &server.web.url(), &scraper.setting(), more);
-    // One rotated file is kept: what is older is nowhere but in the spool.
+    // Only one rotated file is kept, so older lines exist only in the spool.
     let log = Log::new(&container(dir.path()), "box", Framing::JsonFile, 4000, true).keeping(1);
     let writer = grow(vec![log], 20);
     let life = run(&pipeline, &data).start();
     wait_until("rotations", || writer.rotations() >= 4);
     let logs = writer.finish();
     assert_eq!(server.events().len(), 0);
-    // The spool outlives the process too.
+    // The spool also survives a restart.
     wait_until("the spool", || spooled(&data) > 12_000);
     life.stop().exits(0);
     let life = run(&pipeline, &data).start();
@@ -124,7 +124,7 @@ fn what_rotates_away_while_the_sink_is_down_waits_in_the_spool() {
     scraper.adds_up();
 }
 
-/// A small disk of its own.
+/// A small, separate file system.
 struct Disk(PathBuf);
 
 impl Disk {
@@ -144,7 +144,7 @@ impl Drop for Disk {
 }
 
 #[test]
-fn a_disk_that_is_full_under_spool_and_positions_holds_up_and_loses_nothing() {
+fn full_data_disk_applies_backpressure_and_loses_nothing() {
     let (dir, server) = (folder(), Server::new(503));
     let disk = Disk::new(dir.path().join("data"), "1m");
     let more = "delivery: { retry_most: 50ms }\n\x20   spool: { max_size: 64MiB }";
@@ -156,7 +156,7 @@ fn a_disk_that_is_full_under_spool_and_positions_holds_up_and_loses_nothing() {
     wait_until("attempts", || server.web.heard().len() >= 20);
     log.write(5000);
     std::thread::sleep(std::time::Duration::from_secs(2));
-    // Killed on a full disk, it goes on where it was.
+    // After a kill on a full disk, it resumes at its position.
     let before = life.kill().stderr;
     let life = run(&pipeline, &disk.0).start();
     std::thread::sleep(std::time::Duration::from_secs(2));
@@ -170,13 +170,13 @@ fn a_disk_that_is_full_under_spool_and_positions_holds_up_and_loses_nothing() {
 }
 
 #[test]
-fn a_spool_that_has_filled_its_disk_is_emptied_once_the_destination_is_back() {
+fn spool_on_a_full_disk_drains_when_the_destination_recovers() {
     let (dir, server) = (folder(), Server::new(503));
     let disk = Disk::new(dir.path().join("data"), "24m");
     let scraper = Scraper::start();
     let more = "delivery: { retry_most: 50ms }\n\x20   spool: { max_size: 64MiB }";
     let pipeline = pipeline(dir.path(), &server.web.url(), &scraper.setting(), more);
-    // More than the disk and what is at hand can hold.
+    // More than fits on the disk and in memory.
     let path = container(dir.path());
     std::fs::create_dir_all(path.parent().unwrap()).unwrap();
     let line = |number: u64| {
@@ -192,7 +192,7 @@ fn a_spool_that_has_filled_its_disk_is_emptied_once_the_destination_is_back() {
             String::from_utf8(used).unwrap().split_whitespace().next().unwrap().parse::<u64>().unwrap();
         used > 23 << 10
     });
-    // Whatever can be tried has been tried.
+    // Wait until every way to store the events has failed.
     std::thread::sleep(std::time::Duration::from_secs(4));
     server.says(200);
     wait_until("the last line", || server.has("<<box-149999>>"));
@@ -206,7 +206,7 @@ fn a_spool_that_has_filled_its_disk_is_emptied_once_the_destination_is_back() {
 }
 
 #[test]
-fn a_disk_that_stays_full_keeps_nothing_from_a_destination_that_works() {
+fn full_disk_does_not_block_a_healthy_destination() {
     let (dir, server) = (folder(), Server::new(503));
     let disk = Disk::new(dir.path().join("data"), "1m");
     let filler = disk.0.join("filler");
@@ -233,7 +233,7 @@ fn a_disk_that_stays_full_keeps_nothing_from_a_destination_that_works() {
 }
 
 #[test]
-fn a_sink_that_is_down_holds_up_no_other_and_is_told() {
+fn failing_sink_is_reported_and_blocks_no_other() {
     let (dir, server) = (folder(), Server::new(503));
     let scraper = Scraper::start();
     let api = scraper.address();
@@ -267,7 +267,7 @@ fn a_sink_that_is_down_holds_up_no_other_and_is_told() {
 }
 
 #[test]
-fn through_a_long_stall_memory_stays_within_its_budget() {
+fn memory_stays_within_budget_during_a_long_stall() {
     let (dir, server) = (folder(), Server::new(0));
     let scraper = Scraper::start();
     let settings = scraper.setting() + "memory: 4MiB\n";
@@ -276,7 +276,7 @@ fn through_a_long_stall_memory_stays_within_its_budget() {
     let mut log = Log::new(&container(dir.path()), "box", Framing::JsonFile, u64::MAX, true);
     log.write(250_000);
     let life = run(&pipeline, &dir.path().join("data")).start();
-    // As often as it would be tried in a long while.
+    // As many attempts as in a long outage.
     wait_until("many attempts", || server.web.heard().len() >= 20);
     let peak = life.peak().unwrap();
     println!("peak {} MiB", peak >> 10);
@@ -285,13 +285,13 @@ fn through_a_long_stall_memory_stays_within_its_budget() {
     let logs = [log];
     wait_until("the last lines", || last_marks(&logs).iter().all(|mark| server.has(mark)));
     life.stop().exits(0);
-    // An answer that took longer than half a second is none.
+    // A response that took over half a second counts as a timeout.
     server.holds_all(&logs);
     scraper.adds_up();
 }
 
 #[test]
-fn letters_are_sent_again_once_they_can_be_stored() {
+fn dead_letters_are_replayed_once_the_destination_accepts_them() {
     let (dir, server) = (folder(), Server::new(400));
     let data = dir.path().join("data");
     let pipeline = pipeline(dir.path(), &server.web.url(), "", "delivery: { events: 10 }");
@@ -310,7 +310,7 @@ fn letters_are_sent_again_once_they_can_be_stored() {
         let args = ["dlq", "replay", "out", "--pipeline", &pipeline, "--data-dir", data.to_str().unwrap()];
         mcpp(args).args(more).done()
     };
-    // Refused again they stay letters, as many as they were.
+    // If rejected again, they remain dead letters and are not duplicated.
     println!("{}", replay(&[]).stderr);
     wait_for("as many letters", || (letters(&data) == counts).then_some(()));
     server.says(200);
@@ -323,7 +323,7 @@ fn letters_are_sent_again_once_they_can_be_stored() {
 }
 
 #[test]
-fn a_refused_event_waits_for_a_disk_that_takes_its_letter() {
+fn rejected_event_waits_until_its_dead_letter_can_be_written() {
     let (dir, server) = (folder(), Server::new(400));
     let disk = Disk::new(dir.path().join("data"), "1m");
     let (filler, scraper) = (disk.0.join("filler"), Scraper::start());
@@ -333,7 +333,7 @@ fn a_refused_event_waits_for_a_disk_that_takes_its_letter() {
     let counts: u64 = log.counts().iter().map(|(_, count)| count).sum();
     let life = run(&pipeline, &disk.0).start();
     wait_until("the first position", || disk.0.read_dir().unwrap().count() > 1);
-    // Nothing is left, not even for one letter.
+    // Leave no space for even one dead letter.
     let mut file = std::fs::File::create(&filler).unwrap();
     while std::io::Write::write_all(&mut file, &[0; 512]).is_ok() {}
     log.write(30);
@@ -341,10 +341,10 @@ fn a_refused_event_waits_for_a_disk_that_takes_its_letter() {
     let heard = server.web.heard().len();
     wait_until("refusals", || server.web.heard().len() > heard);
     std::thread::sleep(std::time::Duration::from_secs(2));
-    // Killed with letters that it could not write, it refuses nothing quietly.
+    // A kill with unwritten dead letters must not drop events silently.
     let said = life.kill().stderr;
     assert_eq!(said.matches("dead letters: No space left on device").count(), 1, "{said}");
-    // Its room is free only once nobody has it open.
+    // The space is freed only once the file is closed.
     drop(file);
     std::fs::remove_file(&filler).unwrap();
     let life = run(&pipeline, &disk.0).start();
@@ -362,7 +362,7 @@ fn a_refused_event_waits_for_a_disk_that_takes_its_letter() {
 }
 
 #[test]
-fn a_server_that_fails_now_and_then_is_told_once_a_minute() {
+fn intermittent_failures_are_logged_once_a_minute() {
     let count = Arc::new(AtomicU16::new(0));
     let counts = count.clone();
     let web = Web::start(move |_| match counts.fetch_add(1, Ordering::SeqCst) % 2 {
@@ -383,7 +383,7 @@ fn a_server_that_fails_now_and_then_is_told_once_a_minute() {
 }
 
 #[test]
-fn what_waits_for_a_sink_that_was_renamed_is_told_and_a_spool_that_is_switched_off_is_emptied() {
+fn orphaned_spool_is_reported_and_disabled_spool_is_drained() {
     let (dir, server) = (folder(), Server::new(503));
     let data = dir.path().join("data");
     let scraper = Scraper::start();
@@ -396,18 +396,18 @@ fn what_waits_for_a_sink_that_was_renamed_is_told_and_a_spool_that_is_switched_o
     let renamed = std::fs::read_to_string(spooling("")).unwrap().replace(" out:", " renamed:");
     let renamed = put(dir.path(), "pipeline.yaml", renamed);
     server.says(200);
-    run(&renamed, &data).args(["--once"]).done().exits(0).says("events wait in the spool of `out`");
+    run(&renamed, &data).args(["--once"]).done().exits(0).says("events are spooled for `out`");
     assert!(spooled(&data) >= 100);
-    // The pipeline itself has got another name.
+    // Rename the pipeline itself.
     let other = std::fs::read_to_string(&renamed).unwrap().replace("name: faults", "name: other");
     let other = put(dir.path(), "other.yaml", other);
-    let said = "events wait in the spools of the pipeline `faults`, which does not run";
+    let said = "events are spooled for pipeline `faults`, which is not running";
     run(&other, &data).args(["--once"]).done().exits(0).says(said);
     assert!(!run(&other, &data).args(["--once"]).done().exits(0).stderr.contains(said));
     let off = spooling("spool: false");
     run(&off, &data).args(["--once"]).done().exits(0);
     assert_eq!(spooled(&data), 0);
-    // And nothing goes there any more.
+    // The disabled spool accepts no new events.
     server.says(503);
     log.write(100);
     let heard = server.web.heard().len();

@@ -1,5 +1,5 @@
-//! `docs/fields.md` is what the table in `event/field.rs` says.
-#![allow(clippy::unwrap_used)] // All of it is test code.
+//! Checks that `docs/fields.md` matches the table in `event/field.rs`.
+#![allow(clippy::unwrap_used)] // Test code.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -10,15 +10,15 @@ use serde_json::{Value as Json, json};
 const HEAD: &str = "\
 # Fields
 
-Every field that mcpp itself makes. This page is made from the table in `src/event/field.rs`; `MCPP_BLESS=1 cargo test --test fields`
-writes it anew.
+Every field that mcpp itself produces. This page is generated from the table in `src/event/field.rs`; `MCPP_BLESS=1 cargo test --test fields`
+regenerates it.
 
-A line's own fields keep their names, unless the name is one of these: `id` is the event's, and an `id` that the line itself has is
-`record.id`, in what is written and in expressions. There `record.NAME` finds any of a line's own fields. The time, level, message and
-logger of a record are fields of mcpp, whatever the record calls them: see [below](#names-in-records).
+A line's own fields keep their names, unless the name is one of these: `id` is the event id, so an `id` in the line becomes
+`record.id`, both in the output and in expressions. In expressions, `record.NAME` selects any of a line's own fields. The time, level, message and
+logger of a record become built-in fields, whatever their keys in the record: see [below](#names-in-records).
 
 `labels.NAME` is a label of the container, wherever a setting takes a field: `labels.team`, `labels.com.docker.compose.service`. It
-needs no `enrich`; that writes `labels` into every event.
+does not require `enrich`, which adds `labels` to every event.
 
 *Field* is the name in expressions, settings and schemas. *NDJSON* is the key in exported lines; fields without one are not exported. An
 unknown value is an absent key, never null. `tool.duration` is in milliseconds there, in nanoseconds elsewhere. Times are RFC 3339 in UTC with nine digits.
@@ -30,13 +30,13 @@ unknown value is an absent key, never null. `tool.duration` is in milliseconds t
 const NAMES: &str = "
 ## Names in records
 
-`parse` reads these members of a JSON record as fields of mcpp. The value is written under the name of the field, so a record's `target`
-is `logger` in the output; conditions, templates and settings find it by both names. Where a record has several names of one field, one is
-read and the others stay fields of the record, under their own names. So does a value that cannot be read, such as a level that is none, or
+`parse` reads these members of a JSON record as built-in fields. The value is written under the name of the field, so a record's `target`
+is `logger` in the output; conditions, templates and settings accept both names. If a record has several keys for one field, one is
+read and the others stay fields of the record, under their own names. So does a value that cannot be parsed, such as an unknown level, or
 a time that is more than a day from the container engine's.
 
-`name` is read as the logger in records of Python, pino and bunyan; a text `log` is the message. `event`, `text` and `M` are the message only beside a time or a level.
-The members of an object `fields` become fields of the record themselves; one whose name the record has already is `fields.NAME`.
+`name` is read as the logger in records of Python, pino and bunyan; a text `log` is the message. `event`, `text` and `M` are the message only if the record also has a time or a level.
+The members of a `fields` object become top-level fields; a member whose name is already taken becomes `fields.NAME`.
 
 | field | names in records |
 |---|---|
@@ -47,7 +47,7 @@ fn name(text: &str) -> String {
 }
 
 #[test]
-fn the_page_about_fields_is_in_step() {
+fn fields_page_is_up_to_date() {
     let mut page = HEAD.to_owned();
     for field in KNOWN {
         writeln!(
@@ -95,7 +95,7 @@ fn all_names() -> BTreeSet<&'static str> {
     known.chain(ALIASES.iter().flat_map(|(_, names)| names.iter().copied())).chain(others).collect()
 }
 
-/// Whether an event has a record's own member under its name, or under the one that the page gives for it.
+/// Whether the event contains a record member under its own name or its documented replacement.
 fn has(event: &Json, name: &str, value: &Json) -> bool {
     let mut names = vec![name.to_owned(), format!("record.{name}")];
     let fields =
@@ -120,7 +120,7 @@ fn has(event: &Json, name: &str, value: &Json) -> bool {
         }
         (Json::String(found), Json::String(own)) if name == "message" => found == own,
         (Json::String(found), Json::String(own)) if name == "level" => found.eq_ignore_ascii_case(own),
-        // A message is text always.
+        // A message is always a string.
         (Json::String(found), own) if name == "message" => {
             serde_json::from_str::<Json>(found).is_ok_and(|found| found == *own)
         }
@@ -129,7 +129,7 @@ fn has(event: &Json, name: &str, value: &Json) -> bool {
 }
 
 #[test]
-fn a_records_own_members_are_in_the_output_whatever_they_are_called() {
+fn record_members_are_output_regardless_of_name() {
     let dir = tempfile::tempdir().unwrap();
     let id = "3f4e5d6c7b8a90123f4e5d6c7b8a90123f4e5d6c7b8a90123f4e5d6c7b8a9012";
     let values = [
@@ -202,7 +202,7 @@ fn a_records_own_members_are_in_the_output_whatever_they_are_called() {
 }
 
 #[test]
-fn no_name_stands_for_two_fields() {
+fn no_name_refers_to_two_fields() {
     for names in [
         KNOWN.iter().map(|f| f.name).collect::<Vec<_>>(),
         KNOWN.iter().map(|f| f.json).filter(|n| !n.is_empty()).collect(),

@@ -1,5 +1,5 @@
-//! `mcpp logs --all --follow --filter "ERROR|WARN"` on containers that print as fast as they can, while one is restarted,
-//! one removed and one appears: nothing is missing, nothing comes twice, each stream is in order.
+//! `mcpp logs --all --follow --filter "ERROR|WARN"` on containers that print at full speed while one restarts, one is
+//! removed and one starts: no loss, no duplicates, and each stream stays in order.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod harness;
@@ -12,25 +12,26 @@ use std::time::Duration;
 use harness::services::{self, Container, Engine};
 use harness::{mcpp, wait_until};
 
-/// A label that only containers of one test have.
+/// Label that identifies the containers of one test.
 const RUN: &str = "mcpp.test.flood";
 
-/// Records that a container prints on each stream in one life.
+/// Records that a container prints per stream and run.
 const COUNT: u32 = 40_000;
 
-/// And one that is ended in the middle of it.
+/// The same for a container that is killed midway.
 const LONG: u32 = 10 * COUNT;
 
-/// Records of each stream behind which a container is removed: an engine that leaves out ends was held back by then.
+/// Records per stream after which a container is removed. By then, a container engine that drops the end of a log is
+/// under backpressure.
 const MANY: u32 = 8000;
 
-/// How long nothing comes where nothing more will.
+/// Idle time after which no more output is expected.
 const QUIET: Duration = Duration::from_secs(3);
 
 /// Both streams of a container, as its lines name them.
 const STREAMS: [&str; 2] = ["out", "err"];
 
-/// Prints numbered lines on both streams as fast as it can, with others between that no filter lets pass; then sleeps.
+/// Prints numbered lines on both streams at full speed, mixed with lines that the filter drops, then sleeps.
 fn flood(name: &str, count: u32) -> String {
     format!(
         "awk 'BEGIN {{ for (i = 0; i < {count}; i++) {{ print \"INFO noise \" i; print \"WARN <<{name}-out-\" i \">>\"; \
@@ -43,15 +44,15 @@ fn start(engine: &Engine, run: &str, name: &str, count: u32) -> Container {
     new.label("mcpp.collect", "true").label(RUN, run).start()
 }
 
-/// The numbers of one stream's whole lines, in the order in which they stand.
+/// The numbers of one stream's complete lines, in output order.
 fn numbers(text: &str, name: &str, stream: &str) -> Vec<u32> {
     let head = format!("<<{name}-{stream}-");
-    // A life that is ended in the middle of a line leaves half of it, on the engine's screen before the next one.
+    // A run killed mid-line leaves a fragment, which the container engine prints directly before the next line.
     let rests = text.split(&head).skip(1);
     rests.filter_map(|rest| rest.split_once(">>")?.0.parse().ok()).collect()
 }
 
-/// What a file holds so far; read as it grows.
+/// The contents of a growing file.
 struct Output {
     file: File,
     text: String,
@@ -63,18 +64,18 @@ impl Output {
         Output { file: File::open(path).unwrap(), text: String::new() }
     }
 
-    /// Reads on until a text has come.
+    /// Reads until `part` appears.
     fn until(&mut self, part: &str) {
         self.until_behind(0, part);
     }
 
-    /// Reads on until a text has come twice.
+    /// Reads until `part` has appeared twice.
     fn twice(&mut self, part: &str) {
         let first = self.text.find(part).expect("it has come once");
         self.until_behind(first + part.len(), part);
     }
 
-    /// However long that takes, as long as more comes.
+    /// Reads until `part` appears after the given offset. Does not time out while output keeps arriving.
     fn until_behind(&mut self, mut looked: usize, part: &str) {
         let mut found = false;
         while !found {
@@ -110,13 +111,13 @@ fn run(engine: &Engine, read: &str) {
         output.until(&format!("<<{name}-err-2000>>"));
     }
     output.until(&format!("<<goes-err-{MANY}>>"));
-    // In the middle of its work; what was written by then must be there.
+    // The container is still printing; everything written so far must arrive.
     let (out, err) = goes.logs(["--tail=1000"]);
     let written = [(out, "out"), (err, "err")].map(|(text, stream)| {
         let last = numbers(&text, "goes", stream).pop();
         (stream, last)
     });
-    // Whoever has a log open can read it to its end, also when it is gone.
+    // An open log stays readable after it is removed.
     let mut log = File::open(goes.log_path()).unwrap();
     let end = format!("{} was removed before its log could be read to the end", goes.name());
     goes.remove();
@@ -150,7 +151,7 @@ fn run(engine: &Engine, read: &str) {
             });
         }
     }
-    // The engine gives out what was written before the container was removed, however late it is with that.
+    // The container engine eventually sends everything written before the removal.
     wait_until("an end", || {
         let before = output.text.len();
         std::thread::sleep(QUIET);
@@ -169,14 +170,14 @@ fn run(engine: &Engine, read: &str) {
         }
     }
     assert!(written.iter().any(|(_, least)| least.is_some()), "it was writing");
-    // Who cannot ask for the end any more may warn where nothing is missing.
+    // If the API reader cannot request the end of the log, it may warn although nothing is missing.
     let told = read == "api" && done.stderr.contains(&end);
     let mut all = String::new();
     log.read_to_string(&mut all).unwrap();
     let all = all.replace("\\u003c", "<").replace("\\u003e", ">");
     for (stream, least) in written {
         let ours = numbers(text, "goes", stream);
-        // Podman's log holds lines in parts.
+        // Podman's log contains partial lines.
         let is_whole = all.starts_with('{');
         let theirs = if is_whole { numbers(&all, "goes", stream) } else { (0..ours.len() as u32).collect() };
         same(&ours, &theirs, &format!("goes {stream}"));
@@ -187,7 +188,7 @@ fn run(engine: &Engine, read: &str) {
     println!("{} lines; {}", text.lines().count(), done.stderr);
 }
 
-/// Says where two sequences differ, not all of them.
+/// Asserts that two sequences are equal, printing only where they differ.
 #[track_caller]
 fn same(ours: &[u32], theirs: &[u32], what: &str) {
     let at = ours.iter().zip(theirs).position(|(a, b)| a != b).unwrap_or(ours.len().min(theirs.len()));
@@ -197,16 +198,16 @@ fn same(ours: &[u32], theirs: &[u32], what: &str) {
 }
 
 #[test]
-fn docker_by_its_files() {
+fn docker_via_files() {
     run(&services::docker(), "file");
 }
 
 #[test]
-fn docker_by_its_api() {
+fn docker_via_api() {
     run(&services::docker(), "api");
 }
 
 #[test]
-fn podman_by_its_files() {
+fn podman_via_files() {
     run(&services::podman(), "file");
 }

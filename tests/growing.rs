@@ -1,5 +1,5 @@
-//! Files that are packed, in UTF-16 or an array, and still grow: each line comes once, whole, and following them costs
-//! next to nothing.
+//! Growing compressed, UTF-16 and JSON array files: each line arrives once and complete, and following them uses almost
+//! no CPU.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod harness;
@@ -49,7 +49,7 @@ impl Run {
         self.events().iter().flat_map(|event| export::numbers("n", &event.to_string())).collect()
     }
 
-    /// Waits until so many lines came, and checks that they are the first ones, each once.
+    /// Waits for `count` lines and checks that they are the first ones, without duplicates.
     fn wait_for(&self, count: u64) {
         wait_until(&format!("{count} lines"), || self.numbers().len() as u64 >= count);
         assert_eq!(self.numbers(), (0..count).collect::<Vec<_>>());
@@ -73,7 +73,7 @@ fn whole_lines(path: &Path) -> Vec<u8> {
     bytes
 }
 
-/// Lines that do not shrink to nothing.
+/// Lines that compress poorly.
 fn text(numbers: std::ops::Range<u64>) -> String {
     numbers.map(|n| format!("line <<n-{n}>> {}\n", n.wrapping_mul(0x9e37_79b9_7f4a_7c15))).collect()
 }
@@ -88,14 +88,14 @@ fn zstd(text: &str) -> Vec<u8> {
     zstd::encode_all(text.as_bytes(), 1).unwrap()
 }
 
-/// Processor time that a process has had, in hundredths of a second.
+/// CPU time of a process, in hundredths of a second.
 fn ticks(life: &Life) -> u64 {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", life.pid())).unwrap();
     let fields: Vec<&str> = stat.rsplit_once(')').unwrap().1.split_whitespace().collect();
     fields[11].parse::<u64>().unwrap() + fields[12].parse::<u64>().unwrap()
 }
 
-/// Half a core was burnt here once: 150 in three seconds.
+/// Guards against busy polling: half a core would be 150 ticks in three seconds.
 #[track_caller]
 fn costs_next_to_nothing(life: &Life) {
     let before = ticks(life);
@@ -140,19 +140,19 @@ fn a_zst_that_is_being_copied_is_followed() {
 }
 
 #[test]
-fn a_half_copied_gz_is_read_to_its_last_whole_line_and_then_on_from_there() {
+fn half_copied_gz_is_read_to_its_last_complete_line_and_resumed() {
     for (name, pack) in [("a.gz", gzip as fn(&str) -> Vec<u8>), ("a.zst", zstd)] {
         let run = Run::new(name);
         let bytes = pack(&text(0..30_000));
         std::fs::write(&run.input, &bytes[..bytes.len() / 2]).unwrap();
-        run.command().args(["--once"]).done().exits(0).says("ends inside its compressed text");
+        run.command().args(["--once"]).done().exits(0).says("compressed file is incomplete");
         let first = run.numbers();
         assert!(first.len() > 1000 && first.len() < 29_000, "{}", first.len());
         let whole = text(0..30_000);
         let messages = run.events();
         let last = export::message(messages.last().unwrap());
         assert!(whole.lines().any(|line| line == last), "{last}");
-        // The copy is made again, from its start.
+        // The copy restarts from the beginning.
         std::fs::write(&run.input, &bytes).unwrap();
         run.command().args(["--once"]).done().exits(0).warns_of_nothing();
         run.wait_for(30_000);
@@ -170,7 +170,7 @@ fn a_log_in_utf_16_is_followed() {
         put(run.folder.path(), "a.log", if mark { coded("\u{feff}") } else { Vec::new() });
         let mut life = run.command().start();
         for n in 0..40 {
-            // More bytes of text than of file, and halves of characters.
+            // The decoded text is longer than the file, and writes split characters.
             let line = coded(&text(n..n + 1).replace("line", "line 語語語語語語語語語語語語語語語語 🙂"));
             let (first, second) = line.split_at((line.len() / 3) | 1);
             append(&run.input, first);
@@ -205,7 +205,7 @@ fn a_json_array_is_followed_however_its_end_is_written() {
             let comma = if n == 0 { "" } else { ",\n" };
             file.write_all_at(format!("{comma}{}{end}", element(n)).as_bytes(), at).unwrap();
             if n % 20 == 10 {
-                // Also the last element is there as soon as it is whole.
+                // The last element also arrives as soon as it is complete.
                 run.wait_for(n + 1);
                 life.stop().exits(0);
                 life = run.command().start();

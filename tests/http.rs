@@ -1,5 +1,5 @@
-//! The sink `http`, `mcpp logs --to` and `mcpp check --connect` against a server that does as it is told.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! Tests of the `http` sink, `mcpp logs --to` and `mcpp check --connect` against a mock server.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod harness;
 
@@ -37,7 +37,7 @@ fn messages(heard: &[Heard]) -> Vec<String> {
 }
 
 #[test]
-fn events_arrive_as_lines_with_what_the_settings_say() {
+fn events_arrive_as_ndjson_with_the_configured_options() {
     let (web, dir) = (stored(), folder());
     let settings = format!(
         "http: {{ url: '{}/in?x=1', method: PUT, compression: zstd, auth: {{ bearer: geheim }}, headers: {{ X-A: b }} }}",
@@ -86,7 +86,7 @@ fn events_arrive_as_an_array_or_one_by_one() {
 }
 
 #[test]
-fn fields_in_address_and_headers_part_the_requests() {
+fn fields_in_url_and_headers_split_requests() {
     let (web, dir) = (stored(), folder());
     let settings =
         format!("http: {{ url: '{}/logs/{{deployment}}', headers: {{ X-Level: '{{level}}' }} }}", web.url());
@@ -101,7 +101,7 @@ fn fields_in_address_and_headers_part_the_requests() {
 }
 
 #[test]
-fn what_a_server_refuses_is_a_dead_letter_with_its_words() {
+fn rejected_event_is_a_dead_letter_with_the_server_message() {
     let (web, dir) = (
         Web::start(|heard| match heard.body.windows(5).any(|part| part == b"ERROR") {
             true => Say::Answer(422, vec![], b"no errors, please".to_vec()),
@@ -117,7 +117,7 @@ fn what_a_server_refuses_is_a_dead_letter_with_its_words() {
 }
 
 #[test]
-fn a_redirect_is_not_followed_and_told() {
+fn redirect_is_reported_not_followed() {
     let elsewhere = stored();
     let there = elsewhere.url();
     let tries = Arc::new(AtomicUsize::new(0));
@@ -134,19 +134,19 @@ fn a_redirect_is_not_followed_and_told() {
 }
 
 #[test]
-fn a_proxy_is_asked_where_one_is_named() {
+fn configured_proxy_is_used() {
     let (proxy, dir) = (stored(), folder());
     let settings = format!("http: {{ url: 'http://logs.invalid/in', proxy: '{}' }}", proxy.url());
     run(dir.path(), &settings).exits(0);
     assert_eq!(proxy.heard()[0].path, "http://logs.invalid/in");
-    // The same by the variable.
+    // The same through the environment variable.
     let input = put(dir.path(), "in.log", LINES);
     let command = mcpp(["logs", "--file", &input, "--to", "http://logs.invalid/in"]);
     command.env("http_proxy", &proxy.url()).done().exits(0);
     assert_eq!(proxy.heard().len(), 2);
 }
 
-/// Answers the N-th request, from 0, with what a function says.
+/// A server that calls `respond` with each request and its zero-based index.
 fn in_turn(answer: impl Fn(usize, &Heard) -> Say + Send + Sync + 'static) -> Web {
     let count = AtomicUsize::new(0);
     Web::start(move |heard| answer(count.fetch_add(1, Ordering::SeqCst), heard))
@@ -158,7 +158,7 @@ const QUICK: &str = "\n    delivery: { retry_most: 50ms, timeout: 500ms }";
 fn a_409_to_a_repeated_request_means_that_it_is_in_progress() {
     let conflict = |text: &str| Say::Answer(409, vec![], text.as_bytes().to_vec());
     let draft = r#"{"title":"A request is outstanding for this Idempotency-Key"}"#;
-    // What the first attempt came to; the second and the third find it still in progress.
+    // Vary the outcome of the first attempt; the second and third find it still in progress.
     for first in [Say::status(500), Say::Silence, conflict(draft)] {
         let (dir, answer) = (folder(), first.clone());
         let web = in_turn(move |at, _| match at {
@@ -174,7 +174,7 @@ fn a_409_to_a_repeated_request_means_that_it_is_in_progress() {
         assert_eq!(harness::letters(&dir.path().join("data"), "out").len(), 0, "{first:?}");
         assert!(done.stderr.contains("out fails"), "{}", done.stderr);
     }
-    // To a first attempt it is a refusal.
+    // A 409 to a first attempt is a rejection.
     let (web, dir) = (in_turn(move |_, _| conflict("exists")), folder());
     run(dir.path(), &format!("http: {{ url: '{}' }}{QUICK}", web.url())).exits(0);
     let letters = harness::letters(&dir.path().join("data"), "out");
@@ -182,7 +182,7 @@ fn a_409_to_a_repeated_request_means_that_it_is_in_progress() {
 }
 
 #[test]
-fn a_body_that_is_not_read_drops_nothing_and_names_the_setting() {
+fn unsupported_body_format_drops_nothing_and_names_the_setting() {
     let (dir, web) = (folder(), in_turn(|at, _| Say::status(if at == 0 { 415 } else { 200 })));
     run(dir.path(), &format!("http: {{ url: '{}', compression: gzip }}{QUICK}", web.url()))
         .exits(0)
@@ -192,7 +192,7 @@ fn a_body_that_is_not_read_drops_nothing_and_names_the_setting() {
 }
 
 #[test]
-fn no_file_and_no_message_holds_a_secret_that_a_server_repeats() {
+fn secrets_echoed_by_a_server_reach_no_file_or_message() {
     let echo = |heard: &Heard| {
         let all: Vec<String> = heard.headers.iter().map(|(name, value)| format!("{name}={value}")).collect();
         Say::Answer(422, vec![], format!("{} {}", heard.path, all.join(" ")).into_bytes())
@@ -245,7 +245,7 @@ fn certificate(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/tls").join(name)
 }
 
-/// A server that wants to know who asks.
+/// A TLS server that requires a client certificate.
 fn behind_tls() -> Web {
     let read = |name: &str| BufReader::new(std::fs::File::open(certificate(name)).unwrap());
     let all = |name: &str| -> Vec<CertificateDer<'static>> {
@@ -266,7 +266,7 @@ fn behind_tls() -> Web {
 }
 
 #[test]
-fn a_server_behind_tls_is_trusted_by_its_ca_and_told_who_asks() {
+fn tls_verifies_the_server_and_presents_a_client_certificate() {
     let (web, dir) = (behind_tls(), folder());
     let port = web.port();
     let check = |host: &str, tls: &str| {
@@ -281,19 +281,19 @@ fn a_server_behind_tls_is_trusted_by_its_ca_and_told_who_asks() {
     let (ca, other) = (format!("ca: '{}', ", file("ca.pem")), format!("ca: '{}', ", file("other-ca.pem")));
     check("localhost", &format!("{ca}{client}")).exits(0);
     check("127.0.0.1", &format!("{ca}{client}")).exits(0);
-    // Nobody that is trusted has signed for it.
+    // The certificate is not signed by a trusted CA.
     let done = check("localhost", &format!("{other}{client}")).exits(1);
     assert!(done.text().contains("certificate"), "{}", done.text());
     check("localhost", &format!("{other}verify: false, {client}")).exits(0);
-    // It is for another name.
+    // The certificate is for another name.
     check("localhost", &format!("{ca}server_name: elsewhere, {client}")).exits(1);
     check("localhost", &format!("{ca}server_name: localhost, {client}")).exits(0);
-    // It does not talk to just anybody.
+    // The client certificate is missing.
     check("localhost", ca.trim_end_matches(", ")).exits(1);
 }
 
 #[test]
-fn check_connect_says_of_every_sink_whether_it_would_do() {
+fn check_connect_reports_on_every_sink() {
     let (good, dir) = (stored(), folder());
     let locked = Web::start(|heard| match heard.header("authorization") {
         Some("Basic bWU6cGFzcw==") => Say::status(405),
@@ -339,18 +339,18 @@ fn logs_are_sent_to_a_server_with_all_filters() {
     assert_eq!(heard[0].header("x-key"), Some("geheim"));
     assert_eq!(messages(&heard), ["two"]);
     assert_eq!(heard[0].lines()[0]["deployment"], "demo");
-    // Standard input, and what cannot be meant.
+    // Standard input, and invalid arguments.
     mcpp(["logs", "-", "--to", &to]).stdin(LINES).done().exits(0);
     assert_eq!(messages(&web.heard()[1..]), ["one", "two", "three"]);
     for wrong in [&["--tail", "3"][..], &["--output", "x"], &["--format", "raw"], &["--header", "x"]] {
         mcpp(["logs", "--file", &input, "--to", &to]).args(wrong).done().exits(2);
     }
-    mcpp(["logs", "--file", &input, "--to", "logs.example.com"]).done().exits(2).says("begins with http://");
+    mcpp(["logs", "--file", &input, "--to", "logs.example.com"]).done().exits(2).says("must start with http://");
     mcpp(["logs", "--file", &input, "--header", "a: b"]).done().exits(2);
 }
 
 #[test]
-fn what_is_followed_arrives_while_it_is_followed() {
+fn followed_events_are_sent_as_they_arrive() {
     let down = Arc::new(AtomicBool::new(true));
     let told = down.clone();
     let web = Web::start(move |_| Say::status(if told.load(Ordering::SeqCst) { 503 } else { 200 }));
@@ -369,14 +369,14 @@ fn what_is_followed_arrives_while_it_is_followed() {
     life.end_input();
     life.wait().exits(0);
     assert_eq!(heard(), ["five", "four", "one", "three", "two"]);
-    // Sent again it is the same request.
+    // The retry is an identical request.
     let again = web.heard();
     assert_eq!(again[0].header("idempotency-key"), again[1].header("idempotency-key"));
     assert_eq!(again[0].body, again[1].body);
 }
 
 #[test]
-fn a_server_that_takes_nothing_is_given_up_in_time() {
+fn delivery_to_a_failing_server_times_out() {
     let dir = folder();
     let input = put(dir.path(), "in.log", LINES);
     let locked = Web::start(|_| Say::status(401));

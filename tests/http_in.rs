@@ -1,5 +1,5 @@
-//! The source `http`: what is answered 200 is delivered, and no sender can hurt the others.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! The `http` source: a 200 response means delivered, and no client can disrupt others.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod harness;
 
@@ -13,7 +13,7 @@ use harness::{Life, export, folder, mcpp, put, wait_until};
 use mcpp::plan::Plan;
 use tokio::sync::watch;
 
-/// An address that nobody listens on.
+/// An unused local address.
 fn free() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.local_addr().unwrap().to_string()
@@ -30,7 +30,7 @@ fn connect(address: &str) -> TcpStream {
     stream
 }
 
-/// Sends a request and reads to the end of the connection; the answer's status and all of it.
+/// Sends a request and reads until the connection closes. Returns the status and the full response.
 fn send(address: &str, headers: &str, body: &[u8]) -> (u16, String) {
     let mut stream = connect(address);
     let head = format!(
@@ -38,21 +38,21 @@ fn send(address: &str, headers: &str, body: &[u8]) -> (u16, String) {
         body.len()
     );
     stream.write_all(head.as_bytes()).unwrap();
-    // A server that refuses early may have closed by now.
+    // The server may already have rejected the request and closed.
     let _ = stream.write_all(body);
     answer(stream)
 }
 
 fn answer(mut stream: TcpStream) -> (u16, String) {
     let mut all = Vec::new();
-    // The end may come as a reset where not all was read.
+    // The server may reset the connection if it did not read the whole request.
     let _ = stream.read_to_end(&mut all);
     let text = String::from_utf8_lossy(&all).into_owned();
     let status = text.split(' ').nth(1).and_then(|status| status.parse().ok()).unwrap_or(0);
     (status, text)
 }
 
-/// `mcpp run` with this source and a file.
+/// Starts `mcpp run` with this source and a file sink.
 fn run(dir: &Path, address: &str, settings: &str) -> Life {
     let text = format!(
         "sources: {{ in: {{ http: {{ listen: \"{address}\"{settings} }} }} }}\n\
@@ -74,7 +74,7 @@ fn gzip(text: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn what_is_answered_200_is_stored() {
+fn accepted_requests_are_stored() {
     let dir = folder();
     let address = free();
     let life = run(dir.path(), &address, ", deployment: demo");
@@ -104,7 +104,7 @@ fn what_is_answered_200_is_stored() {
 }
 
 #[test]
-fn a_key_sent_again_gives_the_same_ids() {
+fn same_idempotency_key_gives_same_ids() {
     let dir = folder();
     let address = free();
     let life = run(dir.path(), &address, "");
@@ -121,7 +121,7 @@ fn a_key_sent_again_gives_the_same_ids() {
 }
 
 #[test]
-fn what_cannot_be_taken_is_refused_and_harms_nobody() {
+fn bad_requests_are_rejected_without_affecting_others() {
     let dir = folder();
     let address = free();
     let life = run(dir.path(), &address, ", token: s3cret, max_body: 1KiB, read_timeout: 1s");
@@ -149,7 +149,7 @@ fn what_cannot_be_taken_is_refused_and_harms_nobody() {
         let _ = chunked.write_all(format!("200\r\n{}\r\n", "x".repeat(512)).as_bytes());
     }
     assert_eq!(answer(chunked).0, 413);
-    // Senders that say nothing, half a header, or half a body.
+    // Clients that send nothing, a partial header, or a partial body.
     let since = Instant::now();
     let silent = connect(&address);
     let mut half_header = connect(&address);
@@ -170,12 +170,12 @@ fn what_cannot_be_taken_is_refused_and_harms_nobody() {
 }
 
 #[test]
-fn one_request_too_many_is_asked_to_wait() {
+fn exceeding_max_requests_returns_429() {
     let dir = folder();
     let address = free();
     let life = run(dir.path(), &address, ", max_requests: 2, read_timeout: 60s");
-    // Half bodies fill the room. One that comes while a whole request is answered may be refused itself, so they come
-    // until a whole request is one too many.
+    // Partial bodies occupy the request slots. One may itself be rejected while a complete request is in flight, so
+    // keep adding them until a complete request is rejected.
     let mut slow = Vec::new();
     let mut busy = (0, String::new());
     wait_until("a request is refused", || {
@@ -192,7 +192,7 @@ fn one_request_too_many_is_asked_to_wait() {
 }
 
 #[test]
-fn more_requests_a_second_than_allowed_are_asked_to_wait() {
+fn exceeding_the_rate_limit_returns_429() {
     let dir = folder();
     let address = free();
     let life = run(dir.path(), &address, ", rate: 1");
@@ -202,7 +202,7 @@ fn more_requests_a_second_than_allowed_are_asked_to_wait() {
     life.stop().exits(0);
 }
 
-/// Runs the source in this process, with such sinks.
+/// Runs the source in-process with mock sinks.
 fn with_sinks(address: &str, answers: &[Answer], test: impl FnOnce(&[Kept])) -> mcpp::engine::RunOutcome {
     let text = format!(
         "shutdown: 1s\nsources: {{ in: {{ http: {{ listen: \"{address}\", timeout: 300ms }} }} }}\n\
@@ -224,7 +224,7 @@ fn with_sinks(address: &str, answers: &[Answer], test: impl FnOnce(&[Kept])) -> 
 }
 
 #[test]
-fn what_one_branch_has_not_stored_is_not_answered_200() {
+fn no_200_unless_every_branch_has_stored_the_events() {
     let address = free();
     let outcome = with_sinks(&address, &[Answer::Stored, Answer::Down], |kept| {
         let (status, text) = send(&address, "", b"one\n");
@@ -236,7 +236,7 @@ fn what_one_branch_has_not_stored_is_not_answered_200() {
 }
 
 #[test]
-fn what_is_busy_at_first_or_refused_is_answered_once_it_is_settled() {
+fn retried_or_rejected_events_get_a_response_once_acked() {
     let address = free();
     with_sinks(&address, &[Answer::Mixed("bad"), Answer::Stored], |kept| {
         let (status, text) = send(&address, "", b"one\ntwo\nbad\nfour\n");
@@ -272,7 +272,7 @@ fn a_large_body_goes_through_a_small_budget() {
 }
 
 #[test]
-fn a_sender_that_repeats_what_was_not_answered_loses_nothing_to_kills() {
+fn retrying_client_loses_nothing_across_kills() {
     let dir = folder();
     let address = free();
     let mut lives = 0;
@@ -280,7 +280,7 @@ fn a_sender_that_repeats_what_was_not_answered_loses_nothing_to_kills() {
     while next < 200 {
         let life = run(dir.path(), &address, "");
         lives += 1;
-        // Four lives end at a kill after some requests, the fifth goes on.
+        // Four runs are killed after some requests; the fifth completes.
         let until = if lives < 5 { next + 37 } else { 200 };
         while next < until {
             let body = format!("{{\"message\":\"n\",\"n\":{next}}}\n");
@@ -289,7 +289,7 @@ fn a_sender_that_repeats_what_was_not_answered_loses_nothing_to_kills() {
             }
         }
         if lives < 5 {
-            // One is under way when it dies.
+            // One request is in flight at the kill.
             let mut stream = connect(&address);
             let body = format!("{{\"message\":\"n\",\"n\":{next}}}\n");
             let head = format!(

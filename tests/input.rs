@@ -1,5 +1,4 @@
-//! Input that is broken, hostile, huge or missing: nothing hangs, nothing is lost in silence, and one bad part does not
-//! spoil the rest.
+//! Malformed, hostile, huge and missing input: no hangs, no silent loss, and one bad input does not affect the rest.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod harness;
@@ -37,7 +36,7 @@ fn following(dir: &Path, source: &Value) -> String {
 }
 
 #[test]
-fn bytes_that_are_no_text_are_all_exported_and_shown_as_replaced() {
+fn invalid_utf8_is_exported_and_shown_with_replacement_characters() {
     let dir = folder();
     let line = b"caf\xe9 \xff\xfe ok \xf0\x9f\x92 end";
     let path = put(dir.path(), "a.log", [line.as_slice(), b"\nfine\n"].concat());
@@ -61,7 +60,7 @@ fn bytes_that_are_no_text_are_all_exported_and_shown_as_replaced() {
 }
 
 #[test]
-fn nul_bytes_are_text_like_any_other() {
+fn nul_bytes_are_preserved() {
     let dir = folder();
     let path = put(dir.path(), "a.log", b"one\0two\n\0\0\0\nthree\n");
     let events = json_of(&path).done().exits(0).json();
@@ -71,7 +70,7 @@ fn nul_bytes_are_text_like_any_other() {
 }
 
 #[test]
-fn a_line_of_100_mb_is_cut_marked_and_counted_in_bounded_memory() {
+fn line_of_100_mb_is_truncated_flagged_and_counted_in_bounded_memory() {
     let dir = folder();
     let path = dir.path().join("a.log");
     let mut file = std::fs::File::create(&path).unwrap();
@@ -111,7 +110,7 @@ fn a_line_of_100_mb_is_cut_marked_and_counted_in_bounded_memory() {
 }
 
 #[test]
-fn deep_json_is_read_as_far_as_it_is_sound_and_never_ends_the_process() {
+fn deeply_nested_json_is_read_without_crashing() {
     let dir = folder();
     let deep = |open: &str, close: &str, depth: usize| {
         format!("{{\"message\":\"deep\",\"a\":{}1{}}}\n", open.repeat(depth), close.repeat(depth))
@@ -133,7 +132,7 @@ fn deep_json_is_read_as_far_as_it_is_sound_and_never_ends_the_process() {
 }
 
 #[test]
-fn broken_json_file_lines_are_kept_as_text_and_the_rest_goes_on() {
+fn malformed_json_file_lines_are_kept_as_text() {
     let dir = folder();
     let good = |n: u32| {
         format!("{{\"log\":\"line {n}\\n\",\"stream\":\"stdout\",\"time\":\"2026-01-27T16:47:0{n}Z\"}}\n")
@@ -162,7 +161,7 @@ fn broken_json_file_lines_are_kept_as_text_and_the_rest_goes_on() {
 }
 
 #[test]
-fn a_key_that_stands_twice_gives_valid_json_and_loses_nothing() {
+fn duplicate_key_yields_valid_json_without_loss() {
     let dir = folder();
     let line = r#"{"message":"first","message":"second","a":1,"a":2,"level":"info","level":"error"}"#;
     let path = put(dir.path(), "a.log", format!("{line}\n"));
@@ -180,7 +179,7 @@ fn a_key_that_stands_twice_gives_valid_json_and_loses_nothing() {
 }
 
 #[test]
-fn times_that_jump_and_times_of_other_ages_lose_no_line() {
+fn jumping_and_extreme_timestamps_lose_no_lines() {
     let dir = folder();
     let times = [
         "2026-01-27T16:47:00Z",
@@ -214,7 +213,7 @@ fn times_that_jump_and_times_of_other_ages_lose_no_line() {
 }
 
 #[test]
-fn an_empty_file_gives_nothing_and_is_no_failure() {
+fn empty_file_succeeds_without_output() {
     let dir = folder();
     let path = put(dir.path(), "empty.log", "");
     let done = json_of(&path).done().exits(0).quietly();
@@ -224,7 +223,7 @@ fn an_empty_file_gives_nothing_and_is_no_failure() {
 }
 
 #[test]
-fn of_a_truncated_gz_everything_that_can_be_read_is_read_and_the_rest_is_told() {
+fn truncated_gz_is_read_as_far_as_possible_with_a_warning() {
     let dir = folder();
     let mut text = String::new();
     for number in 0..20_000 {
@@ -245,7 +244,7 @@ fn of_a_truncated_gz_everything_that_can_be_read_is_read_and_the_rest_is_told() 
 }
 
 #[test]
-fn a_gz_whose_beginning_is_damaged_is_told_of() {
+fn gz_with_a_corrupt_start_is_reported() {
     let dir = folder();
     let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
     (0..20_000).for_each(|number| writeln!(encoder, "line {number}").unwrap());
@@ -259,7 +258,7 @@ fn a_gz_whose_beginning_is_damaged_is_told_of() {
 }
 
 #[test]
-fn a_long_line_that_docker_has_cut_is_one_event_whatever_it_holds() {
+fn line_split_by_docker_becomes_one_event() {
     let dir = folder();
     let line = format!("Sending {}all\n", "say \"hi\"\t\\ ".repeat(3_000));
     let parts = line.as_bytes().chunks(16 * 1024).map(|part| {
@@ -272,7 +271,7 @@ fn a_long_line_that_docker_has_cut_is_one_event_whatever_it_holds() {
 }
 
 #[test]
-fn of_a_joined_line_in_several_parts_every_record_is_accounted_for() {
+fn every_part_of_a_joined_line_is_accounted_for() {
     let dir = folder();
     let text = "2026-01-27T16:05:09Z stderr F ERROR x\n2026-01-27T16:05:09Z stderr P   one \n2026-01-27T16:05:09Z stderr F two\n";
     let path = put(dir.path(), "cri.log", text);
@@ -287,9 +286,9 @@ fn of_a_joined_line_in_several_parts_every_record_is_accounted_for() {
 }
 
 #[test]
-fn a_line_full_of_beginnings_is_gone_over_once() {
+fn line_of_unclosed_delimiters_is_scanned_in_linear_time() {
     let dir = folder();
-    // Where each looks for its end anew, the half megabyte of each line takes minutes.
+    // If each opener searched for its end separately, each half-megabyte line would take minutes.
     let beginnings = [
         "token=",
         "api_key:",
@@ -322,7 +321,7 @@ fn a_text_that_only_begins_like_an_array_is_read_line_by_line() {
 }
 
 #[test]
-fn text_that_windows_has_written_is_read() {
+fn windows_text_files_are_read() {
     let dir = folder();
     let text = "ERROR caf\u{e9}\r\nINFO two\r\n";
     let wide = |bytes: fn(u16) -> [u8; 2]| -> Vec<u8> {
@@ -339,7 +338,7 @@ fn text_that_windows_has_written_is_read() {
 }
 
 #[test]
-fn stages_know_a_field_by_the_name_that_an_export_gives_it() {
+fn stages_accept_exported_field_names() {
     let dir = folder();
     let log = put(dir.path(), "a.log", "{\"level\":\"info\",\"msg\":\"m\",\"id\":\"7\",\"k\":1}\n");
     for (stage, expected) in [
@@ -364,7 +363,7 @@ fn stages_know_a_field_by_the_name_that_an_export_gives_it() {
 }
 
 #[test]
-fn two_notations_in_one_file_are_both_understood() {
+fn two_log_formats_in_one_file_are_both_parsed() {
     let dir = folder();
     let text = "\
 {\"time\":\"2026-01-27T16:47:00Z\",\"level\":\"warn\",\"message\":\"as json\"}\n\
@@ -397,7 +396,7 @@ fn an_unreadable_file_among_ten_is_a_warning() {
 }
 
 #[test]
-fn more_files_than_a_shell_lets_a_program_open_are_all_read() {
+fn more_files_than_the_descriptor_limit_are_all_read() {
     let dir = folder();
     for number in 0..200 {
         put(dir.path(), &format!("{number}.log"), format!("2026-01-27T16:47:00Z INFO line {number}\n"));
@@ -436,7 +435,7 @@ fn more_files_than_descriptors_are_followed_and_positions_are_saved() {
     };
     let life = few("data");
     wait_until("the first lines", || count("<<first-") == 300);
-    // Those that are closed are opened again.
+    // Closed files are reopened.
     (0..300).for_each(|number| append(dir.path().join(format!("{number}.log")), line(number, "second")));
     wait_until("the second lines", || count("<<second-") == 300);
     stop(life);
@@ -450,7 +449,7 @@ fn more_files_than_descriptors_are_followed_and_positions_are_saved() {
 }
 
 #[test]
-fn files_that_come_and_go_leave_nothing_in_the_checkpoint() {
+fn removed_files_leave_nothing_in_the_checkpoint() {
     let dir = folder();
     let logs = dir.path().join("logs");
     std::fs::create_dir(&logs).unwrap();
@@ -463,7 +462,7 @@ fn files_that_come_and_go_leave_nothing_in_the_checkpoint() {
         put(&logs, &format!("job-{number}.log"), format!("2026-01-27T16:47:00Z INFO job {number} is done\n"));
     }
     wait_until("their lines", || count() == 200);
-    // What stages may hold of them is out.
+    // Wait for the stages to flush.
     std::thread::sleep(std::time::Duration::from_millis(2500));
     (0..200).for_each(|number| std::fs::remove_file(logs.join(format!("job-{number}.log"))).unwrap());
     life.stop().exits(0);
@@ -477,7 +476,7 @@ fn files_that_come_and_go_leave_nothing_in_the_checkpoint() {
 }
 
 #[test]
-fn a_link_that_leads_nowhere_is_a_warning() {
+fn dangling_symlink_is_a_warning() {
     let dir = folder();
     put(dir.path(), "b.log", "INFO here\n");
     symlink("/nonexistent", dir.path().join("a.log")).unwrap();
@@ -486,7 +485,7 @@ fn a_link_that_leads_nowhere_is_a_warning() {
 }
 
 #[test]
-fn who_follows_a_pattern_without_files_is_told_once() {
+fn following_an_unmatched_pattern_is_reported_once() {
     for kind in ["file", "container_files"] {
         let dir = folder();
         put(dir.path(), "first.log", "INFO first\n");
@@ -503,13 +502,13 @@ fn who_follows_a_pattern_without_files_is_told_once() {
         put(&dir.path().join("new"), "a.log", "INFO here\n");
         wait_until("the line", || life.shown().contains("here"));
         let done = life.stop().exits(0);
-        let told = format!("no file matches {}; it is read once it is there", pattern.display());
+        let told = format!("no file matches {}; waiting for it to appear", pattern.display());
         assert_eq!(done.stderr.matches(&told).count(), 1, "{}", done.stderr);
     }
 }
 
 #[test]
-fn a_file_that_is_named_and_missing_is_a_failure() {
+fn missing_named_file_is_an_error() {
     let dir = folder();
     let missing = dir.path().join("missing.log");
     let done = json_of(missing.to_str().unwrap()).done().exits(1).says("missing.log");
@@ -519,7 +518,7 @@ fn a_file_that_is_named_and_missing_is_a_failure() {
 }
 
 #[test]
-fn a_full_disk_under_output_fails_with_its_reason() {
+fn full_output_disk_fails_with_the_cause() {
     let dir = folder();
     let path = put(dir.path(), "a.log", "line\n".repeat(100_000));
     let done = mcpp(["logs", "--file", &path, "--output", "/dev/full"]).done().exits(1);
@@ -530,7 +529,7 @@ fn a_full_disk_under_output_fails_with_its_reason() {
 }
 
 #[test]
-fn a_closed_pipe_is_the_end_and_no_failure() {
+fn closed_pipe_exits_successfully() {
     let dir = folder();
     let path = put(dir.path(), "a.log", "2026-01-27T16:47:00Z INFO line\n".repeat(200_000));
     for format in ["plain", "json", "raw"] {
@@ -551,7 +550,7 @@ fn a_closed_pipe_is_the_end_and_no_failure() {
 }
 
 #[test]
-fn an_unknown_unit_is_told_with_what_can_be_written() {
+fn unknown_unit_error_lists_valid_units() {
     let dir = folder();
     let path = put(dir.path(), "a.log", "line\n");
     let done = mcpp(["logs", "--file", &path, "--since", "5mn"]).done().exits(2);
@@ -559,10 +558,10 @@ fn an_unknown_unit_is_told_with_what_can_be_written() {
 }
 
 #[test]
-fn a_misspelt_field_is_told_with_its_near_miss() {
+fn misspelt_field_gets_a_suggestion() {
     let dir = folder();
     let path = put(dir.path(), "a.log", "line\n");
-    // A line may have a field of that name: it is told, and not refused.
+    // A record may have a field of that name, so this is only a warning.
     let done = mcpp(["logs", "--file", &path, "--where", "tool.duratoin > 1s"]).done().exits(0);
     done.says("tool.duratoin").says("did you mean `tool.duration`?");
 }
@@ -592,13 +591,13 @@ fn sigterm_drains_and_a_second_signal_ends_at_once() {
     });
     let stuck = put(dir.path(), "stuck.yaml", stuck.to_string());
     let life = mcpp(["--log", "warn", "run", &stuck, "--data-dir"]).args([dir.path().join("data2")]).start();
-    // Saved when the first text is on its way.
+    // The checkpoint is written once the first batch is in flight.
     let checkpoint = dir.path().join("data2/stuck/stuck.checkpoint");
     wait_until("the file's beginning", || {
         std::fs::read_to_string(&checkpoint).is_ok_and(|text| text.contains("a.log"))
     });
     life.signal("TERM");
-    // Two signals of one kind that come together are one to the kernel: ask until it is heard.
+    // The kernel coalesces identical pending signals, so repeat until the process exits.
     let mut life = life;
     wait_until("the second signal", || {
         life.signal_if_running("INT");
@@ -649,7 +648,7 @@ fn a_busy_file_makes_progress_beside_1000_quiet_ones_with_unfinished_lines() {
 }
 
 #[test]
-fn a_hundred_halves_of_900_kib_make_progress() {
+fn hundred_incomplete_lines_of_900_kib_make_progress() {
     let dir = folder();
     let half = "x".repeat(900 * 1024);
     for number in 0..100 {
@@ -673,7 +672,7 @@ fn a_hundred_halves_of_900_kib_make_progress() {
 }
 
 #[test]
-fn files_that_may_not_be_read_fail_the_command_only_if_there_is_no_other() {
+fn permission_errors_fail_the_command_only_if_no_file_is_readable() {
     let dir = folder();
     let everybody = std::fs::Permissions::from_mode(0o755);
     std::fs::set_permissions(dir.path(), everybody.clone()).unwrap();
@@ -685,7 +684,7 @@ fn files_that_may_not_be_read_fail_the_command_only_if_there_is_no_other() {
     let run = |files: &[&str]| {
         let mut command = Command::new(&program);
         if std::fs::File::open(&closed).is_ok() {
-            // Nothing is closed to root.
+            // Root bypasses file permissions.
             command = Command::new("setpriv");
             command.args(["--reuid=65534", "--regid=65534", "--clear-groups"]).arg(&program);
         }

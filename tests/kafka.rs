@@ -1,5 +1,5 @@
-//! The kinds `kafka` against real brokers. What stands in a topic is read back with Kafka's own tools, or with a plain
-//! consumer that knows nothing of mcpp.
+//! Tests of the `kafka` source and sink against real brokers. Topics are read back with Kafka's own tools or with a
+//! plain consumer independent of mcpp.
 #![cfg(feature = "kafka")]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -30,8 +30,8 @@ fn lines(name: &str, numbers: std::ops::Range<usize>) -> String {
     numbers.map(|n| format!("2026-01-27T16:47:30Z INFO {name}-{n}\n")).collect()
 }
 
-/// The same lines as they are written now. A broker that comes back has forgotten producers whose last record is older than a
-/// day by its own time, and with them what they have sent.
+/// The same lines with current timestamps. A restarted broker drops the state of producers whose last record timestamp
+/// is more than a day old.
 fn fresh(name: &str, numbers: std::ops::Range<usize>) -> String {
     let now = chrono::Utc::now().to_rfc3339_opts(chrono::SecondsFormat::Millis, true);
     lines(name, numbers).replace("2026-01-27T16:47:30Z", &now)
@@ -41,7 +41,7 @@ fn wanted(name: &str, numbers: std::ops::Range<usize>) -> BTreeSet<String> {
     numbers.map(|n| format!("{name}-{n}")).collect()
 }
 
-/// A pipeline from `app.log` in the folder to a topic.
+/// A pipeline from `app.log` in `dir` to a topic.
 fn to_kafka(folder: &Path, brokers: &str, topic: &str, more: &str) -> String {
     let text = format!(
         "name: agent\n\
@@ -53,7 +53,7 @@ fn to_kafka(folder: &Path, brokers: &str, topic: &str, more: &str) -> String {
     put(folder, "agent.yaml", text)
 }
 
-/// A pipeline from a topic to `out.ndjson` in the folder.
+/// A pipeline from a topic to `out.ndjson` in `dir`.
 fn from_kafka(folder: &Path, brokers: &str, topic: &str, group: &str) -> String {
     let text = format!(
         "name: aggregator\n\
@@ -70,7 +70,7 @@ fn run(folder: &Path, pipeline: &str) -> Mcpp {
     mcpp(["run", pipeline, "--data-dir"]).args([folder.join("data")])
 }
 
-/// The same, asked for its numbers all the time.
+/// Like `run`, with its metrics scraped continuously.
 fn watched(folder: &Path, pipeline: &str, scraper: &Scraper) -> Mcpp {
     run(folder, pipeline).args(["--api", &scraper.address()])
 }
@@ -79,7 +79,7 @@ fn messages(stored: &[Stored]) -> Vec<String> {
     stored.iter().map(|record| export::message(&record.json()).to_owned()).collect()
 }
 
-/// No event was stored twice, whatever it says.
+/// Asserts that no event id was stored twice.
 #[track_caller]
 fn no_id_twice(stored: &[Stored]) {
     let mut seen = BTreeSet::new();
@@ -88,7 +88,7 @@ fn no_id_twice(stored: &[Stored]) {
     assert!(twice.is_empty(), "{} of {} are stored twice: {first:?}", twice.len(), stored.len());
 }
 
-/// Everything once.
+/// Asserts that every expected message occurs exactly once.
 #[track_caller]
 fn once_each(found: &[String], wanted: &BTreeSet<String>) {
     let set: BTreeSet<String> = found.iter().cloned().collect();
@@ -106,7 +106,7 @@ fn exported(folder: &Path) -> Vec<String> {
 }
 
 #[test]
-fn records_are_what_the_sink_says_for_kafkas_own_consumer() {
+fn kafkas_own_consumer_reads_the_documented_record_format() {
     let (broker, dir, topic) = (kafka::shared(), folder(), unique("mcpp-plain"));
     put(dir.path(), "app.log", lines("line", 0..3));
     let pipeline = to_kafka(dir.path(), &broker, &topic, ", key: '{level}', headers: { team: search }");
@@ -130,9 +130,9 @@ fn records_are_what_the_sink_says_for_kafkas_own_consumer() {
     }
 }
 
-/// A topic in each of its ways: fields in its name, transactions, packed or not.
+/// Covers templated topic names, transactions and compression.
 #[test]
-fn topics_take_fields_and_transactions() {
+fn topic_templates_and_transactions_work() {
     let (broker, dir, topic) = (kafka::shared(), folder(), unique("mcpp-ways"));
     put(dir.path(), "app.log", "INFO one\nERROR two\nINFO three\n");
     for (at, more) in
@@ -150,7 +150,7 @@ fn topics_take_fields_and_transactions() {
             messages(&found)
         });
         assert_eq!(both, [vec!["one".to_owned(), "three".into()], vec!["two".into()]], "{more}");
-        // A transaction ends with a mark that is no record: what is read once ends all the same.
+        // A transaction ends with a control marker, not a record; a `--once` reader must still finish.
         let reader = folder();
         let pipeline = from_kafka(reader.path(), &broker, &format!("{topic}-INFO"), &unique("group"));
         run(reader.path(), &pipeline).args(["--once"]).done().exits(0);
@@ -178,9 +178,9 @@ fn an_event_too_large_is_a_dead_letter_and_the_others_are_stored() {
 }
 
 #[test]
-fn a_batch_that_a_topic_refuses_for_its_size_is_sent_in_smaller_ones() {
+fn oversized_batch_is_resent_in_smaller_ones() {
     let (broker, dir) = (kafka::shared(), folder());
-    // Each line fits, but for one.
+    // All lines but one fit individually.
     let large = "x".repeat(30_000);
     let text = lines("line", 0..2_000)
         + &format!("2026-01-27T16:47:30Z INFO {large}\n")
@@ -202,7 +202,7 @@ fn a_batch_that_a_topic_refuses_for_its_size_is_sent_in_smaller_ones() {
             "{}",
             &letters[..letters.len().min(500)]
         );
-        // A reader drops what comes behind a later number: what was sent again must not be that.
+        // The source drops out-of-order sequence numbers, but must not drop the resent records.
         let reader = folder();
         let pipeline = from_kafka(reader.path(), &broker, &topic, &unique("group"));
         run(reader.path(), &pipeline).args(["--once"]).done().exits(0);
@@ -210,7 +210,7 @@ fn a_batch_that_a_topic_refuses_for_its_size_is_sent_in_smaller_ones() {
     }
 }
 
-/// Makes a topic with settings of its own.
+/// Creates a topic with custom settings.
 fn create_with(broker: &str, topic: &str, partitions: i32, settings: &[(&str, &str)]) {
     let admin: AdminClient<DefaultClientContext> =
         ClientConfig::new().set("bootstrap.servers", broker).create().unwrap();
@@ -243,7 +243,7 @@ fn partitions(broker: &str, topic: &str, records: usize) -> BTreeMap<String, i32
 }
 
 #[test]
-fn keys_are_in_the_partitions_of_javas_producer_where_that_is_asked_for() {
+fn murmur2_partitioner_matches_the_java_producer() {
     let (broker, dir) = (kafka::shared(), folder());
     let keys: Vec<String> = (0..40).map(|n| format!("käy-{n}")).collect();
     let log = keys.iter().map(|key| format!("{{\"message\":\"m\",\"user\":\"{key}\"}}\n"));
@@ -279,7 +279,7 @@ fn keys_are_in_the_partitions_of_javas_producer_where_that_is_asked_for() {
     assert_ne!(written(""), java);
 }
 
-/// Points that delivery to a broker passes, and how often before the end.
+/// Failpoints on the delivery path, each with the hit count at which to kill.
 const POINTS: &[(&str, u32)] = &[
     ("lane-encoded", 2),
     ("lane-handed-on", 3),
@@ -294,7 +294,7 @@ const POINTS: &[(&str, u32)] = &[
 ];
 
 #[test]
-fn a_sender_that_is_killed_loses_nothing_and_a_reader_drops_what_it_repeats() {
+fn killed_sink_loses_nothing_and_the_source_drops_duplicates() {
     let (broker, dir, topic) = (kafka::shared(), folder(), unique("mcpp-killed"));
     let pipeline = to_kafka(dir.path(), &broker, &topic, "");
     let (log, mut written, scraper) = (dir.path().join("app.log"), 0, Scraper::start());
@@ -317,7 +317,7 @@ fn a_sender_that_is_killed_loses_nothing_and_a_reader_drops_what_it_repeats() {
     let stored = kafka::read_until(&broker, &topic, |found| {
         found.len() >= all.len() && all.iter().all(|m| found.contains(m))
     });
-    // What stands twice has one id, and came from two processes.
+    // Duplicates share an id and come from different processes.
     let mut by_id: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
     for record in &stored {
         by_id.entry(record.header("mcpp-id")).or_default().insert(export::message(&record.json()).to_owned());
@@ -325,7 +325,7 @@ fn a_sender_that_is_killed_loses_nothing_and_a_reader_drops_what_it_repeats() {
     assert_eq!(by_id.len(), all.len());
     assert!(by_id.values().all(|messages| messages.len() == 1));
     println!("{} events, {} repeats", all.len(), stored.len() - all.len());
-    // Read by mcpp, nothing stands twice, and ids are those of the records.
+    // The `kafka` source removes the duplicates and keeps the records' ids.
     let reader = folder();
     let pipeline = from_kafka(reader.path(), &broker, &topic, &unique("group"));
     run(reader.path(), &pipeline).args(["--once"]).done().exits(0);
@@ -336,9 +336,9 @@ fn a_sender_that_is_killed_loses_nothing_and_a_reader_drops_what_it_repeats() {
     scraper.adds_up();
 }
 
-/// A reader ended at points of its own and of the engine, and gone on.
+/// Kills and restarts a consumer at failpoints in the source and the engine.
 #[test]
-fn a_reader_that_is_killed_goes_on_where_it_was() {
+fn killed_source_resumes_at_its_position() {
     let (broker, dir, topic) = (kafka::shared(), folder(), unique("mcpp-reader"));
     kafka::create(&broker, &topic, 2);
     let pipeline = from_kafka(dir.path(), &broker, &topic, &unique("group"));
@@ -368,7 +368,7 @@ fn a_reader_that_is_killed_goes_on_where_it_was() {
     wait_until("the last records", || exported_now(dir.path()).len() >= all.len());
     life.stop().exits(0);
     once_each(&exported(dir.path()), &all);
-    // And a clean stop leaves nothing to be read again, even for a member that knows nothing.
+    // After a clean stop nothing is re-read, even by a member without saved state.
     let other = folder();
     let text = std::fs::read_to_string(&pipeline).unwrap();
     let text = text.replace(dir.path().to_str().unwrap(), other.path().to_str().unwrap());
@@ -378,7 +378,7 @@ fn a_reader_that_is_killed_goes_on_where_it_was() {
     scraper.adds_up();
 }
 
-/// What whole lines of a growing export say.
+/// The messages in the complete lines of a growing export.
 fn exported_now(folder: &Path) -> BTreeSet<String> {
     let bytes = export::bytes(&folder.join("out.ndjson"));
     let lines = bytes.split_inclusive(|byte| *byte == b'\n').filter(|line| line.ends_with(b"\n"));
@@ -389,7 +389,7 @@ fn exported_now(folder: &Path) -> BTreeSet<String> {
 }
 
 #[test]
-fn a_broker_that_is_killed_and_comes_back_loses_nothing() {
+fn broker_kill_and_restart_loses_nothing() {
     let (home, dir, topic) = (folder(), folder(), unique("mcpp-bounced"));
     let (mut broker, scraper) = (Broker::start(home.path()), Scraper::start());
     put(dir.path(), "app.log", fresh("line", 0..500));
@@ -402,7 +402,7 @@ fn a_broker_that_is_killed_and_comes_back_loses_nothing() {
         written += count;
     };
     for _ in 0..2 {
-        // It dies with requests in its hands.
+        // Kill it with requests in flight.
         for _ in 0..40 {
             write(50);
             std::thread::sleep(Duration::from_millis(5));
@@ -421,7 +421,7 @@ fn a_broker_that_is_killed_and_comes_back_loses_nothing() {
 }
 
 #[test]
-fn what_a_broker_stored_and_died_before_it_said_so_is_not_stored_again() {
+fn records_stored_but_unacknowledged_before_a_broker_crash_are_not_duplicated() {
     let (home, dir, topic) = (folder(), folder(), unique("mcpp-unsaid"));
     let (mut broker, way) = Broker::behind(home.path());
     let (scraper, address) = (Scraper::start(), broker.address());
@@ -435,7 +435,7 @@ fn what_a_broker_stored_and_died_before_it_said_so_is_not_stored_again() {
     read(100);
     way.loses_answers();
     write(100..200);
-    // Others see them stored; who has sent them does not know.
+    // Consumers see the records, but the producer has no acknowledgement.
     read(101);
     broker.kill();
     broker.restart();
@@ -448,7 +448,7 @@ fn what_a_broker_stored_and_died_before_it_said_so_is_not_stored_again() {
 }
 
 #[test]
-fn brokers_that_fail_in_turn_are_a_reason_to_wait() {
+fn rolling_broker_failures_are_retried() {
     let (dir, topic) = (folder(), "mocked");
     let (cluster, scraper) = (MockCluster::new(3).unwrap(), Scraper::start());
     cluster.create_topic(topic, 3, 3).unwrap();
@@ -486,7 +486,7 @@ fn brokers_that_fail_in_turn_are_a_reason_to_wait() {
 }
 
 #[test]
-fn a_commit_that_takes_long_is_waited_for_and_nothing_stands_twice() {
+fn slow_commit_is_awaited_without_duplicates() {
     let (dir, topic) = (folder(), "slow");
     let (cluster, scraper) = (MockCluster::new(1).unwrap(), Scraper::start());
     cluster.create_topic(topic, 1, 1).unwrap();
@@ -495,7 +495,7 @@ fn a_commit_that_takes_long_is_waited_for_and_nothing_stands_twice() {
     let pipeline = to_kafka(dir.path(), &brokers, topic, ", transactional_id: slow");
     let life = watched(dir.path(), &pipeline, &scraper).start();
     kafka::read_until(&brokers, topic, |found| found.len() >= 5);
-    // Longer than one call of the library waits.
+    // Longer than the timeout of one librdkafka call.
     cluster.broker_round_trip_time(1, Duration::from_millis(2500)).unwrap();
     append(dir.path().join("app.log"), lines("line", 5..10));
     std::thread::sleep(Duration::from_secs(9));
@@ -508,7 +508,7 @@ fn a_commit_that_takes_long_is_waited_for_and_nothing_stands_twice() {
 }
 
 #[test]
-fn a_topic_that_nobody_may_write_pauses_and_is_told() {
+fn unauthorized_topic_pauses_delivery_and_is_reported() {
     let dir = folder();
     let (cluster, scraper) = (MockCluster::new(1).unwrap(), Scraper::start());
     cluster.create_topic("denied", 1, 1).unwrap();
@@ -531,7 +531,7 @@ fn a_topic_that_nobody_may_write_pauses_and_is_told() {
 }
 
 #[test]
-fn a_run_starts_though_no_broker_is_there() {
+fn run_starts_without_a_reachable_broker() {
     let (home, dir, topic) = (folder(), folder(), unique("mcpp-late"));
     let (mut broker, scraper) = (Broker::start(home.path()), Scraper::start());
     broker.kill();
@@ -546,7 +546,7 @@ fn a_run_starts_though_no_broker_is_there() {
     scraper.adds_up();
 }
 
-/// A member with its own data, or none.
+/// A consumer group member with its own data directory, running or stopped.
 struct MemberOf {
     dir: harness::Folder,
     life: Option<Life>,
@@ -578,7 +578,7 @@ fn members_join_and_leave_and_nothing_is_missing() {
         match member.life.take() {
             None => member.start(&broker, &topic, &group),
             Some(life) => {
-                // Mostly they go as they should; sometimes they are killed.
+                // Members usually stop cleanly and are sometimes killed.
                 leaves += 1;
                 if leaves % 4 == 2 {
                     kills += 1;
@@ -612,13 +612,13 @@ fn members_join_and_leave_and_nothing_is_missing() {
     }
     let set: BTreeSet<String> = found.iter().cloned().collect();
     assert_eq!(set, all);
-    // At least once: what was under way when a member was killed, and no more.
+    // At least once: only events in flight at a kill are repeated.
     println!("{} events, {} repeats after {kills} kills", all.len(), found.len() - all.len());
     assert!(found.len() - all.len() <= kills * 600, "{} repeats", found.len() - all.len());
 }
 
 #[test]
-fn partitions_that_are_given_back_are_not_read_twice() {
+fn revoked_partitions_are_not_read_twice() {
     let (broker, topic, group) = (kafka::shared(), unique("mcpp-back"), unique("group"));
     kafka::create(&broker, &topic, 4);
     let producer = kafka::Writer::new(&broker, &topic);
@@ -634,7 +634,7 @@ fn partitions_that_are_given_back_are_not_read_twice() {
         std::thread::sleep(Duration::from_millis(100));
         !exported_now(members[1].dir.path()).is_empty()
     });
-    // It leaves as it should; the other one takes over.
+    // It leaves cleanly, and the other member takes over.
     members[1].life.take().unwrap().stop().exits(0);
     producer.write("line", written..written + 100);
     written += 100;

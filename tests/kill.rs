@@ -1,5 +1,5 @@
-//! `mcpp run` is killed wherever it hurts, and nothing is lost and nothing stands twice.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! Kills `mcpp run` at failpoints and at random, and checks that nothing is lost or duplicated.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod harness;
 
@@ -9,17 +9,17 @@ use std::path::Path;
 use harness::writer::{Framing, Log, grow};
 use harness::{export, mcpp, needs_faults, wait_until};
 
-/// How often the process is ended at a named point.
+/// Number of kills at failpoints.
 const LIVES: usize = 50;
 
-/// Points that are passed only when a run ends.
+/// Failpoints that are reached only at shutdown.
 const AT_THE_END: &[&str] = &["lanes-done", "sinks-done"];
 
-/// Every point that the program names, read from its source so that none is forgotten.
+/// All failpoints, collected from the source code so that none is missed.
 fn points() -> Vec<String> {
     let mut found = BTreeSet::new();
     collect(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &mut found);
-    // Those of engines, brokers and network sinks are passed where these are: tests/docker_kill.rs, tests/kafka.rs,
+    // Container engine, Kafka and network sink failpoints are covered by tests/docker_kill.rs, tests/kafka.rs and
     // tests/delivery_kill.rs.
     let elsewhere = ["docker-", "kafka-", "deliver-", "spool-"];
     found.into_iter().filter(|point| !elsewhere.iter().any(|prefix| point.starts_with(prefix))).collect()
@@ -71,7 +71,7 @@ fn run(folder: &Path, pipeline: &str) -> harness::Mcpp {
     mcpp(["run", pipeline, "--data-dir"]).args([folder.join("data")])
 }
 
-/// Lets a last, undisturbed life read the rest; then everything is there, once and in order.
+/// Reads the rest in a final, uninterrupted run, then asserts that every line is present once and in order.
 fn all_is_there(folder: &Path, pipeline: &str, logs: &[Log]) {
     let out = folder.join("out.ndjson");
     let life = run(folder, pipeline).start();
@@ -89,7 +89,7 @@ fn all_is_there(folder: &Path, pipeline: &str, logs: &[Log]) {
     }
 }
 
-/// A first life that has opened every log: what was rotated away before anybody knew of it is nobody's.
+/// Runs once to open every log. Lines rotated away before the first run would not be read.
 fn known(folder: &Path, pipeline: &str, mut logs: Vec<Log>) -> Vec<Log> {
     logs.iter_mut().for_each(|log| log.write(20));
     let life = run(folder, pipeline).start();
@@ -105,7 +105,7 @@ fn known(folder: &Path, pipeline: &str, mut logs: Vec<Log>) -> Vec<Log> {
 }
 
 #[test]
-fn undisturbed_it_reads_every_line_over_rotations() {
+fn reads_every_line_across_rotations() {
     let dir = harness::folder();
     let pipeline = pipeline(dir.path());
     let writer = grow(known(dir.path(), &pipeline, logs(dir.path(), 500)), 20);
@@ -117,7 +117,7 @@ fn undisturbed_it_reads_every_line_over_rotations() {
 }
 
 #[test]
-fn killed_at_every_named_point_it_loses_nothing_and_writes_nothing_twice() {
+fn kill_at_each_failpoint_loses_and_duplicates_nothing() {
     needs_faults();
     let dir = harness::folder();
     let pipeline = pipeline(dir.path());
@@ -128,15 +128,15 @@ fn killed_at_every_named_point_it_loses_nothing_and_writes_nothing_twice() {
         let point = &points[life % points.len()];
         let count = 1 + (life / points.len()) as u32;
         if life % 10 == 5 {
-            // Down for longer than it takes to rotate twice.
+            // Stay down for more than two rotations.
             let before = writer.rotations();
             wait_until("two rotations", || writer.rotations() >= before + 2);
         }
-        // Only silence makes the clock cut a record.
+        // Only idle input triggers a timed flush.
         let silent = point.contains("cut");
         writer.pause(silent);
         let count = if silent { 1 } else { count };
-        // One lane runs on the thread that reads, more have threads of their own.
+        // A single lane runs on the reader's thread; several have their own threads.
         let lanes = if (life / points.len()).is_multiple_of(2) { "2" } else { "1" };
         let started = run(dir.path(), &pipeline).env("LANES", lanes).fault(point, count).start();
         if AT_THE_END.contains(&point.as_str()) {
@@ -153,7 +153,7 @@ fn killed_at_every_named_point_it_loses_nothing_and_writes_nothing_twice() {
 }
 
 #[test]
-fn killed_at_any_moment_it_loses_nothing_and_writes_nothing_twice() {
+fn kill_at_any_time_loses_and_duplicates_nothing() {
     let dir = harness::folder();
     let pipeline = pipeline(dir.path());
     let writer = grow(known(dir.path(), &pipeline, logs(dir.path(), 1500)), 20);
@@ -173,7 +173,7 @@ fn killed_at_any_moment_it_loses_nothing_and_writes_nothing_twice() {
 }
 
 #[test]
-fn killed_at_any_moment_it_reads_logs_once_that_are_renamed_within_its_pattern() {
+fn logs_renamed_within_the_pattern_are_read_once_despite_kills() {
     let dir = harness::folder();
     let root = dir.path().display();
     let pipeline = harness::put(
@@ -217,13 +217,13 @@ fn killed_at_any_moment_it_reads_logs_once_that_are_renamed_within_its_pattern()
     }
     let last = write(1);
     let life = run(dir.path(), &pipeline).start();
-    // The last line of each file may be held for a second: it could go on.
+    // Each file's last line may be buffered for a second, awaiting a continuation.
     wait_until("every line", || (1..=last).all(&has));
-    // Longer than it takes to look for new files.
+    // Longer than the scan interval for new files.
     std::thread::sleep(std::time::Duration::from_millis(1500));
     life.stop().exits(0);
     let events = export::read(&out);
     export::no_id_twice(&events);
-    // Every line is there, so each is there once. Files are partitions of their own: their order is not that of the lines.
+    // All lines are present, so the count rules out duplicates. Each file is a partition, so order is not checked.
     assert_eq!(events.len() as u64, last);
 }

@@ -11,10 +11,10 @@ use harness::services::{self, BUSYBOX, Container, Engine};
 use harness::{Mcpp, mcpp, wait_until};
 use serde_json::Value;
 
-/// A label that only containers of one test have.
+/// Label that identifies the containers of one test.
 const RUN: &str = "mcpp.test.logs";
 
-/// `mcpp logs ARGS…` against an engine.
+/// `mcpp logs ARGS…` against a container engine.
 fn logs(engine: &Engine, args: &[&str]) -> Mcpp {
     mcpp(["--log", "warn", "logs", "--host", engine.host()]).args(args)
 }
@@ -31,7 +31,7 @@ fn start(engine: &Engine, run: &str, name: &str, script: &str) -> Container {
     engine.shell(services::unique(name), script).label("mcpp.collect", "true").label(RUN, run).start()
 }
 
-/// The numbers behind `<<NAME-`, in the order in which they stand.
+/// The numbers after `<<NAME-`, in output order.
 fn numbers(text: &str, name: &str) -> Vec<u32> {
     let head = format!("<<{name}-");
     let found = text.split(&head).skip(1);
@@ -51,7 +51,7 @@ fn waits_for_text(container: &Container, text: &str) {
 }
 
 #[test]
-fn deployments_are_merged_in_time_order_and_counted_tails_are_what_the_engine_says() {
+fn deployments_are_merged_in_time_order_and_tail_matches_the_container_engine() {
     let engine = services::docker();
     let run = services::unique("run");
     let selected = format!("{RUN}={run}");
@@ -66,7 +66,8 @@ fn deployments_are_merged_in_time_order_and_counted_tails_are_what_the_engine_sa
     let done = logs(&engine, &["--all", "--label", &selected, "--format", "json"]).done().exits(0);
     let events = done.json();
     assert_eq!(events.len(), 3 * 30 * 2);
-    // The engine stamps a line before it writes it: the two streams of a container may overtake each other in between.
+    // The container engine timestamps a line before writing it, so a container's two streams may be slightly out of
+    // order.
     let mut latest: BTreeMap<&str, &str> = BTreeMap::new();
     let times: Vec<&str> = events
         .iter()
@@ -106,12 +107,12 @@ fn deployments_are_merged_in_time_order_and_counted_tails_are_what_the_engine_sa
     let (out, err) = one.logs(["--until", middle]);
     let until = logs(&engine, &[one.name(), "--format", "raw", "--until", middle]).done().exits(0);
     let theirs = out.lines().count() + err.lines().count();
-    // Whether the line of that very time is in it differs between engines.
+    // Container engines differ on whether the bound is inclusive.
     assert!((theirs..=theirs + 2).contains(&until.text().lines().count()));
 }
 
 #[test]
-fn what_one_stream_says_seldom_stands_where_the_engine_has_it() {
+fn lines_of_a_sparse_stream_keep_the_container_engine_order() {
     let engine = services::docker();
     let script = "i=1; while [ $i -le 15 ]; do echo out $i; [ $i = 3 ] && echo ERROR boom >&2; sleep 0.1; i=$((i+1)); done";
     let container = engine.shell(services::unique("seldom"), script).start();
@@ -133,7 +134,7 @@ fn what_one_stream_says_seldom_stands_where_the_engine_has_it() {
 }
 
 #[test]
-fn while_following_nothing_comes_late_or_out_of_place() {
+fn followed_records_arrive_promptly_and_in_order() {
     let engine = services::docker();
     let run = services::unique("run");
     let forever = |name: &str, pause: &str| {
@@ -144,7 +145,7 @@ fn while_following_nothing_comes_late_or_out_of_place() {
     waits_for_text(&seldom, "seldom");
     for reader in ["file", "api"] {
         let selected = format!("{RUN}={run}");
-        // More than a busy machine is late by, less than a record is held that may go on.
+        // Longer than the delays of a busy machine, shorter than the multiline flush timeout.
         let mut child = std::process::Command::new(env!("CARGO_BIN_EXE_mcpp"))
             .args(["logs", "--host", engine.host(), "--label", &selected, "--follow", "--since", "1s"])
             .args(["--read", reader, "--reorder", "900ms", "--format", "json"])
@@ -173,7 +174,7 @@ fn while_following_nothing_comes_late_or_out_of_place() {
 }
 
 #[test]
-fn following_misses_nothing_while_containers_restart_go_and_appear() {
+fn follow_misses_nothing_while_containers_restart_vanish_and_appear() {
     let engine = services::docker();
     let run = services::unique("run");
     let selected = format!("{RUN}={run}");
@@ -222,7 +223,7 @@ fn following_misses_nothing_while_containers_restart_go_and_appear() {
 }
 
 #[test]
-fn a_target_that_is_not_there_is_told_with_its_near_miss() {
+fn unknown_target_gets_a_suggestion() {
     let engine = services::docker();
     let template = services::unique("filesystem");
     let there = engine.deployment(&template, BUSYBOX).command(["sleep", "1000"]).start();
@@ -231,16 +232,16 @@ fn a_target_that_is_not_there_is_told_with_its_near_miss() {
     done.says(&format!("no deployment '{wrong}'; did you mean '{template}' (1 running)?"));
     let done = logs(&engine, &[]).done().exits(2).says(there.name());
     done.says("mcpp logs");
-    logs(&engine, &["--label", "no.such=label"]).done().exits(0).says("no container here");
+    logs(&engine, &["--label", "no.such=label"]).done().exits(0).says("no container matches");
     for check in [&["--strict"] as &[&str], &["--fail-on", "level >= ERROR"]] {
         for none in [["--label", "no.such=label"], ["--project", "no-such-project"]] {
-            logs(&engine, &none).args(check).done().exits(1).says("no container here");
+            logs(&engine, &none).args(check).done().exits(1).says("no container matches");
         }
     }
 }
 
 #[test]
-fn a_driver_that_cannot_be_read_is_a_warning_unless_it_is_all_there_is() {
+fn unreadable_log_driver_is_a_warning_unless_nothing_is_readable() {
     let engine = services::docker();
     let run = services::unique("run");
     let selected = format!("{RUN}={run}");
@@ -260,7 +261,7 @@ fn a_driver_that_cannot_be_read_is_a_warning_unless_it_is_all_there_is() {
 }
 
 #[test]
-fn lives_are_shown_as_events_when_asked_for() {
+fn lifecycle_events_are_shown_on_request() {
     let engine = services::docker();
     let run = services::unique("run");
     let selected = format!("{RUN}={run}");
@@ -294,7 +295,7 @@ fn lives_are_shown_as_events_when_asked_for() {
 }
 
 #[test]
-fn want_of_memory_health_and_restarts_are_events_with_a_kind() {
+fn oom_health_and_restart_events_have_a_kind() {
     let engine = services::docker();
     let run = services::unique("run");
     let selected = format!("{RUN}={run}");
@@ -333,7 +334,7 @@ fn want_of_memory_health_and_restarts_are_events_with_a_kind() {
     for (name, expected) in [(gone.as_str(), &hungry[..]), (ill.0, &ill.1[..])] {
         let mut found: Vec<String> =
             kinds(name).iter().map(|(kind, level)| format!("{kind} {level}")).collect();
-        // The kernel may end more than one process of a container.
+        // The kernel may kill more than one process of a container.
         found.dedup();
         let expected: Vec<String> = expected.iter().map(|kind| format!("container_{kind}")).collect();
         assert!(found.starts_with(&expected), "{name}: {found:?}");
@@ -370,7 +371,7 @@ fn ctrl_c_exits_with_130_and_a_closed_pipe_with_0() {
 }
 
 #[test]
-fn a_reader_that_goes_ends_it_also_where_nothing_more_comes() {
+fn closed_pipe_ends_follow_even_when_idle() {
     let engine = services::docker();
     let run = services::unique("run");
     let quiet = start(&engine, &run, "quiet", "echo ready; exec sleep 1000");
@@ -392,7 +393,7 @@ fn a_reader_that_goes_ends_it_also_where_nothing_more_comes() {
 }
 
 #[test]
-fn on_a_terminal_a_quiet_stream_says_how_it_stands() {
+fn idle_stream_shows_its_status_on_a_terminal() {
     let engine = services::docker();
     let run = services::unique("run");
     let quiet = start(&engine, &run, "quiet", "echo INFO nothing; sleep 1000");
@@ -408,7 +409,7 @@ fn on_a_terminal_a_quiet_stream_says_how_it_stands() {
 }
 
 #[test]
-fn an_exact_name_is_that_container_also_where_it_is_the_template_of_others() {
+fn exact_container_name_takes_precedence_over_a_template_name() {
     let engine = services::docker();
     let name = services::unique("server");
     let one = engine.shell(&name, "echo mine").start();
@@ -420,11 +421,11 @@ fn an_exact_name_is_that_container_also_where_it_is_the_template_of_others() {
     assert_eq!(all.text(), "other\n");
     // No container has both.
     let both = ["--label", "template=x", "--label", &format!("template={name}")];
-    assert_eq!(logs(&engine, &both).done().exits(0).says("no container here").text(), "");
+    assert_eq!(logs(&engine, &both).done().exits(0).says("no container matches").text(), "");
 }
 
 #[test]
-fn who_follows_is_told_of_new_names_and_of_restarts() {
+fn follow_reports_renames_and_restarts() {
     let engine = services::docker();
     let run = services::unique("run");
     let selected = format!("{RUN}={run}");
@@ -441,13 +442,13 @@ fn who_follows_is_told_of_new_names_and_of_restarts() {
     engine.ask(["rename", one.id(), &new]);
     one.restart();
     wait_until("its second line", || lines(&new) == 1);
-    let done = life.stop().says(&format!("{} is called {new} now", one.name()));
+    let done = life.stop().says(&format!("{} was renamed to {new}", one.name()));
     let done = done.says(&format!("{new} exited with code 137")).says(&format!("{new} started again"));
     assert_eq!(done.stderr.matches("started again").count(), 1, "{}", done.stderr);
 }
 
 #[test]
-fn who_follows_what_was_removed_is_told_what_is_waited_for() {
+fn follow_reports_waiting_for_a_removed_container() {
     let engine = services::docker();
     let gone = engine.shell(services::unique("gone"), "echo ready; exec sleep 1000").start();
     let name = gone.name().to_owned();
@@ -465,12 +466,12 @@ fn who_follows_what_was_removed_is_told_what_is_waited_for() {
     let told = told.find(|line| line.contains("was removed"));
     child.kill().unwrap();
     child.wait().unwrap();
-    let expected = format!("mcpp: {name} was removed; waiting for a new container of that name; Ctrl-C ends");
+    let expected = format!("mcpp: {name} was removed; waiting for a new container of that name; press Ctrl-C to exit");
     assert_eq!(told, Some(expected));
 }
 
 #[test]
-fn in_a_container_it_neither_offers_nor_reads_its_own() {
+fn own_container_is_neither_suggested_nor_read() {
     let engine = services::docker();
     let run = services::unique("run");
     let other = start(&engine, &run, "other", "echo heard; sleep 1000");
@@ -488,6 +489,6 @@ fn in_a_container_it_neither_offers_nor_reads_its_own() {
     own.wait();
     let (shown, said) = own.logs::<&str>([]);
     assert_eq!(shown, "own\nheard\n", "{said}");
-    assert!(said.contains("no deployment is named") && said.contains(other.name()), "{said}");
+    assert!(said.contains("no deployment specified") && said.contains(other.name()), "{said}");
     assert!(!said.contains(own.name()), "{said}");
 }

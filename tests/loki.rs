@@ -1,5 +1,5 @@
-//! The sink `loki` against a server that reads what Loki reads. No test here talks to a real Loki.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! Tests of the `loki` sink against a mock of the push API. None uses a real Loki.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod harness;
 
@@ -84,7 +84,7 @@ fn every_field_arrives_where_it_belongs() {
 }
 
 #[test]
-fn the_same_as_json_with_labels_and_lines_of_ones_own() {
+fn json_encoding_with_custom_labels_and_line_format() {
     let (web, dir) = (stored(), folder());
     let settings = format!(
         "url: '{}/loki/api/v1/push', encoding: json, compression: gzip, labels: {{ app: 'x-{{deployment}}' }}, \
@@ -105,7 +105,7 @@ fn the_same_as_json_with_labels_and_lines_of_ones_own() {
     );
 }
 
-/// A stream of Loki's: it takes nothing that is more than an hour behind its newest entry, and lists ten of what it ignored.
+/// Models a Loki stream: ignores entries more than an hour behind its newest, and lists the first ten of them.
 fn ingest(newest: &mut i64, stream: &StreamAdapter) -> Option<String> {
     let mut ignored = Vec::new();
     for entry in &stream.entries {
@@ -134,7 +134,7 @@ fn ingest(newest: &mut i64, stream: &StreamAdapter) -> Option<String> {
 }
 
 #[test]
-fn what_is_too_far_behind_is_a_dead_letter_and_nothing_is_sent_twice() {
+fn entries_too_far_behind_become_dead_letters_without_resends() {
     let newest = std::sync::Mutex::new(0);
     let web = Web::start(move |heard| {
         let found = streams(heard);
@@ -165,7 +165,7 @@ fn what_is_too_far_behind_is_a_dead_letter_and_nothing_is_sent_twice() {
 }
 
 #[test]
-fn what_is_too_long_is_a_dead_letter_alone() {
+fn only_the_oversized_entry_becomes_a_dead_letter() {
     let web = Web::start(|heard| {
         let found = streams(heard);
         match found.iter().flat_map(|s| &s.entries).find(|entry| entry.line.len() > 100) {
@@ -193,7 +193,7 @@ fn what_is_too_long_is_a_dead_letter_alone() {
 }
 
 #[test]
-fn a_dead_letter_is_sent_again_as_it_was() {
+fn dead_letter_is_replayed_unchanged() {
     let (refuses, dir) = (Web::start(|_| Say::Answer(400, vec![], b"no labels".to_vec())), folder());
     run(dir.path(), LINES, &format!("url: '{}'", refuses.url())).exits(0);
     assert_eq!(letters(dir.path()).len(), 4);
@@ -209,7 +209,7 @@ fn a_dead_letter_is_sent_again_as_it_was() {
     assert_eq!((four.time(), four.metadata("trace_id")), (START + 4_000_005, Some("4bf9")));
 }
 
-/// The line that starts with a text, and its entry.
+/// The entry whose line starts with `start`.
 #[track_caller]
 fn entry(loki: &Loki, start: &str) -> EntryAdapter {
     let stored = loki.stored();
@@ -229,9 +229,9 @@ fn a_loki_without_structured_metadata_gets_the_fields_in_the_line() {
             "tool_error: read_file no such file tool=read_file tool_error=tool"
         );
         assert_eq!(entry(&loki, "four").line, "four trace_id=4bf9 level_x=1");
-        assert_eq!(done.stderr.matches("refuses structured metadata").count(), 1, "{}", done.stderr);
+        assert_eq!(done.stderr.matches("rejects structured metadata").count(), 1, "{}", done.stderr);
         assert!(done.stderr.contains("allow_structured_metadata: true"), "{}", done.stderr);
-        // Only the first request was refused.
+        // Only the first request was rejected.
         let sent: Vec<EntryAdapter> =
             loki.web.heard().iter().flat_map(streams).flat_map(|stream| stream.entries).collect();
         assert_eq!(sent.iter().filter(|entry| !entry.metadata.is_empty()).count(), 4, "{sent:?}");
@@ -239,7 +239,7 @@ fn a_loki_without_structured_metadata_gets_the_fields_in_the_line() {
 }
 
 #[test]
-fn lines_of_a_format_stay_readable_without_structured_metadata() {
+fn formatted_lines_stay_parseable_without_structured_metadata() {
     let rules = Rules { metadata: false, ..Rules::of(Version::V3_7) };
     for (format, encoding) in [("json", "protobuf"), ("json", "json"), ("raw", "protobuf")] {
         let (loki, dir) = (Loki::start(rules), folder());
@@ -261,7 +261,7 @@ fn lines_of_a_format_stay_readable_without_structured_metadata() {
 }
 
 #[test]
-fn an_event_with_more_fields_than_loki_takes_is_stored_whole() {
+fn event_over_the_metadata_limit_loses_no_fields() {
     let fields: String = (0..200).map(|n| format!(",\"f{n}\":\"v{n}\"")).collect();
     let long = "long ".repeat(20_000);
     let text = format!(
@@ -300,7 +300,7 @@ fn fields_never_make_a_line_too_long() {
     assert!(line.len() <= 100 && line.ends_with("x…"), "{line}");
 }
 
-/// What `check --connect` says of a sink.
+/// The output of `check --connect` for a sink.
 fn check(dir: &Path, settings: &str, code: i32) -> String {
     let text =
         format!("sources: {{ in: {{ stdin: {{}} }} }}\nsinks: {{ out: {{ loki: {{ {settings} }} }} }}\n");
@@ -309,7 +309,7 @@ fn check(dir: &Path, settings: &str, code: i32) -> String {
 }
 
 #[test]
-fn whether_loki_lets_us_in_is_known_before() {
+fn check_connect_verifies_access() {
     let dir = folder();
     for (status, part) in [(401, "401"), (404, "404"), (500, "500")] {
         let web = Web::start(move |heard| {
@@ -319,26 +319,26 @@ fn whether_loki_lets_us_in_is_known_before() {
         let said = check(dir.path(), &format!("url: '{}'", web.url()), 1);
         assert!(said.contains(part), "{status}: {said}");
     }
-    // Which tenant it is only an event says.
+    // The tenant depends on the event, so the probe has none.
     let web = Web::start(|_| Say::Answer(401, vec![], b"no org id\n".to_vec()));
     check(dir.path(), &format!("url: '{}', tenant: '{{deployment}}'", web.url()), 0);
     check(dir.path(), &format!("url: '{}'", web.url()), 1);
 }
 
 #[test]
-fn whether_loki_takes_structured_metadata_is_known_before_and_nothing_is_stored() {
+fn check_connect_detects_structured_metadata_without_storing_entries() {
     let dir = folder();
     for version in [Version::V2_9, Version::V3_0, Version::V3_7] {
         for (metadata, config) in [(false, false), (false, true), (true, true), (true, false)] {
             let loki = Loki::start(Rules { metadata, config, ..Rules::of(version) });
             let said = check(dir.path(), &format!("url: '{}'", loki.web.url()), 0);
             let part =
-                if metadata { "and takes structured metadata" } else { "and refuses structured metadata" };
+                if metadata { "and accepts structured metadata" } else { "and rejects structured metadata" };
             assert!(said.contains(part), "{version:?} {metadata} {config}: {said}");
-            // Without a limit and without its configuration there is no other way to find out.
+            // Without a limit or `/config`, the probe has to store an entry.
             let is_stored = usize::from(version == Version::V2_9 && metadata && !config);
             assert_eq!(loki.stored().len(), is_stored, "{version:?} {metadata} {config}");
-            assert_eq!(said.matches("has stored one test entry").count(), is_stored, "{said}");
+            assert_eq!(said.matches("stored one test entry").count(), is_stored, "{said}");
         }
     }
 }

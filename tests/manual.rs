@@ -1,7 +1,7 @@
-//! The manual, the JSON Schema and the page of metrics are what the code says.
+//! Checks that the manual, the JSON Schema and the metrics page match the code.
 //!
-//! `MCPP_BLESS=1 cargo test --test manual` writes them anew.
-#![allow(clippy::unwrap_used)] // All of it is test code.
+//! `MCPP_BLESS=1 cargo test --test manual` regenerates them.
+#![allow(clippy::unwrap_used)] // Test code.
 
 use std::fmt::Write;
 use std::fs;
@@ -18,26 +18,26 @@ const METRICS: &str = "docs/metrics.md";
 const METRICS_HEAD: &str = "\
 # Metrics
 
-Every metric that mcpp shows. This page is made from the lists in `src/metrics/list.rs`; `MCPP_BLESS=1 cargo test --test manual` writes it anew.
-Prometheus' text, OpenMetrics and messages with native histograms have the same names, and so has `prometheus_remote_write`.
+Every metric that mcpp exposes. This page is generated from `src/metrics/catalog.rs` by `MCPP_BLESS=1 cargo test --test manual`.
+Names are the same in Prometheus text, OpenMetrics, protobuf (with native histograms) and `prometheus_remote_write`.
 
-A label without a value is left out, and so is a series whose value nobody knows: it is never 0 for that. Metrics of your own are made by the
-[stage `metrics`](pipeline.md).
+Labels without a value are omitted. A series with an unknown value is omitted too, never reported as 0. Define custom metrics with the
+[`metrics` stage](pipeline.md).
 ";
 
-/// Title, where they are shown, and which.
+/// Sections of the metrics page: title, where the metrics are exposed, and their entries.
 const METRICS_PARTS: [(&str, &str, &[MetricInfo]); 3] = [
     (
         "Containers",
-        "Shown by `mcpp metrics`, and by `mcpp metrics --serve ADDRESS` at `/metrics`. JSON and CSV name them without `mcp_deployment_` and `_total`.",
+        "Exposed by `mcpp metrics`, and by `mcpp metrics --serve ADDRESS` at `/metrics`. JSON and CSV name them without `mcp_deployment_` and `_total`.",
         CONTAINERS,
     ),
     (
         "Tool calls",
-        "Shown by pipelines with the stage `metrics: tools`, at the address of their sink `prometheus`, and by `mcpp metrics`. Metrics of your own have their part in the last two.",
+        "Exposed by `mcpp metrics` and by the `prometheus` sink of pipelines with a `metrics: tools` stage. The last two also cover custom metrics.",
         TOOLS,
     ),
-    ("mcpp itself", "Shown by `mcpp run` at `/metrics` of the address in `api:`, in this order.", OWN),
+    ("mcpp itself", "Exposed by `mcpp run` at `/metrics` on the `api:` address, in this order.", OWN),
 ];
 
 fn bless() -> bool {
@@ -45,34 +45,34 @@ fn bless() -> bool {
 }
 
 #[test]
-fn the_reference_is_what_the_types_say() {
+fn reference_matches_the_types() {
     let page = fs::read_to_string(PAGE).unwrap();
-    let at = page.find(MARK).expect("the mark stands in the page") + MARK.len();
+    let at = page.find(MARK).expect("the page contains the marker") + MARK.len();
     let wanted = format!("{}\n{}", &page[..at], reference::reference());
     if bless() {
         fs::write(PAGE, wanted).unwrap();
         return;
     }
-    assert!(page == wanted, "{PAGE} is out of step: MCPP_BLESS=1 cargo test --test manual");
+    assert!(page == wanted, "{PAGE} is out of date: MCPP_BLESS=1 cargo test --test manual");
 }
 
 #[test]
-fn the_schema_is_what_the_types_say() {
+fn schema_matches_the_types() {
     let wanted = serde_json::to_string_pretty(&reference::json_schema()).unwrap() + "\n";
     if bless() {
         fs::write(SCHEMA, wanted).unwrap();
         return;
     }
     let found = fs::read_to_string(SCHEMA).unwrap_or_default();
-    assert!(found == wanted, "{SCHEMA} is out of step: MCPP_BLESS=1 cargo test --test manual");
+    assert!(found == wanted, "{SCHEMA} is out of date: MCPP_BLESS=1 cargo test --test manual");
 }
 
 #[test]
-fn the_page_of_metrics_is_what_the_lists_say() {
+fn metrics_page_matches_the_catalog() {
     let mut page = METRICS_HEAD.to_owned();
     for (title, place, metrics) in METRICS_PARTS {
         let head =
-            "| metric | type | labels | unit | meaning | tell somebody when |\n|---|---|---|---|---|---|";
+            "| metric | type | labels | unit | meaning | alert when |\n|---|---|---|---|---|---|";
         writeln!(page, "\n## {title}\n\n{place}\n\n{head}").unwrap();
         for MetricInfo { name, kind, labels, help, alert } in metrics {
             let labels: Vec<String> = labels.iter().map(|label| format!("`{label}`")).collect();
@@ -85,11 +85,11 @@ fn the_page_of_metrics_is_what_the_lists_say() {
         return;
     }
     let found = fs::read_to_string(METRICS).unwrap_or_default();
-    assert!(found == page, "{METRICS} is out of step: MCPP_BLESS=1 cargo test --test manual");
+    assert!(found == page, "{METRICS} is out of date: MCPP_BLESS=1 cargo test --test manual");
 }
 
 #[test]
-fn every_reference_in_the_schema_leads_somewhere() {
+fn every_schema_reference_resolves() {
     fn check(value: &serde_json::Value, root: &serde_json::Value) {
         if let Some(target) = value.get("$ref").and_then(|t| t.as_str()) {
             assert!(root.pointer(&target[1..]).is_some(), "{target}");
@@ -104,9 +104,9 @@ fn every_reference_in_the_schema_leads_somewhere() {
     check(&schema, &schema);
 }
 
-/// The files in the page's own text: those that begin with `sources:` or a comment are whole pipelines.
+/// Examples in the manual that start with `sources:` or a comment are complete pipelines.
 #[test]
-fn the_examples_of_the_page_are_good() {
+fn manual_examples_are_valid() {
     let page = fs::read_to_string(PAGE).unwrap();
     let written = page.split(MARK).next().unwrap();
     let mut count = 0;
@@ -123,7 +123,7 @@ fn the_examples_of_the_page_are_good() {
 }
 
 #[test]
-fn the_expressions_of_the_page_are_good() {
+fn manual_expressions_are_valid() {
     let page = fs::read_to_string(PAGE).unwrap();
     let mut count = 0;
     for block in page.split("```text\n").skip(1) {

@@ -1,5 +1,5 @@
-//! More containers than a merge holds at once: `mcpp logs` without `--follow` sorts what they print through a temporary file,
-//! with a bounded number of open files and connections.
+//! More containers than fit an in-memory merge: `mcpp logs` without `--follow` sorts their output through a temporary
+//! file, with a bounded number of open files and connections.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod harness;
@@ -15,17 +15,17 @@ use harness::scripted::{Reply, Scripted};
 use harness::{mcpp, wait_until};
 use serde_json::{Value, json};
 
-/// Containers; more than are read at the same time.
+/// Number of containers; more than are read concurrently.
 const MANY: usize = 700;
 
-/// Lines of each.
+/// Lines per container.
 const LINES: usize = 12;
 
 fn id(number: usize) -> String {
     format!("{number:064x}")
 }
 
-/// The time of a line: those of all containers alternate, and no two are equal.
+/// The time of a line. Times are unique and interleave across containers.
 fn time(container: usize, line: usize) -> String {
     let micros = line * MANY + container * 389 % MANY;
     let time = chrono::DateTime::from_timestamp_micros(1_769_500_000_000_000 + micros as i64).unwrap();
@@ -36,7 +36,7 @@ fn text(container: usize, line: usize, padding: usize) -> String {
     format!("ERROR <<{container}-{line}>> {}", "x".repeat(padding))
 }
 
-/// What `mcpp logs --format raw --timestamps` is to print.
+/// Expected output of `mcpp logs --format raw --timestamps`.
 fn truth(padding: usize) -> String {
     let mut lines: Vec<(String, String)> = Vec::new();
     for container in 0..MANY {
@@ -67,7 +67,7 @@ fn frames(container: usize, padding: usize) -> Vec<u8> {
     out
 }
 
-/// An engine with [`MANY`] containers. Log files are in `folder`; `logs` answers for their text.
+/// A mock container engine with [`MANY`] containers and their log files in `dir`. `logs` serves the log requests.
 fn engine(folder: &Path, logs: impl Fn(usize) -> Reply + Send + Sync + 'static) -> Scripted {
     let folder = folder.to_owned();
     let list: Vec<Value> = (0..MANY)
@@ -96,7 +96,7 @@ fn write_files(folder: &Path, padding: usize) {
     }
 }
 
-/// `mcpp logs --all` behind a shell that does something first.
+/// `mcpp logs --all`, run after a shell setup command.
 fn behind(shell: &str, engine: &Scripted, tmp: &Path, args: &[&str]) -> Command {
     let mut command = Command::new("sh");
     command.args(["-c", &format!("{shell}; exec \"$@\""), "sh", env!("CARGO_BIN_EXE_mcpp"), "logs", "--all"]);
@@ -124,13 +124,13 @@ fn files_of_many_containers_are_sorted_with_few_of_them_open() {
 }
 
 #[test]
-fn answers_about_many_containers_are_sorted_with_few_connections() {
+fn api_logs_of_many_containers_are_sorted_with_few_connections() {
     let folder = harness::folder();
     let (open, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let seen = most.clone();
     let engine = engine(folder.path(), move |number| {
         most.fetch_max(open.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
-        // The first ones take their time: the others are not to overtake them.
+        // The first responses are slow; the others must not overtake them.
         std::thread::sleep(Duration::from_millis(if number < 20 { 900 } else { 20 }));
         open.fetch_sub(1, Ordering::SeqCst);
         Reply::Bytes(frames(number, 10))
@@ -142,7 +142,7 @@ fn answers_about_many_containers_are_sorted_with_few_connections() {
 }
 
 #[test]
-fn a_slow_engine_is_waited_for_and_a_tail_is_a_tail() {
+fn tail_is_exact_with_a_slow_container_engine() {
     let folder = harness::folder();
     let engine = engine(folder.path(), |number| {
         std::thread::sleep(Duration::from_millis(if number % 2 == 0 { 1600 } else { 0 }));
@@ -158,7 +158,7 @@ fn a_slow_engine_is_waited_for_and_a_tail_is_a_tail() {
     expected.sort();
     let expected: Vec<&str> = expected[expected.len() - 5..].iter().map(|(_, text)| text.as_str()).collect();
     assert_eq!(done.text().lines().collect::<Vec<_>>(), expected);
-    // And too many.
+    // Too many for a merge in memory.
     write_files(folder.path(), 10);
     let tail = behind(":", &engine, folder.path(), &["--read", "file", "--tail", "7"]).output().unwrap();
     let truth = truth(10);
@@ -167,11 +167,11 @@ fn a_slow_engine_is_waited_for_and_a_tail_is_a_tail() {
     assert_eq!(tail.lines().collect::<Vec<_>>(), expected[expected.len() - 7..]);
 }
 
-/// So much that it is written to a temporary file.
+/// Enough padding to force a spill to a temporary file.
 const MUCH: usize = 4000;
 
 #[test]
-fn a_full_folder_for_temporary_files_is_an_error_that_says_so() {
+fn full_temporary_directory_is_a_clear_error() {
     let folder = harness::folder();
     write_files(folder.path(), MUCH);
     let engine = engine(folder.path(), |_| Reply::Json(500, json!({})));
@@ -198,7 +198,7 @@ fn ctrl_c_leaves_no_temporary_file() {
     let folder = harness::folder();
     let tmp = folder.path().join("tmp");
     std::fs::create_dir(&tmp).unwrap();
-    // The last ones never answer.
+    // The last requests never get a response.
     let engine = engine(folder.path(), |number| match number {
         690.. => Reply::Silence(b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n".to_vec()),
         number => Reply::Bytes(frames(number, MUCH)),

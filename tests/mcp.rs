@@ -1,5 +1,5 @@
-//! `mcpp tools` and `mcpp status --probe` beside real servers of FastMCP, and servers that answer oddly or not at all.
-#![allow(clippy::unwrap_used)] // All of it is test code.
+//! `mcpp tools` and `mcpp status --probe` against real FastMCP servers and servers that respond oddly or not at all.
+#![allow(clippy::unwrap_used)] // Test code only.
 
 mod harness;
 
@@ -12,7 +12,7 @@ use harness::web::{Heard, Say, Web};
 use harness::{Done, mcp, mcpp, wait_for};
 use serde_json::{Value, json};
 
-/// An engine with one deployment, `mcp-files`, whose port 8000 is published where a server listens.
+/// A mock engine with one deployment, `mcp-files`, whose port 8000 is published at the address of `server`.
 fn engine(server: &Web) -> Scripted {
     let port = json!({ "IP": "0.0.0.0", "PrivatePort": 8000, "PublicPort": server.port(), "Type": "tcp" });
     let mut files = container("mcp-files", "running");
@@ -27,7 +27,7 @@ fn container(name: &str, state: &str) -> Value {
         "Labels": { "template": &name[4..] } })
 }
 
-/// `mcpp tools files MORE…` where that deployment answers as told.
+/// Runs `mcpp tools files MORE…` against a server that responds with `respond`.
 fn tools(answer: impl Fn(&Heard) -> Say + Send + Sync + 'static, more: &[&str]) -> Done {
     let server = Web::start(answer);
     let engine = engine(&server);
@@ -42,7 +42,8 @@ fn names(offer: &Value) -> Vec<&str> {
     offer["tools"].as_array().unwrap().iter().map(|tool| tool["name"].as_str().unwrap()).collect()
 }
 
-/// Speaks an older version, answers in events among other messages, wants its session's name, and lists in two pages.
+/// A server that uses an older protocol version, responds over SSE among other messages, requires its session id, and
+/// lists tools in two pages.
 fn strict(heard: &Heard) -> Say {
     let request = mcp::request(heard);
     let method = request["method"].as_str().unwrap_or_default();
@@ -69,7 +70,7 @@ fn strict(heard: &Heard) -> Say {
 }
 
 #[test]
-fn a_server_that_insists_on_the_protocol_is_content() {
+fn works_with_a_strict_server() {
     let server = Web::start(strict);
     let engine = engine(&server);
     let done = mcpp(["tools", "files", "--format", "json", "--host", &engine.host()]).done();
@@ -86,35 +87,35 @@ fn a_server_that_insists_on_the_protocol_is_content() {
 }
 
 #[test]
-fn a_server_that_never_answers_is_given_up() {
+fn unresponsive_server_times_out() {
     let begun = Instant::now();
     let done = tools(|_| Say::Silence, &["--timeout", "300ms"]).exits(1);
-    done.says("mcp-files: http://127.0.0.1:").says("/mcp does not answer in time").says("--timeout");
-    // Not only at the first message, and not at the last one either.
+    done.says("mcp-files: http://127.0.0.1:").says("/mcp timed out").says("--timeout");
+    // The timeout also covers later messages, including the last one.
     let later = |heard: &Heard| match mcp::request(heard)["method"].as_str() {
         Some("initialize" | "notifications/initialized") => strict(heard),
         _ => Say::Silence,
     };
-    tools(later, &["--timeout", "300ms"]).exits(1).says("does not answer in time");
+    tools(later, &["--timeout", "300ms"]).exits(1).says("timed out");
     assert!(begun.elapsed() < Duration::from_secs(30));
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_and_said() {
+fn invalid_responses_are_reported() {
     let text = |status: u16, text: &str| Say::Answer(status, Vec::new(), text.as_bytes().to_vec());
     let error = json!({ "jsonrpc": "2.0", "id": 1, "error": { "code": -32000, "message": "out\nof order" } });
     let elsewhere = Say::Answer(307, vec![("Location", "http://127.0.0.1:1/".to_owned())], Vec::new());
     let events =
         Say::Answer(200, vec![("Content-Type", "text/event-stream".to_owned())], b"data: 1\n\n".to_vec());
     for (say, parts) in [
-        (text(200, &"x".repeat(10_000_000)), ["answers more than 4 MiB", "--url"]),
-        (Say::json(200, &error), ["answers with an error: out of order", "--url"]),
-        (Say::json(400, &error), ["answers 400 Bad Request: out of order", "--url"]),
-        (text(401, "who?"), ["/mcp answers 401 Unauthorized: who?", "credentials"]),
-        (text(404, "Not Found"), ["/mcp answers 404 Not Found; http", "/mcp/ answers 404 Not Found\n"]),
-        (elsewhere, ["/mcp answers 307 Temporary Redirect; http", "--url"]),
-        (text(200, "<html>"), ["does not answer as an MCP server does", "--url"]),
-        (events, ["its events end without an answer", "--url"]),
+        (text(200, &"x".repeat(10_000_000)), ["returned more than 4 MiB", "--url"]),
+        (Say::json(200, &error), ["returned an error: out of order", "--url"]),
+        (Say::json(400, &error), ["returned 400 Bad Request: out of order", "--url"]),
+        (text(401, "who?"), ["/mcp returned 401 Unauthorized: who?", "credentials"]),
+        (text(404, "Not Found"), ["/mcp returned 404 Not Found; http", "/mcp/ returned 404 Not Found\n"]),
+        (elsewhere, ["/mcp returned 307 Temporary Redirect; http", "--url"]),
+        (text(200, "<html>"), ["returned an invalid MCP response", "--url"]),
+        (events, ["the event stream ended without a response", "--url"]),
         (Say::Cut(Vec::new()), ["cannot be reached", "--url"]),
     ] {
         let done = tools(move |_| say.clone(), &[]).exits(1);
@@ -130,11 +131,11 @@ fn what_makes_no_sense_is_refused_and_said() {
         }
         Say::json(200, &mcp::respond(&request, json!({ "tools": [], "nextCursor": "again" })))
     };
-    tools(endless, &[]).exits(1).says("lists tools without an end");
+    tools(endless, &[]).exits(1).says("more than 100 pages of tools");
 }
 
 #[test]
-fn tools_are_shown_as_the_server_has_them() {
+fn tools_are_shown_as_reported() {
     let schema = json!({ "type": "object", "required": ["path"],
         "properties": { "path": { "type": "string" }, "most": { "default": null, "maximum": 0.125 } } });
     let long = format!("\"a\"\n{}", "x".repeat(1_000_000));
@@ -163,7 +164,7 @@ fn tools_are_shown_as_the_server_has_them() {
 }
 
 #[test]
-fn what_cannot_be_asked_says_why() {
+fn unprobeable_deployment_reports_the_reason() {
     let server =
         Web::start(
             |heard| if heard.path == "/x" { mcp::answer(heard, &json!([])) } else { Say::status(404) },
@@ -173,12 +174,12 @@ fn what_cannot_be_asked_says_why() {
     ask(&["mcp-stdio"])
         .exits(1)
         .says("mcp-stdio: it has no port")
-        .says("standard input")
+        .says("stdio servers")
         .says("--url http")
         .says("--url :PORT, such as :8000");
-    ask(&["old"]).exits(1).says("mcp-old: it does not run: exited");
+    ask(&["old"]).exits(1).says("mcp-old: it is not running: exited");
     ask(&["mcp-filse"]).exits(1).says("no deployment 'mcp-filse'; did you mean 'mcp-files' (running)?");
-    ask(&["files", "--url", "x"]).exits(2).says("--url").says("is no place: write http");
+    ask(&["files", "--url", "x"]).exits(2).says("--url").says("invalid endpoint in --url or the label mcpp.url: use http");
     ask(&["files"]).exits(1).says("404");
     ask(&["files", "--url", "/x"]).exits(0).quietly();
     ask(&["files", "--url", ":8000/x"]).exits(0).quietly();
@@ -191,7 +192,7 @@ fn ask(engine: &Engine, args: &[&str]) -> Value {
     json_of(&mcpp(args).args(["--format", "json", "--host", engine.host()]).done().exits(0))
 }
 
-/// A server of FastMCP that others reach.
+/// A FastMCP server reachable from outside its container.
 fn fastmcp(generation: u32, set: impl Fn(New) -> New) -> Container {
     let server = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/services/server.py");
     let new = services::docker().deployment("orders", services::FASTMCP).network("bridge");
@@ -206,7 +207,7 @@ fn fastmcp(generation: u32, set: impl Fn(New) -> New) -> Container {
 }
 
 #[test]
-fn real_servers_say_which_tools_they_offer() {
+fn lists_tools_of_real_servers() {
     let docker = services::docker();
     let servers = [
         fastmcp(2, |new| new.option("--publish=127.0.0.1::8000")),
@@ -243,9 +244,9 @@ fn real_servers_say_which_tools_they_offer() {
     }
     let error = probe(stuck.name()).unwrap();
     assert!(
-        error.get("tools").is_none() && error["error"].as_str().unwrap().ends_with("does not answer in time")
+        error.get("tools").is_none() && error["error"].as_str().unwrap().ends_with("timed out")
     );
-    assert!(probe(endless.name()).unwrap()["error"].as_str().unwrap().ends_with("answers more than 4 MiB"));
+    assert!(probe(endless.name()).unwrap()["error"].as_str().unwrap().ends_with("returned more than 4 MiB"));
     assert_eq!(probe(mute.name()), None);
     let table = mcpp(args).args(["--host", docker.host()]).done().exits(0);
     let row = |name: &str| table.text().lines().find(|line| line.contains(name)).unwrap().to_owned();

@@ -1,5 +1,5 @@
-//! Metrics are exact: however often mcpp is killed, no number that was seen falls, and in the end each is what was written.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! Metrics are exact across kills: no scraped counter ever decreases, and the final values match the input.
+#![allow(clippy::unwrap_used, reason = "test code")]
 
 mod harness;
 
@@ -18,10 +18,10 @@ use harness::web::{Say, Web};
 use harness::{export, folder, mcpp, needs_faults, put, services, wait_until};
 use serde_json::{Value, json};
 
-/// How often the process is ended.
+/// Number of times the process is killed.
 const LIVES: usize = 50;
 
-/// Where counting, marks and the checkpoint can be hurt.
+/// Failpoints that affect counting, resume points and the checkpoint.
 const POINTS: &[&str] = &[
     "lane-before",
     "lane-encoded",
@@ -37,10 +37,10 @@ const POINTS: &[&str] = &[
     "after-checkpoint",
 ];
 
-/// Values of counters and of what histograms count, by series.
+/// Counter values and histogram counts, by series.
 type Numbers = BTreeMap<String, f64>;
 
-/// What a scrape says, without gauges.
+/// Parses a scrape, ignoring gauges.
 fn numbers(text: &str) -> Numbers {
     let gauges: Vec<&str> =
         text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.strip_suffix(" gauge")).collect();
@@ -50,7 +50,7 @@ fn numbers(text: &str) -> Numbers {
     all.map(|(series, value)| (series.to_owned(), value.parse().unwrap())).collect()
 }
 
-/// Scrapes all the time, over any number of lives.
+/// Scrapes continuously across restarts.
 struct Watcher {
     done: Arc<AtomicBool>,
     last: Arc<Mutex<Numbers>>,
@@ -88,7 +88,7 @@ impl Watcher {
         wanted.iter().all(|(series, value)| last.get(series) == Some(value))
     }
 
-    /// Nothing has ever fallen; returns how often somebody answered.
+    /// Asserts that no counter decreased and returns the number of successful scrapes.
     fn finish(self) -> usize {
         self.done.store(true, Ordering::Relaxed);
         let (scrapes, fallen) = self.thread.join().unwrap();
@@ -97,8 +97,8 @@ impl Watcher {
     }
 }
 
-/// Two servers that print calls of tools: one in a file, one as the container engine keeps it, where a call is known by its
-/// beginning and its end.
+/// Two servers that log tool calls: one to a plain file, the other to a container log with separate start and end
+/// lines.
 struct Servers {
     text: File,
     boxed: File,
@@ -117,7 +117,7 @@ impl Servers {
         Servers { text: open("app.log"), boxed: open(&format!("containers/{ID}/{ID}-json.log")), lines: 0 }
     }
 
-    /// So many turns: each is three lines in the file, and four in the container.
+    /// Writes `turns` rounds, each with three lines in the file and four in the container log.
     fn write(&mut self, turns: u64) {
         let (mut text, mut boxed) = (String::new(), String::new());
         for turn in self.lines..self.lines + turns {
@@ -144,7 +144,7 @@ impl Servers {
         self.lines += turns;
     }
 
-    /// What must be counted in the end.
+    /// The expected final values.
     fn truth(&self, dir: &Path) -> Numbers {
         let (file, turns) = (dir.join("app.log").display().to_string(), self.lines as f64);
         let mut truth = Numbers::new();
@@ -166,7 +166,7 @@ impl Servers {
 
 const NAME: &str = "mcp-demo-0127-164700-0a1b2c3d";
 
-/// Lets both logs grow until it is told to stop.
+/// Appends to both logs until the returned flag stops it.
 fn grow(mut servers: Servers) -> (Arc<AtomicBool>, JoinHandle<Servers>) {
     let stop = Arc::new(AtomicBool::new(false));
     let told = stop.clone();
@@ -205,14 +205,14 @@ sinks:
 }
 
 #[test]
-fn over_fifty_kills_no_number_falls_and_the_last_is_what_was_written() {
+fn counters_are_monotonic_and_exact_over_fifty_kills() {
     needs_faults();
     let dir = folder();
     let config =
         json!({ "ID": ID, "Name": format!("/{NAME}"), "Config": { "Image": "demo:1", "Labels": {} } });
     let servers = Servers::new(dir.path());
     put(dir.path(), &format!("containers/{ID}/config.v2.json"), config.to_string());
-    // While this one is away its branch stands still, and the next life reads again what was counted long ago.
+    // While this destination is down its branch stalls, so the next run replays lines counted long ago.
     let begun = Instant::now();
     let web = Web::start(move |_| match begun.elapsed().as_millis() / 700 % 2 {
         0 => Say::status(503),
@@ -238,7 +238,7 @@ fn over_fifty_kills_no_number_falls_and_the_last_is_what_was_written() {
         }
     });
     life.stop().exits(0);
-    // Once more, with nothing new: nothing is counted again.
+    // A restart without new input counts nothing twice.
     let life = run().start();
     wait_until("an answer", || get(port, "/metrics").is_some());
     std::thread::sleep(Duration::from_millis(1500));
@@ -250,7 +250,7 @@ fn over_fifty_kills_no_number_falls_and_the_last_is_what_was_written() {
     println!("{} turns, {} scrapes", servers.lines, watcher.finish());
 }
 
-/// Answers to one request, by curl.
+/// Sends one request with curl and returns the response.
 fn curl(port: u16, args: &[&str]) -> Vec<u8> {
     let url = format!("http://127.0.0.1:{port}/metrics");
     let out = Command::new("curl").args(["-sSf"]).args(args).arg(url).output().unwrap();
@@ -259,7 +259,7 @@ fn curl(port: u16, args: &[&str]) -> Vec<u8> {
 }
 
 #[test]
-fn scrapers_get_the_format_that_they_ask_for_and_promtool_finds_no_fault() {
+fn scrapers_get_the_requested_format_and_promtool_accepts_it() {
     let dir = folder();
     let mut servers = Servers::new(dir.path());
     servers.write(100);
@@ -290,7 +290,7 @@ fn scrapers_get_the_format_that_they_ask_for_and_promtool_finds_no_fault() {
     check.stdin.take().unwrap().write_all(&text).unwrap();
     let check = check.wait_with_output().unwrap();
     assert!(check.status.success() && check.stderr.is_empty(), "{}", String::from_utf8_lossy(&check.stderr));
-    // Another one at the same address says so.
+    // A second process reports that the address is in use.
     let second = pipeline.replace("pipeline.yaml", "second.yaml");
     std::fs::write(
         &second,
@@ -303,7 +303,7 @@ fn scrapers_get_the_format_that_they_ask_for_and_promtool_finds_no_fault() {
     life.kill();
 }
 
-/// Waits for a call that hangs, over a restart of mcpp, and ends its container.
+/// Tracks a hanging call across a restart of mcpp, then stops its container.
 fn a_call_hangs_until_its_container_ends(read: &str) {
     let (engine, dir, port) = (services::docker(), folder(), port());
     let lines = r#"echo 'write: {"jsonrpc":"2.0","id":1,"result":{}}'; echo 'read: {"jsonrpc":"2.0","id":2,"method":"tools/call","params":{"name":"hang"}}'; exec sleep 600"#;
@@ -355,12 +355,12 @@ sinks:
         (&seen[0]["event.kind"], &seen[0]["tool"], &seen[0]["level"]),
         (&json!("tool_call"), &json!("hang"), &json!("ERROR"))
     );
-    // Who reads the log later finds the same.
+    // Reading the log later gives the same result.
     std::fs::remove_file(&out).unwrap();
     let again = mcpp(["run", &pipeline, "--once", "--data-dir"]).args([dir.path().join("new")]);
     again.env("DOCKER_HOST", engine.host()).done().exits(0);
     assert_eq!(export::parse(&export::bytes(&out)), live);
-    // And that the call was not one of the next run, which has one of its own.
+    // The call is not attributed to the container's next run, which has its own call.
     hanging.start();
     wait_until("its second run", || hanging.text([""; 0]).matches("tools/call").count() == 2);
     std::fs::remove_file(&out).unwrap();
@@ -373,12 +373,12 @@ sinks:
 }
 
 #[test]
-fn by_the_api_a_call_that_its_container_took_along_is_lost() {
+fn api_reader_marks_call_lost_when_its_container_exits() {
     a_call_hangs_until_its_container_ends("api");
 }
 
 #[test]
-fn by_the_log_file_a_call_that_its_container_took_along_is_lost() {
+fn file_reader_marks_call_lost_when_its_container_exits() {
     a_call_hangs_until_its_container_ends("file");
 }
 
@@ -431,7 +431,7 @@ fn odd_names_and_durations_are_never_counted_as_something_else() {
     let named = found.keys().filter(|series| series.starts_with("mcp_tool_calls_total{")).count();
     assert_eq!(named, 3, "{found:?}");
 
-    // As many tools as lines: no more series than there may be, and every call in one of them.
+    // A new tool on every line: the cardinality limit holds and every call is still counted.
     let text: String = (0..100_000).map(|tool| format!("Tool 't{tool}' completed in 5ms\n")).collect();
     put(dir.path(), "app.log", text);
     let found = run();
@@ -442,7 +442,7 @@ fn odd_names_and_durations_are_never_counted_as_something_else() {
 }
 
 #[test]
-fn who_asks_while_it_ends_gets_a_whole_answer_or_none() {
+fn scrape_during_shutdown_gets_a_complete_response_or_none() {
     let dir = folder();
     put(dir.path(), "app.log", "Tool 'read_file' completed in 5ms\n");
     let port = port();

@@ -1,5 +1,5 @@
-//! A running mcpp from outside: its endpoint, signals, locks, dead letters and spool.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! Black-box tests of a running mcpp: endpoint, signals, locks, dead letters and spool.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod harness;
 
@@ -18,7 +18,7 @@ fn mcpp() -> Command {
     command
 }
 
-/// A port that nobody listens on.
+/// An unused port.
 fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
@@ -76,7 +76,7 @@ fn value(metrics: &str, line: &str) -> Option<f64> {
 }
 
 #[test]
-fn a_running_mcpp_answers_and_its_numbers_add_up_at_every_scrape() {
+fn endpoint_responds_and_counters_balance_at_every_scrape() {
     let dir = tempfile::tempdir().unwrap();
     let port = free_port();
     let mut log = fs::File::create(dir.path().join("in.log")).unwrap();
@@ -121,7 +121,7 @@ fn a_running_mcpp_answers_and_its_numbers_add_up_at_every_scrape() {
 }
 
 #[test]
-fn a_hangup_takes_a_good_file_and_leaves_a_bad_one() {
+fn sighup_loads_a_valid_file_and_ignores_an_invalid_one() {
     let dir = tempfile::tempdir().unwrap();
     let port = free_port();
     let path = dir.path().join("in.log");
@@ -141,7 +141,7 @@ fn a_hangup_takes_a_good_file_and_leaves_a_bad_one() {
     fs::write(dir.path().join("p.yaml"), pipeline(port, "level >= INFO")).unwrap();
     signal(&child, "HUP");
     more("2026-01-27T16:00:02Z INFO four\n");
-    // The filter is new: whether "four" was read before or after, nothing else may be lost or come twice.
+    // "four" may be read before or after the filter changes. No other line may be lost or duplicated.
     wait("the new file", || {
         more("2026-01-27T16:00:03Z INFO more\n");
         std::thread::sleep(Duration::from_millis(200));
@@ -149,8 +149,8 @@ fn a_hangup_takes_a_good_file_and_leaves_a_bad_one() {
     });
     let (code, said) = end(child);
     assert_eq!(code, 0, "{said}");
-    assert!(said.contains("the new file is bad") && said.contains("did you mean"), "{said}");
-    assert!(said.contains("the new file is good"), "{said}");
+    assert!(said.contains("the new file is invalid") && said.contains("did you mean"), "{said}");
+    assert!(said.contains("the new file is valid"), "{said}");
     let text = fs::read_to_string(&out).unwrap();
     for once in ["two", "three"] {
         assert_eq!(text.matches(&format!("\"{once}\"")).count(), 1, "{text}");
@@ -158,7 +158,7 @@ fn a_hangup_takes_a_good_file_and_leaves_a_bad_one() {
 }
 
 #[test]
-fn a_hangup_with_a_file_that_cannot_start_brings_the_old_one_back() {
+fn sighup_rolls_back_if_the_new_file_cannot_start() {
     let dir = tempfile::tempdir().unwrap();
     let port = free_port();
     let (path, out) = (dir.path().join("in.log"), dir.path().join("out.ndjson"));
@@ -183,16 +183,16 @@ fn a_hangup_with_a_file_that_cannot_start_brings_the_old_one_back() {
     }
     let (code, said) = end(child);
     assert_eq!(code, 0, "{said}");
-    assert_eq!(said.matches("cannot be started; mcpp goes on with the old one").count(), bad.len(), "{said}");
+    assert_eq!(said.matches("cannot be started; restoring the old one").count(), bad.len(), "{said}");
     assert!(said.contains(&format!("cannot listen on 127.0.0.1:{taken}")), "{said}");
     assert!(said.contains("/dev/null/out.ndjson"), "{said}");
 }
 
 #[test]
-fn of_hangups_in_a_row_the_last_counts_and_none_behind_a_stop() {
+fn last_sighup_wins_and_none_applies_after_a_stop() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("in.log"), "2026-01-27T16:00:00Z ERROR one\n").unwrap();
-    // Nobody takes what goes there, so that an end takes its time.
+    // The destination accepts nothing, so shutdown is slow.
     let text = |name: &str| {
         format!(
             "sources: {{ in: {{ file: {{ paths: [in.log] }} }} }}\nshutdown: 2s\nsinks:\n  out: {{ file: {{ path: {name}.ndjson }} }}\n\
@@ -224,13 +224,13 @@ fn of_hangups_in_a_row_the_last_counts_and_none_behind_a_stop() {
 }
 
 #[test]
-fn events_for_a_wrong_address_arrive_at_the_new_one_after_a_hangup() {
+fn undelivered_events_reach_the_corrected_url_after_sighup() {
     let messages = |web: &harness::web::Web| -> Vec<String> {
         let lines = web.heard().into_iter().flat_map(|heard| heard.lines());
         lines.map(|event| event["message"].as_str().unwrap().to_owned()).collect()
     };
     let expected: Vec<String> = (0..50).map(|number| format!("event {number}")).collect();
-    // Without a spool the new run reads them again, with one it finds them on the disk.
+    // The new run re-reads them from the source, or from the spool if there is one.
     for spool in ["false", "true"] {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("in.log"), expected.join("\n") + "\n").unwrap();
@@ -263,7 +263,7 @@ fn events_for_a_wrong_address_arrive_at_the_new_one_after_a_hangup() {
 }
 
 #[test]
-fn windows_of_events_that_nobody_can_read_again_outlive_a_hangup() {
+fn windows_of_unreplayable_events_survive_sighup() {
     let dir = tempfile::tempdir().unwrap();
     let port = free_port();
     let text = |more: &str| {
@@ -288,7 +288,7 @@ fn windows_of_events_that_nobody_can_read_again_outlive_a_hangup() {
     };
     let child = start(dir.path(), &text(""));
     wait("the source", post);
-    // One that cannot be opened: the run that had begun before it lets go of everything.
+    // This sink cannot be opened, so the downstream run started before it must release its files.
     let late = text(", late: { to: late }") + "  late: { file: { path: /dev/null/late.ndjson } }\n";
     fs::write(dir.path().join("p.yaml"), late).unwrap();
     signal(&child, "HUP");
@@ -299,12 +299,12 @@ fn windows_of_events_that_nobody_can_read_again_outlive_a_hangup() {
     });
     let (code, said) = end(child);
     assert_eq!(code, 0, "{said}");
-    assert!(said.contains("cannot be started; mcpp goes on with the old one"), "{said}");
+    assert!(said.contains("cannot be started; restoring the old one"), "{said}");
     assert!(rows.lines().count() == 1 && rows.contains("\"count\":10"), "{rows}");
 }
 
 #[test]
-fn what_a_source_refuses_is_counted() {
+fn source_rejections_are_counted() {
     let dir = tempfile::tempdir().unwrap();
     let (port, takes) = (free_port(), free_port());
     let text = format!(
@@ -323,7 +323,7 @@ fn what_a_source_refuses_is_counted() {
 }
 
 #[test]
-fn a_second_process_is_told_who_has_the_data_directory() {
+fn second_process_reports_the_data_directory_lock_holder() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("in.log"), "").unwrap();
     let (one, two) = (free_port(), free_port());
@@ -340,7 +340,7 @@ fn a_second_process_is_told_who_has_the_data_directory() {
 }
 
 #[test]
-fn an_address_that_is_taken_is_an_error_at_the_start() {
+fn address_in_use_fails_at_startup() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("in.log"), "").unwrap();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -354,7 +354,7 @@ fn an_address_that_is_taken_is_an_error_at_the_start() {
 }
 
 #[test]
-fn letters_are_listed_shown_by_condition_and_purged() {
+fn dead_letters_are_listed_filtered_and_purged() {
     let dir = tempfile::tempdir().unwrap();
     let letters = mcpp::output::dead_letter::DeadLetters::new(Some(dir.path()));
     for (level, n) in [("ERROR", 1), ("INFO", 2), ("ERROR", 3)] {
@@ -379,7 +379,7 @@ fn letters_are_listed_shown_by_condition_and_purged() {
     };
     let (code, text, _) = run(&["list"]);
     assert!(
-        code == 0 && text.contains("elastic: 3 letters") && text.contains("3  mapping conflict"),
+        code == 0 && text.contains("elastic: 3 dead letters") && text.contains("3  mapping conflict"),
         "{text}"
     );
     let (_, text, _) = run(&["list", "--format", "json"]);
@@ -392,14 +392,14 @@ fn letters_are_listed_shown_by_condition_and_purged() {
     let (code, _, said) = run(&["show", "--where", "level >="]);
     assert!(code == 2 && said.contains("--where"), "{said}");
     let (_, text, _) = run(&["purge", "elastic", "--where", "level < WARN"]);
-    assert!(text.contains("1 letters would go"), "{text}");
+    assert!(text.contains("1 dead letters would be removed"), "{text}");
     let (_, text, _) = run(&["purge", "elastic", "--older-than", "1h", "--yes"]);
-    assert!(text.contains("0 letters removed"), "{text}");
+    assert!(text.contains("0 dead letters removed"), "{text}");
     let (_, text, _) = run(&["purge", "elastic", "--where", "level < WARN", "--yes"]);
-    assert!(text.contains("1 letters removed"), "{text}");
+    assert!(text.contains("1 dead letters removed"), "{text}");
     let (_, text, _) = run(&["list"]);
-    assert!(text.contains("elastic: 2 letters"), "{text}");
+    assert!(text.contains("elastic: 2 dead letters"), "{text}");
     let (code, text, _) = run(&["purge", "elastic", "--yes"]);
-    assert!(code == 0 && text.contains("2 letters removed"), "{text}");
+    assert!(code == 0 && text.contains("2 dead letters removed"), "{text}");
     assert_eq!(run(&["list"]).1, "no dead letters\n");
 }

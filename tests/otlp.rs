@@ -1,5 +1,6 @@
-//! The sink `otlp` against servers built from OpenTelemetry's published protobuf. No test here talks to a real Collector.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! Tests of the `otlp` sink against mock servers built from OpenTelemetry's protobuf definitions. None uses a real
+//! Collector.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod harness;
 
@@ -122,7 +123,7 @@ fn every_field_arrives_over_http() {
     }
 }
 
-/// A server that shows our certificate.
+/// TLS server configuration with the test certificate.
 fn certified() -> rustls::ServerConfig {
     let pem = |name: &str| Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/tls").join(name);
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -154,21 +155,21 @@ fn every_field_arrives_over_grpc() {
     }
 }
 
-/// What came of a run against a server of gRPC.
+/// The outcome of a run against a gRPC server.
 struct Came {
     calls: Vec<Call>,
     dead: Vec<String>,
     stderr: String,
 }
 
-/// Sends five events to a server of gRPC.
+/// Sends five events to a gRPC server.
 fn five(answer: impl Fn(usize, &Call) -> Say + Send + Sync + 'static) -> Came {
     let (grpc, dir) = (Grpc::start(None, answer), folder());
     let done = run(dir.path(), FIVE, &format!("url: '{}', protocol: grpc", grpc.url())).exits(0);
     Came { calls: grpc.calls(), dead: dead(dir.path()), stderr: done.stderr }
 }
 
-/// A first answer that is trouble: everything comes once more, and nothing is lost or refused.
+/// Fails the first request and asserts that all events are resent, with none lost or rejected.
 fn all_again(name: &str, first: Say) -> Came {
     let came = five(move |number, _| if number == 1 { first.clone() } else { Say::ok() });
     assert_eq!(came.dead, Vec::<String>::new(), "{name}");
@@ -186,14 +187,14 @@ fn all_again(name: &str, first: Say) -> Came {
 }
 
 #[test]
-fn trouble_over_grpc_loses_nothing() {
+fn grpc_errors_lose_nothing() {
     for (name, say, told) in [
         ("unavailable", Say::Status(14, "down", vec![]), "UNAVAILABLE: down"),
         ("no status", Say::Cut, "without a status"),
         ("gateway", Say::Http(503), "503"),
         ("no way in", Say::Status(16, "who are you", vec![]), "UNAUTHENTICATED: who are you"),
         ("not there", Say::Status(12, "", vec![]), "UNIMPLEMENTED"),
-        ("silence", Say::Silence, "no answer within"),
+        ("silence", Say::Silence, "no response within"),
     ] {
         let came = all_again(name, say);
         assert!(came.stderr.contains(told), "{name}: {}", came.stderr);
@@ -201,7 +202,7 @@ fn trouble_over_grpc_loses_nothing() {
 }
 
 #[test]
-fn a_partial_success_is_never_sent_again_and_told() {
+fn partial_success_is_reported_and_never_retried() {
     let refuses = |count: usize| partial(i64::from(count > 1) * 2, "attribute too long");
     let check = |dir: &Path, done: Done, requests: usize, events: usize| {
         assert_eq!((requests > 0, events), (true, 5), "nothing was sent twice");
@@ -209,7 +210,7 @@ fn a_partial_success_is_never_sent_again_and_told() {
         assert!(letters.len() > 1 && letters.len() <= 5, "{letters:?}");
         let reason = letters[0]["reason"].as_str().unwrap();
         assert!(
-            reason.starts_with("2 of ") && reason.ends_with("nobody says which: attribute too long"),
+            reason.starts_with("2 of ") && reason.ends_with("did not identify them: attribute too long"),
             "{reason}"
         );
         assert!(done.stderr.contains("dead letters"), "{}", done.stderr);
@@ -230,7 +231,7 @@ fn a_partial_success_is_never_sent_again_and_told() {
 }
 
 #[test]
-fn a_dead_letter_is_sent_again_as_it_was() {
+fn dead_letter_is_replayed_unchanged() {
     let (refuses, dir) = (Web::start(|_| Web1::Answer(400, vec![], b"no".to_vec())), folder());
     run(dir.path(), LINES, &format!("url: '{}', {MORE}", refuses.url())).exits(0);
     assert_eq!(letters(dir.path()).len(), 4);
@@ -246,7 +247,7 @@ fn a_dead_letter_is_sent_again_as_it_was() {
 }
 
 #[test]
-fn whether_records_are_taken_is_known_before() {
+fn check_connect_verifies_that_records_are_accepted() {
     let dir = folder();
     let try_out = |url: &str, protocol: &str, code: i32, part: &str| {
         let text = format!(
@@ -257,7 +258,7 @@ fn whether_records_are_taken_is_known_before() {
         assert!(done.text().contains(part), "{url} {protocol}: {}", done.text());
     };
     for (status, code, part) in
-        [(200, 0, "takes log records"), (401, 1, "401"), (404, 1, "404"), (500, 1, "500")]
+        [(200, 0, "accepts log records"), (401, 1, "401"), (404, 1, "404"), (500, 1, "500")]
     {
         let web = Web::start(move |heard| {
             assert!(of_http(heard).is_empty());
@@ -267,7 +268,7 @@ fn whether_records_are_taken_is_known_before() {
         try_out(&web.url(), "http/json", code, part);
     }
     for (say, code, part) in [
-        (Say::ok(), 0, "takes log records"),
+        (Say::ok(), 0, "accepts log records"),
         (Say::Status(16, "who are you", vec![]), 1, "UNAUTHENTICATED"),
         (Say::Http(404), 1, "404"),
     ] {
@@ -285,13 +286,13 @@ fn an_address_may_have_a_path() {
         ("/otlp", "/otlp/v1/logs"),
         ("/otlp/", "/otlp/v1/logs"),
         ("/otlp/v1/logs", "/otlp/v1/logs"),
-        // As the first release used it.
+        // A custom path, used unchanged.
         ("/api/ingest", "/api/ingest"),
     ] {
         for unknown in [404, 405, 403, 200] {
             let web = Web::start(move |heard| match heard.path == receiver {
                 true => Web1::status(200),
-                // Whoever serves an application answers with its page.
+                // A web application returns its HTML page for any path.
                 false => {
                     Web1::Answer(unknown, vec![("Content-Type", "text/html".to_owned())], b"<html>".to_vec())
                 }
@@ -304,7 +305,7 @@ fn an_address_may_have_a_path() {
             assert_eq!((found.len(), letters(dir.path()).len()), (4, 0), "{path} {unknown}");
         }
     }
-    // A receiver that is nowhere: both addresses are named.
+    // If neither URL exists, the error names both.
     let (web, dir) = (Web::start(|_| Web1::status(404)), folder());
     let text = format!(
         "sources: {{ in: {{ stdin: {{}} }} }}\nsinks: {{ out: {{ otlp: {{ url: '{}/a' }} }} }}\n",
@@ -313,13 +314,13 @@ fn an_address_may_have_a_path() {
     let file = put(dir.path(), "pipeline.yaml", text);
     let done = mcpp(["check", "--connect", &file]).done().exits(1);
     let (first, other) =
-        (format!("{}/a/v1/logs answered 404", web.url()), format!("nor does {}/a take", web.url()));
+        (format!("{}/a/v1/logs answered 404", web.url()), format!("{}/a does not accept", web.url()));
     assert!(done.text().contains(&first) && done.text().contains(&other), "{}", done.text());
 }
 
 #[test]
-fn what_is_no_fault_of_a_record_drops_none() {
-    // As Loki answers: a status in protobuf that does not say so.
+fn errors_not_caused_by_a_record_drop_nothing() {
+    // Like Loki: a protobuf status without the protobuf content type.
     let disallowed = "stream '{service_name=\"demo\"}' includes structured metadata, but this feature is disallowed. Please see \
         `limits_config.allow_structured_metadata` or contact your Loki administrator to enable it.";
     let length = [0x80 | (disallowed.len() & 0x7f) as u8, (disallowed.len() >> 7) as u8];
@@ -342,14 +343,14 @@ fn what_is_no_fault_of_a_record_drops_none() {
     }
 }
 
-/// Four calls, and a line that is none.
+/// Four tool calls and one unrelated line.
 const CALLS: &str = "{\"time\":\"2026-01-27T16:47:31Z\",\"level\":\"info\",\"msg\":\"nothing\"}\n\
     {\"time\":\"2026-01-27T16:47:31Z\",\"level\":\"info\",\"msg\":\"tool finished\",\"tool\":\"read_file\",\"duration_ms\":250}\n\
     {\"time\":\"2026-01-27T16:47:32Z\",\"level\":\"error\",\"msg\":\"disk is full\",\"tool\":\"write_file\",\"duration_ms\":2.5}\n\
     {\"time\":\"2026-01-27T16:47:33Z\",\"level\":\"info\",\"msg\":\"tool finished\",\"tool\":\"search\",\"duration_ms\":5,\"session_id\":\"s1\"}\n\
     {\"time\":\"2026-01-27T16:47:34Z\",\"level\":\"info\",\"msg\":\"tool finished\",\"tool\":\"search\",\"duration_ms\":7,\"session_id\":\"s1\"}\n";
 
-/// The spans that come over HTTP as JSON, in the order of their ends.
+/// The spans received as JSON over HTTP, sorted by end time.
 fn spans(dir: &Path, web: &Web) -> Vec<Value> {
     let settings = format!("url: '{}', signal: traces, protocol: http/json, {MORE}", web.url());
     run(dir, CALLS, &settings).exits(0);
@@ -374,7 +375,7 @@ fn spans(dir: &Path, web: &Web) -> Vec<Value> {
 }
 
 #[test]
-fn a_tool_call_is_a_span_and_stays_the_same_one() {
+fn tool_call_becomes_a_span_with_stable_ids() {
     let dir = folder();
     let read = |_| {
         let found = spans(dir.path(), &Web::start(|_| Web1::status(200)));
@@ -410,7 +411,7 @@ fn a_tool_call_is_a_span_and_stays_the_same_one() {
 }
 
 #[test]
-fn spans_that_are_refused_are_dead_letters_and_other_events_are_not() {
+fn rejected_spans_are_dead_letters_and_other_events_are_not() {
     let (web, dir) = (Web::start(|_| Web1::status(400)), folder());
     run(dir.path(), CALLS, &format!("url: '{}', signal: traces", web.url())).exits(0);
     let mut dead = letters(dir.path());
@@ -421,5 +422,5 @@ fn spans_that_are_refused_are_dead_letters_and_other_events_are_not() {
     assert_eq!((&event["deployment"], &event["tool_duration_ms"]), (&"demo".into(), &2.5.into()));
     let pipeline = std::fs::read_to_string(dir.path().join("pipeline.yaml")).unwrap();
     let file = put(dir.path(), "none.yaml", pipeline.replace("{ extract: tools }, ", ""));
-    mcpp(["check", &file]).done().exits(78).says("no event here tells of a tool call");
+    mcpp(["check", &file]).done().exits(78).says("no event here has tool call fields");
 }

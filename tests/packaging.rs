@@ -1,5 +1,6 @@
-//! What `packaging/` ships works: the image's own part is built on a base that is here, and runs as the compose file has it.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! Tests `packaging/`: builds the image's final stage on a local base image and runs it with the compose file's
+//! settings.
+#![allow(clippy::unwrap_used, reason = "test code")]
 
 mod harness;
 
@@ -14,12 +15,12 @@ fn shipped(name: &str) -> String {
     std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging").join(name)).unwrap()
 }
 
-/// The last stage of the Dockerfile, on another base, and with the program that these tests are of.
+/// The Dockerfile's final stage, with a different base image and the binary under test.
 fn dockerfile() -> String {
     let text = shipped("Dockerfile");
     let (_, last) = text.rsplit_once("\nFROM ").unwrap();
     let lines = last.lines().skip(1);
-    // The base has the libraries already, and there may be no way to packages from here.
+    // The base image already has the libraries, and package repositories may be unreachable.
     let lines = lines.filter(|line| !line.contains("apt-get") && !line.contains("/var/lib/apt/lists"));
     let lines = lines.map(|line| match line.trim_start().strip_prefix("&& useradd") {
         Some(rest) => format!("RUN /usr/sbin/useradd{rest}"),
@@ -29,7 +30,7 @@ fn dockerfile() -> String {
 }
 
 #[test]
-fn the_image_reads_containers_as_a_user_without_rights_and_is_healthy() {
+fn image_reads_containers_unprivileged_and_is_healthy() {
     let (engine, dir) = (docker(), folder());
     let socket =
         engine.host().strip_prefix("unix://").expect("the engine of the tests has a socket").to_owned();
@@ -66,7 +67,7 @@ fn the_image_reads_containers_as_a_user_without_rights_and_is_healthy() {
         format!("--volume={pipeline}:/etc/mcpp/pipeline.yaml:ro"),
         "--health-interval=1s".to_owned(),
     ];
-    // These stand in the compose file too.
+    // The compose file has the same settings.
     let compose = shipped("compose.yaml");
     for word in [
         "read_only: true",
@@ -83,9 +84,9 @@ fn the_image_reads_containers_as_a_user_without_rights_and_is_healthy() {
         stdout.contains("\"message\":\"ready\"") && stdout.contains(server.name())
     });
     wait_until("its health", || mcpp.inspect("{{.State.Health.Status}}") == "healthy");
-    // What it keeps lies in the volume, and it drains when it is told to stop.
+    // mcpp stores its data in the volume and drains on shutdown.
     let (_, said) = mcpp.logs::<&str>([]);
-    assert!(!said.contains("own layer"), "{said}");
+    assert!(!said.contains("writable layer"), "{said}");
     engine.ask(["stop", "--time=30", mcpp.id()]);
     assert_eq!(mcpp.inspect("{{.State.ExitCode}}"), "0", "{said}");
     mcpp.remove();

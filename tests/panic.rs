@@ -1,5 +1,5 @@
-//! A stage that panics costs exactly the lines on which it panics.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! A panic in a stage affects only the lines that cause it.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod harness;
 
@@ -21,7 +21,7 @@ sinks:
   counts: { summary: {} }
 ";
 
-/// Lines `from..to`, of which those in `marked` make the stage panic, and exceptions of four lines behind every tenth.
+/// Lines `from..to`, with a four-line exception after every tenth. Those in `marked` make the stage panic.
 fn text(from: u64, to: u64, marked: &[u64]) -> String {
     let mut text = String::new();
     for number in from..to {
@@ -34,7 +34,7 @@ fn text(from: u64, to: u64, marked: &[u64]) -> String {
     text
 }
 
-/// Runs the lines of two partitions through the pipeline with the stage that panics; returns what the sink kept.
+/// Runs two partitions through a pipeline with the panicking stage. Returns the outcome and the sink's output.
 fn run(partitions: Vec<Vec<Step>>, dead: &std::path::Path) -> (mcpp::engine::RunOutcome, Vec<String>) {
     let mut plan = script::plan(PIPELINE, Script { partitions, ends: true });
     plan.stages.push(panics_on("boom"));
@@ -46,7 +46,7 @@ fn run(partitions: Vec<Vec<Step>>, dead: &std::path::Path) -> (mcpp::engine::Run
 }
 
 #[test]
-fn only_the_line_that_panics_is_lost_and_it_is_a_dead_letter() {
+fn only_the_poison_line_is_dead_lettered() {
     let dir = harness::folder();
     let marked = [3, 20, 21, 57];
     let first = batches(&text(0, 100, &marked), &[10, 11, 30, 64, 90]);
@@ -81,7 +81,7 @@ fn only_the_line_that_panics_is_lost_and_it_is_a_dead_letter() {
     }
 }
 
-/// Lets each event out behind the next one, and panics where that is a marked one.
+/// Delays each event until the next one arrives, and panics when it emits a marked one.
 struct Holds;
 
 #[derive(Clone, Default)]
@@ -128,9 +128,9 @@ impl Scan for Holds {
 }
 
 #[test]
-fn what_memory_holds_and_cannot_let_out_spoils_nothing_that_follows() {
+fn poisoned_stage_state_does_not_affect_later_events() {
     let dir = harness::folder();
-    // One is let out by the line behind it, the other by the end of the input.
+    // The next line flushes one, and the end of input flushes the other.
     let text: String = (0..40)
         .map(|number| format!("{} <<a-{number}>>\n", if [7, 39].contains(&number) { "boom" } else { "fine" }))
         .collect();
@@ -155,7 +155,7 @@ fn what_memory_holds_and_cannot_let_out_spoils_nothing_that_follows() {
 }
 
 #[test]
-fn batches_without_a_panic_give_the_same_as_the_lines_around_one() {
+fn rerun_after_a_panic_matches_a_normal_batch() {
     let dir = harness::folder();
     let plain = text(0, 60, &[]);
     let (_, calm) = run(vec![batches(&plain, &[])], &dir.path().join("calm"));
@@ -166,12 +166,12 @@ fn batches_without_a_panic_give_the_same_as_the_lines_around_one() {
 }
 
 #[test]
-fn a_dead_letter_shows_no_secret_that_the_pipeline_hides() {
+fn poison_dead_letters_are_redacted() {
     let dir = harness::folder();
     let pipeline = PIPELINE.replace("  - parse: auto\n", "  - parse: auto\n  - redact: {}\n");
     let line = "2026-01-27T16:00:00Z INFO boom password=hunter2hunter2 <<a-0>>\n";
     let mut plan = script::plan(&pipeline, Script { partitions: vec![batches(line, &[])], ends: true });
-    // Before anything is hidden.
+    // Panic before redaction.
     plan.stages.insert(0, panics_on("boom"));
     let outcome = script::run(plan, Some(dir.path()));
     assert_eq!(outcome.dead_letters, 1);

@@ -1,5 +1,5 @@
-//! Every pipeline file that ships runs, and does what its first lines say.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! Runs every shipped pipeline file and checks the behaviour that its header comment describes.
+#![allow(clippy::unwrap_used, reason = "test code")]
 
 mod harness;
 
@@ -11,7 +11,7 @@ use harness::services::{Container, Engine, deployment_name, docker, unique};
 use harness::web::{Say, Web};
 use harness::{Done, export, folder, mcpp, put, wait_until};
 
-/// The tests below, by the file that they run.
+/// The pipeline files that the tests below cover.
 const RUN: &[&str] = &[
     "container-files",
     "elasticsearch",
@@ -35,7 +35,6 @@ fn file(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("pipelines/{name}.yaml"))
 }
 
-/// What it wrote to stdout.
 fn shown(done: &Done) -> String {
     String::from_utf8(done.stdout.clone()).unwrap()
 }
@@ -48,7 +47,7 @@ fn run(name: &str, folder: &Path, variables: &[(&str, &str)]) -> Done {
     command.done()
 }
 
-/// A container's log as the engine writes it; returns the pattern that finds it.
+/// Writes a log in the container engine's format and returns a glob that matches it.
 fn containers(folder: &Path, lines: &[&str]) -> String {
     let id = "3f4e5d6c7b8a90123f4e5d6c7b8a90123f4e5d6c7b8a90123f4e5d6c7b8a9012";
     let text: String = lines
@@ -78,7 +77,7 @@ const LINES: &[&str] = &[
     "WARNING slow",
 ];
 
-/// Checks that the messages are those of `LINES`, each so many times, in any order.
+/// Asserts that each message of `LINES` occurs `times` times, in any order.
 #[track_caller]
 fn are_all<'a>(messages: impl Iterator<Item = &'a str>, times: usize) {
     let mut messages: Vec<&str> = messages.collect();
@@ -102,7 +101,7 @@ fn every_pipeline_file_is_run_here() {
 }
 
 #[test]
-fn labels_of_containers_are_fields_wherever_a_field_is_named() {
+fn container_labels_are_usable_as_fields() {
     let dir = folder();
     let logs = containers(dir.path(), LINES);
     let run = |stages: &str, sink: &str| {
@@ -155,10 +154,10 @@ fn quickstart_shows_servers_and_their_tools() {
 }
 
 #[test]
-fn tail_all_errors_shows_what_went_wrong_once_with_what_came_before() {
+fn tail_all_errors_shows_each_error_once_with_context() {
     let dir = folder();
     let logs = containers(dir.path(), LINES);
-    // It follows from now on; what is there is read without that.
+    // The pipeline follows only new records; remove that setting to read existing ones.
     let text =
         std::fs::read_to_string(file("tail-all-errors")).unwrap().replace("start: now", "start: oldest");
     let pipeline = put(dir.path(), "tail-all-errors.yaml", text);
@@ -169,8 +168,8 @@ fn tail_all_errors_shows_what_went_wrong_once_with_what_came_before() {
     assert!(!shown.contains("idle") && !shown.contains("slow"), "{shown}");
 }
 
-/// A container in a real engine that has said `LINES`, and a label that only it has. Of the platform's labels it has the one
-/// that all of its deployments have.
+/// Returns a real container that has printed `LINES`, and a label unique to it. It also has the label common to all
+/// platform deployments.
 fn server(engine: &Engine) -> (Container, String) {
     let (mark, text) = (unique("mark"), LINES.join("\n"));
     let server = engine.shell(deployment_name("demo"), &format!("echo '{text}'"));
@@ -192,7 +191,7 @@ fn quickstart_docker_shows_deployments_and_their_tools() {
 }
 
 #[test]
-fn tail_all_errors_docker_shows_what_went_wrong_once_with_what_came_before() {
+fn tail_all_errors_docker_shows_each_error_once_with_context() {
     let (engine, dir) = (docker(), folder());
     let (_server, mark) = server(&engine);
     let text = std::fs::read_to_string(file("tail-all-errors-docker"))
@@ -208,7 +207,7 @@ fn tail_all_errors_docker_shows_what_went_wrong_once_with_what_came_before() {
 }
 
 #[test]
-fn elasticsearch_holds_every_record_in_the_index_of_its_day() {
+fn elasticsearch_stores_every_record_in_its_daily_index() {
     let engine = docker();
     let (server, mark) = server(&engine);
     for search in both() {
@@ -219,7 +218,7 @@ fn elasticsearch_holds_every_record_in_the_index_of_its_day() {
             command.env("ELASTICSEARCH", search.url()).env("INDEX", &indices.name).done().exits(0);
         };
         run();
-        // What was read is not read again; forgotten, it is not stored again.
+        // A second run reads nothing again. Without the checkpoint it re-reads but stores no duplicates.
         run();
         let positions = dir.path().join("elasticsearch/elasticsearch.checkpoint");
         std::fs::remove_file(positions).unwrap();
@@ -314,7 +313,7 @@ fn otlp_sends_every_record_with_its_resource() {
 }
 
 #[test]
-fn container_files_keeps_everything_and_what_is_noteworthy() {
+fn container_files_writes_all_and_noteworthy_events() {
     let dir = folder();
     let logs = containers(dir.path(), LINES);
     let out = dir.path().to_str().unwrap().to_owned();
@@ -330,7 +329,7 @@ fn container_files_keeps_everything_and_what_is_noteworthy() {
     assert_eq!(noteworthy.len(), 4, "{noteworthy:?}");
 }
 
-/// What two agents write, two aggregators of one group read: once, with everything that was found in it.
+/// Two aggregators in one consumer group read the events of two agents once, with all extracted fields.
 #[test]
 fn kafka_agent_and_kafka_aggregator_are_a_chain() {
     let (agents, aggregators) = ([folder(), folder()], [folder(), folder()]);
@@ -361,7 +360,7 @@ fn kafka_agent_and_kafka_aggregator_are_a_chain() {
         .collect();
     let id = |event: &serde_json::Value| event["id"].as_str().unwrap().to_owned();
     expected.sort_by_key(id);
-    // Both machines of this test have the same container.
+    // Both simulated hosts have the same container.
     expected.dedup_by_key(|event| id(event));
     found.sort_by_key(id);
     assert_eq!(found.len(), 2 * LINES.len());
@@ -427,7 +426,7 @@ fn redact_shows_no_key_that_was_printed_over_several_lines() {
 }
 
 #[test]
-fn tool_windows_makes_an_event_of_each_minute_and_tool() {
+fn tool_windows_emits_one_event_per_minute_and_tool() {
     let dir = folder();
     let done = run("tool-windows", dir.path(), &[]).exits(0);
     let events = done.json();
@@ -443,7 +442,7 @@ fn tool_windows_makes_an_event_of_each_minute_and_tool() {
 }
 
 #[test]
-fn tool_metrics_shows_calls_to_whoever_scrapes() {
+fn tool_metrics_exposes_calls_to_scrapers() {
     let (engine, dir) = (docker(), folder());
     let (server, mark) = server(&engine);
     let port = scrape::port();

@@ -1,5 +1,5 @@
-//! Container engines that answer oddly, slowly or not at all, and what the commands make of that.
-#![allow(clippy::unwrap_used)] // All of it is test code.
+//! How commands handle container engines that respond oddly, slowly or not at all.
+#![allow(clippy::unwrap_used)] // Test code only.
 
 mod harness;
 
@@ -39,7 +39,7 @@ fn parsed(done: &Done) -> Value {
     serde_json::from_slice(&done.stdout).unwrap_or_else(|e| panic!("{e}: {}", done.text()))
 }
 
-/// That no value anywhere is null.
+/// Asserts that no nested value is null.
 #[track_caller]
 fn has_no_null(value: &Value) {
     match value {
@@ -60,7 +60,7 @@ fn connect(engine: &Scripted) -> Client {
 }
 
 #[test]
-fn one_odd_container_hides_no_other() {
+fn malformed_container_does_not_hide_others() {
     let mut odd = container("bb22", "odd", "x");
     odd["State"] = json!("quantum");
     odd["Ports"] = json!({ "a": null });
@@ -87,38 +87,38 @@ fn one_odd_container_hides_no_other() {
 }
 
 #[test]
-fn what_is_no_engine_is_an_error_that_says_so() {
+fn non_engine_server_is_reported() {
     let html = "HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\n<html>";
     for (bytes, part) in [
-        ("220 mail.example ESMTP\r\n", "no container engine"),
-        (html, "no container engine"),
-        ("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}", "names no version"),
-        ("HTTP/1.1 200 OK\r\nContent-Length: 999\r\n\r\n{", "cuts the connection"),
-        ("", "cuts the connection"),
+        ("220 mail.example ESMTP\r\n", "not a container engine"),
+        (html, "not a container engine"),
+        ("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}", "API version is missing"),
+        ("HTTP/1.1 200 OK\r\nContent-Length: 999\r\n\r\n{", "connection closed unexpectedly"),
+        ("", "connection closed unexpectedly"),
     ] {
         let engine = Scripted::start(move |_| Reply::Bytes(bytes.into()));
-        run(&engine, &["list"]).exits(1).says("that --host names does not answer").says(part);
+        run(&engine, &["list"]).exits(1).says("cannot reach the container engine set by --host").says(part);
     }
     let old = Scripted::start(|_| Reply::Json(200, json!({ "Version": "1.9", "ApiVersion": "1.21" })));
     run(&old, &["list"]).exits(1).says("API 1.21").says("1.24 or later");
     let torn = Scripted::with(json!([]), |path| {
         path.starts_with("/containers/json").then(|| Reply::Bytes(html.into()))
     });
-    run(&torn, &["status"]).exits(1).says("is not understood");
+    run(&torn, &["status"]).exits(1).says("invalid response from");
 }
 
 #[test]
-fn a_server_that_says_nothing_is_given_up() {
+fn unresponsive_server_times_out() {
     let engine = Scripted::start(|_| Reply::Silence(Vec::new()));
-    run(&engine, &["list"]).exits(1).says("says nothing for 5 s");
+    run(&engine, &["list"]).exits(1).says("no response within 5 s");
 }
 
 #[test]
-fn a_socket_that_may_not_be_opened_says_how_to() {
+fn socket_permission_error_suggests_a_fix() {
     let engine = Scripted::with(json!([]), |_| None);
     std::fs::set_permissions(engine.folder(), std::fs::Permissions::from_mode(0o755)).unwrap();
     std::fs::set_permissions(engine.socket(), std::fs::Permissions::from_mode(0o000)).unwrap();
-    // Root may open everything; nobody else's program is reachable from everywhere.
+    // Root can open any socket, so run as another user, from a path that user can access.
     let program = engine.folder().join("mcpp");
     std::fs::copy(env!("CARGO_BIN_EXE_mcpp"), &program).unwrap();
     let is_root = std::os::unix::fs::MetadataExt::uid(&std::fs::metadata("/proc/self").unwrap()) == 0;
@@ -134,7 +134,7 @@ fn a_socket_that_may_not_be_opened_says_how_to() {
 }
 
 #[test]
-fn who_chooses_an_engine_gets_no_other() {
+fn explicit_engine_has_no_fallback() {
     let engine = Scripted::with(json!([]), |_| None);
     let host = "unix:///nonexistent/other.sock";
     let done = mcpp(["list", "--host", host]).env("DOCKER_HOST", &engine.host()).done().exits(1);
@@ -144,7 +144,7 @@ fn who_chooses_an_engine_gets_no_other() {
     mcpp(["list"]).env("MCPP_HOST", &engine.host()).done().exits(0).quietly();
     mcpp(["list"]).env("DOCKER_HOST", "ssh://me@there").done().exits(1).says("forward the socket");
     run(&engine, &["list", "--backend", "docker"]).exits(0).quietly();
-    run(&engine, &["list", "--backend", "podman"]).exits(1).says("Docker answers there, not Podman");
+    run(&engine, &["list", "--backend", "podman"]).exits(1).says("found Docker, expected Podman");
     for command in ["list", "status", "list-deployments"] {
         run(&engine, &[command, "--backend", "kubernetes"]).exits(2).says("Docker and Podman");
     }
@@ -153,7 +153,7 @@ fn who_chooses_an_engine_gets_no_other() {
 }
 
 #[test]
-fn the_version_of_the_api_is_agreed_on() {
+fn api_version_is_negotiated() {
     for (newest, least, spoken) in
         [("1.41", "1.12", "/v1.41/"), ("1.52", "1.44", "/v1.47/"), ("1.30", "1.24", "/v1.30/")]
     {
@@ -170,7 +170,7 @@ fn the_version_of_the_api_is_agreed_on() {
 }
 
 #[test]
-fn refusals_are_told_apart() {
+fn error_statuses_are_distinguished() {
     let engine = Scripted::with(json!([]), |path| {
         let status = path.strip_prefix("/containers/")?.split('/').next()?.parse().ok()?;
         Some(Reply::Json(status, json!({ "message": "because" })))
@@ -197,7 +197,7 @@ fn refusals_are_told_apart() {
 }
 
 #[test]
-fn an_answer_is_limited_in_silence_and_size_unless_it_is_followed() {
+fn responses_have_time_and_size_limits_unless_followed() {
     let engine = Scripted::with(json!([]), |path| {
         let head = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n".to_vec();
         match path {
@@ -216,7 +216,7 @@ fn an_answer_is_limited_in_silence_and_size_unless_it_is_followed() {
         let mut answer = client.get("/silent", SilencePolicy::Endless).await.unwrap();
         assert!(answer.body.read(&mut text).await.unwrap());
         assert_eq!(text, b"hellohello");
-        // Longer than the silence that an answer may keep.
+        // Longer than the read timeout.
         let next = tokio::time::timeout(Duration::from_millis(1500), answer.body.read(&mut text)).await;
         assert!(next.is_err(), "a stream that is followed may be silent");
         let mut answer = client.get("/cut", SilencePolicy::Endless).await.unwrap();
@@ -229,7 +229,7 @@ fn an_answer_is_limited_in_silence_and_size_unless_it_is_followed() {
 }
 
 #[test]
-fn events_come_one_by_one_and_odd_ones_are_skipped() {
+fn events_are_streamed_and_malformed_ones_skipped() {
     let line = |action: &str| {
         json!({ "Type": "container", "Action": action, "Actor": { "ID": "ab", "Attributes": { "name": "x" } },
             "scope": "galactic", "timeNano": 1_700_000_000_000_000_000i64 })
@@ -285,12 +285,12 @@ fn ten_thousand_containers_are_listed() {
     assert_eq!(parsed(&done).as_array().unwrap().len(), 10_000);
     let table = run(&engine, &["list"]).exits(0).quietly();
     assert_eq!(table.text().lines().count(), 10_004);
-    // Scripts written for the platform ask for all.
+    // Scripts written for the platform pass `--all`.
     let flat = run(&engine, &["list-deployments", "--all", "--format", "json"]).exits(0).quietly();
     assert_eq!(parsed(&flat)[0]["id"], "000000000000");
 }
 
-/// One that runs and is measured, one that ended badly, one about which nothing more can be said.
+/// Three containers: one running with stats, one failed, and one without details.
 fn three() -> Scripted {
     let mut failed = container("bb22", "mcp-b", "b");
     failed["State"] = json!("exited");
@@ -322,7 +322,7 @@ fn three() -> Scripted {
 }
 
 #[test]
-fn status_is_nested_and_knows_no_null() {
+fn status_is_nested_and_has_no_nulls() {
     let engine = three();
     let status = parsed(&run(&engine, &["status", "--format", "json"]).exits(0));
     has_no_null(&status);
@@ -330,9 +330,9 @@ fn status_is_nested_and_knows_no_null() {
     let [a, b, c] = [&all[0], &all[1], &all[2]];
     assert_eq!((&a["deployment_id"], &a["template"]["name"]), (&json!("mcp-a"), &json!("a")));
     assert_eq!((&a["status"]["health"], &a["status"]["state"]), (&json!("warning"), &json!("running")));
-    assert_eq!(a["status"]["reasons"], json!(["uses 80 % of the processors that it may use"]));
+    assert_eq!(a["status"]["reasons"], json!(["uses 80 % of its CPU limit"]));
     assert!(a["status"]["uptime_seconds"].as_i64().unwrap() > 0);
-    // 0.4 s of the 4 s that four processors had together: 40 % of one.
+    // 0.4 s out of 4 s across four CPUs is 40 % of one CPU.
     assert_eq!(a["container"]["cpu_percent"], 40.0);
     assert_eq!(a["container"]["memory_usage"], 600_000);
     assert_eq!(a["container"]["memory_limit"], 8_000_000_000u64);
@@ -347,7 +347,7 @@ fn status_is_nested_and_knows_no_null() {
 }
 
 #[test]
-fn the_status_of_one_is_one_object() {
+fn status_of_one_deployment_is_an_object() {
     let engine = three();
     let one =
         parsed(&run(&engine, &["status", "mcp-a", "--detailed", "--format", "json"]).exits(0).quietly());
@@ -368,7 +368,7 @@ fn the_status_of_one_is_one_object() {
     let page = run(&engine, &["status", "mcp-a"]).exits(0).quietly();
     let text = page.text();
     assert!(text.starts_with("⚠️ Warning  mcp-a\n  uses 80 %"), "{text}");
-    assert!(text.contains("CPU        40.00% of one processor (80% of what it may use)"), "{text}");
+    assert!(text.contains("CPU        40.00% of one CPU (80% of its limit)"), "{text}");
 }
 
 #[test]
@@ -388,7 +388,7 @@ fn thresholds_can_be_set() {
 }
 
 #[test]
-fn tables_are_as_on_the_platforms_page() {
+fn tables_match_the_platform_docs() {
     let engine = three();
     let done = run(&engine, &["status"]).exits(0);
     for line in [
@@ -413,7 +413,7 @@ fn tables_are_as_on_the_platforms_page() {
 }
 
 #[test]
-fn names_that_do_not_exist_say_what_may_have_been_meant() {
+fn unknown_names_get_suggestions() {
     let engine = Scripted::with(
         json!([
             container("aa11", "mcp-filesystem-1", "filesystem"),
@@ -423,21 +423,21 @@ fn names_that_do_not_exist_say_what_may_have_been_meant() {
     );
     let done = run(&engine, &["status", "filesytem"]).exits(1);
     assert_eq!(done.stderr, "mcpp: no deployment 'filesytem'; did you mean 'filesystem' (2 running)?\n");
-    run(&engine, &["status", "aa"]).exits(1).says("'aa' is the beginning of 2 ids");
+    run(&engine, &["status", "aa"]).exits(1).says("'aa' is a prefix of 2 ids");
 }
 
 #[test]
-fn a_file_that_is_taken_for_a_deployment_says_how_it_is_read() {
+fn file_given_as_deployment_gets_a_hint() {
     let (engine, dir) = (three(), harness::folder());
     harness::put(dir.path(), "logs.json", "{}\n");
     let logs = |name: &str| with(&engine, &["logs", name]).at(dir.path()).done().exits(1).stderr;
     assert_eq!(
         logs("logs.json"),
-        "mcpp: no deployment 'logs.json'; the file of that name: --file logs.json\n"
+        "mcpp: no deployment 'logs.json'; to read the file, use --file logs.json\n"
     );
     assert_eq!(
         logs("quite-another"),
-        "mcpp: no deployment 'quite-another'; `mcpp list` shows those that there are\n"
+        "mcpp: no deployment 'quite-another'; `mcpp list` shows the available deployments\n"
     );
 }
 
@@ -464,7 +464,7 @@ fn the_flat_list_has_the_platforms_keys() {
 }
 
 #[test]
-fn watching_goes_on_until_it_is_interrupted() {
+fn watch_runs_until_interrupted() {
     let engine = three();
     let watching = with(&engine, &["status", "--watch", "--refresh", "1", "--format", "json"]).start();
     harness::wait_until("a second look", || watching.shown().lines().count() >= 2);
@@ -480,7 +480,7 @@ fn watching_goes_on_until_it_is_interrupted() {
 }
 
 #[test]
-fn watching_waits_for_an_engine_that_is_away() {
+fn watch_waits_for_an_unreachable_engine() {
     let away = Arc::new(AtomicBool::new(false));
     let gone = away.clone();
     let engine = Scripted::with(json!([container("aa11", "mcp-a", "a")]), move |path| {
@@ -494,13 +494,13 @@ fn watching_waits_for_an_engine_that_is_away() {
     let looks = || watching.shown().matches("✅ Healthy │").count();
     harness::wait_until("a look", || looks() >= 1);
     away.store(true, Ordering::SeqCst);
-    // Two more looks, in vain.
+    // Wait for two more failed polls.
     std::thread::sleep(Duration::from_millis(2500));
     away.store(false, Ordering::SeqCst);
     harness::wait_until("two more looks", || looks() >= 3);
     watching.signal("INT");
     let done = watching.wait().exits(130);
-    // Once, however often it is tried.
+    // One warning, regardless of the number of attempts.
     assert_eq!(done.stderr.matches("waiting for it").count(), 1, "{}", done.stderr);
 }
 
@@ -508,7 +508,7 @@ fn certificates() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/tls")
 }
 
-/// An engine behind TLS that wants to know who asks; answers some connections.
+/// A TLS engine that requires a client certificate and serves a few connections.
 fn behind_tls() -> u16 {
     use tokio_rustls::rustls;
     let read = |name: &str| BufReader::new(File::open(certificates().join(name)).unwrap());
@@ -549,7 +549,7 @@ fn behind_tls() -> u16 {
 }
 
 #[test]
-fn an_engine_behind_tls_is_trusted_by_its_own_ca_and_told_who_asks() {
+fn tls_uses_custom_ca_and_client_certificate() {
     let port = behind_tls();
     let folder = tempfile::tempdir().unwrap();
     for (from, to) in [("ca.pem", "ca.pem"), ("client.pem", "cert.pem"), ("client-key.pem", "key.pem")] {
@@ -561,20 +561,20 @@ fn an_engine_behind_tls_is_trusted_by_its_own_ca_and_told_who_asks() {
             .env("DOCKER_CERT_PATH", folder.path().to_str().unwrap())
     };
     assert_eq!(list().done().exits(0).quietly().text(), "[]\n");
-    // Nobody that is trusted has signed for this one.
+    // The server's certificate is not signed by this CA.
     std::fs::copy(certificates().join("other-ca.pem"), folder.path().join("ca.pem")).unwrap();
     list().done().exits(1).says("certificate");
     std::fs::write(folder.path().join("ca.pem"), "nothing").unwrap();
-    list().done().exits(1).says("ca.pem: it holds no certificate");
-    // Without certificates of our own it does not talk to us.
+    list().done().exits(1).says("ca.pem: no certificate found");
+    // The server rejects clients without a certificate.
     let files = TlsFiles { ca: Some(certificates().join("ca.pem")), client: None };
     let address = Address::Tls { host: "localhost".into(), port, files };
     assert!(block_on(Client::connect(&address, Timeouts::default())).is_err());
 }
 
 #[test]
-fn an_engine_that_was_away_for_long_is_followed_again() {
-    // What it does now: it is there, it closes every connection, it is there again with a container.
+fn following_resumes_after_a_long_outage() {
+    // Phases: up, closing every connection, then up again with a container.
     let phase = Arc::new(AtomicUsize::new(0));
     let now = phase.clone();
     let frame = |text: &str| [&[1, 0, 0, 0, 0, 0, 0, text.len() as u8], text.as_bytes()].concat();
@@ -609,17 +609,17 @@ fn an_engine_that_was_away_for_long_is_followed_again() {
     });
     let before = asked();
     phase.store(1, Ordering::SeqCst);
-    // After so many tries the waits are as long as they get.
+    // After this many attempts the backoff is at its maximum.
     wait_until("many tries", || asked() >= before + 8);
     phase.store(2, Ordering::SeqCst);
     wait_until("its container", || {
         std::fs::read_to_string(&out).is_ok_and(|text| text.contains("behind it"))
     });
-    life.stop().says("the container engine does not answer").says("the container engine is back");
+    life.stop().says("the container engine is unreachable").says("the container engine is back");
 }
 
 #[test]
-fn text_that_an_engine_has_left_out_of_a_removed_container_is_told() {
+fn omitted_text_of_a_removed_container_is_reported() {
     let now = || chrono::Utc::now().to_rfc3339_opts(chrono::SecondsFormat::Nanos, true);
     let frame = |text: String| [&[1, 0, 0, 0, 0, 0, 0, text.len() as u8], text.as_bytes()].concat();
     for ended in [false, true] {
@@ -641,13 +641,13 @@ fn text_that_an_engine_has_left_out_of_a_removed_container_is_told() {
                     json!({ "Id": "aa11", "Name": "/mcp-a", "State": { "Status": "running" } }),
                 )),
                 "/containers/aa11/logs" if logs.fetch_add(1, Ordering::SeqCst) > 0 => gone(),
-                // It has ended while the engine still gave out what was there when it was asked.
+                // The container exited while the engine was still sending the backlog.
                 "/containers/aa11/logs" if ended => {
                     std::thread::sleep(Duration::from_millis(1200));
                     let log = frame(format!("{begun} one of many\n")).repeat(10_000);
                     Some(Reply::Bytes([head, &log].concat()))
                 }
-                // It runs on behind an answer that has ended.
+                // The container keeps running after the response ends.
                 "/containers/aa11/logs" => {
                     Some(Reply::Bytes([head, &frame(format!("{} one\n", now()))].concat()))
                 }
@@ -672,7 +672,7 @@ fn text_that_an_engine_has_left_out_of_a_removed_container_is_told() {
 }
 
 #[test]
-fn what_an_engine_remembers_is_told_in_order_and_once() {
+fn past_events_are_emitted_once_and_in_order() {
     let happened = |id: &str, action: &str, second: u64| {
         let own = json!({ "name": format!("mcp-{id}"), "managed-by": "mcp-template", "exitCode": "3" });
         let attributes = if id == "other" { json!({ "name": "other" }) } else { own };

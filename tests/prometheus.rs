@@ -1,5 +1,5 @@
-//! A real Prometheus scrapes mcpp, and mcpp writes to it: the numbers are those of the log, also where mcpp is killed.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! Tests of scraping and remote write with a real Prometheus: metrics match the log, even across kills.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod harness;
 
@@ -19,7 +19,7 @@ struct Prometheus {
 }
 
 impl Prometheus {
-    /// Scrapes these ports every half second and takes remote writes.
+    /// Starts a Prometheus that scrapes these ports every 500 ms and accepts remote writes.
     fn start(dir: &Path, targets: &[u16]) -> Prometheus {
         let port = port();
         let targets: Vec<String> = targets.iter().map(|target| format!("'127.0.0.1:{target}'")).collect();
@@ -52,7 +52,7 @@ impl Prometheus {
         serde_json::from_slice(&answer.stdout).unwrap()
     }
 
-    /// The one value of a query; `None`: there is none.
+    /// The single value of a query; `None` if the result is empty.
     fn value(&self, query: &str) -> Option<f64> {
         let answer = self.ask("/api/v1/query", query);
         assert_eq!(answer["status"], "success", "{query}: {answer}");
@@ -69,7 +69,7 @@ impl Drop for Prometheus {
     }
 }
 
-/// Calls of a tool, each with its duration and, of every tenth, an error.
+/// Tool calls with durations; every tenth fails.
 fn calls(numbers: std::ops::Range<u64>) -> String {
     let mut text = String::new();
     for number in numbers {
@@ -86,7 +86,7 @@ fn calls(numbers: std::ops::Range<u64>) -> String {
 }
 
 #[test]
-fn what_prometheus_has_is_what_was_written_also_over_kills() {
+fn metrics_match_the_log_across_kills() {
     let dir = folder();
     let root = dir.path().display();
     let target = port();
@@ -130,12 +130,12 @@ sinks:
         });
         let errors = prometheus.value(&format!("mcp_tool_errors_total{only}"));
         assert_eq!(errors, Some(written.div_ceil(10) as f64), "{job}");
-        // A counter that falls is taken for one that began anew: `rate` would jump.
+        // Prometheus treats a decrease as a counter reset, which would make `rate` jump.
         assert_eq!(prometheus.value(&format!("resets(mcp_tool_calls_total{only}[5m])")), Some(0.0), "{job}");
         let grown = prometheus.value(&format!("max_over_time(mcp_tool_calls_total{only}[5m])"));
         assert_eq!(grown, Some(written as f64), "{job}");
     }
-    // Scraped, a histogram is a native one: its buckets are nine per cent wide.
+    // Scraping yields a native histogram, with buckets 9% wide.
     let median =
         prometheus.value("histogram_quantile(0.5, mcp_tool_duration_seconds{job='scraped'})").unwrap();
     assert!((0.036..0.044).contains(&median), "{median}");
@@ -143,7 +143,7 @@ sinks:
         prometheus.value("histogram_count(mcp_tool_duration_seconds{job='scraped'})"),
         Some(written as f64)
     );
-    // Written, it has the classic buckets.
+    // Remote write yields classic buckets.
     let classic =
         prometheus.value("histogram_quantile(0.5, mcp_tool_duration_seconds_bucket{job='written'})").unwrap();
     assert!((0.025..=0.05).contains(&classic), "{classic}");
@@ -175,7 +175,7 @@ fn a_clean_stop_ends_the_series_and_the_next_run_continues_them() {
     let log = dir.path().join("app.log");
     append(&log, calls(0..7));
     let counter = "mcp_tool_calls_total{tool='search'}";
-    // A run that ends by itself before its first write: what it has counted stays to be seen.
+    // A run that finishes before its first periodic write leaves its counts queryable.
     let once = writes_to(dir.path(), &url, "1m");
     mcpp(["run", &once, "--once"]).done().exits(0);
     assert_eq!(prometheus.value(counter), Some(7.0));
@@ -185,7 +185,7 @@ fn a_clean_stop_ends_the_series_and_the_next_run_continues_them() {
         let life = mcpp(["run", &pipeline, "--data-dir"]).args([dir.path().join("data")]).start();
         wait_until("the counter", || prometheus.value(counter) == Some(written as f64 + 1.0));
         life.stop().exits(0);
-        // Without a marker it would be there for five minutes.
+        // Without a stale marker the series would remain for five minutes.
         std::thread::sleep(Duration::from_millis(10));
         assert_eq!(prometheus.value("count({job='mcpp'})"), None);
     }
@@ -193,7 +193,7 @@ fn a_clean_stop_ends_the_series_and_the_next_run_continues_them() {
 }
 
 #[test]
-fn only_what_may_be_sent_again_is_sent_again() {
+fn only_retryable_statuses_are_retried() {
     for (status, again) in [
         (400, false),
         (401, false),
@@ -220,7 +220,7 @@ fn only_what_may_be_sent_again_is_sent_again() {
     }
 }
 
-/// The queries of the dashboard, with all deployments chosen and a shorter look back.
+/// The dashboard's queries, with all deployments selected and a shorter range.
 fn queries() -> Vec<String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("dashboards/mcpp.json");
     let dashboard: Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
@@ -231,7 +231,7 @@ fn queries() -> Vec<String> {
 }
 
 #[test]
-fn every_query_of_the_dashboard_has_an_answer() {
+fn every_dashboard_query_returns_data() {
     let dir = folder();
     let root = dir.path().display();
     let [tools, api, containers] = [port(), port(), port()];

@@ -1,5 +1,5 @@
-//! Searching before parsing changes no answer: every recorded output, fifty filters, with and without it.
-#![allow(clippy::unwrap_used)] // All of it is test code.
+//! Pushdown does not change results: runs fifty filters over all recorded logs, with and without it.
+#![allow(clippy::unwrap_used)] // Test code.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -101,7 +101,7 @@ sinks: {{ out: {{ blackhole: {{}} }} }}\n"
     (plan.stages, searched)
 }
 
-/// Runs an output through stages in pieces of so many lines; what comes out, as text.
+/// Runs a log through the stages in batches of `lines_each` lines and returns the events as text.
 fn run(stages: &[PlannedStage], text: &[u8], lines_each: usize) -> Vec<String> {
     let partition = Arc::new(PartitionId {
         key: "test".into(),
@@ -149,7 +149,7 @@ fn start(stages: &[PlannedStage]) -> Vec<Option<Box<dyn DynStageState>>> {
     stages.iter().map(start).collect()
 }
 
-/// An output as Docker stores it, on both streams, with lines of somebody else in between. Times are at times equal.
+/// Frames a log like Docker, on both streams and interleaved with unrelated lines. Some timestamps are equal.
 fn framed(text: &[u8], mut random: u64) -> Vec<Vec<u8>> {
     let mut draw = |below: u64| {
         random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -181,7 +181,7 @@ fn framed(text: &[u8], mut random: u64) -> Vec<Vec<u8>> {
                 "tool_call: divide {}",
                 "/srv/app.mjs:12",
             ];
-            // Mostly lines that can be left out.
+            // Mostly lines that the prefilter can skip.
             let which = if draw(4) > 0 { draw(2) } else { draw(theirs.len() as u64) };
             frame(
                 theirs[which as usize].as_bytes(),
@@ -199,7 +199,7 @@ fn framed(text: &[u8], mut random: u64) -> Vec<Vec<u8>> {
     framed
 }
 
-/// Runs a log of Docker through decoder and stages as a lane does; what comes out.
+/// Runs a Docker log through the decoder and stages like a lane and returns the events as text.
 fn run_framed(stages: &[PlannedStage], lines: &[Vec<u8>], lines_each: usize) -> Vec<String> {
     let partition = Arc::new(PartitionId {
         key: "test".into(),
@@ -276,7 +276,7 @@ fn show(batch: &Batch, shown: &mut Vec<String>) {
 }
 
 #[test]
-fn searching_before_parsing_changes_no_answer() {
+fn pushdown_does_not_change_results() {
     let outputs: Vec<(PathBuf, Vec<u8>)> =
         outputs().into_iter().map(|path| (path.clone(), std::fs::read(&path).unwrap())).collect();
     let (mut searched, mut passed, mut wrong) = (0, 0, Vec::new());
@@ -286,7 +286,7 @@ fn searching_before_parsing_changes_no_answer() {
         assert!(!never);
         searched += usize::from(is_searched);
         for (path, text) in &outputs {
-            // Pieces of all sizes, the whole file among them.
+            // Various batch sizes, including the whole file.
             let lines_each = [usize::MAX, 1, 7, 40][at % 4];
             let expected = run(&without, text, lines_each);
             passed += expected.len();
@@ -308,7 +308,7 @@ fn searching_before_parsing_changes_no_answer() {
 }
 
 #[test]
-fn searching_in_a_log_of_docker_changes_no_answer() {
+fn pushdown_does_not_change_results_for_docker_logs() {
     let outputs: Vec<(PathBuf, Vec<u8>)> =
         outputs().into_iter().map(|path| (path.clone(), std::fs::read(&path).unwrap())).collect();
     let (mut passed, mut wrong) = (0, Vec::new());
@@ -318,7 +318,7 @@ fn searching_in_a_log_of_docker_changes_no_answer() {
             continue;
         }
         let (without, _) = plan(at, filter, false);
-        // Each filter sees every third output, in pieces of all sizes.
+        // Each filter runs on every third log, with various batch sizes.
         for (number, (path, text)) in outputs.iter().enumerate().skip(at % 3).step_by(3) {
             let lines = framed(text, (at * 1000 + number) as u64);
             let lines_each = [usize::MAX, 200, 7, 40][number % 4];

@@ -1,8 +1,8 @@
-//! Every command of the README runs.
+//! Runs the commands in the README.
 //!
-//! Blocks marked `sh` run here, each line in one shell, in a copy of what they read. Blocks marked `console` need something that
-//! not every machine has (an engine, a cluster, a gigabyte) and are not run.
-#![allow(clippy::unwrap_used)] // All of it is test code.
+//! Each `sh` block runs in one shell, on a copy of its inputs. `console` blocks are skipped because they need resources
+//! that not every machine has (a container engine, a cluster, a gigabyte of data).
+#![allow(clippy::unwrap_used)] // Test code.
 
 mod harness;
 
@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
-/// The blocks marked `sh`, by the heading they stand under.
+/// Returns the `sh` blocks with their headings.
 fn blocks() -> Vec<(String, String)> {
     let text = fs::read_to_string(Path::new(ROOT).join("README.md")).unwrap();
     let (mut blocks, mut heading, mut block) = (Vec::new(), String::new(), None::<String>);
@@ -34,7 +34,7 @@ fn blocks() -> Vec<(String, String)> {
     blocks
 }
 
-/// Runs a block as it stands. `target/release/mcpp` and `mcpp` are the binary under test, and building it has been done.
+/// Runs a block verbatim. `target/release/mcpp` and `mcpp` resolve to the already built binary under test.
 fn run(block: &str, folder: &Path) -> (bool, String, String) {
     let binary = env!("CARGO_BIN_EXE_mcpp");
     for (link, to) in [("fixtures", "fixtures"), ("pipelines", "pipelines")] {
@@ -89,7 +89,7 @@ fn the_second_block_is_the_one_that_runs_these_tests() {
 }
 
 #[test]
-fn every_other_command_runs_and_says_something() {
+fn every_other_command_runs_and_prints_output() {
     let folder = tempfile::tempdir().unwrap();
     let mut commands = 0;
     for (heading, block) in &blocks()[2..] {
@@ -104,11 +104,11 @@ fn every_other_command_runs_and_says_something() {
 }
 
 #[test]
-fn links_lead_somewhere() {
+fn links_resolve() {
     for page in ["README.md", "CONTRIBUTING.md"] {
         let text = fs::read_to_string(Path::new(ROOT).join(page)).unwrap();
         for (at, _) in text.match_indices("](") {
-            // Pictures are for eyes.
+            // Skip images.
             let line = text[..at].rfind('\n').map_or(0, |end| end + 1);
             if text[line..].starts_with("![") {
                 continue;
@@ -119,9 +119,9 @@ fn links_lead_somewhere() {
     }
 }
 
-/// The README's own pipeline, and those of the folder, have no mistake.
+/// Covers the README's pipeline and the shipped pipeline files.
 #[test]
-fn pipelines_are_good() {
+fn pipelines_are_valid() {
     let text = fs::read_to_string(Path::new(ROOT).join("README.md")).unwrap();
     let yaml = text.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
     let folder = tempfile::tempdir().unwrap();
@@ -130,7 +130,7 @@ fn pipelines_are_good() {
     assert!(good, "{stderr}");
 }
 
-/// What docs/reliability.md tells people to run is there.
+/// Every test that docs/reliability.md mentions exists.
 #[test]
 fn every_fault_has_its_test() {
     let page = fs::read_to_string(Path::new(ROOT).join("docs/reliability.md")).unwrap();
@@ -144,9 +144,10 @@ fn every_fault_has_its_test() {
     assert!(found >= 20);
 }
 
-/// What a newcomer types to see a container's error in OpenSearch. The server is that of the tests: its image may not be had here.
+/// Follows the tutorial that shows a container's error in OpenSearch. Uses the test server, because the image may be
+/// unavailable.
 #[test]
-fn the_way_to_opensearch_ends_at_the_error() {
+fn opensearch_tutorial_finds_the_error() {
     let (engine, search) = (harness::services::docker(), harness::search::opensearch());
     let (indices, name) = (search.indices("readme"), harness::services::unique("readme"));
     let text = fs::read_to_string(Path::new(ROOT).join("README.md")).unwrap();

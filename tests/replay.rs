@@ -1,6 +1,6 @@
-//! After a kill the same events come again: the same records joined and cut in the same places, with the same ids, and
-//! each sink gets what it has not had.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! A replay after a kill is deterministic: records are joined and flushed at the same points and keep their ids, and
+//! each sink receives the events it is missing.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod harness;
 
@@ -10,14 +10,14 @@ use std::path::{Path, PathBuf};
 use harness::{Life, append, export, mcpp, needs_faults, put, wait_until};
 use serde_json::Value;
 
-/// A run of its own over a log that others read too.
+/// An independent pipeline over a shared log.
 struct Run {
     folder: PathBuf,
     pipeline: String,
 }
 
 impl Run {
-    /// Sinks `good` and `late`, a folder each run.
+    /// Creates a run with its own directory and the sinks `good` and `late`.
     fn new(folder: &Path, name: &str, log: &str, parse: &str) -> Run {
         let folder = folder.join(name);
         std::fs::create_dir(&folder).unwrap();
@@ -47,7 +47,7 @@ impl Run {
         self.command().start()
     }
 
-    /// Lives until it passes the point.
+    /// Runs until the failpoint kills the process.
     fn dies_at(&self, point: &str, count: u32) {
         self.command().fault(point, count).done().ends_at_a_point(point);
     }
@@ -67,7 +67,7 @@ impl Run {
         });
     }
 
-    /// From now on `late` cannot be written.
+    /// Makes `late` unwritable.
     fn break_late(&self) {
         let path = self.path("late");
         if path.exists() {
@@ -76,7 +76,7 @@ impl Run {
         symlink("/dev/full", path).unwrap();
     }
 
-    /// From now on it can, and what was there before is there again.
+    /// Makes `late` writable again and restores its contents.
     fn mend_late(&self) {
         let path = self.path("late");
         std::fs::remove_file(&path).unwrap();
@@ -102,8 +102,8 @@ fn same(found: &[Value], expected: &[Value]) {
     assert_eq!(found.len(), expected.len());
 }
 
-/// Kills a run around the cuts of two records and compares it with one that nobody disturbs. With `had` both sinks
-/// have got something before one of them fails.
+/// Kills a run around the flushes of two records and compares it with an uninterrupted run. With `delivered_first`,
+/// both sinks receive events before one fails.
 fn cut_records_come_again_as_they_were(had: bool) {
     needs_faults();
     let dir = harness::folder();
@@ -118,19 +118,19 @@ fn cut_records_come_again_as_they_were(had: bool) {
     }
     hurt.break_late();
 
-    // A record that is cut by the clock; then a kill when the cut is written down and nothing has left the lane.
+    // An idle flush ends a record. Kill after it is journalled, before any event leaves the lane.
     append(&log, line(2) + HEAD + BODY);
     calm.wait_for("good", "return await");
     hurt.dies_at("after-cut", 1);
     append(&log, "    and so it goes on\n".to_owned() + &line(3) + HEAD);
 
-    // The continuation is there now; the record cut before must not take it. Another record is open at the kill.
+    // The continuation must not be joined to the flushed record. Another record is open at the kill.
     hurt.dies_at("before-cut", 1);
     calm.wait_for("good", "<<a-3>>");
     let open = || String::from_utf8_lossy(&export::bytes(&calm.path("good"))).matches("Traceback").count();
     wait_until("the second cut", || open() == 2);
 
-    // A life that cuts it like the undisturbed one, and is killed.
+    // This run flushes it like the uninterrupted one, and is then killed.
     let life = hurt.start();
     let path = hurt.path("good");
     wait_until("the second cut", || {
@@ -155,17 +155,17 @@ fn cut_records_come_again_as_they_were(had: bool) {
 }
 
 #[test]
-fn cut_records_come_again_as_they_were_for_a_sink_that_had_nothing() {
+fn flushes_are_replayed_for_a_sink_that_received_nothing() {
     cut_records_come_again_as_they_were(false);
 }
 
 #[test]
-fn cut_records_come_again_as_they_were_for_sinks_at_different_positions() {
+fn flushes_are_replayed_for_sinks_at_different_positions() {
     cut_records_come_again_as_they_were(true);
 }
 
 #[test]
-fn a_record_open_at_the_kill_is_joined_with_what_comes_after_it() {
+fn record_open_at_a_kill_is_joined_with_its_continuation() {
     needs_faults();
     let dir = harness::folder();
     let log = put(dir.path(), "app.log", line(0) + &line(1));
@@ -176,7 +176,7 @@ fn a_record_open_at_the_kill_is_joined_with_what_comes_after_it() {
     hurt.break_late();
     for (number, part) in [HEAD, BODY, BODY].into_iter().enumerate() {
         append(&log, part);
-        // Silence makes it want to cut the record; it is killed before it does.
+        // Kill just before the idle flush is journalled.
         hurt.dies_at("before-cut", 1);
         assert!(
             !String::from_utf8_lossy(&export::bytes(&hurt.path("good"))).contains("Traceback"),
@@ -199,7 +199,7 @@ fn a_record_open_at_the_kill_is_joined_with_what_comes_after_it() {
 }
 
 #[test]
-fn with_other_settings_of_a_stage_nothing_is_missed() {
+fn changed_stage_settings_lose_nothing() {
     needs_faults();
     let dir = harness::folder();
     let log = put(dir.path(), "app.log", line(0) + &line(1));
@@ -208,7 +208,7 @@ fn with_other_settings_of_a_stage_nothing_is_missed() {
     run.wait_for("good", "<<a-0>>");
     life.stop().exits(0);
     append(&log, line(2) + &HEAD.replace("failed", "failed <<a-3>>") + &BODY.replace("7", "7 <<a-4>>"));
-    // Lines are on their way, the record is held.
+    // Lines are in flight and the record is buffered.
     run.dies_at("before-cut", 1);
     for (number, parse) in
         ["{ format: auto, multiline: off }", "{ format: auto, max_record: 64KiB }"].iter().enumerate()
@@ -232,7 +232,7 @@ fn with_other_settings_of_a_stage_nothing_is_missed() {
 }
 
 #[test]
-fn a_cut_behind_the_last_record_that_is_there_is_repeated_without_the_records_before_it() {
+fn flush_after_the_last_record_is_replayed_without_earlier_records() {
     needs_faults();
     let dir = harness::folder();
     let log = put(dir.path(), "app.log", (0..3).map(line).collect::<String>());
@@ -247,7 +247,7 @@ fn a_cut_behind_the_last_record_that_is_there_is_repeated_without_the_records_be
 }
 
 #[test]
-fn a_part_of_a_long_line_that_was_let_out_is_let_out_again() {
+fn flushed_part_of_a_long_line_is_flushed_again_on_replay() {
     needs_faults();
     let dir = harness::folder();
     let part = |text: String, end: &str| {

@@ -1,5 +1,5 @@
-//! What `mcpp run` tells the person who started it: how it is doing, and what it leaves.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! Status output of `mcpp run`: progress reports and the summary at exit.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod harness;
 
@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 use harness::web::{Say, Web};
 use harness::{append, folder, mcpp, on_a_terminal, put, wait_for, wait_until};
 
-/// A shell in which `mcpp` is the binary, as a user has it.
+/// Runs a shell command in which `mcpp` resolves to the binary under test.
 fn in_a_shell(line: &str, folder: &Path) -> std::process::Output {
     let line = format!("mcpp() {{ \"$MCPP\" \"$@\"; }}\n{line}");
     let mut shell = Command::new("bash");
@@ -35,7 +35,7 @@ fn a_run_that_leaves_dead_letters_ends_with_the_command_that_shows_them() {
         let file = put(dir.path(), "p.yaml", text(name));
         mcpp(["run", "--once", &file, "--data-dir", "it's here"]).at(dir.path())
     };
-    // Another pipeline has letters of a sink of that name, too.
+    // Another pipeline also has dead letters for a sink of this name.
     run("other").done().exits(0);
     let done = run("mine").done().exits(0).says("sink out: 2 events are dead letters");
     let command = done.stderr.lines().find_map(|line| line.split_once("show them with: ")).unwrap().1;
@@ -50,11 +50,11 @@ fn a_run_that_leaves_dead_letters_ends_with_the_command_that_shows_them() {
 
     run("strict").args(["--strict"]).done().exits(1).says("2 events are dead letters");
     run("variable").env("MCPP_STRICT", "yes").done().exits(1);
-    // Nothing new is read: the letters are of the run before.
+    // Nothing new is read, so the dead letters are from the previous run.
     run("strict").args(["--strict"]).done().exits(0);
 }
 
-/// A run whose standard output and standard error are files; ended when dropped.
+/// A process with stdout and stderr redirected to files; killed on drop.
 struct Running(Child);
 
 impl Running {
@@ -75,7 +75,7 @@ impl Drop for Running {
 }
 
 #[test]
-fn the_log_tells_how_every_sink_is_doing() {
+fn log_reports_the_status_of_every_sink() {
     let (dir, strict) = (folder(), folder());
     let web = Web::start(|_| Say::status(400));
     let sinks = "  all: { console: { format: raw } }\n  errors: { stages: [ { filter: level >= ERROR } ], file: { path: out.ndjson } }\n";
@@ -97,7 +97,7 @@ fn the_log_tells_how_every_sink_is_doing() {
     let expected = "all: 3 in, 3 out, 0 waiting; errors: 3 in, 2 out, 0 waiting, 1 dropped";
     assert!(info.contains("INFO") && info.ends_with(expected), "{info}");
     assert_eq!(read(&dir, "stdout"), "INFO one\nERROR two\nERROR three\n");
-    // A run that goes on tells of its dead letters, too; with `--log warn` of nothing else.
+    // A continuous run also reports its dead letters; with `--log warn` it reports nothing else.
     let warning = line(&strict, "has dead letters");
     assert!(
         warning.contains("sink refused") && warning.contains("mcpp dlq show refused --pipeline p"),
@@ -108,7 +108,7 @@ fn the_log_tells_how_every_sink_is_doing() {
 }
 
 #[test]
-fn the_status_line_on_a_terminal_tears_no_output() {
+fn status_line_does_not_corrupt_terminal_output() {
     let dir = folder();
     put(dir.path(), "in.log", "record 0\n");
     let text = "sources: { in: { file: { paths: [in.log, missing.log] } } }\nsinks: { out: { console: { format: raw } } }\n";
@@ -122,15 +122,15 @@ fn the_status_line_on_a_terminal_tears_no_output() {
         wait_until("the record", || count(&format!("record {number}")) == 1);
         wait_until("the status line again", || count("waiting") > before);
     }
-    // SIGHUP writes messages, of which none may stand behind the status line either.
+    // SIGHUP logs messages, which must not be appended to the status line either.
     let pid = wait_for("its lock", || std::fs::read_to_string(dir.path().join("data/p/p.lock")).ok());
     let pid: String =
         pid.chars().skip_while(|c| !c.is_ascii_digit()).take_while(char::is_ascii_digit).collect();
     let signal = |name: &str| assert!(Command::new("kill").args([name, &pid]).status().unwrap().success());
     signal("-HUP");
-    wait_until("the reload", || count("draining what runs") == 1);
+    wait_until("the reload", || count("draining the running pipelines") == 1);
     wait_until("the status line of the new run", || {
-        life.shown().rsplit("draining what runs").next().unwrap().contains("waiting")
+        life.shown().rsplit("draining the running pipelines").next().unwrap().contains("waiting")
     });
     signal("-TERM");
     let done = life.wait().exits(0);

@@ -1,7 +1,7 @@
-//! Every recorded output of a real server, through `parse`, against what is known of it.
+//! Runs `parse` over all recorded server logs and checks the expected results.
 //!
-//! `fixtures/samples/cases.json` says how many records an output has and which levels are written in it. Each is read
-//! whole and in random pieces with a saved and restored Memory between them: the events must be the same.
+//! `fixtures/samples/cases.json` lists each log's record count and levels. Each log is parsed whole and in random
+//! batches, with the state saved and restored between them; the events must be identical.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/samples")
 }
 
-/// What a sink would see of an event.
+/// An event as a sink would see it.
 #[derive(Clone, Debug, PartialEq)]
 struct Event {
     key: EventKey,
@@ -81,9 +81,9 @@ struct Feed<'a> {
     pieces: &'a [usize],
     /// Engine time of each line; none when empty.
     times: &'a [i64],
-    /// Lines are the inside of JSON strings, as in Docker's json-file.
+    /// Lines are JSON-escaped, as in Docker's json-file.
     escaped: bool,
-    /// Between batches the clock asks for what is over.
+    /// Whether to run a clock flush between batches.
     clock: bool,
 }
 
@@ -95,7 +95,7 @@ fn lines_of(text: &[u8]) -> Vec<&[u8]> {
     lines
 }
 
-/// Feeds a text file's lines to `parse`, a batch for every piece.
+/// Feeds a text file's lines to `parse`, with the batch sizes in `pieces`.
 fn run(parse: &Parse, text: &[u8], pieces: &[usize]) -> Vec<Event> {
     feed(parse, text, Feed { pieces, ..Feed::default() })
 }
@@ -148,7 +148,7 @@ fn feed(parse: &Parse, text: &[u8], how: Feed<'_>) -> Vec<Event> {
         if how.clock
             && let Some(next) = how.times.get(end)
         {
-            // The clock is somewhere before the next line.
+            // Flush at a time before the next line.
             let mut batch = Batch::new(partition.clone(), Text::default());
             parse.release(&mut memory, &mut batch, next - 1, FlushReason::Clock);
             collect(&batch, &mut events);
@@ -165,15 +165,15 @@ fn feed(parse: &Parse, text: &[u8], how: Feed<'_>) -> Vec<Event> {
     events
 }
 
-/// Lines that no event is made of.
+/// Counts the lines that produce no event.
 fn dead(batch: &Batch) -> u64 {
     batch.rows.iter().filter(|row| !row.alive()).map(|row| u64::from(row.records)).sum()
 }
 
-/// A tool that puts a prefix before lines, given the line's number.
+/// Returns the prefix that a log tool adds to the line with the given number.
 type Tool = fn(usize) -> String;
 
-/// An engine time as the engine writes it, and as Kubernetes does: without zeros at the end.
+/// Formats an engine time like the container engine or, if `short`, without trailing zeros like Kubernetes.
 fn engine_time(line: usize, short: bool) -> String {
     let fraction = format!("{:09}", 123_456_780 + line * 1_230);
     let fraction = if short { fraction.trim_end_matches('0') } else { &fraction };
@@ -191,7 +191,7 @@ const TOOLS: [(&str, Tool); 8] = [
     ("stern -t", |n| format!("web-7d4b9c6f88-x7k2p app {} ", engine_time(n, false))),
 ];
 
-/// Decodes a text whose format is told by its first `head` bytes, and parses it, some lines at a time.
+/// Detects the framing from the first `head` bytes, then decodes and parses the text in batches of `lines`.
 fn decoded(parse: &Parse, text: &[u8], head: usize, lines: usize) -> Vec<Event> {
     let partition = Arc::new(PartitionId {
         key: "test".into(),
@@ -230,7 +230,7 @@ fn number(value: &Json) -> usize {
     value.as_u64().expect("a number") as usize
 }
 
-/// A small generator of numbers, the same in every run.
+/// A deterministic random number generator.
 struct Dice(u64);
 
 impl Dice {
@@ -302,7 +302,7 @@ fn all_logs() -> Vec<String> {
 }
 
 #[test]
-fn where_batches_are_cut_changes_nothing() {
+fn batch_boundaries_do_not_change_events() {
     let parse = Parse::default();
     let mut dice = Dice(7);
     for file in all_logs() {
@@ -320,7 +320,7 @@ fn where_batches_are_cut_changes_nothing() {
 }
 
 #[test]
-fn delays_and_the_clock_change_nothing_where_the_engine_gives_times() {
+fn with_engine_times_delays_do_not_change_events() {
     let parse = Parse::default();
     let mut dice = Dice(11);
     for file in all_logs() {
@@ -356,7 +356,7 @@ fn escaped_lines_read_like_plain_ones() {
 }
 
 #[test]
-fn the_prefixes_of_tools_change_no_record() {
+fn log_tool_prefixes_do_not_change_records() {
     let parse = Parse::default();
     let essence = |events: Vec<Event>| -> Vec<(u32, Option<Level>, String)> {
         events.into_iter().map(|e| (e.records, e.level, e.message)).collect()
@@ -377,7 +377,7 @@ fn the_prefixes_of_tools_change_no_record() {
                 with.push(b'\n');
             }
             let first = with.iter().position(|b| *b == b'\n').expect("a line") + 1;
-            // Read whole, and live: the first line comes alone.
+            // Once as a whole, and once as when following, with the first line arriving alone.
             for (head, lines) in [(with.len(), usize::MAX), (first, 3)] {
                 let found = essence(decoded(&parse, &with, head, lines));
                 if found != plain {
@@ -392,7 +392,7 @@ fn the_prefixes_of_tools_change_no_record() {
 }
 
 #[test]
-fn what_is_searched_before_parsing_changes_no_answer() {
+fn prefilter_does_not_change_results() {
     let parse = Parse::default();
     let words =
         ["tools/call", "read_file", "Error calling tool", "duration", "Traceback", "zzz", "quota exceeded"];
@@ -426,7 +426,7 @@ fn every_json_record_in_wrapped_output_parses() {
             continue;
         }
         for event in run(&parse, &read(&file), &[]) {
-            // Rich heads: the raw text has columns, the message none.
+            // Rich headers: the raw text has columns, the message does not.
             let wrapped = event.raw.starts_with(b"[") || event.raw.starts_with(b"        ");
             if wrapped && event.message.starts_with('{') {
                 found += 1;

@@ -1,7 +1,7 @@
 //! Scripts written for the platform's own client work unchanged against mcpp, through the Python package in `contrib`.
 //!
-//! Those in `fixtures/scripts` stand as their author's page prints them; they call `python -m mcp_platform …`.
-#![allow(clippy::unwrap_used)] // All of it is test code.
+//! The scripts in `fixtures/scripts` are verbatim copies from their author's page and call `python -m mcp_platform …`.
+#![allow(clippy::unwrap_used)] // Test code.
 
 mod harness;
 
@@ -13,7 +13,7 @@ use harness::web::Web;
 use harness::{folder, mcp, put};
 use serde_json::json;
 
-/// What a server prints whose author writes the lines that the scripts look for.
+/// Server output with the lines that the scripts expect.
 const PRINTS: &str = r#"
 echo 'INFO: tool_call: read_file {"path": "/etc/hosts"}'
 echo 'INFO: tool_duration: read_file 0.012s'
@@ -25,7 +25,7 @@ echo 'ERROR: cannot write' >&2
 sleep 600
 "#;
 
-/// A folder whose `python` is the machine's Python; with `prometheus_client` as far as the scripts use it.
+/// Sets up a directory with the system Python as `python` and a minimal `prometheus_client` stub.
 fn machine(folder: &Path) -> PathBuf {
     let python = Command::new("python3").args(["-c", "import sys; print(sys.executable)"]).output().unwrap();
     let python = String::from_utf8(python.stdout).unwrap();
@@ -61,7 +61,7 @@ def start_http_server(port):
     folder.to_owned()
 }
 
-/// `python ARGS…` as on a machine where mcpp and the shim are installed, and the engine is that of the tests.
+/// A `python` command with mcpp and the shim installed, connected to the test container engine.
 fn python(machine: &Path) -> Command {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let path = format!("{}:{}", machine.display(), std::env::var("PATH").unwrap());
@@ -78,7 +78,7 @@ fn python(machine: &Path) -> Command {
     command
 }
 
-/// Runs a script against the engine, which must succeed, and gives what it prints.
+/// Runs a script against the container engine, asserts success and returns its output.
 fn run(machine: &Path, args: &[&str]) -> String {
     let output = python(machine).args(args).env("DOCKER_HOST", services::docker().host()).output().unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
@@ -87,7 +87,7 @@ fn run(machine: &Path, args: &[&str]) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Two deployments that have printed everything.
+/// Starts two deployments and waits for their output.
 fn deployments() -> Vec<Container> {
     let docker = services::docker();
     let start = |template: &str| {
@@ -104,7 +104,7 @@ fn deployments() -> Vec<Container> {
     containers
 }
 
-/// What the analysis of a deployment says.
+/// The expected analysis of a deployment.
 fn analysis(name: &str) -> String {
     format!(
         "📊 Log Analysis for {name} (last 24h)\n📝 Total entries: 7\n❌ Errors: 2\n⚠️  Warnings: 1\n\
@@ -118,7 +118,7 @@ fn script(name: &str) -> String {
 }
 
 #[test]
-fn the_log_analyzer_tells_of_one_deployment_and_of_all() {
+fn log_analyzer_reports_one_or_all_deployments() {
     let folder = folder();
     let machine = machine(folder.path());
     let containers = deployments();
@@ -157,7 +157,7 @@ fn the_metrics_script_collects_status_and_tools() {
         let took = format!("mcp_tool_duration_seconds {of} tool=read_file 0.012");
         assert!(lines.contains(&took.as_str()), "{all}");
     }
-    // What mcpp counts itself says the same.
+    // mcpp's own counts agree.
     for container in &containers {
         let metrics = ["metrics", container.name(), "--output", "prometheus"];
         let done = harness::mcpp(metrics).env("DOCKER_HOST", services::docker().host()).done().exits(0);
@@ -177,10 +177,10 @@ fn the_metrics_script_collects_status_and_tools() {
 }
 
 #[test]
-fn the_alert_script_tells_of_a_deployment_that_failed_and_of_one_in_trouble() {
+fn alert_script_reports_failed_and_degraded_deployments() {
     let folder = folder();
     let machine = machine(folder.path());
-    // Whoever it writes to is here.
+    // Stub the alert's recipient.
     put(&machine, "requests.py", "def post(url, json):\n    print(url, __import__('json').dumps(json))\n");
     let smtp = "class SMTP:\n    def __init__(self, server, port):\n        self.to = f'{server}:{port}'\n\
                 \x20   def send_message(self, msg):\n        print(self.to, msg['Subject'], msg.get_payload().replace('\\n', ' '))\n\
@@ -216,7 +216,7 @@ fn the_alert_script_tells_of_a_deployment_that_failed_and_of_one_in_trouble() {
 fn the_benchmark_finds_the_tools_of_a_deployment() {
     let folder = folder();
     let machine = machine(folder.path());
-    // The script imports it and calls nothing of it.
+    // The script imports this module but does not use it.
     put(&machine, "requests.py", "");
     let tools = ["read_file", "list_folder", "delete"].map(|name| json!({ "name": name }));
     let server = Web::start(move |heard| mcp::answer(heard, &json!(tools)));

@@ -1,5 +1,5 @@
 //! Secrets: values of variables arrive unchanged, and appear in no log, output or readable file.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod harness;
 
@@ -25,7 +25,7 @@ const VALUES: [&str; 9] = [
     "100%&a=b+c/d?\"",
 ];
 
-/// Runs a pipeline of one event of the deployment `box` into a sink, with the variable V.
+/// Sends one event of the deployment `box` to a sink, with the variable `V` set to `value`.
 fn run(dir: &Path, sink: &str, value: &str) -> Done {
     put(dir, "in.log", "2026-01-27T16:47:30.001Z INFO one\n");
     drop(fs::remove_dir_all(dir.join("data")));
@@ -37,7 +37,7 @@ fn run(dir: &Path, sink: &str, value: &str) -> Done {
     mcpp(["run", "--once", "app.yaml", "--data-dir", "data"]).env("V", value).at(dir).done()
 }
 
-/// The text that `%41` stands for.
+/// Percent-decodes text.
 fn decoded(text: &str) -> String {
     let mut bytes = text.bytes();
     let mut out = Vec::new();
@@ -55,7 +55,7 @@ fn mode(path: &Path) -> u32 {
     fs::metadata(path).unwrap().permissions().mode() & 0o7777
 }
 
-/// Every file and folder below one, with its mode.
+/// The modes of all files and directories below a directory.
 fn modes(folder: &Path) -> BTreeMap<PathBuf, u32> {
     let mut found = BTreeMap::new();
     for entry in fs::read_dir(folder).unwrap() {
@@ -69,7 +69,7 @@ fn modes(folder: &Path) -> BTreeMap<PathBuf, u32> {
 }
 
 #[test]
-fn a_value_arrives_as_it_is_in_headers_and_addresses() {
+fn variable_is_sent_unchanged_in_headers_and_urls() {
     let (web, dir) = (Web::start(|_| Say::status(200)), folder());
     for value in VALUES {
         let before = web.heard().len();
@@ -91,7 +91,7 @@ fn a_value_arrives_as_it_is_in_headers_and_addresses() {
 }
 
 #[test]
-fn a_value_arrives_as_it_is_in_labels_tenants_and_lines() {
+fn variable_is_sent_unchanged_in_labels_tenants_and_lines() {
     let (web, dir) = (Web::start(|_| Say::status(204)), folder());
     for value in VALUES {
         let before = web.heard().len();
@@ -111,7 +111,7 @@ fn a_value_arrives_as_it_is_in_labels_tenants_and_lines() {
 }
 
 #[test]
-fn a_template_in_a_variable_is_one_where_it_is_the_whole_setting() {
+fn variable_is_a_template_if_it_is_the_whole_setting() {
     let (web, dir) = (Web::start(|_| Say::status(204)), folder());
     let sink =
         format!("loki: {{ url: '{}', encoding: json, tenant: '${{V}}', labels: {{ a: b }} }}", web.url());
@@ -120,7 +120,7 @@ fn a_template_in_a_variable_is_one_where_it_is_the_whole_setting() {
 }
 
 #[test]
-fn a_password_in_an_address_is_the_one_that_is_sent() {
+fn password_in_a_url_is_sent_unchanged() {
     let (web, dir) = (Web::start(|_| Say::status(200)), folder());
     let sink = format!("http: {{ url: 'http://me:${{V}}@127.0.0.1:{}/in' }}", web.port());
     for password in VALUES {
@@ -138,10 +138,10 @@ const OLD: &str = "secret-of-then-5521";
 const NEW: &str = "secret {of} today/8834";
 
 #[test]
-fn a_dead_letter_holds_no_secret_and_is_sent_again_with_the_one_of_today() {
+fn dead_letter_contains_no_secret_and_is_replayed_with_the_current_one() {
     let status = Arc::new(AtomicU16::new(400));
     let says = status.clone();
-    // The server repeats what it was sent.
+    // The server echoes the request.
     let web = Web::start(move |heard| {
         let sent = format!("{} {:?}", heard.path, heard.headers);
         Say::json(says.load(Ordering::SeqCst), &serde_json::json!({ "error": sent }))
@@ -165,14 +165,14 @@ fn a_dead_letter_holds_no_secret_and_is_sent_again_with_the_one_of_today() {
     assert!(!shown.text().contains(OLD));
     assert_eq!(shown.json()[0]["event"]["message"], "one");
 
-    // One of the first release has its address and its headers in it as they were.
+    // A dead letter from the first release contains the literal URL and headers.
     let group = format!("{}/in/box?key=first-release-77\\nfirst-release-77/box\\n", web.url());
     append(&file, letter.replace(own, &format!("\"group\":\"{group}\"")));
     let shown = dlq(&["show", "out"], NEW).exits(0);
     assert_eq!(shown.json().len(), 2);
     assert!(!shown.text().contains("first-release-77"), "{}", shown.text());
 
-    // Refused once more: the letter that is written then holds no secret either.
+    // Rejected again: the new dead letter contains no secret either.
     dlq(&["replay", "out", "--pipeline", "app.yaml"], NEW).exits(1);
     assert!(!fs::read_to_string(file.with_extension("ndjson.1")).unwrap().contains("8834"));
 
@@ -201,19 +201,19 @@ fn without_a_data_directory_a_dead_letter_in_the_log_holds_no_secret() {
 }
 
 #[test]
-fn the_data_directory_is_for_its_owner() {
+fn data_directory_is_private_to_its_owner() {
     let (web, dir) = (Web::start(|_| Say::status(400)), folder());
     let sink = format!("http: {{ url: '{}' }}", web.url());
     run(dir.path(), &sink, "");
     let data = dir.path().join("data");
     assert_eq!(mode(&data), 0o700);
     for (path, mode) in modes(&data.join("app")) {
-        // What is in a spool only its folder protects.
+        // Spool files are protected only by their directory.
         if !path.starts_with(data.join("app/spool")) {
             assert_eq!(mode & 0o077, 0, "{} has mode {mode:o}", path.display());
         }
     }
-    // As an older version left it, in a volume that is somebody else's.
+    // Modes left by an older version, in a volume that mcpp does not own.
     for (folder, mode) in [(data.clone(), 0o775), (data.join("app"), 0o755)] {
         fs::set_permissions(folder, fs::Permissions::from_mode(mode)).unwrap();
     }
@@ -222,13 +222,13 @@ fn the_data_directory_is_for_its_owner() {
 }
 
 #[test]
-fn a_file_and_its_rotations_have_the_mode_that_is_set() {
+fn file_and_its_rotations_have_the_configured_mode() {
     let dir = folder();
     let lines: String = (0..100).map(|n| format!("INFO line {n}\n")).collect();
     let sink = "file: { path: out.ndjson, mode: 0640, rotate: { size: 4KiB, gzip: true } }";
     run(dir.path(), sink, "").exits(0);
     append(dir.path().join("in.log"), lines);
-    // One that was there before.
+    // A pre-existing file.
     fs::set_permissions(dir.path().join("out.ndjson"), fs::Permissions::from_mode(0o644)).unwrap();
     mcpp(["run", "--once", "app.yaml", "--data-dir", "data"]).at(dir.path()).done().exits(0);
     let written: BTreeMap<_, _> = modes(dir.path())
@@ -240,7 +240,7 @@ fn a_file_and_its_rotations_have_the_mode_that_is_set() {
 }
 
 #[test]
-fn logs_are_redacted_on_request_also_where_they_are_sent() {
+fn logs_redaction_also_applies_to_forwarded_events() {
     let (web, dir) = (Web::start(|_| Say::status(200)), folder());
     let text = "2026-01-27T16:47:30.001Z INFO login password=hunter2-of-anna ok\n";
     for format in ["auto", "json", "raw"] {
@@ -258,14 +258,14 @@ fn logs_are_redacted_on_request_also_where_they_are_sent() {
 }
 
 #[test]
-fn a_value_in_quotes_of_an_expression_is_text() {
+fn quoted_variable_in_an_expression_is_literal_text() {
     let dir = folder();
     put(dir.path(), "in.log", "{\"msg\":\"it\\\"s\"}\n{\"msg\":\"two\"}\n");
     for (filter, value, passes) in [
         ("message == \"${V}\"", "one\" or message contains \"", 0),
         ("message == \"${V}\"", "it\"s", 1),
         ("message == \"${V}\"", "two", 1),
-        // All of the condition is in the variable.
+        // The variable contains the whole condition.
         ("${V}", "message == \"two\" or message contains \"s\"", 2),
     ] {
         let text = format!(

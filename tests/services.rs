@@ -1,11 +1,11 @@
-//! The engines that the other tests need: they answer, run containers, and keep what those print.
-#![allow(clippy::unwrap_used)] // All of it is test code.
+//! Smoke tests for the container engines and other services that the test suite needs.
+#![allow(clippy::unwrap_used)] // Test code.
 
 mod harness;
 
 use harness::services::{self, Engine};
 
-/// Runs a container that prints on both streams, and checks what the engine has kept of it.
+/// Runs a container that prints to both streams and checks its stored log.
 fn prints(engine: &Engine) {
     let name = services::unique("mcpp-test-prints");
     let container = engine.shell(&name, "echo out; echo err >&2; exit 3").label("a", "b,c\nd").start();
@@ -29,7 +29,7 @@ fn podman_runs_a_container_and_keeps_its_output() {
 }
 
 #[test]
-fn python_is_there_with_three_generations_of_fastmcp() {
+fn python_has_three_fastmcp_versions() {
     let docker = services::docker();
     let container = docker.container(services::unique("mcpp-test-versions"), services::FASTMCP);
     let container = container.command(["sleep", "60"]).start();
@@ -42,7 +42,7 @@ fn python_is_there_with_three_generations_of_fastmcp() {
 }
 
 #[test]
-fn both_search_servers_answer_with_their_versions() {
+fn both_search_servers_report_their_versions() {
     for (server, version) in
         [(harness::search::opensearch(), "2.19."), (harness::search::elasticsearch(), "7.10.")]
     {

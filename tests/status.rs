@@ -1,5 +1,5 @@
-//! What the commands say of real containers, beside what the engine's own client says.
-#![allow(clippy::unwrap_used)] // All of it is test code.
+//! Compares command output for real containers with the container engine's own CLI.
+#![allow(clippy::unwrap_used)] // Test code only.
 
 mod harness;
 
@@ -28,7 +28,7 @@ fn bytes(text: &str) -> f64 {
     text[..split].parse::<f64>().unwrap() * unit
 }
 
-/// Containers that run, end well and end badly, and what is said of each.
+/// Checks the status of running, cleanly exited and failed containers.
 fn states(engine: &Engine) {
     let running = engine
         .deployment("eng-a", services::BUSYBOX)
@@ -70,12 +70,12 @@ fn states(engine: &Engine) {
 }
 
 #[test]
-fn docker_says_how_containers_are_doing() {
+fn reports_docker_container_status() {
     states(&services::docker());
 }
 
 #[test]
-fn podman_says_how_containers_are_doing() {
+fn reports_podman_container_status() {
     states(&services::podman());
 }
 
@@ -85,7 +85,7 @@ fn figures_agree_with_dockers_own_client() {
     let container =
         docker.deployment("eng-figures", services::BUSYBOX).option("--memory=64m").option("--cpus=0.2");
     let container = container.command(["sh", "-c", "while :; do :; done"]).start();
-    // Shares of one second differ from those of the next: close is enough, as soon as they are.
+    // Usage varies from second to second, so retry until the figures are close.
     wait_for("figures that agree", || {
         let said =
             docker.ask(["stats", "--no-stream", "--format", "{{.CPUPerc}} {{.MemUsage}}", container.id()]);
@@ -107,7 +107,7 @@ fn figures_agree_with_dockers_own_client() {
 }
 
 #[test]
-fn restarts_are_counted_from_what_the_engine_remembers() {
+fn restarts_are_counted_from_engine_history() {
     let docker = services::docker();
     let container = docker.deployment("eng-restarts", services::BUSYBOX).command(["sleep", "600"]).start();
     assert_eq!(ask(&docker, &["status", container.name()])["status"]["health"], "healthy");
@@ -124,7 +124,7 @@ fn restarts_are_counted_from_what_the_engine_remembers() {
 }
 
 #[test]
-fn health_checks_are_signs() {
+fn health_checks_affect_health() {
     let docker = services::docker();
     let checked = |name: &str, check: &str| {
         let new = docker.deployment(name, services::BUSYBOX).command(["sleep", "600"]);
@@ -140,9 +140,9 @@ fn health_checks_are_signs() {
     assert_eq!(health(sick.name())["reasons"][0], "its health check fails: no database");
 }
 
-/// Nine calls that end well and two that fail, again and again; or, once, one that fails.
+/// Repeats nine successful and two failed calls; another container logs a single failure.
 #[test]
-fn tool_calls_that_fail_are_a_sign() {
+fn failing_tool_calls_affect_health() {
     let docker = services::docker();
     let calls = "for i in 1 2 3 4 5 6 7 8 9; do echo \"Tool 'read_file' completed in 1.5ms\"; done; \
                  for i in 1 2; do echo \"Tool 'write_file' failed after 2.5ms: disk is full\"; done; sleep 600";
@@ -165,7 +165,7 @@ fn tool_calls_that_fail_are_a_sign() {
         one["health"].clone()
     };
     assert_eq!((&health(failing.name()), &health(well.name())), (&"warning".into(), &"healthy".into()));
-    // Who looks again and again knows it from the first look on.
+    // `--watch` reports it from the first refresh.
     let watch = ["status", failing.name(), "--watch", "--refresh", "1", "--format", "json", "--host"];
     let warns = || {
         let watching = mcpp(watch).args([docker.host()]).start();
@@ -179,7 +179,7 @@ fn tool_calls_that_fail_are_a_sign() {
     wait_until("silence", || status(failing.name(), &["--tool-window", "1s"])["health"] == "healthy");
 }
 
-/// What scripts run, with `python -m mcp_platform` that calls mcpp.
+/// A user script, in which `python -m mcp_platform` calls mcpp.
 const SCRIPT: &str = r#"
 import json, subprocess, sys
 
@@ -223,7 +223,7 @@ fn scripts_that_call_the_python_package_work() {
     let container = container.command(["sh", "-c", printing]).start();
     wait_until("three lines", || container.logs([""; 0]).0.lines().count() == 3);
     let folder = harness::folder();
-    // Scripts say `python`, which not every machine has.
+    // Scripts call `python`, which not every machine has.
     let python = harness::put(folder.path(), "python", "#!/bin/sh\nexec python3 \"$@\"\n");
     std::fs::set_permissions(python, std::fs::Permissions::from_mode(0o755)).unwrap();
     let path = std::env::var("PATH").unwrap();

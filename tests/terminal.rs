@@ -1,15 +1,15 @@
-//! What a person sees on a terminal: records as they come, and how far the work is where nothing else is shown.
+//! Terminal output: records appear as they arrive, and progress is shown while there is no other output.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod harness;
 
 use harness::{folder, on_a_terminal, put, wait_until};
 
-/// A shell's words that write a record, and another once somebody has made the file `seen`.
+/// A shell command that prints one record, and a second once the file `seen` exists.
 const SLOWLY: &str = "{ echo 'INFO first'; until [ -e seen ]; do sleep 0.02; done; echo 'INFO last'; }";
 
 #[test]
-fn a_pipe_that_goes_on_is_shown_as_it_comes() {
+fn piped_input_is_shown_as_it_arrives() {
     let dir = folder();
     for flags in ["", "--follow", "--filter INFO"] {
         let life = on_a_terminal(&format!("{SLOWLY} | \"$MCPP\" logs - {flags}"), dir.path());
@@ -38,7 +38,7 @@ fn progress_is_shown_while_nothing_else_is() {
 }
 
 #[test]
-fn progress_does_not_stand_between_records_that_another_program_shows() {
+fn progress_is_not_mixed_with_output_piped_to_another_program() {
     let dir = folder();
     let line = "{ echo 'INFO first'; sleep 1.5; echo 'INFO last'; } | \"$MCPP\" logs - | cat";
     let done = on_a_terminal(line, dir.path()).wait().exits(0);

@@ -1,7 +1,7 @@
-//! Every recorded output of a real server, through `parse` and `extract`, against what it shows of tool calls.
+//! Runs `parse` and `extract` over all recorded server logs and checks the extracted tool calls.
 //!
-//! `fixtures/samples/cases.json` says which calls, errors and durations an output shows with certainty. Structured
-//! output of an author's own works without help; for plain text of an author's own the rules stand in [`RULES`].
+//! `fixtures/samples/cases.json` lists the calls, errors and durations that each log shows unambiguously. Custom
+//! structured logs need no configuration; custom plain-text logs use [`RULES`].
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ use mcpp::stages::{DynScan, Stage, extract, parse};
 use memchr::memmem;
 use serde_json::Value as Json;
 
-/// Rules for plain text of an author's own: at most three lines each.
+/// Extraction rules for custom plain-text logs, at most three lines each.
 const RULES: &[(&[&str], &str)] = &[
     (
         &[
@@ -105,7 +105,7 @@ fn extract_with(rules: &str) -> Box<dyn DynScan> {
     build(&extract::KIND, &format!("rules:\n{}", rules.concat()))
 }
 
-/// An event that counts something.
+/// An event with a tool call, error or duration.
 #[derive(Clone, Debug, PartialEq)]
 struct Event {
     key: EventKey,
@@ -154,9 +154,9 @@ struct Feed<'a> {
     pieces: &'a [usize],
     /// Engine time of each line; none when empty.
     times: &'a [i64],
-    /// Between batches the clock asks for what is over.
+    /// Whether to run a clock flush between batches.
     clock: bool,
-    /// Where lines are from, if that has a name.
+    /// The deployment name of the lines, if any.
     deployment: Option<&'a str>,
 }
 
@@ -225,7 +225,7 @@ fn feed_to(extract: &dyn DynScan, input: &[u8], how: Feed<'_>, see: &mut dyn FnM
         if how.clock
             && let Some(next) = how.times.get(end)
         {
-            // The clock is somewhere before the next line.
+            // Flush at a time before the next line.
             release(&stages, &mut memory, &partition, next - 1, FlushReason::Clock, see);
         }
         at = end;
@@ -261,7 +261,7 @@ fn rules_of(file: &str) -> &'static str {
 
 type Counts = BTreeMap<String, u64>;
 
-/// Per tool; calls without a name under the empty one.
+/// Counts matching events by tool. Calls without a tool use the empty name.
 fn count(events: &[Event], counts: impl Fn(&Event) -> bool) -> Counts {
     let mut found = Counts::new();
     for event in events.iter().filter(|event| counts(event)) {
@@ -270,7 +270,7 @@ fn count(events: &[Event], counts: impl Fn(&Event) -> bool) -> Counts {
     found
 }
 
-/// What may be found: what is stated, or another right reading.
+/// The acceptable counts: the stated ones and any valid alternatives.
 fn allowed(case: &Json, key: &str) -> Vec<Counts> {
     let read = |value: &Json| -> Option<Counts> {
         let counts = value.as_object()?.iter();
@@ -351,17 +351,17 @@ fn calls_errors_and_durations_of_every_case_are_as_stated() {
     assert!(wrong.is_empty(), "{} wrong:\n{}", wrong.len(), wrong.join("\n"));
 }
 
-/// The calls that the client of every recorded server has made, how many of them failed, and how many took time.
+/// Ground truth for every recording: number of calls, errors and durations.
 const TRUTH: [u64; 3] = [10, 4, 10];
 
-/// Outputs that show a signal, and not all of it: nobody can know that from them.
+/// Logs in which a signal is incomplete in a way that cannot be detected.
 #[rustfmt::skip]
 const LESS: &[(&str, [u64; 3])] = &[
-    // No handler runs for an unknown tool, and nobody measures it.
+    // No handler runs for an unknown tool, so that call is not timed.
     ("mcp-go/http-withlogger-text.stderr.log", [10, 4, 9]),
     ("mcp-go/http-withlogger-text-legacy.stderr.log", [10, 4, 9]),
     ("mcp-go/http-withlogger-default.stderr.log", [10, 4, 9]),
-    // A wrapper around handlers sees neither unknown tools nor wrong arguments, and some see no result that is an error.
+    // Handler wrappers miss unknown tools and invalid arguments, and some miss error results.
     ("mcp-go/http-middleware-log.stderr.log", [9, 3, 9]),
     ("mcp-go/http-hooks-example.stderr.log", [10, 2, 10]),
     ("go-sdk/http-http-example.stderr.log", [10, 1, 10]),
@@ -369,16 +369,16 @@ const LESS: &[(&str, [u64; 3])] = &[
     ("go-sdk/http-slog-json.stderr.log", [10, 1, 10]),
     ("rmcp/spans-info.stdout.log", [8, 1, 8]),
     ("rmcp/spans-json-info.stdout.log", [8, 1, 8]),
-    // Only calls that went well are measured.
+    // Only successful calls are timed.
     ("ts-sdk/http-console.stderr.log", [10, 4, 6]),
     ("ts-sdk/stdio-console.stderr.log", [10, 4, 6]),
     ("ts-sdk/http-debug.stderr.log", [10, 4, 6]),
-    // One container's streams, which lie in two files here.
+    // One container's streams, stored in two files.
     ("ts-sdk/http-winston-simple.stdout.log", [10, 4, 6]),
     ("ts-sdk/http-winston-simple.stderr.log", [4, 4, 4]),
 ];
 
-/// What the stage `metrics` counts of an output, and what it says to know: calls, errors, durations.
+/// Returns the counts and coverage that the `metrics` stage reports for calls, errors and durations.
 fn counted(extract: &dyn DynScan, input: &[u8]) -> ([u64; 3], [bool; 3]) {
     let mut diags = Diags::default();
     let node = document::parse("tools", 0, &mut diags).expect("YAML");
@@ -412,7 +412,7 @@ fn counted(extract: &dyn DynScan, input: &[u8]) -> ([u64; 3], [bool; 3]) {
 }
 
 #[test]
-fn what_is_said_to_be_known_is_what_the_client_did() {
+fn covered_signals_match_the_ground_truth() {
     let mut wrong = Vec::new();
     for case in cases() {
         let file = case["file"].as_str().expect("a file");
@@ -428,7 +428,7 @@ fn what_is_said_to_be_known_is_what_the_client_did() {
 }
 
 #[test]
-fn what_tools_and_their_authors_print_beside_calls_is_none() {
+fn unrelated_output_is_not_counted_as_calls() {
     let slow = r#"{"level":"info","msg":"Registered tool","tool":"slow"}
 {"level":"info","msg":"tool call started","tool":"slow"}
 {"level":"warn","msg":"cache unavailable","tool":"slow","error":"ECONNREFUSED"}
@@ -439,7 +439,7 @@ fn what_tools_and_their_authors_print_beside_calls_is_none() {
 {"level":"warn","msg":"tool call timed out","tool":"a","duration_ms":30000}
 {"level":"info","msg":"tool call finished","tool":"a","duration_ms":7,"status":500}
 "#;
-    // Python writes blanks behind colons, and its authors what they like: nobody knows the unit.
+    // Python puts spaces after colons. Its durations have no conventional unit.
     let python = r#"{"time": "2025-12-22T14:12:42.123456", "level": "INFO", "msg": "tool finished", "tool": "a", "duration": 300}
 "#;
     let said = r#"2025-12-22 14:12:02,360 - myserver - INFO - upstream said {"tool":"fetch","status":"error"}
@@ -451,7 +451,7 @@ INFO:srv:Calling tool: greet with args {'name': 'Bob'}
     }
 }
 
-/// A small generator of numbers, the same in every run.
+/// A deterministic random number generator.
 struct Dice(u64);
 
 impl Dice {
@@ -478,7 +478,7 @@ fn all_logs() -> Vec<String> {
 }
 
 #[test]
-fn where_batches_are_cut_changes_no_call() {
+fn batch_boundaries_do_not_change_calls() {
     let mut dice = Dice(11);
     for file in all_logs() {
         let extract = extract_with(rules_of(&file));
@@ -492,7 +492,7 @@ fn where_batches_are_cut_changes_no_call() {
 }
 
 #[test]
-fn delays_and_the_clock_change_no_call_where_the_engine_gives_times() {
+fn with_engine_times_delays_do_not_change_calls() {
     let mut dice = Dice(13);
     for file in all_logs() {
         let extract = extract_with(rules_of(&file));
@@ -501,7 +501,7 @@ fn delays_and_the_clock_change_no_call_where_the_engine_gives_times() {
         let times: Vec<i64> = lines_of(&text)
             .iter()
             .map(|_| {
-                // Some calls take longer than a beginning waits for its end.
+                // Some calls exceed the correlation timeout.
                 now += match dice.roll(60) {
                     0 => 40_000_000_000,
                     1..4 => 5_000_000_000,
@@ -519,8 +519,8 @@ fn delays_and_the_clock_change_no_call_where_the_engine_gives_times() {
 }
 
 #[test]
-fn records_without_a_literal_say_nothing() {
-    // A rule without a literal that matches nothing: every record is looked at.
+fn prefilter_skips_no_tool_events() {
+    // A never-matching rule without a literal disables the prefilter.
     let thorough = extract_with("- {regex: '[^\\s\\S]'}");
     let plain = extract_with("");
     for file in all_logs() {
@@ -529,7 +529,7 @@ fn records_without_a_literal_say_nothing() {
     }
 }
 
-/// What `mcpp logs --format json` writes of an input.
+/// Returns the output of `mcpp logs --format json` for an input.
 fn export(extract: &dyn DynScan, input: &[u8], how: Feed<'_>) -> Vec<u8> {
     let mut out = Vec::new();
     feed_to(extract, input, how, &mut |batch| {
@@ -540,7 +540,7 @@ fn export(extract: &dyn DynScan, input: &[u8], how: Feed<'_>) -> Vec<u8> {
     out
 }
 
-/// The latest time in an export: an engine that reads the text then has times that fit those of its lines.
+/// The latest timestamp in an export, for use as a plausible engine time.
 fn last_time(export: &[u8]) -> Option<i64> {
     let times = lines_of(export).into_iter().filter_map(|line| {
         let event: Json = serde_json::from_slice(line).ok()?;
@@ -550,7 +550,7 @@ fn last_time(export: &[u8]) -> Option<i64> {
 }
 
 #[test]
-fn an_export_that_is_read_again_is_the_same_export() {
+fn export_round_trips() {
     let tools = extract_with("");
     let mut wrong = Vec::new();
     for file in all_logs() {
@@ -562,7 +562,7 @@ fn an_export_that_is_read_again_is_the_same_export() {
             let mut first = export(&*extract, &text, Feed { times, deployment, ..Feed::default() });
             let mut again = export(&*tools, &first, Feed::default());
             if times.is_empty() {
-                // Of a text without any times the first lines do not show what they are.
+                // Without timestamps, the first lines cannot be recognised as an export.
                 for text in [&mut first, &mut again] {
                     let calls = lines_of(text)
                         .into_iter()

@@ -1,5 +1,5 @@
-//! A lane without an engine: data of a tool server, decoded in batches, run through a pipeline's stages and encoders.
-#![allow(dead_code, reason = "each user needs another part")]
+//! A standalone lane: decodes synthetic server logs in batches and runs them through a pipeline's stages and encoders.
+#![allow(dead_code, reason = "each target uses a different subset")]
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use mcpp::output::{AnySink, Chunk, Event};
 use mcpp::plan::{CheckOptions, Plan};
 use mcpp::stages::Stage;
 
-/// Bytes of a batch, as the engine cuts them.
+/// Batch size in bytes, as in the engine.
 const BATCH: usize = 256 * 1024;
 
 /// 2025-01-27T16:47:30Z.
@@ -47,7 +47,7 @@ pub fn docker_log(lines: usize) -> Vec<u8> {
     out
 }
 
-/// Cuts text behind the last line end of every 256 KiB.
+/// Splits text at line ends into pieces of at most 256 KiB.
 pub fn cut(bytes: &[u8]) -> Vec<&[u8]> {
     let mut pieces = Vec::new();
     let mut rest = bytes;
@@ -60,7 +60,7 @@ pub fn cut(bytes: &[u8]) -> Vec<&[u8]> {
     pieces
 }
 
-/// What a lane has of one partition.
+/// A lane with one partition.
 pub struct Lane {
     plan: Plan,
     decoder: Arc<dyn DynDecoder>,
@@ -68,14 +68,14 @@ pub struct Lane {
     memories: Vec<Option<Box<dyn DynStageState>>>,
     partition: Arc<PartitionId>,
     seq: u64,
-    /// The batch under way.
+    /// The current batch.
     pub batch: Batch,
     chunk: Chunk,
     /// Events that were encoded.
     pub events: u64,
 }
 
-/// What the decoder and each stage remember.
+/// The states of the decoder and each stage.
 pub type Remembered = (Box<dyn DynStageState>, Vec<Option<Box<dyn DynStageState>>>);
 
 impl Lane {
@@ -85,7 +85,7 @@ impl Lane {
             r#"{{"sources":{{"log":{{"container_files":{{}}}}}},"stages":{stages},"sinks":{{"out":{sink}}}}}"#
         );
         let checked = Plan::from_text("bench", &text, &CheckOptions::default());
-        let plan = checked.plan.expect("the pipeline is good");
+        let plan = checked.plan.expect("the pipeline is valid");
         let origin = Origin { deployment: Some("mcp-demo".into()), ..Origin::default() };
         let partition = Arc::new(PartitionId {
             key: "bench".into(),
@@ -117,7 +117,7 @@ impl Lane {
         self.seq = self.decoder.decode(self.decoded.as_mut(), &mut self.batch, self.seq);
     }
 
-    /// Copies of all Memory, as the engine takes them before every batch.
+    /// Clones all state, as the engine does before every batch.
     pub fn snapshot(&self) -> Remembered {
         let memories = self.memories.iter().map(|memory| memory.as_ref().map(|memory| memory.snapshot()));
         (self.decoded.snapshot(), memories.collect())
@@ -128,10 +128,10 @@ impl Lane {
         match &self.plan.stages[at].stage {
             Stage::Map(map) => map.apply(&mut self.batch),
             Stage::Scan(scan) => {
-                let memory = self.memories[at].as_mut().expect("a Scan has a Memory");
+                let memory = self.memories[at].as_mut().expect("a Scan has state");
                 scan.apply(memory.as_mut(), &mut self.batch, START);
             }
-            Stage::Fold(_) => unreachable!("it stands before a sink"),
+            Stage::Fold(_) => unreachable!("aggregators occur only in a sink's stages"),
         }
     }
 
@@ -142,7 +142,7 @@ impl Lane {
         }
     }
 
-    /// Encodes what is alive. Folds have no encoder; their events are counted.
+    /// Encodes the live rows. Aggregators have no encoder, so their events are only counted.
     pub fn encode(&mut self) {
         self.chunk.clear();
         for index in 0..self.batch.rows.len() {

@@ -1,4 +1,4 @@
-//! Containers that write counters on both streams, mcpp that stores them, and whether all of it is there.
+//! Containers that print numbered lines on both streams, a pipeline that stores them, and completeness checks.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,22 +9,22 @@ use serde_json::Value;
 use super::services::{BUSYBOX, Container, Engine, New, docker, engine_at, unique};
 use super::{Mcpp, export, mcpp, put, wait_until};
 
-/// Prints numbered lines on both streams as fast as it can, then waits. Every run of the container has its own numbers.
+/// Prints numbered lines on both streams at full speed, then sleeps. Each line starts with the container's run number.
 pub const FAST: &str = "r=$(cat /tmp/r 2>/dev/null || echo 0); echo $((r+1)) >/tmp/r; i=0; \
     while [ $i -lt $LINES ]; do echo \"$r <<out-$i>>\"; echo \"$r <<err-$i>>\" >&2; i=$((i+1)); done; \
     echo \"$r end\"; echo \"$r end\" >&2; exec sleep $SLEEP";
 
-/// Prints some lines now and then for ever.
+/// Prints a burst of lines every 50 ms, forever.
 pub const STEADY: &str = "r=$(cat /tmp/r 2>/dev/null || echo 0); echo $((r+1)) >/tmp/r; i=0; \
     while :; do j=0; while [ $j -lt 20 ]; do echo \"$r <<out-$i>>\"; echo \"$r <<err-$i>>\" >&2; \
     i=$((i+1)); j=$((j+1)); done; sleep 0.05; done";
 
-/// A pipeline from the containers that `settings` choose into a file.
+/// Writes a pipeline from the containers selected by `settings` to a file sink.
 pub fn pipeline(folder: &Path, settings: &str) -> String {
     pipeline_with(folder, settings, "", "")
 }
 
-/// The same with other lines of the file, and settings of the sink beside its path.
+/// Like `pipeline`, with extra top-level lines and extra sink settings.
 pub fn pipeline_with(folder: &Path, settings: &str, more: &str, sink: &str) -> String {
     let out = folder.join("out.ndjson");
     let text = format!(
@@ -40,27 +40,27 @@ pub fn run(engine: &Engine, folder: &Path, pipeline: &str) -> Mcpp {
     mcpp(["run", pipeline, "--data-dir"]).args([folder.join("data")]).env("DOCKER_HOST", engine.host())
 }
 
-/// What is written so far, up to the last whole line.
+/// The events written so far, up to the last complete line.
 pub fn stored(folder: &Path) -> Vec<Value> {
     let bytes = export::bytes(&folder.join("out.ndjson"));
     let whole = bytes.iter().rposition(|&b| b == b'\n').map_or(0, |at| at + 1);
     export::parse(&bytes[..whole])
 }
 
-/// The lines of a container's stream, in their order.
+/// The lines of a container's stream, in order.
 pub fn messages(events: &[Value], id: &str, stream: &str) -> Vec<String> {
     let of_it = events.iter().filter(|event| event["container"] == id && event["stream"] == stream);
     of_it.flat_map(|event| export::message(event).lines().map(str::to_owned)).collect()
 }
 
-/// Whether all that the engine has of a container stands in the output.
+/// Whether the output has at least as many lines as the container's log.
 pub fn is_complete(events: &[Value], container: &Container) -> bool {
     let (stdout, stderr) = container.logs::<&str>([]);
     messages(events, container.id(), "stdout").len() >= stdout.lines().count()
         && messages(events, container.id(), "stderr").len() >= stderr.lines().count()
 }
 
-/// Checks that exactly these lines are there.
+/// Asserts that `got` is exactly the expected lines.
 #[track_caller]
 pub fn same(what: &str, got: &[String], expected: &[&str]) {
     for (at, line) in expected.iter().enumerate() {
@@ -69,7 +69,7 @@ pub fn same(what: &str, got: &[String], expected: &[&str]) {
     assert_eq!(got.len(), expected.len(), "{what}: {:?}", &got[expected.len()..]);
 }
 
-/// Checks that exactly what the engine has of a container was written, in order.
+/// Asserts that the output matches the container's log exactly and in order.
 #[track_caller]
 pub fn holds_all(events: &[Value], container: &Container) {
     let (stdout, stderr) = container.logs::<&str>([]);
@@ -79,13 +79,13 @@ pub fn holds_all(events: &[Value], container: &Container) {
     }
 }
 
-/// A container that prints so many lines on each stream at once.
+/// A container that prints `lines` lines per stream at full speed.
 pub fn fast(engine: &Engine, mark: &str, lines: u32) -> New {
     let lines = lines.to_string();
     engine.shell(unique("src"), FAST).label("src.test", mark).env("LINES", &lines).env("SLEEP", "600")
 }
 
-/// Waits for a text in the output. Docker's log files hold angle brackets escaped, and so does what is made of them.
+/// Waits for `text` in the output. Unescapes angle brackets, which Docker's log files, and thus the output, escape.
 pub fn wait_for_text(folder: &Path, text: &str) {
     wait_until(text, || {
         let written = export::bytes(&folder.join("out.ndjson"));
@@ -94,13 +94,13 @@ pub fn wait_for_text(folder: &Path, text: &str) {
     });
 }
 
-/// Whether both streams of a container's run have come to their end.
+/// Whether both streams have printed the end line of the given run.
 pub fn has_ended(events: &[Value], id: &str, run: u32) -> bool {
     let end = format!("{run} end");
     ["stdout", "stderr"].iter().all(|stream| messages(events, id, stream).contains(&end))
 }
 
-/// A last, undisturbed life reads the rest; then everything is there, once and in order.
+/// Runs mcpp once more to read the rest, then asserts that every line is stored once and in order.
 pub fn all_is_there(engine: &Engine, dir: &Path, pipeline: &str, boxes: &[Container]) {
     let life = run(engine, dir, pipeline).start();
     wait_until("all lines", || {
@@ -115,7 +115,7 @@ pub fn all_is_there(engine: &Engine, dir: &Path, pipeline: &str, boxes: &[Contai
     }
 }
 
-/// Runs something while containers are started again and again.
+/// Runs `body` while a container is restarted repeatedly.
 pub fn while_restarted(one: &Container, what: impl FnOnce()) {
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -123,7 +123,7 @@ pub fn while_restarted(one: &Container, what: impl FnOnce()) {
             while !stop.load(Ordering::Relaxed) {
                 one.restart();
                 std::thread::sleep(Duration::from_millis(150));
-                // Also with a rest between two lives: whoever follows it sees only then that it is over.
+                // Also pause between two runs: only then does a follower see the container as stopped.
                 one.kill();
                 std::thread::sleep(Duration::from_millis(600));
                 one.start();
@@ -135,7 +135,7 @@ pub fn while_restarted(one: &Container, what: impl FnOnce()) {
     });
 }
 
-/// Tells a thread to stop, also where the test has failed: else nobody would learn why.
+/// Stops a thread on drop, so that a failing test reports its panic instead of hanging.
 struct Stops<'a>(&'a AtomicBool);
 
 impl Drop for Stops<'_> {
@@ -144,8 +144,8 @@ impl Drop for Stops<'_> {
     }
 }
 
-/// A Docker engine of one test; ended with it. Its network is its own: an engine without a bridge removes `docker0`, also
-/// that of the machine's engine.
+/// A Docker daemon private to one test, stopped on drop. It has its own network namespace, because a daemon without a
+/// bridge would remove the host's `docker0`.
 pub struct Own {
     pub folder: PathBuf,
     child: Option<std::process::Child>,
@@ -159,20 +159,20 @@ impl Default for Own {
 }
 
 impl Own {
-    /// One that does not run yet.
+    /// Prepares a daemon without starting it.
     pub fn new() -> Own {
-        // Paths of sockets are short.
+        // Unix socket paths must be short.
         let folder = PathBuf::from(format!("/tmp/{}", unique("mcpp-own")));
         std::fs::create_dir_all(&folder).unwrap();
         let engine = engine_at(format!("unix://{}/s", folder.display()));
         Own { folder, child: None, engine }
     }
 
-    /// Starts it; `live`: its containers outlive it. On a busy machine it may give up on its own parts, which take some
-    /// seconds: then it is started again.
+    /// Starts the daemon; `live` enables `--live-restore`. Respawns it if it exits, because on a busy machine it may
+    /// time out waiting for its components.
     pub fn start(&mut self, live: bool) {
         self.spawn(live);
-        wait_until("an engine of our own", || {
+        wait_until("the private Docker daemon", || {
             if self.child.as_mut().is_some_and(|child| child.try_wait().unwrap().is_some()) {
                 self.spawn(live);
             }
@@ -196,14 +196,14 @@ impl Own {
         self.child = Some(child);
     }
 
-    /// Gives it the image that tests run.
+    /// Loads the test image.
     pub fn load(&self) {
         let tar = self.folder.join("image.tar");
         docker().ask(["save", "--output", tar.to_str().unwrap(), BUSYBOX]);
         self.engine.ask(["load", "--input", tar.to_str().unwrap()]);
     }
 
-    /// Ends it.
+    /// Stops the daemon.
     pub fn stop(&mut self) {
         if let Some(mut child) = self.child.take() {
             let sent = std::process::Command::new("kill").arg(child.id().to_string()).status().unwrap();

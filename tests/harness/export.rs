@@ -1,4 +1,4 @@
-//! Reading what a `file` sink wrote, over its rotations.
+//! Reads the output of a `file` sink, including rotated files.
 
 use std::collections::{BTreeMap, HashSet};
 use std::io::Read;
@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-/// Lines of JSON; every line must be whole.
+/// Parses NDJSON; every line must be complete.
 #[track_caller]
 pub fn parse(bytes: &[u8]) -> Vec<Value> {
-    assert!(bytes.is_empty() || bytes.ends_with(b"\n"), "the last line is not whole");
+    assert!(bytes.is_empty() || bytes.ends_with(b"\n"), "the last line is incomplete");
     let lines = bytes.split(|&b| b == b'\n').filter(|line| !line.is_empty());
     lines
         .map(|line| {
@@ -30,7 +30,7 @@ pub fn bytes(path: &Path) -> Vec<u8> {
     let mut all = Vec::new();
     for file in rotations(path) {
         let mut packed = Vec::new();
-        // A file that was just packed stands under its other name.
+        // The file may just have been compressed, and so renamed.
         let Ok(mut opened) = std::fs::File::open(&file) else { continue };
         opened.read_to_end(&mut packed).unwrap();
         if file.extension().is_some_and(|extension| extension == "gz") {
@@ -43,11 +43,11 @@ pub fn bytes(path: &Path) -> Vec<u8> {
     all
 }
 
-/// The rotated files of a path by number. Where one stands plain and packed, the plain one is still whole.
+/// The rotated files of a path, by number. Prefers a plain file to its compressed copy, which may be incomplete.
 pub fn rotations(path: &Path) -> Vec<PathBuf> {
     let stem = format!("{}.", path.file_name().unwrap().to_str().unwrap());
     let mut found = BTreeMap::new();
-    // A folder that nobody has made yet holds nothing.
+    // The directory may not exist yet.
     for entry in std::fs::read_dir(path.parent().unwrap()).into_iter().flatten() {
         let entry = entry.unwrap();
         let name = entry.file_name().into_string().unwrap();
@@ -72,7 +72,7 @@ pub fn id(event: &Value) -> &str {
     event["id"].as_str().unwrap_or_else(|| panic!("no id: {event}"))
 }
 
-/// Checks that no id stands twice.
+/// Asserts that all ids are unique.
 #[track_caller]
 pub fn no_id_twice(events: &[Value]) {
     let mut seen = HashSet::new();
@@ -81,21 +81,21 @@ pub fn no_id_twice(events: &[Value]) {
     }
 }
 
-/// The numbers `<<N>>` of one writer in a text, in their order.
+/// The numbers in a writer's `<<WRITER-N>>` markers, in order.
 pub fn numbers(writer: &str, text: &str) -> Vec<u64> {
     let head = format!("<<{writer}-");
     let parts = text.split(head.as_str()).skip(1);
     parts.map(|rest| rest.split_once(">>").unwrap().0.parse().unwrap()).collect()
 }
 
-/// Checks that the messages hold every number of a writer below `end`, once and in order.
+/// Asserts that the messages contain each of a writer's numbers below `end`, once and in order.
 #[track_caller]
 pub fn holds_all(events: &[Value], writer: &str, end: u64) {
     let mut next = 0;
     for event in events {
         for number in numbers(writer, message(event)) {
             assert!(number <= next, "{writer}: {next} to {number} are missing before {event}");
-            assert!(number == next, "{writer}: {number} comes again behind {}: {event}", next - 1);
+            assert!(number == next, "{writer}: {number} is repeated after {}: {event}", next - 1);
             next += 1;
         }
     }

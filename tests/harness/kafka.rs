@@ -1,4 +1,4 @@
-//! Kafka for tests: the shared broker, brokers of a test's own, and a plain client.
+//! Kafka for tests: the shared broker, per-test brokers, and a plain client.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -19,7 +19,7 @@ use rdkafka::{Offset, TopicPartitionList};
 
 use crate::harness::{PATIENCE, export, services, wait_until};
 
-/// The broker that `tests/services/up` has started.
+/// Address of the broker started by `tests/services/up`.
 pub fn shared() -> String {
     services::address("MCPP_TEST_KAFKA")
 }
@@ -28,7 +28,7 @@ fn script() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/services/kafka")
 }
 
-/// A record as a plain consumer finds it.
+/// A record read by a plain consumer.
 pub struct Stored {
     /// Its headers.
     pub headers: BTreeMap<String, String>,
@@ -42,13 +42,13 @@ impl Stored {
         serde_json::from_slice(&self.value).unwrap()
     }
 
-    /// A header that it must have.
+    /// The value of a header; panics if it is missing.
     pub fn header(&self, name: &str) -> &str {
         &self.headers[name]
     }
 }
 
-/// What Kafka's console consumer prints of a topic's first records.
+/// The output of Kafka's console consumer for a topic's first records.
 pub fn console(broker: &str, topic: &str, records: usize) -> String {
     let mut command = Command::new(script());
     command.args(["tool", "org.apache.kafka.tools.consumer.ConsoleConsumer", "--bootstrap-server", broker]);
@@ -62,7 +62,7 @@ pub fn console(broker: &str, topic: &str, records: usize) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Makes a topic.
+/// Creates a topic.
 pub fn create(broker: &str, topic: &str, partitions: i32) {
     let admin: AdminClient<DefaultClientContext> =
         ClientConfig::new().set("bootstrap.servers", broker).create().unwrap();
@@ -72,12 +72,12 @@ pub fn create(broker: &str, topic: &str, partitions: i32) {
     made.into_iter().for_each(|one| drop(one.unwrap()));
 }
 
-/// Reads a topic from its beginning until so many records are there, and what comes in the moment after.
+/// Reads a topic from the start until `records` records have arrived, then briefly waits for extra ones.
 pub fn read(broker: &str, topic: &str, records: usize) -> Vec<Stored> {
     collect(broker, topic, |found| found.len() >= records)
 }
 
-/// Reads a topic from its beginning until the messages read so far are enough, and what comes in the moment after.
+/// Reads a topic from the start until `enough` accepts the messages, then briefly waits for extra ones.
 pub fn read_until(
     broker: &str,
     topic: &str,
@@ -131,16 +131,16 @@ fn collect(broker: &str, topic: &str, mut enough: impl FnMut(&[Stored]) -> bool)
         }
         match last {
             None if enough(&found) => last = Some(Instant::now()),
-            // What should not come has had its time.
+            // Unexpected extra records have had time to arrive.
             Some(at) if at.elapsed() > Duration::from_millis(700) => return found,
             _ => {
-                assert!(since.elapsed() < PATIENCE, "waited in vain; {} records of {topic} came", found.len())
+                assert!(since.elapsed() < PATIENCE, "timed out after {} records of {topic}", found.len())
             }
         }
     }
 }
 
-/// Writes lines to a topic, over all its partitions.
+/// Writes lines to all partitions of a topic.
 pub struct Writer {
     producer: BaseProducer,
     topic: String,
@@ -170,23 +170,23 @@ impl Writer {
     }
 }
 
-/// A broker of a test's own; killed when dropped.
+/// A broker private to one test; killed on drop.
 pub struct Broker {
     child: Child,
     home: PathBuf,
     port: u16,
-    /// Where clients find it.
+    /// The port that clients connect to.
     known: u16,
 }
 
 impl Broker {
-    /// Starts one with its data in a folder, and waits until it answers.
+    /// Starts a broker with its data in `home` and waits until it is ready.
     pub fn start(home: &Path) -> Broker {
         let port = free();
         Broker::at(home, port, port)
     }
 
-    /// Starts one that is reached by a way on which answers can be lost.
+    /// Starts a broker with a proxy in front that can drop responses.
     pub fn behind(home: &Path) -> (Broker, Way) {
         let port = free();
         let way = Way::to(port);
@@ -199,7 +199,7 @@ impl Broker {
         broker
     }
 
-    /// Where clients find it.
+    /// The advertised address.
     pub fn address(&self) -> String {
         format!("127.0.0.1:{}", self.known)
     }
@@ -210,7 +210,7 @@ impl Broker {
         self.child.wait().unwrap();
     }
 
-    /// Starts it again with what it has.
+    /// Restarts the broker with its existing data.
     pub fn restart(&mut self) {
         self.child = spawn(&self.home, self.port, self.known);
         self.wait();
@@ -243,11 +243,11 @@ fn spawn(home: &Path, port: u16, known: u16) -> Child {
     command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap()
 }
 
-/// A way to a broker; what goes there always arrives.
+/// A TCP proxy to a broker that always forwards requests but can drop responses.
 pub struct Way {
     port: u16,
     connections: Arc<AtomicUsize>,
-    /// Connections before this one hear nothing any more.
+    /// Responses are dropped on connections numbered below this.
     deaf: Arc<AtomicUsize>,
 }
 
@@ -262,7 +262,7 @@ impl Way {
         let (connections, deaf) = (way.connections.clone(), way.deaf.clone());
         std::thread::spawn(move || {
             for client in listener.incoming().map_while(Result::ok) {
-                // A broker that is down hangs up.
+                // Close the connection if the broker is down.
                 let Ok(server) = TcpStream::connect(("127.0.0.1", broker)) else { continue };
                 let (number, deaf) = (connections.fetch_add(1, Ordering::SeqCst), deaf.clone());
                 let (asks, asked) = (client.try_clone().unwrap(), server.try_clone().unwrap());
@@ -273,13 +273,13 @@ impl Way {
         way
     }
 
-    /// Whoever is connected gets no answer any more; who comes later does.
+    /// Drops all further responses on existing connections. New connections work normally.
     pub fn loses_answers(&self) {
         self.deaf.store(self.connections.load(Ordering::SeqCst), Ordering::SeqCst);
     }
 }
 
-/// Carries bytes until either end is gone.
+/// Forwards bytes until either end closes.
 fn carry(mut from: TcpStream, mut to: TcpStream, is_lost: impl Fn() -> bool) {
     let mut piece = vec![0; 64 << 10];
     while let Ok(count @ 1..) = from.read(&mut piece) {

@@ -1,5 +1,5 @@
-//! What Loki reads: `logproto.PushRequest` as it publishes it, packed with snappy, or its JSON. And a stand-in that checks entries and
-//! answers as Loki does (`pkg/distributor/validator.go`, `pkg/validation/validate.go`).
+//! Decodes Loki push requests (snappy-compressed `logproto.PushRequest`, or JSON), and mocks Loki's validation and
+//! responses (`pkg/distributor/validator.go`, `pkg/validation/validate.go`).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -61,7 +61,7 @@ impl EntryAdapter {
     /// A value of its structured metadata.
     pub fn metadata(&self, name: &str) -> Option<&str> {
         let found: Vec<_> = self.metadata.iter().filter(|pair| pair.name == name).collect();
-        assert!(found.len() < 2, "{name} stands twice: {:?}", self.metadata);
+        assert!(found.len() < 2, "duplicate {name}: {:?}", self.metadata);
         found.first().map(|pair| pair.value.as_str())
     }
 }
@@ -84,7 +84,7 @@ pub fn streams(heard: &Heard) -> Vec<StreamAdapter> {
     }
 }
 
-/// A stream of JSON.
+/// Converts a stream from the JSON format.
 fn of_json(stream: &Value) -> StreamAdapter {
     let pairs = |object: &Value| -> Vec<LabelPairAdapter> {
         let members = object.as_object().unwrap().iter();
@@ -110,7 +110,7 @@ fn of_json(stream: &Value) -> StreamAdapter {
     }
 }
 
-/// Versions whose answers differ.
+/// Loki versions whose responses differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Version {
     V2_9,
@@ -119,7 +119,7 @@ pub enum Version {
     V3_7,
 }
 
-/// What a Loki takes; 0: no limit.
+/// Ingestion limits of the mock; 0 means unlimited.
 #[derive(Clone, Copy, Debug)]
 pub struct Rules {
     pub version: Version,
@@ -136,7 +136,7 @@ pub struct Rules {
 }
 
 impl Rules {
-    /// The defaults of a version; 2.9 has no limits on structured metadata, and does not take it.
+    /// The defaults of a version. Loki 2.9 rejects structured metadata and has no limits for it.
     pub fn of(version: Version) -> Rules {
         let (metadata, entries, size) = match version {
             Version::V2_9 => (false, 0, 0),
@@ -145,7 +145,7 @@ impl Rules {
         Rules { version, metadata, entries, size, line: 256 << 10, config: false }
     }
 
-    /// Why it refuses an entry.
+    /// The error message if the entry is rejected.
     fn refuse(&self, labels: &str, entry: &EntryAdapter) -> Option<String> {
         let size: usize = entry.metadata.iter().map(|pair| pair.name.len() + pair.value.len()).sum();
         let (count, line) = (entry.metadata.len(), entry.line.len());
@@ -186,7 +186,7 @@ impl Rules {
     }
 }
 
-/// A running stand-in.
+/// A running mock Loki.
 pub struct Loki {
     pub web: Web,
     stored: Arc<Mutex<Vec<(String, EntryAdapter)>>>,
@@ -198,7 +198,7 @@ impl Loki {
         let storage = stored.clone();
         let web = Web::start(move |heard| match heard.path.as_str() {
             "/config" if rules.config => {
-                // Settings that are false are left out.
+                // Loki omits settings that are false.
                 let metadata = if rules.metadata { "  allow_structured_metadata: true\n" } else { "" };
                 let text = format!(
                     "target: all\nlimits_config:\n  max_line_size: 256KB\n{metadata}frontend_worker:\n  a: true\n"
@@ -215,13 +215,13 @@ impl Loki {
         Loki { web, stored }
     }
 
-    /// What it has stored: the labels of the stream and the entry.
+    /// The stored entries, each with its stream labels.
     pub fn stored(&self) -> Vec<(String, EntryAdapter)> {
         self.stored.lock().unwrap().clone()
     }
 }
 
-/// Stores what is good of a request, and says what is not.
+/// Stores the valid entries of a request and reports the invalid ones.
 fn push(rules: &Rules, streams: &[StreamAdapter], stored: &Mutex<Vec<(String, EntryAdapter)>>) -> Say {
     if streams.is_empty() && rules.version >= Version::V3_4 {
         return Say::Answer(

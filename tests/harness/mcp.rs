@@ -1,10 +1,10 @@
-//! An MCP server over streamable HTTP, as far as the list of its tools goes.
+//! A mock MCP server over streamable HTTP that supports `initialize` and `tools/list`.
 
 use serde_json::{Value, json};
 
 use super::web::{Heard, Say};
 
-/// What it answers if it offers these tools.
+/// Handles a request as a server that offers `tools`.
 pub fn answer(heard: &Heard, tools: &Value) -> Say {
     let request = request(heard);
     let result = match request["method"].as_str() {
@@ -15,7 +15,7 @@ pub fn answer(heard: &Heard, tools: &Value) -> Say {
     Say::json(200, &respond(&request, result))
 }
 
-/// The message of a request; null where there is none.
+/// The JSON-RPC message of a request; null if there is none.
 pub fn request(heard: &Heard) -> Value {
     serde_json::from_slice(&heard.body).unwrap_or_default()
 }
@@ -26,7 +26,7 @@ pub fn hello(version: &str) -> Value {
         "serverInfo": { "name": "scripted", "version": "1.2" } })
 }
 
-/// A result as the answer to a request.
+/// Wraps `result` in a JSON-RPC response to `request`.
 pub fn respond(request: &Value, result: Value) -> Value {
     json!({ "jsonrpc": "2.0", "id": request["id"], "result": result })
 }

@@ -1,6 +1,6 @@
-//! What the tests of the whole program share: the binary as a user starts it, files that grow and rotate, and waiting
-//! for what must come without measuring how long it takes.
-#![allow(dead_code, reason = "each test uses another part")]
+//! Integration test harness: runs the binary as a user would, writes growing and rotating files, and waits for
+//! conditions without depending on timing.
+#![allow(dead_code, reason = "each test binary uses a different subset")]
 
 pub mod boxes;
 pub mod export;
@@ -25,17 +25,17 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-/// Only something that hangs takes that long.
+/// Timeout of all waits; long enough that only a hang reaches it.
 pub const PATIENCE: Duration = Duration::from_secs(90);
 
-/// Ends the test if the binary was built without its fault points.
+/// Fails the test if the binary was built without failpoints.
 pub fn needs_faults() {
     if !cfg!(feature = "faults") {
-        panic!("built without fault points: run `cargo test --features faults`");
+        panic!("built without failpoints: run `cargo test --features faults`");
     }
 }
 
-/// Waits until something is there.
+/// Polls until `poll` returns a value.
 pub fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let since = Instant::now();
     loop {
@@ -43,24 +43,24 @@ pub fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
         if let Some(found) = look() {
             return found;
         }
-        assert!(since.elapsed() < PATIENCE, "waited in vain for {what}");
-        // Whoever is waited for needs the processor more than a long look does.
+        assert!(since.elapsed() < PATIENCE, "timed out waiting for {what}");
+        // Back off after a slow poll, to leave the CPU to the process under test.
         std::thread::sleep((3 * looked.elapsed()).max(Duration::from_millis(5)));
     }
 }
 
-/// Waits until something holds.
+/// Polls until `condition` is true.
 pub fn wait_until(what: &str, mut look: impl FnMut() -> bool) {
     wait_for(what, || look().then_some(()));
 }
 
-/// A command line of mcpp.
+/// A builder for an mcpp command.
 pub struct Mcpp {
     command: Command,
     stdin: Option<Vec<u8>>,
 }
 
-/// `mcpp ARGS…` in a neutral environment: UTC, no colours, no settings of the user.
+/// `mcpp ARGS…` in a clean environment: UTC, no colours, no user settings.
 pub fn mcpp<S: AsRef<std::ffi::OsStr>>(args: impl IntoIterator<Item = S>) -> Mcpp {
     let mut command = Command::new(env!("CARGO_BIN_EXE_mcpp"));
     command.args(args).env_clear();
@@ -75,7 +75,7 @@ pub fn mcpp<S: AsRef<std::ffi::OsStr>>(args: impl IntoIterator<Item = S>) -> Mcp
 }
 
 impl Mcpp {
-    /// Sets a variable.
+    /// Sets an environment variable.
     pub fn env(mut self, key: &str, value: &str) -> Mcpp {
         self.command.env(key, value);
         self
@@ -87,37 +87,37 @@ impl Mcpp {
         self
     }
 
-    /// Sets the folder it runs in.
+    /// Sets the working directory.
     pub fn at(mut self, folder: &Path) -> Mcpp {
         self.command.current_dir(folder);
         self
     }
 
-    /// Ends the process at the N-th passing of a named point.
+    /// Aborts the process on the `count`-th hit of a failpoint.
     pub fn fault(self, point: &str, count: u32) -> Mcpp {
         needs_faults();
         self.env("MCPP_FAULT", &format!("{point}:{count}"))
     }
 
-    /// What it reads from standard input.
+    /// Sets the contents of standard input.
     pub fn stdin(mut self, bytes: impl Into<Vec<u8>>) -> Mcpp {
         self.stdin = Some(bytes.into());
         self
     }
 
-    /// Starts it; standard input is what was given and then ends.
+    /// Starts the process. Standard input is closed after the given contents.
     pub fn start(mut self) -> Life {
         let bytes = self.stdin.take();
         let mut life = self.start_open(bytes.is_some());
         if let Some(bytes) = bytes {
             let mut input = life.child.stdin.take().unwrap();
-            // A process that ends without reading everything is judged by what it says.
+            // Ignore write errors: if the process exits early, the test checks its output.
             life.feeder = Some(std::thread::spawn(move || drop(input.write_all(&bytes))));
         }
         life
     }
 
-    /// Starts it with a standard input that stays open for [`Life::feed`].
+    /// Starts the process, leaving standard input open for [`Process::write_stdin`].
     pub fn start_open(mut self, piped: bool) -> Life {
         let stdin = if piped { Stdio::piped() } else { Stdio::null() };
         let mut child =
@@ -134,7 +134,7 @@ impl Mcpp {
         }
     }
 
-    /// Runs it to its end.
+    /// Runs the process to completion.
     pub fn done(self) -> Done {
         self.start().wait()
     }
@@ -146,7 +146,7 @@ fn read_all(mut from: impl Read) -> Vec<u8> {
     all
 }
 
-/// Reads all, and shows what has come.
+/// Reads to EOF, appending to `captured` as data arrives.
 fn read_on(mut from: impl Read, shown: &Mutex<Vec<u8>>) {
     let mut piece = vec![0; 64 << 10];
     loop {
@@ -167,27 +167,27 @@ pub struct Life {
 }
 
 impl Life {
-    /// Its number.
+    /// The process id.
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// Writes to its standard input, which stays open.
+    /// Writes to standard input and leaves it open.
     pub fn feed(&mut self, bytes: &[u8]) {
-        self.child.stdin.as_mut().expect("started open").write_all(bytes).unwrap();
+        self.child.stdin.as_mut().expect("stdin is piped").write_all(bytes).unwrap();
     }
 
-    /// Ends its standard input.
+    /// Closes standard input.
     pub fn end_input(&mut self) {
         self.child.stdin.take();
     }
 
-    /// What it has written to standard output so far.
+    /// Standard output captured so far.
     pub fn shown(&self) -> String {
         String::from_utf8_lossy(&self.shown.lock().unwrap()).into_owned()
     }
 
-    /// Whether it has not ended.
+    /// Whether the process has not exited yet.
     pub fn is_running(&mut self) -> bool {
         self.child.try_wait().unwrap().is_none()
     }
@@ -205,15 +205,15 @@ impl Life {
         assert!(sent.success());
     }
 
-    /// Sends a signal unless it has ended meanwhile.
+    /// Sends a signal unless the process has exited.
     pub fn signal_if_running(&mut self, name: &str) {
-        // It is not reaped before `is_running` says so, and its number is not given to another before that.
+        // The pid cannot be reused before `is_running` has reaped the process.
         if self.is_running() {
             self.signal(name);
         }
     }
 
-    /// SIGTERM, once it listens for that, and its end.
+    /// Sends SIGTERM once a handler is installed, and waits for the exit.
     pub fn stop(self) -> Done {
         let since = Instant::now();
         while !self.catches(15) && since.elapsed() < Duration::from_secs(10) {
@@ -223,7 +223,7 @@ impl Life {
         self.wait()
     }
 
-    /// Whether it does something of its own at a signal, or has ended.
+    /// Whether the process has a handler for `signal`, or has exited.
     fn catches(&self, signal: u32) -> bool {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap_or_default();
         let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"));
@@ -231,14 +231,14 @@ impl Life {
         status.contains("(zombie)") || caught.is_none_or(|mask| mask >> (signal - 1) & 1 == 1)
     }
 
-    /// Most memory it has had so far, in KiB; `None` once it has ended.
+    /// Peak resident memory so far, in KiB; `None` after exit.
     pub fn peak(&self) -> Option<u64> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).ok()?;
         let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
         line.trim().strip_suffix("kB")?.trim().parse().ok()
     }
 
-    /// Waits for its end.
+    /// Waits for the process to exit.
     pub fn wait(mut self) -> Done {
         let since = Instant::now();
         let status = loop {
@@ -248,7 +248,7 @@ impl Life {
             if since.elapsed() > PATIENCE {
                 self.child.kill().unwrap();
                 let error = self.stderr.take().map(|thread| thread.join().unwrap()).unwrap_or_default();
-                panic!("mcpp hangs; it said: {}", String::from_utf8_lossy(&error));
+                panic!("mcpp did not exit; stderr: {}", String::from_utf8_lossy(&error));
             }
             std::thread::sleep(Duration::from_millis(2));
         };
@@ -269,9 +269,9 @@ impl Drop for Life {
     }
 }
 
-/// How a process ended, and what it said.
+/// Exit status and output of a finished process.
 pub struct Done {
-    /// Code or signal.
+    /// Exit code or signal.
     pub status: ExitStatus,
     /// Standard output.
     pub stdout: Vec<u8>,
@@ -280,7 +280,7 @@ pub struct Done {
 }
 
 impl Done {
-    /// Checks the exit code.
+    /// Asserts the exit code.
     #[track_caller]
     pub fn exits(self, code: i32) -> Done {
         assert_eq!(
@@ -294,21 +294,21 @@ impl Done {
         self
     }
 
-    /// Checks that it ended at a fault point.
+    /// Asserts that the process aborted at a failpoint.
     #[track_caller]
     pub fn ends_at_a_point(&self, point: &str) {
         let aborted = self.status.signal() == Some(6);
-        assert!(aborted, "{point} was not the end, but {}\nstderr: {}", self.status, self.stderr);
+        assert!(aborted, "expected an abort at {point}, got {}\nstderr: {}", self.status, self.stderr);
     }
 
-    /// Checks that standard error holds a text.
+    /// Asserts that standard error contains `part`.
     #[track_caller]
     pub fn says(self, part: &str) -> Done {
-        assert!(self.stderr.contains(part), "{part:?} is not in what it said:\n{}", self.stderr);
+        assert!(self.stderr.contains(part), "{part:?} not found in stderr:\n{}", self.stderr);
         self
     }
 
-    /// Checks that nothing was said on standard error.
+    /// Asserts that standard error is empty.
     #[track_caller]
     pub fn quietly(self) -> Done {
         assert_eq!(self.stderr, "");
@@ -318,29 +318,29 @@ impl Done {
     /// Standard output as text.
     #[track_caller]
     pub fn text(&self) -> &str {
-        std::str::from_utf8(&self.stdout).expect("output for people is UTF-8")
+        std::str::from_utf8(&self.stdout).expect("text output is UTF-8")
     }
 
-    /// Standard output as lines of JSON.
+    /// Standard output parsed as NDJSON.
     #[track_caller]
     pub fn json(&self) -> Vec<Value> {
         export::parse(&self.stdout)
     }
 
-    /// Standard output as one document of JSON.
+    /// Standard output parsed as one JSON document.
     #[track_caller]
     pub fn json_document(&self) -> Value {
         serde_json::from_slice(&self.stdout).unwrap()
     }
 
-    /// The messages of standard output as lines of JSON.
+    /// The `message` of each NDJSON line on standard output.
     #[track_caller]
     pub fn messages(&self) -> Vec<String> {
         self.json().iter().map(|event| export::message(event).to_owned()).collect()
     }
 }
 
-/// A shell's command line on a terminal of its own, in which `$MCPP` is the binary; standard output is what the terminal gets.
+/// Runs a shell command on a pseudo-terminal, with `$MCPP` set to the binary. Standard output captures the terminal.
 pub fn on_a_terminal(line: &str, folder: &Path) -> Life {
     let mut command = Command::new("script");
     command.args(["-qefc", line, "/dev/null"]).current_dir(folder);
@@ -352,16 +352,16 @@ pub fn on_a_terminal(line: &str, folder: &Path) -> Life {
     Mcpp { command, stdin: None }.start_open(true)
 }
 
-/// A folder for one test; kept for looking at if `MCPP_TEST_KEEP` is set and the test fails.
+/// A temporary directory, kept for inspection if the test fails and `MCPP_TEST_KEEP` is set.
 pub struct Folder(Option<tempfile::TempDir>);
 
-/// A new folder.
+/// Creates a temporary directory.
 pub fn folder() -> Folder {
     Folder(Some(tempfile::tempdir().unwrap()))
 }
 
 impl Folder {
-    /// Where it is.
+    /// Path of the directory.
     pub fn path(&self) -> &Path {
         self.0.as_ref().unwrap().path()
     }
@@ -381,10 +381,10 @@ pub fn letters(data: &Path, sink: &str) -> Vec<Value> {
     mcpp(["dlq", "show", sink, "--data-dir"]).args([data]).done().exits(0).json()
 }
 
-/// Events that wait in the spool of a data directory's only one.
+/// Number of events in the only spool of a data directory.
 #[track_caller]
 pub fn spooled(data: &Path) -> u64 {
-    // A run makes it when it begins.
+    // The directory does not exist until a run starts.
     if !data.exists() {
         return 0;
     }
@@ -392,7 +392,7 @@ pub fn spooled(data: &Path) -> u64 {
     said.json_document()[0]["events"].as_u64().unwrap_or(0)
 }
 
-/// Writes a file and names it.
+/// Writes a file and returns its path.
 pub fn put(folder: &Path, name: &str, bytes: impl AsRef<[u8]>) -> String {
     let path = folder.join(name);
     std::fs::create_dir_all(path.parent().unwrap()).unwrap();

@@ -1,5 +1,4 @@
-//! What takes OpenTelemetry's logs, by its published messages: requests over HTTP are read, and a server of gRPC answers as
-//! a test tells it.
+//! OTLP log receivers based on the official protobuf types: a decoder for HTTP requests and a scriptable gRPC server.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -20,14 +19,14 @@ use prost::Message as _;
 
 use super::web::Heard;
 
-/// A record with what stands around it.
+/// A log record with its resource and scope.
 #[derive(Clone, Debug)]
 pub struct Record {
     /// Attributes of the resource.
     pub resource: BTreeMap<String, Any>,
     /// Name of the scope.
     pub scope: String,
-    /// Itself.
+    /// The log record.
     pub log: LogRecord,
 }
 
@@ -52,7 +51,7 @@ fn attributes(pairs: &[KeyValue]) -> BTreeMap<String, Any> {
         .iter()
         .map(|pair| (pair.key.clone(), pair.value.as_ref().unwrap().value.clone().unwrap()))
         .collect();
-    assert_eq!(all.len(), pairs.len(), "a name stands twice: {pairs:?}");
+    assert_eq!(all.len(), pairs.len(), "duplicate attribute: {pairs:?}");
     all
 }
 
@@ -71,34 +70,34 @@ pub fn records(request: &ExportLogsServiceRequest) -> Vec<Record> {
     all
 }
 
-/// The records of a request over HTTP.
+/// Decodes an HTTP request and asserts that it is `POST /v1/logs`.
 #[track_caller]
 pub fn of_http(heard: &Heard) -> Vec<Record> {
     assert_eq!((heard.method.as_str(), heard.path.as_str()), ("POST", "/v1/logs"));
     read_http(heard)
 }
 
-/// The same at any address.
+/// Decodes an HTTP request to any path.
 #[track_caller]
 pub fn read_http(heard: &Heard) -> Vec<Record> {
     records(&match heard.header("content-type") {
         Some("application/x-protobuf") => ExportLogsServiceRequest::decode(&heard.body[..]).unwrap(),
         Some("application/json") => serde_json::from_slice(&heard.body).unwrap(),
-        other => panic!("nobody reads {other:?}"),
+        other => panic!("unsupported content type {other:?}"),
     })
 }
 
-/// An answer that refuses so many records.
+/// A partial-success response that rejects `rejected` records.
 pub fn partial(rejected: i64, message: &str) -> ExportLogsServiceResponse {
     let partial =
         ExportLogsPartialSuccess { rejected_log_records: rejected, error_message: message.to_owned() };
     ExportLogsServiceResponse { partial_success: Some(partial) }
 }
 
-/// A call over gRPC.
+/// A recorded gRPC call.
 #[derive(Clone, Debug)]
 pub struct Call {
-    /// When it came.
+    /// Arrival time.
     pub at: Instant,
     /// Its headers.
     pub headers: HeaderMap,
@@ -106,23 +105,23 @@ pub struct Call {
     pub records: Vec<Record>,
 }
 
-/// An answer over gRPC.
+/// A scripted gRPC response.
 #[derive(Clone, Debug)]
 pub enum Say {
-    /// This message, and the status OK behind it.
+    /// This message, followed by status OK.
     Message(ExportLogsServiceResponse),
-    /// A status, and more headers, in front of a body that there is none of.
+    /// A trailers-only response: status code, message and extra headers.
     Status(u16, &'static str, Vec<(&'static str, String)>),
-    /// This message and the end, without a status.
+    /// A message without the status trailer.
     Cut,
-    /// A status of HTTP.
+    /// A plain HTTP status.
     Http(u16),
-    /// Nothing.
+    /// No response.
     Silence,
 }
 
 impl Say {
-    /// All is well.
+    /// A successful response.
     pub fn ok() -> Say {
         Say::Message(ExportLogsServiceResponse::default())
     }
@@ -157,7 +156,7 @@ pub fn slowly() -> Say {
 
 type Answer = dyn Fn(usize, &Call) -> Say + Send + Sync;
 
-/// A running server of gRPC.
+/// A running mock gRPC server.
 pub struct Grpc {
     address: SocketAddr,
     tls: bool,
@@ -166,7 +165,7 @@ pub struct Grpc {
 }
 
 impl Grpc {
-    /// Answers the N-th call, from 1, with what a function says; with a configuration behind TLS.
+    /// Starts a server, with TLS if configured. `handler` receives each call and its number, counted from 1.
     pub fn start(
         tls: Option<rustls::ServerConfig>,
         answer: impl Fn(usize, &Call) -> Say + Send + Sync + 'static,
@@ -207,7 +206,7 @@ impl Grpc {
         format!("{}://{}", if self.tls { "https" } else { "http" }, self.address)
     }
 
-    /// What it was asked so far.
+    /// The calls received so far.
     pub fn calls(&self) -> Vec<Call> {
         self.calls.lock().unwrap().clone()
     }
@@ -232,7 +231,7 @@ async fn serve(
     });
     let executor = hyper_util::rt::TokioExecutor::new();
     let connection = hyper::server::conn::http2::Builder::new(executor);
-    // A client that breaks off is no matter of the server's.
+    // Ignore client disconnects.
     let _ = connection.serve_connection(hyper_util::rt::TokioIo::new(stream), service).await;
 }
 

@@ -1,4 +1,4 @@
-//! Asks a running mcpp for its numbers all the time, and keeps what does not add up.
+//! Continuously scrapes a running mcpp and records event accounting errors.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -8,14 +8,14 @@ use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// Scrapes `/metrics` until it is asked what it saw, over any number of lives of the process.
+/// Scrapes `/metrics` in the background, across restarts of the process.
 pub struct Scraper {
     port: u16,
     done: Arc<AtomicBool>,
     thread: Option<JoinHandle<(usize, Vec<String>)>>,
 }
 
-/// A port for a process that may come and go: the system gives none below 32768 to anybody who connects meanwhile.
+/// A free port below the ephemeral range (32768), so that no outgoing connection takes it while the process restarts.
 pub fn port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     loop {
@@ -27,7 +27,7 @@ pub fn port() -> u16 {
     }
 }
 
-/// The body of an answer to `GET`; `None`: nobody answers, or not to the end.
+/// The response body of a `GET`; `None` if the request fails or the response is incomplete.
 pub fn get(port: u16, path: &str) -> Option<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
     stream.set_read_timeout(Some(Duration::from_secs(10))).ok()?;
@@ -40,7 +40,7 @@ pub fn get(port: u16, path: &str) -> Option<String> {
     (head.starts_with("HTTP/1.1 200") && body.len() == length).then(|| body.to_owned())
 }
 
-/// The sinks whose events do not add up in a scrape: in = out + between, and nothing is unaccounted for.
+/// The sinks that violate the accounting invariant: in = out + in flight, with nothing unaccounted.
 pub fn faults(metrics: &str) -> Vec<String> {
     let mut sinks: BTreeMap<&str, [f64; 3]> = BTreeMap::new();
     for line in metrics.lines().filter(|line| !line.starts_with('#')) {
@@ -61,7 +61,7 @@ pub fn faults(metrics: &str) -> Vec<String> {
 }
 
 impl Scraper {
-    /// Begins; the process may come later.
+    /// Starts scraping. The process may start later.
     pub fn start() -> Scraper {
         let (port, done) = (port(), Arc::new(AtomicBool::new(false)));
         let ends = done.clone();
@@ -84,18 +84,18 @@ impl Scraper {
         format!("127.0.0.1:{}", self.port)
     }
 
-    /// The line of a pipeline file that lets it be asked.
+    /// The pipeline setting that enables the endpoint.
     pub fn setting(&self) -> String {
         format!("api: {{ listen: '{}' }}\n", self.address())
     }
 
-    /// Ends; every scrape added up, and there were some.
+    /// Stops, and asserts that there was at least one scrape and that all of them balanced.
     #[track_caller]
     pub fn adds_up(mut self) {
         self.done.store(true, Ordering::Relaxed);
         let (scrapes, wrong) = self.thread.take().unwrap().join().unwrap();
         println!("{scrapes} scrapes");
-        assert!(scrapes > 0, "nobody answered");
+        assert!(scrapes > 0, "no scrape succeeded");
         assert!(
             wrong.is_empty(),
             "{} scrapes do not add up: {:#?}",

@@ -1,5 +1,4 @@
-//! A source that delivers what a test wrote down, and a sink that keeps what it gets: for runs of the engine inside the
-//! test's own process.
+//! A scripted source and a recording sink, for running the engine in-process.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,16 +19,16 @@ use mcpp::stages::{Map, Stage};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-/// One thing that a source does.
+/// One action of the scripted source.
 #[derive(Clone, Debug)]
 pub enum Step {
-    /// Hands over a batch.
+    /// Sends a batch.
     Bytes(Vec<u8>),
-    /// Says that so many seconds after the beginning there was nothing new.
+    /// Sends an idle marker with this time, in seconds.
     Quiet(u64),
 }
 
-/// Text in batches that end behind the given lines.
+/// Splits text into batches that end after the given line indices.
 pub fn batches(text: &str, ends: &[usize]) -> Vec<Step> {
     let mut steps = vec![Vec::new()];
     for (at, line) in text.split_inclusive('\n').enumerate() {
@@ -45,11 +44,11 @@ pub fn batches(text: &str, ends: &[usize]) -> Vec<Step> {
 pub struct Script {
     /// The steps of each partition.
     pub partitions: Vec<Vec<Step>>,
-    /// Whether the input ends behind the last step.
+    /// Whether the input ends after the last step.
     pub ends: bool,
 }
 
-/// Anything may be in it.
+/// An open schema that allows any field.
 fn schema() -> Schema {
     let mut schema = Schema::default();
     schema.open = true;
@@ -125,28 +124,28 @@ fn place(saved: Option<&SavedPartition>) -> (usize, u64, u64) {
     (number("step") as usize, number("offset"), saved.seq)
 }
 
-/// What a [`Keep`] answers.
+/// How a [`RecordingSink`] responds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Answer {
     /// Everything is stored.
     Stored,
-    /// Nothing can be stored.
+    /// The destination is unreachable.
     Down,
-    /// Of each chunk the frames whose body holds this are rejected, and every second other one is busy at first.
+    /// Frames that contain this text are rejected. Every second one of the others is busy at first.
     Mixed(&'static str),
 }
 
-/// A sink that keeps the messages it gets, by id.
+/// A sink that records the ids and messages it receives.
 pub struct Keep {
     answer: Answer,
     kept: Kept,
     asked: AtomicU64,
 }
 
-/// What a [`Keep`] has: id and message, in the order in which they came.
+/// The ids and messages of a [`RecordingSink`], in arrival order.
 pub type Kept = Arc<Mutex<Vec<(String, String)>>>;
 
-/// A branch with such a sink.
+/// A branch with a recording sink.
 pub fn keep(name: &str, answer: Answer) -> (Branch, Kept) {
     let kept = Kept::default();
     let sink = Keep { answer, kept: kept.clone(), asked: AtomicU64::new(0) };
@@ -164,7 +163,7 @@ pub fn keep(name: &str, answer: Answer) -> (Branch, Kept) {
     (branch, kept)
 }
 
-/// The messages alone.
+/// The recorded messages, without ids.
 pub fn messages(kept: &Kept) -> Vec<String> {
     kept.lock().unwrap().iter().map(|(_, message)| message.clone()).collect()
 }
@@ -216,7 +215,7 @@ impl Sink for Keep {
     }
 }
 
-/// The plan of a pipeline whose source is replaced.
+/// Plans a pipeline and replaces its sources with `script`.
 #[track_caller]
 pub fn plan(text: &str, script: Script) -> Plan {
     let checked = Plan::from_text("script.yaml", text, &mcpp::plan::CheckOptions::default());
@@ -228,7 +227,7 @@ pub fn plan(text: &str, script: Script) -> Plan {
     plan
 }
 
-/// A stage that panics on events whose message holds a word.
+/// A stage that panics on events whose message contains `word`.
 pub fn panics_on(word: &'static str) -> PlannedStage {
     struct Panics(&'static str);
     impl Map for Panics {
@@ -259,7 +258,7 @@ pub fn run(plan: Plan, data_dir: Option<&Path>) -> RunOutcome {
     run_with(plan, data_dir, &stop)
 }
 
-/// The same with the stop given at once: sinks that cannot send give up as soon as the plan's deadline says.
+/// Like `run`, with shutdown already requested: sinks that cannot send give up at the plan's deadline.
 #[track_caller]
 pub fn run_until_stopped(plan: Plan, data_dir: &Path) -> RunOutcome {
     let (stop, _) = watch::channel(true);
@@ -280,7 +279,7 @@ fn run_with(plan: Plan, data_dir: Option<&Path>, stop: &watch::Sender<bool>) -> 
     outcome
 }
 
-/// A counter of a branch by its name.
+/// The counters of the named branch.
 #[track_caller]
 pub fn counted(outcome: &RunOutcome, branch: &str) -> Arc<mcpp::telemetry::BranchCounters> {
     let found = outcome.branches.iter().find(|(name, _)| name == branch);

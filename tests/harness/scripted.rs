@@ -1,4 +1,4 @@
-//! A container engine that says what a test tells it to, over a unix socket.
+//! A mock container engine on a Unix socket.
 
 use std::io::{Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -7,24 +7,24 @@ use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
 
-/// An answer.
+/// A scripted response.
 pub enum Reply {
-    /// A status with JSON.
+    /// A status with a JSON body.
     Json(u16, Value),
-    /// These bytes, the head included, and the end of the connection.
+    /// Sends these raw bytes, including headers, then closes the connection.
     Bytes(Vec<u8>),
-    /// These bytes, then silence.
+    /// Sends these raw bytes, then hangs.
     Silence(Vec<u8>),
 }
 
-/// A running engine; its socket is gone when dropped.
+/// A running mock container engine. Its socket is removed on drop.
 pub struct Scripted {
     folder: tempfile::TempDir,
     asked: Arc<Mutex<Vec<String>>>,
 }
 
 impl Scripted {
-    /// Answers each path with what a function says, on a thread for each connection.
+    /// Starts a mock that passes each request path to `handler`, with one thread per connection.
     pub fn start(answer: impl Fn(&str) -> Reply + Send + Sync + 'static) -> Scripted {
         let folder = tempfile::tempdir().unwrap();
         let listener = UnixListener::bind(folder.path().join("engine.sock")).unwrap();
@@ -40,7 +40,8 @@ impl Scripted {
         Scripted { folder, asked }
     }
 
-    /// One that lists these containers, and answers `/version` and `/info`; the rest is for `other`, without the version.
+    /// Starts a mock that lists `containers` and serves `/version`, `/info` and `/events`. `other` sees every path
+    /// first, without the API version prefix.
     pub fn with(
         containers: Value,
         other: impl Fn(&str) -> Option<Reply> + Send + Sync + 'static,
@@ -67,7 +68,7 @@ impl Scripted {
         self.folder.path().join("engine.sock")
     }
 
-    /// Its folder.
+    /// The directory that contains the socket.
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
@@ -77,19 +78,19 @@ impl Scripted {
         format!("unix://{}", self.socket().display())
     }
 
-    /// Every path that it was asked for.
+    /// The paths requested so far.
     pub fn asked(&self) -> Vec<String> {
         self.asked.lock().unwrap().clone()
     }
 }
 
-/// What `/version` says of a Docker engine.
+/// Docker's `/version` response.
 pub fn version() -> Value {
     json!({ "Version": "20.10.24", "ApiVersion": "1.41", "MinAPIVersion": "1.12",
         "Components": [{ "Name": "Engine" }] })
 }
 
-/// The path of a request, or nothing at the end of the connection.
+/// Reads a request and returns its path, or `None` at EOF.
 pub fn read_path(stream: &mut impl Read) -> Option<String> {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
@@ -102,7 +103,7 @@ pub fn read_path(stream: &mut impl Read) -> Option<String> {
     Some(String::from_utf8(head).unwrap().split(' ').nth(1)?.to_owned())
 }
 
-/// A whole answer.
+/// Serializes a complete HTTP response.
 pub fn to_bytes(status: u16, body: &Value) -> Vec<u8> {
     let body = body.to_string();
     let head = format!(
@@ -115,7 +116,7 @@ pub fn to_bytes(status: u16, body: &Value) -> Vec<u8> {
 fn serve(mut stream: UnixStream, answer: &dyn Fn(&str) -> Reply, asked: &Mutex<Vec<String>>) {
     while let Some(path) = read_path(&mut stream) {
         asked.lock().unwrap().push(path.clone());
-        // A client that has gone is no matter.
+        // Ignore client disconnects.
         match answer(&path) {
             Reply::Json(status, body) => {
                 if stream.write_all(&to_bytes(status, &body)).is_err() {
@@ -128,7 +129,7 @@ fn serve(mut stream: UnixStream, answer: &dyn Fn(&str) -> Reply, asked: &Mutex<V
             }
             Reply::Silence(bytes) => {
                 drop(stream.write_all(&bytes));
-                // Until the client has enough of it.
+                // Block until the client disconnects.
                 drop(stream.read(&mut [0]));
                 return;
             }

@@ -1,4 +1,4 @@
-//! The search servers that `tests/services/search` has started, read with curl; and nodes of a test's own.
+//! A curl-based client for the search servers started by `tests/services/search`, and per-test nodes.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -8,23 +8,23 @@ use serde_json::{Value, json};
 use super::services::{self, unique};
 use super::{PATIENCE, wait_until};
 
-/// A server that answers.
+/// A client for a running server.
 #[derive(Clone, Debug)]
 pub struct Search {
     url: String,
 }
 
-/// The node of OpenSearch.
+/// The shared OpenSearch node.
 pub fn opensearch() -> Search {
     Search { url: services::host("MCPP_TEST_OPENSEARCH") }
 }
 
-/// The node of Elasticsearch.
+/// The shared Elasticsearch node.
 pub fn elasticsearch() -> Search {
     Search { url: services::host("MCPP_TEST_ELASTICSEARCH") }
 }
 
-/// Both.
+/// Both shared nodes.
 pub fn both() -> [Search; 2] {
     [opensearch(), elasticsearch()]
 }
@@ -35,7 +35,7 @@ impl Search {
         &self.url
     }
 
-    /// Asks it; gives status and answer.
+    /// Sends a request and returns the status and body.
     pub fn ask(&self, method: &str, path: &str, body: Option<&Value>) -> (u16, Value) {
         let mut command = Command::new("curl");
         command.args(["-sS", "-m", "60", "-X", method, "-w", "\n%{http_code}"]);
@@ -48,7 +48,7 @@ impl Search {
         (status.parse().unwrap(), serde_json::from_str(answer).unwrap_or_default())
     }
 
-    /// Makes an index with these mappings.
+    /// Creates an index with these mappings.
     #[track_caller]
     pub fn create(&self, index: &str, properties: Value) {
         let body = json!({ "mappings": { "properties": properties } });
@@ -56,18 +56,18 @@ impl Search {
         assert_eq!(status, 200, "{said}");
     }
 
-    /// Everything in the indices of a pattern: `_index`, `_id`, `_version`, `_source`.
+    /// All documents in the matching indices: `_index`, `_id`, `_version`, `_source`.
     pub fn documents(&self, pattern: &str) -> Vec<Value> {
         self.search(pattern, json!(true))
     }
 
-    /// The messages in the indices of a pattern.
+    /// The messages in the matching indices.
     pub fn messages(&self, pattern: &str) -> Vec<String> {
         let documents = self.search(pattern, json!(["message"]));
         documents.iter().map(|document| document["_source"]["message"].as_str().unwrap().to_owned()).collect()
     }
 
-    /// Every document, with these members of its source.
+    /// All documents, with the given `_source` filter.
     fn search(&self, pattern: &str, source: Value) -> Vec<Value> {
         self.ask("POST", &format!("{pattern}/_refresh"), None);
         let query = json!({
@@ -83,7 +83,7 @@ impl Search {
         hits
     }
 
-    /// How many documents the indices of a pattern hold.
+    /// Number of documents in the matching indices.
     pub fn count(&self, pattern: &str) -> usize {
         self.ask("POST", &format!("{pattern}/_refresh"), None);
         let (status, answer) = self.ask("GET", &format!("{pattern}/_count"), None);
@@ -91,15 +91,15 @@ impl Search {
     }
 }
 
-/// An index that goes away with its test.
+/// A test's indices, deleted on drop.
 pub struct Indices<'a> {
     search: &'a Search,
-    /// Its name, or the beginning of names.
+    /// The index name or name prefix.
     pub name: String,
 }
 
 impl Search {
-    /// A name that no other test uses.
+    /// Reserves a unique index name.
     pub fn indices(&self, prefix: &str) -> Indices<'_> {
         Indices { search: self, name: unique(prefix) }
     }
@@ -113,7 +113,7 @@ impl Drop for Indices<'_> {
     }
 }
 
-/// A node of a test's own, to be stopped and started.
+/// A node private to one test, which can be stopped and restarted.
 pub struct Node {
     kind: &'static str,
     folder: PathBuf,
@@ -122,7 +122,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts a node of `opensearch` or `elasticsearch` that holds nothing.
+    /// Starts an empty `opensearch` or `elasticsearch` node.
     pub fn start(kind: &'static str) -> Node {
         let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let port = free.local_addr().unwrap().port();
@@ -134,7 +134,7 @@ impl Node {
         node
     }
 
-    /// As others see it.
+    /// A client for this node.
     pub fn search(&self) -> Search {
         Search { url: format!("http://127.0.0.1:{}", self.port) }
     }
@@ -147,7 +147,7 @@ impl Node {
         }
     }
 
-    /// Starts it again with what it held.
+    /// Starts the node with its existing data.
     pub fn go_on(&mut self) {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/services/search-node");
         let log = std::fs::File::options().append(true).create(true).open(self.folder.join("log")).unwrap();

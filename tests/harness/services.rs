@@ -1,4 +1,4 @@
-//! The container engines and images that `tests/services/up` has made ready, and containers that go away with their test.
+//! The container engines and images set up by `tests/services/up`, and test containers that are removed on drop.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -12,17 +12,17 @@ pub const BUSYBOX: &str = "mcpp-test/busybox";
 /// Python with FastMCP 2, 3 and 4 in `/opt/fastmcp2/bin/python` and so on; in Docker only.
 pub const FASTMCP: &str = "mcpp-test/fastmcp";
 
-/// Set on every container of a test: `docker ps --filter label=mcpp.test` shows what one that was killed left behind.
+/// Label on every test container. `docker ps --filter label=mcpp.test` lists the leftovers of killed tests.
 const MARK: &str = "mcpp.test";
 
-/// An engine that answers.
+/// A running container engine.
 #[derive(Clone, Debug)]
 pub struct Engine {
     host: String,
     podman: bool,
 }
 
-/// Where an engine is, as `tests/services/up` has written it, else as a variable says.
+/// A service address from the file written by `tests/services/up`, or else from the environment.
 pub fn host(key: &str) -> String {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/test-services.env");
     let text = std::fs::read_to_string(file).unwrap_or_default();
@@ -48,30 +48,30 @@ pub fn podman() -> Engine {
     Engine { host: host("MCPP_TEST_PODMAN"), podman: true }
 }
 
-/// An engine that a test has started by itself.
+/// A container engine that the test started itself.
 pub fn engine_at(host: impl Into<String>) -> Engine {
     Engine { host: host.into(), podman: false }
 }
 
 impl Engine {
-    /// Its address, as `DOCKER_HOST` and `--host` want it.
+    /// The address, in the form that `DOCKER_HOST` and `--host` accept.
     pub fn host(&self) -> &str {
         &self.host
     }
 
-    /// A call of Docker's client, which also talks to Podman's service.
+    /// Builds a Docker CLI command, which also works with Podman's service.
     pub fn client<S: AsRef<std::ffi::OsStr>>(&self, args: impl IntoIterator<Item = S>) -> Command {
         let mut command = Command::new("docker");
         command.env_remove("DOCKER_CONTEXT").arg("--host").arg(&self.host).args(args).stdin(Stdio::null());
         command
     }
 
-    /// Calls Docker's client, whatever comes of it.
+    /// Runs the Docker CLI without checking its exit status.
     pub fn call<S: AsRef<std::ffi::OsStr>>(&self, args: impl IntoIterator<Item = S>) -> Output {
         self.client(args).output().expect("docker can be started: run tests/services/up")
     }
 
-    /// Calls Docker's client, which must succeed, and gives its standard output without the last newline.
+    /// Runs the Docker CLI, asserts success, and returns standard output without trailing newlines.
     #[track_caller]
     pub fn ask<S: AsRef<std::ffi::OsStr>>(&self, args: impl IntoIterator<Item = S>) -> String {
         let args: Vec<_> = args.into_iter().map(|arg| arg.as_ref().to_owned()).collect();
@@ -81,11 +81,11 @@ impl Engine {
         String::from_utf8_lossy(&output.stdout).trim_end_matches('\n').to_owned()
     }
 
-    /// A container to be, without network; see [`New::start`].
+    /// A builder for a container without a network; see [`ContainerBuilder::start`].
     pub fn container(&self, name: impl Into<String>, image: &str) -> New {
         let mut options = Vec::new();
         if self.podman {
-            // Its defaults are above what machines of tests allow.
+            // Podman's defaults exceed the limits of test machines.
             options.extend(["--ulimit=nofile=1024:1024", "--ulimit=nproc=1024:1024"].map(str::to_owned));
         }
         New {
@@ -105,7 +105,7 @@ impl Engine {
         self.container(name, BUSYBOX).command(["sh", "-c", script])
     }
 
-    /// A container named and labelled as the platform does.
+    /// A container named and labelled like a platform deployment.
     pub fn deployment(&self, template: &str, image: &str) -> New {
         self.container(deployment_name(template), image)
             .label("template", template)
@@ -124,7 +124,7 @@ pub fn deployment_name(template: &str) -> String {
     format!("mcp-{template}-{now}-{:08x}", number())
 }
 
-/// Another one for every process and call.
+/// A number that differs between processes and calls.
 fn number() -> u32 {
     static CALLS: AtomicU32 = AtomicU32::new(0);
     let calls = CALLS.fetch_add(1, Ordering::Relaxed);
@@ -132,7 +132,7 @@ fn number() -> u32 {
     (std::process::id() << 16) ^ nanos.rotate_left(7) ^ calls
 }
 
-/// A container that is not created yet.
+/// A builder for a test container.
 #[derive(Clone, Debug)]
 pub struct New {
     engine: Engine,
@@ -158,12 +158,12 @@ impl New {
         self
     }
 
-    /// Sets a variable inside.
+    /// Sets an environment variable.
     pub fn env(self, key: &str, value: &str) -> New {
         self.option(format!("--env={key}={value}"))
     }
 
-    /// Connects it to a network: `bridge`, or `container:ID` for that of another container.
+    /// Sets the network: `bridge`, or `container:ID` to share another container's.
     pub fn network(mut self, network: impl Into<String>) -> New {
         self.network = network.into();
         self
@@ -175,7 +175,7 @@ impl New {
         self
     }
 
-    /// What it runs.
+    /// Sets the command.
     pub fn command<S: Into<String>>(mut self, command: impl IntoIterator<Item = S>) -> New {
         self.command = command.into_iter().map(Into::into).collect();
         self
@@ -209,7 +209,7 @@ impl New {
     }
 }
 
-/// A container of a test; removed when dropped.
+/// A test container; removed on drop.
 #[derive(Debug)]
 pub struct Container {
     engine: Engine,
@@ -228,7 +228,7 @@ impl Container {
         &self.name
     }
 
-    /// Runs a command inside, which must succeed, and gives what it prints on standard output.
+    /// Runs a command in the container, asserts success, and returns standard output.
     #[track_caller]
     pub fn exec<S: AsRef<str>>(&self, command: impl IntoIterator<Item = S>) -> String {
         let mut args = vec!["exec".to_owned(), self.id.clone()];
@@ -236,19 +236,19 @@ impl Container {
         self.engine.ask(args)
     }
 
-    /// A part of what inspecting it says, by a Go template such as `{{.State.Pid}}`.
+    /// Runs `docker inspect` with a Go template such as `{{.State.Pid}}`.
     #[track_caller]
     pub fn inspect(&self, template: &str) -> String {
         self.engine.ask(["inspect", "--type=container", "--format", template, &self.id])
     }
 
-    /// The engine's own log file.
+    /// Path of the container's log file.
     #[track_caller]
     pub fn log_path(&self) -> PathBuf {
         PathBuf::from(self.inspect("{{.LogPath}}"))
     }
 
-    /// What it printed, as the engine's client tells it: standard output and standard error.
+    /// Standard output and standard error of `docker logs`.
     #[track_caller]
     pub fn logs<S: AsRef<str>>(&self, options: impl IntoIterator<Item = S>) -> (String, String) {
         let mut args = vec!["logs".to_owned()];
@@ -259,7 +259,7 @@ impl Container {
         (text(output.stdout), text(output.stderr))
     }
 
-    /// The same in the order in which the engine has it.
+    /// The output of `docker logs`, with both streams interleaved in log order.
     #[track_caller]
     pub fn text<S: AsRef<str>>(&self, options: impl IntoIterator<Item = S>) -> String {
         let mut args = vec!["logs".to_owned()];
@@ -269,7 +269,7 @@ impl Container {
         let mut client = self.engine.client(args);
         client.stdout(writer.try_clone().expect("a pipe has two ends")).stderr(writer);
         let mut child = client.spawn().expect("docker can be started: run tests/services/up");
-        // Its ends of the pipe are closed, so that the text has an end.
+        // Close our write ends of the pipe, so that the read reaches EOF.
         drop(client);
         let mut text = String::new();
         reader.read_to_string(&mut text).expect("tests print UTF-8");
@@ -277,25 +277,25 @@ impl Container {
         text
     }
 
-    /// Waits for its end and gives its exit code.
+    /// Waits for the container to exit and returns its exit code.
     #[track_caller]
     pub fn wait(&self) -> i32 {
         self.engine.ask(["wait", &self.id]).parse().expect("an exit code")
     }
 
-    /// Starts it, again too.
+    /// Starts the created or stopped container.
     #[track_caller]
     pub fn start(&self) {
         self.engine.ask(["start", &self.id]);
     }
 
-    /// Stops it at once.
+    /// Kills the container.
     #[track_caller]
     pub fn kill(&self) {
         self.engine.ask(["kill", &self.id]);
     }
 
-    /// Restarts it without waiting for a graceful end.
+    /// Restarts the container without a grace period.
     #[track_caller]
     pub fn restart(&self) {
         self.engine.ask(["restart", "--time=0", &self.id]);
@@ -307,7 +307,7 @@ impl Container {
 
 impl Drop for Container {
     fn drop(&mut self) {
-        // It may be gone already: created with `--rm`, or removed by the test.
+        // It may already have been removed, by `--rm` or by the test.
         self.engine.call(["rm", "--force", "--volumes", &self.id]);
     }
 }

@@ -1,4 +1,4 @@
-//! An HTTP server that says what a test tells it to, and remembers what it was asked.
+//! A scriptable mock HTTP server that records its requests.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -8,18 +8,18 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-/// A request.
+/// A recorded request.
 #[derive(Clone, Debug)]
 pub struct Heard {
-    /// When it came.
+    /// Arrival time.
     pub at: Instant,
-    /// `POST`.
+    /// The method, such as `POST`.
     pub method: String,
-    /// Path and query, or the whole address where it came as to a proxy.
+    /// Path and query, or the absolute URL in a proxy request.
     pub path: String,
-    /// Names in lower case, and values.
+    /// Headers, with lower-case names.
     pub headers: Vec<(String, String)>,
-    /// Unpacked.
+    /// The decompressed body.
     pub body: Vec<u8>,
 }
 
@@ -29,20 +29,20 @@ impl Heard {
         self.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
 
-    /// Its body as lines of JSON.
+    /// The body parsed as NDJSON.
     pub fn lines(&self) -> Vec<Value> {
         super::export::parse(&self.body)
     }
 }
 
-/// An answer.
+/// A scripted response.
 #[derive(Clone, Debug)]
 pub enum Say {
-    /// A status, more headers, a body.
+    /// Status, extra headers and body.
     Answer(u16, Vec<(&'static str, String)>, Vec<u8>),
-    /// These bytes, head included, and the end of the connection.
+    /// Sends these raw bytes, including headers, then closes the connection.
     Cut(Vec<u8>),
-    /// Nothing, until the client has enough of it.
+    /// Sends nothing until the client disconnects.
     Silence,
 }
 
@@ -52,7 +52,7 @@ impl Say {
         Say::Answer(status, Vec::new(), Vec::new())
     }
 
-    /// A status with JSON.
+    /// A status with a JSON body.
     pub fn json(status: u16, body: &Value) -> Say {
         Say::Answer(
             status,
@@ -61,7 +61,7 @@ impl Say {
         )
     }
 
-    /// An answer that ends in the middle of its body.
+    /// Makes the response end in the middle of its body.
     pub fn cut(self) -> Say {
         let Say::Answer(status, headers, mut body) = self else { return self };
         body.extend_from_slice(b"    ");
@@ -71,7 +71,7 @@ impl Say {
     }
 }
 
-/// A running server; it hears nobody any more once it is dropped.
+/// A running mock server. Stops accepting connections on drop.
 pub struct Web {
     address: std::net::SocketAddr,
     heard: Arc<Mutex<Vec<Heard>>>,
@@ -82,12 +82,12 @@ pub struct Web {
 type Answer = dyn Fn(&Heard) -> Say + Send + Sync;
 
 impl Web {
-    /// Answers each request with what a function says.
+    /// Starts a server that passes each request to `handler`.
     pub fn start(answer: impl Fn(&Heard) -> Say + Send + Sync + 'static) -> Web {
         Web::listen(None, Arc::new(answer))
     }
 
-    /// The same behind TLS; with a root, only for clients that show a certificate of it.
+    /// Like `start`, with TLS. `config` may require client certificates.
     pub fn start_tls(
         config: Arc<rustls::ServerConfig>,
         answer: impl Fn(&Heard) -> Say + Send + Sync + 'static,
@@ -108,7 +108,7 @@ impl Web {
                 }
                 let (answer, hears, tls) = (answer.clone(), hears.clone(), tls.clone());
                 std::thread::spawn(move || {
-                    // A client that breaks off is no matter of the server's.
+                    // Ignore client disconnects.
                     let _ = match tls {
                         Some(config) => {
                             let session = rustls::ServerConnection::new(config).unwrap();
@@ -132,7 +132,7 @@ impl Web {
         self.address.port()
     }
 
-    /// What it was asked so far.
+    /// The requests received so far.
     pub fn heard(&self) -> Vec<Heard> {
         self.heard.lock().unwrap().clone()
     }
@@ -141,7 +141,7 @@ impl Web {
 impl Drop for Web {
     fn drop(&mut self) {
         self.ends.store(true, Ordering::SeqCst);
-        // The thread looks up when somebody knocks.
+        // Connect once to wake the accept loop.
         drop(TcpStream::connect_timeout(&self.address, Duration::from_secs(1)));
     }
 }
@@ -176,7 +176,7 @@ fn serve(stream: impl Read + Write, answer: &Answer, heard: &Mutex<Vec<Heard>>) 
     Ok(())
 }
 
-/// The next request of a connection.
+/// Reads the next request on a connection.
 fn read(stream: &mut BufReader<impl Read>) -> std::io::Result<Option<Heard>> {
     let mut line = String::new();
     if stream.read_line(&mut line)? == 0 {

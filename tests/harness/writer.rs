@@ -1,4 +1,4 @@
-//! Programs that write logs: numbered lines in files that are rotated as logrotate and dockerd do it.
+//! Log writers: numbered lines in files that rotate as with logrotate and dockerd.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -11,14 +11,14 @@ use std::time::Duration;
 /// How lines are framed in the file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Framing {
-    /// As the program prints them.
+    /// Plain text.
     Text,
-    /// As dockerd keeps them.
+    /// Docker's json-file.
     JsonFile,
 }
 
-/// A log that numbered lines are appended to. Line `N` holds `<<NAME-N>>`; in a json-file every seventh line is one of
-/// the other stream, which counts for itself: `<<NAMEerr-N>>`.
+/// A log of numbered lines. Line `N` contains `<<NAME-N>>`. In a json-file, every seventh line is on stderr, with its
+/// own numbering: `<<NAMEerr-N>>`.
 pub struct Log {
     path: PathBuf,
     name: &'static str,
@@ -34,7 +34,7 @@ pub struct Log {
 }
 
 impl Log {
-    /// A new log that is rotated every `per_file` lines; with `multiline` every 50 lines an exception is printed.
+    /// Creates a log that rotates every `per_file` lines. With `multiline`, it has a traceback every 50 lines.
     pub fn new(path: &Path, name: &'static str, framing: Framing, per_file: u64, multiline: bool) -> Log {
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         let file = File::options().append(true).create(true).open(path).unwrap();
@@ -54,7 +54,7 @@ impl Log {
         }
     }
 
-    /// The same with only so many rotated files: what is older is removed.
+    /// Keeps at most `max_rotated` rotated files and removes older ones.
     pub fn keeping(self, keeps: u64) -> Log {
         Log { keeps, ..self }
     }
@@ -89,7 +89,7 @@ impl Log {
         }
         let number = self.next;
         self.next += 1;
-        // One exception in fifty lines: three of them continue the line before.
+        // One traceback per fifty lines, with three continuation lines.
         let step = if self.multiline { number % 50 } else { 0 };
         let mark = format!("<<{}-{number}>>", self.name);
         let text = match step {
@@ -108,7 +108,7 @@ impl Log {
         }
     }
 
-    /// `PATH` becomes `PATH.1`, that `PATH.2`, and so on.
+    /// Renames `PATH` to `PATH.1`, `PATH.1` to `PATH.2`, and so on.
     pub fn rotate(&mut self) {
         if self.rotated >= self.keeps {
             fs::remove_file(self.rotation(self.keeps)).unwrap();
@@ -127,21 +127,21 @@ impl Log {
     }
 }
 
-/// The time so many half milliseconds after the beginning.
+/// The timestamp `half_ms` half-milliseconds after a fixed start.
 fn time(half_ms: u64, digits: usize) -> String {
     let time = chrono::DateTime::from_timestamp_nanos(1_769_500_000_000_000_000 + half_ms as i64 * 500_000);
     let form = if digits == 9 { chrono::SecondsFormat::Nanos } else { chrono::SecondsFormat::Millis };
     time.to_rfc3339_opts(form, true)
 }
 
-/// A line as dockerd keeps it.
+/// Writes a json-file line.
 fn frame(out: &mut Vec<u8>, text: &str, stream: &str, half_ms: u64) {
     let log = serde_json::to_string(&format!("{text}\n")).unwrap();
     let time = time(half_ms, 9);
     writeln!(out, r#"{{"log":{log},"stream":"{stream}","time":"{time}"}}"#).unwrap();
 }
 
-/// Logs that grow in a thread of their own.
+/// A background thread that appends to logs.
 pub struct Writer {
     stop: Arc<AtomicBool>,
     pause: Arc<AtomicBool>,
@@ -149,7 +149,7 @@ pub struct Writer {
     thread: Option<JoinHandle<Vec<Log>>>,
 }
 
-/// Lets every log grow by `lines` lines every 10 ms.
+/// Appends `lines` lines to every log every 10 ms.
 pub fn grow(mut logs: Vec<Log>, lines: u64) -> Writer {
     let stop = Arc::new(AtomicBool::new(false));
     let pause = Arc::new(AtomicBool::new(false));
@@ -172,17 +172,17 @@ pub fn grow(mut logs: Vec<Log>, lines: u64) -> Writer {
 }
 
 impl Writer {
-    /// How often every log was rotated, at least.
+    /// The lowest rotation count of all logs.
     pub fn rotations(&self) -> u64 {
         self.rotations.load(Ordering::Relaxed)
     }
 
-    /// Lets nothing be written for a while.
+    /// Pauses or resumes writing.
     pub fn pause(&self, yes: bool) {
         self.pause.store(yes, Ordering::Relaxed);
     }
 
-    /// Ends the growing; the logs stay as they are.
+    /// Stops writing and returns the logs.
     pub fn finish(mut self) -> Vec<Log> {
         self.stop.store(true, Ordering::Relaxed);
         self.thread.take().unwrap().join().unwrap()

@@ -1,5 +1,5 @@
-//! The yardstick: what one thread does that reads a file of Docker's json-file lines and parses each with `serde_json`
-//! into a struct. Figures of other machines carry over by the ratio of this one.
+//! Baseline benchmark: one thread reads a Docker json-file log and parses each line into a struct with `serde_json`.
+//! Use it to scale results between machines.
 //!
 //! usage: limits FILE
 
@@ -19,7 +19,7 @@ struct Line<'a> {
     time: Cow<'a, str>,
 }
 
-/// Bytes of one read; larger ones are no faster.
+/// Read size in bytes. Larger reads are no faster.
 const BLOCK: usize = 1 << 20;
 
 fn main() -> std::io::Result<()> {

@@ -1,9 +1,10 @@
-//! A counting HTTP sink: every POST is answered with 200, its bytes and lines are counted. One thread.
+//! A single-threaded HTTP sink that responds 200 to every POST and counts its bytes and lines.
 //!
 //! usage: sink PORT
 //!
-//! GET /count answers `LINES BYTES REQUESTS`; GET /reset starts again from zero. A body that does not end in a newline has one line more.
-//! A POST to `/_bulk` is answered as Elasticsearch does that stores every document, two lines each; GET / says that it is one.
+//! GET /count returns `LINES BYTES REQUESTS`; GET /reset clears the counts. An unterminated last line counts as a line.
+//! POST `/_bulk` mimics Elasticsearch storing every document (two lines each), and GET / identifies the server as
+//! Elasticsearch.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -20,7 +21,7 @@ static LINES: AtomicU64 = AtomicU64::new(0);
 static BYTES: AtomicU64 = AtomicU64::new(0);
 static REQUESTS: AtomicU64 = AtomicU64::new(0);
 
-async fn answer(request: Request<Incoming>) -> Result<Response<Full<Bytes>>, hyper::Error> {
+async fn respond(request: Request<Incoming>) -> Result<Response<Full<Bytes>>, hyper::Error> {
     if request.method() != Method::POST {
         if request.uri().path() == "/reset" {
             for count in [&LINES, &BYTES, &REQUESTS] {
@@ -72,8 +73,8 @@ async fn main() -> std::io::Result<()> {
         let (stream, _) = listener.accept().await?;
         stream.set_nodelay(true)?;
         tokio::spawn(async move {
-            // A client that goes away in the middle is its own trouble.
-            let served = http1::Builder::new().max_buf_size(1 << 20).serve_connection(TokioIo::new(stream), service_fn(answer));
+            // Ignore errors from clients that disconnect mid-request.
+            let served = http1::Builder::new().max_buf_size(1 << 20).serve_connection(TokioIo::new(stream), service_fn(respond));
             drop(served.await);
         });
     }
