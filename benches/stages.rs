@@ -6,7 +6,7 @@ use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_mai
 
 mod lane;
 
-use lane::{Lane, cut, docker_log};
+use lane::{Lane, split_batches, docker_log};
 
 const FILE: &str = r#"{"file":{"path":"/nonexistent/out.ndjson"}}"#;
 
@@ -16,7 +16,7 @@ const LINES: usize = 600;
 /// Benchmarks one stage. Its prerequisites in `before` are not timed.
 fn stage(c: &mut Criterion, name: &str, before: &str, stage: &str) {
     let log = docker_log(LINES);
-    let piece = cut(&log)[0].to_vec();
+    let piece = split_batches(&log)[0].to_vec();
     let stages = if before.is_empty() { format!("[{stage}]") } else { format!("[{before},{stage}]") };
     let last = stages.matches("{\"").count() - 1;
     let mut lane = Lane::new(&stages, FILE, &piece);
@@ -42,7 +42,7 @@ fn stage(c: &mut Criterion, name: &str, before: &str, stage: &str) {
 
 fn decode(c: &mut Criterion) {
     let log = docker_log(LINES);
-    let piece = cut(&log)[0].to_vec();
+    let piece = split_batches(&log)[0].to_vec();
     let mut lane = Lane::new("[]", FILE, &piece);
     let mut group = c.benchmark_group("stages");
     group.throughput(Throughput::Bytes(piece.len() as u64));
@@ -54,7 +54,7 @@ fn decode(c: &mut Criterion) {
 
 fn encode(c: &mut Criterion) {
     let log = docker_log(LINES);
-    let piece = cut(&log)[0].to_vec();
+    let piece = split_batches(&log)[0].to_vec();
     let mut lane = Lane::new(r#"[{"parse":"auto"}]"#, FILE, &piece);
     lane.decode(piece.clone());
     lane.stages();

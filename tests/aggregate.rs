@@ -12,15 +12,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use harness::scrape::{get, port};
-use harness::web::{Say, Web};
-use harness::{append, folder, mcpp, needs_faults, put, wait_for, wait_until};
+use harness::web::{HttpReply, MockServer};
+use harness::{append, test_dir, mcpp, require_failpoints, write_file, wait_for, wait_until};
 use serde_json::Value;
 
 /// Number of times the process is killed.
-const LIVES: usize = 40;
+const KILLS: usize = 40;
 
 /// Failpoints that affect windows, their emitted events and both checkpoints.
-const POINTS: &[&str] = &[
+const FAILPOINTS: &[&str] = &[
     "lane-encoded",
     "lane-marked",
     "sinks-saved",
@@ -59,11 +59,11 @@ sinks:
     stages: [ {{ aggregate: {{ {aggregate} }} }} ]
 {sinks}"
     );
-    put(dir, name, text)
+    write_file(dir, name, text)
 }
 
 /// Whether the window sink has received `rows` rows.
-fn made(metrics: &str, rows: usize) -> bool {
+fn has_emitted(metrics: &str, rows: usize) -> bool {
     metrics.contains(&format!(
         "mcpp_sink_events_in_total{{pipeline=\"windows\",sink=\"rows\",origin=\"made\"}} {rows}\n"
     ))
@@ -87,17 +87,17 @@ fn rows(lines: &str) -> BTreeMap<(String, String), Value> {
 
 #[test]
 fn windows_are_exact_and_reproducible_over_forty_kills() {
-    needs_faults();
-    let dir = folder();
+    require_failpoints();
+    let dir = test_dir();
     let out = dir.path().join("rows.ndjson");
     let aggregate = "window: 5s, by: user, lateness: 0s, idle: 200ms, \
                      fields: { n: count, sum: sum(took), p95: p95(took), kinds: distinct(took) }";
     let sink = format!("    file: {{ path: '{}', id: true }}\n", out.display());
     // Another sink stalls occasionally, so restarts replay lines that were already counted.
     let begun = std::time::Instant::now();
-    let web = Web::start(move |_| match begun.elapsed().as_millis() / 700 % 2 {
-        0 => Say::status(503),
-        _ => Say::status(200),
+    let web = MockServer::start(move |_| match begun.elapsed().as_millis() / 700 % 2 {
+        0 => HttpReply::status(503),
+        _ => HttpReply::status(200),
     });
     let slow = format!(
         "  slow:\n    http: {{ url: '{}/in' }}\n    delivery: {{ events: 500, retry_most: 50ms }}\n    spool: false\n",
@@ -119,9 +119,9 @@ fn windows_are_exact_and_reproducible_over_forty_kills() {
         number
     });
     let run = || mcpp(["run", &live, "--data-dir"]).args([dir.path().join("data")]);
-    for life in 0..LIVES {
-        let (point, count) = (POINTS[life % POINTS.len()], 1 + (life / POINTS.len()) as u32);
-        run().fault(point, count).start().wait().ends_at_a_point(&format!("{point}:{count}"));
+    for life in 0..KILLS {
+        let (point, count) = (FAILPOINTS[life % FAILPOINTS.len()], 1 + (life / FAILPOINTS.len()) as u32);
+        run().failpoint(point, count).start().wait().assert_aborted_at(&format!("{point}:{count}"));
     }
     stop.store(true, Ordering::Relaxed);
     let written = growing.join().unwrap();
@@ -138,23 +138,23 @@ fn windows_are_exact_and_reproducible_over_forty_kills() {
         std::thread::sleep(Duration::from_millis(100));
         counted()
     });
-    life.stop().exits(0);
+    life.stop().assert_code(0);
     assert_eq!(counted().unwrap(), rows_live);
     let offline = pipeline(dir.path(), "offline.yaml", aggregate, "    console: { format: json }\n");
-    let again = mcpp(["run", &offline, "--once"]).done().exits(0);
+    let again = mcpp(["run", &offline, "--once"]).output().assert_code(0);
     assert_eq!(rows(again.text()), rows_live);
     println!("{written} lines in {} windows", rows_live.len());
 }
 
 #[test]
 fn rows_wait_for_an_unreachable_destination() {
-    let dir = folder();
+    let dir = test_dir();
     append(dir.path().join("app.log"), (0..1_000).map(line).collect::<String>());
     let away = Arc::new(AtomicBool::new(true));
     let seen = away.clone();
-    let web = Web::start(move |_| match seen.load(Ordering::Relaxed) {
-        true => Say::status(503),
-        false => Say::status(200),
+    let web = MockServer::start(move |_| match seen.load(Ordering::Relaxed) {
+        true => HttpReply::status(503),
+        false => HttpReply::status(200),
     });
     let sink = format!("    http: {{ url: '{}/rows' }}\n    delivery: {{ retry_most: 50ms }}\n", web.url());
     let port = port();
@@ -165,14 +165,14 @@ fn rows_wait_for_an_unreachable_destination() {
             .args([dir.path().join("data")])
     };
     let life = run().start();
-    wait_until("rows of all windows", || get(port, "/metrics").is_some_and(|text| made(&text, 30)));
+    wait_until("rows of all windows", || get(port, "/metrics").is_some_and(|text| has_emitted(&text, 30)));
     life.kill();
     away.store(false, Ordering::Relaxed);
     let back = std::time::Instant::now();
     let life = run().start();
     // Rows in flight at the kill are resent unchanged.
     let taken = || {
-        let heard = web.heard();
+        let heard = web.requests();
         let taken = heard.iter().filter(|request| request.at >= back);
         let text: String = taken.map(|request| String::from_utf8(request.body.clone()).unwrap()).collect();
         rows(
@@ -185,21 +185,21 @@ fn rows_wait_for_an_unreachable_destination() {
         )
     };
     wait_until("all rows", || taken().len() >= 30);
-    life.stop().exits(0);
+    life.stop().assert_code(0);
     let counts: u64 = taken().values().map(|row| row["count"].as_u64().unwrap()).sum();
     assert_eq!((taken().len(), counts), (30, 1_000));
 }
 
 #[test]
 fn shutdown_mid_log_closes_no_window() {
-    let dir = folder();
+    let dir = test_dir();
     let lines = 100_000;
     append(dir.path().join("app.log"), (0..lines).map(line).collect::<String>());
     let away = Arc::new(AtomicBool::new(true));
     let seen = away.clone();
-    let web = Web::start(move |_| match seen.load(Ordering::Relaxed) {
-        true => Say::status(503),
-        false => Say::status(200),
+    let web = MockServer::start(move |_| match seen.load(Ordering::Relaxed) {
+        true => HttpReply::status(503),
+        false => HttpReply::status(200),
     });
     let out = dir.path().join("rows.ndjson");
     // This sink applies backpressure to the source.
@@ -213,9 +213,9 @@ fn shutdown_mid_log_closes_no_window() {
         pipeline(dir.path(), "stop.yaml", "window: 10m, by: user, lateness: 0s, idle: 200ms", &sinks);
     let run = || mcpp(["run", &pipeline, "--data-dir"]).args([dir.path().join("data")]);
     let life = run().start();
-    wait_until("a request", || !web.heard().is_empty());
+    wait_until("a request", || !web.requests().is_empty());
     std::thread::sleep(Duration::from_secs(2));
-    life.stop().exits(3);
+    life.stop().assert_code(3);
     away.store(false, Ordering::Relaxed);
     let life = run().start();
     let count = || {
@@ -226,7 +226,7 @@ fn shutdown_mid_log_closes_no_window() {
     // The last window covers only 200 of its 600 seconds so far.
     let whole = lines - 2_000;
     wait_until("every window that is over", || count() >= whole);
-    life.stop().exits(0);
+    life.stop().assert_code(0);
     assert_eq!(count(), whole);
 }
 
@@ -256,18 +256,18 @@ fn lines_with_a_wrong_date_make_no_other_line_late() {
         (dated(0..600, |n| (n > 300).then_some("2026-01-06T10:00:00Z")), 600),
         (dated(0..600, |n| (n > 598).then_some("2026-01-06T10:00:00Z")), 600),
     ] {
-        let dir = folder();
+        let dir = test_dir();
         append(dir.path().join("app.log"), &log);
         let sink = "    console: { format: json }\n";
         let pipeline = pipeline(dir.path(), "dates.yaml", "window: 1m", sink);
-        let done = mcpp(["run", &pipeline, "--once"]).done().exits(0);
+        let done = mcpp(["run", &pipeline, "--once"]).output().assert_code(0);
         assert_eq!(counted(&done.json()), lines, "{}", done.text());
     }
 }
 
 #[test]
 fn restart_after_a_misdated_line_makes_no_other_line_late() {
-    let dir = folder();
+    let dir = test_dir();
     let out = dir.path().join("rows.ndjson");
     let sink = format!("    file: {{ path: '{}' }}\n", out.display());
     let pipeline = pipeline(dir.path(), "dates.yaml", "window: 1m, idle: 10m", &sink);
@@ -284,9 +284,9 @@ fn restart_after_a_misdated_line_makes_no_other_line_late() {
         let read =
             format!("mcpp_pipeline_read_records_total{{pipeline=\"windows\"}} {}", part.end - part.start);
         wait_until("the lines to be read", || get(port, "/metrics").is_some_and(|text| text.contains(&read)));
-        life.stop().exits(0);
+        life.stop().assert_code(0);
     }
-    mcpp(["run", &pipeline, "--once", "--data-dir"]).args([dir.path().join("data")]).done().exits(0);
+    mcpp(["run", &pipeline, "--once", "--data-dir"]).args([dir.path().join("data")]).output().assert_code(0);
     let rows = std::fs::read_to_string(&out).unwrap();
     let rows: Vec<Value> = rows.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert_eq!(counted(&rows), 330, "{rows:?}");
@@ -294,7 +294,7 @@ fn restart_after_a_misdated_line_makes_no_other_line_late() {
 
 #[test]
 fn a_restart_does_not_change_which_lines_are_late() {
-    let dir = folder();
+    let dir = test_dir();
     let out = dir.path().join("rows.ndjson");
     let text = format!(
         "sources: {{ app: {{ file: {{ paths: ['{0}/app.log', '{0}/other.log'] }} }} }}
@@ -307,7 +307,7 @@ sinks:
         dir.path().display(),
         out.display()
     );
-    let pipeline = put(dir.path(), "two.yaml", text);
+    let pipeline = write_file(dir.path(), "two.yaml", text);
     let data = dir.path().join("data");
     append(dir.path().join("app.log"), dated(0..330, |_| None));
     // This partition holds back the watermark.
@@ -321,9 +321,9 @@ sinks:
             read.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum::<u64>() == 331
         })
     });
-    life.stop().exits(0);
+    life.stop().assert_code(0);
     append(dir.path().join("app.log"), dated(7..8, |_| None));
-    mcpp(["run", &pipeline, "--once", "--data-dir"]).args([&data]).done().exits(0);
+    mcpp(["run", &pipeline, "--once", "--data-dir"]).args([&data]).output().assert_code(0);
     let rows = std::fs::read_to_string(&out).unwrap();
     let rows: Vec<Value> = rows.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert_eq!(counted(&rows), 331, "{rows:?}");
@@ -331,7 +331,7 @@ sinks:
 
 #[test]
 fn window_that_cannot_be_resumed_closes_at_shutdown() {
-    let dir = folder();
+    let dir = test_dir();
     let text = "
 sources: { in: { stdin: {} } }
 stages: [ { parse: auto } ]
@@ -340,9 +340,9 @@ sinks:
     stages: [ { aggregate: { window: 1d } } ]
     console: { format: json }
 ";
-    let pipeline = put(dir.path(), "stdin.yaml", text);
+    let pipeline = write_file(dir.path(), "stdin.yaml", text);
     let mut life = mcpp(["run", &pipeline, "--once"]).start_open(true);
-    life.feed((0..10).map(line).collect::<String>().as_bytes());
+    life.write_stdin((0..10).map(line).collect::<String>().as_bytes());
     std::thread::sleep(Duration::from_millis(1500));
     let done = life.stop();
     assert_eq!(done.json()[0]["count"], 10, "{}", done.stderr);
@@ -350,7 +350,7 @@ sinks:
 
 #[test]
 fn input_of_the_next_run_is_not_late_after_all_windows_closed() {
-    let dir = folder();
+    let dir = test_dir();
     let out = dir.path().join("out.ndjson");
     let text = format!(
         "sources: {{ in: {{ stdin: {{}} }} }}
@@ -362,25 +362,25 @@ sinks:
 ",
         out.display()
     );
-    let pipeline = put(dir.path(), "stdin.yaml", text);
+    let pipeline = write_file(dir.path(), "stdin.yaml", text);
     for rows in [2, 4] {
         let mut life =
             mcpp(["run", &pipeline, "--data-dir"]).args([dir.path().join("data")]).start_open(true);
-        life.feed((0..2).map(|number| line_at(number, number * 10)).collect::<String>().as_bytes());
+        life.write_stdin((0..2).map(|number| line_at(number, number * 10)).collect::<String>().as_bytes());
         wait_until("all windows to be over", || {
             harness::export::bytes(&out).iter().filter(|&&b| b == b'\n').count() == rows
         });
-        life.end_input();
-        life.wait().exits(0);
+        life.close_stdin();
+        life.wait().assert_code(0);
     }
 }
 
 #[test]
 fn metrics_reach_event_sinks_and_downstream_stages_as_events() {
-    let dir = folder();
+    let dir = test_dir();
     let calls = "2026-01-27T16:47:00Z INFO tool_call: read_file id=1\n2026-01-27T16:47:01Z INFO tool_duration: read_file 0.25s\n\
                  2026-01-27T16:47:02Z INFO tool_call: search id=2\n";
-    let log = put(dir.path(), "app.log", calls);
+    let log = write_file(dir.path(), "app.log", calls);
     let text = format!(
         "sources: {{ app: {{ file: {{ paths: ['{log}'] }} }} }}
 stages: [ {{ parse: auto }}, {{ extract: tools }} ]
@@ -390,8 +390,8 @@ sinks:
     console: {{ format: json }}
 "
     );
-    let pipeline = put(dir.path(), "metrics.yaml", text);
-    let done = mcpp(["run", &pipeline, "--once"]).done().exits(0);
+    let pipeline = write_file(dir.path(), "metrics.yaml", text);
+    let done = mcpp(["run", &pipeline, "--once"]).output().assert_code(0);
     let events = done.json();
     assert_eq!(events.len(), 1, "{}", done.text());
     assert_eq!(events[0]["tool"], "read_file");
@@ -402,8 +402,8 @@ sinks:
 
 #[test]
 fn every_line_is_in_one_window_or_the_late_sink_over_forty_kills() {
-    needs_faults();
-    let dir = folder();
+    require_failpoints();
+    let dir = test_dir();
     let (out, late) = (dir.path().join("rows.ndjson"), dir.path().join("late.ndjson"));
     let aggregate = "window: 5s, by: user, lateness: 0s, idle: 200ms, fields: { n: count, sum: sum(number) }, late: { to: late }";
     let sinks = format!(
@@ -433,9 +433,9 @@ fn every_line_is_in_one_window_or_the_late_sink_over_forty_kills() {
         mcpp(["run", &live, "--api", &format!("127.0.0.1:{port}"), "--data-dir"])
             .args([dir.path().join("data")])
     };
-    for life in 0..LIVES {
-        let (point, count) = (POINTS[life % POINTS.len()], 1 + (life / POINTS.len()) as u32);
-        run().fault(point, count).start().wait().ends_at_a_point(&format!("{point}:{count}"));
+    for life in 0..KILLS {
+        let (point, count) = (FAILPOINTS[life % FAILPOINTS.len()], 1 + (life / FAILPOINTS.len()) as u32);
+        run().failpoint(point, count).start().wait().assert_aborted_at(&format!("{point}:{count}"));
     }
     let life = run().start();
     let whole = |path: &Path| {
@@ -461,7 +461,7 @@ fn every_line_is_in_one_window_or_the_late_sink_over_forty_kills() {
         assert!(line.ends_with(" 0"), "{line}");
     }
     assert!(metrics.contains("sink=\"late\""), "{metrics}");
-    life.stop().exits(0);
+    life.stop().assert_code(0);
     // Exactly these lines are late.
     let numbers: BTreeSet<u64> = came_late
         .lines()
@@ -475,7 +475,7 @@ fn every_line_is_in_one_window_or_the_late_sink_over_forty_kills() {
          sinks: {{ out: {{ console: {{ format: json, id: true }} }} }}\n",
         dir.path().join("app.log").display()
     );
-    let plain = mcpp(["run", &put(dir.path(), "plain.yaml", text), "--once"]).done().exits(0);
+    let plain = mcpp(["run", &write_file(dir.path(), "plain.yaml", text), "--once"]).output().assert_code(0);
     let plain: HashSet<&str> = plain.text().lines().collect();
     for line in came_late.lines() {
         assert!(plain.contains(line), "in the sink of late events, and nowhere else: {line}");
@@ -485,14 +485,14 @@ fn every_line_is_in_one_window_or_the_late_sink_over_forty_kills() {
 
 #[test]
 fn unreachable_late_sink_applies_backpressure() {
-    let dir = folder();
+    let dir = test_dir();
     let first: String = (100_000..100_100).map(line).collect();
     append(dir.path().join("app.log"), first);
     let away = Arc::new(AtomicBool::new(true));
     let seen = away.clone();
-    let web = Web::start(move |_| match seen.load(Ordering::Relaxed) {
-        true => Say::status(503),
-        false => Say::status(200),
+    let web = MockServer::start(move |_| match seen.load(Ordering::Relaxed) {
+        true => HttpReply::status(503),
+        false => HttpReply::status(200),
     });
     let out = dir.path().join("rows.ndjson");
     let sinks = format!(
@@ -512,7 +512,7 @@ fn unreachable_late_sink_applies_backpressure() {
     });
     let lines = 50_000;
     append(dir.path().join("app.log"), (0..lines).map(line).collect::<String>());
-    wait_until("a request", || !web.heard().is_empty());
+    wait_until("a request", || !web.requests().is_empty());
     std::thread::sleep(Duration::from_secs(3));
     let read = get(port, "/metrics").unwrap();
     let read =
@@ -521,21 +521,21 @@ fn unreachable_late_sink_applies_backpressure() {
     assert!(read < lines, "{read} lines were read, and nobody takes them");
     away.store(false, Ordering::Relaxed);
     let taken = || {
-        let heard = web.heard();
+        let heard = web.requests();
         let text: String =
             heard.iter().map(|request| String::from_utf8(request.body.clone()).unwrap()).collect();
         text.lines().map(str::to_owned).collect::<HashSet<_>>().len() as u64
     };
     wait_until("all late events", || taken() >= lines);
-    life.stop().exits(0);
+    life.stop().assert_code(0);
     assert_eq!(taken(), lines);
 }
 
 #[test]
 fn rows_of_a_renamed_sink_are_reported_and_kept_until_it_returns() {
-    let dir = folder();
+    let dir = test_dir();
     append(dir.path().join("app.log"), (0..1_000).map(line).collect::<String>());
-    let web = Web::start(|_| Say::status(503));
+    let web = MockServer::start(|_| HttpReply::status(503));
     let sink = |url: &str| {
         format!("    http: {{ url: '{url}/rows' }}\n    delivery: {{ retry_most: 50ms }}\n    spool: false\n")
     };
@@ -544,25 +544,25 @@ fn rows_of_a_renamed_sink_are_reported_and_kept_until_it_returns() {
     let run = |pipeline: &str| mcpp(["run", pipeline, "--data-dir"]).args([dir.path().join("data")]);
     let port = port();
     let life = run(&first).args(["--api", &format!("127.0.0.1:{port}")]).start();
-    wait_until("rows of all windows", || get(port, "/metrics").is_some_and(|text| made(&text, 30)));
-    life.stop().exits(3);
+    wait_until("rows of all windows", || get(port, "/metrics").is_some_and(|text| has_emitted(&text, 30)));
+    life.stop().assert_code(3);
     let renamed = pipeline(dir.path(), "renamed.yaml", aggregate, "    blackhole: {}\n");
     let text = std::fs::read_to_string(&renamed).unwrap().replace("  rows:\n", "  other:\n");
-    let renamed = put(dir.path(), "renamed.yaml", text);
+    let renamed = write_file(dir.path(), "renamed.yaml", text);
     for _ in 0..2 {
         let life = run(&renamed).start();
         std::thread::sleep(Duration::from_secs(2));
-        life.stop().exits(0).says("30 events from an aggregating stage are queued for sink `rows`");
+        life.stop().assert_code(0).assert_stderr_contains("30 events from an aggregating stage are queued for sink `rows`");
     }
-    let back = Web::start(|_| Say::status(200));
+    let back = MockServer::start(|_| HttpReply::status(200));
     let again = pipeline(dir.path(), "again.yaml", aggregate, &sink(&back.url()));
     let life = run(&again).start();
     let taken = || {
-        let heard = back.heard();
+        let heard = back.requests();
         rows(
             &heard.iter().map(|request| String::from_utf8(request.body.clone()).unwrap()).collect::<String>(),
         )
     };
     wait_until("all rows", || taken().len() >= 30);
-    life.stop().exits(0);
+    life.stop().assert_code(0);
 }

@@ -5,7 +5,7 @@
 #[path = "../benches/lane/mod.rs"]
 mod lane;
 
-use lane::{Lane, cut, docker_log};
+use lane::{Lane, split_batches, docker_log};
 
 /// Enough for a few batches after warm-up.
 const LINES: usize = 12_000;
@@ -13,7 +13,7 @@ const LINES: usize = 12_000;
 /// Allocations per event in the second half of the data, from decoding to encoding.
 fn per_event(stages: &str, sink: &str) -> f64 {
     let log = docker_log(LINES);
-    let pieces: Vec<Vec<u8>> = cut(&log).into_iter().map(<[u8]>::to_vec).collect();
+    let pieces: Vec<Vec<u8>> = split_batches(&log).into_iter().map(<[u8]>::to_vec).collect();
     assert!(pieces.len() >= 6);
     let mut lane = Lane::new(stages, sink, &log[..1024]);
     let warm = pieces.len() / 2;

@@ -31,7 +31,7 @@ fn report(path: &Path) -> String {
         text: std::fs::read_to_string(path).unwrap(),
     };
     let checked = Plan::build(&document, &CheckOptions { variables: &variables, pushdown: true });
-    assert!(checked.plan.is_none() || !checked.report.failed());
+    assert!(checked.plan.is_none() || !checked.report.has_errors());
     checked.report.to_text(ReportStyle::default())
 }
 

@@ -5,8 +5,8 @@ mod harness;
 
 use std::path::Path;
 
-use harness::web::{Say, Web};
-use harness::{Done, export, mcpp, put, wait_until};
+use harness::web::{HttpReply, MockServer};
+use harness::{ProcessOutput, export, mcpp, write_file, wait_until};
 
 /// Writes the logs of two deployments: one in JSON, the other in Python's format with tool lines.
 fn logs(dir: &Path) -> [String; 2] {
@@ -22,27 +22,27 @@ fn logs(dir: &Path) -> [String; 2] {
 Traceback (most recent call last):\n  File \"/a.py\", line 1, in f\nValueError: quota exceeded\n\
 2026-01-27T16:47:07.000Z DEBUG idle\n";
     [
-        put(dir, "mcp-weather-0127-164700-0a1b2c3d.log", weather),
-        put(dir, "mcp-files-0127-164700-1b2c3d4e.log", files),
+        write_file(dir, "mcp-weather-0127-164700-0a1b2c3d.log", weather),
+        write_file(dir, "mcp-files-0127-164700-1b2c3d4e.log", files),
     ]
 }
 
 /// Runs `mcpp logs --format json` on both logs with additional flags.
-fn with(flags: &[&str]) -> Done {
-    let dir = harness::folder();
+fn logs_with(flags: &[&str]) -> ProcessOutput {
+    let dir = harness::test_dir();
     let [weather, files] = logs(dir.path());
-    mcpp(["logs", "--format", "json"]).args(flags).args(["--file", &weather, &files]).done()
+    mcpp(["logs", "--format", "json"]).args(flags).args(["--file", &weather, &files]).output()
 }
 
 /// The first line of each message.
 #[track_caller]
-fn heads(done: &Done) -> Vec<String> {
+fn first_lines(done: &ProcessOutput) -> Vec<String> {
     done.messages().iter().map(|message| message.lines().next().unwrap_or("").to_owned()).collect()
 }
 
 #[test]
 fn mcpp_alone_prints_one_screen() {
-    let done = mcpp([""; 0]).done().exits(0).quietly();
+    let done = mcpp([""; 0]).output().assert_code(0).assert_no_stderr();
     let text = done.text();
     assert!(text.contains(env!("CARGO_PKG_VERSION")) && text.contains("/nonexistent/engine.sock"), "{text}");
     assert!(text.lines().count() <= 24, "{text}");
@@ -50,7 +50,7 @@ fn mcpp_alone_prints_one_screen() {
 
 #[test]
 fn every_command_has_help_with_examples() {
-    let help = mcpp(["--help"]).done().exits(0).quietly();
+    let help = mcpp(["--help"]).output().assert_code(0).assert_no_stderr();
     let text = help.text().to_owned();
     let commands = text.lines().skip_while(|line| *line != "Commands:").skip(1);
     let names: Vec<&str> = commands
@@ -63,7 +63,7 @@ fn every_command_has_help_with_examples() {
     }
     assert!(text.contains("Examples:\n  mcpp logs"), "{text}");
     for name in names {
-        let help = mcpp([name, "--help"]).done().exits(0).quietly();
+        let help = mcpp([name, "--help"]).output().assert_code(0).assert_no_stderr();
         let example = format!("mcpp {name}");
         let found = help.text().split_once("Examples:").is_some_and(|(_, rest)| rest.contains(&example));
         assert!(found, "{}", help.text());
@@ -72,48 +72,48 @@ fn every_command_has_help_with_examples() {
 
 #[test]
 fn every_flag_has_a_variable() {
-    let help = mcpp(["logs", "--help"]).done().exits(0);
+    let help = mcpp(["logs", "--help"]).output().assert_code(0);
     for flag in ["since", "tail", "filter", "where", "level", "grep", "exclude", "tool", "logs_format", "utc"]
     {
         let variable = format!("[env: MCPP_{}]", flag.to_uppercase());
         assert!(help.text().contains(&variable), "{variable} is not in the help");
     }
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let [weather, _] = logs(dir.path());
     let done =
-        mcpp(["logs", "--file", &weather, "--format", "json"]).env("MCPP_LEVEL", "error").done().exits(0);
-    assert_eq!(heads(&done), ["upstream gone"]);
+        mcpp(["logs", "--file", &weather, "--format", "json"]).env("MCPP_LEVEL", "error").output().assert_code(0);
+    assert_eq!(first_lines(&done), ["upstream gone"]);
 }
 
 #[test]
 fn environment_variables_accept_common_spellings() {
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let [weather, files] = logs(dir.path());
     let done = mcpp(["logs", "--tail", "1"])
         .env("MCPP_FILE", &format!("{weather}\n{files}"))
         .env("MCPP_UTC", "1")
         .env("MCPP_LOGS_FORMAT", "raw")
-        .done()
-        .exits(0)
-        .quietly();
+        .output()
+        .assert_code(0)
+        .assert_no_stderr();
     assert!(done.text().ends_with("DEBUG idle\n"), "{}", done.text());
     let pipeline =
-        put(dir.path(), "p.yaml", "sources: { in: { stdin: {} } }\nsinks: { out: { blackhole: {} } }\n");
-    mcpp(["check", &pipeline]).env("MCPP_LOGS_FORMAT", "raw").done().exits(0).quietly();
-    let wrong = mcpp(["logs", "--file", &weather]).env("MCPP_UTC", "perhaps").done().exits(2);
-    wrong.says("'perhaps'").says("MCPP_UTC");
-    let typed = mcpp(["logs", "--tail", "x"]).env("MCPP_TAIL", "x").done().exits(2);
+        write_file(dir.path(), "p.yaml", "sources: { in: { stdin: {} } }\nsinks: { out: { blackhole: {} } }\n");
+    mcpp(["check", &pipeline]).env("MCPP_LOGS_FORMAT", "raw").output().assert_code(0).assert_no_stderr();
+    let wrong = mcpp(["logs", "--file", &weather]).env("MCPP_UTC", "perhaps").output().assert_code(2);
+    wrong.assert_stderr_contains("'perhaps'").assert_stderr_contains("MCPP_UTC");
+    let typed = mcpp(["logs", "--tail", "x"]).env("MCPP_TAIL", "x").output().assert_code(2);
     assert!(!typed.stderr.contains("MCPP_TAIL"), "{}", typed.stderr);
 }
 
 #[test]
 fn completions_and_manual_pages_are_written() {
     for shell in ["bash", "zsh", "fish"] {
-        let done = mcpp(["completions", shell]).done().exits(0).quietly();
+        let done = mcpp(["completions", shell]).output().assert_code(0).assert_no_stderr();
         assert!(done.text().contains("mcpp") && done.text().contains("since"), "{shell}");
     }
-    let dir = harness::folder();
-    mcpp(["man"]).args([dir.path().join("man1")]).done().exits(0).quietly();
+    let dir = harness::test_dir();
+    mcpp(["man"]).args([dir.path().join("man1")]).output().assert_code(0).assert_no_stderr();
     for page in ["mcpp.1", "mcpp-logs.1", "mcpp-run.1"] {
         let text = std::fs::read_to_string(dir.path().join("man1").join(page)).unwrap();
         assert!(text.contains(".SH"), "{page}");
@@ -122,9 +122,9 @@ fn completions_and_manual_pages_are_written() {
 
 #[test]
 fn several_files_are_merged_in_time_order() {
-    let done = with(&[]).exits(0).quietly();
+    let done = logs_with(&[]).assert_code(0).assert_no_stderr();
     assert_eq!(
-        heads(&done),
+        first_lines(&done),
         [
             "started",
             "tool_call: read_file path=/etc/hosts",
@@ -145,7 +145,7 @@ fn several_files_are_merged_in_time_order() {
 
 #[test]
 fn many_files_with_many_lines_come_out_in_time_order() {
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let mut expected = Vec::new();
     for file in 0..7u64 {
         let mut text = String::new();
@@ -160,11 +160,11 @@ fn many_files_with_many_lines_come_out_in_time_order() {
             );
             expected.push((ms, message));
         }
-        put(dir.path(), &format!("{file}.log"), text);
+        write_file(dir.path(), &format!("{file}.log"), text);
     }
     expected.sort();
     let pattern = dir.path().join("*.log");
-    let done = mcpp(["logs", "--format", "json", "--file"]).args([pattern]).done().exits(0);
+    let done = mcpp(["logs", "--format", "json", "--file"]).args([pattern]).output().assert_code(0);
     assert_eq!(done.messages(), expected.into_iter().map(|(_, message)| message).collect::<Vec<_>>());
 }
 
@@ -199,8 +199,8 @@ fn filters_select_records() {
         (&["--grep", "gone", "-C", "1"], &["slow upstream", "upstream gone", "upstream back"]),
         (&["--grep", "nothing like it"], &[]),
     ] {
-        let done = with(flags).exits(0).quietly();
-        let found = heads(&done);
+        let done = logs_with(flags).assert_code(0).assert_no_stderr();
+        let found = first_lines(&done);
         assert_eq!(found.len(), expected.len(), "{flags:?} {found:?}");
         for (found, expected) in found.iter().zip(expected) {
             assert!(found.starts_with(expected), "{flags:?}: {found} is not {expected}");
@@ -210,10 +210,10 @@ fn filters_select_records() {
 
 #[test]
 fn tail_counts_matches_and_shows_their_context() {
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let text: String =
         (0..20).map(|n| format!("INFO {} {n}\n", if n % 5 == 2 { "hit" } else { "no" })).collect();
-    let path = put(dir.path(), "a.log", text);
+    let path = write_file(dir.path(), "a.log", text);
     for (flags, expected) in [
         (&["-A", "2", "-n", "1"] as &[&str], "17 18 19"),
         (&["-B", "1", "-n", "1"], "16 17"),
@@ -223,56 +223,56 @@ fn tail_counts_matches_and_shows_their_context() {
         (&["-C", "1", "-n", "0"], ""),
     ] {
         let logs =
-            mcpp(["logs", "--file", &path, "--format", "raw", "--grep", "hit"]).args(flags).done().exits(0);
+            mcpp(["logs", "--file", &path, "--format", "raw", "--grep", "hit"]).args(flags).output().assert_code(0);
         let numbers: Vec<&str> = logs.text().lines().map(|line| line.rsplit(' ').next().unwrap()).collect();
         assert_eq!(numbers.join(" "), expected, "{flags:?}");
     }
     // Without a filter there are no context records.
     for flags in [["-A", "2"], ["-B", "2"], ["-C", "2"]] {
-        let last = mcpp(["logs", "--file", &path, "--format", "raw", "-n", "1"]).args(flags).done().exits(0);
-        assert_eq!(last.quietly().text(), "INFO no 19\n", "{flags:?}");
+        let last = mcpp(["logs", "--file", &path, "--format", "raw", "-n", "1"]).args(flags).output().assert_code(0);
+        assert_eq!(last.assert_no_stderr().text(), "INFO no 19\n", "{flags:?}");
     }
     // The last record is flushed separately, because it stays open until the input ends.
-    let path = put(dir.path(), "b.log", "INFO hit one\nINFO between\nINFO hit two\n");
+    let path = write_file(dir.path(), "b.log", "INFO hit one\nINFO between\nINFO hit two\n");
     let last = mcpp(["logs", "--file", &path, "--format", "raw", "--grep", "hit", "-C", "1", "-n", "1"]);
-    assert_eq!(last.done().exits(0).text(), "INFO between\nINFO hit two\n");
+    assert_eq!(last.output().assert_code(0).text(), "INFO between\nINFO hit two\n");
 }
 
 #[test]
 fn client_disconnect_is_not_an_error() {
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let text = "Error in standalone SSE writer\nTraceback (most recent call last):\n  File \"x.py\", line 37, in f\n    raise ClosedResourceError from None\nanyio.ClosedResourceError\n";
-    let path = put(dir.path(), "a.log", text);
-    mcpp(["logs", "--file", &path, "--fail-on", "level >= ERROR"]).done().exits(0);
+    let path = write_file(dir.path(), "a.log", text);
+    mcpp(["logs", "--file", &path, "--fail-on", "level >= ERROR"]).output().assert_code(0);
 }
 
 #[test]
 fn a_field_without_a_name_is_shown_like_any_other() {
-    let dir = harness::folder();
-    let path = put(dir.path(), "a.log", "{\"message\":\"h\u{e9}llo\",\"\":1}\n");
-    let done = mcpp(["logs", "--file", &path]).done().exits(0);
+    let dir = harness::test_dir();
+    let path = write_file(dir.path(), "a.log", "{\"message\":\"h\u{e9}llo\",\"\":1}\n");
+    let done = mcpp(["logs", "--file", &path]).output().assert_code(0);
     assert!(done.text().contains("h\u{e9}llo =1"), "{}", done.text());
 }
 
 #[test]
 fn remainder_of_a_renamed_log_is_read_once() {
-    let dir = harness::folder();
-    let log = put(dir.path(), "app.log", "one\n");
+    let dir = harness::test_dir();
+    let log = write_file(dir.path(), "app.log", "one\n");
     let pipeline = format!(
         "sources: {{ in: {{ file: {{ paths: ['{log}'] }} }} }}\nsinks: {{ out: {{ console: {{ format: raw }} }} }}\n"
     );
-    let pipeline = put(dir.path(), "p.yaml", pipeline);
+    let pipeline = write_file(dir.path(), "p.yaml", pipeline);
     let data = dir.path().join("data");
-    let run = || mcpp(["run", &pipeline, "--once", "--data-dir"]).args([&data]).done();
-    assert_eq!(run().exits(0).text(), "one\n");
+    let run = || mcpp(["run", &pipeline, "--once", "--data-dir"]).args([&data]).output();
+    assert_eq!(run().assert_code(0).text(), "one\n");
     harness::append(&log, "two\n");
     std::fs::rename(&log, dir.path().join("app.log.1")).unwrap();
-    assert_eq!(run().exits(0).text(), "two\n");
+    assert_eq!(run().assert_code(0).text(), "two\n");
 }
 
 #[test]
 fn tool_events_are_exported_with_their_counts() {
-    let events = with(&["--tools"]).exits(0).json();
+    let events = logs_with(&["--tools"]).assert_code(0).json();
     let tools: Vec<&str> = events.iter().map(|event| event["tool"].as_str().unwrap()).collect();
     assert_eq!(tools, ["read_file", "read_file", "list_files"]);
     let failed = events.last().unwrap();
@@ -285,42 +285,42 @@ fn tool_events_are_exported_with_their_counts() {
 
 #[test]
 fn the_human_form_has_time_name_level_and_message() {
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let [weather, files] = logs(dir.path());
     let run = |flags: &[&str]| mcpp(["logs"]).args(flags).args(["--file", &weather, &files]);
-    let shown = run(&[]).env("TZ", "Europe/Berlin").done().exits(0).quietly();
+    let shown = run(&[]).env("TZ", "Europe/Berlin").output().assert_code(0).assert_no_stderr();
     let text = shown.text();
     assert!(text.contains("17:47:02.000 weather WARN  slow upstream"), "{text}");
     assert!(text.contains("✗ list_files 66 ms quota exceeded"), "{text}");
     assert!(!text.contains('\u{1b}'), "{text}");
-    let utc = run(&["--utc"]).env("TZ", "Europe/Berlin").done().exits(0);
+    let utc = run(&["--utc"]).env("TZ", "Europe/Berlin").output().assert_code(0);
     assert!(utc.text().contains("16:47:02.000 weather WARN  slow upstream"), "{}", utc.text());
-    let colored = run(&["--color", "always"]).done().exits(0);
+    let colored = run(&["--color", "always"]).output().assert_code(0);
     assert!(colored.text().contains('\u{1b}'));
     for (flags, variable) in
         [(&["--no-color"] as &[&str], "CLICOLOR_FORCE"), (&["--format", "plain"], "CLICOLOR_FORCE")]
     {
-        let plain = run(flags).env(variable, "1").done().exits(0);
+        let plain = run(flags).env(variable, "1").output().assert_code(0);
         assert!(!plain.text().contains('\u{1b}'), "{flags:?}");
     }
 }
 
 #[test]
 fn raw_format_prints_the_input() {
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let [_, files] = logs(dir.path());
-    let done = mcpp(["logs", "--file", &files, "--format", "raw"]).done().exits(0);
+    let done = mcpp(["logs", "--file", &files, "--format", "raw"]).output().assert_code(0);
     assert_eq!(done.stdout, std::fs::read(&files).unwrap());
 }
 
 #[test]
 fn output_is_written_to_a_file() {
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let [weather, _] = logs(dir.path());
     let out = dir.path().join("out.txt");
     let to = |format: &str| {
         let done =
-            mcpp(["logs", "--file", &weather, "--format", format, "--output"]).args([&out]).done().exits(0);
+            mcpp(["logs", "--file", &weather, "--format", format, "--output"]).args([&out]).output().assert_code(0);
         assert_eq!(done.text(), "");
         std::fs::read_to_string(&out).unwrap()
     };
@@ -331,9 +331,9 @@ fn output_is_written_to_a_file() {
 
 #[test]
 fn output_does_not_overwrite_input() {
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let text = "INFO one\nINFO two\n";
-    put(dir.path(), "keep.log", text);
+    write_file(dir.path(), "keep.log", text);
     std::os::unix::fs::symlink("keep.log", dir.path().join("link")).unwrap();
     std::fs::hard_link(dir.path().join("keep.log"), dir.path().join("hard")).unwrap();
     for (read, written) in [
@@ -345,13 +345,13 @@ fn output_does_not_overwrite_input() {
         ("lin*", "keep.log"),
         ("*.log", "new.log"),
     ] {
-        let done = mcpp(["logs", "--file", read, "--filter", "one", "-o", written]).at(dir.path()).done();
-        done.exits(2).says(&format!("read as input by `{read}`")).says("[--output:1:1]");
+        let done = mcpp(["logs", "--file", read, "--filter", "one", "-o", written]).current_dir(dir.path()).output();
+        done.assert_code(2).assert_stderr_contains(&format!("read as input by `{read}`")).assert_stderr_contains("[--output:1:1]");
         assert_eq!(std::fs::read_to_string(dir.path().join("keep.log")).unwrap(), text, "{read} {written}");
     }
     assert!(!dir.path().join("new.log").exists());
-    let other = mcpp(["logs", "--file", "*.log", "--format", "raw", "-o", "copy"]).at(dir.path()).done();
-    other.exits(0);
+    let other = mcpp(["logs", "--file", "*.log", "--format", "raw", "-o", "copy"]).current_dir(dir.path()).output();
+    other.assert_code(0);
     assert_eq!(std::fs::read_to_string(dir.path().join("copy")).unwrap(), text);
 }
 
@@ -359,9 +359,9 @@ fn output_does_not_overwrite_input() {
 fn as_flag_sets_the_default_deployment() {
     let done = mcpp(["logs", "-", "--as", "mcp-demo-0127-164700-0a1b2c3d", "--format", "json"])
         .stdin("one\ntwo")
-        .done()
-        .exits(0)
-        .quietly();
+        .output()
+        .assert_code(0)
+        .assert_no_stderr();
     let events = done.json();
     assert_eq!(done.messages(), ["one", "two"]);
     assert_eq!(events[1]["deployment"], "mcp-demo-0127-164700-0a1b2c3d");
@@ -384,9 +384,9 @@ fn flag_values_are_literal() {
     ])
     .stdin("is ${HOME} expanded?\nno\ny ${HOME}\n")
     .env("X", "is")
-    .done()
-    .exits(0)
-    .quietly();
+    .output()
+    .assert_code(0)
+    .assert_no_stderr();
     let events = done.json();
     assert_eq!(events[0]["deployment"], "a${HOME}b");
     assert_eq!(events[0]["message"], "is ${HOME} expanded?");
@@ -397,7 +397,7 @@ fn prefixes_of_other_tools_give_name_and_time() {
     let text = "\
 mcp-weather-0127-164700-0a1b2c3d  | 2026-01-27T16:47:00.5Z started\n\
 mcp-files-0127-164700-1b2c3d4e    | 2026-01-27T16:47:01.5Z started too\n";
-    let events = mcpp(["logs", "-", "--format", "json"]).stdin(text).done().exits(0).json();
+    let events = mcpp(["logs", "-", "--format", "json"]).stdin(text).output().assert_code(0).json();
     assert_eq!(events[1]["deployment"], "mcp-files-0127-164700-1b2c3d4e");
     assert_eq!(events[1]["message"], "started too");
     assert_eq!(events[1]["timestamp"], "2026-01-27T16:47:01.500000000Z");
@@ -405,20 +405,20 @@ mcp-files-0127-164700-1b2c3d4e    | 2026-01-27T16:47:01.5Z started too\n";
 
 #[test]
 fn export_round_trips() {
-    let first = with(&[]).exits(0);
-    let dir = harness::folder();
-    let path = put(dir.path(), "export.json", &first.stdout);
-    let again = mcpp(["logs", "--file", &path, "--format", "json"]).done().exits(0);
+    let first = logs_with(&[]).assert_code(0);
+    let dir = harness::test_dir();
+    let path = write_file(dir.path(), "export.json", &first.stdout);
+    let again = mcpp(["logs", "--file", &path, "--format", "json"]).output().assert_code(0);
     assert_eq!(String::from_utf8_lossy(&again.stdout), String::from_utf8_lossy(&first.stdout));
     let array = format!("[{}]", first.text().trim_end().replace('\n', ",\n"));
-    let path = put(dir.path(), "array.json", array);
-    let again = mcpp(["logs", "--file", &path, "--format", "json"]).done().exits(0);
+    let path = write_file(dir.path(), "array.json", array);
+    let again = mcpp(["logs", "--file", &path, "--format", "json"]).output().assert_code(0);
     assert_eq!(String::from_utf8_lossy(&again.stdout), String::from_utf8_lossy(&first.stdout));
 }
 
 #[test]
 fn invalid_arguments_are_usage_errors() {
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let [weather, _] = logs(dir.path());
     for (args, part) in [
         (&["logs", "-", "--file", &weather] as &[&str], "together"),
@@ -433,28 +433,28 @@ fn invalid_arguments_are_usage_errors() {
         (&["logs", "--file", &weather, "--tail", "-5"], "'-5' for '--tail <N>': expected a number or `all`"),
         (&["logz"], "logs"),
     ] {
-        mcpp(args).done().exits(2).says(part);
+        mcpp(args).output().assert_code(2).assert_stderr_contains(part);
     }
 }
 
 #[test]
 fn non_file_input_reports_its_type() {
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let (folder, none) =
         (dir.path().display().to_string(), dir.path().join("none.log").display().to_string());
-    let there = put(dir.path(), "a.log", "INFO one\n");
-    let logs = |paths: &[&str]| mcpp(["logs", "--format", "raw", "--file"]).args(paths).done();
-    let done = logs(&[&folder]).exits(1);
+    let there = write_file(dir.path(), "a.log", "INFO one\n");
+    let logs = |paths: &[&str]| mcpp(["logs", "--format", "raw", "--file"]).args(paths).output();
+    let done = logs(&[&folder]).assert_code(1);
     assert_eq!(
         done.stderr,
         format!("mcpp: source input: {folder} is a directory; use '{folder}/*' to read the files in it\n")
     );
-    assert_eq!(logs(&[&none]).exits(1).stderr, format!("mcpp: source input: no such file: {none}\n"));
-    let some = logs(&[&none, &there]).exits(0).says(&format!("WARN no such file: {none}\n"));
+    assert_eq!(logs(&[&none]).assert_code(1).stderr, format!("mcpp: source input: no such file: {none}\n"));
+    let some = logs(&[&none, &there]).assert_code(0).assert_stderr_contains(&format!("WARN no such file: {none}\n"));
     assert_eq!(some.text(), "INFO one\n");
     let pattern = dir.path().join("*.none").display().to_string();
     for (missing, why) in [(&none, "no such file"), (&pattern, "no file matches"), (&folder, "is a directory")] {
-        assert_eq!(logs(&[&there, missing, "--strict"]).exits(1).says(why).text(), "INFO one\n");
+        assert_eq!(logs(&[&there, missing, "--strict"]).assert_code(1).assert_stderr_contains(why).text(), "INFO one\n");
     }
 }
 
@@ -474,8 +474,8 @@ fn errors_point_into_the_argument_text() {
         (&["--timezone", "Mars"], "--timezone:1:1", "Mars"),
     ] {
         for more in [&secret[..], &[]] {
-            let done = mcpp(["logs", "--file", "a.log"]).args(more).args(flags).done().exits(2);
-            let done = done.says(&format!("[{place}")).says(&format!("{line}\n"));
+            let done = mcpp(["logs", "--file", "a.log"]).args(more).args(flags).output().assert_code(2);
+            let done = done.assert_stderr_contains(&format!("[{place}")).assert_stderr_contains(&format!("{line}\n"));
             assert!(!done.stderr.contains("hunter") && !done.stderr.contains("sources"), "{}", done.stderr);
             assert!(done.stderr.ends_with("\n1 error\n"), "{}", done.stderr);
         }
@@ -484,85 +484,85 @@ fn errors_point_into_the_argument_text() {
         (["--to", "http://h/", "--header", "X Y: hunter4"], "--header:1:1"),
         (["--to", "ftp://u:hunter2@h/", "--header", "X: y"], "× --to: the address must start with http"),
     ] {
-        let done = mcpp(["logs", "--file", "a.log"]).args(flags).done().exits(2).says(place);
+        let done = mcpp(["logs", "--file", "a.log"]).args(flags).output().assert_code(2).assert_stderr_contains(place);
         assert!(!done.stderr.contains("hunter"), "{}", done.stderr);
     }
-    let doubtful = mcpp(["logs", "-", "--where", "levl == 'x'"]).stdin("INFO a\n").done().exits(0);
-    doubtful.says("[--where:1:1]").says("levl == 'x'\n").says("`level`");
+    let doubtful = mcpp(["logs", "-", "--where", "levl == 'x'"]).stdin("INFO a\n").output().assert_code(0);
+    doubtful.assert_stderr_contains("[--where:1:1]").assert_stderr_contains("levl == 'x'\n").assert_stderr_contains("`level`");
 }
 
 #[test]
 fn record_without_time_inherits_the_previous_time() {
     let path = "fixtures/samples/fastmcp2/http-all.stderr.log";
     for flags in [["--since", "1h"], ["--until", "2020-01-01"]] {
-        let done = mcpp(["logs", "--file", path]).args(flags).done().exits(0).quietly();
+        let done = mcpp(["logs", "--file", path]).args(flags).output().assert_code(0).assert_no_stderr();
         assert_eq!(done.text(), "", "{flags:?}");
     }
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let text = "INFO: banner\n2026-01-27T16:47:00Z INFO one\nINFO: plain\n2026-01-27T16:49:00Z INFO two\nINFO: plain too\n";
-    let path = put(dir.path(), "a.log", text);
+    let path = write_file(dir.path(), "a.log", text);
     for (flags, expected) in [
         (&["--until", "2026-01-27T16:48Z"] as &[&str], "banner,one,plain"),
         (&["--since", "2026-01-27T16:48Z"], "two,plain too"),
         (&["--since", "2026-01-27T16:48Z", "--grep", "plain"], "plain too"),
     ] {
-        let done = mcpp(["logs", "--format", "json", "--file", &path]).args(flags).done().exits(0);
-        assert_eq!(heads(&done).join(","), expected, "{flags:?}");
+        let done = mcpp(["logs", "--format", "json", "--file", &path]).args(flags).output().assert_code(0);
+        assert_eq!(first_lines(&done).join(","), expected, "{flags:?}");
     }
 }
 
 #[test]
 fn missing_container_engine_lists_every_location_tried() {
     for args in [&["logs"] as &[&str], &["logs", "--all", "--follow"]] {
-        let done = mcpp(args).done().exits(1);
-        done.says("DOCKER_HOST").says("/nonexistent/engine.sock: no such socket");
+        let done = mcpp(args).output().assert_code(1);
+        done.assert_stderr_contains("DOCKER_HOST").assert_stderr_contains("/nonexistent/engine.sock: no such socket");
     }
 }
 
 #[test]
 fn fail_on_shows_the_match_and_exits_with_4() {
-    let dir = harness::folder();
-    let path = put(dir.path(), "a.log", "INFO fine\nERROR broken\nWARN slow\n");
-    let logs = |more: &[&str]| mcpp(["logs", "--file", &path, "--format", "raw"]).args(more).done();
-    assert_eq!(logs(&["--fail-on", "level >= ERROR"]).exits(4).text(), "ERROR broken\n");
-    assert_eq!(logs(&["--fail-on", "level >= FATAL"]).exits(0).text(), "");
-    let both = logs(&["--filter", "WARN|ERROR", "--fail-on", "level >= ERROR"]).exits(4);
+    let dir = harness::test_dir();
+    let path = write_file(dir.path(), "a.log", "INFO fine\nERROR broken\nWARN slow\n");
+    let logs = |more: &[&str]| mcpp(["logs", "--file", &path, "--format", "raw"]).args(more).output();
+    assert_eq!(logs(&["--fail-on", "level >= ERROR"]).assert_code(4).text(), "ERROR broken\n");
+    assert_eq!(logs(&["--fail-on", "level >= FATAL"]).assert_code(0).text(), "");
+    let both = logs(&["--filter", "WARN|ERROR", "--fail-on", "level >= ERROR"]).assert_code(4);
     assert_eq!(both.text(), "ERROR broken\nWARN slow\n");
-    let beside = logs(&["--filter", "WARN", "--fail-on", "level >= ERROR"]).exits(4);
+    let beside = logs(&["--filter", "WARN", "--fail-on", "level >= ERROR"]).assert_code(4);
     assert_eq!(beside.text(), "ERROR broken\nWARN slow\n", "judged before the filters");
-    let dated = put(dir.path(), "b.log", "2026-01-27T16:47:00.5Z INFO fine\n");
-    let done = mcpp(["logs", "--file", &dated, "--timestamps", "--utc"]).done().exits(0);
+    let dated = write_file(dir.path(), "b.log", "2026-01-27T16:47:00.5Z INFO fine\n");
+    let done = mcpp(["logs", "--file", &dated, "--timestamps", "--utc"]).output().assert_code(0);
     assert!(done.text().starts_with("2026-01-27T16:47:00.500000000Z "), "{}", done.text());
     let any =
-        |until: &str| mcpp(["logs", "--file", &dated, "--until", until, "--fail-on", "level >= INFO"]).done();
-    any("2026-01-28").exits(4);
-    any("2026-01-27").exits(0);
+        |until: &str| mcpp(["logs", "--file", &dated, "--until", until, "--fail-on", "level >= INFO"]).output();
+    any("2026-01-28").assert_code(4);
+    any("2026-01-27").assert_code(0);
 }
 
 #[test]
 fn fail_on_stops_following_at_the_first_match() {
-    let dir = harness::folder();
-    let path = put(dir.path(), "a.log", "INFO fine\n");
+    let dir = harness::test_dir();
+    let path = write_file(dir.path(), "a.log", "INFO fine\n");
     let args = ["logs", "--file", &path, "--follow", "--format", "raw", "--filter", "INFO"];
     let life = mcpp(args).args(["--fail-on", "level >= ERROR"]).start();
     harness::append(&path, "WARN slow\nERROR broken\n");
-    assert_eq!(life.wait().exits(4).text(), "INFO fine\nERROR broken\n");
+    assert_eq!(life.wait().assert_code(4).text(), "INFO fine\nERROR broken\n");
 }
 
 #[test]
 fn follow_shows_the_tail_of_a_growing_file_then_new_lines() {
-    let dir = harness::folder();
-    let path = put(dir.path(), "live.log", "INFO 1\nINFO 2\nINFO 3\n");
+    let dir = harness::test_dir();
+    let path = write_file(dir.path(), "live.log", "INFO 1\nINFO 2\nINFO 3\n");
     let life = mcpp(["logs", "--file", &path, "--follow", "--tail", "2", "--format", "raw"]).start();
     let mut last = 3;
     // Keep writing, so that the file is never idle for long.
     wait_until("ten lines", || {
         last += 1;
         harness::append(&path, format!("INFO {last}\n"));
-        life.shown().lines().count() >= 10
+        life.stdout_so_far().lines().count() >= 10
     });
-    wait_until("the last line", || life.shown().ends_with(&format!("INFO {last}\n")));
-    let shown = life.shown();
+    wait_until("the last line", || life.stdout_so_far().ends_with(&format!("INFO {last}\n")));
+    let shown = life.stdout_so_far();
     life.stop();
     let numbers: Vec<u32> = shown.lines().map(|line| line[5..].parse().unwrap()).collect();
     assert!(numbers.windows(2).all(|pair| pair[0] + 1 == pair[1]), "{numbers:?}");
@@ -570,122 +570,122 @@ fn follow_shows_the_tail_of_a_growing_file_then_new_lines() {
 
 #[test]
 fn follow_stops_after_the_until_time() {
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let end = chrono::Utc::now() + chrono::Duration::seconds(8);
     let (in_time, late) = (end - chrono::Duration::seconds(1), end + chrono::Duration::seconds(1));
     let text = format!("{} INFO in time\n{} INFO late\n", in_time.to_rfc3339(), late.to_rfc3339());
-    let path = put(dir.path(), "live.log", text);
+    let path = write_file(dir.path(), "live.log", text);
     let args = ["logs", "--file", &path, "--follow", "--format", "json", "--until", &end.to_rfc3339()];
-    let done = mcpp(args).done().exits(0);
+    let done = mcpp(args).output().assert_code(0);
     assert!(chrono::Utc::now() >= end);
     assert_eq!(done.messages(), ["in time"]);
 }
 
 #[test]
 fn ctrl_c_reports_undelivered_events() {
-    let dir = harness::folder();
-    let path = put(dir.path(), "a.log", "INFO one\nINFO two\n");
-    let server = Web::start(|_| Say::status(503));
+    let dir = harness::test_dir();
+    let path = write_file(dir.path(), "a.log", "INFO one\nINFO two\n");
+    let server = MockServer::start(|_| HttpReply::status(503));
     let life = mcpp(["logs", "--file", &path, "--to", &server.url()]).start();
-    wait_until("a request", || !server.heard().is_empty());
+    wait_until("a request", || !server.requests().is_empty());
     life.signal("INT");
-    let done = life.wait().exits(130).says("delivering remaining events; press Ctrl-C again to exit immediately");
-    done.says("stopped with 2 events not delivered");
+    let done = life.wait().assert_code(130).assert_stderr_contains("delivering remaining events; press Ctrl-C again to exit immediately");
+    done.assert_stderr_contains("stopped with 2 events not delivered");
 }
 
 #[test]
 fn missing_data_directory_fails_read_only_commands() {
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     for args in [&["metrics", "--duration", "1h"] as &[&str], &["spool", "inspect"], &["dlq", "list"]] {
-        let ask = |data: &str| mcpp(args).args(["--data-dir", data]).at(dir.path()).done();
-        ask("none").exits(1).says("mcpp: --data-dir: no such directory none\n");
-        ask(".").exits(0);
+        let ask = |data: &str| mcpp(args).args(["--data-dir", data]).current_dir(dir.path()).output();
+        ask("none").assert_code(1).assert_stderr_contains("mcpp: --data-dir: no such directory none\n");
+        ask(".").assert_code(0);
     }
 }
 
 #[test]
 fn run_and_check_distinguish_invalid_from_missing_pipeline() {
-    let dir = harness::folder();
-    let bad = put(
+    let dir = harness::test_dir();
+    let bad = write_file(
         dir.path(),
         "bad.yaml",
         "sources:\n  in: { fil: { paths: [a] } }\nsinks:\n  out: { blackhole: {} }\n",
     );
     for command in ["run", "check"] {
-        mcpp([command, &bad]).done().exits(78).says("bad.yaml:2:").says("`file`");
-        mcpp([command, "missing.yaml"]).at(dir.path()).done().exits(1).says("missing.yaml");
-        mcpp([command, "bda.yaml"]).at(dir.path()).done().exits(1).says("did you mean `bad.yaml`?");
-        mcpp([command, "."]).at(dir.path()).done().exits(1).says("is a directory");
-        mcpp([command]).at(dir.path()).done().exits(78).says("mcpp.yaml");
+        mcpp([command, &bad]).output().assert_code(78).assert_stderr_contains("bad.yaml:2:").assert_stderr_contains("`file`");
+        mcpp([command, "missing.yaml"]).current_dir(dir.path()).output().assert_code(1).assert_stderr_contains("missing.yaml");
+        mcpp([command, "bda.yaml"]).current_dir(dir.path()).output().assert_code(1).assert_stderr_contains("did you mean `bad.yaml`?");
+        mcpp([command, "."]).current_dir(dir.path()).output().assert_code(1).assert_stderr_contains("is a directory");
+        mcpp([command]).current_dir(dir.path()).output().assert_code(78).assert_stderr_contains("mcpp.yaml");
     }
 }
 
 #[test]
 fn pipeline_runs_once_with_and_without_dry_run() {
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let [weather, _] = logs(dir.path());
     let out = dir.path().join("out.ndjson");
     let text = format!(
         "sources:\n  in: {{ file: {{ paths: [{weather:?}] }} }}\nstages:\n  - parse: auto\n  - filter: level >= WARN\n\
          sinks:\n  out: {{ file: {{ path: {out:?} }} }}\n"
     );
-    put(dir.path(), "mcpp.yaml", text);
-    let dry = mcpp(["run", "--once", "--dry-run"]).at(dir.path()).done().exits(0);
+    write_file(dir.path(), "mcpp.yaml", text);
+    let dry = mcpp(["run", "--once", "--dry-run"]).current_dir(dir.path()).output().assert_code(0);
     assert_eq!(dry.text().lines().count(), 2, "{}", dry.text());
     assert!(dry.text().lines().all(|line| line.starts_with("out <- {")), "{}", dry.text());
     assert!(!out.exists());
-    mcpp(["run", "--once"]).at(dir.path()).done().exits(0).says("mcpp.yaml");
+    mcpp(["run", "--once"]).current_dir(dir.path()).output().assert_code(0).assert_stderr_contains("mcpp.yaml");
     let events = export::read(&out);
     assert_eq!(events.len(), 2);
-    export::no_id_twice(&events);
+    export::assert_unique_ids(&events);
 }
 
 #[test]
 fn sink_may_write_next_to_the_input_if_excluded() {
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     for (exclude, code) in [("out.log", 0), ("logs/out.log", 0), ("*.txt", 78)] {
         let text = format!(
             "sources: {{ in: {{ file: {{ paths: ['logs/*.log'], exclude: ['{exclude}'] }} }} }}\n\
              sinks: {{ out: {{ file: {{ path: logs/out.log }} }} }}\n"
         );
-        mcpp(["check", &put(dir.path(), "pipeline.yaml", text)]).done().exits(code);
+        mcpp(["check", &write_file(dir.path(), "pipeline.yaml", text)]).output().assert_code(code);
     }
 }
 
 #[test]
 fn run_and_check_warn_about_missing_files() {
-    let dir = harness::folder();
-    put(dir.path(), "logs/server.log", "INFO one\n");
+    let dir = harness::test_dir();
+    write_file(dir.path(), "logs/server.log", "INFO one\n");
     let file = |paths: &str| {
         let text = format!(
             "sources: {{ in: {{ file: {{ paths: {paths} }} }} }}\nsinks: {{ out: {{ blackhole: {{}} }} }}\n"
         );
-        put(dir.path(), "p.yaml", text)
+        write_file(dir.path(), "p.yaml", text)
     };
     let at = |path: &str| dir.path().join(path).display().to_string();
-    let check = |paths: &str| mcpp(["check", &file(paths)]).done().exits(0);
-    check("[logs/*.log, logs/server.log]").quietly();
+    let check = |paths: &str| mcpp(["check", &file(paths)]).output().assert_code(0);
+    check("[logs/*.log, logs/server.log]").assert_no_stderr();
     check("[logs/*.log, logs/x*.log]")
-        .says(&format!("no file matches {}", at("logs/x*.log")))
-        .says("1 warning");
-    check("[logs/sever.log]").says("did you mean `server.log`?");
-    check("[logs]").says("for the files in that directory");
-    check("['lgos/a/*.log']").says("lgos does not exist");
-    let json = mcpp(["check", "--format", "json", &file("['lgos/*.log']")]).done().exits(0).json_document();
+        .assert_stderr_contains(&format!("no file matches {}", at("logs/x*.log")))
+        .assert_stderr_contains("1 warning");
+    check("[logs/sever.log]").assert_stderr_contains("did you mean `server.log`?");
+    check("[logs]").assert_stderr_contains("for the files in that directory");
+    check("['lgos/a/*.log']").assert_stderr_contains("lgos does not exist");
+    let json = mcpp(["check", "--format", "json", &file("['lgos/*.log']")]).output().assert_code(0).json_document();
     let finding = &json["files"][0]["findings"][0];
     assert_eq!((&finding["severity"], &finding["line"]), (&"warning".into(), &1.into()), "{finding}");
     assert_eq!(finding["label"], format!("the directory {} does not exist", at("lgos")));
     // No part of a variable's value is shown.
-    let expanded = mcpp(["check", &file("['${LOGS}/x.log']")]).env("LOGS", "/nowhere/s3cret").done().exits(0);
+    let expanded = mcpp(["check", &file("['${LOGS}/x.log']")]).env("LOGS", "/nowhere/s3cret").output().assert_code(0);
     let expanded =
-        expanded.says("no file matches ${LOGS}/x.log").says("a directory in ${LOGS}/x.log does not exist");
+        expanded.assert_stderr_contains("no file matches ${LOGS}/x.log").assert_stderr_contains("a directory in ${LOGS}/x.log does not exist");
     assert!(!expanded.stderr.contains("nowhere"), "{}", expanded.stderr);
     // `run` waits for files that appear later.
     let data = at("data");
     let life = mcpp(["run", &file("['lgos/*.log']"), "--data-dir", &data]).start();
     harness::wait_until("the checkpoint", || dir.path().join("data/p/p.checkpoint").exists());
-    let done = life.stop().exits(0).says(&format!("source in: the directory {} does not exist", at("lgos")));
-    done.says("no file matches");
+    let done = life.stop().assert_code(0).assert_stderr_contains(&format!("source in: the directory {} does not exist", at("lgos")));
+    done.assert_stderr_contains("no file matches");
 }
 
 #[test]
@@ -693,22 +693,22 @@ fn run_and_check_warn_about_missing_containers() {
     let container = |name: &str, state: &str| serde_json::json!({ "Id": format!("{name:0<64}"), "Names": [format!("/{name}")], "State": state });
     let all = ["web", "github", "a\u{1b}[2J"].map(|name| container(name, "running"));
     let all = serde_json::json!([all[0], all[1], all[2], container("gone", "exited")]);
-    let engine = harness::scripted::Scripted::with(all, |_| None);
-    let dir = harness::folder();
+    let engine = harness::scripted::MockEngine::with_containers(all, |_| None);
+    let dir = harness::test_dir();
     let file = |targets: &str| {
         let host = engine.host();
         let source = format!("docker: {{ host: '{host}', targets: {targets}, read: api }}");
         let text = format!("sources: {{ in: {{ {source} }} }}\nsinks: {{ out: {{ blackhole: {{}} }} }}\n");
-        put(dir.path(), "p.yaml", text)
+        write_file(dir.path(), "p.yaml", text)
     };
     let expected = "no container matches 'gihtub'; running: github, a\\u{1b}[2J, web";
-    mcpp(["check", &file("[web, gone]")]).done().exits(0).quietly();
-    let done = mcpp(["check", "--format", "json", &file("[web, gihtub]")]).done().exits(0);
+    mcpp(["check", &file("[web, gone]")]).output().assert_code(0).assert_no_stderr();
+    let done = mcpp(["check", "--format", "json", &file("[web, gihtub]")]).output().assert_code(0);
     assert_eq!(done.json_document()["files"][0]["findings"][0]["message"], expected);
-    mcpp(["run", "--once", &file("[gihtub]")]).done().exits(0).says(expected);
+    mcpp(["run", "--once", &file("[gihtub]")]).output().assert_code(0).assert_stderr_contains(expected);
     // An unreachable container engine is reported only with `--connect`.
     let text = "sources: { in: { docker: { host: 'unix:///nonexistent/engine.sock' } } }\nsinks: { out: { blackhole: {} } }\n";
-    let away = put(dir.path(), "away.yaml", text);
-    mcpp(["check", &away]).done().exits(0).quietly();
-    mcpp(["check", "--connect", &away]).done().exits(0).says("/nonexistent/engine.sock");
+    let away = write_file(dir.path(), "away.yaml", text);
+    mcpp(["check", &away]).output().assert_code(0).assert_no_stderr();
+    mcpp(["check", "--connect", &away]).output().assert_code(0).assert_stderr_contains("/nonexistent/engine.sock");
 }

@@ -15,14 +15,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use harness::otlp::{self, Grpc};
-use harness::web::{Heard, Say, Web};
-use harness::{export, folder, mcpp, put};
+use harness::otlp::{self, GrpcServer};
+use harness::web::{RecordedRequest, HttpReply, MockServer};
+use harness::{export, test_dir, mcpp, write_file};
 use serde_json::{Value, json};
 
 /// The server's result for one event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
+enum EventResult {
     Stored,
     Refused,
     Busy,
@@ -30,19 +30,19 @@ enum Fate {
 
 /// A protocol-independent response to a request.
 #[derive(Clone, Debug)]
-enum Word {
+enum MockResponse {
     /// One result per event.
-    Fates(Vec<Fate>),
+    PerEvent(Vec<EventResult>),
     /// A success response that is cut short.
-    Cut,
+    Truncated,
     /// Retry after one second.
-    Slowly,
+    Throttled,
     /// No response.
     Silence,
     /// A server error.
-    Trouble,
+    ServerError,
     /// The connection is closed without a response.
-    Gone,
+    Disconnect,
     /// An authentication failure.
     Denied,
     /// The request is too large.
@@ -50,7 +50,7 @@ enum Word {
 }
 
 /// Returns the response to the N-th request that contains events.
-type Plan = fn(usize, &[String]) -> Word;
+type Plan = fn(usize, &[String]) -> MockResponse;
 
 /// Arrival time and messages of each request that contains events.
 type Requests = Vec<(Instant, Vec<String>)>;
@@ -69,11 +69,11 @@ struct Kind {
     /// Starts a server that follows a plan; `None` if the protocol cannot express its responses.
     start: fn(Plan) -> Option<Server>,
     /// Whether the server returns a result per event instead of rejecting the whole request.
-    judges_each: bool,
+    has_per_event_results: bool,
     /// Status code of a rejection, if any.
-    refusal: Option<u16>,
+    rejection_status: Option<u16>,
     /// Whether the client library retries internally without reporting it.
-    is_quiet: bool,
+    retries_internally: bool,
 }
 
 /// The test messages, one second apart.
@@ -81,22 +81,22 @@ const MESSAGES: [&str; 5] = ["one", "two bad", "three", "four bad", "five"];
 
 const HTTP: Kind = Kind {
     name: "http",
-    start: |plan| web(plan, http, http_read, http_say),
-    judges_each: false,
-    refusal: Some(400),
-    is_quiet: false,
+    start: |plan| web(plan, http, http_messages, http_response),
+    has_per_event_results: false,
+    rejection_status: Some(400),
+    retries_internally: false,
 };
 
 #[rustfmt::skip]
 const KINDS: &[Kind] = &[
     HTTP,
-    Kind { name: "elasticsearch", start: |plan| web(plan, bulk, bulk_read, bulk_say), judges_each: true, ..HTTP },
-    Kind { name: "loki", start: |plan| web(plan, loki, loki_read, loki_say), judges_each: true, ..HTTP },
-    Kind { name: "otlp", start: |plan| web(plan, otlp, otlp_read, http_say), ..HTTP },
-    Kind { name: "otlp json", start: |plan| web(plan, otlp_json, otlp_read, http_say), ..HTTP },
-    Kind { name: "otlp grpc", start: grpc, refusal: Some(3), ..HTTP },
+    Kind { name: "elasticsearch", start: |plan| web(plan, bulk, bulk_messages, bulk_response), has_per_event_results: true, ..HTTP },
+    Kind { name: "loki", start: |plan| web(plan, loki, loki_messages, loki_response), has_per_event_results: true, ..HTTP },
+    Kind { name: "otlp", start: |plan| web(plan, otlp, otlp_messages, http_response), ..HTTP },
+    Kind { name: "otlp json", start: |plan| web(plan, otlp_json, otlp_messages, http_response), ..HTTP },
+    Kind { name: "otlp grpc", start: grpc, rejection_status: Some(3), ..HTTP },
     #[cfg(feature = "kafka")]
-    Kind { name: "kafka", start: brokers, judges_each: true, refusal: None, is_quiet: true },
+    Kind { name: "kafka", start: brokers, has_per_event_results: true, rejection_status: None, retries_internally: true },
 ];
 
 /// Starts an HTTP server. The callbacks build the sink configuration from the URL, extract the messages of a request
@@ -104,25 +104,25 @@ const KINDS: &[Kind] = &[
 fn web(
     plan: Plan,
     sink: fn(&str) -> String,
-    read: fn(&Heard) -> Option<Vec<String>>,
-    say: fn(&[String], &[Fate]) -> Say,
+    read: fn(&RecordedRequest) -> Option<Vec<String>>,
+    say: fn(&[String], &[EventResult]) -> HttpReply,
 ) -> Option<Server> {
     let count = AtomicUsize::new(0);
-    let web = Web::start(move |heard| {
-        let Some(messages) = read(heard) else { return Say::status(200) };
+    let web = MockServer::start(move |heard| {
+        let Some(messages) = read(heard) else { return HttpReply::status(200) };
         match plan(count.fetch_add(1, Ordering::SeqCst) + 1, &messages) {
-            Word::Fates(fates) => say(&messages, &fates),
-            Word::Cut => say(&messages, &vec![Fate::Stored; messages.len()]).cut(),
-            Word::Slowly => Say::Answer(429, vec![("Retry-After", "1".to_owned())], b"slowly".to_vec()),
-            Word::Silence => Say::Silence,
-            Word::Trouble => Say::Answer(500, vec![], b"oh dear".to_vec()),
-            Word::Gone => Say::Cut(Vec::new()),
-            Word::Denied => Say::Answer(401, vec![], b"who are you".to_vec()),
-            Word::TooLarge => Say::status(413),
+            MockResponse::PerEvent(fates) => say(&messages, &fates),
+            MockResponse::Truncated => say(&messages, &vec![EventResult::Stored; messages.len()]).truncated(),
+            MockResponse::Throttled => HttpReply::Full(429, vec![("Retry-After", "1".to_owned())], b"slowly".to_vec()),
+            MockResponse::Silence => HttpReply::Hang,
+            MockResponse::ServerError => HttpReply::Full(500, vec![], b"oh dear".to_vec()),
+            MockResponse::Disconnect => HttpReply::Raw(Vec::new()),
+            MockResponse::Denied => HttpReply::Full(401, vec![], b"who are you".to_vec()),
+            MockResponse::TooLarge => HttpReply::status(413),
         }
     });
     let sink = sink(&web.url());
-    let requests = move || web.heard().iter().filter_map(|heard| Some((heard.at, read(heard)?))).collect();
+    let requests = move || web.requests().iter().filter_map(|heard| Some((heard.at, read(heard)?))).collect();
     Some(Server { sink, requests: Box::new(requests) })
 }
 
@@ -131,18 +131,18 @@ fn grpc(plan: Plan) -> Option<Server> {
     let read = |call: &otlp::Call| -> Vec<String> {
         call.records.iter().map(|record| record.message().to_owned()).collect()
     };
-    let status = |code, message| otlp::Say::Status(code, message, vec![]);
-    let grpc = Grpc::start(None, move |number, call| match plan(number, &read(call)) {
-        Word::Fates(fates) if fates.contains(&Fate::Refused) => status(3, "bad event"),
-        Word::Fates(fates) if fates.contains(&Fate::Busy) => status(14, "busy"),
-        Word::Fates(_) => otlp::Say::ok(),
-        Word::Cut => otlp::Say::Cut,
-        Word::Slowly => otlp::slowly(),
-        Word::Silence => otlp::Say::Silence,
-        Word::Trouble => status(14, "oh dear"),
-        Word::Gone => otlp::Say::Http(502),
-        Word::Denied => status(16, "who are you"),
-        Word::TooLarge => status(8, "grpc: received message larger than max (5 vs. 1)"),
+    let status = |code, message| otlp::GrpcResponse::Status(code, message, vec![]);
+    let grpc = GrpcServer::start(None, move |number, call| match plan(number, &read(call)) {
+        MockResponse::PerEvent(fates) if fates.contains(&EventResult::Refused) => status(3, "bad event"),
+        MockResponse::PerEvent(fates) if fates.contains(&EventResult::Busy) => status(14, "busy"),
+        MockResponse::PerEvent(_) => otlp::GrpcResponse::ok(),
+        MockResponse::Truncated => otlp::GrpcResponse::NoTrailers,
+        MockResponse::Throttled => otlp::throttled(),
+        MockResponse::Silence => otlp::GrpcResponse::Hang,
+        MockResponse::ServerError => status(14, "oh dear"),
+        MockResponse::Disconnect => otlp::GrpcResponse::Http(502),
+        MockResponse::Denied => status(16, "who are you"),
+        MockResponse::TooLarge => status(8, "grpc: received message larger than max (5 vs. 1)"),
     });
     let sink = format!("otlp: {{ url: '{}', protocol: grpc }}", grpc.url());
     let requests = move || grpc.calls().iter().map(|call| (call.at, read(call))).collect();
@@ -155,16 +155,16 @@ fn grpc(plan: Plan) -> Option<Server> {
 fn brokers(plan: Plan) -> Option<Server> {
     use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr as Error};
     let verdict = |fate| match fate {
-        Fate::Stored => Error::RD_KAFKA_RESP_ERR_NO_ERROR,
-        Fate::Refused => Error::RD_KAFKA_RESP_ERR_INVALID_RECORD,
-        Fate::Busy => Error::RD_KAFKA_RESP_ERR_NOT_ENOUGH_REPLICAS,
+        EventResult::Stored => Error::RD_KAFKA_RESP_ERR_NO_ERROR,
+        EventResult::Refused => Error::RD_KAFKA_RESP_ERR_INVALID_RECORD,
+        EventResult::Busy => Error::RD_KAFKA_RESP_ERR_NOT_ENOUGH_REPLICAS,
     };
     let errors: Vec<Error> = match plan(1, &MESSAGES.map(str::to_owned)) {
-        Word::Fates(fates) => fates.into_iter().map(verdict).collect(),
-        Word::Trouble => vec![Error::RD_KAFKA_RESP_ERR_REQUEST_TIMED_OUT],
-        Word::Gone => vec![Error::RD_KAFKA_RESP_ERR__TRANSPORT],
-        Word::Denied => vec![Error::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED],
-        Word::Cut | Word::Slowly | Word::Silence | Word::TooLarge => return None,
+        MockResponse::PerEvent(fates) => fates.into_iter().map(verdict).collect(),
+        MockResponse::ServerError => vec![Error::RD_KAFKA_RESP_ERR_REQUEST_TIMED_OUT],
+        MockResponse::Disconnect => vec![Error::RD_KAFKA_RESP_ERR__TRANSPORT],
+        MockResponse::Denied => vec![Error::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED],
+        MockResponse::Truncated | MockResponse::Throttled | MockResponse::Silence | MockResponse::TooLarge => return None,
     };
     let cluster = rdkafka::mocking::MockCluster::new(1).unwrap();
     cluster.create_topic("all", 1, 1).unwrap();
@@ -175,7 +175,7 @@ fn brokers(plan: Plan) -> Option<Server> {
     let requests = move || {
         let _lives = &cluster;
         let stored = kafka::read(&address, "all", 1);
-        let message = |record: &kafka::Stored| export::message(&record.json()).to_owned();
+        let message = |record: &kafka::ConsumedRecord| export::message(&record.json()).to_owned();
         stored.iter().map(|record| (Instant::now(), vec![message(record)])).collect()
     };
     Some(Server { sink, requests: Box::new(requests) })
@@ -185,16 +185,16 @@ fn http(url: &str) -> String {
     format!("http: {{ url: '{url}/in' }}")
 }
 
-fn http_read(heard: &Heard) -> Option<Vec<String>> {
-    Some(heard.lines().iter().map(|event| export::message(event).to_owned()).collect())
+fn http_messages(request: &RecordedRequest) -> Option<Vec<String>> {
+    Some(request.lines().iter().map(|event| export::message(event).to_owned()).collect())
 }
 
-fn http_say(_: &[String], fates: &[Fate]) -> Say {
-    let worst = |fate: Fate| fates.contains(&fate);
-    match (worst(Fate::Refused), worst(Fate::Busy)) {
-        (true, _) => Say::Answer(400, vec![], b"bad event".to_vec()),
-        (_, true) => Say::status(503),
-        _ => Say::Answer(200, vec![], b"thank you very much".to_vec()),
+fn http_response(_: &[String], results: &[EventResult]) -> HttpReply {
+    let worst = |fate: EventResult| results.contains(&fate);
+    match (worst(EventResult::Refused), worst(EventResult::Busy)) {
+        (true, _) => HttpReply::Full(400, vec![], b"bad event".to_vec()),
+        (_, true) => HttpReply::status(503),
+        _ => HttpReply::Full(200, vec![], b"thank you very much".to_vec()),
     }
 }
 
@@ -202,58 +202,58 @@ fn bulk(url: &str) -> String {
     format!("elasticsearch: {{ endpoints: ['{url}'], index: all }}")
 }
 
-fn bulk_read(heard: &Heard) -> Option<Vec<String>> {
-    if !heard.path.starts_with("/_bulk") {
+fn bulk_messages(request: &RecordedRequest) -> Option<Vec<String>> {
+    if !request.path.starts_with("/_bulk") {
         return None;
     }
-    let lines = heard.lines();
+    let lines = request.lines();
     Some(lines.iter().skip(1).step_by(2).map(|event| export::message(event).to_owned()).collect())
 }
 
-fn bulk_say(_: &[String], fates: &[Fate]) -> Say {
-    let item = |fate: &Fate| match fate {
-        Fate::Stored => json!({ "create": { "status": 201 } }),
-        Fate::Refused => {
+fn bulk_response(_: &[String], results: &[EventResult]) -> HttpReply {
+    let item = |fate: &EventResult| match fate {
+        EventResult::Stored => json!({ "create": { "status": 201 } }),
+        EventResult::Refused => {
             json!({ "create": { "status": 400, "error": { "type": "mapping", "reason": "bad event" } } })
         }
-        Fate::Busy => json!({ "create": { "status": 429, "error": { "type": "queue", "reason": "full" } } }),
+        EventResult::Busy => json!({ "create": { "status": 429, "error": { "type": "queue", "reason": "full" } } }),
     };
-    let items: Vec<Value> = fates.iter().map(item).collect();
-    Say::json(200, &json!({ "errors": fates.iter().any(|fate| *fate != Fate::Stored), "items": items }))
+    let items: Vec<Value> = results.iter().map(item).collect();
+    HttpReply::json(200, &json!({ "errors": results.iter().any(|fate| *fate != EventResult::Stored), "items": items }))
 }
 
 fn loki(url: &str) -> String {
     format!("loki: {{ url: '{url}' }}")
 }
 
-fn loki_read(heard: &Heard) -> Option<Vec<String>> {
-    let streams = harness::loki::streams(heard);
+fn loki_messages(request: &RecordedRequest) -> Option<Vec<String>> {
+    let streams = harness::loki::streams(request);
     Some(streams.iter().flat_map(|stream| &stream.entries).map(|entry| entry.line.clone()).collect())
 }
 
 /// Loki's response, which identifies the ignored events of a stream by timestamp.
-fn loki_say(messages: &[String], fates: &[Fate]) -> Say {
+fn loki_response(messages: &[String], results: &[EventResult]) -> HttpReply {
     let mut ignored = 0;
     let mut text = String::new();
-    for (message, fate) in messages.iter().zip(fates).filter(|(_, fate)| **fate != Fate::Stored) {
+    for (message, fate) in messages.iter().zip(results).filter(|(_, fate)| **fate != EventResult::Stored) {
         let second = MESSAGES.iter().position(|known| known == message).unwrap();
-        let reason = if *fate == Fate::Busy { "Per stream rate limit exceeded" } else { "bad event" };
+        let reason = if *fate == EventResult::Busy { "Per stream rate limit exceeded" } else { "bad event" };
         text += &format!(
             "entry with timestamp 2026-01-27 16:47:3{second} +0000 UTC ignored, reason: '{reason}',\n"
         );
         ignored += 1;
     }
-    let status = match (ignored, fates.contains(&Fate::Busy)) {
+    let status = match (ignored, results.contains(&EventResult::Busy)) {
         // Loki's 204 has no body to truncate, but a gateway in front of it may return 200.
-        (0, _) => return Say::Answer(200, vec![], b"thank you".to_vec()),
+        (0, _) => return HttpReply::Full(200, vec![], b"thank you".to_vec()),
         (_, false) => 400,
         (_, true) => 429,
     };
     text += &format!(
         "user 'fake', total ignored: {ignored} out of {} for stream: {{level=\"INFO\"}}",
-        fates.len()
+        results.len()
     );
-    Say::Answer(status, vec![], text.into_bytes())
+    HttpReply::Full(status, vec![], text.into_bytes())
 }
 
 fn otlp(url: &str) -> String {
@@ -264,21 +264,21 @@ fn otlp_json(url: &str) -> String {
     format!("otlp: {{ url: '{url}', protocol: http/json }}")
 }
 
-fn otlp_read(heard: &Heard) -> Option<Vec<String>> {
-    Some(harness::otlp::of_http(heard).iter().map(|record| record.message().to_owned()).collect())
+fn otlp_messages(request: &RecordedRequest) -> Option<Vec<String>> {
+    Some(harness::otlp::http_records(request).iter().map(|record| record.message().to_owned()).collect())
 }
 
 /// Builds a response with one result per message.
-fn fates(messages: &[String], fate: impl Fn(&str) -> Fate) -> Word {
-    Word::Fates(messages.iter().map(|message| fate(message)).collect())
+fn per_event(messages: &[String], result_for: impl Fn(&str) -> EventResult) -> MockResponse {
+    MockResponse::PerEvent(messages.iter().map(|message| result_for(message)).collect())
 }
 
-fn good(messages: &[String]) -> Word {
-    fates(messages, |_| Fate::Stored)
+fn all_stored(messages: &[String]) -> MockResponse {
+    per_event(messages, |_| EventResult::Stored)
 }
 
 /// Result of one run.
-struct Came {
+struct RunOutcome {
     /// How often each message was sent, regardless of the result.
     sent: BTreeMap<String, usize>,
     /// The dead letters.
@@ -287,7 +287,7 @@ struct Came {
     stderr: String,
 }
 
-impl Came {
+impl RunOutcome {
     /// Whether a message was in the first request. On a busy machine the last line may be sent later.
     fn was_first(&self, message: &str) -> bool {
         self.requests[0].1.iter().any(|first| first == message)
@@ -300,45 +300,45 @@ impl Came {
 }
 
 /// Runs five events through a sink whose server follows `plan`; `None` if the server does not support it.
-fn run(kind: Kind, plan: Plan) -> Option<Came> {
+fn run(kind: Kind, plan: Plan) -> Option<RunOutcome> {
     let server = (kind.start)(plan)?;
-    let dir = folder();
+    let dir = test_dir();
     let text: String = MESSAGES
         .iter()
         .enumerate()
         .map(|(n, message)| format!("2026-01-27T16:47:3{n}Z INFO {message}\n"))
         .collect();
-    let input = put(dir.path(), "in.log", text);
+    let input = write_file(dir.path(), "in.log", text);
     let pipeline = format!(
         "sources: {{ in: {{ file: {{ paths: ['{input}'] }} }} }}\nstages: [ {{ parse: auto }} ]\n\
          sinks:\n  out:\n    {}\n    delivery: {{ timeout: 700ms, retry_most: 200ms, in_flight: 1, linger: 200ms }}\n",
         server.sink
     );
-    let pipeline = put(dir.path(), "pipeline.yaml", pipeline);
+    let pipeline = write_file(dir.path(), "pipeline.yaml", pipeline);
     let command = mcpp(["run", "--once", &pipeline, "--data-dir"]).args([dir.path().join("data")]);
-    let done = command.done().exits(0);
+    let done = command.output().assert_code(0);
     let requests = (server.requests)();
     let mut sent = BTreeMap::new();
     for message in requests.iter().flat_map(|(_, messages)| messages) {
         *sent.entry(message.clone()).or_insert(0) += 1;
     }
-    let dead = harness::letters(&dir.path().join("data"), "out");
+    let dead = harness::read_dead_letters(&dir.path().join("data"), "out");
     let of_dead = dead.iter().map(|letter| export::message(&letter["event"]));
     let all: BTreeSet<&str> = sent.keys().map(String::as_str).chain(of_dead).collect();
     assert_eq!(all.len(), 5, "{}: {all:?}", kind.name);
-    Some(Came { sent, dead, requests, stderr: done.stderr })
+    Some(RunOutcome { sent, dead, requests, stderr: done.stderr })
 }
 
 /// Asserts that after the first request fails as a whole, its events are resent exactly once.
-fn all_again(name: &str, kind: Kind, plan: Plan) -> Option<Came> {
+fn assert_resent_once(name: &str, kind: Kind, plan: Plan) -> Option<RunOutcome> {
     let came = run(kind, plan)?;
     assert_eq!(came.dead, Vec::<Value>::new(), "{name}, {}", kind.name);
     for (message, times) in &came.sent {
-        let again = !kind.is_quiet && came.was_first(message);
+        let again = !kind.retries_internally && came.was_first(message);
         assert_eq!(*times, 1 + usize::from(again), "{name}, {}: {:?}", kind.name, came.requests);
     }
-    let told = came.stderr.contains("out fails") && came.stderr.contains("0 lost");
-    assert!(told || kind.is_quiet, "{name}: {}", came.stderr);
+    let is_logged = came.stderr.contains("out fails") && came.stderr.contains("0 lost");
+    assert!(is_logged || kind.retries_internally, "{name}: {}", came.stderr);
     Some(came)
 }
 
@@ -346,7 +346,7 @@ fn all_again(name: &str, kind: Kind, plan: Plan) -> Option<Came> {
 fn only_rejected_events_become_dead_letters() {
     for kind in KINDS {
         let came = run(*kind, |_, messages| {
-            fates(messages, |message| if message.contains("bad") { Fate::Refused } else { Fate::Stored })
+            per_event(messages, |message| if message.contains("bad") { EventResult::Refused } else { EventResult::Stored })
         })
         .unwrap();
         let mut dead: Vec<&str> = came.dead.iter().map(|letter| export::message(&letter["event"])).collect();
@@ -355,12 +355,12 @@ fn only_rejected_events_become_dead_letters() {
         for letter in &came.dead {
             assert_eq!(
                 (letter.get("status"), &letter["sink"]),
-                (kind.refusal.map(Value::from).as_ref(), &json!("out"))
+                (kind.rejection_status.map(Value::from).as_ref(), &json!("out"))
             );
             let reason = letter["reason"].as_str().unwrap();
             assert!(reason.contains("bad event") || reason.contains("InvalidRecord"), "{letter}");
         }
-        if kind.judges_each {
+        if kind.has_per_event_results {
             assert!(came.sent.values().all(|times| *times == 1), "{}: {:?}", kind.name, came.sent);
         }
     }
@@ -368,35 +368,35 @@ fn only_rejected_events_become_dead_letters() {
 
 #[test]
 fn only_throttled_events_are_retried() {
-    for kind in KINDS.iter().filter(|kind| kind.judges_each) {
+    for kind in KINDS.iter().filter(|kind| kind.has_per_event_results) {
         let came = run(*kind, |number, messages| {
             let busy = |message: &str| number == 1 && message.contains("bad");
-            fates(messages, |message| if busy(message) { Fate::Busy } else { Fate::Stored })
+            per_event(messages, |message| if busy(message) { EventResult::Busy } else { EventResult::Stored })
         })
         .unwrap();
         assert_eq!(came.dead, Vec::<Value>::new());
         for (message, times) in &came.sent {
-            let again = !kind.is_quiet && message.contains("bad") && came.was_first(message);
+            let again = !kind.retries_internally && message.contains("bad") && came.was_first(message);
             assert_eq!(*times, 1 + usize::from(again), "{}: {message}", kind.name);
         }
-        assert!(kind.is_quiet || came.was_first("two bad"));
+        assert!(kind.retries_internally || came.was_first("two bad"));
     }
 }
 
 #[test]
 fn truncated_response_is_retried() {
     for kind in KINDS {
-        all_again("cut", *kind, |number, messages| if number == 1 { Word::Cut } else { good(messages) });
+        assert_resent_once("cut", *kind, |number, messages| if number == 1 { MockResponse::Truncated } else { all_stored(messages) });
     }
 }
 
 #[test]
 fn requested_retry_delay_is_respected() {
     for kind in KINDS {
-        let came = all_again(
+        let came = assert_resent_once(
             "slowly",
             *kind,
-            |number, messages| if number == 1 { Word::Slowly } else { good(messages) },
+            |number, messages| if number == 1 { MockResponse::Throttled } else { all_stored(messages) },
         );
         assert!(came.is_none_or(|came| came.pause() >= Duration::from_millis(990)), "{}", kind.name);
     }
@@ -405,10 +405,10 @@ fn requested_retry_delay_is_respected() {
 #[test]
 fn missing_response_times_out_as_configured() {
     for kind in KINDS {
-        let came = all_again(
+        let came = assert_resent_once(
             "silence",
             *kind,
-            |number, messages| if number == 1 { Word::Silence } else { good(messages) },
+            |number, messages| if number == 1 { MockResponse::Silence } else { all_stored(messages) },
         );
         assert!(came.is_none_or(|came| came.pause() >= Duration::from_millis(690)), "{}", kind.name);
     }
@@ -417,16 +417,16 @@ fn missing_response_times_out_as_configured() {
 #[test]
 fn server_error_retries_the_same_events() {
     for kind in KINDS {
-        all_again(
+        assert_resent_once(
             "trouble",
             *kind,
-            |number, messages| if number == 1 { Word::Trouble } else { good(messages) },
+            |number, messages| if number == 1 { MockResponse::ServerError } else { all_stored(messages) },
         )
         .unwrap();
-        all_again(
+        assert_resent_once(
             "connection",
             *kind,
-            |number, messages| if number == 1 { Word::Gone } else { good(messages) },
+            |number, messages| if number == 1 { MockResponse::Disconnect } else { all_stored(messages) },
         )
         .unwrap();
     }
@@ -435,10 +435,10 @@ fn server_error_retries_the_same_events() {
 #[test]
 fn denied_sink_backs_off_and_logs_the_error() {
     for kind in KINDS {
-        let came = all_again(
+        let came = assert_resent_once(
             "denied",
             *kind,
-            |number, messages| if number == 1 { Word::Denied } else { good(messages) },
+            |number, messages| if number == 1 { MockResponse::Denied } else { all_stored(messages) },
         )
         .unwrap();
         let told = ["401 Unauthorized: who are you", "UNAUTHENTICATED: who are you", "authorization failed"];
@@ -449,7 +449,7 @@ fn denied_sink_backs_off_and_logs_the_error() {
 #[test]
 fn oversized_request_is_split() {
     for kind in KINDS {
-        let plan: Plan = |_, messages| if messages.len() == 1 { good(messages) } else { Word::TooLarge };
+        let plan: Plan = |_, messages| if messages.len() == 1 { all_stored(messages) } else { MockResponse::TooLarge };
         let Some(came) = run(*kind, plan) else { continue };
         assert_eq!(came.dead, Vec::<Value>::new(), "{}", kind.name);
         let mut alone: Vec<&String> =

@@ -6,7 +6,7 @@ mod harness;
 use std::sync::Arc;
 
 use harness::scrape;
-use harness::script::{self, Answer, Script, Step, batches, counted, keep, messages};
+use harness::script::{self, SinkMode, Script, Step, batches, branch_counters, recording_branch, messages};
 use mcpp::input::{RunMode, Shutdown, Source, SourceError, SourceSender};
 use mcpp::metrics::ExpositionFormat;
 use mcpp::metrics::self_metrics::{self, ObservedPipeline};
@@ -55,18 +55,18 @@ fn plan(steps: Vec<Vec<Step>>, ends: bool) -> mcpp::plan::Plan {
 #[test]
 fn filtered_joined_throttled_and_rejected_events_are_accounted_for() {
     let mut plan = plan(vec![batches(&text(400), &[7, 100, 101, 333]), batches(&text(90), &[])], true);
-    let (branch, kept) = keep("kept", Answer::Mixed("slow"));
+    let (branch, kept) = recording_branch("kept", SinkMode::Mixed("slow"));
     plan.branches.push(branch);
     let outcome = script::run(plan, None);
-    let kept_counters = counted(&outcome, "kept");
+    let kept_counters = branch_counters(&outcome, "kept");
     assert_eq!(kept_counters.delivered.get(), messages(&kept).len() as u64);
     for counter in [
         &kept_counters.delivered,
         &kept_counters.joined,
         &kept_counters.dropped,
         &kept_counters.dead_lettered,
-        &counted(&outcome, "counts").absorbed,
-        &counted(&outcome, "nothing").delivered,
+        &branch_counters(&outcome, "counts").absorbed,
+        &branch_counters(&outcome, "nothing").delivered,
     ] {
         assert!(counter.get() > 0, "the run does not try everything: {kept_counters:?}");
     }
@@ -75,26 +75,26 @@ fn filtered_joined_throttled_and_rejected_events_are_accounted_for() {
 
 #[test]
 fn undelivered_events_count_as_in_flight_and_replays_as_replayed() {
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let steps = || vec![batches(&text(300), &[50, 120, 121])];
     let first = |answer| {
         let mut plan = plan(steps(), false);
         plan.run.shutdown = std::time::Duration::ZERO;
-        let (good, kept) = keep("good", Answer::Stored);
-        let (other, late) = keep("other", answer);
+        let (good, kept) = recording_branch("good", SinkMode::Stored);
+        let (other, late) = recording_branch("other", answer);
         plan.branches.extend([good, other]);
         (plan, kept, late)
     };
-    let (plan, kept, late) = first(Answer::Down);
+    let (plan, kept, late) = first(SinkMode::Down);
     let outcome = script::run_until_stopped(plan, dir.path());
-    let good = counted(&outcome, "good");
+    let good = branch_counters(&outcome, "good");
     assert_eq!(good.delivered.get(), messages(&kept).len() as u64);
-    assert!(outcome.left > 0 && messages(&late).is_empty());
-    assert!(counted(&outcome, "other").in_flight.get() > 0);
+    assert!(outcome.undelivered > 0 && messages(&late).is_empty());
+    assert!(branch_counters(&outcome, "other").in_flight.get() > 0);
 
-    let (plan, again, late) = first(Answer::Stored);
+    let (plan, again, late) = first(SinkMode::Stored);
     let outcome = script::run(plan, Some(dir.path()));
-    assert!(counted(&outcome, "good").replayed.get() > 0, "the good sink does not see it again");
+    assert!(branch_counters(&outcome, "good").replayed.get() > 0, "the good sink does not see it again");
     let both = [messages(&kept), messages(&again)].concat();
     assert_eq!(both, messages(&late), "each sink has everything once, in order");
 }
@@ -102,23 +102,23 @@ fn undelivered_events_count_as_in_flight_and_replays_as_replayed() {
 #[test]
 fn buffered_events_count_as_held() {
     let open = "2026-01-27T16:00:00Z ERROR failed\nTraceback (most recent call last):\n  File \"/a.py\", line 1, in f\n";
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let mut plan = plan(vec![batches(open, &[])], false);
-    let (branch, kept) = keep("kept", Answer::Stored);
+    let (branch, kept) = recording_branch("kept", SinkMode::Stored);
     plan.branches.push(branch);
     let outcome = script::run(plan, Some(dir.path()));
-    let counters = counted(&outcome, "kept");
+    let counters = branch_counters(&outcome, "kept");
     assert!(counters.held.get() > 0, "{counters:?}");
     assert_eq!(messages(&kept).len() as u64, counters.delivered.get());
 
     let more = format!("{open}ValueError: x\n2026-01-27T16:47:00Z INFO fine\n");
     let steps = batches(&more, &[open.lines().count() - 1]);
     let mut plan = self::plan(vec![steps], true);
-    let (branch, kept) = keep("kept", Answer::Stored);
+    let (branch, kept) = recording_branch("kept", SinkMode::Stored);
     plan.branches.push(branch);
     let outcome = script::run(plan, Some(dir.path()));
     assert_eq!(messages(&kept).len(), 2, "{:?}", messages(&kept));
-    assert_eq!(counted(&outcome, "kept").held.get(), 0);
+    assert_eq!(branch_counters(&outcome, "kept").held.get(), 0);
 }
 
 /// A branch's counters in the order of the accounting equation: three inputs, ten outputs.
@@ -160,7 +160,7 @@ fn a_missing_increment_is_seen_at_a_scrape() {
         progress.branches.set(vec![("s".to_owned(), counters.clone())]).unwrap();
         let all = self_metrics::snapshot(&[ObservedPipeline { pipeline: "p".to_owned(), progress }]);
         let text = String::from_utf8(ExpositionFormat::Text.encode(&all)).unwrap();
-        (counters.unaccounted(), scrape::faults(&text))
+        (counters.unaccounted(), scrape::imbalances(&text))
     };
     assert_eq!(scrape(None), (0, Vec::new()));
     for forgotten in 0..fields {
@@ -226,7 +226,7 @@ fn hanging_or_panicking_source_ends_the_run_and_its_events_are_acked() {
         (Fault::Hangs, "1 of the sources did not stop in time"),
         (Fault::Panics, "source script: panicked: no thread for it"),
     ] {
-        let dir = harness::folder();
+        let dir = harness::test_dir();
         let text = text(100);
         let pipeline =
             "shutdown: 1s\nsources: { in: { stdin: {} } }\nsinks: { nothing: { blackhole: {} } }\n";
@@ -237,7 +237,7 @@ fn hanging_or_panicking_source_ends_the_run_and_its_events_are_acked() {
                 Some(fault) => Box::new(Faulty(*script, fault)),
                 None => script,
             };
-            let (branch, kept) = keep("kept", Answer::Stored);
+            let (branch, kept) = recording_branch("kept", SinkMode::Stored);
             plan.branches.push(branch);
             let outcome = match fault {
                 Some(Fault::Hangs) => script::run_until_stopped(plan, dir.path()),
@@ -256,7 +256,7 @@ fn hanging_or_panicking_source_ends_the_run_and_its_events_are_acked() {
 }
 
 /// Runs a pipeline with only enough memory for `stacks` thread stacks.
-fn with_room_for(stacks: u64, pipeline: &str, data: &std::path::Path) -> std::process::Output {
+fn run_with_thread_limit(stacks: u64, pipeline: &str, data: &std::path::Path) -> std::process::Output {
     const STACK: u64 = 512 << 20;
     let limit = (stacks * STACK + (700 << 20)) / 1024;
     let mut command = std::process::Command::new("sh");
@@ -275,9 +275,9 @@ fn with_room_for(stacks: u64, pipeline: &str, data: &std::path::Path) -> std::pr
 
 #[test]
 fn thread_limit_is_reported_and_loses_nothing() {
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let log: String = (0..2000).map(|n| format!("line <<a-{n}>>\n")).collect();
-    let log = harness::put(dir.path(), "a.log", log);
+    let log = harness::write_file(dir.path(), "a.log", log);
     let out = dir.path().join("out.ndjson");
     let pipeline = serde_json::json!({
         "name": "threads",
@@ -286,10 +286,10 @@ fn thread_limit_is_reported_and_loses_nothing() {
         "stages": [ { "parse": "auto" } ],
         "sinks": { "out": { "file": { "path": out } } },
     });
-    let pipeline = harness::put(dir.path(), "pipeline.yaml", pipeline.to_string());
+    let pipeline = harness::write_file(dir.path(), "pipeline.yaml", pipeline.to_string());
     let (mut refused, mut done) = (0, 0);
     for stacks in 1..20 {
-        let ended = with_room_for(stacks, &pipeline, &dir.path().join("data"));
+        let ended = run_with_thread_limit(stacks, &pipeline, &dir.path().join("data"));
         if ended.status.success() {
             done += 1;
             continue;
@@ -299,5 +299,5 @@ fn thread_limit_is_reported_and_loses_nothing() {
         refused += usize::from(said.contains("raise the limit on processes"));
     }
     assert!(refused > 0 && done > 0, "{refused} refused, {done} done");
-    harness::export::holds_all(&harness::export::read(&out), "a", 2000);
+    harness::export::assert_all_numbers(&harness::export::read(&out), "a", 2000);
 }

@@ -9,8 +9,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use harness::web::{Say, Web};
-use harness::{Mcpp, append, export, folder, mcpp, put, wait_until};
+use harness::web::{HttpReply, MockServer};
+use harness::{Mcpp, append, export, test_dir, mcpp, write_file, wait_until};
 use serde_json::Value;
 
 /// Line counts: in the recorded log, after the recorded checkpoint, and appended later.
@@ -19,13 +19,13 @@ const BEHIND: u64 = 50;
 const ALL: u64 = 120;
 
 fn run(dir: &Path, files: &[&str]) -> Mcpp {
-    mcpp(["run"]).args(files).args(["--data-dir", "data"]).at(dir)
+    mcpp(["run"]).args(files).args(["--data-dir", "data"]).current_dir(dir)
 }
 
 /// The contents of all files under a directory, except lock files, which hold a pid.
-fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
-    for entry in fs::read_dir(folder).unwrap() {
+    for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
             found.extend(files(&path));
@@ -38,26 +38,26 @@ fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 #[test]
 fn positions_are_independent_of_other_pipelines() {
-    let dir = folder();
+    let dir = test_dir();
     let lines: String = (0..100).map(|n| format!("INFO line <<a-{n}>>\n")).collect();
-    put(dir.path(), "in.log", lines);
+    write_file(dir.path(), "in.log", lines);
     for name in ["a", "b"] {
         let text = format!(
             "sources: {{ in: {{ file: {{ paths: [in.log] }} }} }}\nsinks: {{ out: {{ file: {{ path: {name}.ndjson }} }} }}\n"
         );
-        put(dir.path(), &format!("{name}.yaml"), text);
+        write_file(dir.path(), &format!("{name}.yaml"), text);
     }
     for files in [&["a.yaml"][..], &["a.yaml", "b.yaml"], &["b.yaml"], &["b.yaml", "a.yaml"]] {
-        run(dir.path(), files).args(["--once"]).done().exits(0);
+        run(dir.path(), files).args(["--once"]).output().assert_code(0);
         assert_eq!(export::read(&dir.path().join("a.ndjson")).len(), 100, "after {files:?}");
     }
     assert_eq!(export::read(&dir.path().join("b.ndjson")).len(), 100);
 }
 
 /// The state of a killed version 1: half of its log after the checkpoint, all events spooled, one dead letter.
-struct Old {
-    dir: harness::Folder,
-    _web: Web,
+struct V1State {
+    dir: harness::TestDir,
+    _web: MockServer,
     stored: Arc<Mutex<Vec<Value>>>,
     log: PathBuf,
 }
@@ -83,23 +83,23 @@ fn copy(from: &Path, to: &Path, log: &Path, root: &str) {
     }
 }
 
-impl Old {
-    fn new() -> Old {
-        let dir = folder();
+impl V1State {
+    fn new() -> V1State {
+        let dir = test_dir();
         let recorded = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/data");
         let id = "3f4e5d6c7b8a90123f4e5d6c7b8a90123f4e5d6c7b8a90123f4e5d6c7b8a9012";
         let root = dir.path().to_str().unwrap().to_owned();
-        let log = put(
+        let log = write_file(
             dir.path(),
             &format!("containers/{id}/{id}-json.log"),
             fs::read(recorded.join("box.log")).unwrap(),
         );
-        put(dir.path(), "other.ndjson", fs::read(recorded.join("other.ndjson")).unwrap());
+        write_file(dir.path(), "other.ndjson", fs::read(recorded.join("other.ndjson")).unwrap());
         let stored = Arc::new(Mutex::new(Vec::new()));
         let takes = stored.clone();
-        let web = Web::start(move |heard| {
+        let web = MockServer::start(move |heard| {
             takes.lock().unwrap().extend(heard.lines());
-            Say::status(200)
+            HttpReply::status(200)
         });
         let pipeline = format!(
             "sources: {{ boxes: {{ container_files: {{ paths: ['{root}/containers/*/*-json.log'] }} }} }}\n\
@@ -111,10 +111,10 @@ impl Old {
              \x20 other: {{ file: {{ path: '{root}/other.ndjson' }} }}\n",
             web.url()
         );
-        put(dir.path(), "app.yaml", pipeline);
+        write_file(dir.path(), "app.yaml", pipeline);
         let log = PathBuf::from(log);
-        let old = Old { dir, _web: web, stored, log };
-        old.leave("data");
+        let old = V1State { dir, _web: web, stored, log };
+        old.install("data");
         // Lines written while mcpp was stopped.
         for n in RECORDED..ALL {
             let time = format!("2026-01-27T16:05:{:02}.000000001Z", n - RECORDED);
@@ -130,16 +130,16 @@ impl Old {
     }
 
     /// Installs the recorded data directory.
-    fn leave(&self, folder: &str) {
+    fn install(&self, folder: &str) {
         let recorded = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/data/1");
         copy(&recorded, &self.path().join(folder), &self.log, self.path().to_str().unwrap());
     }
 
     /// Runs to completion and verifies the result. Returns the lines that were resent to the server.
-    fn ends_well(&self) -> Vec<u64> {
-        run(self.path(), &["app.yaml"]).args(["--once"]).done().exits(0);
+    fn run_and_verify(&self) -> Vec<u64> {
+        run(self.path(), &["app.yaml"]).args(["--once"]).output().assert_code(0);
         let spool =
-            mcpp(["spool", "inspect", "--json", "--data-dir", "data"]).at(self.path()).done().exits(0);
+            mcpp(["spool", "inspect", "--json", "--data-dir", "data"]).current_dir(self.path()).output().assert_code(0);
         assert_eq!(spool.json_document()[0]["events"], 0);
         let numbers = |events: &[Value]| {
             let all = events.iter().flat_map(|event| export::numbers("box", export::message(event)));
@@ -148,7 +148,7 @@ impl Old {
             all
         };
         let other = export::read(&self.path().join("other.ndjson"));
-        export::no_id_twice(&other);
+        export::assert_unique_ids(&other);
         assert_eq!(numbers(&other), (0..ALL).collect::<Vec<_>>());
         let mut seen = BTreeSet::new();
         let (first, again): (Vec<Value>, Vec<Value>) = self
@@ -165,57 +165,57 @@ impl Old {
 
 /// A kill repeats only the events after the last checkpoint, with the same ids.
 #[track_caller]
-fn only_behind(again: &[u64]) {
+fn assert_after_checkpoint(again: &[u64]) {
     assert!(again.iter().all(|number| *number >= BEHIND), "{again:?}");
 }
 
 #[test]
 fn version_1_state_is_fully_migrated() {
-    let old = Old::new();
+    let old = V1State::new();
     let before = fs::read(old.path().join("data/app.checkpoint")).unwrap();
-    only_behind(&old.ends_well());
+    assert_after_checkpoint(&old.run_and_verify());
     assert_eq!(fs::read(old.path().join("data/app.checkpoint.v1")).unwrap(), before, "a copy is kept");
     let list =
-        mcpp(["dlq", "list", "--pipeline", "app", "--data-dir", "data"]).at(old.path()).done().exits(0);
+        mcpp(["dlq", "list", "--pipeline", "app", "--data-dir", "data"]).current_dir(old.path()).output().assert_code(0);
     assert!(list.text().starts_with("app/out: 1 dead letters"), "{}", list.text());
     let replay = mcpp(["dlq", "replay", "out", "--pipeline", "app.yaml", "--data-dir", "data"])
-        .at(old.path())
-        .done()
-        .exits(0);
+        .current_dir(old.path())
+        .output()
+        .assert_code(0);
     assert!(replay.text().starts_with("1 delivered"), "{}", replay.text());
     // The migration runs only once.
-    only_behind(&old.ends_well());
+    assert_after_checkpoint(&old.run_and_verify());
 }
 
 #[test]
 fn version_1_state_in_two_directories_is_merged() {
     for last in ["data/app", "data"] {
-        let old = Old::new();
-        old.leave("data/app");
-        old.leave(last);
+        let old = V1State::new();
+        old.install("data/app");
+        old.install(last);
         // Both directories have a spool with the same events.
-        old.ends_well();
+        old.run_and_verify();
         assert!(!old.path().join("data/spool").exists());
     }
 }
 
 #[test]
 fn kill_during_migration_loses_nothing() {
-    harness::needs_faults();
+    harness::require_failpoints();
     for point in ["replacement-durable", "replacement-renamed"] {
         for count in 1..=5 {
-            let old = Old::new();
-            let done = run(old.path(), &["app.yaml"]).fault(point, count).done();
-            done.ends_at_a_point(&format!("{point}:{count}"));
-            only_behind(&old.ends_well());
+            let old = V1State::new();
+            let done = run(old.path(), &["app.yaml"]).failpoint(point, count).output();
+            done.assert_aborted_at(&format!("{point}:{count}"));
+            assert_after_checkpoint(&old.run_and_verify());
         }
     }
 }
 
 #[test]
 fn files_of_a_newer_version_are_left_unchanged() {
-    let old = Old::new();
-    old.ends_well();
+    let old = V1State::new();
+    old.run_and_verify();
     let data = old.path().join("data");
     let spool = data.join("app/spool/app/out");
     for (path, newer) in [
@@ -231,7 +231,7 @@ fn files_of_a_newer_version_are_left_unchanged() {
         let known = fs::read(&path).ok();
         fs::write(&path, newer).unwrap();
         let before = files(&data);
-        let said = run(old.path(), &["app.yaml"]).done().exits(1).stderr;
+        let said = run(old.path(), &["app.yaml"]).output().assert_code(1).stderr;
         assert!(said.contains("has version 9"), "{}: {said}", path.display());
         assert!(said.contains(path.to_str().unwrap().split_once("/data/").unwrap().1), "{said}");
         assert!(files(&data) == before, "{} was there, and something has changed", path.display());
@@ -240,67 +240,67 @@ fn files_of_a_newer_version_are_left_unchanged() {
             None => fs::remove_file(&path).unwrap(),
         }
     }
-    old.ends_well();
+    old.run_and_verify();
 }
 
 #[test]
 fn dead_letters_are_replayed_and_purged_per_pipeline() {
-    let dir = folder();
+    let dir = test_dir();
     let refuses = Arc::new(std::sync::atomic::AtomicBool::new(true));
     let says = refuses.clone();
-    let web = Web::start(move |_| {
-        Say::status(if says.load(std::sync::atomic::Ordering::SeqCst) { 400 } else { 200 })
+    let web = MockServer::start(move |_| {
+        HttpReply::status(if says.load(std::sync::atomic::Ordering::SeqCst) { 400 } else { 200 })
     });
     for name in ["one", "two"] {
-        put(dir.path(), &format!("{name}.log"), format!("INFO of {name}\n"));
+        write_file(dir.path(), &format!("{name}.log"), format!("INFO of {name}\n"));
         let text = format!(
             "sources: {{ in: {{ file: {{ paths: [{name}.log] }} }} }}\n\
              sinks: {{ elastic: {{ http: {{ url: '{}/{name}' }} }} }}\n",
             web.url()
         );
-        put(dir.path(), &format!("{name}.yaml"), text);
+        write_file(dir.path(), &format!("{name}.yaml"), text);
     }
-    run(dir.path(), &["one.yaml", "two.yaml"]).args(["--once"]).done();
-    let dlq = |args: &[&str]| mcpp(["dlq"]).args(args).args(["--data-dir", "data"]).at(dir.path()).done();
+    run(dir.path(), &["one.yaml", "two.yaml"]).args(["--once"]).output();
+    let dlq = |args: &[&str]| mcpp(["dlq"]).args(args).args(["--data-dir", "data"]).current_dir(dir.path()).output();
     let left = || -> Vec<String> {
-        let list = dlq(&["list", "--format", "json"]).exits(0).json_document();
+        let list = dlq(&["list", "--format", "json"]).assert_code(0).json_document();
         list.as_array().unwrap().iter().map(|row| row["pipeline"].as_str().unwrap().to_owned()).collect()
     };
     assert_eq!(left(), ["one", "two"]);
     refuses.store(false, std::sync::atomic::Ordering::SeqCst);
-    let heard = web.heard().len();
-    dlq(&["replay", "elastic", "--pipeline", "one.yaml"]).exits(0);
-    let heard: Vec<String> = web.heard()[heard..].iter().map(|heard| heard.path.clone()).collect();
+    let heard = web.requests().len();
+    dlq(&["replay", "elastic", "--pipeline", "one.yaml"]).assert_code(0);
+    let heard: Vec<String> = web.requests()[heard..].iter().map(|heard| heard.path.clone()).collect();
     assert_eq!((heard, left()), (vec!["/one".to_owned()], vec!["two".to_owned()]));
 
     refuses.store(true, std::sync::atomic::Ordering::SeqCst);
     append(dir.path().join("one.log"), "INFO more\n");
-    run(dir.path(), &["one.yaml"]).args(["--once"]).done();
-    dlq(&["purge", "elastic", "--yes"]).exits(1).says("one/elastic and two/elastic");
-    let shown = dlq(&["show", "elastic", "--pipeline", "two"]).exits(0).json();
+    run(dir.path(), &["one.yaml"]).args(["--once"]).output();
+    dlq(&["purge", "elastic", "--yes"]).assert_code(1).assert_stderr_contains("one/elastic and two/elastic");
+    let shown = dlq(&["show", "elastic", "--pipeline", "two"]).assert_code(0).json();
     assert_eq!((shown.len(), &shown[0]["event"]["message"]), (1, &"INFO of two".into()));
     dlq(&["purge", "elastic", "--pipeline", "tow", "--yes"])
-        .exits(1)
-        .says("no saved data for pipeline `tow`");
+        .assert_code(1)
+        .assert_stderr_contains("no saved data for pipeline `tow`");
     let none = "no dead letters for sink `elastc`; sinks with dead letters: `elastic`";
-    dlq(&["show", "elastc"]).exits(0).says(none);
-    dlq(&["purge", "elastc"]).exits(0).says(none);
+    dlq(&["show", "elastc"]).assert_code(0).assert_stderr_contains(none);
+    dlq(&["purge", "elastc"]).assert_code(0).assert_stderr_contains(none);
     // A pipeline can also be selected by its file.
-    dlq(&["purge", "elastic", "--pipeline", "two.yaml", "--yes"]).exits(0);
+    dlq(&["purge", "elastic", "--pipeline", "two.yaml", "--yes"]).assert_code(0);
     assert_eq!(left(), ["one"]);
 }
 
 #[test]
 fn first_start_reports_the_backlog_size() {
-    let (dir, web) = (folder(), Web::start(|_| Say::status(503)));
+    let (dir, web) = (test_dir(), MockServer::start(|_| HttpReply::status(503)));
     let line = format!("INFO {}\n", "x".repeat(200));
-    put(dir.path(), "in.log", line.repeat(30_000));
+    write_file(dir.path(), "in.log", line.repeat(30_000));
     let text = format!(
         "memory: 1MiB\nsources: {{ in: {{ file: {{ paths: [in.log] }} }} }}\n\
          sinks: {{ out: {{ http: {{ url: '{}' }} }} }}\n",
         web.url()
     );
-    put(dir.path(), "p.yaml", text);
+    write_file(dir.path(), "p.yaml", text);
     for first in [true, false] {
         let err = dir.path().join(format!("first-{first}"));
         let mut life = std::process::Command::new(env!("CARGO_BIN_EXE_mcpp"))

@@ -10,25 +10,25 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use harness::scrape::Scraper;
-use harness::web::{Say, Web};
+use harness::web::{HttpReply, MockServer};
 use harness::writer::{Framing, Log, grow};
-use harness::{export, folder, mcpp, needs_faults, put, spooled, wait_until};
+use harness::{export, test_dir, mcpp, require_failpoints, write_file, spooled, wait_until};
 use serde_json::Value;
 
 /// How many times the process is killed.
-const LIVES: usize = 50;
+const KILLS: usize = 50;
 
 /// All delivery and spool failpoints, collected from the source code so that none is missed. Excludes the one that only
 /// `drop_oldest` reaches.
-fn points() -> Vec<String> {
+fn failpoints() -> Vec<String> {
     let mut found = BTreeSet::new();
     collect(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src/sinks"), &mut found);
     let own = |point: &String| point.starts_with("deliver-") || point.starts_with("spool-");
     found.into_iter().filter(own).filter(|point| point != "spool-dropped").collect()
 }
 
-fn collect(folder: &Path, found: &mut BTreeSet<String>) {
-    for entry in std::fs::read_dir(folder).unwrap() {
+fn collect(dir: &Path, found: &mut BTreeSet<String>) {
+    for entry in std::fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
             collect(&path, found);
@@ -42,7 +42,7 @@ fn collect(folder: &Path, found: &mut BTreeSet<String>) {
 
 /// A destination that accepts all events except during simulated outages.
 struct Destination {
-    web: Web,
+    web: MockServer,
     away: Arc<AtomicBool>,
     stored: Arc<Mutex<Vec<Value>>>,
 }
@@ -52,12 +52,12 @@ impl Destination {
         let away = Arc::new(AtomicBool::new(false));
         let stored = Arc::new(Mutex::new(Vec::new()));
         let (gone, taken) = (away.clone(), stored.clone());
-        let web = Web::start(move |heard| {
+        let web = MockServer::start(move |heard| {
             if gone.load(Ordering::SeqCst) {
-                return Say::status(503);
+                return HttpReply::status(503);
             }
             taken.lock().unwrap().extend(heard.lines());
-            Say::status(200)
+            HttpReply::status(200)
         });
         Destination { web, away, stored }
     }
@@ -74,7 +74,7 @@ impl Destination {
 
 fn pipeline(dir: &Path, url: &str, scraper: &Scraper) -> String {
     let (root, api) = (dir.display(), scraper.setting());
-    put(
+    write_file(
         dir,
         "pipeline.yaml",
         format!(
@@ -106,7 +106,7 @@ fn logs(dir: &Path) -> Vec<Log> {
 
 /// Delivers the rest in a final, uninterrupted run and asserts that exactly the written events were stored. Returns the
 /// number of duplicates.
-fn all_is_there(dir: &Path, pipeline: &str, destination: &Destination, logs: &[Log]) -> usize {
+fn assert_all_delivered(dir: &Path, pipeline: &str, destination: &Destination, logs: &[Log]) -> usize {
     destination.away.store(false, Ordering::SeqCst);
     let life = mcpp(["run", pipeline, "--data-dir"]).args([dir.join("data")]).start();
     let last: Vec<(String, u64)> =
@@ -118,7 +118,7 @@ fn all_is_there(dir: &Path, pipeline: &str, destination: &Destination, logs: &[L
         })
     };
     wait_until("the last lines", || has_last(&destination.stored()));
-    life.stop().exits(0);
+    life.stop().assert_code(0);
     // Unacknowledged events are resent with the same id.
     let mut by_id: BTreeMap<String, Value> = BTreeMap::new();
     for event in destination.stored() {
@@ -136,7 +136,7 @@ fn all_is_there(dir: &Path, pipeline: &str, destination: &Destination, logs: &[L
     }
     // The other sink was never blocked and has no duplicates.
     let other = export::read(&dir.join("other.ndjson"));
-    export::no_id_twice(&other);
+    export::assert_unique_ids(&other);
     assert_eq!(other.len(), events.len());
     assert_eq!(spooled(&dir.join("data")), 0);
     again
@@ -144,22 +144,22 @@ fn all_is_there(dir: &Path, pipeline: &str, destination: &Destination, logs: &[L
 
 #[test]
 fn kill_at_every_delivery_and_spool_failpoint_loses_nothing() {
-    needs_faults();
-    let dir = folder();
+    require_failpoints();
+    let dir = test_dir();
     let destination = Destination::new();
     let scraper = Scraper::start();
     let pipeline = pipeline(dir.path(), &destination.web.url(), &scraper);
     let writer = grow(logs(dir.path()), 20);
-    let points = points();
+    let points = failpoints();
     assert!(points.len() >= 10, "{points:?}");
-    for life in 0..LIVES.max(points.len()) {
+    for life in 0..KILLS.max(points.len()) {
         let point = &points[life % points.len()];
         let count = 1 + (life / points.len()) as u32 % 3;
         // The destination starts down and recovers mid-run, so events are spooled and read back.
         destination.away.store(true, Ordering::SeqCst);
         let mut started = mcpp(["run", &pipeline, "--data-dir"])
             .args([dir.path().join("data")])
-            .fault(point, count)
+            .failpoint(point, count)
             .start();
         let begun = Instant::now();
         while started.is_running() {
@@ -169,15 +169,15 @@ fn kill_at_every_delivery_and_spool_failpoint_loses_nothing() {
             std::thread::sleep(Duration::from_millis(10));
         }
         let done = started.wait();
-        done.ends_at_a_point(&format!("{point}:{count}"));
+        done.assert_aborted_at(&format!("{point}:{count}"));
     }
-    all_is_there(dir.path(), &pipeline, &destination, &writer.finish());
-    scraper.adds_up();
+    assert_all_delivered(dir.path(), &pipeline, &destination, &writer.finish());
+    scraper.assert_balanced();
 }
 
 #[test]
 fn kill_at_a_random_time_loses_nothing() {
-    let dir = folder();
+    let dir = test_dir();
     let destination = Destination::new();
     let scraper = Scraper::start();
     let pipeline = pipeline(dir.path(), &destination.web.url(), &scraper);
@@ -193,13 +193,13 @@ fn kill_at_a_random_time_loses_nothing() {
         std::thread::sleep(Duration::from_millis((random >> 20) % 500));
         started.kill();
     }
-    all_is_there(dir.path(), &pipeline, &destination, &writer.finish());
-    scraper.adds_up();
+    assert_all_delivered(dir.path(), &pipeline, &destination, &writer.finish());
+    scraper.assert_balanced();
 }
 
 #[test]
 fn kill_while_draining_a_spool_resends_only_in_flight_events() {
-    let dir = folder();
+    let dir = test_dir();
     let destination = Destination::new();
     let scraper = Scraper::start();
     let pipeline = pipeline(dir.path(), &destination.web.url(), &scraper);
@@ -213,7 +213,7 @@ fn kill_while_draining_a_spool_resends_only_in_flight_events() {
     }
     let written: u64 = logs.iter().flat_map(Log::counts).map(|(_, count)| count).sum();
     wait_until("the spool", || spooled(&dir.path().join("data")) >= written / 2);
-    life.stop().exits(0);
+    life.stop().assert_code(0);
     destination.away.store(false, Ordering::SeqCst);
     for _ in 0..4 {
         let before = destination.count();
@@ -221,8 +221,8 @@ fn kill_while_draining_a_spool_resends_only_in_flight_events() {
         wait_until("some of the spool", || destination.count() > before + 5000);
         life.kill();
     }
-    let again = all_is_there(dir.path(), &pipeline, &destination, &logs);
-    scraper.adds_up();
+    let again = assert_all_delivered(dir.path(), &pipeline, &destination, &logs);
+    scraper.assert_balanced();
     // Each run delivered at least five thousand events.
     assert!(again < 4 * 4000, "{again} events were resent");
 }

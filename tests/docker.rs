@@ -11,12 +11,12 @@ use std::time::{Duration, Instant};
 use harness::boxes::*;
 use harness::scrape::Scraper;
 use harness::services::{Container, docker, unique};
-use harness::web::{Say, Web};
-use harness::{Life, PATIENCE, export, folder, needs_faults, wait_until};
+use harness::web::{HttpReply, MockServer};
+use harness::{Process, WAIT_TIMEOUT, export, test_dir, require_failpoints, wait_until};
 use serde_json::Value;
 
-fn follows_while_they_come_restart_and_go(read: &str) {
-    let (engine, dir, mark) = (docker(), folder(), unique("mark"));
+fn follows_container_lifecycle(read: &str) {
+    let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
     let (settings, scraper) = (format!("labels: {{ src.test: {mark} }}, read: {read}"), Scraper::start());
     let pipeline = pipeline_with(dir.path(), &settings, &scraper.setting(), "");
     let boxes: Vec<Container> = (0..2).map(|_| fast(&engine, &mark, 20_000).start()).collect();
@@ -35,29 +35,29 @@ fn follows_while_they_come_restart_and_go(read: &str) {
             && has_ended(&events, late.id(), 0)
             && has_ended(&events, &removed, 0)
     });
-    println!("{}", life.stop().exits(0).stderr);
+    println!("{}", life.stop().assert_code(0).stderr);
     let events = stored(dir.path());
-    export::no_id_twice(&events);
+    export::assert_unique_ids(&events);
     for one in boxes.iter().chain([&late]) {
-        holds_all(&events, one);
+        assert_matches_log(&events, one);
     }
     for (stream, word) in [("stdout", "out"), ("stderr", "err")] {
         let expected: Vec<String> =
             (0..5000).map(|at| format!("0 <<{word}-{at}>>")).chain(["0 end".to_owned()]).collect();
         let expected: Vec<&str> = expected.iter().map(String::as_str).collect();
-        same(&format!("{name} {stream}"), &messages(&events, &removed, stream), &expected);
+        assert_lines_eq(&format!("{name} {stream}"), &messages(&events, &removed, stream), &expected);
     }
-    scraper.adds_up();
+    scraper.assert_balanced();
 }
 
 #[test]
 fn api_reader_follows_container_lifecycle() {
-    follows_while_they_come_restart_and_go("api");
+    follows_container_lifecycle("api");
 }
 
 #[test]
 fn file_reader_follows_container_lifecycle() {
-    follows_while_they_come_restart_and_go("file");
+    follows_container_lifecycle("file");
 }
 
 #[test]
@@ -71,9 +71,9 @@ fn file_and_api_events_match_including_long_lines_and_ttys() {
     terminal.wait();
     let mut all = Vec::new();
     for read in ["file", "api"] {
-        let dir = folder();
+        let dir = test_dir();
         let pipeline = pipeline(dir.path(), &format!("labels: {{ src.test: {mark} }}, read: {read}"));
-        run(&engine, dir.path(), &pipeline).args(["--once"]).done().exits(0);
+        run(&engine, dir.path(), &pipeline).args(["--once"]).output().assert_code(0);
         let mut lines: Vec<String> = stored(dir.path()).iter().map(Value::to_string).collect();
         lines.sort();
         all.push(lines);
@@ -83,7 +83,7 @@ fn file_and_api_events_match_including_long_lines_and_ttys() {
 }
 
 fn rotated_away_while_down(read: &str) {
-    let (engine, dir, mark) = (docker(), folder(), unique("mark"));
+    let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
     let settings = format!("labels: {{ src.test: {mark} }}, read: {read}, events: true");
     let scraper = Scraper::start();
     let pipeline = pipeline_with(dir.path(), &settings, &scraper.setting(), "");
@@ -92,7 +92,7 @@ fn rotated_away_while_down(read: &str) {
     // The log rotates several times a second: the engine may lose its position, but mcpp must not.
     let life = run(&engine, dir.path(), &pipeline).start();
     wait_until("the first run", || has_ended(&stored(dir.path()), one.id(), 0));
-    life.stop().exits(0);
+    life.stop().assert_code(0);
     one.restart();
     // Either stream may be the last one to end.
     wait_until("a second run", || {
@@ -101,9 +101,9 @@ fn rotated_away_while_down(read: &str) {
     });
     let life = run(&engine, dir.path(), &pipeline).start();
     wait_until("the second run", || has_ended(&stored(dir.path()), one.id(), 1));
-    let said = life.stop().exits(0).stderr;
+    let said = life.stop().assert_code(0).stderr;
     assert!(said.contains("rotated away before it could be read"), "{read}: {said}");
-    let gaps = told(&stored(dir.path()), "gap");
+    let gaps = messages_of_kind(&stored(dir.path()), "gap");
     let gap = gaps.last().unwrap();
     let times: Vec<_> = gap.split([' ', ',', ';']).filter_map(|word| word.parse::<Time>().ok()).collect();
     assert!(times.len() == 2 && times[0] < times[1], "{read}: {gap}");
@@ -114,12 +114,12 @@ fn rotated_away_while_down(read: &str) {
         assert!((1..1_000_000).contains(&size), "{gap}");
         assert!(said.contains(&format!("size_at_least={size} after=")), "{said}");
     }
-    holds_what_is_left(&stored(dir.path()), &one, read);
-    scraper.adds_up();
+    assert_remaining_log_stored(&stored(dir.path()), &one, read);
+    scraper.assert_balanced();
 }
 
 /// Asserts that everything left in the container's log was stored.
-fn holds_what_is_left(events: &[Value], one: &Container, what: &str) {
+fn assert_remaining_log_stored(events: &[Value], one: &Container, what: &str) {
     let (out, err) = one.logs::<&str>([]);
     for (stream, text) in [("stdout", out), ("stderr", err)] {
         // After a gap, possibly lost records are read again with the same ids.
@@ -133,10 +133,10 @@ fn holds_what_is_left(events: &[Value], one: &Container, what: &str) {
 
 /// One sink has received everything, the other only the first run or nothing. The log is then rotated past both
 /// positions.
-fn behind_a_gap_nobody_is_thought_to_have_had_what_is_new(read: &str, first: bool) {
-    let (engine, dir, mark) = (docker(), folder(), unique("mark"));
+fn no_sink_skips_records_after_a_gap(read: &str, first: bool) {
+    let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
     let pipeline = pipeline(dir.path(), &format!("labels: {{ src.test: {mark} }}, read: {read}"));
-    let late = Web::start(|_| Say::status(200));
+    let late = MockServer::start(|_| HttpReply::status(200));
     let text = std::fs::read_to_string(&pipeline).unwrap();
     std::fs::write(&pipeline, format!("{text}\x20 late: {{ http: {{ url: '{}' }} }}\n", late.url())).unwrap();
     let mut late = Some(late).filter(|_| first);
@@ -163,22 +163,22 @@ fn behind_a_gap_nobody_is_thought_to_have_had_what_is_new(read: &str, first: boo
     wait_until("the last run", || has_ended(&stored(dir.path()), one.id(), 3));
     life.stop();
     drop(late);
-    holds_what_is_left(&stored(dir.path()), &one, read);
+    assert_remaining_log_stored(&stored(dir.path()), &one, read);
 }
 
 #[test]
 fn every_sink_gets_new_records_after_a_file_gap() {
-    behind_a_gap_nobody_is_thought_to_have_had_what_is_new("file", true);
+    no_sink_skips_records_after_a_gap("file", true);
 }
 
 #[test]
 fn every_sink_gets_new_records_after_an_api_gap() {
-    behind_a_gap_nobody_is_thought_to_have_had_what_is_new("api", true);
+    no_sink_skips_records_after_a_gap("api", true);
 }
 
 #[test]
 fn every_sink_gets_new_records_after_a_gap_if_one_had_none() {
-    behind_a_gap_nobody_is_thought_to_have_had_what_is_new("api", false);
+    no_sink_skips_records_after_a_gap("api", false);
 }
 
 #[test]
@@ -193,7 +193,7 @@ fn api_reader_reports_text_rotated_away_during_downtime() {
 
 #[test]
 fn short_lived_containers_are_fully_read() {
-    let (engine, dir, mark) = (docker(), folder(), unique("mark"));
+    let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
     let pipeline = pipeline(dir.path(), &format!("labels: {{ src.test: {mark} }}, events: true"));
     let life = run(&engine, dir.path(), &pipeline).start();
     let first = engine.shell(unique("src"), "echo first; sleep 600").label("src.test", &mark).start();
@@ -217,41 +217,41 @@ fn short_lived_containers_are_fully_read() {
         ends == ids.len()
     });
     drop(first);
-    life.stop().exits(0);
-    export::no_id_twice(&stored(dir.path()));
+    life.stop().assert_code(0);
+    export::assert_unique_ids(&stored(dir.path()));
 }
 
 #[test]
 fn unreadable_log_driver_is_reported_and_skipped() {
-    let (engine, dir, mark) = (docker(), folder(), unique("mark"));
+    let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
     let one = |script: &str| engine.shell(unique("src"), script).label("src.test", &mark);
     let silent = one("echo unheard").option("--log-driver=none").start();
     silent.wait();
     let settings = format!("labels: {{ src.test: {mark} }}");
-    let done = run(&engine, dir.path(), &pipeline(dir.path(), &settings)).args(["--once"]).done();
+    let done = run(&engine, dir.path(), &pipeline(dir.path(), &settings)).args(["--once"]).output();
     assert_ne!(done.status.code(), Some(0));
-    let done = done.says("none of the chosen containers can be read").says(silent.name());
+    let done = done.assert_stderr_contains("none of the chosen containers can be read").assert_stderr_contains(silent.name());
     drop(done);
     let heard = one("echo heard; printf 'half a line'; sleep 600").start();
     wait_until("its line", || heard.logs::<&str>([]).0.contains("heard"));
-    run(&engine, dir.path(), &pipeline(dir.path(), &settings)).args(["--once"]).done().exits(0);
+    run(&engine, dir.path(), &pipeline(dir.path(), &settings)).args(["--once"]).output().assert_code(0);
     assert_eq!(messages(&stored(dir.path()), heard.id(), "stdout"), ["heard"]);
 }
 
 #[test]
 fn an_engine_that_is_down_at_the_start_and_restarts_midway_loses_nothing() {
-    needs_faults();
-    let mut own = Own::new();
+    require_failpoints();
+    let mut own = PrivateDaemon::new();
     let engine = own.engine.clone();
-    let (dir, mark) = (folder(), unique("mark"));
+    let (dir, mark) = (test_dir(), unique("mark"));
     let (settings, scraper) = (format!("labels: {{ src.test: {mark} }}, read: api"), Scraper::start());
     let pipeline = pipeline_with(dir.path(), &settings, &scraper.setting(), "");
-    let done = run(&engine, dir.path(), &pipeline).args(["--once"]).done();
+    let done = run(&engine, dir.path(), &pipeline).args(["--once"]).output();
     assert_ne!(done.status.code(), Some(0));
-    let _ = done.says("cannot reach the container engine").says("/s: no such socket");
-    let life: Life = run(&engine, dir.path(), &pipeline).start();
+    let _ = done.assert_stderr_contains("cannot reach the container engine").assert_stderr_contains("/s: no such socket");
+    let life: Process = run(&engine, dir.path(), &pipeline).start();
     own.start(true);
-    own.load();
+    own.load_image();
     let start = |script: &str| engine.shell(unique("src"), script).label("src.test", &mark).start();
     let boxes = [start(STEADY)];
     wait_for_text(dir.path(), "<<out-100>>");
@@ -262,31 +262,31 @@ fn an_engine_that_is_down_at_the_start_and_restarts_midway_loses_nothing() {
     wait_until("lines behind the restart", || stored(dir.path()).len() > before + 200);
     life.kill();
     // Kill mcpp just as it reconnects.
-    let life = run(&engine, dir.path(), &pipeline).fault("docker-engine-back", 1).start();
+    let life = run(&engine, dir.path(), &pipeline).failpoint("docker-engine-back", 1).start();
     let before = stored(dir.path()).len();
     wait_until("lines again", || stored(dir.path()).len() > before + 50);
     own.stop();
     own.start(true);
-    life.wait().ends_at_a_point("docker-engine-back");
+    life.wait().assert_aborted_at("docker-engine-back");
     boxes[0].kill();
-    all_is_there(&engine, dir.path(), &pipeline, &boxes);
-    scraper.adds_up();
+    drain_and_verify(&engine, dir.path(), &pipeline, &boxes);
+    scraper.assert_balanced();
 }
 
 /// A timestamp in a message.
 type Time = chrono::DateTime<chrono::Utc>;
 
 /// The messages of all events of a kind.
-fn told(events: &[Value], kind: &str) -> Vec<String> {
+fn messages_of_kind(events: &[Value], kind: &str) -> Vec<String> {
     let of_kind = events.iter().filter(|event| event["event.kind"] == kind);
     of_kind.map(|event| export::message(event).to_owned()).collect()
 }
 
 fn restarts_with_its_containers(read: &str) {
-    let mut own = Own::new();
+    let mut own = PrivateDaemon::new();
     own.start(false);
-    own.load();
-    let (engine, dir, mark) = (own.engine.clone(), folder(), unique("mark"));
+    own.load_image();
+    let (engine, dir, mark) = (own.engine.clone(), test_dir(), unique("mark"));
     let (settings, scraper) = (format!("labels: {{ src.test: {mark} }}, read: {read}"), Scraper::start());
     let pipeline = pipeline_with(dir.path(), &settings, &scraper.setting(), "");
     let one = engine.shell(unique("src"), STEADY).label("src.test", &mark).option("--restart=always").start();
@@ -299,11 +299,11 @@ fn restarts_with_its_containers(read: &str) {
     }
     one.kill();
     wait_until("all lines", || is_complete(&stored(dir.path()), &one));
-    life.stop().exits(0);
+    life.stop().assert_code(0);
     let events = stored(dir.path());
-    export::no_id_twice(&events);
-    holds_all(&events, &one);
-    scraper.adds_up();
+    export::assert_unique_ids(&events);
+    assert_matches_log(&events, &one);
+    scraper.assert_balanced();
 }
 
 #[test]
@@ -326,7 +326,7 @@ fn checkpoints(data: &std::path::Path) -> String {
 }
 
 fn removed_while_down(read: &str) {
-    let (engine, dir, mark) = (docker(), folder(), unique("mark"));
+    let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
     let settings = format!("labels: {{ src.test: {mark} }}, read: {read}, events: true");
     let scraper = Scraper::start();
     let pipeline = pipeline_with(dir.path(), &settings, &scraper.setting(), "");
@@ -338,17 +338,17 @@ fn removed_while_down(read: &str) {
     whole.wait();
     // It takes a moment to mark an exited container as fully read.
     std::thread::sleep(Duration::from_secs(3));
-    life.stop().exits(0);
+    life.stop().assert_code(0);
     let (name, ended) = (steady.name().to_owned(), whole.id().to_owned());
     assert!(checkpoints(&dir.path().join("data")).contains(&format!("{ended}\"")), "{read}");
     steady.remove();
     whole.remove();
     for _ in 0..2 {
         let life = run(&engine, dir.path(), &pipeline).start();
-        wait_until("what is lost", || !told(&stored(dir.path()), "gap").is_empty());
+        wait_until("what is lost", || !messages_of_kind(&stored(dir.path()), "gap").is_empty());
         std::thread::sleep(Duration::from_millis(1500));
-        life.stop().exits(0);
-        let gaps = told(&stored(dir.path()), "gap");
+        life.stop().assert_code(0);
+        let gaps = messages_of_kind(&stored(dir.path()), "gap");
         assert_eq!(gaps.len(), 1, "{read}: {gaps:?}");
         let says = gaps[0].starts_with(&format!("{name} was removed at 2"))
             && gaps[0].contains("its output after 2");
@@ -357,7 +357,7 @@ fn removed_while_down(read: &str) {
     // A fully read container needs no saved position.
     let is_kept = |id: &str| checkpoints(&dir.path().join("data")).contains(&format!("{id}\""));
     assert!(!is_kept(&ended), "{read}");
-    scraper.adds_up();
+    scraper.assert_balanced();
 }
 
 #[test]
@@ -368,7 +368,7 @@ fn container_removed_during_downtime_is_reported_once() {
 
 #[test]
 fn api_reader_reads_or_reports_short_lived_containers() {
-    let (engine, dir, mark) = (docker(), folder(), unique("mark"));
+    let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
     let settings = format!("labels: {{ src.test: {mark} }}, read: api, events: true");
     let pipeline = pipeline(dir.path(), &settings);
     let life = run(&engine, dir.path(), &pipeline).start();
@@ -383,18 +383,18 @@ fn api_reader_reads_or_reports_short_lived_containers() {
         let told = |id: &str| events.iter().any(|event| event["container"] == id && is_told(event));
         all.iter().map(Container::id).filter(|id| !told(id)).collect()
     };
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     while !missing().is_empty() && Instant::now() < deadline {
         std::thread::sleep(Duration::from_millis(50));
     }
     drop(first);
-    let said = life.stop().exits(0).stderr;
+    let said = life.stop().assert_code(0).stderr;
     assert!(missing().is_empty(), "neither read nor reported: {:?}; {said}", missing());
 }
 
 #[test]
 fn file_reader_resumes_from_api_position() {
-    let (engine, dir, mark) = (docker(), folder(), unique("mark"));
+    let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
     let steady = || engine.shell(unique("src"), STEADY).label("src.test", &mark).start();
     let boxes = [steady(), steady()];
     let scraper = Scraper::start();
@@ -410,7 +410,7 @@ fn file_reader_resumes_from_api_position() {
             let events = stored(dir.path());
             boxes.iter().all(|one| messages(&events, one.id(), "stdout").len() > last)
         });
-        let said = if turn < 2 { life.stop().exits(0).stderr } else { life.kill().stderr };
+        let said = if turn < 2 { life.stop().assert_code(0).stderr } else { life.kill().stderr };
         let back = said.matches("log file is readable again; resuming from the file").count();
         // After a kill, the checkpoint may predate the reader change.
         assert!(turn > 1 || back == 2 * turn, "{read}: {said}");
@@ -420,14 +420,14 @@ fn file_reader_resumes_from_api_position() {
     for one in &boxes {
         one.kill();
     }
-    all_is_there(&engine, dir.path(), &pipeline("auto"), &boxes);
-    scraper.adds_up();
+    drain_and_verify(&engine, dir.path(), &pipeline("auto"), &boxes);
+    scraper.assert_balanced();
 }
 
 #[test]
 fn records_of_two_runs_are_not_joined() {
     for read in ["file", "api"] {
-        let (engine, dir, mark) = (docker(), folder(), unique("mark"));
+        let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
         let settings = format!("labels: {{ src.test: {mark} }}, read: {read}");
         let pipeline = pipeline_with(dir.path(), &settings, "stages:\n\x20 - parse: auto\n", "");
         // Each run starts with lines that look like a continuation of the previous run's last record.
@@ -445,7 +445,7 @@ fn records_of_two_runs_are_not_joined() {
             }
         }
         wait_until("all lives", || lines() == 15);
-        life.stop().exits(0);
+        life.stop().assert_code(0);
         for event in stored(dir.path()) {
             let message = export::message(&event);
             assert!(!message.contains("last (b.js:3:4)\n"), "{read}: {message}");
@@ -456,21 +456,21 @@ fn records_of_two_runs_are_not_joined() {
 #[test]
 fn renamed_container_continues_under_its_new_name() {
     for read in ["file", "api"] {
-        let (engine, dir, mark) = (docker(), folder(), unique("mark"));
+        let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
         let settings = format!("labels: {{ src.test: {mark} }}, read: {read}, events: true");
         let one = engine.shell(unique("src"), STEADY).label("src.test", &mark).start();
         let life = run(&engine, dir.path(), &pipeline(dir.path(), &settings)).start();
         wait_for_text(dir.path(), "0 <<out-100>>");
         let new = unique("new");
-        engine.ask(["rename", one.id(), &new]);
+        engine.cli(["rename", one.id(), &new]);
         wait_for_text(dir.path(), &format!("\"deployment\":\"{new}\""));
         one.kill();
-        wait_until("its end", || !told(&stored(dir.path()), "container_exit").is_empty());
+        wait_until("its end", || !messages_of_kind(&stored(dir.path()), "container_exit").is_empty());
         wait_until("all lines", || is_complete(&stored(dir.path()), &one));
-        life.stop().exits(0);
+        life.stop().assert_code(0);
         let events = stored(dir.path());
-        export::no_id_twice(&events);
-        holds_all(&events, &one);
+        export::assert_unique_ids(&events);
+        assert_matches_log(&events, &one);
         let (lives, lines): (Vec<&Value>, Vec<&Value>) =
             events.iter().partition(|event| event["event.kind"].is_string());
         assert!(

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use harness::boxes::*;
 use harness::services::{Container, docker, podman, unique};
-use harness::{export, folder, wait_until};
+use harness::{export, test_dir, wait_until};
 
 /// Memory limit for reading a flood, in KiB.
 const FLOOD_MEMORY: u64 = 200 * 1024;
@@ -20,7 +20,7 @@ const FLOOD: &str = "pad=$(printf '%0980d' 0); timeout 2 seq 100000000 | sed \"s
     timeout 2 yes \"<<yes>> $pad\"; echo; echo the end; exec sleep 600";
 
 fn floods(read: &str) {
-    let (engine, dir, mark) = (docker(), folder(), unique("mark"));
+    let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
     let settings = format!("labels: {{ src.test: {mark} }}, read: {read}, events: true");
     let pipeline = pipeline_with(dir.path(), &settings, "", ", rotate: { size: 64MiB, keep: 100 }");
     let life = run(&engine, dir.path(), &pipeline).start();
@@ -30,8 +30,8 @@ fn floods(read: &str) {
         memchr::memmem::find(&written, b"\"the end\"").is_some()
     };
     wait_until("the end of the flood", last);
-    let peak = life.peak().unwrap();
-    life.stop().exits(0);
+    let peak = life.peak_rss_kib().unwrap();
+    life.stop().assert_code(0);
     // The log is never rotated, so it is complete. Count the lines rather than collecting them.
     let count = |text: &[u8], what: &[u8]| memchr::memmem::find_iter(text, what).count();
     let log = std::fs::read(one.log_path()).unwrap();
@@ -57,7 +57,7 @@ fn api_reader_reads_a_flood_in_bounded_memory() {
 #[test]
 fn flood_lost_to_rotation_is_reported() {
     for read in ["file", "api"] {
-        let (engine, dir, mark) = (docker(), folder(), unique("mark"));
+        let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
         let settings = format!("labels: {{ src.test: {mark} }}, read: {read}, events: true");
         let pipeline = pipeline(dir.path(), &settings);
         let life = run(&engine, dir.path(), &pipeline).start();
@@ -72,7 +72,7 @@ fn flood_lost_to_rotation_is_reported() {
             .option("--log-opt=max-file=2")
             .start();
         wait_for_text(dir.path(), "\"the end\"");
-        life.stop().exits(0);
+        life.stop().assert_code(0);
         drop(first);
         let events = stored(dir.path());
         let numbers: BTreeSet<u64> = messages(&events, one.id(), "stdout")
@@ -89,7 +89,7 @@ fn flood_lost_to_rotation_is_reported() {
 #[test]
 fn partial_lines_escape_codes_and_fake_frames_are_harmless() {
     for read in ["file", "api"] {
-        let (engine, dir, mark) = (docker(), folder(), unique("mark"));
+        let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
         let settings = format!("labels: {{ src.test: {mark} }}, read: {read}");
         let pipeline = pipeline(dir.path(), &settings);
         let one = |script: &str| engine.shell(unique("src"), script).label("src.test", &mark);
@@ -109,11 +109,11 @@ fn partial_lines_escape_codes_and_fake_frames_are_harmless() {
         });
         // The unterminated line keeps growing. It is truncated at the size limit, so memory stays bounded.
         std::thread::sleep(Duration::from_secs(4));
-        let peak = life.peak().unwrap();
-        life.stop().exits(0);
+        let peak = life.peak_rss_kib().unwrap();
+        life.stop().assert_code(0);
         assert!(peak < FLOOD_MEMORY, "{read}: {peak} KiB");
         let events = stored(dir.path());
-        export::no_id_twice(&events);
+        export::assert_unique_ids(&events);
         let of_frames = messages(&events, frames.id(), "stdout");
         assert_eq!(of_frames.iter().filter(|line| line.contains("line ")).count(), 5, "{of_frames:?}");
         assert!(messages(&events, codes.id(), "stdout")[0].contains("red"), "{read}");
@@ -122,21 +122,21 @@ fn partial_lines_escape_codes_and_fake_frames_are_harmless() {
 }
 
 /// Prints a few numbered lines per second on both streams, with an occasional long line.
-const SPOKEN: &str = "i=0; while [ $i -lt 60 ]; do echo \"<<out-$i>>\"; echo \"<<err-$i>>\" >&2; i=$((i+1)); \
+const BOTH_STREAMS: &str = "i=0; while [ $i -lt 60 ]; do echo \"<<out-$i>>\"; echo \"<<err-$i>>\" >&2; i=$((i+1)); \
     sleep 0.05; done; printf '%40000s\\n' x; echo the end; sleep 600";
 
 #[test]
 fn podman_is_read_by_file_and_api_within_its_limits() {
     for read in ["file", "api", "auto"] {
-        let (engine, dir, mark) = (podman(), folder(), unique("mark"));
+        let (engine, dir, mark) = (podman(), test_dir(), unique("mark"));
         let settings = format!("labels: {{ src.test: {mark} }}, read: {read}, events: true");
         let pipeline = pipeline(dir.path(), &settings);
         let late = unique("late");
-        let first = engine.shell(unique("src"), SPOKEN).label("src.test", &mark).start();
+        let first = engine.shell(unique("src"), BOTH_STREAMS).label("src.test", &mark).start();
         // Kill it midway; the API reader may repeat up to a second.
         let life = run(&engine, dir.path(), &pipeline).start();
         wait_for_text(dir.path(), "<<out-5>>");
-        let second = engine.shell(&late, SPOKEN).label("src.test", &mark).start();
+        let second = engine.shell(&late, BOTH_STREAMS).label("src.test", &mark).start();
         wait_for_text(dir.path(), "<<out-20>>");
         life.kill();
         let life = run(&engine, dir.path(), &pipeline).start();
@@ -145,10 +145,10 @@ fn podman_is_read_by_file_and_api_within_its_limits() {
                 messages(&stored(dir.path()), one.id(), "stdout").iter().any(|line| line == "the end")
             });
         }
-        life.stop().exits(0);
+        life.stop().assert_code(0);
         let events = stored(dir.path());
         if read != "api" {
-            export::no_id_twice(&events);
+            export::assert_unique_ids(&events);
         }
         for one in [&first, &second] {
             for (stream, last) in [("stdout", "the end"), ("stderr", "<<err-59>>")] {
@@ -163,7 +163,7 @@ fn podman_is_read_by_file_and_api_within_its_limits() {
                     expected.extend([format!("{:>40000}", "x"), last.to_owned()]);
                 }
                 let expected: Vec<&str> = expected.iter().map(String::as_str).collect();
-                same(&format!("{read} {stream}"), &lines, &expected);
+                assert_lines_eq(&format!("{read} {stream}"), &lines, &expected);
             }
         }
     }
@@ -175,7 +175,7 @@ fn partial_tty_line_is_read_once_complete_even_after_a_kill() {
     let time = regex::Regex::new(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\S* ").unwrap();
     for (engine, what) in [(docker(), "docker"), (podman(), "podman")] {
         for read in ["file", "api"] {
-            let (dir, mark) = (folder(), unique("mark"));
+            let (dir, mark) = (test_dir(), unique("mark"));
             let settings = format!("labels: {{ src.test: {mark} }}, read: {read}");
             let pipeline = pipeline(dir.path(), &settings);
             let one = engine.shell(unique("src"), script).label("src.test", &mark).option("--tty").start();
@@ -185,7 +185,7 @@ fn partial_tty_line_is_read_once_complete_even_after_a_kill() {
             life.kill();
             let life = run(&engine, dir.path(), &pipeline).start();
             wait_for_text(dir.path(), "the end");
-            life.stop().exits(0);
+            life.stop().assert_code(0);
             let lines = messages(&stored(dir.path()), one.id(), "stdout");
             // Podman's API may repeat up to a second of records.
             let mut seen = BTreeSet::new();

@@ -12,28 +12,28 @@ use std::time::Duration;
 use harness::boxes::*;
 use harness::scrape::Scraper;
 use harness::services::{docker, unique};
-use harness::{folder, needs_faults, wait_until};
+use harness::{test_dir, require_failpoints, wait_until};
 
 /// Number of kills at failpoints.
-const LIVES: usize = 50;
+const KILLS: usize = 50;
 
 /// Failpoints reached only at shutdown.
-const AT_THE_END: &[&str] = &["lanes-done", "sinks-done"];
+const SHUTDOWN_FAILPOINTS: &[&str] = &["lanes-done", "sinks-done"];
 
 /// Prints slowly, because only an idle log triggers a timed flush.
 const SLOW: &str = "i=0; while :; do echo \"<<slow-$i>>\"; i=$((i+1)); sleep 2; done";
 
 /// All failpoints between containers and a file sink, collected from the source code so that none is missed.
-fn points() -> Vec<String> {
+fn failpoints() -> Vec<String> {
     let mut found = BTreeSet::new();
     collect(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &mut found);
     // Network sink failpoints need such a sink. Reconnects are tested with a dedicated container engine, since the
     // shared one must keep running.
-    let elsewhere = |point: &String| {
+    let tested_elsewhere = |point: &String| {
         let kinds = ["kafka-", "deliver-", "spool-"];
         kinds.iter().any(|kind| point.starts_with(kind)) || point == "docker-engine-back"
     };
-    found.into_iter().filter(|point| !elsewhere(point)).collect()
+    found.into_iter().filter(|point| !tested_elsewhere(point)).collect()
 }
 
 fn collect(folder: &Path, found: &mut BTreeSet<String>) {
@@ -51,8 +51,8 @@ fn collect(folder: &Path, found: &mut BTreeSet<String>) {
 
 #[test]
 fn kill_at_every_failpoint_causes_no_loss_or_duplicates() {
-    needs_faults();
-    let (engine, dir, mark) = (docker(), folder(), unique("mark"));
+    require_failpoints();
+    let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
     let start = |script: &str| {
         let one = engine.shell(unique("src"), script).label("src.test", &mark);
         one.option("--log-opt=max-size=1m").option("--log-opt=max-file=50").start()
@@ -67,10 +67,10 @@ fn kill_at_every_failpoint_causes_no_loss_or_duplicates() {
             ", rotate: { size: 64KiB, gzip: true }",
         )
     };
-    let points = points();
+    let points = failpoints();
     assert!(points.len() >= 35, "{points:?}");
-    while_restarted(&boxes[1], || {
-        for life in 0..LIVES.max(points.len()) {
+    while_restarting(&boxes[1], || {
+        for life in 0..KILLS.max(points.len()) {
             let (point, count) = (&points[life % points.len()], 1 + (life / points.len()) as u32);
             // Each reader resumes from the other's position.
             let read = match point {
@@ -81,32 +81,32 @@ fn kill_at_every_failpoint_causes_no_loss_or_duplicates() {
             let count = if point == "docker-listed" || point.contains("cut") { 1 } else { count };
             // Shown if the test fails.
             println!("life {life}: {point}:{count}, read: {read}");
-            let started = run(&engine, dir.path(), &pipeline(read)).fault(point, count).start();
-            if AT_THE_END.contains(&point.as_str()) {
+            let started = run(&engine, dir.path(), &pipeline(read)).failpoint(point, count).start();
+            if SHUTDOWN_FAILPOINTS.contains(&point.as_str()) {
                 let before = stored(dir.path()).len();
                 wait_until("some lines", || stored(dir.path()).len() > before);
                 started.signal("TERM");
             }
-            started.wait().ends_at_a_point(&format!("{point}:{count}"));
+            started.wait().assert_aborted_at(&format!("{point}:{count}"));
         }
     });
     for one in &boxes {
         one.kill();
     }
-    all_is_there(&engine, dir.path(), &pipeline("auto"), &boxes);
-    scraper.adds_up();
+    drain_and_verify(&engine, dir.path(), &pipeline("auto"), &boxes);
+    scraper.assert_balanced();
 }
 
 #[test]
 fn readers_resume_from_each_other_after_random_kills() {
-    let (engine, dir, mark) = (docker(), folder(), unique("mark"));
+    let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
     let steady = || engine.shell(unique("src"), STEADY).label("src.test", &mark).start();
     let boxes = [steady(), steady()];
     let seed = std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap().as_nanos() as u64 | 1;
     println!("seed {seed}");
     let mut random = seed;
     let (mut last, scraper) = (String::new(), Scraper::start());
-    while_restarted(&boxes[1], || {
+    while_restarting(&boxes[1], || {
         for read in ["auto", "api", "auto"] {
             let settings = format!("labels: {{ src.test: {mark} }}, read: {read}");
             last = pipeline_with(dir.path(), &settings, &scraper.setting(), "");
@@ -123,6 +123,6 @@ fn readers_resume_from_each_other_after_random_kills() {
     for one in &boxes {
         one.kill();
     }
-    all_is_there(&engine, dir.path(), &last, &boxes);
-    scraper.adds_up();
+    drain_and_verify(&engine, dir.path(), &last, &boxes);
+    scraper.assert_balanced();
 }

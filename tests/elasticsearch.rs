@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use harness::scrape::Scraper;
 use harness::search::{Node, Search, both, elasticsearch, opensearch};
-use harness::web::{Say, Web};
-use harness::{Mcpp, append, export, folder, mcpp, needs_faults, put, wait_until};
+use harness::web::{HttpReply, MockServer};
+use harness::{Mcpp, append, export, test_dir, mcpp, require_failpoints, write_file, wait_until};
 use serde_json::{Value, json};
 
 /// Line `n` of a log that spans 90 minutes around midnight UTC.
@@ -31,15 +31,15 @@ fn pipeline(dir: &Path, settings: &str, more: &str) -> String {
         "sources: {{ in: {{ file: {{ paths: ['{input}'], deployment: demo }} }} }}\n\
          stages: [ {{ parse: auto }}, {{ extract: tools }} ]\nsinks:\n  out:\n    elasticsearch: {{ {settings} }}\n{more}"
     );
-    put(dir, "pipeline.yaml", text)
+    write_file(dir, "pipeline.yaml", text)
 }
 
 fn run(dir: &Path, pipeline: &str) -> Mcpp {
     mcpp(["run", pipeline, "--data-dir"]).args([dir.join("data")])
 }
 
-fn letters(dir: &Path) -> Vec<Value> {
-    harness::letters(&dir.join("data"), "out")
+fn dead_letters(dir: &Path) -> Vec<Value> {
+    harness::read_dead_letters(&dir.join("data"), "out")
 }
 
 /// The numbers in the documents' messages. Asserts that each document was written once and has a unique id.
@@ -58,22 +58,22 @@ fn numbers(documents: &[Value]) -> BTreeSet<usize> {
 #[test]
 fn every_event_is_stored_once_in_the_index_of_its_day() {
     for search in both() {
-        let (indices, dir) = (search.indices("days"), folder());
-        put(dir.path(), "in.log", lines(2000));
+        let (indices, dir) = (search.indices("days"), test_dir());
+        write_file(dir.path(), "in.log", lines(2000));
         let settings = format!(
             "endpoints: ['{}'], index: '{}-%{{+yyyy.MM.dd}}', compression: gzip",
             search.url(),
             indices.name
         );
         let file = pipeline(dir.path(), &settings, "");
-        let connected = mcpp(["check", "--connect", &file]).done().exits(0);
+        let connected = mcpp(["check", "--connect", &file]).output().assert_code(0);
         let at = format!(" at {}\n", search.url());
         assert!(
             connected.text().contains("(elasticsearch): ") && connected.text().ends_with(&at),
             "{}",
             connected.text()
         );
-        run(dir.path(), &file).args(["--once"]).done().exits(0);
+        run(dir.path(), &file).args(["--once"]).output().assert_code(0);
         let documents = search.documents(&format!("{}-*", indices.name));
         assert_eq!(numbers(&documents), (0..2000).collect());
         for document in &documents {
@@ -97,7 +97,7 @@ fn codes() -> String {
 #[test]
 fn only_documents_that_violate_the_mapping_become_dead_letters() {
     for search in both() {
-        let (indices, dir) = (search.indices("strict"), folder());
+        let (indices, dir) = (search.indices("strict"), test_dir());
         // An index that also rejects the reduced form.
         let texts = ["level", "message", "deployment", "template", "container", "stream", "id"];
         let mut properties = json!({ "@timestamp": { "type": "date" }, "code": { "type": "long" } });
@@ -105,15 +105,15 @@ fn only_documents_that_violate_the_mapping_become_dead_letters() {
             properties[name] = json!({ "type": "text" });
         }
         let mapping = json!({ "mappings": { "dynamic": "strict", "properties": properties } });
-        let (status, said) = search.ask("PUT", &indices.name, Some(&mapping));
+        let (status, said) = search.request("PUT", &indices.name, Some(&mapping));
         assert_eq!(status, 200, "{said}");
-        put(dir.path(), "in.log", codes());
+        write_file(dir.path(), "in.log", codes());
         let settings = format!("endpoints: ['{}'], index: '{}'", search.url(), indices.name);
-        run(dir.path(), &pipeline(dir.path(), &settings, "")).args(["--once"]).done().exits(0);
+        run(dir.path(), &pipeline(dir.path(), &settings, "")).args(["--once"]).output().assert_code(0);
         let bad: BTreeSet<usize> = (0..1000).filter(|n| n % 100 == 42).collect();
         let stored = numbers(&search.documents(&indices.name));
         assert_eq!(stored, (0..1000).filter(|n| !bad.contains(n)).collect());
-        let letters = letters(dir.path());
+        let letters = dead_letters(dir.path());
         let dead: BTreeSet<usize> = letters
             .iter()
             .map(|letter| export::message(&letter["event"]).trim_matches(['<', '>']).parse().unwrap())
@@ -131,16 +131,16 @@ fn only_documents_that_violate_the_mapping_become_dead_letters() {
 #[test]
 fn a_record_that_does_not_fit_the_mapping_is_stored_with_its_fields_as_text() {
     for search in both() {
-        let (indices, dir) = (search.indices("conflict"), folder());
+        let (indices, dir) = (search.indices("conflict"), test_dir());
         search.create(&indices.name, json!({ "code": { "type": "long" } }));
-        put(dir.path(), "in.log", codes());
+        write_file(dir.path(), "in.log", codes());
         let settings =
             format!("endpoints: ['{}'], index: '{}', compression: gzip", search.url(), indices.name);
-        let done = run(dir.path(), &pipeline(dir.path(), &settings, "")).args(["--once"]).done().exits(0);
-        done.says("fields in one string, `record_json`").says("[code]");
+        let done = run(dir.path(), &pipeline(dir.path(), &settings, "")).args(["--once"]).output().assert_code(0);
+        done.assert_stderr_contains("fields in one string, `record_json`").assert_stderr_contains("[code]");
         let documents = search.documents(&indices.name);
         assert_eq!(numbers(&documents), (0..1000).collect());
-        assert_eq!(letters(dir.path()), Vec::<Value>::new());
+        assert_eq!(dead_letters(dir.path()), Vec::<Value>::new());
         let reduced: Vec<&Value> =
             documents.iter().map(|d| &d["_source"]).filter(|d| d.get("record_json").is_some()).collect();
         assert_eq!(reduced.len(), 10);
@@ -241,9 +241,9 @@ fn every_record_is_stored_whatever_its_fields_are() {
     let (recorded, hostile) = (recorded(), hostile());
     let stores_all = &|search: &Search, format: &str, template: bool| {
         let what = format!("{format} with template: {template} at {}", search.url());
-        let (indices, dir) = (search.indices("samples"), folder());
+        let (indices, dir) = (search.indices("samples"), test_dir());
         let records = [recorded.join("\n"), hostile.join("\n")].join("\n") + "\n";
-        put(dir.path(), "in.log", records);
+        write_file(dir.path(), "in.log", records);
         let settings = format!(
             "endpoints: ['{}'], index: '{}-a', format: {format}, template: {template}",
             search.url(),
@@ -254,8 +254,8 @@ fn every_record_is_stored_whatever_its_fields_are() {
             "    delivery: {{ events: 500 }}\n  other: {{ file: {{ path: '{}' }} }}\n",
             other.display()
         );
-        let done = run(dir.path(), &pipeline(dir.path(), &settings, &more)).args(["--once"]).done().exits(0);
-        let letters = letters(dir.path());
+        let done = run(dir.path(), &pipeline(dir.path(), &settings, &more)).args(["--once"]).output().assert_code(0);
+        let letters = dead_letters(dir.path());
         let reasons: Vec<&Value> = letters.iter().map(|letter| &letter["reason"]).collect();
         assert!(letters.is_empty(), "{what}: {} dead letters: {reasons:?}", letters.len());
         // The harness's export parser rejects some of these numbers, so count lines instead.
@@ -282,7 +282,7 @@ fn every_record_is_stored_whatever_its_fields_are() {
 #[test]
 fn document_that_loses_a_mapping_race_is_retried() {
     let search = elasticsearch();
-    let (indices, dir) = (search.indices("race"), folder());
+    let (indices, dir) = (search.indices("race"), test_dir());
     // Either type accepts the other's values, whichever is mapped first.
     let text: String = (0..6000)
         .map(|n| {
@@ -291,18 +291,18 @@ fn document_that_loses_a_mapping_race_is_retried() {
             json!({ "time": "2026-01-27T16:47:30Z", "msg": message, field: value }).to_string() + "\n"
         })
         .collect();
-    put(dir.path(), "in.log", text);
+    write_file(dir.path(), "in.log", text);
     let settings = format!("endpoints: ['{}'], index: '{}'", search.url(), indices.name);
     let file = pipeline(dir.path(), &settings, "    delivery: { events: 20, in_flight: 16 }\n");
-    run(dir.path(), &file).args(["--once"]).done().exits(0);
+    run(dir.path(), &file).args(["--once"]).output().assert_code(0);
     assert_eq!(numbers(&search.documents(&indices.name)), (0..6000).collect());
 }
 
 #[test]
 fn kill_after_send_causes_no_loss_and_no_duplicates() {
-    needs_faults();
+    require_failpoints();
     let search = opensearch();
-    let (indices, dir) = (search.indices("killed"), folder());
+    let (indices, dir) = (search.indices("killed"), test_dir());
     let input = dir.path().join("in.log");
     let settings = format!("endpoints: ['{}'], index: '{}-%Y.%m.%d'", search.url(), indices.name);
     let scraper = Scraper::start();
@@ -314,21 +314,21 @@ fn kill_after_send_causes_no_loss_and_no_duplicates() {
     {
         append(&input, (written..written + 500).map(line).collect::<String>());
         written += 500;
-        run(dir.path(), &file).fault(point, 1 + at as u32 / 3).start().wait().ends_at_a_point(point);
+        run(dir.path(), &file).failpoint(point, 1 + at as u32 / 3).start().wait().assert_aborted_at(point);
     }
     let life = run(dir.path(), &file).start();
     let pattern = format!("{}-*", indices.name);
     wait_until("every line", || search.count(&pattern) >= written);
-    life.stop().exits(0);
-    scraper.adds_up();
+    life.stop().assert_code(0);
+    scraper.assert_balanced();
     assert_eq!(numbers(&search.documents(&pattern)), (0..written).collect());
-    assert_eq!(letters(dir.path()), Vec::<Value>::new());
+    assert_eq!(dead_letters(dir.path()), Vec::<Value>::new());
 }
 
 #[test]
 fn paused_server_blocks_no_other_sink_and_loses_nothing() {
     let mut node = Node::start("elasticsearch");
-    let (search, dir) = (node.search(), folder());
+    let (search, dir) = (node.search(), test_dir());
     let input = dir.path().join("in.log");
     append(&input, lines(500));
     let scraper = Scraper::start();
@@ -344,18 +344,18 @@ fn paused_server_blocks_no_other_sink_and_loses_nothing() {
     append(&input, (500..3000).map(line).collect::<String>());
     // The other sink receives everything during the outage.
     wait_until("every line elsewhere", || export::read(&dir.path().join("other")).len() == 3000);
-    node.go_on();
+    node.restart();
     wait_until("what was missed", || search.count("all") >= 3000);
-    life.stop().exits(0).says("0 lost");
+    life.stop().assert_code(0).assert_stderr_contains("0 lost");
     assert_eq!(numbers(&search.documents("all")), (0..3000).collect());
-    assert_eq!(letters(dir.path()), Vec::<Value>::new());
-    scraper.adds_up();
+    assert_eq!(dead_letters(dir.path()), Vec::<Value>::new());
+    scraper.assert_balanced();
 }
 
 #[test]
 fn one_minute_opensearch_outage_loses_nothing() {
     let mut node = Node::start("opensearch");
-    let (search, dir, scraper) = (node.search(), folder(), Scraper::start());
+    let (search, dir, scraper) = (node.search(), test_dir(), Scraper::start());
     let more = "    spool: true\n".to_owned() + &scraper.setting();
     let file = pipeline(dir.path(), &format!("endpoints: ['{}'], index: all", search.url()), &more);
     let mut written = 0;
@@ -382,16 +382,16 @@ fn one_minute_opensearch_outage_loses_nothing() {
     // Reading has continued, and undelivered events are in the spool.
     wait_until("the spool", || harness::spooled(&dir.path().join("data")) >= (all - before) as u64);
     println!("away for {:?} and {} lines", gone.elapsed(), all - before);
-    node.go_on();
+    node.restart();
     wait_until("what was missed", || search.count("all") >= all);
-    life.stop().exits(0).says("0 lost");
+    life.stop().assert_code(0).assert_stderr_contains("0 lost");
     assert_eq!(numbers(&search.documents("all")), (0..all).collect());
-    assert_eq!(letters(dir.path()), Vec::<Value>::new());
-    scraper.adds_up();
+    assert_eq!(dead_letters(dir.path()), Vec::<Value>::new());
+    scraper.assert_balanced();
 }
 
 /// A stream of records whose own fields are of every type.
-fn unruly() -> String {
+fn mixed_type_records() -> String {
     let values =
         [json!(1), json!("x"), json!(2.5), json!(true), json!("2026-01-27"), json!({ "b": 1 }), json!([1])];
     let records = (0..70).map(|n| {
@@ -408,24 +408,24 @@ fn unruly() -> String {
 #[test]
 fn ecs_format_with_template_accepts_every_record() {
     let search = opensearch();
-    let (indices, dir) = (search.indices("mcpp-ecs"), folder());
-    put(dir.path(), "in.log", unruly());
+    let (indices, dir) = (search.indices("mcpp-ecs"), test_dir());
+    write_file(dir.path(), "in.log", mixed_type_records());
     let settings = format!(
         "endpoints: ['{}'], index: '{}', data_stream: true, template: true, format: ecs",
         search.url(),
         indices.name
     );
-    run(dir.path(), &pipeline(dir.path(), &settings, "")).args(["--once"]).done().exits(0);
-    let (_, stream) = search.ask("GET", &format!("_data_stream/{}", indices.name), None);
+    run(dir.path(), &pipeline(dir.path(), &settings, "")).args(["--once"]).output().assert_code(0);
+    let (_, stream) = search.request("GET", &format!("_data_stream/{}", indices.name), None);
     assert_eq!(stream["data_streams"][0]["timestamp_field"]["name"], "@timestamp", "{stream}");
-    assert_eq!(letters(dir.path()), Vec::<Value>::new());
+    assert_eq!(dead_letters(dir.path()), Vec::<Value>::new());
     let documents = search.documents(&indices.name);
     assert_eq!(documents.len(), 70);
     assert_eq!(documents[0]["_source"]["service"]["name"], "demo");
     // The index has the template's mappings.
     let query = json!({ "query": { "term": { "service.name": "demo" } } });
     assert_eq!(
-        search.ask("POST", &format!("{}/_search", indices.name), Some(&query)).1["hits"]["total"]["value"],
+        search.request("POST", &format!("{}/_search", indices.name), Some(&query)).1["hits"]["total"]["value"],
         70
     );
 }
@@ -433,12 +433,12 @@ fn ecs_format_with_template_accepts_every_record() {
 #[test]
 fn elasticsearch_template_sets_types_and_leaves_user_templates_unchanged() {
     let search = elasticsearch();
-    let (indices, dir) = (search.indices("mcpp-flat"), folder());
-    put(dir.path(), "in.log", "2026-01-27T16:47:30Z INFO tool_duration: read 3ms\n");
+    let (indices, dir) = (search.indices("mcpp-flat"), test_dir());
+    write_file(dir.path(), "in.log", "2026-01-27T16:47:30Z INFO tool_duration: read 3ms\n");
     let settings = format!("endpoints: ['{}'], index: '{}-%Y', template: true", search.url(), indices.name);
     let file = pipeline(dir.path(), &settings, "");
-    run(dir.path(), &file).args(["--once"]).done().exits(0);
-    let (_, found) = search.ask("GET", &format!("{}-2026/_mapping", indices.name), None);
+    run(dir.path(), &file).args(["--once"]).output().assert_code(0);
+    let (_, found) = search.request("GET", &format!("{}-2026/_mapping", indices.name), None);
     let properties = &found[format!("{}-2026", indices.name)]["mappings"]["properties"];
     assert_eq!(
         (&properties["tool"]["type"], &properties["tool_duration_ms"]["type"]),
@@ -447,11 +447,11 @@ fn elasticsearch_template_sets_types_and_leaves_user_templates_unchanged() {
     // A user's template with the same name.
     let name = format!("_index_template/mcpp-{}", indices.name);
     let theirs = json!({ "index_patterns": [format!("{}-*", indices.name)] });
-    assert_eq!(search.ask("PUT", &name, Some(&theirs)).0, 200);
+    assert_eq!(search.request("PUT", &name, Some(&theirs)).0, 200);
     append(dir.path().join("in.log"), "2026-01-27T16:47:31Z INFO more\n");
-    run(dir.path(), &file).args(["--once"]).done().exits(0).says("was not created by mcpp");
+    run(dir.path(), &file).args(["--once"]).output().assert_code(0).assert_stderr_contains("was not created by mcpp");
     assert_eq!(
-        search.ask("GET", &name, None).1["index_templates"][0]["index_template"]["_meta"],
+        search.request("GET", &name, None).1["index_templates"][0]["index_template"]["_meta"],
         Value::Null
     );
 }
@@ -459,7 +459,7 @@ fn elasticsearch_template_sets_types_and_leaves_user_templates_unchanged() {
 #[test]
 fn version_1_template_is_upgraded() {
     for search in both() {
-        let (indices, dir) = (search.indices("mcpp-old"), folder());
+        let (indices, dir) = (search.indices("mcpp-old"), test_dir());
         let name = format!("_index_template/mcpp-{}", indices.name);
         let mut old = json!({
             "index_patterns": [format!("{}-*", indices.name)],
@@ -481,28 +481,28 @@ fn version_1_template_is_upgraded() {
         if search.url() == opensearch().url() {
             old["template"]["mappings"]["properties"]["record"] = json!({ "type": "flat_object" });
         }
-        assert_eq!(search.ask("PUT", &name, Some(&old)).0, 200);
+        assert_eq!(search.request("PUT", &name, Some(&old)).0, 200);
         // The first day's index already exists; the next day's does not.
-        assert_eq!(search.ask("PUT", &format!("{}-2026.01.27", indices.name), None).0, 200);
+        assert_eq!(search.request("PUT", &format!("{}-2026.01.27", indices.name), None).0, 200);
         let record = |day: usize| {
             json!({ "time": format!("2026-01-{day}T16:47:30Z"), "msg": "a", "host": "h", "event": { "id": 1 } })
                 .to_string()
                 + "\n"
         };
-        put(dir.path(), "in.log", record(27) + &record(28));
+        write_file(dir.path(), "in.log", record(27) + &record(28));
         let settings =
             format!("endpoints: ['{}'], index: '{}-%Y.%m.%d', template: true", search.url(), indices.name);
         let file = pipeline(dir.path(), &settings, "");
-        run(dir.path(), &file).args(["--once"]).done().exits(0);
-        assert_eq!(letters(dir.path()), Vec::<Value>::new());
+        run(dir.path(), &file).args(["--once"]).output().assert_code(0);
+        assert_eq!(dead_letters(dir.path()), Vec::<Value>::new());
         for day in [27, 28] {
             let documents = search.documents(&format!("{}-2026.01.{day}", indices.name));
             assert_eq!(documents[0]["_source"]["record"], json!({ "host": "h", "event": { "id": 1 } }));
         }
-        let found = search.ask("GET", &name, None).1["index_templates"][0]["index_template"].take();
+        let found = search.request("GET", &name, None).1["index_templates"][0]["index_template"].take();
         assert_eq!(found["_meta"]["mcpp"], 2, "{found}");
         assert_eq!(found["template"]["settings"]["index"]["number_of_replicas"], "0");
-        let (_, mapping) = search.ask("GET", &format!("{}-2026.01.28/_mapping", indices.name), None);
+        let (_, mapping) = search.request("GET", &format!("{}-2026.01.28/_mapping", indices.name), None);
         let properties = &mapping[format!("{}-2026.01.28", indices.name)]["mappings"]["properties"];
         assert_eq!(properties["record_json"], json!({ "type": "text", "index": false }));
         assert_eq!(properties["tool_duration_ms"]["type"], "double");
@@ -511,25 +511,25 @@ fn version_1_template_is_upgraded() {
 
 #[test]
 fn template_omits_settings_that_the_server_rejects() {
-    let dir = folder();
-    let web = Web::start(|heard| match (heard.method.as_str(), heard.path.as_str()) {
+    let dir = test_dir();
+    let web = MockServer::start(|heard| match (heard.method.as_str(), heard.path.as_str()) {
         ("GET", "/") => {
-            Say::json(200, &json!({ "version": { "number": "8.11.0", "build_flavor": "serverless" } }))
+            HttpReply::json(200, &json!({ "version": { "number": "8.11.0", "build_flavor": "serverless" } }))
         }
-        ("GET", _) => Say::json(404, &json!({})),
+        ("GET", _) => HttpReply::json(404, &json!({})),
         ("PUT", _) if heard.body.windows(8).any(|part| part == b"replicas") => {
             let reason =
                 "Settings [index.auto_expand_replicas] are not available when running in serverless mode";
             let error = json!({ "type": "illegal_argument_exception", "reason": reason });
-            Say::json(400, &json!({ "error": error, "status": 400 }))
+            HttpReply::json(400, &json!({ "error": error, "status": 400 }))
         }
-        ("PUT", _) => Say::json(200, &json!({ "acknowledged": true })),
-        _ => all(201, &heard.body),
+        ("PUT", _) => HttpReply::json(200, &json!({ "acknowledged": true })),
+        _ => uniform_bulk_response(201, &heard.body),
     });
-    put(dir.path(), "in.log", lines(10));
+    write_file(dir.path(), "in.log", lines(10));
     let file = pipeline(dir.path(), &format!("endpoints: ['{}'], template: true", web.url()), "");
-    run(dir.path(), &file).args(["--once"]).done().exits(0);
-    let heard = web.heard();
+    run(dir.path(), &file).args(["--once"]).output().assert_code(0);
+    let heard = web.requests();
     let puts: Vec<Value> = heard
         .iter()
         .filter(|h| h.method == "PUT")
@@ -547,13 +547,13 @@ fn template_omits_settings_that_the_server_rejects() {
 #[test]
 fn requests_fail_over_to_another_node() {
     let search = opensearch();
-    let (indices, dir) = (search.indices("nodes"), folder());
-    put(dir.path(), "in.log", lines(100));
-    let gone = Web::start(|_| Say::status(200)).url();
+    let (indices, dir) = (search.indices("nodes"), test_dir());
+    write_file(dir.path(), "in.log", lines(100));
+    let gone = MockServer::start(|_| HttpReply::status(200)).url();
     let settings =
         format!("endpoints: ['{gone}', '{}'], index: '{}', sniff: true", search.url(), indices.name);
     let done = run(dir.path(), &pipeline(dir.path(), &settings, "    delivery: { events: 10 }\n"));
-    let done = done.args(["--once"]).done().exits(0);
+    let done = done.args(["--once"]).output().assert_code(0);
     assert!(!done.stderr.contains("fails"), "{}", done.stderr);
     assert_eq!(numbers(&search.documents(&indices.name)), (0..100).collect());
 }
@@ -561,14 +561,14 @@ fn requests_fail_over_to_another_node() {
 #[test]
 fn index_blocked_by_a_full_disk_fails_until_unblocked() {
     for search in both() {
-        let (indices, dir) = (search.indices("closed"), folder());
+        let (indices, dir) = (search.indices("closed"), test_dir());
         search.create(&indices.name, json!({}));
         let close = |closed: Value| {
             let block = json!({ "index.blocks.read_only_allow_delete": closed });
-            assert_eq!(search.ask("PUT", &format!("{}/_settings", indices.name), Some(&block)).0, 200);
+            assert_eq!(search.request("PUT", &format!("{}/_settings", indices.name), Some(&block)).0, 200);
         };
         close(json!(true));
-        put(dir.path(), "in.log", lines(50));
+        write_file(dir.path(), "in.log", lines(50));
         let settings = format!("endpoints: ['{}'], index: '{}'", search.url(), indices.name);
         let scraper = Scraper::start();
         let more = "    delivery: { retry_most: 200ms }\n".to_owned() + &scraper.setting();
@@ -576,51 +576,51 @@ fn index_blocked_by_a_full_disk_fails_until_unblocked() {
         std::thread::sleep(Duration::from_secs(3));
         close(Value::Null);
         wait_until("every line", || search.count(&indices.name) >= 50);
-        let done = life.stop().exits(0).says("out fails").says("read-only-allow-delete").says("out is back");
+        let done = life.stop().assert_code(0).assert_stderr_contains("out fails").assert_stderr_contains("read-only-allow-delete").assert_stderr_contains("out is back");
         assert_eq!(done.stderr.matches("out fails").count(), 1);
         assert_eq!(numbers(&search.documents(&indices.name)), (0..50).collect());
-        scraper.adds_up();
+        scraper.assert_balanced();
     }
 }
 
 #[test]
 fn a_closed_index_and_an_alias_without_a_write_index_are_waited_for() {
     for search in both() {
-        let (indices, dir) = (search.indices("waits"), folder());
+        let (indices, dir) = (search.indices("waits"), test_dir());
         let (one, two, alias) =
             (format!("{}-1", indices.name), format!("{}-2", indices.name), format!("{}-all", indices.name));
         for index in [&one, &two] {
             let aliases = json!({ "aliases": { &alias: {} } });
-            assert_eq!(search.ask("PUT", index, Some(&aliases)).0, 200);
+            assert_eq!(search.request("PUT", index, Some(&aliases)).0, 200);
         }
-        put(dir.path(), "in.log", lines(50));
+        write_file(dir.path(), "in.log", lines(50));
         let settings = format!("endpoints: ['{}'], index: '{alias}'", search.url());
         let more = "    delivery: { retry_most: 200ms }\n";
         let life = run(dir.path(), &pipeline(dir.path(), &settings, more)).start();
         std::thread::sleep(Duration::from_secs(3));
-        assert_eq!(search.ask("POST", &format!("{one}/_close"), None).0, 200);
+        assert_eq!(search.request("POST", &format!("{one}/_close"), None).0, 200);
         let action = json!({ "add": { "index": one, "alias": alias, "is_write_index": true } });
-        assert_eq!(search.ask("POST", "_aliases", Some(&json!({ "actions": [action] }))).0, 200);
+        assert_eq!(search.request("POST", "_aliases", Some(&json!({ "actions": [action] }))).0, 200);
         // Let some requests hit the closed index.
         std::thread::sleep(Duration::from_secs(1));
-        assert_eq!(search.ask("POST", &format!("{one}/_open"), None).0, 200);
+        assert_eq!(search.request("POST", &format!("{one}/_open"), None).0, 200);
         wait_until("every line", || search.count(&one) >= 50);
-        life.stop().exits(0).says("no write index is defined").says("out is back");
-        assert_eq!(letters(dir.path()), Vec::<Value>::new());
+        life.stop().assert_code(0).assert_stderr_contains("no write index is defined").assert_stderr_contains("out is back");
+        assert_eq!(dead_letters(dir.path()), Vec::<Value>::new());
         assert_eq!(numbers(&search.documents(&one)), (0..50).collect());
     }
 }
 
 #[test]
 fn shard_limit_errors_are_retried() {
-    let (node, dir) = (Node::start("opensearch"), folder());
+    let (node, dir) = (Node::start("opensearch"), test_dir());
     let search = node.search();
     let limit = |most: Value| {
         let body = json!({ "persistent": { "cluster.max_shards_per_node": most } });
-        assert_eq!(search.ask("PUT", "_cluster/settings", Some(&body)).0, 200);
+        assert_eq!(search.request("PUT", "_cluster/settings", Some(&body)).0, 200);
     };
     limit(json!(1));
-    put(dir.path(), "in.log", lines(50));
+    write_file(dir.path(), "in.log", lines(50));
     let more = "    delivery: { retry_most: 200ms }\n";
     let life =
         run(dir.path(), &pipeline(dir.path(), &format!("endpoints: ['{}'], index: new", search.url()), more));
@@ -628,66 +628,66 @@ fn shard_limit_errors_are_retried() {
     std::thread::sleep(Duration::from_secs(3));
     limit(Value::Null);
     wait_until("every line", || search.count("new") >= 50);
-    life.stop().exits(0).says("maximum shards open").says("out is back");
-    assert_eq!(letters(dir.path()), Vec::<Value>::new());
+    life.stop().assert_code(0).assert_stderr_contains("maximum shards open").assert_stderr_contains("out is back");
+    assert_eq!(dead_letters(dir.path()), Vec::<Value>::new());
     assert_eq!(numbers(&search.documents("new")), (0..50).collect());
 }
 
 #[test]
 fn unresponsive_node_does_not_block_the_others() {
-    let (silent, dir) = (Web::start(|_| Say::Silence), folder());
-    let good = Web::start(|heard| {
+    let (silent, dir) = (MockServer::start(|_| HttpReply::Hang), test_dir());
+    let good = MockServer::start(|heard| {
         let items = vec![json!({ "create": { "status": 201 } }); heard.lines().len() / 2];
-        Say::json(200, &json!({ "errors": false, "items": items }))
+        HttpReply::json(200, &json!({ "errors": false, "items": items }))
     });
-    put(dir.path(), "in.log", lines(300));
+    write_file(dir.path(), "in.log", lines(300));
     let settings = format!("endpoints: ['{}', '{}'], index: all", silent.url(), good.url());
     let scraper = Scraper::start();
     let more = "    delivery: { events: 5, in_flight: 4, timeout: 20s }\n".to_owned() + &scraper.setting();
     let life = run(dir.path(), &pipeline(dir.path(), &settings, &more)).start();
-    let stored = || good.heard().iter().map(|heard| heard.lines().len() / 2).sum::<usize>();
+    let stored = || good.requests().iter().map(|heard| heard.lines().len() / 2).sum::<usize>();
     wait_until("what the good node can take", || stored() >= 290);
     // It only got requests while the other node was busy too.
-    assert!(silent.heard().len() <= 2, "{} requests hang", silent.heard().len());
+    assert!(silent.requests().len() <= 2, "{} requests hang", silent.requests().len());
     wait_until("the rest", || stored() >= 300);
-    life.stop().exits(0);
-    scraper.adds_up();
+    life.stop().assert_code(0);
+    scraper.assert_balanced();
 }
 
-fn all(status: u16, body: &[u8]) -> Say {
+fn uniform_bulk_response(status: u16, body: &[u8]) -> HttpReply {
     let items: Vec<Value> =
         export::parse(body).iter().step_by(2).map(|_| json!({ "create": { "status": status } })).collect();
-    Say::json(200, &json!({ "errors": status >= 300, "items": items }))
+    HttpReply::json(200, &json!({ "errors": status >= 300, "items": items }))
 }
 
 #[test]
 fn settings_reach_the_server_and_sniffed_nodes_are_used() {
-    let other = Web::start(|heard| all(201, &heard.body));
-    let (port, dir) = (other.port(), folder());
-    let first = Web::start(move |heard| match heard.path.as_str() {
-        "/_nodes/http" => Say::json(
+    let other = MockServer::start(|heard| uniform_bulk_response(201, &heard.body));
+    let (port, dir) = (other.port(), test_dir());
+    let first = MockServer::start(move |heard| match heard.path.as_str() {
+        "/_nodes/http" => HttpReply::json(
             200,
             &json!({ "nodes": {
             "a": { "roles": ["data", "ingest"], "http": { "publish_address": format!("127.0.0.1:{port}") } },
             "b": { "roles": ["master"], "http": { "publish_address": "127.0.0.1:1" } } } }),
         ),
-        _ => all(201, &heard.body),
+        _ => uniform_bulk_response(201, &heard.body),
     });
-    put(dir.path(), "in.log", lines(40));
+    write_file(dir.path(), "in.log", lines(40));
     let settings = format!(
         "endpoints: ['{}'], sniff: true, pipeline: 'a b', compression: gzip, operation: index, \
          auth: {{ api_key: 'id:key' }}, index: x",
         first.url()
     );
     let file = pipeline(dir.path(), &settings, "    delivery: { events: 10 }\n");
-    run(dir.path(), &file).args(["--once"]).done().exits(0);
+    run(dir.path(), &file).args(["--once"]).output().assert_code(0);
     let bulks: Vec<_> = first
-        .heard()
+        .requests()
         .into_iter()
-        .chain(other.heard())
+        .chain(other.requests())
         .filter(|heard| heard.path.starts_with("/_bulk?"))
         .collect();
-    assert!(!other.heard().is_empty() && bulks.len() >= 4, "{}", bulks.len());
+    assert!(!other.requests().is_empty() && bulks.len() >= 4, "{}", bulks.len());
     for heard in &bulks {
         assert!(heard.path.ends_with("&pipeline=a%20b"), "{}", heard.path);
         assert_eq!(heard.header("authorization"), Some("ApiKey aWQ6a2V5"));
@@ -697,20 +697,20 @@ fn settings_reach_the_server_and_sniffed_nodes_are_used() {
 
 #[test]
 fn oversized_request_is_split() {
-    let (dir, refused) = (folder(), std::sync::Arc::new(AtomicUsize::new(0)));
+    let (dir, refused) = (test_dir(), std::sync::Arc::new(AtomicUsize::new(0)));
     let counted = refused.clone();
-    let web = Web::start(move |heard| match export::parse(&heard.body).len() / 2 {
-        ..=7 => all(201, &heard.body),
+    let web = MockServer::start(move |heard| match export::parse(&heard.body).len() / 2 {
+        ..=7 => uniform_bulk_response(201, &heard.body),
         _ => {
             counted.fetch_add(1, Ordering::SeqCst);
-            Say::status(413)
+            HttpReply::status(413)
         }
     });
-    put(dir.path(), "in.log", lines(100));
+    write_file(dir.path(), "in.log", lines(100));
     let file = pipeline(dir.path(), &format!("endpoints: ['{}']", web.url()), "");
-    run(dir.path(), &file).args(["--once"]).done().exits(0);
+    run(dir.path(), &file).args(["--once"]).output().assert_code(0);
     assert!(refused.load(Ordering::SeqCst) > 0);
-    let stored = web.heard().into_iter().filter(|heard| heard.lines().len() / 2 <= 7);
+    let stored = web.requests().into_iter().filter(|heard| heard.lines().len() / 2 <= 7);
     let mut ids: Vec<String> = stored
         .flat_map(|heard| heard.lines())
         .filter_map(|l| l["create"]["_id"].as_str().map(str::to_owned))
@@ -723,14 +723,14 @@ fn oversized_request_is_split() {
 
 #[test]
 fn unrelated_server_is_not_mistaken_for_elasticsearch() {
-    let dir = folder();
+    let dir = test_dir();
     for (about, part) in [
         (json!({ "version": { "number": "6.8.0" } }), "version 7 or later"),
         (json!({ "hello": "world" }), "neither Elasticsearch nor OpenSearch"),
     ] {
-        let web = Web::start(move |_| Say::json(200, &about));
+        let web = MockServer::start(move |_| HttpReply::json(200, &about));
         let file = pipeline(dir.path(), &format!("endpoints: ['{}']", web.url()), "");
-        let done = mcpp(["check", "--connect", &file]).done().exits(1);
+        let done = mcpp(["check", "--connect", &file]).output().assert_code(1);
         assert!(done.text().contains(part), "{}", done.text());
     }
 }

@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use harness::scrape::{get, port};
-use harness::scripted::{Reply, Scripted};
-use harness::web::{Say, Web};
-use harness::{folder, mcp, mcpp, put, services, wait_until};
-use mcpp::metrics::catalog::{CONTAINERS, MetricInfo, OWN, TOOLS};
+use harness::scripted::{Reply, MockEngine};
+use harness::web::{HttpReply, MockServer};
+use harness::{test_dir, mcp, mcpp, write_file, services, wait_until};
+use mcpp::metrics::catalog::{CONTAINERS, MetricInfo, INTERNAL, TOOLS};
 use serde_json::{Value, json};
 
 const HEAD: &[u8] = b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n";
@@ -38,12 +38,12 @@ fn log() -> Vec<u8> {
 
 /// A mock container engine with a running container that logs calls and a crashed one that logged none. It does not
 /// respond while `down` is set, and keeps followed logs open.
-fn engine(away: Arc<AtomicBool>, follows: bool) -> Scripted {
-    engine_with(away, follows, json!([]))
+fn engine(down: Arc<AtomicBool>, follows: bool) -> MockEngine {
+    engine_with(down, follows, json!([]))
 }
 
 /// Like `engine`, with ports for the running container.
-fn engine_with(away: Arc<AtomicBool>, follows: bool, ports: Value) -> Scripted {
+fn engine_with(down: Arc<AtomicBool>, follows: bool, ports: Value) -> MockEngine {
     let container = |id: &str, name: &str, state: &str, ports: Value| {
         json!({ "Id": id, "Names": [format!("/{name}")], "State": state, "Ports": ports,
             "Labels": { "template": "demo, \"one\"", "managed-by": "mcp-template" } })
@@ -52,14 +52,14 @@ fn engine_with(away: Arc<AtomicBool>, follows: bool, ports: Value) -> Scripted {
         container("aa11", "mcp-a", "running", ports),
         container("bb22", "mcp-b", "exited", json!([]))
     ]);
-    Scripted::with(all, move |path| {
-        if away.load(Ordering::SeqCst) {
+    MockEngine::with_containers(all, move |path| {
+        if down.load(Ordering::SeqCst) {
             return Some(Reply::Bytes(Vec::new()));
         }
         let body = match path.split('?').next().unwrap() {
-            "/events" if follows && !path.contains("until") => return Some(Reply::Silence(HEAD.to_vec())),
+            "/events" if follows && !path.contains("until") => return Some(Reply::Hang(HEAD.to_vec())),
             "/containers/aa11/logs" if path.contains("follow=1") => {
-                return Some(Reply::Silence([HEAD, &log()].concat()));
+                return Some(Reply::Hang([HEAD, &log()].concat()));
             }
             // The log has been rotated since the follower read it.
             "/containers/aa11/logs" if follows => return Some(Reply::Bytes(HEAD.to_vec())),
@@ -88,7 +88,7 @@ fn has_line(text: &str, line: &str) -> bool {
 }
 
 #[track_caller]
-fn promtool_finds_no_fault(text: &str) {
+fn assert_promtool_accepts(text: &str) {
     let check = Command::new("promtool")
         .args(["check", "metrics"])
         .stdin(Stdio::piped())
@@ -103,8 +103,8 @@ fn promtool_finds_no_fault(text: &str) {
 #[test]
 fn every_format_has_known_values_and_omits_unknown_ones() {
     let engine = engine(Arc::default(), false);
-    let ask = |args: &[&str]| mcpp(["metrics", "--host", &engine.host()]).args(args).done().exits(0);
-    let prometheus = ask(&[]).says("tool calls are counted in all retained logs");
+    let ask = |args: &[&str]| mcpp(["metrics", "--host", &engine.host()]).args(args).output().assert_code(0);
+    let prometheus = ask(&[]).assert_stderr_contains("tool calls are counted in all retained logs");
     let text = prometheus.text();
     for line in [
         r#"mcp_deployment_status{deployment="mcp-a",template="demo, \"one\""} 1"#,
@@ -127,7 +127,7 @@ fn every_format_has_known_values_and_omits_unknown_ones() {
     let known =
         ["mcp_deployment_status", "mcp_deployment_memory_limit_bytes", "mcp_deployment_out_of_memory"];
     assert_eq!(of_b, known);
-    promtool_finds_no_fault(text);
+    assert_promtool_accepts(text);
 
     let all: Value = serde_json::from_slice(&ask(&["--format", "json"]).stdout).unwrap();
     let [a, b] = [0, 1].map(|at| all["deployments"][at].as_object().unwrap());
@@ -146,7 +146,7 @@ fn every_format_has_known_values_and_omits_unknown_ones() {
     keys.sort();
     assert_eq!(keys, ["deployment", "memory_limit_bytes", "out_of_memory", "status", "template"]);
 
-    let csv = ask(&["--output", "csv", "--since", "2026-01-01"]).says("counted in logs since 2026-01-01T");
+    let csv = ask(&["--output", "csv", "--since", "2026-01-01"]).assert_stderr_contains("counted in logs since 2026-01-01T");
     let lines: Vec<&str> = csv.text().lines().collect();
     assert!(lines[0].starts_with("time,deployment,template,status,uptime_seconds,"), "{}", lines[0]);
     assert!(lines[1].contains(r#",mcp-a,"demo, ""one""",1,"#) && lines[1].ends_with(",4,1"), "{}", lines[1]);
@@ -168,7 +168,7 @@ fn unreadable_log_leaves_tool_calls_unknown_without_failing() {
     let calls = "echo \"Tool 'read_file' completed in 1.5ms\"; exec sleep 600";
     let open = docker.deployment("eng-open", services::BUSYBOX).command(["sh", "-c", calls]).start();
     let ask = |names: &[&str]| {
-        mcpp(["metrics", "--format", "json", "--host", docker.host()]).args(names).done().exits(0)
+        mcpp(["metrics", "--format", "json", "--host", docker.host()]).args(names).output().assert_code(0)
     };
     let alone = ask(&[mute.name()]);
     let said = format!("mcpp: tool calls of {} are not known: its log cannot be read\n", mute.name());
@@ -177,8 +177,8 @@ fn unreadable_log_leaves_tool_calls_unknown_without_failing() {
     let one = &all["deployments"][0];
     assert_eq!((&one["status"], one.get("tool_calls")), (&json!(1), None), "{all}");
     let both =
-        ask(&[mute.name(), open.name()]).says("tool calls are counted in all retained logs");
-    both.says("tool calls of 1 of 2 deployments are not known: their logs cannot be read");
+        ask(&[mute.name(), open.name()]).assert_stderr_contains("tool calls are counted in all retained logs");
+    both.assert_stderr_contains("tool calls of 1 of 2 deployments are not known: their logs cannot be read");
 }
 
 #[test]
@@ -195,15 +195,15 @@ fn exporter_survives_container_engine_outage() {
         get(port, "/metrics").is_some_and(|text| lines.iter().all(|line| has_line(&text, line)))
     };
     wait_until("the numbers", || shows(&["mcpp_engine_up 1", calls, memory]));
-    promtool_finds_no_fault(&get(port, "/metrics").unwrap());
+    assert_promtool_accepts(&get(port, "/metrics").unwrap());
     away.store(true, Ordering::SeqCst);
     wait_until("word of it", || shows(&["mcpp_engine_up 0", calls]));
     assert!(!shows(&[memory]));
     away.store(false, Ordering::SeqCst);
     wait_until("its return", || shows(&["mcpp_engine_up 1", calls, memory]));
-    let second = mcpp(args).done().exits(1);
+    let second = mcpp(args).output().assert_code(1);
     assert!(second.stderr.contains("Address already in use"), "{}", second.stderr);
-    let done = life.stop().exits(0).says("metrics are at http://127.0.0.1:");
+    let done = life.stop().assert_code(0).assert_stderr_contains("metrics are at http://127.0.0.1:");
     assert_eq!(done.stderr.matches("waiting for it").count(), 1, "{}", done.stderr);
 }
 
@@ -224,9 +224,9 @@ fn real_containers_are_measured_and_new_ones_are_counted_from_their_beginning() 
     wait_until("its calls", || {
         get(port, "/metrics").is_some_and(|text| has_line(&text, &calls) && text.contains(&memory))
     });
-    life.stop().exits(0);
+    life.stop().assert_code(0);
     let done =
-        mcpp(["metrics", container.name(), "--format", "json", "--host", docker.host()]).done().exits(0);
+        mcpp(["metrics", container.name(), "--format", "json", "--host", docker.host()]).output().assert_code(0);
     let all: Value = serde_json::from_slice(&done.stdout).unwrap();
     let one = &all["deployments"][0];
     assert_eq!((&one["status"], &one["tool_calls"], &one["tool_errors"]), (&json!(1), &json!(5), &json!(0)));
@@ -236,28 +236,28 @@ fn real_containers_are_measured_and_new_ones_are_counted_from_their_beginning() 
 #[test]
 fn running_pipeline_supplies_counts_missing_from_logs() {
     let engine = engine(Arc::default(), true);
-    let (dir, port) = (folder(), port());
+    let (dir, port) = (test_dir(), port());
     let text = format!(
         "name: tools\nsources: {{ boxes: {{ docker: {{ host: '{}' }} }} }}\n\
          stages: [ {{ parse: auto }}, {{ extract: tools }} ]\n\
          sinks: {{ out: {{ stages: [ {{ metrics: tools }} ], prometheus: {{ listen: '127.0.0.1:{port}' }} }} }}\n",
         engine.host()
     );
-    let pipeline = put(dir.path(), "pipeline.yaml", text);
+    let pipeline = write_file(dir.path(), "pipeline.yaml", text);
     let data = dir.path().join("data").display().to_string();
     let life = mcpp(["run", &pipeline, "--data-dir", &data]).start();
     let calls = r#"mcp_tool_calls_total{deployment="mcp-a",tool="read_file"} 3"#;
     wait_until("its numbers", || get(port, "/metrics").is_some_and(|text| has_line(&text, calls)));
     let ask = |more: &[&str]| {
-        mcpp(["metrics", "--host", &engine.host(), "--data-dir", &data]).args(more).done().exits(0)
+        mcpp(["metrics", "--host", &engine.host(), "--data-dir", &data]).args(more).output().assert_code(0)
     };
-    let done = ask(&[]).says("are counted by mcpp run (tools); --since TIME reads the logs");
+    let done = ask(&[]).assert_stderr_contains("are counted by mcpp run (tools); --since TIME reads the logs");
     assert!(has_line(done.text(), calls), "{}", done.text());
-    promtool_finds_no_fault(done.text());
-    let read = ask(&["--since", "2026-01-01"]).says("tool calls are counted in logs since 2026-01-01T");
+    assert_promtool_accepts(done.text());
+    let read = ask(&["--since", "2026-01-01"]).assert_stderr_contains("tool calls are counted in logs since 2026-01-01T");
     assert!(!read.text().contains("mcp_tool_calls_total{"), "{}", read.text());
-    life.stop().exits(0);
-    let read = ask(&[]).says("tool calls are counted in all retained logs");
+    life.stop().assert_code(0);
+    let read = ask(&[]).assert_stderr_contains("tool calls are counted in all retained logs");
     assert!(!read.text().contains("mcp_tool_calls_total{"), "what ended counts no more: {}", read.text());
 }
 
@@ -266,7 +266,7 @@ fn container_history_is_recorded_every_minute() {
     let docker = services::docker();
     let calls = "for i in 1 2 3 4 5; do echo \"Tool 'read_file' completed in 1.5ms\"; done; sleep 600";
     let container = docker.deployment("eng-trends", services::BUSYBOX).command(["sh", "-c", calls]).start();
-    let (dir, port) = (folder(), port());
+    let (dir, port) = (test_dir(), port());
     let text = format!(
         "sources: {{ boxes: {{ docker: {{ host: '{}', targets: ['{}'] }} }} }}\n\
          stages: [ {{ parse: auto }}, {{ extract: tools }} ]\n\
@@ -274,14 +274,14 @@ fn container_history_is_recorded_every_minute() {
         docker.host(),
         container.name()
     );
-    let pipeline = put(dir.path(), "pipeline.yaml", text);
+    let pipeline = write_file(dir.path(), "pipeline.yaml", text);
     let data = dir.path().join("data").display().to_string();
     let life = mcpp(["run", &pipeline, "--data-dir", &data]).start();
-    let ask = |more: &[&str]| mcpp(["metrics", "--duration", "5m", "--data-dir", &data]).args(more).done();
+    let ask = |more: &[&str]| mcpp(["metrics", "--duration", "5m", "--data-dir", &data]).args(more).output();
     let row = format!(",{},eng-trends,1,", container.name());
     wait_until("a note", || ask(&["--output", "csv"]).text().contains(&row));
-    life.stop().exits(0);
-    let done = ask(&[container.name()]).exits(0).says("no samples recorded from ");
+    life.stop().assert_code(0);
+    let done = ask(&[container.name()]).assert_code(0).assert_stderr_contains("no samples recorded from ");
     let lines: Vec<&str> = done.text().lines().collect();
     assert!(
         lines[0].starts_with("time,deployment,template,status,uptime_seconds,memory_bytes,"),
@@ -291,17 +291,17 @@ fn container_history_is_recorded_every_minute() {
     let noted: Vec<&&str> = lines.iter().filter(|line| line.contains(&row)).collect();
     assert!(!noted.is_empty() && noted.iter().all(|line| line.ends_with(",5,0")), "{}", done.text());
     assert!(lines[1].ends_with("Z,,,,,,,,,,,,,,,,,,"), "{}", lines[1]);
-    let all: Value = serde_json::from_slice(&ask(&["--format", "json"]).exits(0).stdout).unwrap();
+    let all: Value = serde_json::from_slice(&ask(&["--format", "json"]).assert_code(0).stdout).unwrap();
     let sample = &all["samples"][0];
     assert!(sample["memory_bytes"].as_u64().unwrap() > 0 && sample["cpu_percent"].is_number(), "{sample}");
-    assert!(ask(&["--format", "table"]).exits(0).text().contains(container.name()));
-    ask(&["eng-trend"]).exits(1).says("no samples recorded for 'eng-trend'; did you mean 'eng-trends'?");
-    ask(&["--output", "prometheus"]).exits(2).says("use --output csv, json or table");
+    assert!(ask(&["--format", "table"]).assert_code(0).text().contains(container.name()));
+    ask(&["eng-trend"]).assert_code(1).assert_stderr_contains("no samples recorded for 'eng-trend'; did you mean 'eng-trends'?");
+    ask(&["--output", "prometheus"]).assert_code(2).assert_stderr_contains("use --output csv, json or table");
 }
 
 /// Returns the metric names in a scrape and checks each metric against the catalogue.
 fn listed(text: &str) -> BTreeSet<&'static str> {
-    let all = || [CONTAINERS, TOOLS, OWN].into_iter().flatten();
+    let all = || [CONTAINERS, TOOLS, INTERNAL].into_iter().flatten();
     let (mut names, mut last) = (BTreeSet::new(), None::<&MetricInfo>);
     for line in text.lines() {
         if let Some(rest) = line.strip_prefix("# HELP ") {
@@ -327,24 +327,24 @@ fn listed(text: &str) -> BTreeSet<&'static str> {
 
 #[test]
 fn exposed_metrics_match_the_catalog() {
-    let server = Web::start(|heard| mcp::answer(heard, &json!([{ "name": "read_file" }])));
+    let server = MockServer::start(|heard| mcp::handle_request(heard, &json!([{ "name": "read_file" }])));
     let ports = json!([{ "IP": "0.0.0.0", "PrivatePort": 8000, "PublicPort": server.port(), "Type": "tcp" }]);
     let engine = engine_with(Arc::default(), false, ports);
-    let once = mcpp(["metrics", "--probe", "--host", &engine.host()]).done().exits(0);
+    let once = mcpp(["metrics", "--probe", "--host", &engine.host()]).output().assert_code(0);
     let mut shown = listed(once.text());
 
     let (serves, scraped, own) = (port(), port(), port());
     let address = format!("127.0.0.1:{serves}");
     let exporter = mcpp(["metrics", "--serve", &address, "--host", &engine.host()]).start();
-    let dir = folder();
+    let dir = test_dir();
     let call = r#"{"jsonrpc":"2.0","id":7,"method":"tools/call","params":{"name":"search"}}"#;
     let end = r#"{"jsonrpc":"2.0","id":6,"result":{"content":[]}}"#;
     let log = format!(
         "2026-01-27T16:47:00Z {}\n2026-01-27T16:47:01Z {end}\n2026-01-27T16:47:02Z {call}\n",
         call.replace('7', "6")
     );
-    let log = put(dir.path(), "app.log", log);
-    let away = Web::start(|_| Say::status(503));
+    let log = write_file(dir.path(), "app.log", log);
+    let away = MockServer::start(|_| HttpReply::status(503));
     let text = format!(
         "api: {{ listen: '127.0.0.1:{own}' }}\nsources: {{ app: {{ file: {{ paths: ['{log}'] }} }} }}\n\
          stages: [ {{ parse: auto }}, {{ extract: tools }} ]\nsinks:\n\
@@ -352,7 +352,7 @@ fn exposed_metrics_match_the_catalog() {
          \x20 away: {{ http: {{ url: '{}/in' }} }}\n",
         away.url()
     );
-    let pipeline = put(dir.path(), "pipeline.yaml", text);
+    let pipeline = write_file(dir.path(), "pipeline.yaml", text);
     let life = mcpp(["run", &pipeline, "--data-dir"]).args([dir.path().join("data")]).start();
     for (port, name) in
         [(serves, "mcpp_engine_up"), (scraped, "mcp_tool_calls_in_flight"), (own, "mcpp_sink_failing")]
@@ -362,7 +362,7 @@ fn exposed_metrics_match_the_catalog() {
         shown.extend(listed(&get(port, "/metrics").unwrap()));
     }
     life.kill();
-    exporter.stop().exits(0);
-    let all = [CONTAINERS, TOOLS, OWN].into_iter().flatten().map(|metric| metric.name);
+    exporter.stop().assert_code(0);
+    let all = [CONTAINERS, TOOLS, INTERNAL].into_iter().flatten().map(|metric| metric.name);
     assert_eq!(all.filter(|name| !shown.contains(name)).collect::<Vec<_>>(), Vec::<&str>::new());
 }

@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use harness::search::{Search, both};
-use harness::web::{Say, Web};
-use harness::{folder, mcpp, put, spooled, wait_until};
+use harness::web::{HttpReply, MockServer};
+use harness::{test_dir, mcpp, write_file, spooled, wait_until};
 use serde_json::json;
 
 /// Number of input lines; every second one is for the failing tenant.
@@ -24,13 +24,13 @@ const LINE: usize = 1000;
 type Stored = Arc<Mutex<Vec<bool>>>;
 
 /// A server that returns 429 for the tenant `red` until the returned flag is flipped.
-fn server() -> (Web, Stored, Arc<AtomicBool>) {
+fn server() -> (MockServer, Stored, Arc<AtomicBool>) {
     let stored: Stored = Arc::new(Mutex::new(vec![false; LINES]));
     let works = Arc::new(AtomicBool::new(false));
     let (taken, red_works) = (stored.clone(), works.clone());
-    let web = Web::start(move |heard| {
+    let web = MockServer::start(move |heard| {
         if heard.header("x-tenant") == Some("red") && !red_works.load(Ordering::SeqCst) {
-            return Say::Answer(429, vec![("Retry-After", "1".to_owned())], b"over its limit".to_vec());
+            return HttpReply::Full(429, vec![("Retry-After", "1".to_owned())], b"over its limit".to_vec());
         }
         let mut taken = taken.lock().unwrap();
         for line in heard.body.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
@@ -38,7 +38,7 @@ fn server() -> (Web, Stored, Arc<AtomicBool>) {
             let number = text.split("<<").nth(1).and_then(|rest| rest.split(">>").next()).unwrap();
             taken[number.parse::<usize>().unwrap()] = true;
         }
-        Say::status(200)
+        HttpReply::status(200)
     });
     (web, stored, works)
 }
@@ -60,11 +60,11 @@ fn write_log(path: &Path) {
 
 #[test]
 fn throttled_tenant_does_not_block_the_other_half_of_the_input() {
-    let dir = folder();
+    let dir = test_dir();
     let data = dir.path().join("data");
     write_log(&dir.path().join("app.log"));
     let (web, stored, red_works) = server();
-    let pipeline = put(
+    let pipeline = write_file(
         dir.path(),
         "pipeline.yaml",
         format!(
@@ -90,20 +90,20 @@ fn throttled_tenant_does_not_block_the_other_half_of_the_input() {
     red_works.store(true, Ordering::SeqCst);
     wait_until("all events of the other tenant", || count(&stored, true) == LINES / 2);
     wait_until("an empty spool", || spooled(&data) == 0);
-    life.stop().exits(0);
+    life.stop().assert_code(0);
 }
 
 /// Sets or clears the write block of an index.
 fn block(search: &Search, index: &str, is_blocked: bool) {
     let settings = json!({ "index.blocks.write": is_blocked });
-    let (status, said) = search.ask("PUT", &format!("{index}/_settings"), Some(&settings));
+    let (status, said) = search.request("PUT", &format!("{index}/_settings"), Some(&settings));
     assert_eq!(status, 200, "{said}");
 }
 
 #[test]
 fn read_only_index_blocks_no_other() {
     for search in both() {
-        let (indices, dir) = (search.indices("readonly"), folder());
+        let (indices, dir) = (search.indices("readonly"), test_dir());
         let data = dir.path().join("data");
         let (old, new) = (format!("{}-2026.01.04", indices.name), format!("{}-2026.01.05", indices.name));
         search.create(&old, json!({}));
@@ -112,8 +112,8 @@ fn read_only_index_blocks_no_other() {
         let text: String = (0..30_000)
             .map(|n| format!("2026-01-0{}T10:00:00Z INFO line <<{n}>>\n", if n % 3 == 0 { 4 } else { 5 }))
             .collect();
-        put(dir.path(), "app.log", text);
-        let pipeline = put(
+        write_file(dir.path(), "app.log", text);
+        let pipeline = write_file(
             dir.path(),
             "pipeline.yaml",
             format!(
@@ -132,13 +132,13 @@ fn read_only_index_blocks_no_other() {
         wait_until("all events of today", || search.count(&new) == 20_000);
         wait_until("the others on the disk", || spooled(&data) >= 10_000);
         assert_eq!(search.count(&old), 0);
-        life.stop().exits(0);
+        life.stop().assert_code(0);
         block(&search, &old, false);
         let life = run();
         wait_until("all events of the day before", || search.count(&old) == 10_000);
         wait_until("an empty spool", || spooled(&data) == 0);
-        life.stop().exits(0);
-        assert!(harness::letters(&data, "out").is_empty());
+        life.stop().assert_code(0);
+        assert!(harness::read_dead_letters(&data, "out").is_empty());
         assert_eq!(search.count(&new), 20_000);
     }
 }

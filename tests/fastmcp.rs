@@ -15,8 +15,8 @@ use serde_json::Value;
 
 use harness::scrape::{get, port as free_port};
 use harness::services::{self, Container};
-use harness::web::{Say, Web};
-use harness::{Life, folder, mcpp, put, wait_until};
+use harness::web::{HttpReply, MockServer};
+use harness::{Process, test_dir, mcpp, write_file, wait_until};
 
 type Counts = BTreeMap<String, u64>;
 
@@ -26,7 +26,7 @@ const CALLS: &[(&str, u64)] =
 const ERRORS: &[(&str, u64)] = &[("charge_card", 2), ("refund_order", 1), ("search_orders", 1)];
 
 /// Which events a log shows.
-enum Shown {
+enum Coverage {
     /// All events, with their tool names.
     All,
     /// All events, but only some with a tool name.
@@ -37,24 +37,24 @@ enum Shown {
     Nothing,
 }
 
-use Shown::{All, Nothing, Only, Total};
+use Coverage::{All, Nothing, Only, Total};
 
 /// A logging mode: FastMCP major version, `LOGGING` for `server.py`, further variables and expected coverage.
 struct Setting {
     generation: u32,
     logging: &'static str,
     env: &'static [(&'static str, &'static str)],
-    calls: Shown,
-    errors: Shown,
-    durations: Shown,
+    calls: Coverage,
+    errors: Coverage,
+    durations: Coverage,
 }
 
 const DEBUG: &[(&str, &str)] = &[("FASTMCP_LOG_LEVEL", "DEBUG")];
 const PLAIN: &[(&str, &str)] = &[("FASTMCP_ENABLE_RICH_LOGGING", "false"), ("NO_COLOR", "1")];
 
 /// FastMCP 2 logs neither a tool's own error type nor invalid arguments; 3 and 4 do not log unknown tools.
-const OF_2: Shown = Only(&[("charge_card", 1), ("refund_order", 1)]);
-const OF_3: Shown = Only(&[("charge_card", 2), ("search_orders", 1)]);
+const OF_2: Coverage = Only(&[("charge_card", 1), ("refund_order", 1)]);
+const OF_3: Coverage = Only(&[("charge_card", 2), ("search_orders", 1)]);
 
 #[rustfmt::skip]
 const SETTINGS: &[Setting] = &[
@@ -94,9 +94,9 @@ fn count(events: &[Value], has: impl Fn(&Value) -> bool) -> Counts {
 }
 
 /// Compares the extracted counts with the part of the ground truth that the log covers.
-fn compare(what: &str, found: &Counts, shown: &Shown, truth: &[(&str, u64)], wrong: &mut Vec<String>) {
+fn compare(what: &str, found: &Counts, coverage: &Coverage, truth: &[(&str, u64)], failures: &mut Vec<String>) {
     let truth = counts(truth);
-    let good = match shown {
+    let good = match coverage {
         All => *found == truth,
         Only(these) => *found == counts(these),
         Nothing => found.is_empty(),
@@ -108,12 +108,12 @@ fn compare(what: &str, found: &Counts, shown: &Shown, truth: &[(&str, u64)], wro
         }
     };
     if !good {
-        wrong.push(format!("{what}: {found:?}"));
+        failures.push(format!("{what}: {found:?}"));
     }
 }
 
 /// Checks the events of one server and appends mismatches to `failures`.
-fn check(setting: &Setting, events: &[Value], wrong: &mut Vec<String>) {
+fn check(setting: &Setting, events: &[Value], failures: &mut Vec<String>) {
     let mut say = Vec::new();
     let calls = count(events, |event| event["tool_call"] == true);
     compare("calls", &calls, &setting.calls, CALLS, &mut say);
@@ -141,7 +141,7 @@ fn check(setting: &Setting, events: &[Value], wrong: &mut Vec<String>) {
             say.push(format!("an error without a level: {event}"));
         }
     }
-    wrong.extend(say.into_iter().map(|what| format!("{}: {what}", setting.name())));
+    failures.extend(say.into_iter().map(|what| format!("{}: {what}", setting.name())));
 }
 
 /// Starts the servers of one FastMCP version in containers on a private network, each on its own port.
@@ -192,33 +192,33 @@ fn call(settings: &[&Setting], containers: &[Container]) {
 fn events(container: &Container) -> Vec<Value> {
     let docker = services::docker();
     let output =
-        mcpp(["logs", "--format", "json", container.name()]).env("DOCKER_HOST", docker.host()).done();
-    let events = output.exits(0).quietly().json();
+        mcpp(["logs", "--format", "json", container.name()]).env("DOCKER_HOST", docker.host()).output();
+    let events = output.assert_code(0).assert_no_stderr().json();
     assert!(events.iter().all(|e| e["deployment"] == container.name() && e["template"] == "orders"));
     events
 }
 
 /// Checks that `mcpp doctor` reports the same signals and explains how to enable the others.
-fn ask_doctor(setting: &Setting, container: &Container, wrong: &mut Vec<String>) {
+fn check_doctor(setting: &Setting, container: &Container, failures: &mut Vec<String>) {
     let docker = services::docker();
-    let output = mcpp(["doctor", "--format", "json", "--host", docker.host(), container.name()]).done();
-    let said: Value = serde_json::from_slice(&output.exits(0).stdout).unwrap();
+    let output = mcpp(["doctor", "--format", "json", "--host", docker.host(), container.name()]).output();
+    let said: Value = serde_json::from_slice(&output.assert_code(0).stdout).unwrap();
     let one = &said["deployments"][0];
     let signals = [("calls", &setting.calls), ("errors", &setting.errors), ("durations", &setting.durations)];
     for (signal, shown) in signals {
         let right = one[signal]["shown"] == !matches!(shown, Nothing);
         if !right || one["server"] != "fastmcp" {
-            wrong.push(format!("{}: mcpp doctor says of {signal}: {one}", setting.name()));
+            failures.push(format!("{}: mcpp doctor says of {signal}: {one}", setting.name()));
         }
     }
     let lacks = signals.iter().any(|(_, shown)| matches!(shown, Nothing)) || !matches!(setting.calls, All);
     if lacks && one["fixes"][0]["id"] != "fastmcp_detailed_timing" {
-        wrong.push(format!("{}: mcpp doctor has no advice: {one}", setting.name()));
+        failures.push(format!("{}: mcpp doctor has no advice: {one}", setting.name()));
     }
 }
 
 /// Starts a pipeline that counts calls live, exports them as spans and serves metrics on `port`.
-fn count_live(dir: &Path, port: u16, spans: &Web, containers: &[Container]) -> Life {
+fn count_live(dir: &Path, port: u16, spans: &MockServer, containers: &[Container]) -> Process {
     let names: Vec<&str> = containers.iter().map(Container::name).collect();
     let pipeline = format!(
         "sources: {{ boxes: {{ docker: {{ targets: [{}] }} }} }}\nstages: [ {{ parse: auto }}, {{ extract: tools }} ]\n\
@@ -227,7 +227,7 @@ fn count_live(dir: &Path, port: u16, spans: &Web, containers: &[Container]) -> L
         names.join(", "),
         spans.url()
     );
-    let run = mcpp(["run", &put(dir, "pipeline.yaml", pipeline), "--data-dir"]).args([dir.join("data")]);
+    let run = mcpp(["run", &write_file(dir, "pipeline.yaml", pipeline), "--data-dir"]).args([dir.join("data")]);
     run.env("DOCKER_HOST", services::docker().host()).start()
 }
 
@@ -270,9 +270,9 @@ fn differences(setting: &Setting, container: &Container, text: &str) -> Vec<Stri
 }
 
 /// Counts the received spans by deployment.
-fn spans(web: &Web) -> Counts {
+fn spans(web: &MockServer) -> Counts {
     let mut found = Counts::new();
-    for heard in web.heard() {
+    for heard in web.requests() {
         let request: Value = serde_json::from_slice(&heard.body).unwrap();
         for one in request["resourceSpans"].as_array().unwrap() {
             let attributes = one["resource"]["attributes"].as_array().unwrap();
@@ -293,8 +293,8 @@ fn generation(generation: u32) {
     let settings: Vec<&Setting> = SETTINGS.iter().filter(|s| s.generation == generation).collect();
     assert!(settings.len() >= 4);
     let containers = start(&settings);
-    let (dir, port) = (folder(), free_port());
-    let web = Web::start(|_| Say::status(200));
+    let (dir, port) = (test_dir(), free_port());
+    let web = MockServer::start(|_| HttpReply::status(200));
     let live = count_live(dir.path(), port, &web, &containers);
     call(&settings, &containers);
     let mut wrong = Vec::new();
@@ -303,14 +303,14 @@ fn generation(generation: u32) {
         wait_until("the end of a server", || container.inspect("{{.State.Running}}") == "false");
         let before = wrong.len();
         check(setting, &events(container), &mut wrong);
-        ask_doctor(setting, container, &mut wrong);
+        check_doctor(setting, container, &mut wrong);
         if wrong.len() > before {
             let (stdout, stderr) = container.logs([""; 0]);
             println!("--- {}\n{stdout}\n{stderr}", setting.name());
         }
     }
     // The last calls are counted when their container has ended.
-    let patience = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_secs(60);
     loop {
         let text = get(port, "/metrics").unwrap_or_default();
         let (pairs, spans) = (settings.iter().zip(&containers), spans(&web));
@@ -325,13 +325,13 @@ fn generation(generation: u32) {
             (!found.is_empty()).then(|| format!("{} in metrics: {}", setting.name(), found.join("; ")))
         };
         let found: Vec<String> = pairs.filter_map(said).collect();
-        if found.is_empty() || Instant::now() > patience {
+        if found.is_empty() || Instant::now() > deadline {
             wrong.extend(found);
             break;
         }
         std::thread::sleep(Duration::from_millis(200));
     }
-    live.stop().exits(0);
+    live.stop().assert_code(0);
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 

@@ -65,31 +65,31 @@ impl Output {
     }
 
     /// Reads until `part` appears.
-    fn until(&mut self, part: &str) {
-        self.until_behind(0, part);
+    fn wait_for(&mut self, part: &str) {
+        self.wait_for_after(0, part);
     }
 
     /// Reads until `part` has appeared twice.
-    fn twice(&mut self, part: &str) {
+    fn wait_for_second(&mut self, part: &str) {
         let first = self.text.find(part).expect("it has come once");
-        self.until_behind(first + part.len(), part);
+        self.wait_for_after(first + part.len(), part);
     }
 
     /// Reads until `part` appears after the given offset. Does not time out while output keeps arriving.
-    fn until_behind(&mut self, mut looked: usize, part: &str) {
+    fn wait_for_after(&mut self, mut searched: usize, part: &str) {
         let mut found = false;
         while !found {
             wait_until(part, || {
                 let before = self.text.len();
                 self.file.read_to_string(&mut self.text).unwrap();
-                found = self.text[looked..].contains(part);
+                found = self.text[searched..].contains(part);
                 found || self.text.len() > before
             });
             let mut back = self.text.len().saturating_sub(part.len());
             while !self.text.is_char_boundary(back) {
                 back -= 1;
             }
-            looked = looked.max(back);
+            searched = searched.max(back);
         }
     }
 }
@@ -100,17 +100,17 @@ fn run(engine: &Engine, read: &str) {
     let stays = start(engine, &run, "stays", COUNT);
     let restarts = start(engine, &run, "restarts", LONG);
     let goes = start(engine, &run, "goes", LONG);
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let path = dir.path().join("out.txt");
-    let life = mcpp(["--log", "warn", "logs", "--host", engine.host(), "--read", read])
+    let process = mcpp(["--log", "warn", "logs", "--host", engine.host(), "--read", read])
         .args(["--all", "--follow", "--filter", "ERROR|WARN", "--label", &selected, "--format", "raw"])
         .args(["--output".as_ref(), path.as_os_str()])
         .start();
     let mut output = Output::open(&path);
     for name in ["stays", "restarts", "goes"] {
-        output.until(&format!("<<{name}-err-2000>>"));
+        output.wait_for(&format!("<<{name}-err-2000>>"));
     }
-    output.until(&format!("<<goes-err-{MANY}>>"));
+    output.wait_for(&format!("<<goes-err-{MANY}>>"));
     // The container is still printing; everything written so far must arrive.
     let (out, err) = goes.logs(["--tail=1000"]);
     let written = [(out, "out"), (err, "err")].map(|(text, stream)| {
@@ -123,8 +123,8 @@ fn run(engine: &Engine, read: &str) {
     goes.remove();
     restarts.restart();
     let late = start(engine, &run, "late", COUNT);
-    output.until("<<late-err-2000>>");
-    output.twice("<<restarts-err-2000>>");
+    output.wait_for("<<late-err-2000>>");
+    output.wait_for_second("<<restarts-err-2000>>");
     restarts.kill();
     let last = COUNT - 1;
     for (name, container) in [("stays", &stays), ("late", &late)] {
@@ -133,7 +133,7 @@ fn run(engine: &Engine, read: &str) {
             out.contains(&format!("-out-{last}>>")) || err.contains(&format!("-err-{last}>>"))
         });
         for stream in STREAMS {
-            output.until(&format!("<<{name}-{stream}-{last}>>"));
+            output.wait_for(&format!("<<{name}-{stream}-{last}>>"));
         }
     }
     let truth: Vec<(&str, [String; 2])> = [("stays", &stays), ("restarts", &restarts), ("late", &late)]
@@ -158,7 +158,7 @@ fn run(engine: &Engine, read: &str) {
         output.file.read_to_string(&mut output.text).unwrap();
         output.text.len() == before
     });
-    let done = life.stop();
+    let done = process.stop();
     output.file.read_to_string(&mut output.text).unwrap();
     let text = &output.text;
     assert!(!text.contains("INFO"), "filtered");
@@ -166,12 +166,12 @@ fn run(engine: &Engine, read: &str) {
         for (stream, theirs) in STREAMS.iter().zip(texts) {
             let (ours, theirs) = (numbers(text, name, stream), numbers(theirs, name, stream));
             assert!(theirs.len() > 2000, "{name} {stream}: {}", theirs.len());
-            same(&ours, &theirs, &format!("{name} {stream}"));
+            assert_same_sequence(&ours, &theirs, &format!("{name} {stream}"));
         }
     }
     assert!(written.iter().any(|(_, least)| least.is_some()), "it was writing");
     // If the API reader cannot request the end of the log, it may warn although nothing is missing.
-    let told = read == "api" && done.stderr.contains(&end);
+    let warned = read == "api" && done.stderr.contains(&end);
     let mut all = String::new();
     log.read_to_string(&mut all).unwrap();
     let all = all.replace("\\u003c", "<").replace("\\u003e", ">");
@@ -180,17 +180,17 @@ fn run(engine: &Engine, read: &str) {
         // Podman's log contains partial lines.
         let is_whole = all.starts_with('{');
         let theirs = if is_whole { numbers(&all, "goes", stream) } else { (0..ours.len() as u32).collect() };
-        same(&ours, &theirs, &format!("goes {stream}"));
+        assert_same_sequence(&ours, &theirs, &format!("goes {stream}"));
         assert!(ours.last() >= least.as_ref(), "goes {stream}: {:?} of {least:?}", ours.last());
     }
     let lost = done.stderr.lines().filter(|line| line.contains("lost")).count();
-    assert_eq!(lost, usize::from(told), "{}", done.stderr);
+    assert_eq!(lost, usize::from(warned), "{}", done.stderr);
     println!("{} lines; {}", text.lines().count(), done.stderr);
 }
 
 /// Asserts that two sequences are equal, printing only where they differ.
 #[track_caller]
-fn same(ours: &[u32], theirs: &[u32], what: &str) {
+fn assert_same_sequence(ours: &[u32], theirs: &[u32], what: &str) {
     let at = ours.iter().zip(theirs).position(|(a, b)| a != b).unwrap_or(ours.len().min(theirs.len()));
     let near = |all: &[u32]| all[at.saturating_sub(2)..all.len().min(at + 3)].to_vec();
     let (a, b) = (near(ours), near(theirs));

@@ -9,19 +9,19 @@ use std::io::Write;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use harness::{Folder, Life, append, export, folder, mcpp, put, wait_until};
+use harness::{TestDir, Process, append, export, test_dir, mcpp, write_file, wait_until};
 use serde_json::{Value, json};
 
 /// A pipeline that reads `input` into `out.ndjson`.
 struct Run {
-    folder: Folder,
+    folder: TestDir,
     pipeline: String,
     input: PathBuf,
 }
 
 impl Run {
     fn new(input: &str) -> Run {
-        let folder = folder();
+        let folder = test_dir();
         let dir = folder.path();
         let pipeline = json!({
             "name": "growing",
@@ -29,7 +29,7 @@ impl Run {
             "stages": [ { "parse": "auto" } ],
             "sinks": { "out": { "file": { "path": dir.join("out.ndjson") } } },
         });
-        let pipeline = put(dir, "pipeline.yaml", pipeline.to_string());
+        let pipeline = write_file(dir, "pipeline.yaml", pipeline.to_string());
         Run { input: dir.join(input), pipeline, folder }
     }
 
@@ -57,12 +57,12 @@ impl Run {
 }
 
 trait Calm {
-    fn warns_of_nothing(&self);
+    fn assert_no_warnings(&self);
 }
 
-impl Calm for harness::Done {
+impl Calm for harness::ProcessOutput {
     #[track_caller]
-    fn warns_of_nothing(&self) {
+    fn assert_no_warnings(&self) {
         assert!(!self.stderr.contains("WARN") && !self.stderr.contains("ERROR"), "{}", self.stderr);
     }
 }
@@ -89,54 +89,54 @@ fn zstd(text: &str) -> Vec<u8> {
 }
 
 /// CPU time of a process, in hundredths of a second.
-fn ticks(life: &Life) -> u64 {
-    let stat = std::fs::read_to_string(format!("/proc/{}/stat", life.pid())).unwrap();
+fn cpu_ticks(process: &Process) -> u64 {
+    let stat = std::fs::read_to_string(format!("/proc/{}/stat", process.pid())).unwrap();
     let fields: Vec<&str> = stat.rsplit_once(')').unwrap().1.split_whitespace().collect();
     fields[11].parse::<u64>().unwrap() + fields[12].parse::<u64>().unwrap()
 }
 
 /// Guards against busy polling: half a core would be 150 ticks in three seconds.
 #[track_caller]
-fn costs_next_to_nothing(life: &Life) {
-    let before = ticks(life);
+fn assert_low_cpu(process: &Process) {
+    let before = cpu_ticks(process);
     std::thread::sleep(std::time::Duration::from_secs(3));
-    let spent = ticks(life) - before;
+    let spent = cpu_ticks(process) - before;
     assert!(spent < 40, "{spent} hundredths of a second in three seconds");
 }
 
 /// Copies a compressed file of two members piece by piece while it is followed, with a restart in the middle.
-fn a_copy_is_followed(name: &str, pack: fn(&str) -> Vec<u8>) {
+fn check_copy_is_followed(name: &str, compress: fn(&str) -> Vec<u8>) {
     let run = Run::new(name);
-    let bytes = [pack(&text(0..30_000)), pack(&text(30_000..40_000))].concat();
+    let bytes = [compress(&text(0..30_000)), compress(&text(30_000..40_000))].concat();
     let pieces: Vec<&[u8]> = bytes.chunks(bytes.len() / 7 + 1).collect();
-    let mut life = run.command().start();
+    let mut process = run.command().start();
     for (number, piece) in pieces.iter().enumerate() {
         let before = run.numbers().len();
         append(&run.input, piece);
         wait_until("more lines", || run.numbers().len() > before);
         if number == 3 {
-            costs_next_to_nothing(&life);
-            life.stop().exits(0);
-            life = run.command().start();
+            assert_low_cpu(&process);
+            process.stop().assert_code(0);
+            process = run.command().start();
         }
     }
     run.wait_for(40_000);
     // A member that is appended later.
-    append(&run.input, pack(&text(40_000..40_010)));
+    append(&run.input, compress(&text(40_000..40_010)));
     run.wait_for(40_010);
-    costs_next_to_nothing(&life);
-    life.stop().exits(0).warns_of_nothing();
-    export::no_id_twice(&run.events());
+    assert_low_cpu(&process);
+    process.stop().assert_code(0).assert_no_warnings();
+    export::assert_unique_ids(&run.events());
 }
 
 #[test]
 fn a_gz_that_is_being_copied_is_followed() {
-    a_copy_is_followed("a.log.gz", gzip);
+    check_copy_is_followed("a.log.gz", gzip);
 }
 
 #[test]
 fn a_zst_that_is_being_copied_is_followed() {
-    a_copy_is_followed("a.log.zst", zstd);
+    check_copy_is_followed("a.log.zst", zstd);
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn half_copied_gz_is_read_to_its_last_complete_line_and_resumed() {
         let run = Run::new(name);
         let bytes = pack(&text(0..30_000));
         std::fs::write(&run.input, &bytes[..bytes.len() / 2]).unwrap();
-        run.command().args(["--once"]).done().exits(0).says("compressed file is incomplete");
+        run.command().args(["--once"]).output().assert_code(0).assert_stderr_contains("compressed file is incomplete");
         let first = run.numbers();
         assert!(first.len() > 1000 && first.len() < 29_000, "{}", first.len());
         let whole = text(0..30_000);
@@ -154,7 +154,7 @@ fn half_copied_gz_is_read_to_its_last_complete_line_and_resumed() {
         assert!(whole.lines().any(|line| line == last), "{last}");
         // The copy restarts from the beginning.
         std::fs::write(&run.input, &bytes).unwrap();
-        run.command().args(["--once"]).done().exits(0).warns_of_nothing();
+        run.command().args(["--once"]).output().assert_code(0).assert_no_warnings();
         run.wait_for(30_000);
     }
 }
@@ -167,8 +167,8 @@ fn a_log_in_utf_16_is_followed() {
             let units = text.encode_utf16();
             units.flat_map(|unit| if big { unit.to_be_bytes() } else { unit.to_le_bytes() }).collect()
         };
-        put(run.folder.path(), "a.log", if mark { coded("\u{feff}") } else { Vec::new() });
-        let mut life = run.command().start();
+        write_file(run.folder.path(), "a.log", if mark { coded("\u{feff}") } else { Vec::new() });
+        let mut process = run.command().start();
         for n in 0..40 {
             // The decoded text is longer than the file, and writes split characters.
             let line = coded(&text(n..n + 1).replace("line", "line 語語語語語語語語語語語語語語語語 🙂"));
@@ -176,8 +176,8 @@ fn a_log_in_utf_16_is_followed() {
             append(&run.input, first);
             if n % 10 == 5 {
                 run.wait_for(n);
-                life.stop().exits(0);
-                life = run.command().start();
+                process.stop().assert_code(0);
+                process = run.command().start();
             }
             append(&run.input, second);
             if n % 10 == 8 {
@@ -185,8 +185,8 @@ fn a_log_in_utf_16_is_followed() {
             }
         }
         run.wait_for(40);
-        costs_next_to_nothing(&life);
-        life.stop().exits(0).warns_of_nothing();
+        assert_low_cpu(&process);
+        process.stop().assert_code(0).assert_no_warnings();
         assert!(export::message(&run.events()[0]).contains("語 🙂"));
     }
 }
@@ -196,8 +196,8 @@ fn a_json_array_is_followed_however_its_end_is_written() {
     let element = |n: u64| json!({ "message": format!("<<n-{n}>>"), "n": [n, {}] }).to_string();
     for end in ["", "]", "\n]\n"] {
         let run = Run::new("a.json");
-        put(run.folder.path(), "a.json", "[");
-        let mut life = run.command().start();
+        write_file(run.folder.path(), "a.json", "[");
+        let mut process = run.command().start();
         for n in 0..60 {
             let file = File::options().write(true).open(&run.input).unwrap();
             let old = if n == 0 { 0 } else { end.len() as u64 };
@@ -207,15 +207,15 @@ fn a_json_array_is_followed_however_its_end_is_written() {
             if n % 20 == 10 {
                 // The last element also arrives as soon as it is complete.
                 run.wait_for(n + 1);
-                life.stop().exits(0);
-                life = run.command().start();
+                process.stop().assert_code(0);
+                process = run.command().start();
             }
         }
         run.wait_for(60);
-        costs_next_to_nothing(&life);
+        assert_low_cpu(&process);
         append(&run.input, if end.is_empty() { "]" } else { "" });
-        life.stop().exits(0).warns_of_nothing();
-        run.command().args(["--once"]).done().exits(0).warns_of_nothing();
+        process.stop().assert_code(0).assert_no_warnings();
+        run.command().args(["--once"]).output().assert_code(0).assert_no_warnings();
         run.wait_for(60);
     }
 }

@@ -8,13 +8,13 @@ use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use harness::script::{Answer, Kept, keep, messages};
-use harness::{Life, export, folder, mcpp, put, wait_until};
+use harness::script::{SinkMode, RecordedEvents, recording_branch, messages};
+use harness::{Process, export, test_dir, mcpp, write_file, wait_until};
 use mcpp::plan::Plan;
 use tokio::sync::watch;
 
 /// An unused local address.
-fn free() -> String {
+fn free_address() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.local_addr().unwrap().to_string()
 }
@@ -40,10 +40,10 @@ fn send(address: &str, headers: &str, body: &[u8]) -> (u16, String) {
     stream.write_all(head.as_bytes()).unwrap();
     // The server may already have rejected the request and closed.
     let _ = stream.write_all(body);
-    answer(stream)
+    read_response(stream)
 }
 
-fn answer(mut stream: TcpStream) -> (u16, String) {
+fn read_response(mut stream: TcpStream) -> (u16, String) {
     let mut all = Vec::new();
     // The server may reset the connection if it did not read the whole request.
     let _ = stream.read_to_end(&mut all);
@@ -53,14 +53,14 @@ fn answer(mut stream: TcpStream) -> (u16, String) {
 }
 
 /// Starts `mcpp run` with this source and a file sink.
-fn run(dir: &Path, address: &str, settings: &str) -> Life {
+fn run(dir: &Path, address: &str, settings: &str) -> Process {
     let text = format!(
         "sources: {{ in: {{ http: {{ listen: \"{address}\"{settings} }} }} }}\n\
          stages: [ {{ parse: auto }} ]\n\
          sinks: {{ out: {{ file: {{ path: out.ndjson, id: true }} }} }}\n"
     );
-    put(dir, "p.yaml", text);
-    mcpp(["run", "p.yaml", "--data-dir", "data"]).at(dir).start()
+    write_file(dir, "p.yaml", text);
+    mcpp(["run", "p.yaml", "--data-dir", "data"]).current_dir(dir).start()
 }
 
 fn stored(dir: &Path) -> Vec<serde_json::Value> {
@@ -75,8 +75,8 @@ fn gzip(text: &[u8]) -> Vec<u8> {
 
 #[test]
 fn accepted_requests_are_stored() {
-    let dir = folder();
-    let address = free();
+    let dir = test_dir();
+    let address = free_address();
     let life = run(dir.path(), &address, ", deployment: demo");
     let (status, text) = send(
         &address,
@@ -99,19 +99,19 @@ fn accepted_requests_are_stored() {
     assert!(export::message(&events[5]).contains("KeyError"), "the end of a request ends its record");
     assert!(events.iter().all(|event| event["deployment"] == "demo" && event["timestamp"].is_string()));
     assert_eq!(send(&address, "", b"").0, 200);
-    life.stop().exits(0);
+    life.stop().assert_code(0);
     assert_eq!(stored(dir.path()).len(), 6);
 }
 
 #[test]
 fn same_idempotency_key_gives_same_ids() {
-    let dir = folder();
-    let address = free();
+    let dir = test_dir();
+    let address = free_address();
     let life = run(dir.path(), &address, "");
     for header in ["Idempotency-Key: a\r\n", "Idempotency-Key: a\r\n", "Idempotency-Key: b\r\n", "", ""] {
         assert_eq!(send(&address, header, b"x\nx\n").0, 200);
     }
-    life.stop().exits(0);
+    life.stop().assert_code(0);
     let events = stored(dir.path());
     let ids: Vec<&str> = events.iter().map(export::id).collect();
     assert_eq!(ids.len(), 10);
@@ -122,8 +122,8 @@ fn same_idempotency_key_gives_same_ids() {
 
 #[test]
 fn bad_requests_are_rejected_without_affecting_others() {
-    let dir = folder();
-    let address = free();
+    let dir = test_dir();
+    let address = free_address();
     let life = run(dir.path(), &address, ", token: s3cret, max_body: 1KiB, read_timeout: 1s");
     let good = "Authorization: Bearer s3cret\r\n";
     assert_eq!(send(&address, "", b"x").0, 401);
@@ -141,14 +141,14 @@ fn bad_requests_are_rejected_without_affecting_others() {
     let mut get = connect(&address);
     get.write_all(format!("GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{good}\r\n").as_bytes())
         .unwrap();
-    assert_eq!(answer(get).0, 405);
+    assert_eq!(read_response(get).0, 405);
     let mut chunked = connect(&address);
     let head = format!("POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n{good}\r\n");
     chunked.write_all(head.as_bytes()).unwrap();
     for _ in 0..3 {
         let _ = chunked.write_all(format!("200\r\n{}\r\n", "x".repeat(512)).as_bytes());
     }
-    assert_eq!(answer(chunked).0, 413);
+    assert_eq!(read_response(chunked).0, 413);
     // Clients that send nothing, a partial header, or a partial body.
     let since = Instant::now();
     let silent = connect(&address);
@@ -156,23 +156,23 @@ fn bad_requests_are_rejected_without_affecting_others() {
     half_header.write_all(b"POST / HTTP/1.1\r\nHo").unwrap();
     let mut half_body = connect(&address);
     half_body.write_all(format!("POST / HTTP/1.1\r\nContent-Length: 9\r\n{good}\r\nab").as_bytes()).unwrap();
-    assert_eq!(answer(half_body).0, 408);
-    answer(silent);
-    answer(half_header);
+    assert_eq!(read_response(half_body).0, 408);
+    read_response(silent);
+    read_response(half_header);
     assert!(since.elapsed() < Duration::from_secs(15), "{:?}", since.elapsed());
     let mut garbage = connect(&address);
     garbage.write_all(b"\x00\xff\xfe\r\n\r\n").unwrap();
-    assert!(matches!(answer(garbage).0, 0 | 400));
+    assert!(matches!(read_response(garbage).0, 0 | 400));
     assert_eq!(send(&address, good, b"fine\n").0, 200);
-    life.stop().exits(0);
+    life.stop().assert_code(0);
     let events = stored(dir.path());
     assert_eq!(events.iter().map(export::message).collect::<Vec<_>>(), ["fine"]);
 }
 
 #[test]
 fn exceeding_max_requests_returns_429() {
-    let dir = folder();
-    let address = free();
+    let dir = test_dir();
+    let address = free_address();
     let life = run(dir.path(), &address, ", max_requests: 2, read_timeout: 60s");
     // Partial bodies occupy the request slots. One may itself be rejected while a complete request is in flight, so
     // keep adding them until a complete request is rejected.
@@ -188,29 +188,29 @@ fn exceeding_max_requests_returns_429() {
     assert!(busy.1.to_lowercase().contains("retry-after: 1"), "{}", busy.1);
     drop(slow);
     wait_until("there is room again", || send(&address, "", b"fine\n").0 == 200);
-    life.stop().exits(0);
+    life.stop().assert_code(0);
 }
 
 #[test]
 fn exceeding_the_rate_limit_returns_429() {
-    let dir = folder();
-    let address = free();
+    let dir = test_dir();
+    let address = free_address();
     let life = run(dir.path(), &address, ", rate: 1");
     assert_eq!(send(&address, "", b"a\n").0, 200);
     let (status, text) = send(&address, "", b"b\n");
     assert_eq!(status, 429, "{text}");
-    life.stop().exits(0);
+    life.stop().assert_code(0);
 }
 
 /// Runs the source in-process with mock sinks.
-fn with_sinks(address: &str, answers: &[Answer], test: impl FnOnce(&[Kept])) -> mcpp::engine::RunOutcome {
+fn with_sinks(address: &str, answers: &[SinkMode], test: impl FnOnce(&[RecordedEvents])) -> mcpp::engine::RunOutcome {
     let text = format!(
         "shutdown: 1s\nsources: {{ in: {{ http: {{ listen: \"{address}\", timeout: 300ms }} }} }}\n\
          sinks: {{ out: {{ blackhole: {{}} }} }}\n"
     );
     let mut plan: Plan = Plan::from_text("p.yaml", &text, &mcpp::plan::CheckOptions::default()).plan.unwrap();
     let (branches, kept): (Vec<_>, Vec<_>) =
-        answers.iter().enumerate().map(|(at, answer)| keep(&format!("keep{at}"), *answer)).unzip();
+        answers.iter().enumerate().map(|(at, answer)| recording_branch(&format!("keep{at}"), *answer)).unzip();
     plan.branches = branches;
     let (stop, _) = watch::channel(false);
     std::thread::scope(|scope| {
@@ -225,20 +225,20 @@ fn with_sinks(address: &str, answers: &[Answer], test: impl FnOnce(&[Kept])) -> 
 
 #[test]
 fn no_200_unless_every_branch_has_stored_the_events() {
-    let address = free();
-    let outcome = with_sinks(&address, &[Answer::Stored, Answer::Down], |kept| {
+    let address = free_address();
+    let outcome = with_sinks(&address, &[SinkMode::Stored, SinkMode::Down], |kept| {
         let (status, text) = send(&address, "", b"one\n");
         assert_eq!(status, 503, "{text}");
         assert!(text.to_lowercase().contains("retry-after:"), "{text}");
         assert_eq!(messages(&kept[0]), ["one"]);
     });
-    assert_eq!(outcome.left, 1);
+    assert_eq!(outcome.undelivered, 1);
 }
 
 #[test]
 fn retried_or_rejected_events_get_a_response_once_acked() {
-    let address = free();
-    with_sinks(&address, &[Answer::Mixed("bad"), Answer::Stored], |kept| {
+    let address = free_address();
+    with_sinks(&address, &[SinkMode::Mixed("bad"), SinkMode::Stored], |kept| {
         let (status, text) = send(&address, "", b"one\ntwo\nbad\nfour\n");
         assert_eq!(status, 200, "{text}");
         let mut stored = messages(&kept[0]);
@@ -250,8 +250,8 @@ fn retried_or_rejected_events_get_a_response_once_acked() {
 
 #[test]
 fn a_large_body_goes_through_a_small_budget() {
-    let dir = folder();
-    let address = free();
+    let dir = test_dir();
+    let address = free_address();
     let life = run(dir.path(), &address, "");
     let body: String = (0..40_000)
         .map(|n| format!("{{\"message\":\"m\",\"n\":{n},\"pad\":\"{}\"}}\n", "x".repeat(200)))
@@ -265,16 +265,16 @@ fn a_large_body_goes_through_a_small_budget() {
             });
         }
     });
-    life.stop().exits(0);
+    life.stop().assert_code(0);
     let events = stored(dir.path());
     assert_eq!(events.len(), 120_000);
-    export::no_id_twice(&events);
+    export::assert_unique_ids(&events);
 }
 
 #[test]
 fn retrying_client_loses_nothing_across_kills() {
-    let dir = folder();
-    let address = free();
+    let dir = test_dir();
+    let address = free_address();
     let mut lives = 0;
     let mut next = 0;
     while next < 200 {
@@ -299,7 +299,7 @@ fn retrying_client_loses_nothing_across_kills() {
             stream.write_all(head.as_bytes()).unwrap();
             life.kill();
         } else {
-            life.stop().exits(0);
+            life.stop().assert_code(0);
         }
     }
     let events = stored(dir.path());

@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 
 use harness::scrape::Scraper;
 use harness::services::unique;
-use harness::{Life, Mcpp, append, export, folder, mcpp, put, wait_until};
-use kafka::{Broker, Stored};
+use harness::{Process, Mcpp, append, export, test_dir, mcpp, write_file, wait_until};
+use kafka::{Broker, ConsumedRecord};
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::config::ClientConfig;
@@ -42,46 +42,46 @@ fn wanted(name: &str, numbers: std::ops::Range<usize>) -> BTreeSet<String> {
 }
 
 /// A pipeline from `app.log` in `dir` to a topic.
-fn to_kafka(folder: &Path, brokers: &str, topic: &str, more: &str) -> String {
+fn to_kafka(dir: &Path, brokers: &str, topic: &str, more: &str) -> String {
     let text = format!(
         "name: agent\n\
          sources: {{ app: {{ file: {{ paths: ['{root}/app.log'] }} }} }}\n\
          stages: [ {{ parse: auto }} ]\n\
          sinks: {{ out: {{ kafka: {{ brokers: ['{brokers}'], topic: {topic}{more} }} }} }}\n",
-        root = folder.display()
+        root = dir.display()
     );
-    put(folder, "agent.yaml", text)
+    write_file(dir, "agent.yaml", text)
 }
 
 /// A pipeline from a topic to `out.ndjson` in `dir`.
-fn from_kafka(folder: &Path, brokers: &str, topic: &str, group: &str) -> String {
+fn from_kafka(dir: &Path, brokers: &str, topic: &str, group: &str) -> String {
     let text = format!(
         "name: aggregator\n\
          sources: {{ in: {{ kafka: {{ brokers: ['{brokers}'], topics: [{topic}], group: {group}, \
          librdkafka: {{ session.timeout.ms: 6000, heartbeat.interval.ms: 500 }} }} }} }}\n\
          stages: [ {{ parse: auto }} ]\n\
          sinks: {{ out: {{ file: {{ path: '{}/out.ndjson' }} }} }}\n",
-        folder.display()
+        dir.display()
     );
-    put(folder, "aggregator.yaml", text)
+    write_file(dir, "aggregator.yaml", text)
 }
 
-fn run(folder: &Path, pipeline: &str) -> Mcpp {
-    mcpp(["run", pipeline, "--data-dir"]).args([folder.join("data")])
+fn run(dir: &Path, pipeline: &str) -> Mcpp {
+    mcpp(["run", pipeline, "--data-dir"]).args([dir.join("data")])
 }
 
 /// Like `run`, with its metrics scraped continuously.
-fn watched(folder: &Path, pipeline: &str, scraper: &Scraper) -> Mcpp {
-    run(folder, pipeline).args(["--api", &scraper.address()])
+fn run_scraped(dir: &Path, pipeline: &str, scraper: &Scraper) -> Mcpp {
+    run(dir, pipeline).args(["--api", &scraper.address()])
 }
 
-fn messages(stored: &[Stored]) -> Vec<String> {
+fn messages(stored: &[ConsumedRecord]) -> Vec<String> {
     stored.iter().map(|record| export::message(&record.json()).to_owned()).collect()
 }
 
 /// Asserts that no event id was stored twice.
 #[track_caller]
-fn no_id_twice(stored: &[Stored]) {
+fn assert_unique_ids(stored: &[ConsumedRecord]) {
     let mut seen = BTreeSet::new();
     let twice: Vec<_> = stored.iter().filter(|record| !seen.insert(record.header("mcpp-id"))).collect();
     let first = twice.first().map(|record| record.json());
@@ -90,7 +90,7 @@ fn no_id_twice(stored: &[Stored]) {
 
 /// Asserts that every expected message occurs exactly once.
 #[track_caller]
-fn once_each(found: &[String], wanted: &BTreeSet<String>) {
+fn assert_exactly_once(found: &[String], wanted: &BTreeSet<String>) {
     let set: BTreeSet<String> = found.iter().cloned().collect();
     let missing: Vec<_> = wanted.difference(&set).take(5).collect();
     let strange: Vec<_> = set.difference(wanted).take(5).collect();
@@ -101,16 +101,16 @@ fn once_each(found: &[String], wanted: &BTreeSet<String>) {
     assert!(twice.is_empty(), "twice: {twice:?}");
 }
 
-fn exported(folder: &Path) -> Vec<String> {
-    export::read(&folder.join("out.ndjson")).iter().map(|event| export::message(event).to_owned()).collect()
+fn exported(dir: &Path) -> Vec<String> {
+    export::read(&dir.join("out.ndjson")).iter().map(|event| export::message(event).to_owned()).collect()
 }
 
 #[test]
 fn kafkas_own_consumer_reads_the_documented_record_format() {
-    let (broker, dir, topic) = (kafka::shared(), folder(), unique("mcpp-plain"));
-    put(dir.path(), "app.log", lines("line", 0..3));
+    let (broker, dir, topic) = (kafka::shared(), test_dir(), unique("mcpp-plain"));
+    write_file(dir.path(), "app.log", lines("line", 0..3));
     let pipeline = to_kafka(dir.path(), &broker, &topic, ", key: '{level}', headers: { team: search }");
-    run(dir.path(), &pipeline).args(["--once"]).done().exits(0);
+    run(dir.path(), &pipeline).args(["--once"]).output().assert_code(0);
     let said = kafka::console(&broker, &topic, 3);
     let rows: Vec<Vec<&str>> = said.lines().map(|line| line.split('\t').collect()).collect();
     assert_eq!(rows.len(), 3, "{said}");
@@ -133,8 +133,8 @@ fn kafkas_own_consumer_reads_the_documented_record_format() {
 /// Covers templated topic names, transactions and compression.
 #[test]
 fn topic_templates_and_transactions_work() {
-    let (broker, dir, topic) = (kafka::shared(), folder(), unique("mcpp-ways"));
-    put(dir.path(), "app.log", "INFO one\nERROR two\nINFO three\n");
+    let (broker, dir, topic) = (kafka::shared(), test_dir(), unique("mcpp-ways"));
+    write_file(dir.path(), "app.log", "INFO one\nERROR two\nINFO three\n");
     for (at, more) in
         [", transactional_id: ID", ", compression: gzip", ", compression: lz4", ", compression: snappy"]
             .iter()
@@ -143,7 +143,7 @@ fn topic_templates_and_transactions_work() {
         let topic = format!("{topic}-{at}");
         let more = more.replace("ID", &topic);
         let pipeline = to_kafka(dir.path(), &broker, &format!("'{topic}-{{level}}'"), &more);
-        mcpp(["run", &pipeline, "--once"]).done().exits(0);
+        mcpp(["run", &pipeline, "--once"]).output().assert_code(0);
         let both = [("INFO", 2), ("ERROR", 1)].map(|(level, count)| {
             let found = kafka::read(&broker, &format!("{topic}-{level}"), count);
             assert_eq!(found.len(), count);
@@ -151,27 +151,27 @@ fn topic_templates_and_transactions_work() {
         });
         assert_eq!(both, [vec!["one".to_owned(), "three".into()], vec!["two".into()]], "{more}");
         // A transaction ends with a control marker, not a record; a `--once` reader must still finish.
-        let reader = folder();
+        let reader = test_dir();
         let pipeline = from_kafka(reader.path(), &broker, &format!("{topic}-INFO"), &unique("group"));
-        run(reader.path(), &pipeline).args(["--once"]).done().exits(0);
+        run(reader.path(), &pipeline).args(["--once"]).output().assert_code(0);
         assert_eq!(exported(reader.path()), ["one", "three"], "{more}");
     }
 }
 
 #[test]
 fn an_event_too_large_is_a_dead_letter_and_the_others_are_stored() {
-    let (broker, dir, topic) = (kafka::shared(), folder(), unique("mcpp-large"));
+    let (broker, dir, topic) = (kafka::shared(), test_dir(), unique("mcpp-large"));
     let large = "x".repeat(200_000);
-    put(dir.path(), "app.log", format!("INFO one\nINFO {large}\nINFO two\n"));
+    write_file(dir.path(), "app.log", format!("INFO one\nINFO {large}\nINFO two\n"));
     for (at, more) in
         [", largest: 100kB, compression: none", ", largest: 100kB, transactional_id: ID"].iter().enumerate()
     {
         let topic = format!("{topic}-{at}");
         let pipeline = to_kafka(dir.path(), &broker, &topic, &more.replace("ID", &topic));
         let data = dir.path().join(format!("data-{at}"));
-        mcpp(["run", &pipeline, "--once", "--data-dir"]).args([&data]).done();
+        mcpp(["run", &pipeline, "--once", "--data-dir"]).args([&data]).output();
         assert_eq!(messages(&kafka::read(&broker, &topic, 2)), ["one", "two"]);
-        let letters = mcpp(["dlq", "show", "--data-dir"]).args([&data]).done().exits(0);
+        let letters = mcpp(["dlq", "show", "--data-dir"]).args([&data]).output().assert_code(0);
         let letters: String = letters.text().lines().filter(|line| line.contains("xxxx")).collect();
         assert!(letters.contains("TooLarge"), "{}", &letters[..letters.len().min(300)]);
     }
@@ -179,23 +179,23 @@ fn an_event_too_large_is_a_dead_letter_and_the_others_are_stored() {
 
 #[test]
 fn oversized_batch_is_resent_in_smaller_ones() {
-    let (broker, dir) = (kafka::shared(), folder());
+    let (broker, dir) = (kafka::shared(), test_dir());
     // All lines but one fit individually.
     let large = "x".repeat(30_000);
     let text = lines("line", 0..2_000)
         + &format!("2026-01-27T16:47:30Z INFO {large}\n")
         + &lines("line", 2_000..4_000);
-    put(dir.path(), "app.log", text);
+    write_file(dir.path(), "app.log", text);
     for (at, more) in [", compression: none", ", compression: none, transactional_id: ID"].iter().enumerate()
     {
         let topic = unique("mcpp-batches");
         create_with(&broker, &topic, 1, &[("max.message.bytes", "20000")]);
         let pipeline = to_kafka(dir.path(), &broker, &topic, &more.replace("ID", &topic));
         let data = dir.path().join(format!("data-{at}"));
-        mcpp(["run", &pipeline, "--once", "--data-dir"]).args([&data]).done();
+        mcpp(["run", &pipeline, "--once", "--data-dir"]).args([&data]).output();
         let stored = kafka::read(&broker, &topic, 4_000);
-        once_each(&messages(&stored), &wanted("line", 0..4_000));
-        let letters = mcpp(["dlq", "show", "--data-dir"]).args([&data]).done().exits(0);
+        assert_exactly_once(&messages(&stored), &wanted("line", 0..4_000));
+        let letters = mcpp(["dlq", "show", "--data-dir"]).args([&data]).output().assert_code(0);
         let letters = letters.text();
         assert!(
             letters.contains("xxxx") && !letters.contains("\"line-"),
@@ -203,10 +203,10 @@ fn oversized_batch_is_resent_in_smaller_ones() {
             &letters[..letters.len().min(500)]
         );
         // The source drops out-of-order sequence numbers, but must not drop the resent records.
-        let reader = folder();
+        let reader = test_dir();
         let pipeline = from_kafka(reader.path(), &broker, &topic, &unique("group"));
-        run(reader.path(), &pipeline).args(["--once"]).done().exits(0);
-        once_each(&exported(reader.path()), &wanted("line", 0..4_000));
+        run(reader.path(), &pipeline).args(["--once"]).output().assert_code(0);
+        assert_exactly_once(&exported(reader.path()), &wanted("line", 0..4_000));
     }
 }
 
@@ -232,7 +232,7 @@ fn partitions(broker: &str, topic: &str, records: usize) -> BTreeMap<String, i32
     consumer.subscribe(&[topic]).unwrap();
     let (mut found, mut count, since) = (BTreeMap::new(), 0, Instant::now());
     while count < records {
-        assert!(since.elapsed() < harness::PATIENCE, "{count} of {records} records");
+        assert!(since.elapsed() < harness::WAIT_TIMEOUT, "{count} of {records} records");
         let Some(Ok(record)) = consumer.poll(Duration::from_millis(100)) else { continue };
         let key = String::from_utf8(record.key().unwrap().to_vec()).unwrap();
         let known = found.insert(key, record.partition());
@@ -244,15 +244,15 @@ fn partitions(broker: &str, topic: &str, records: usize) -> BTreeMap<String, i32
 
 #[test]
 fn murmur2_partitioner_matches_the_java_producer() {
-    let (broker, dir) = (kafka::shared(), folder());
+    let (broker, dir) = (kafka::shared(), test_dir());
     let keys: Vec<String> = (0..40).map(|n| format!("käy-{n}")).collect();
     let log = keys.iter().map(|key| format!("{{\"message\":\"m\",\"user\":\"{key}\"}}\n"));
-    put(dir.path(), "app.log", log.collect::<String>());
+    write_file(dir.path(), "app.log", log.collect::<String>());
     let written = |more: &str| {
         let topic = unique("mcpp-keys");
         kafka::create(&broker, &topic, 12);
         let pipeline = to_kafka(dir.path(), &broker, &topic, &format!(", key: '{{user}}'{more}"));
-        mcpp(["run", &pipeline, "--once"]).done().exits(0);
+        mcpp(["run", &pipeline, "--once"]).output().assert_code(0);
         partitions(&broker, &topic, keys.len())
     };
     let topic = unique("mcpp-java");
@@ -280,7 +280,7 @@ fn murmur2_partitioner_matches_the_java_producer() {
 }
 
 /// Failpoints on the delivery path, each with the hit count at which to kill.
-const POINTS: &[(&str, u32)] = &[
+const FAILPOINTS: &[(&str, u32)] = &[
     ("lane-encoded", 2),
     ("lane-handed-on", 3),
     ("deliver-before-send", 2),
@@ -295,24 +295,24 @@ const POINTS: &[(&str, u32)] = &[
 
 #[test]
 fn killed_sink_loses_nothing_and_the_source_drops_duplicates() {
-    let (broker, dir, topic) = (kafka::shared(), folder(), unique("mcpp-killed"));
+    let (broker, dir, topic) = (kafka::shared(), test_dir(), unique("mcpp-killed"));
     let pipeline = to_kafka(dir.path(), &broker, &topic, "");
     let (log, mut written, scraper) = (dir.path().join("app.log"), 0, Scraper::start());
     let mut write = |count: usize| {
         append(&log, lines("line", written..written + count));
         written += count;
     };
-    for (point, count) in POINTS {
+    for (point, count) in FAILPOINTS {
         write(200);
-        let mut life = watched(dir.path(), &pipeline, &scraper).fault(point, *count).start();
+        let mut life = run_scraped(dir.path(), &pipeline, &scraper).failpoint(point, *count).start();
         while life.is_running() {
             write(20);
             std::thread::sleep(Duration::from_millis(20));
         }
-        life.wait().ends_at_a_point(point);
+        life.wait().assert_aborted_at(point);
     }
     write(1);
-    run(dir.path(), &pipeline).args(["--once"]).done().exits(0);
+    run(dir.path(), &pipeline).args(["--once"]).output().assert_code(0);
     let all = wanted("line", 0..written);
     let stored = kafka::read_until(&broker, &topic, |found| {
         found.len() >= all.len() && all.iter().all(|m| found.contains(m))
@@ -326,20 +326,20 @@ fn killed_sink_loses_nothing_and_the_source_drops_duplicates() {
     assert!(by_id.values().all(|messages| messages.len() == 1));
     println!("{} events, {} repeats", all.len(), stored.len() - all.len());
     // The `kafka` source removes the duplicates and keeps the records' ids.
-    let reader = folder();
+    let reader = test_dir();
     let pipeline = from_kafka(reader.path(), &broker, &topic, &unique("group"));
-    run(reader.path(), &pipeline).args(["--once"]).done().exits(0);
-    once_each(&exported(reader.path()), &all);
+    run(reader.path(), &pipeline).args(["--once"]).output().assert_code(0);
+    assert_exactly_once(&exported(reader.path()), &all);
     for event in export::read(&reader.path().join("out.ndjson")) {
         assert!(by_id.contains_key(event["id"].as_str().unwrap()));
     }
-    scraper.adds_up();
+    scraper.assert_balanced();
 }
 
 /// Kills and restarts a consumer at failpoints in the source and the engine.
 #[test]
 fn killed_source_resumes_at_its_position() {
-    let (broker, dir, topic) = (kafka::shared(), folder(), unique("mcpp-reader"));
+    let (broker, dir, topic) = (kafka::shared(), test_dir(), unique("mcpp-reader"));
     kafka::create(&broker, &topic, 2);
     let pipeline = from_kafka(dir.path(), &broker, &topic, &unique("group"));
     let producer = kafka::Writer::new(&broker, &topic);
@@ -353,34 +353,34 @@ fn killed_source_resumes_at_its_position() {
         ("sinks-synced", 2),
         ("after-checkpoint", 2),
     ] {
-        let mut life = watched(dir.path(), &pipeline, &scraper).fault(point, count).start();
+        let mut life = run_scraped(dir.path(), &pipeline, &scraper).failpoint(point, count).start();
         let since = Instant::now();
         while life.is_running() {
-            assert!(since.elapsed() < harness::PATIENCE, "{point} is never passed");
+            assert!(since.elapsed() < harness::WAIT_TIMEOUT, "{point} is never passed");
             producer.write("line", written..written + 10);
             written += 10;
             std::thread::sleep(Duration::from_millis(50));
         }
-        life.wait().ends_at_a_point(point);
+        life.wait().assert_aborted_at(point);
     }
-    let life = watched(dir.path(), &pipeline, &scraper).start();
+    let life = run_scraped(dir.path(), &pipeline, &scraper).start();
     let all = wanted("line", 0..written);
     wait_until("the last records", || exported_now(dir.path()).len() >= all.len());
-    life.stop().exits(0);
-    once_each(&exported(dir.path()), &all);
+    life.stop().assert_code(0);
+    assert_exactly_once(&exported(dir.path()), &all);
     // After a clean stop nothing is re-read, even by a member without saved state.
-    let other = folder();
+    let other = test_dir();
     let text = std::fs::read_to_string(&pipeline).unwrap();
     let text = text.replace(dir.path().to_str().unwrap(), other.path().to_str().unwrap());
-    let pipeline = put(other.path(), "aggregator.yaml", text);
-    run(other.path(), &pipeline).args(["--once"]).done().exits(0);
+    let pipeline = write_file(other.path(), "aggregator.yaml", text);
+    run(other.path(), &pipeline).args(["--once"]).output().assert_code(0);
     assert_eq!(exported(other.path()), Vec::<String>::new());
-    scraper.adds_up();
+    scraper.assert_balanced();
 }
 
 /// The messages in the complete lines of a growing export.
-fn exported_now(folder: &Path) -> BTreeSet<String> {
-    let bytes = export::bytes(&folder.join("out.ndjson"));
+fn exported_now(dir: &Path) -> BTreeSet<String> {
+    let bytes = export::bytes(&dir.join("out.ndjson"));
     let lines = bytes.split_inclusive(|byte| *byte == b'\n').filter(|line| line.ends_with(b"\n"));
     lines
         .filter_map(|line| serde_json::from_slice(line).ok())
@@ -390,11 +390,11 @@ fn exported_now(folder: &Path) -> BTreeSet<String> {
 
 #[test]
 fn broker_kill_and_restart_loses_nothing() {
-    let (home, dir, topic) = (folder(), folder(), unique("mcpp-bounced"));
+    let (home, dir, topic) = (test_dir(), test_dir(), unique("mcpp-bounced"));
     let (mut broker, scraper) = (Broker::start(home.path()), Scraper::start());
-    put(dir.path(), "app.log", fresh("line", 0..500));
+    write_file(dir.path(), "app.log", fresh("line", 0..500));
     let pipeline = to_kafka(dir.path(), &broker.address(), &topic, "");
-    let life = watched(dir.path(), &pipeline, &scraper).start();
+    let life = run_scraped(dir.path(), &pipeline, &scraper).start();
     kafka::read_until(&broker.address(), &topic, |found| found.len() >= 500);
     let mut written = 500;
     let mut write = |count: usize| {
@@ -414,26 +414,26 @@ fn broker_kill_and_restart_loses_nothing() {
     write(100);
     let all = wanted("line", 0..written);
     let stored = kafka::read_until(&broker.address(), &topic, |found| found.len() >= all.len());
-    life.stop().exits(0);
-    once_each(&messages(&stored), &all);
-    no_id_twice(&stored);
-    scraper.adds_up();
+    life.stop().assert_code(0);
+    assert_exactly_once(&messages(&stored), &all);
+    assert_unique_ids(&stored);
+    scraper.assert_balanced();
 }
 
 #[test]
 fn records_stored_but_unacknowledged_before_a_broker_crash_are_not_duplicated() {
-    let (home, dir, topic) = (folder(), folder(), unique("mcpp-unsaid"));
-    let (mut broker, way) = Broker::behind(home.path());
+    let (home, dir, topic) = (test_dir(), test_dir(), unique("mcpp-unsaid"));
+    let (mut broker, way) = Broker::start_with_proxy(home.path());
     let (scraper, address) = (Scraper::start(), broker.address());
     let write = |numbers: std::ops::Range<usize>| {
         append(dir.path().join("app.log"), fresh("new", numbers));
     };
     write(0..100);
     let pipeline = to_kafka(dir.path(), &address, &topic, "");
-    let life = watched(dir.path(), &pipeline, &scraper).start();
+    let life = run_scraped(dir.path(), &pipeline, &scraper).start();
     let read = |count: usize| kafka::read_until(&address, &topic, |found| found.len() >= count);
     read(100);
-    way.loses_answers();
+    way.drop_responses();
     write(100..200);
     // Consumers see the records, but the producer has no acknowledgement.
     read(101);
@@ -441,20 +441,20 @@ fn records_stored_but_unacknowledged_before_a_broker_crash_are_not_duplicated() 
     broker.restart();
     write(200..300);
     let stored = read(300);
-    life.stop().exits(0);
-    once_each(&messages(&stored), &wanted("new", 0..300));
-    no_id_twice(&stored);
-    scraper.adds_up();
+    life.stop().assert_code(0);
+    assert_exactly_once(&messages(&stored), &wanted("new", 0..300));
+    assert_unique_ids(&stored);
+    scraper.assert_balanced();
 }
 
 #[test]
 fn rolling_broker_failures_are_retried() {
-    let (dir, topic) = (folder(), "mocked");
+    let (dir, topic) = (test_dir(), "mocked");
     let (cluster, scraper) = (MockCluster::new(3).unwrap(), Scraper::start());
     cluster.create_topic(topic, 3, 3).unwrap();
     let brokers = cluster.bootstrap_servers();
     let first = brokers.split(',').next().unwrap().to_owned();
-    put(dir.path(), "app.log", lines("line", 0..300));
+    write_file(dir.path(), "app.log", lines("line", 0..300));
     let pipeline = to_kafka(dir.path(), &first, topic, ", key: '{message}'");
     cluster.request_errors(
         RDKafkaApiKey::Produce,
@@ -465,7 +465,7 @@ fn rolling_broker_failures_are_retried() {
             RDKafkaRespErr::RD_KAFKA_RESP_ERR__TRANSPORT,
         ],
     );
-    let life = watched(dir.path(), &pipeline, &scraper).start();
+    let life = run_scraped(dir.path(), &pipeline, &scraper).start();
     let mut written = 300;
     for turn in 0..6 {
         let partition = turn % 3;
@@ -479,21 +479,21 @@ fn rolling_broker_failures_are_retried() {
     let all = wanted("line", 0..written);
     let stored =
         kafka::read_until(&brokers, topic, |found| all.iter().all(|message| found.contains(message)));
-    life.stop().exits(0);
-    once_each(&messages(&stored), &all);
-    no_id_twice(&stored);
-    scraper.adds_up();
+    life.stop().assert_code(0);
+    assert_exactly_once(&messages(&stored), &all);
+    assert_unique_ids(&stored);
+    scraper.assert_balanced();
 }
 
 #[test]
 fn slow_commit_is_awaited_without_duplicates() {
-    let (dir, topic) = (folder(), "slow");
+    let (dir, topic) = (test_dir(), "slow");
     let (cluster, scraper) = (MockCluster::new(1).unwrap(), Scraper::start());
     cluster.create_topic(topic, 1, 1).unwrap();
-    put(dir.path(), "app.log", lines("line", 0..5));
+    write_file(dir.path(), "app.log", lines("line", 0..5));
     let brokers = cluster.bootstrap_servers();
     let pipeline = to_kafka(dir.path(), &brokers, topic, ", transactional_id: slow");
-    let life = watched(dir.path(), &pipeline, &scraper).start();
+    let life = run_scraped(dir.path(), &pipeline, &scraper).start();
     kafka::read_until(&brokers, topic, |found| found.len() >= 5);
     // Longer than the timeout of one librdkafka call.
     cluster.broker_round_trip_time(1, Duration::from_millis(2500)).unwrap();
@@ -502,65 +502,65 @@ fn slow_commit_is_awaited_without_duplicates() {
     cluster.broker_round_trip_time(1, Duration::ZERO).unwrap();
     append(dir.path().join("app.log"), lines("line", 10..15));
     let stored = kafka::read_until(&brokers, topic, |found| found.len() >= 15);
-    life.stop().exits(0);
-    once_each(&messages(&stored), &wanted("line", 0..15));
-    scraper.adds_up();
+    life.stop().assert_code(0);
+    assert_exactly_once(&messages(&stored), &wanted("line", 0..15));
+    scraper.assert_balanced();
 }
 
 #[test]
 fn unauthorized_topic_pauses_delivery_and_is_reported() {
-    let dir = folder();
+    let dir = test_dir();
     let (cluster, scraper) = (MockCluster::new(1).unwrap(), Scraper::start());
     cluster.create_topic("denied", 1, 1).unwrap();
     cluster.request_errors(
         RDKafkaApiKey::Produce,
         &[RDKafkaRespErr::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED; 2],
     );
-    put(dir.path(), "app.log", lines("line", 0..10));
+    write_file(dir.path(), "app.log", lines("line", 0..10));
     let pipeline = to_kafka(dir.path(), &cluster.bootstrap_servers(), "denied", "");
     let text = std::fs::read_to_string(&pipeline)
         .unwrap()
         .replace("sinks: { out: {", "sinks: { out: { delivery: { retry_most: 300ms },");
-    let pipeline = put(dir.path(), "agent.yaml", text);
-    let life = watched(dir.path(), &pipeline, &scraper).start();
+    let pipeline = write_file(dir.path(), "agent.yaml", text);
+    let life = run_scraped(dir.path(), &pipeline, &scraper).start();
     let brokers = cluster.bootstrap_servers();
     let stored = kafka::read_until(&brokers, "denied", |found| found.len() >= 10);
-    once_each(&messages(&stored), &wanted("line", 0..10));
-    life.stop().exits(0).says("authorization failed");
-    scraper.adds_up();
+    assert_exactly_once(&messages(&stored), &wanted("line", 0..10));
+    life.stop().assert_code(0).assert_stderr_contains("authorization failed");
+    scraper.assert_balanced();
 }
 
 #[test]
 fn run_starts_without_a_reachable_broker() {
-    let (home, dir, topic) = (folder(), folder(), unique("mcpp-late"));
+    let (home, dir, topic) = (test_dir(), test_dir(), unique("mcpp-late"));
     let (mut broker, scraper) = (Broker::start(home.path()), Scraper::start());
     broker.kill();
-    put(dir.path(), "app.log", lines("line", 0..10));
+    write_file(dir.path(), "app.log", lines("line", 0..10));
     let pipeline = to_kafka(dir.path(), &broker.address(), &topic, "");
-    let life = watched(dir.path(), &pipeline, &scraper).start();
+    let life = run_scraped(dir.path(), &pipeline, &scraper).start();
     std::thread::sleep(Duration::from_secs(1));
     broker.restart();
     let stored = kafka::read_until(&broker.address(), &topic, |found| found.len() >= 10);
-    once_each(&messages(&stored), &wanted("line", 0..10));
-    life.stop().exits(0).says("refused");
-    scraper.adds_up();
+    assert_exactly_once(&messages(&stored), &wanted("line", 0..10));
+    life.stop().assert_code(0).assert_stderr_contains("refused");
+    scraper.assert_balanced();
 }
 
 /// A consumer group member with its own data directory, running or stopped.
-struct MemberOf {
-    dir: harness::Folder,
-    life: Option<Life>,
+struct GroupMember {
+    dir: harness::TestDir,
+    process: Option<Process>,
     scraper: Scraper,
 }
 
-impl MemberOf {
-    fn new() -> MemberOf {
-        MemberOf { dir: folder(), life: None, scraper: Scraper::start() }
+impl GroupMember {
+    fn new() -> GroupMember {
+        GroupMember { dir: test_dir(), process: None, scraper: Scraper::start() }
     }
 
     fn start(&mut self, broker: &str, topic: &str, group: &str) {
         let pipeline = from_kafka(self.dir.path(), broker, topic, group);
-        self.life = Some(watched(self.dir.path(), &pipeline, &self.scraper).start());
+        self.process = Some(run_scraped(self.dir.path(), &pipeline, &self.scraper).start());
     }
 }
 
@@ -569,13 +569,13 @@ fn members_join_and_leave_and_nothing_is_missing() {
     let (broker, topic, group) = (kafka::shared(), unique("mcpp-members"), unique("group"));
     kafka::create(&broker, &topic, 6);
     let producer = kafka::Writer::new(&broker, &topic);
-    let mut members: Vec<MemberOf> = (0..3).map(|_| MemberOf::new()).collect();
+    let mut members: Vec<GroupMember> = (0..3).map(|_| GroupMember::new()).collect();
     members[0].start(&broker, &topic, &group);
     let mut written = 0;
     let (mut kills, mut leaves) = (0, 0);
     for change in 0..20 {
         let member = &mut members[[1, 2, 0][change % 3]];
-        match member.life.take() {
+        match member.process.take() {
             None => member.start(&broker, &topic, &group),
             Some(life) => {
                 // Members usually stop cleanly and are sometimes killed.
@@ -584,7 +584,7 @@ fn members_join_and_leave_and_nothing_is_missing() {
                     kills += 1;
                     drop(life.kill());
                 } else {
-                    drop(life.stop().exits(0));
+                    drop(life.stop().assert_code(0));
                 }
             }
         }
@@ -596,7 +596,7 @@ fn members_join_and_leave_and_nothing_is_missing() {
     }
     assert!(kills > 0);
     let all = wanted("line", 0..written);
-    for member in members.iter_mut().filter(|member| member.life.is_none()) {
+    for member in members.iter_mut().filter(|member| member.process.is_none()) {
         member.start(&broker, &topic, &group);
     }
     wait_until("the last records", || {
@@ -606,9 +606,9 @@ fn members_join_and_leave_and_nothing_is_missing() {
     });
     let mut found = Vec::new();
     for mut member in members {
-        member.life.take().unwrap().stop().exits(0);
+        member.process.take().unwrap().stop().assert_code(0);
         found.extend(exported(member.dir.path()));
-        member.scraper.adds_up();
+        member.scraper.assert_balanced();
     }
     let set: BTreeSet<String> = found.iter().cloned().collect();
     assert_eq!(set, all);
@@ -623,7 +623,7 @@ fn revoked_partitions_are_not_read_twice() {
     kafka::create(&broker, &topic, 4);
     let producer = kafka::Writer::new(&broker, &topic);
     producer.write("line", 0..200);
-    let mut members: Vec<MemberOf> = (0..2).map(|_| MemberOf::new()).collect();
+    let mut members: Vec<GroupMember> = (0..2).map(|_| GroupMember::new()).collect();
     members[0].start(&broker, &topic, &group);
     wait_until("the first records", || exported_now(members[0].dir.path()).len() >= 200);
     members[1].start(&broker, &topic, &group);
@@ -635,15 +635,15 @@ fn revoked_partitions_are_not_read_twice() {
         !exported_now(members[1].dir.path()).is_empty()
     });
     // It leaves cleanly, and the other member takes over.
-    members[1].life.take().unwrap().stop().exits(0);
+    members[1].process.take().unwrap().stop().assert_code(0);
     producer.write("line", written..written + 100);
     written += 100;
     let all = wanted("line", 0..written);
     wait_until("the last records", || {
         members.iter().map(|member| exported_now(member.dir.path()).len()).sum::<usize>() >= all.len()
     });
-    members[0].life.take().unwrap().stop().exits(0);
+    members[0].process.take().unwrap().stop().assert_code(0);
     let found: Vec<String> = members.iter().flat_map(|member| exported(member.dir.path())).collect();
-    once_each(&found, &all);
-    members.into_iter().for_each(|member| member.scraper.adds_up());
+    assert_exactly_once(&found, &all);
+    members.into_iter().for_each(|member| member.scraper.assert_balanced());
 }

@@ -7,16 +7,16 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use harness::writer::{Framing, Log, grow};
-use harness::{export, mcpp, needs_faults, wait_until};
+use harness::{export, mcpp, require_failpoints, wait_until};
 
 /// Number of kills at failpoints.
-const LIVES: usize = 50;
+const KILLS: usize = 50;
 
 /// Failpoints that are reached only at shutdown.
-const AT_THE_END: &[&str] = &["lanes-done", "sinks-done"];
+const SHUTDOWN_FAILPOINTS: &[&str] = &["lanes-done", "sinks-done"];
 
 /// All failpoints, collected from the source code so that none is missed.
-fn points() -> Vec<String> {
+fn failpoints() -> Vec<String> {
     let mut found = BTreeSet::new();
     collect(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &mut found);
     // Container engine, Kafka and network sink failpoints are covered by tests/docker_kill.rs, tests/kafka.rs and
@@ -25,8 +25,8 @@ fn points() -> Vec<String> {
     found.into_iter().filter(|point| !elsewhere.iter().any(|prefix| point.starts_with(prefix))).collect()
 }
 
-fn collect(folder: &Path, found: &mut BTreeSet<String>) {
-    for entry in std::fs::read_dir(folder).unwrap() {
+fn collect(dir: &Path, found: &mut BTreeSet<String>) {
+    for entry in std::fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
             collect(&path, found);
@@ -39,10 +39,10 @@ fn collect(folder: &Path, found: &mut BTreeSet<String>) {
 }
 
 /// A pipeline from a file and a container's log into one rotated file.
-fn pipeline(folder: &Path) -> String {
-    let root = folder.display();
-    harness::put(
-        folder,
+fn pipeline(dir: &Path) -> String {
+    let root = dir.display();
+    harness::write_file(
+        dir,
         "pipeline.yaml",
         format!(
             "name: kill\n\
@@ -58,73 +58,73 @@ fn pipeline(folder: &Path) -> String {
     )
 }
 
-fn logs(folder: &Path, per_file: u64) -> Vec<Log> {
+fn logs(dir: &Path, per_file: u64) -> Vec<Log> {
     let id = "3f4e5d6c7b8a90123f4e5d6c7b8a90123f4e5d6c7b8a90123f4e5d6c7b8a9012";
-    let boxed = folder.join(format!("containers/{id}/{id}-json.log"));
+    let boxed = dir.join(format!("containers/{id}/{id}-json.log"));
     vec![
-        Log::new(&folder.join("app.log"), "app", Framing::Text, per_file, true),
+        Log::new(&dir.join("app.log"), "app", Framing::Text, per_file, true),
         Log::new(&boxed, "box", Framing::JsonFile, per_file, true),
     ]
 }
 
-fn run(folder: &Path, pipeline: &str) -> harness::Mcpp {
-    mcpp(["run", pipeline, "--data-dir"]).args([folder.join("data")])
+fn run(dir: &Path, pipeline: &str) -> harness::Mcpp {
+    mcpp(["run", pipeline, "--data-dir"]).args([dir.join("data")])
 }
 
 /// Reads the rest in a final, uninterrupted run, then asserts that every line is present once and in order.
-fn all_is_there(folder: &Path, pipeline: &str, logs: &[Log]) {
-    let out = folder.join("out.ndjson");
-    let life = run(folder, pipeline).start();
+fn finish_and_verify(dir: &Path, pipeline: &str, logs: &[Log]) {
+    let out = dir.join("out.ndjson");
+    let life = run(dir, pipeline).start();
     let last: Vec<(String, u64)> =
         logs.iter().flat_map(Log::counts).filter(|(_, count)| *count > 0).collect();
     wait_until("the last lines", || {
         let text = String::from_utf8(export::bytes(&out)).unwrap();
         last.iter().all(|(name, count)| text.contains(&format!("<<{name}-{}>>", count - 1)))
     });
-    life.stop().exits(0);
+    life.stop().assert_code(0);
     let events = export::read(&out);
-    export::no_id_twice(&events);
+    export::assert_unique_ids(&events);
     for (name, count) in last {
-        export::holds_all(&events, &name, count);
+        export::assert_all_numbers(&events, &name, count);
     }
 }
 
 /// Runs once to open every log. Lines rotated away before the first run would not be read.
-fn known(folder: &Path, pipeline: &str, mut logs: Vec<Log>) -> Vec<Log> {
+fn open_logs_once(dir: &Path, pipeline: &str, mut logs: Vec<Log>) -> Vec<Log> {
     logs.iter_mut().for_each(|log| log.write(20));
-    let life = run(folder, pipeline).start();
-    let out = folder.join("out.ndjson");
+    let life = run(dir, pipeline).start();
+    let out = dir.join("out.ndjson");
     wait_until("the first lines", || {
         let text = String::from_utf8(export::bytes(&out)).unwrap();
         logs.iter()
             .flat_map(Log::counts)
             .all(|(name, count)| count == 0 || text.contains(&format!("<<{name}-0>>")))
     });
-    life.stop().exits(0);
+    life.stop().assert_code(0);
     logs
 }
 
 #[test]
 fn reads_every_line_across_rotations() {
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let pipeline = pipeline(dir.path());
-    let writer = grow(known(dir.path(), &pipeline, logs(dir.path(), 500)), 20);
+    let writer = grow(open_logs_once(dir.path(), &pipeline, logs(dir.path(), 500)), 20);
     let life = run(dir.path(), &pipeline).start();
     wait_until("rotations", || writer.rotations() >= 8);
     let logs = writer.finish();
-    println!("{}", life.stop().exits(0).stderr);
-    all_is_there(dir.path(), &pipeline, &logs);
+    println!("{}", life.stop().assert_code(0).stderr);
+    finish_and_verify(dir.path(), &pipeline, &logs);
 }
 
 #[test]
 fn kill_at_each_failpoint_loses_and_duplicates_nothing() {
-    needs_faults();
-    let dir = harness::folder();
+    require_failpoints();
+    let dir = harness::test_dir();
     let pipeline = pipeline(dir.path());
     let writer = grow(logs(dir.path(), 3000), 20);
-    let points = points();
+    let points = failpoints();
     assert!(points.len() >= 20, "{points:?}");
-    for life in 0..LIVES.max(points.len()) {
+    for life in 0..KILLS.max(points.len()) {
         let point = &points[life % points.len()];
         let count = 1 + (life / points.len()) as u32;
         if life % 10 == 5 {
@@ -138,25 +138,25 @@ fn kill_at_each_failpoint_loses_and_duplicates_nothing() {
         let count = if silent { 1 } else { count };
         // A single lane runs on the reader's thread; several have their own threads.
         let lanes = if (life / points.len()).is_multiple_of(2) { "2" } else { "1" };
-        let started = run(dir.path(), &pipeline).env("LANES", lanes).fault(point, count).start();
-        if AT_THE_END.contains(&point.as_str()) {
+        let started = run(dir.path(), &pipeline).env("LANES", lanes).failpoint(point, count).start();
+        if SHUTDOWN_FAILPOINTS.contains(&point.as_str()) {
             let before = writer.rotations();
             wait_until("a rotation", || writer.rotations() > before);
             started.signal("TERM");
         }
         let done = started.wait();
         print!("{}", done.stderr);
-        done.ends_at_a_point(&format!("{point}:{count}"));
+        done.assert_aborted_at(&format!("{point}:{count}"));
         writer.pause(false);
     }
-    all_is_there(dir.path(), &pipeline, &writer.finish());
+    finish_and_verify(dir.path(), &pipeline, &writer.finish());
 }
 
 #[test]
 fn kill_at_any_time_loses_and_duplicates_nothing() {
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let pipeline = pipeline(dir.path());
-    let writer = grow(known(dir.path(), &pipeline, logs(dir.path(), 1500)), 20);
+    let writer = grow(open_logs_once(dir.path(), &pipeline, logs(dir.path(), 1500)), 20);
     let seed = std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap().as_nanos() as u64 | 1;
     println!("seed {seed}");
     let mut random = seed;
@@ -169,14 +169,14 @@ fn kill_at_any_time_loses_and_duplicates_nothing() {
         std::thread::sleep(std::time::Duration::from_millis(random / 2 % 2000));
         print!("{}", life.kill().stderr);
     }
-    all_is_there(dir.path(), &pipeline, &writer.finish());
+    finish_and_verify(dir.path(), &pipeline, &writer.finish());
 }
 
 #[test]
 fn logs_renamed_within_the_pattern_are_read_once_despite_kills() {
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let root = dir.path().display();
-    let pipeline = harness::put(
+    let pipeline = harness::write_file(
         dir.path(),
         "pipeline.yaml",
         format!(
@@ -221,9 +221,9 @@ fn logs_renamed_within_the_pattern_are_read_once_despite_kills() {
     wait_until("every line", || (1..=last).all(&has));
     // Longer than the scan interval for new files.
     std::thread::sleep(std::time::Duration::from_millis(1500));
-    life.stop().exits(0);
+    life.stop().assert_code(0);
     let events = export::read(&out);
-    export::no_id_twice(&events);
+    export::assert_unique_ids(&events);
     // All lines are present, so the count rules out duplicates. Each file is a partition, so order is not checked.
     assert_eq!(events.len() as u64, last);
 }

@@ -39,11 +39,11 @@ fn numbers(text: &str, name: &str) -> Vec<u32> {
 }
 
 #[track_caller]
-fn counts(text: &str, name: &str, to: u32) {
+fn assert_sequence(text: &str, name: &str, to: u32) {
     assert_eq!(numbers(text, name), (0..to).collect::<Vec<_>>(), "{name}");
 }
 
-fn waits_for_text(container: &Container, text: &str) {
+fn wait_for_text(container: &Container, text: &str) {
     wait_until(text, || {
         let (out, err) = container.logs(Vec::<String>::new());
         out.contains(text) || err.contains(text)
@@ -60,11 +60,11 @@ fn deployments_are_merged_in_time_order_and_tail_matches_the_container_engine() 
         .map(|name| start(&engine, &run, name, &counter(name, 0, 30, "0.02")))
         .collect();
     for (container, name) in boxes.iter().zip(["a", "b", "c"]) {
-        waits_for_text(container, &format!("<<{name}-err-29>>"));
-        waits_for_text(container, &format!("<<{name}-out-29>>"));
+        wait_for_text(container, &format!("<<{name}-err-29>>"));
+        wait_for_text(container, &format!("<<{name}-out-29>>"));
     }
-    let done = logs(&engine, &["--all", "--label", &selected, "--format", "json"]).done().exits(0);
-    let events = done.json();
+    let output = logs(&engine, &["--all", "--label", &selected, "--format", "json"]).output().assert_code(0);
+    let events = output.json();
     assert_eq!(events.len(), 3 * 30 * 2);
     // The container engine timestamps a line before writing it, so a container's two streams may be slightly out of
     // order.
@@ -79,8 +79,8 @@ fn deployments_are_merged_in_time_order_and_tail_matches_the_container_engine() 
         .collect();
     assert!(times.is_sorted(), "in time order");
     for name in ["a", "b", "c"] {
-        counts(done.text(), &format!("{name}-out"), 30);
-        counts(done.text(), &format!("{name}-err"), 30);
+        assert_sequence(output.text(), &format!("{name}-out"), 30);
+        assert_sequence(output.text(), &format!("{name}-err"), 30);
     }
 
     let (one, id) = (&boxes[0], boxes[0].id());
@@ -89,7 +89,7 @@ fn deployments_are_merged_in_time_order_and_tail_matches_the_container_engine() 
     both.extend(out.lines().chain(err.lines()).map(str::to_owned));
     both.sort();
     for target in [one.name(), id, &id[..12]] {
-        let raw = logs(&engine, &[target, "--format", "raw", "--timestamps"]).done().exits(0);
+        let raw = logs(&engine, &[target, "--format", "raw", "--timestamps"]).output().assert_code(0);
         let mut lines: Vec<&str> = raw.text().lines().collect();
         lines.sort_unstable();
         assert_eq!(lines.len(), both.len(), "{target}");
@@ -97,15 +97,15 @@ fn deployments_are_merged_in_time_order_and_tail_matches_the_container_engine() 
             assert_eq!(line.split_once(' ').unwrap().1, theirs.split_once(' ').unwrap().1);
         }
     }
-    let tail = logs(&engine, &[one.name(), "--format", "raw", "--tail", "7"]).done().exits(0);
+    let tail = logs(&engine, &[one.name(), "--format", "raw", "--tail", "7"]).output().assert_code(0);
     assert_eq!(tail.text(), one.text(["--tail=7"]));
 
     let middle = both[both.len() / 2].split_once(' ').unwrap().0;
     let (out, err) = one.logs(["--since", middle]);
-    let since = logs(&engine, &[one.name(), "--format", "raw", "--since", middle]).done().exits(0);
+    let since = logs(&engine, &[one.name(), "--format", "raw", "--since", middle]).output().assert_code(0);
     assert_eq!(since.text().lines().count(), out.lines().count() + err.lines().count());
     let (out, err) = one.logs(["--until", middle]);
-    let until = logs(&engine, &[one.name(), "--format", "raw", "--until", middle]).done().exits(0);
+    let until = logs(&engine, &[one.name(), "--format", "raw", "--until", middle]).output().assert_code(0);
     let theirs = out.lines().count() + err.lines().count();
     // Container engines differ on whether the bound is inclusive.
     assert!((theirs..=theirs + 2).contains(&until.text().lines().count()));
@@ -120,7 +120,7 @@ fn lines_of_a_sparse_stream_keep_the_container_engine_order() {
     for reader in ["file", "api"] {
         let ours = |more: &[&str]| {
             let args = [container.name(), "--format", "raw", "--read", reader];
-            logs(&engine, &args).args(more).done().exits(0).text().to_owned()
+            logs(&engine, &args).args(more).output().assert_code(0).text().to_owned()
         };
         assert_eq!(ours(&[]), container.text([""; 0]), "{reader}");
         for tail in ["5", "12", "13", "14"] {
@@ -141,8 +141,8 @@ fn followed_records_arrive_promptly_and_in_order() {
         start(&engine, &run, name, &format!("while :; do echo {name}; sleep {pause}; done"))
     };
     let (often, seldom) = (forever("often", "0.1"), forever("seldom", "1.9"));
-    waits_for_text(&often, "often");
-    waits_for_text(&seldom, "seldom");
+    wait_for_text(&often, "often");
+    wait_for_text(&seldom, "seldom");
     for reader in ["file", "api"] {
         let selected = format!("{RUN}={run}");
         // Longer than the delays of a busy machine, shorter than the multiline flush timeout.
@@ -182,9 +182,9 @@ fn follow_misses_nothing_while_containers_restart_vanish_and_appear() {
     let stays = start(&engine, &run, "stays", &forever("stays"));
     let restarts = start(&engine, &run, "restarts", &forever("restarts"));
     let goes = start(&engine, &run, "goes", &counter("goes", 0, 40, "0.005"));
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let out = dir.path().join("out.txt");
-    let life = logs(&engine, &["--all", "--follow", "--filter", "ERROR|WARN", "--label", &selected])
+    let process = logs(&engine, &["--all", "--follow", "--filter", "ERROR|WARN", "--label", &selected])
         .args(["--format", "raw", "--output"])
         .args([&out])
         .start();
@@ -208,17 +208,17 @@ fn follow_misses_nothing_while_containers_restart_vanish_and_appear() {
         let head = format!("{name}-err");
         wait_until(name, || numbers(&text(), &head).len() >= numbers(theirs, &head).len());
     }
-    let done = life.stop();
+    let output = process.stop();
     let text = text();
     assert!(!text.contains("-out-"), "filtered");
     for (name, theirs) in &expected {
         let head = format!("{name}-err");
         assert_eq!(numbers(&text, &head), numbers(theirs, &head), "{name}: every line, once, in order");
     }
-    counts(&text, "goes-err", 40);
+    assert_sequence(&text, "goes-err", 40);
     for (part, name) in [("joined", late.name()), ("exited", restarts.name())] {
-        let found = done.stderr.lines().any(|line| line.contains(part) && line.contains(name));
-        assert!(found, "{name} {part}: {}", done.stderr);
+        let found = output.stderr.lines().any(|line| line.contains(part) && line.contains(name));
+        assert!(found, "{name} {part}: {}", output.stderr);
     }
 }
 
@@ -228,14 +228,14 @@ fn unknown_target_gets_a_suggestion() {
     let template = services::unique("filesystem");
     let there = engine.deployment(&template, BUSYBOX).command(["sleep", "1000"]).start();
     let wrong = template.replace("filesystem", "filesytem");
-    let done = logs(&engine, &[&wrong]).done().exits(1);
-    done.says(&format!("no deployment '{wrong}'; did you mean '{template}' (1 running)?"));
-    let done = logs(&engine, &[]).done().exits(2).says(there.name());
-    done.says("mcpp logs");
-    logs(&engine, &["--label", "no.such=label"]).done().exits(0).says("no container matches");
+    let output = logs(&engine, &[&wrong]).output().assert_code(1);
+    output.assert_stderr_contains(&format!("no deployment '{wrong}'; did you mean '{template}' (1 running)?"));
+    let output = logs(&engine, &[]).output().assert_code(2).assert_stderr_contains(there.name());
+    output.assert_stderr_contains("mcpp logs");
+    logs(&engine, &["--label", "no.such=label"]).output().assert_code(0).assert_stderr_contains("no container matches");
     for check in [&["--strict"] as &[&str], &["--fail-on", "level >= ERROR"]] {
         for none in [["--label", "no.such=label"], ["--project", "no-such-project"]] {
-            logs(&engine, &none).args(check).done().exits(1).says("no container matches");
+            logs(&engine, &none).args(check).output().assert_code(1).assert_stderr_contains("no container matches");
         }
     }
 }
@@ -252,12 +252,12 @@ fn unreadable_log_driver_is_a_warning_unless_nothing_is_readable() {
         .option("--log-driver=none")
         .start();
     mute.wait();
-    logs(&engine, &["--all", "--label", &selected]).done().exits(1).says(mute.name());
+    logs(&engine, &["--all", "--label", &selected]).output().assert_code(1).assert_stderr_contains(mute.name());
     let open = start(&engine, &run, "open", "echo shown");
     open.wait();
     let args = ["--all", "--label", selected.as_str(), "--format", "raw"];
-    assert_eq!(logs(&engine, &args).done().exits(0).says(mute.name()).text(), "shown\n");
-    logs(&engine, &args).args(["--strict"]).done().exits(1);
+    assert_eq!(logs(&engine, &args).output().assert_code(0).assert_stderr_contains(mute.name()).text(), "shown\n");
+    logs(&engine, &args).args(["--strict"]).output().assert_code(1);
 }
 
 #[test]
@@ -266,10 +266,10 @@ fn lifecycle_events_are_shown_on_request() {
     let run = services::unique("run");
     let selected = format!("{RUN}={run}");
     let first = start(&engine, &run, "first", "echo ready; sleep 1000");
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let out = dir.path().join("out.ndjson");
     let text = || std::fs::read_to_string(&out).unwrap_or_default();
-    let life = logs(
+    let process = logs(
         &engine,
         &["--all", "--label", &selected, "--follow", "--events", "--format", "json", "--output"],
     )
@@ -278,7 +278,7 @@ fn lifecycle_events_are_shown_on_request() {
     wait_until("the first line", || text().contains("ready"));
     let second = start(&engine, &run, "second", "sleep 0.3; exit 3");
     wait_until("its end", || text().contains("exited with code 3"));
-    life.stop();
+    process.stop();
     let text = text();
     let events: Vec<Value> = text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
     let of = |container: &Container| -> Vec<String> {
@@ -300,10 +300,10 @@ fn oom_health_and_restart_events_have_a_kind() {
     let run = services::unique("run");
     let selected = format!("{RUN}={run}");
     let first = start(&engine, &run, "first", "echo ready; sleep 1000");
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let out = dir.path().join("out.ndjson");
     let text = || std::fs::read_to_string(&out).unwrap_or_default();
-    let life = logs(&engine, &["--label", &selected, "--follow", "--events", "--format", "json", "--output"])
+    let process = logs(&engine, &["--label", &selected, "--follow", "--events", "--format", "json", "--output"])
         .args([&out])
         .start();
     wait_until("the first line", || text().contains("ready"));
@@ -321,7 +321,7 @@ fn oom_health_and_restart_events_have_a_kind() {
     let gone = hungry.name().to_owned();
     hungry.remove();
     wait_until("its removal", || text().contains(&format!("{gone} was removed")));
-    life.stop();
+    process.stop();
     let text = text();
     let events: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let kinds = |name: &str| -> Vec<(&str, &str)> {
@@ -351,13 +351,13 @@ fn ctrl_c_exits_with_130_and_a_closed_pipe_with_0() {
     let run = services::unique("run");
     let selected = format!("{RUN}={run}");
     let busy = start(&engine, &run, "busy", &counter("busy", 0, 1_000_000, "0.01"));
-    waits_for_text(&busy, "<<busy-err-3>>");
-    let dir = harness::folder();
+    wait_for_text(&busy, "<<busy-err-3>>");
+    let dir = harness::test_dir();
     let out = dir.path().join("out.txt");
-    let life = logs(&engine, &["--all", "--label", &selected, "--follow", "--output"]).args([&out]).start();
+    let process = logs(&engine, &["--all", "--label", &selected, "--follow", "--output"]).args([&out]).start();
     wait_until("a line", || std::fs::metadata(&out).is_ok_and(|file| file.len() > 0));
-    life.signal("INT");
-    life.wait().exits(130);
+    process.signal("INT");
+    process.wait().assert_code(130);
 
     let mut child = std::process::Command::new(env!("CARGO_BIN_EXE_mcpp"))
         .args(["logs", "--host", engine.host(), "--all", "--label", &selected, "--follow"])
@@ -397,7 +397,7 @@ fn idle_stream_shows_its_status_on_a_terminal() {
     let engine = services::docker();
     let run = services::unique("run");
     let quiet = start(&engine, &run, "quiet", "echo INFO nothing; sleep 1000");
-    waits_for_text(&quiet, "nothing");
+    wait_for_text(&quiet, "nothing");
     let mcpp = env!("CARGO_BIN_EXE_mcpp");
     let command = format!(
         "timeout -s INT 12 {mcpp} logs --host {} --all --label {RUN}={run} --follow --filter ERROR",
@@ -416,12 +416,12 @@ fn exact_container_name_takes_precedence_over_a_template_name() {
     let other = engine.shell(services::unique("other"), "echo other").label("template", &name).start();
     one.wait();
     other.wait();
-    assert_eq!(logs(&engine, &[&name, "--format", "raw"]).done().exits(0).text(), "mine\n");
-    let all = logs(&engine, &[&format!("template:{name}"), "--format", "raw"]).done().exits(0);
+    assert_eq!(logs(&engine, &[&name, "--format", "raw"]).output().assert_code(0).text(), "mine\n");
+    let all = logs(&engine, &[&format!("template:{name}"), "--format", "raw"]).output().assert_code(0);
     assert_eq!(all.text(), "other\n");
     // No container has both.
     let both = ["--label", "template=x", "--label", &format!("template={name}")];
-    assert_eq!(logs(&engine, &both).done().exits(0).says("no container matches").text(), "");
+    assert_eq!(logs(&engine, &both).output().assert_code(0).assert_stderr_contains("no container matches").text(), "");
 }
 
 #[test]
@@ -431,20 +431,20 @@ fn follow_reports_renames_and_restarts() {
     let selected = format!("{RUN}={run}");
     let one = start(&engine, &run, "old", "echo ready; exec sleep 1000");
     let new = services::unique("new");
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let out = dir.path().join("out.txt");
-    let life = logs(&engine, &["--all", "--label", &selected, "--follow", "--output"]).args([&out]).start();
+    let process = logs(&engine, &["--all", "--label", &selected, "--follow", "--output"]).args([&out]).start();
     let lines = |name: &str| {
         let text = std::fs::read_to_string(&out).unwrap_or_default();
         text.lines().filter(|line| line.contains(name) && line.contains("ready")).count()
     };
     wait_until("its first line", || lines(one.name()) == 1);
-    engine.ask(["rename", one.id(), &new]);
+    engine.cli(["rename", one.id(), &new]);
     one.restart();
     wait_until("its second line", || lines(&new) == 1);
-    let done = life.stop().says(&format!("{} was renamed to {new}", one.name()));
-    let done = done.says(&format!("{new} exited with code 137")).says(&format!("{new} started again"));
-    assert_eq!(done.stderr.matches("started again").count(), 1, "{}", done.stderr);
+    let output = process.stop().assert_stderr_contains(&format!("{} was renamed to {new}", one.name()));
+    let output = output.assert_stderr_contains(&format!("{new} exited with code 137")).assert_stderr_contains(&format!("{new} started again"));
+    assert_eq!(output.stderr.matches("started again").count(), 1, "{}", output.stderr);
 }
 
 #[test]
@@ -475,7 +475,7 @@ fn own_container_is_neither_suggested_nor_read() {
     let engine = services::docker();
     let run = services::unique("run");
     let other = start(&engine, &run, "other", "echo heard; sleep 1000");
-    waits_for_text(&other, "heard");
+    wait_for_text(&other, "heard");
     let script = format!("echo own; /mcpp logs; /mcpp logs --label {RUN}={run} --format raw");
     let socket = engine.host().strip_prefix("unix://").unwrap();
     let own = engine

@@ -6,8 +6,8 @@ mod harness;
 use std::path::Path;
 
 use harness::loki::{EntryAdapter, Loki, Rules, StreamAdapter, Version, streams};
-use harness::web::{Say, Web};
-use harness::{Done, export, folder, mcpp, put};
+use harness::web::{HttpReply, MockServer};
+use harness::{ProcessOutput, export, test_dir, mcpp, write_file};
 use serde_json::Value;
 
 const LINES: &str = "2026-01-27T16:47:30.001Z INFO one\n2026-01-27T16:47:30.002Z ERROR tool_error: read_file no such file\n\
@@ -18,26 +18,26 @@ const LINES: &str = "2026-01-27T16:47:30.001Z INFO one\n2026-01-27T16:47:30.002Z
 const START: i64 = 1_769_532_450_000_000_000;
 
 /// Runs a pipeline of these lines into a sink with these settings.
-fn run(dir: &Path, lines: &str, settings: &str) -> Done {
-    let input = put(dir, "in.log", lines);
+fn run(dir: &Path, lines: &str, settings: &str) -> ProcessOutput {
+    let input = write_file(dir, "in.log", lines);
     let pipeline = format!(
         "sources: {{ in: {{ file: {{ paths: ['{input}'], deployment: demo }} }} }}\n\
          stages: [ {{ parse: auto }}, {{ extract: tools }} ]\nsinks:\n  out:\n    loki: {{ {settings} }}\n"
     );
-    let pipeline = put(dir, "pipeline.yaml", pipeline);
-    mcpp(["run", "--once", &pipeline, "--data-dir"]).args([dir.join("data")]).done()
+    let pipeline = write_file(dir, "pipeline.yaml", pipeline);
+    mcpp(["run", "--once", &pipeline, "--data-dir"]).args([dir.join("data")]).output()
 }
 
-fn letters(dir: &Path) -> Vec<Value> {
-    harness::letters(&dir.join("data"), "out")
+fn dead_letters(dir: &Path) -> Vec<Value> {
+    harness::read_dead_letters(&dir.join("data"), "out")
 }
 
-fn stored() -> Web {
-    Web::start(|_| Say::status(204))
+fn accepting_server() -> MockServer {
+    MockServer::start(|_| HttpReply::status(204))
 }
 
-fn all(web: &Web) -> Vec<StreamAdapter> {
-    let mut all: Vec<_> = web.heard().iter().flat_map(streams).collect();
+fn received_streams(web: &MockServer) -> Vec<StreamAdapter> {
+    let mut all: Vec<_> = web.requests().iter().flat_map(streams).collect();
     all.sort_by(|a, b| a.labels.cmp(&b.labels));
     all
 }
@@ -48,17 +48,17 @@ fn lines(stream: &StreamAdapter) -> Vec<&str> {
 
 #[test]
 fn every_field_arrives_where_it_belongs() {
-    let (web, dir) = (stored(), folder());
+    let (web, dir) = (accepting_server(), test_dir());
     let settings = format!(
         "url: '{}', tenant: 'team-{{deployment}}', auth: {{ user: '1', password: geheim }}",
         web.url()
     );
-    run(dir.path(), LINES, &settings).exits(0);
-    for heard in web.heard() {
+    run(dir.path(), LINES, &settings).assert_code(0);
+    for heard in web.requests() {
         assert_eq!(heard.header("x-scope-orgid"), Some("team-demo"));
         assert_eq!(heard.header("authorization"), Some("Basic MTpnZWhlaW0="));
     }
-    let found = all(&web);
+    let found = received_streams(&web);
     let [error, info] = &found[..] else { panic!("{found:?}") };
     assert_eq!(error.labels, "{deployment=\"demo\", level=\"ERROR\", service_name=\"demo\"}");
     assert_eq!(info.labels, "{deployment=\"demo\", level=\"INFO\", service_name=\"demo\"}");
@@ -85,15 +85,15 @@ fn every_field_arrives_where_it_belongs() {
 
 #[test]
 fn json_encoding_with_custom_labels_and_line_format() {
-    let (web, dir) = (stored(), folder());
+    let (web, dir) = (accepting_server(), test_dir());
     let settings = format!(
         "url: '{}/loki/api/v1/push', encoding: json, compression: gzip, labels: {{ app: 'x-{{deployment}}' }}, \
          metadata: {{ who: '{{tool.name}}' }}, format: json",
         web.url()
     );
-    run(dir.path(), LINES, &settings).exits(0);
-    assert!(web.heard().iter().all(|heard| heard.header("content-encoding") == Some("gzip")));
-    let found = all(&web);
+    run(dir.path(), LINES, &settings).assert_code(0);
+    assert!(web.requests().iter().all(|heard| heard.header("content-encoding") == Some("gzip")));
+    let found = received_streams(&web);
     assert!(found.iter().all(|stream| stream.labels == "{app=\"x-demo\"}"), "{found:?}");
     let entries: Vec<&EntryAdapter> = found.iter().flat_map(|stream| &stream.entries).collect();
     assert_eq!(entries.len(), 4);
@@ -136,15 +136,15 @@ fn ingest(newest: &mut i64, stream: &StreamAdapter) -> Option<String> {
 #[test]
 fn entries_too_far_behind_become_dead_letters_without_resends() {
     let newest = std::sync::Mutex::new(0);
-    let web = Web::start(move |heard| {
+    let web = MockServer::start(move |heard| {
         let found = streams(heard);
         assert_eq!(found.len(), 1);
         match ingest(&mut newest.lock().unwrap(), &found[0]) {
-            Some(text) => Say::Answer(400, vec![], text.into_bytes()),
-            None => Say::status(204),
+            Some(text) => HttpReply::Full(400, vec![], text.into_bytes()),
+            None => HttpReply::status(204),
         }
     });
-    let dir = folder();
+    let dir = test_dir();
     let text: String = (0..200)
         .map(|n| {
             let back = if n > 20 && n % 2 == 1 { 7200 } else { 0 };
@@ -152,21 +152,21 @@ fn entries_too_far_behind_become_dead_letters_without_resends() {
             format!("{} INFO line {n}\n", time.to_rfc3339_opts(chrono::SecondsFormat::Secs, true))
         })
         .collect();
-    run(dir.path(), &text, &format!("url: '{}'", web.url())).exits(0);
+    run(dir.path(), &text, &format!("url: '{}'", web.url())).assert_code(0);
     let mut dead: Vec<String> =
-        letters(dir.path()).iter().map(|letter| export::message(&letter["event"]).to_owned()).collect();
+        dead_letters(dir.path()).iter().map(|letter| export::message(&letter["event"]).to_owned()).collect();
     dead.sort_unstable();
     let mut wanted: Vec<String> = (21..200).step_by(2).map(|n| format!("line {n}")).collect();
     wanted.sort_unstable();
     assert_eq!(dead, wanted);
-    assert!(letters(dir.path())[0]["reason"].as_str().unwrap().starts_with("entry too far behind"));
-    let sent: usize = all(&web).iter().map(|stream| stream.entries.len()).sum();
+    assert!(dead_letters(dir.path())[0]["reason"].as_str().unwrap().starts_with("entry too far behind"));
+    let sent: usize = received_streams(&web).iter().map(|stream| stream.entries.len()).sum();
     assert_eq!(sent, 200, "each was sent once");
 }
 
 #[test]
 fn only_the_oversized_entry_becomes_a_dead_letter() {
-    let web = Web::start(|heard| {
+    let web = MockServer::start(|heard| {
         let found = streams(heard);
         match found.iter().flat_map(|s| &s.entries).find(|entry| entry.line.len() > 100) {
             Some(entry) => {
@@ -175,35 +175,35 @@ fn only_the_oversized_entry_becomes_a_dead_letter() {
                     found[0].labels,
                     entry.line.len()
                 );
-                Say::Answer(400, vec![], text.into_bytes())
+                HttpReply::Full(400, vec![], text.into_bytes())
             }
-            None => Say::status(204),
+            None => HttpReply::status(204),
         }
     });
-    let (dir, long) = (folder(), "x".repeat(200));
+    let (dir, long) = (test_dir(), "x".repeat(200));
     let text = format!(
         "2026-01-27T16:47:30Z INFO one\n2026-01-27T16:47:31Z INFO {long}\n2026-01-27T16:47:32Z INFO three\n"
     );
-    run(dir.path(), &text, &format!("url: '{}'", web.url())).exits(0);
-    let letters = letters(dir.path());
+    run(dir.path(), &text, &format!("url: '{}'", web.url())).assert_code(0);
+    let letters = dead_letters(dir.path());
     assert_eq!(letters.len(), 1);
     assert_eq!((export::message(&letters[0]["event"]), &letters[0]["status"]), (&long[..], &400.into()));
-    let last = web.heard().pop().unwrap();
+    let last = web.requests().pop().unwrap();
     assert!(streams(&last).iter().all(|stream| stream.entries.iter().all(|entry| entry.line.len() < 100)));
 }
 
 #[test]
 fn dead_letter_is_replayed_unchanged() {
-    let (refuses, dir) = (Web::start(|_| Say::Answer(400, vec![], b"no labels".to_vec())), folder());
-    run(dir.path(), LINES, &format!("url: '{}'", refuses.url())).exits(0);
-    assert_eq!(letters(dir.path()).len(), 4);
-    let takes = stored();
+    let (refuses, dir) = (MockServer::start(|_| HttpReply::Full(400, vec![], b"no labels".to_vec())), test_dir());
+    run(dir.path(), LINES, &format!("url: '{}'", refuses.url())).assert_code(0);
+    assert_eq!(dead_letters(dir.path()).len(), 4);
+    let takes = accepting_server();
     let pipeline = std::fs::read_to_string(dir.path().join("pipeline.yaml")).unwrap();
-    let pipeline = put(dir.path(), "pipeline.yaml", pipeline.replace(&refuses.url(), &takes.url()));
+    let pipeline = write_file(dir.path(), "pipeline.yaml", pipeline.replace(&refuses.url(), &takes.url()));
     let replay =
         mcpp(["dlq", "replay", "out", "--pipeline", &pipeline, "--data-dir"]).args([dir.path().join("data")]);
-    replay.done().exits(0);
-    let found = all(&takes);
+    replay.output().assert_code(0);
+    let found = received_streams(&takes);
     assert_eq!(found.iter().map(|stream| stream.entries.len()).sum::<usize>(), 4);
     let four = found.iter().flat_map(|stream| &stream.entries).find(|entry| entry.line == "four").unwrap();
     assert_eq!((four.time(), four.metadata("trace_id")), (START + 4_000_005, Some("4bf9")));
@@ -220,9 +220,9 @@ fn entry(loki: &Loki, start: &str) -> EntryAdapter {
 #[test]
 fn a_loki_without_structured_metadata_gets_the_fields_in_the_line() {
     for version in [Version::V2_9, Version::V3_0, Version::V3_4, Version::V3_7] {
-        let (loki, dir) = (Loki::start(Rules { metadata: false, ..Rules::of(version) }), folder());
-        let done = run(dir.path(), LINES, &format!("url: '{}'", loki.web.url())).exits(0);
-        assert_eq!((loki.stored().len(), letters(dir.path()).len()), (4, 0), "{version:?}");
+        let (loki, dir) = (Loki::start(Rules { metadata: false, ..Rules::defaults(version) }), test_dir());
+        let done = run(dir.path(), LINES, &format!("url: '{}'", loki.web.url())).assert_code(0);
+        assert_eq!((loki.stored().len(), dead_letters(dir.path()).len()), (4, 0), "{version:?}");
         assert!(loki.stored().iter().all(|(_, entry)| entry.metadata.is_empty()));
         assert_eq!(
             entry(&loki, "tool_error").line,
@@ -233,22 +233,22 @@ fn a_loki_without_structured_metadata_gets_the_fields_in_the_line() {
         assert!(done.stderr.contains("allow_structured_metadata: true"), "{}", done.stderr);
         // Only the first request was rejected.
         let sent: Vec<EntryAdapter> =
-            loki.web.heard().iter().flat_map(streams).flat_map(|stream| stream.entries).collect();
+            loki.web.requests().iter().flat_map(streams).flat_map(|stream| stream.entries).collect();
         assert_eq!(sent.iter().filter(|entry| !entry.metadata.is_empty()).count(), 4, "{sent:?}");
     }
 }
 
 #[test]
 fn formatted_lines_stay_parseable_without_structured_metadata() {
-    let rules = Rules { metadata: false, ..Rules::of(Version::V3_7) };
+    let rules = Rules { metadata: false, ..Rules::defaults(Version::V3_7) };
     for (format, encoding) in [("json", "protobuf"), ("json", "json"), ("raw", "protobuf")] {
-        let (loki, dir) = (Loki::start(rules), folder());
+        let (loki, dir) = (Loki::start(rules), test_dir());
         let settings = format!(
             "url: '{}', encoding: {encoding}, format: {format}, metadata: {{ who: 'x-{{deployment}}' }}",
             loki.web.url()
         );
-        run(dir.path(), LINES, &settings).exits(0);
-        assert_eq!((loki.stored().len(), letters(dir.path()).len()), (4, 0));
+        run(dir.path(), LINES, &settings).assert_code(0);
+        assert_eq!((loki.stored().len(), dead_letters(dir.path()).len()), (4, 0));
         let last = entry(&loki, "{").line;
         if format == "raw" {
             assert_eq!(Some(last.as_str()), LINES.lines().last());
@@ -269,11 +269,11 @@ fn event_over_the_metadata_limit_loses_no_fields() {
          {{\"time\":\"2026-01-27T16:47:31Z\",\"msg\":\"large\",\"body\":\"{long}\",\"user\":\"7\"}}\n\
          {{\"time\":\"2026-01-27T16:47:32Z\",\"msg\":\"small\",\"user\":\"8\"}}\n"
     );
-    let lower = Rules { entries: 5, size: 100, ..Rules::of(Version::V3_4) };
-    for rules in [Rules::of(Version::V3_0), Rules::of(Version::V3_7), lower] {
-        let (loki, dir) = (Loki::start(rules), folder());
-        let done = run(dir.path(), &text, &format!("url: '{}'", loki.web.url())).exits(0);
-        assert_eq!(letters(dir.path()), Vec::<Value>::new(), "{rules:?}");
+    let lower = Rules { entries: 5, size: 100, ..Rules::defaults(Version::V3_4) };
+    for rules in [Rules::defaults(Version::V3_0), Rules::defaults(Version::V3_7), lower] {
+        let (loki, dir) = (Loki::start(rules), test_dir());
+        let done = run(dir.path(), &text, &format!("url: '{}'", loki.web.url())).assert_code(0);
+        assert_eq!(dead_letters(dir.path()), Vec::<Value>::new(), "{rules:?}");
         let many = entry(&loki, "many");
         for n in 0..200 {
             let (name, value) = (format!("f{n}"), format!("v{n}"));
@@ -290,12 +290,12 @@ fn event_over_the_metadata_limit_loses_no_fields() {
 
 #[test]
 fn fields_never_make_a_line_too_long() {
-    let rules = Rules { metadata: false, line: 100, ..Rules::of(Version::V3_7) };
-    let (loki, dir) = (Loki::start(rules), folder());
+    let rules = Rules { metadata: false, line: 100, ..Rules::defaults(Version::V3_7) };
+    let (loki, dir) = (Loki::start(rules), test_dir());
     let text =
         format!("{{\"time\":\"2026-01-27T16:47:30Z\",\"msg\":\"one\",\"body\":\"{}\"}}\n", "x".repeat(500));
-    run(dir.path(), &text, &format!("url: '{}'", loki.web.url())).exits(0);
-    assert_eq!(letters(dir.path()).len(), 0);
+    run(dir.path(), &text, &format!("url: '{}'", loki.web.url())).assert_code(0);
+    assert_eq!(dead_letters(dir.path()).len(), 0);
     let line = entry(&loki, "one body=xxx").line;
     assert!(line.len() <= 100 && line.ends_with("x…"), "{line}");
 }
@@ -304,33 +304,33 @@ fn fields_never_make_a_line_too_long() {
 fn check(dir: &Path, settings: &str, code: i32) -> String {
     let text =
         format!("sources: {{ in: {{ stdin: {{}} }} }}\nsinks: {{ out: {{ loki: {{ {settings} }} }} }}\n");
-    let file = put(dir, "pipeline.yaml", text);
-    mcpp(["check", "--connect", &file]).done().exits(code).text().to_owned()
+    let file = write_file(dir, "pipeline.yaml", text);
+    mcpp(["check", "--connect", &file]).output().assert_code(code).text().to_owned()
 }
 
 #[test]
 fn check_connect_verifies_access() {
-    let dir = folder();
+    let dir = test_dir();
     for (status, part) in [(401, "401"), (404, "404"), (500, "500")] {
-        let web = Web::start(move |heard| {
+        let web = MockServer::start(move |heard| {
             assert!(streams(heard).is_empty());
-            Say::Answer(status, vec![], b"said".to_vec())
+            HttpReply::Full(status, vec![], b"said".to_vec())
         });
         let said = check(dir.path(), &format!("url: '{}'", web.url()), 1);
         assert!(said.contains(part), "{status}: {said}");
     }
     // The tenant depends on the event, so the probe has none.
-    let web = Web::start(|_| Say::Answer(401, vec![], b"no org id\n".to_vec()));
+    let web = MockServer::start(|_| HttpReply::Full(401, vec![], b"no org id\n".to_vec()));
     check(dir.path(), &format!("url: '{}', tenant: '{{deployment}}'", web.url()), 0);
     check(dir.path(), &format!("url: '{}'", web.url()), 1);
 }
 
 #[test]
 fn check_connect_detects_structured_metadata_without_storing_entries() {
-    let dir = folder();
+    let dir = test_dir();
     for version in [Version::V2_9, Version::V3_0, Version::V3_7] {
         for (metadata, config) in [(false, false), (false, true), (true, true), (true, false)] {
-            let loki = Loki::start(Rules { metadata, config, ..Rules::of(version) });
+            let loki = Loki::start(Rules { metadata, config, ..Rules::defaults(version) });
             let said = check(dir.path(), &format!("url: '{}'", loki.web.url()), 0);
             let part =
                 if metadata { "and accepts structured metadata" } else { "and rejects structured metadata" };

@@ -6,7 +6,7 @@
 use std::fmt::Write;
 use std::fs;
 
-use mcpp::metrics::catalog::{CONTAINERS, MetricInfo, OWN, TOOLS};
+use mcpp::metrics::catalog::{CONTAINERS, MetricInfo, INTERNAL, TOOLS};
 use mcpp::metrics::unit_of;
 use mcpp::plan::{CheckOptions, Plan, reference};
 
@@ -26,7 +26,7 @@ Labels without a value are omitted. A series with an unknown value is omitted to
 ";
 
 /// Sections of the metrics page: title, where the metrics are exposed, and their entries.
-const METRICS_PARTS: [(&str, &str, &[MetricInfo]); 3] = [
+const METRICS_SECTIONS: [(&str, &str, &[MetricInfo]); 3] = [
     (
         "Containers",
         "Exposed by `mcpp metrics`, and by `mcpp metrics --serve ADDRESS` at `/metrics`. JSON and CSV name them without `mcp_deployment_` and `_total`.",
@@ -37,7 +37,7 @@ const METRICS_PARTS: [(&str, &str, &[MetricInfo]); 3] = [
         "Exposed by `mcpp metrics` and by the `prometheus` sink of pipelines with a `metrics: tools` stage. The last two also cover custom metrics.",
         TOOLS,
     ),
-    ("mcpp itself", "Exposed by `mcpp run` at `/metrics` on the `api:` address, in this order.", OWN),
+    ("mcpp itself", "Exposed by `mcpp run` at `/metrics` on the `api:` address, in this order.", INTERNAL),
 ];
 
 fn bless() -> bool {
@@ -70,7 +70,7 @@ fn schema_matches_the_types() {
 #[test]
 fn metrics_page_matches_the_catalog() {
     let mut page = METRICS_HEAD.to_owned();
-    for (title, place, metrics) in METRICS_PARTS {
+    for (title, place, metrics) in METRICS_SECTIONS {
         let head =
             "| metric | type | labels | unit | meaning | alert when |\n|---|---|---|---|---|---|";
         writeln!(page, "\n## {title}\n\n{place}\n\n{head}").unwrap();

@@ -6,18 +6,18 @@ mod harness;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use harness::scripted::Scripted;
-use harness::services::{self, Container, Engine, New};
-use harness::web::{Heard, Say, Web};
-use harness::{Done, mcp, mcpp, wait_for};
+use harness::scripted::MockEngine;
+use harness::services::{self, Container, Engine, ContainerBuilder};
+use harness::web::{RecordedRequest, HttpReply, MockServer};
+use harness::{ProcessOutput, mcp, mcpp, wait_for};
 use serde_json::{Value, json};
 
 /// A mock engine with one deployment, `mcp-files`, whose port 8000 is published at the address of `server`.
-fn engine(server: &Web) -> Scripted {
+fn engine(server: &MockServer) -> MockEngine {
     let port = json!({ "IP": "0.0.0.0", "PrivatePort": 8000, "PublicPort": server.port(), "Type": "tcp" });
     let mut files = container("mcp-files", "running");
     files["Ports"] = json!([port]);
-    Scripted::with(json!([files, container("mcp-stdio", "running"), container("mcp-old", "exited")]), |_| {
+    MockEngine::with_containers(json!([files, container("mcp-stdio", "running"), container("mcp-old", "exited")]), |_| {
         None
     })
 }
@@ -28,13 +28,13 @@ fn container(name: &str, state: &str) -> Value {
 }
 
 /// Runs `mcpp tools files MORE…` against a server that responds with `respond`.
-fn tools(answer: impl Fn(&Heard) -> Say + Send + Sync + 'static, more: &[&str]) -> Done {
-    let server = Web::start(answer);
+fn tools(respond: impl Fn(&RecordedRequest) -> HttpReply + Send + Sync + 'static, more: &[&str]) -> ProcessOutput {
+    let server = MockServer::start(respond);
     let engine = engine(&server);
-    mcpp(["tools", "files", "--host", &engine.host()]).args(more).done()
+    mcpp(["tools", "files", "--host", &engine.host()]).args(more).output()
 }
 
-fn json_of(done: &Done) -> Value {
+fn json_of(done: &ProcessOutput) -> Value {
     serde_json::from_slice(&done.stdout).unwrap_or_else(|e| panic!("{e}: {}", done.text()))
 }
 
@@ -44,7 +44,7 @@ fn names(offer: &Value) -> Vec<&str> {
 
 /// A server that uses an older protocol version, responds over SSE among other messages, requires its session id, and
 /// lists tools in two pages.
-fn strict(heard: &Heard) -> Say {
+fn strict(heard: &RecordedRequest) -> HttpReply {
     let request = mcp::request(heard);
     let method = request["method"].as_str().unwrap_or_default();
     let session = [("Mcp-Session-Id", "s-1".to_owned()), ("Content-Type", "text/event-stream".to_owned())];
@@ -52,13 +52,13 @@ fn strict(heard: &Heard) -> Say {
     if method != "initialize" && agreed != (Some("s-1"), Some("2025-03-26")) {
         let error =
             json!({ "jsonrpc": "2.0", "id": null, "error": { "code": -32600, "message": "no session" } });
-        return Say::json(400, &error);
+        return HttpReply::json(400, &error);
     }
     let result = match (method, request["params"]["cursor"].as_str()) {
-        ("initialize", _) => mcp::hello("2025-03-26"),
+        ("initialize", _) => mcp::initialize_result("2025-03-26"),
         ("tools/list", None) => json!({ "tools": [{ "name": "a" }, { "name": "b" }], "nextCursor": "2" }),
         ("tools/list", Some("2")) => json!({ "tools": [{ "name": "c" }] }),
-        _ => return Say::status(if heard.method == "DELETE" { 200 } else { 202 }),
+        _ => return HttpReply::status(if heard.method == "DELETE" { 200 } else { 202 }),
     };
     let note = json!({ "jsonrpc": "2.0", "method": "notifications/message", "params": { "data": "x" } });
     let ping = json!({ "jsonrpc": "2.0", "id": 1, "method": "ping" });
@@ -66,19 +66,19 @@ fn strict(heard: &Heard) -> Say {
     let body = format!(
         ": hello\r\n\r\ndata: {note}\r\n\r\nevent: message\r\ndata: {ping}\r\n\r\ndata: {answer}\r\n\r\n"
     );
-    Say::Answer(200, session.to_vec(), body.into_bytes())
+    HttpReply::Full(200, session.to_vec(), body.into_bytes())
 }
 
 #[test]
 fn works_with_a_strict_server() {
-    let server = Web::start(strict);
+    let server = MockServer::start(strict);
     let engine = engine(&server);
-    let done = mcpp(["tools", "files", "--format", "json", "--host", &engine.host()]).done();
-    let offer = json_of(&done.exits(0).quietly());
+    let done = mcpp(["tools", "files", "--format", "json", "--host", &engine.host()]).output();
+    let offer = json_of(&done.assert_code(0).assert_no_stderr());
     assert_eq!(names(&offer), ["a", "b", "c"]);
     assert_eq!((&offer["deployment"], &offer["protocol"]), (&json!("mcp-files"), &json!("2025-03-26")));
     assert_eq!(offer["server"], json!({ "name": "scripted", "version": "1.2" }));
-    let heard = server.heard();
+    let heard = server.requests();
     let last = heard.last().unwrap();
     assert_eq!(
         (heard.len(), last.method.as_str(), last.header("mcp-session-id")),
@@ -89,49 +89,49 @@ fn works_with_a_strict_server() {
 #[test]
 fn unresponsive_server_times_out() {
     let begun = Instant::now();
-    let done = tools(|_| Say::Silence, &["--timeout", "300ms"]).exits(1);
-    done.says("mcp-files: http://127.0.0.1:").says("/mcp timed out").says("--timeout");
+    let done = tools(|_| HttpReply::Hang, &["--timeout", "300ms"]).assert_code(1);
+    done.assert_stderr_contains("mcp-files: http://127.0.0.1:").assert_stderr_contains("/mcp timed out").assert_stderr_contains("--timeout");
     // The timeout also covers later messages, including the last one.
-    let later = |heard: &Heard| match mcp::request(heard)["method"].as_str() {
+    let later = |heard: &RecordedRequest| match mcp::request(heard)["method"].as_str() {
         Some("initialize" | "notifications/initialized") => strict(heard),
-        _ => Say::Silence,
+        _ => HttpReply::Hang,
     };
-    tools(later, &["--timeout", "300ms"]).exits(1).says("timed out");
+    tools(later, &["--timeout", "300ms"]).assert_code(1).assert_stderr_contains("timed out");
     assert!(begun.elapsed() < Duration::from_secs(30));
 }
 
 #[test]
 fn invalid_responses_are_reported() {
-    let text = |status: u16, text: &str| Say::Answer(status, Vec::new(), text.as_bytes().to_vec());
+    let text = |status: u16, text: &str| HttpReply::Full(status, Vec::new(), text.as_bytes().to_vec());
     let error = json!({ "jsonrpc": "2.0", "id": 1, "error": { "code": -32000, "message": "out\nof order" } });
-    let elsewhere = Say::Answer(307, vec![("Location", "http://127.0.0.1:1/".to_owned())], Vec::new());
+    let elsewhere = HttpReply::Full(307, vec![("Location", "http://127.0.0.1:1/".to_owned())], Vec::new());
     let events =
-        Say::Answer(200, vec![("Content-Type", "text/event-stream".to_owned())], b"data: 1\n\n".to_vec());
+        HttpReply::Full(200, vec![("Content-Type", "text/event-stream".to_owned())], b"data: 1\n\n".to_vec());
     for (say, parts) in [
         (text(200, &"x".repeat(10_000_000)), ["returned more than 4 MiB", "--url"]),
-        (Say::json(200, &error), ["returned an error: out of order", "--url"]),
-        (Say::json(400, &error), ["returned 400 Bad Request: out of order", "--url"]),
+        (HttpReply::json(200, &error), ["returned an error: out of order", "--url"]),
+        (HttpReply::json(400, &error), ["returned 400 Bad Request: out of order", "--url"]),
         (text(401, "who?"), ["/mcp returned 401 Unauthorized: who?", "credentials"]),
         (text(404, "Not Found"), ["/mcp returned 404 Not Found; http", "/mcp/ returned 404 Not Found\n"]),
         (elsewhere, ["/mcp returned 307 Temporary Redirect; http", "--url"]),
         (text(200, "<html>"), ["returned an invalid MCP response", "--url"]),
         (events, ["the event stream ended without a response", "--url"]),
-        (Say::Cut(Vec::new()), ["cannot be reached", "--url"]),
+        (HttpReply::Raw(Vec::new()), ["cannot be reached", "--url"]),
     ] {
-        let done = tools(move |_| say.clone(), &[]).exits(1);
+        let done = tools(move |_| say.clone(), &[]).assert_code(1);
         assert!(done.stdout.is_empty());
         for part in parts {
             assert!(done.stderr.contains(part), "{part} is not in {}", done.stderr);
         }
     }
-    let endless = |heard: &Heard| {
+    let endless = |heard: &RecordedRequest| {
         let request = mcp::request(heard);
         if request["method"] != "tools/list" {
-            return mcp::answer(heard, &json!([]));
+            return mcp::handle_request(heard, &json!([]));
         }
-        Say::json(200, &mcp::respond(&request, json!({ "tools": [], "nextCursor": "again" })))
+        HttpReply::json(200, &mcp::respond(&request, json!({ "tools": [], "nextCursor": "again" })))
     };
-    tools(endless, &[]).exits(1).says("more than 100 pages of tools");
+    tools(endless, &[]).assert_code(1).assert_stderr_contains("more than 100 pages of tools");
 }
 
 #[test]
@@ -145,10 +145,10 @@ fn tools_are_shown_as_reported() {
         { "name": long },
     ]);
     let expected = offered.clone();
-    let server = Web::start(move |heard| mcp::answer(heard, &offered));
+    let server = MockServer::start(move |heard| mcp::handle_request(heard, &offered));
     let engine = engine(&server);
     let ask = |more: &[&str]| {
-        mcpp(["tools", "files", "--host", &engine.host()]).args(more).done().exits(0).quietly()
+        mcpp(["tools", "files", "--host", &engine.host()]).args(more).output().assert_code(0).assert_no_stderr()
     };
     let offer = json_of(&ask(&["--format", "json"]));
     assert_eq!(names(&offer), ["read", &long]);
@@ -159,41 +159,41 @@ fn tools_are_shown_as_reported() {
     assert!(text.contains("│ read ") && text.contains(" Reads [31m. ") && text.contains("path"), "{text}");
     assert!(text.contains("[most]") && text.contains("2 tools of mcp-files (scripted 1.2)"), "{text}");
     assert!(!text.contains('\u{1b}') && text.len() < 5_000);
-    let none = tools(|heard| mcp::answer(heard, &json!([])), &["--format", "json"]).exits(0);
+    let none = tools(|heard| mcp::handle_request(heard, &json!([])), &["--format", "json"]).assert_code(0);
     assert_eq!(json_of(&none)["tools"], json!([]));
 }
 
 #[test]
 fn unprobeable_deployment_reports_the_reason() {
     let server =
-        Web::start(
-            |heard| if heard.path == "/x" { mcp::answer(heard, &json!([])) } else { Say::status(404) },
+        MockServer::start(
+            |heard| if heard.path == "/x" { mcp::handle_request(heard, &json!([])) } else { HttpReply::status(404) },
         );
     let engine = engine(&server);
-    let ask = |args: &[&str]| mcpp(["tools", "--host", &engine.host()]).args(args).done();
+    let ask = |args: &[&str]| mcpp(["tools", "--host", &engine.host()]).args(args).output();
     ask(&["mcp-stdio"])
-        .exits(1)
-        .says("mcp-stdio: it has no port")
-        .says("stdio servers")
-        .says("--url http")
-        .says("--url :PORT, such as :8000");
-    ask(&["old"]).exits(1).says("mcp-old: it is not running: exited");
-    ask(&["mcp-filse"]).exits(1).says("no deployment 'mcp-filse'; did you mean 'mcp-files' (running)?");
-    ask(&["files", "--url", "x"]).exits(2).says("--url").says("invalid endpoint in --url or the label mcpp.url: use http");
-    ask(&["files"]).exits(1).says("404");
-    ask(&["files", "--url", "/x"]).exits(0).quietly();
-    ask(&["files", "--url", ":8000/x"]).exits(0).quietly();
-    ask(&["mcp-stdio", "--url", &format!("{}/x", server.url())]).exits(0).quietly();
-    ask(&[]).exits(2);
+        .assert_code(1)
+        .assert_stderr_contains("mcp-stdio: it has no port")
+        .assert_stderr_contains("stdio servers")
+        .assert_stderr_contains("--url http")
+        .assert_stderr_contains("--url :PORT, such as :8000");
+    ask(&["old"]).assert_code(1).assert_stderr_contains("mcp-old: it is not running: exited");
+    ask(&["mcp-filse"]).assert_code(1).assert_stderr_contains("no deployment 'mcp-filse'; did you mean 'mcp-files' (running)?");
+    ask(&["files", "--url", "x"]).assert_code(2).assert_stderr_contains("--url").assert_stderr_contains("invalid endpoint in --url or the label mcpp.url: use http");
+    ask(&["files"]).assert_code(1).assert_stderr_contains("404");
+    ask(&["files", "--url", "/x"]).assert_code(0).assert_no_stderr();
+    ask(&["files", "--url", ":8000/x"]).assert_code(0).assert_no_stderr();
+    ask(&["mcp-stdio", "--url", &format!("{}/x", server.url())]).assert_code(0).assert_no_stderr();
+    ask(&[]).assert_code(2);
 }
 
 /// `mcpp ARGS… --format json` on a real engine.
-fn ask(engine: &Engine, args: &[&str]) -> Value {
-    json_of(&mcpp(args).args(["--format", "json", "--host", engine.host()]).done().exits(0))
+fn run_json(engine: &Engine, args: &[&str]) -> Value {
+    json_of(&mcpp(args).args(["--format", "json", "--host", engine.host()]).output().assert_code(0))
 }
 
 /// A FastMCP server reachable from outside its container.
-fn fastmcp(generation: u32, set: impl Fn(New) -> New) -> Container {
+fn fastmcp(generation: u32, set: impl Fn(ContainerBuilder) -> ContainerBuilder) -> Container {
     let server = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/services/server.py");
     let new = services::docker().deployment("orders", services::FASTMCP).network("bridge");
     set(new)
@@ -216,7 +216,7 @@ fn lists_tools_of_real_servers() {
     ];
     for server in &servers {
         let offer = wait_for("a server that answers", || {
-            let done = mcpp(["tools", server.name(), "--format", "json", "--host", docker.host()]).done();
+            let done = mcpp(["tools", server.name(), "--format", "json", "--host", docker.host()]).output();
             done.stderr.is_empty().then(|| json_of(&done))
         });
         assert_eq!(names(&offer), ["search_orders", "charge_card", "build_report"]);
@@ -225,14 +225,14 @@ fn lists_tools_of_real_servers() {
         assert_eq!(search["inputSchema"]["required"], json!(["query"]));
         assert_eq!(offer["server"]["name"], "server-of-a-test");
     }
-    let silent = Web::start(|_| Say::Silence);
+    let silent = MockServer::start(|_| HttpReply::Hang);
     let busybox = |name: &str| docker.deployment(name, services::BUSYBOX).command(["sleep", "600"]);
     let (stuck, mute) = (busybox("stuck").label("mcpp.url", &silent.url()).start(), busybox("mute").start());
-    let endless = Web::start(|_| Say::Answer(200, Vec::new(), vec![b'x'; 10_000_000]));
+    let endless = MockServer::start(|_| HttpReply::Full(200, Vec::new(), vec![b'x'; 10_000_000]));
     let endless = busybox("endless").label("mcpp.url", &endless.url()).start();
     let all: Vec<&str> = servers.iter().chain([&stuck, &mute, &endless]).map(Container::name).collect();
     let args = [&["status", "--probe", "--probe-timeout", "10s"], &all[..]].concat();
-    let status = ask(&docker, &args);
+    let status = run_json(&docker, &args);
     let probe = |name: &str| {
         let all = status["deployments"].as_array().unwrap();
         all.iter().find(|one| one["deployment_id"] == name).unwrap().get("probe")
@@ -248,7 +248,7 @@ fn lists_tools_of_real_servers() {
     );
     assert!(probe(endless.name()).unwrap()["error"].as_str().unwrap().ends_with("returned more than 4 MiB"));
     assert_eq!(probe(mute.name()), None);
-    let table = mcpp(args).args(["--host", docker.host()]).done().exits(0);
+    let table = mcpp(args).args(["--host", docker.host()]).output().assert_code(0);
     let row = |name: &str| table.text().lines().find(|line| line.contains(name)).unwrap().to_owned();
     assert!(
         row(servers[0].name()).contains("│ 3 in ") && row(mute.name()).contains("│ – "),
@@ -256,5 +256,5 @@ fn lists_tools_of_real_servers() {
         table.text()
     );
     assert!(table.text().contains(&format!("– {}: {}", stuck.name(), silent.url())), "{}", table.text());
-    assert!(ask(&docker, &["status", mute.name()]).get("probe").is_none());
+    assert!(run_json(&docker, &["status", mute.name()]).get("probe").is_none());
 }

@@ -14,15 +14,15 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use harness::scrape::{get, port};
-use harness::web::{Say, Web};
-use harness::{export, folder, mcpp, needs_faults, put, services, wait_until};
+use harness::web::{HttpReply, MockServer};
+use harness::{export, test_dir, mcpp, require_failpoints, write_file, services, wait_until};
 use serde_json::{Value, json};
 
 /// Number of times the process is killed.
-const LIVES: usize = 50;
+const KILLS: usize = 50;
 
 /// Failpoints that affect counting, resume points and the checkpoint.
-const POINTS: &[&str] = &[
+const FAILPOINTS: &[&str] = &[
     "lane-before",
     "lane-encoded",
     "lane-handed-on",
@@ -182,7 +182,7 @@ fn grow(mut servers: Servers) -> (Arc<AtomicBool>, JoinHandle<Servers>) {
 
 fn pipeline(dir: &Path, port: u16, url: &str) -> String {
     let root = dir.display();
-    put(
+    write_file(
         dir,
         "pipeline.yaml",
         format!(
@@ -206,26 +206,26 @@ sinks:
 
 #[test]
 fn counters_are_monotonic_and_exact_over_fifty_kills() {
-    needs_faults();
-    let dir = folder();
+    require_failpoints();
+    let dir = test_dir();
     let config =
         json!({ "ID": ID, "Name": format!("/{NAME}"), "Config": { "Image": "demo:1", "Labels": {} } });
     let servers = Servers::new(dir.path());
-    put(dir.path(), &format!("containers/{ID}/config.v2.json"), config.to_string());
+    write_file(dir.path(), &format!("containers/{ID}/config.v2.json"), config.to_string());
     // While this destination is down its branch stalls, so the next run replays lines counted long ago.
     let begun = Instant::now();
-    let web = Web::start(move |_| match begun.elapsed().as_millis() / 700 % 2 {
-        0 => Say::status(503),
-        _ => Say::status(200),
+    let web = MockServer::start(move |_| match begun.elapsed().as_millis() / 700 % 2 {
+        0 => HttpReply::status(503),
+        _ => HttpReply::status(200),
     });
     let port = port();
     let pipeline = pipeline(dir.path(), port, &web.url());
     let run = || mcpp(["run", &pipeline, "--data-dir"]).args([dir.path().join("data")]);
     let watcher = Watcher::start(port);
     let (stop, growing) = grow(servers);
-    for life in 0..LIVES {
-        let (point, count) = (POINTS[life % POINTS.len()], 1 + (life / POINTS.len()) as u32);
-        run().fault(point, count).start().wait().ends_at_a_point(&format!("{point}:{count}"));
+    for life in 0..KILLS {
+        let (point, count) = (FAILPOINTS[life % FAILPOINTS.len()], 1 + (life / FAILPOINTS.len()) as u32);
+        run().failpoint(point, count).start().wait().assert_aborted_at(&format!("{point}:{count}"));
     }
     stop.store(true, Ordering::Relaxed);
     let servers = growing.join().unwrap();
@@ -237,13 +237,13 @@ fn counters_are_monotonic_and_exact_over_fifty_kills() {
             false
         }
     });
-    life.stop().exits(0);
+    life.stop().assert_code(0);
     // A restart without new input counts nothing twice.
     let life = run().start();
     wait_until("an answer", || get(port, "/metrics").is_some());
     std::thread::sleep(Duration::from_millis(1500));
     let last = numbers(&get(port, "/metrics").unwrap());
-    life.stop().exits(0);
+    life.stop().assert_code(0);
     for (series, value) in &truth {
         assert_eq!(last.get(series), Some(value), "{series}");
     }
@@ -260,7 +260,7 @@ fn curl(port: u16, args: &[&str]) -> Vec<u8> {
 
 #[test]
 fn scrapers_get_the_requested_format_and_promtool_accepts_it() {
-    let dir = folder();
+    let dir = test_dir();
     let mut servers = Servers::new(dir.path());
     servers.write(100);
     let port = port();
@@ -297,7 +297,7 @@ fn scrapers_get_the_requested_format_and_promtool_accepts_it() {
         std::fs::read_to_string(&pipeline).unwrap().replace("name: counted", "name: second"),
     )
     .unwrap();
-    let other = mcpp(["run", &second, "--once"]).done().exits(1);
+    let other = mcpp(["run", &second, "--once"]).output().assert_code(1);
     let wanted = format!("sink scrape: cannot listen on 127.0.0.1:{port}: Address already in use");
     assert!(other.stderr.contains(&wanted), "{}", other.stderr);
     life.kill();
@@ -305,11 +305,11 @@ fn scrapers_get_the_requested_format_and_promtool_accepts_it() {
 
 /// Tracks a hanging call across a restart of mcpp, then stops its container.
 fn a_call_hangs_until_its_container_ends(read: &str) {
-    let (engine, dir, port) = (services::docker(), folder(), port());
+    let (engine, dir, port) = (services::docker(), test_dir(), port());
     let lines = r#"echo 'write: {"jsonrpc":"2.0","id":1,"result":{}}'; echo 'read: {"jsonrpc":"2.0","id":2,"method":"tools/call","params":{"name":"hang"}}'; exec sleep 600"#;
     let hanging = engine.shell(services::unique("hangs"), lines).start();
     let (deployment, out) = (hanging.name(), dir.path().join("out.ndjson"));
-    let pipeline = put(
+    let pipeline = write_file(
         dir.path(),
         "pipeline.yaml",
         format!(
@@ -340,15 +340,15 @@ sinks:
     };
     let life = run().start();
     wait_until("the call", || shows(1, 0, 1));
-    life.stop().exits(0);
+    life.stop().assert_code(0);
     let life = run().start();
     wait_until("the call again", || shows(1, 0, 1));
     hanging.kill();
     wait_until("its loss", || shows(1, 1, 0));
-    life.stop().exits(0);
+    life.stop().assert_code(0);
     let lost = |event: &&Value| event["tool_error"] == "lost";
     let live = export::parse(&export::bytes(&out));
-    export::no_id_twice(&live);
+    export::assert_unique_ids(&live);
     let seen: Vec<&Value> = live.iter().filter(lost).collect();
     assert_eq!(seen.len(), 1, "{live:#?}");
     assert_eq!(
@@ -358,14 +358,14 @@ sinks:
     // Reading the log later gives the same result.
     std::fs::remove_file(&out).unwrap();
     let again = mcpp(["run", &pipeline, "--once", "--data-dir"]).args([dir.path().join("new")]);
-    again.env("DOCKER_HOST", engine.host()).done().exits(0);
+    again.env("DOCKER_HOST", engine.host()).output().assert_code(0);
     assert_eq!(export::parse(&export::bytes(&out)), live);
     // The call is not attributed to the container's next run, which has its own call.
     hanging.start();
     wait_until("its second run", || hanging.text([""; 0]).matches("tools/call").count() == 2);
     std::fs::remove_file(&out).unwrap();
     let last = mcpp(["run", &pipeline, "--once", "--data-dir"]).args([dir.path().join("last")]);
-    last.env("DOCKER_HOST", engine.host()).done().exits(0);
+    last.env("DOCKER_HOST", engine.host()).output().assert_code(0);
     let last = export::parse(&export::bytes(&out));
     assert_eq!(last.iter().filter(lost).count(), 1, "{last:#?}");
     let calls = last.iter().filter(|event| event["tool_call"] == true);
@@ -383,19 +383,19 @@ fn file_reader_marks_call_lost_when_its_container_exits() {
 }
 
 /// A pipeline that counts the calls in `app.log`.
-fn of_a_file(dir: &Path, port: u16) -> String {
+fn file_pipeline(dir: &Path, port: u16) -> String {
     let log = dir.join("app.log");
     let text = format!(
         "sources: {{ in: {{ file: {{ paths: ['{}'], deployment: demo }} }} }}\nstages: [ {{ parse: auto }}, {{ extract: tools }} ]\n\
          sinks: {{ out: {{ stages: [ {{ metrics: tools }} ], prometheus: {{ listen: '127.0.0.1:{port}' }} }} }}\n",
         log.display()
     );
-    put(dir, "pipeline.yaml", text)
+    write_file(dir, "pipeline.yaml", text)
 }
 
 #[test]
 fn odd_names_and_durations_are_never_counted_as_something_else() {
-    let dir = folder();
+    let dir = test_dir();
     let long = "x".repeat(1_000_000);
     let record = |tool: &str, took: &str| {
         format!(
@@ -412,11 +412,11 @@ fn odd_names_and_durations_are_never_counted_as_something_else() {
     }
     text += &record("zero", "-0");
     text += &record("good", "5");
-    put(dir.path(), "app.log", &text);
-    let pipeline = of_a_file(dir.path(), port());
+    write_file(dir.path(), "app.log", &text);
+    let pipeline = file_pipeline(dir.path(), port());
     let run = || {
         let run = mcpp(["run", "--once", "--dry-run", &pipeline, "--data-dir"]);
-        let done = run.args([dir.path().join("data")]).done().exits(0);
+        let done = run.args([dir.path().join("data")]).output().assert_code(0);
         let text: String = done.text().lines().skip(1).map(|line| format!("{line}\n")).collect();
         numbers(&text)
     };
@@ -433,7 +433,7 @@ fn odd_names_and_durations_are_never_counted_as_something_else() {
 
     // A new tool on every line: the cardinality limit holds and every call is still counted.
     let text: String = (0..100_000).map(|tool| format!("Tool 't{tool}' completed in 5ms\n")).collect();
-    put(dir.path(), "app.log", text);
+    write_file(dir.path(), "app.log", text);
     let found = run();
     let calls: Vec<f64> =
         found.iter().filter(|(name, _)| name.starts_with("mcp_tool_calls_total{")).map(|(_, n)| *n).collect();
@@ -443,10 +443,10 @@ fn odd_names_and_durations_are_never_counted_as_something_else() {
 
 #[test]
 fn scrape_during_shutdown_gets_a_complete_response_or_none() {
-    let dir = folder();
-    put(dir.path(), "app.log", "Tool 'read_file' completed in 5ms\n");
+    let dir = test_dir();
+    write_file(dir.path(), "app.log", "Tool 'read_file' completed in 5ms\n");
     let port = port();
-    let pipeline = of_a_file(dir.path(), port);
+    let pipeline = file_pipeline(dir.path(), port);
     let life = mcpp(["run", &pipeline, "--data-dir"]).args([dir.path().join("data")]).start();
     wait_until("the numbers", || get(port, "/metrics").is_some_and(|text| text.contains("read_file")));
     let done = Arc::new(AtomicBool::new(false));
@@ -471,7 +471,7 @@ fn scrape_during_shutdown_gets_a_complete_response_or_none() {
         }
         (whole, broken)
     });
-    life.stop().exits(0);
+    life.stop().assert_code(0);
     done.store(true, Ordering::Relaxed);
     let (whole, broken) = asking.join().unwrap();
     assert!(whole > 0 && broken.is_empty(), "{whole} {broken:?}");

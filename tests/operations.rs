@@ -33,10 +33,10 @@ fn get(port: u16, path: &str) -> Option<(u16, String)> {
     Some((status, answer.split_once("\r\n\r\n")?.1.to_owned()))
 }
 
-fn wait<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+fn wait<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     let begun = Instant::now();
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = poll() {
             return found;
         }
         assert!(begun.elapsed() < Duration::from_secs(60), "waited in vain: {what}");
@@ -49,7 +49,7 @@ fn signal(child: &Child, name: &str) {
     assert!(sent.success());
 }
 
-fn end(mut child: Child) -> (i32, String) {
+fn wait_for_exit(mut child: Child) -> (i32, String) {
     signal(&child, "TERM");
     let mut said = String::new();
     child.stderr.take().unwrap().read_to_string(&mut said).unwrap();
@@ -113,7 +113,7 @@ fn endpoint_responds_and_counters_balance_at_every_scrape() {
         let asked = mcpp().args(["healthcheck", "--api", &api]).args(more).output().unwrap();
         assert_eq!(asked.status.code(), Some(0), "{asked:?}");
     }
-    let (code, said) = end(child);
+    let (code, said) = wait_for_exit(child);
     assert_eq!(code, 0, "{said}");
     let asked = mcpp().args(["healthcheck", "--api", &api]).output().unwrap();
     assert_eq!(asked.status.code(), Some(1));
@@ -147,7 +147,7 @@ fn sighup_loads_a_valid_file_and_ignores_an_invalid_one() {
         std::thread::sleep(Duration::from_millis(200));
         fs::read_to_string(&out).unwrap().contains("more").then_some(())
     });
-    let (code, said) = end(child);
+    let (code, said) = wait_for_exit(child);
     assert_eq!(code, 0, "{said}");
     assert!(said.contains("the new file is invalid") && said.contains("did you mean"), "{said}");
     assert!(said.contains("the new file is valid"), "{said}");
@@ -181,7 +181,7 @@ fn sighup_rolls_back_if_the_new_file_cannot_start() {
         fs::File::options().append(true).open(&path).unwrap().write_all(line.as_bytes()).unwrap();
         wait("the old file goes on", || (lines() == at + 2).then_some(()));
     }
-    let (code, said) = end(child);
+    let (code, said) = wait_for_exit(child);
     assert_eq!(code, 0, "{said}");
     assert_eq!(said.matches("cannot be started; restoring the old one").count(), bad.len(), "{said}");
     assert!(said.contains(&format!("cannot listen on 127.0.0.1:{taken}")), "{said}");
@@ -225,8 +225,8 @@ fn last_sighup_wins_and_none_applies_after_a_stop() {
 
 #[test]
 fn undelivered_events_reach_the_corrected_url_after_sighup() {
-    let messages = |web: &harness::web::Web| -> Vec<String> {
-        let lines = web.heard().into_iter().flat_map(|heard| heard.lines());
+    let messages = |web: &harness::web::MockServer| -> Vec<String> {
+        let lines = web.requests().into_iter().flat_map(|heard| heard.lines());
         lines.map(|event| event["message"].as_str().unwrap().to_owned()).collect()
     };
     let expected: Vec<String> = (0..50).map(|number| format!("event {number}")).collect();
@@ -234,7 +234,7 @@ fn undelivered_events_reach_the_corrected_url_after_sighup() {
     for spool in ["false", "true"] {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("in.log"), expected.join("\n") + "\n").unwrap();
-        let web = harness::web::Web::start(|_| harness::web::Say::status(204));
+        let web = harness::web::MockServer::start(|_| harness::web::HttpReply::status(204));
         let text = |port: u16| {
             format!(
                 "shutdown: 2s\nsources: {{ in: {{ file: {{ paths: [in.log] }} }} }}\n\
@@ -257,7 +257,7 @@ fn undelivered_events_reach_the_corrected_url_after_sighup() {
         wait("all events", || (messages(&web).len() >= expected.len()).then_some(()));
         assert!(begun.elapsed() < Duration::from_secs(20), "{:?}", begun.elapsed());
         child.stderr = Some(said);
-        assert_eq!(end(child).0, 0);
+        assert_eq!(wait_for_exit(child).0, 0);
         assert_eq!(messages(&web), expected, "spool: {spool}");
     }
 }
@@ -297,7 +297,7 @@ fn windows_of_unreplayable_events_survive_sighup() {
     let rows = wait("the window", || {
         fs::read_to_string(dir.path().join("rows.ndjson")).ok().filter(|text| text.ends_with('\n'))
     });
-    let (code, said) = end(child);
+    let (code, said) = wait_for_exit(child);
     assert_eq!(code, 0, "{said}");
     assert!(said.contains("cannot be started; restoring the old one"), "{said}");
     assert!(rows.lines().count() == 1 && rows.contains("\"count\":10"), "{rows}");
@@ -319,7 +319,7 @@ fn source_rejections_are_counted() {
     assert_eq!(value(&text, refused), Some(1.0), "{text}");
     assert_eq!(value(&text, "mcpp_source_http_requests_total"), Some(1.0));
     assert_eq!(value(&text, "mcpp_source_reader_changes_total"), Some(0.0));
-    end(child);
+    wait_for_exit(child);
 }
 
 #[test]
@@ -336,7 +336,7 @@ fn second_process_reports_the_data_directory_lock_holder() {
     other.stderr.take().unwrap().read_to_string(&mut said).unwrap();
     assert_eq!(code, Some(1), "{said}");
     assert!(said.contains(&format!("process {}", child.id())), "{said}");
-    end(child);
+    wait_for_exit(child);
 }
 
 #[test]

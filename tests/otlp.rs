@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use harness::otlp::{Call, Grpc, Record, Say, of_http, partial, read_http};
-use harness::web::{Say as Web1, Web};
-use harness::{Done, export, folder, mcpp, put};
+use harness::otlp::{Call, GrpcServer, Record, GrpcResponse, http_records, partial, read_http};
+use harness::web::{HttpReply as Web1, MockServer};
+use harness::{ProcessOutput, export, test_dir, mcpp, write_file};
 use opentelemetry_proto::tonic::common::v1::any_value::Value as Any;
 use prost::Message as _;
 use rustls::pki_types::pem::PemObject;
@@ -30,24 +30,24 @@ const FIVE: &str = "2026-01-27T16:47:30Z INFO one\n2026-01-27T16:47:31Z INFO two
                     2026-01-27T16:47:33Z INFO four bad\n2026-01-27T16:47:34Z INFO five\n";
 
 /// Runs a pipeline of these lines into a sink with these settings.
-fn run(dir: &Path, lines: &str, settings: &str) -> Done {
-    let input = put(dir, "in.log", lines);
+fn run(dir: &Path, lines: &str, settings: &str) -> ProcessOutput {
+    let input = write_file(dir, "in.log", lines);
     let pipeline = format!(
         "sources: {{ in: {{ file: {{ paths: ['{input}'], deployment: demo }} }} }}\n\
          stages: [ {{ parse: auto }}, {{ extract: tools }}, {{ enrich: {{ host: true }} }} ]\nsinks:\n  out:\n    otlp: {{ {settings} }}\n    \
          delivery: {{ timeout: 700ms, retry_most: 200ms, in_flight: 1, linger: 200ms }}\n"
     );
-    let pipeline = put(dir, "pipeline.yaml", pipeline);
-    mcpp(["run", "--once", &pipeline, "--data-dir"]).args([dir.join("data")]).done()
+    let pipeline = write_file(dir, "pipeline.yaml", pipeline);
+    mcpp(["run", "--once", &pipeline, "--data-dir"]).args([dir.join("data")]).output()
 }
 
-fn letters(dir: &Path) -> Vec<Value> {
-    harness::letters(&dir.join("data"), "out")
+fn dead_letters(dir: &Path) -> Vec<Value> {
+    harness::read_dead_letters(&dir.join("data"), "out")
 }
 
-fn dead(dir: &Path) -> Vec<String> {
+fn dead_letter_messages(dir: &Path) -> Vec<String> {
     let mut dead: Vec<String> =
-        letters(dir).iter().map(|letter| export::message(&letter["event"]).to_owned()).collect();
+        dead_letters(dir).iter().map(|letter| export::message(&letter["event"]).to_owned()).collect();
     dead.sort();
     dead
 }
@@ -106,11 +106,11 @@ const MORE: &str = "headers: { x-key: k }, auth: { bearer: geheim }, resource: {
 fn every_field_arrives_over_http() {
     for (protocol, kind) in [("http/protobuf", "application/x-protobuf"), ("http/json", "application/json")] {
         for compression in ["gzip", "none", "zstd"] {
-            let (web, dir) = (Web::start(|_| Web1::status(200)), folder());
+            let (web, dir) = (MockServer::start(|_| Web1::status(200)), test_dir());
             let settings =
                 format!("url: '{}', protocol: {protocol}, compression: {compression}, {MORE}", web.url());
-            run(dir.path(), LINES, &settings).exits(0);
-            for heard in web.heard() {
+            run(dir.path(), LINES, &settings).assert_code(0);
+            for heard in web.requests() {
                 assert_eq!((heard.header("content-type"), heard.header("x-key")), (Some(kind), Some("k")));
                 assert_eq!(heard.header("authorization"), Some("Bearer geheim"));
                 assert_eq!(
@@ -118,13 +118,13 @@ fn every_field_arrives_over_http() {
                     Some(compression).filter(|name| *name != "none")
                 );
             }
-            check(web.heard().iter().flat_map(of_http).collect());
+            check(web.requests().iter().flat_map(http_records).collect());
         }
     }
 }
 
 /// TLS server configuration with the test certificate.
-fn certified() -> rustls::ServerConfig {
+fn server_tls_config() -> rustls::ServerConfig {
     let pem = |name: &str| Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/tls").join(name);
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder =
@@ -138,14 +138,14 @@ fn certified() -> rustls::ServerConfig {
 #[test]
 fn every_field_arrives_over_grpc() {
     let ca = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/tls/ca.pem").display().to_string();
-    for tls in [None, Some(certified())] {
+    for tls in [None, Some(server_tls_config())] {
         for compression in ["gzip", "none"] {
-            let (grpc, dir) = (Grpc::start(tls.clone(), |_, _| Say::ok()), folder());
+            let (grpc, dir) = (GrpcServer::start(tls.clone(), |_, _| GrpcResponse::ok()), test_dir());
             let url = grpc.url().replace("127.0.0.1", "localhost");
             let settings = format!(
                 "url: '{url}', protocol: grpc, compression: {compression}, tls: {{ ca: '{ca}' }}, {MORE}"
             );
-            run(dir.path(), LINES, &settings).exits(0);
+            run(dir.path(), LINES, &settings).assert_code(0);
             for call in grpc.calls() {
                 assert_eq!(call.headers["x-key"], "k");
                 assert_eq!(call.headers["authorization"], "Bearer geheim");
@@ -156,22 +156,22 @@ fn every_field_arrives_over_grpc() {
 }
 
 /// The outcome of a run against a gRPC server.
-struct Came {
+struct GrpcOutcome {
     calls: Vec<Call>,
     dead: Vec<String>,
     stderr: String,
 }
 
 /// Sends five events to a gRPC server.
-fn five(answer: impl Fn(usize, &Call) -> Say + Send + Sync + 'static) -> Came {
-    let (grpc, dir) = (Grpc::start(None, answer), folder());
-    let done = run(dir.path(), FIVE, &format!("url: '{}', protocol: grpc", grpc.url())).exits(0);
-    Came { calls: grpc.calls(), dead: dead(dir.path()), stderr: done.stderr }
+fn send_five(respond: impl Fn(usize, &Call) -> GrpcResponse + Send + Sync + 'static) -> GrpcOutcome {
+    let (grpc, dir) = (GrpcServer::start(None, respond), test_dir());
+    let done = run(dir.path(), FIVE, &format!("url: '{}', protocol: grpc", grpc.url())).assert_code(0);
+    GrpcOutcome { calls: grpc.calls(), dead: dead_letter_messages(dir.path()), stderr: done.stderr }
 }
 
 /// Fails the first request and asserts that all events are resent, with none lost or rejected.
-fn all_again(name: &str, first: Say) -> Came {
-    let came = five(move |number, _| if number == 1 { first.clone() } else { Say::ok() });
+fn assert_all_retried(name: &str, first: GrpcResponse) -> GrpcOutcome {
+    let came = send_five(move |number, _| if number == 1 { first.clone() } else { GrpcResponse::ok() });
     assert_eq!(came.dead, Vec::<String>::new(), "{name}");
     let mut sent: BTreeMap<&str, usize> = BTreeMap::new();
     for message in came.calls.iter().flat_map(|call| messages(&call.records)) {
@@ -189,14 +189,14 @@ fn all_again(name: &str, first: Say) -> Came {
 #[test]
 fn grpc_errors_lose_nothing() {
     for (name, say, told) in [
-        ("unavailable", Say::Status(14, "down", vec![]), "UNAVAILABLE: down"),
-        ("no status", Say::Cut, "without a status"),
-        ("gateway", Say::Http(503), "503"),
-        ("no way in", Say::Status(16, "who are you", vec![]), "UNAUTHENTICATED: who are you"),
-        ("not there", Say::Status(12, "", vec![]), "UNIMPLEMENTED"),
-        ("silence", Say::Silence, "no response within"),
+        ("unavailable", GrpcResponse::Status(14, "down", vec![]), "UNAVAILABLE: down"),
+        ("no status", GrpcResponse::NoTrailers, "without a status"),
+        ("gateway", GrpcResponse::Http(503), "503"),
+        ("no way in", GrpcResponse::Status(16, "who are you", vec![]), "UNAUTHENTICATED: who are you"),
+        ("not there", GrpcResponse::Status(12, "", vec![]), "UNIMPLEMENTED"),
+        ("silence", GrpcResponse::Hang, "no response within"),
     ] {
-        let came = all_again(name, say);
+        let came = assert_all_retried(name, say);
         assert!(came.stderr.contains(told), "{name}: {}", came.stderr);
     }
 }
@@ -204,9 +204,9 @@ fn grpc_errors_lose_nothing() {
 #[test]
 fn partial_success_is_reported_and_never_retried() {
     let refuses = |count: usize| partial(i64::from(count > 1) * 2, "attribute too long");
-    let check = |dir: &Path, done: Done, requests: usize, events: usize| {
+    let check = |dir: &Path, done: ProcessOutput, requests: usize, events: usize| {
         assert_eq!((requests > 0, events), (true, 5), "nothing was sent twice");
-        let letters = letters(dir);
+        let letters = dead_letters(dir);
         assert!(letters.len() > 1 && letters.len() <= 5, "{letters:?}");
         let reason = letters[0]["reason"].as_str().unwrap();
         assert!(
@@ -215,68 +215,68 @@ fn partial_success_is_reported_and_never_retried() {
         );
         assert!(done.stderr.contains("dead letters"), "{}", done.stderr);
     };
-    let dir = folder();
-    let web = Web::start(move |heard| {
-        let answer = refuses(of_http(heard).len()).encode_to_vec();
-        Web1::Answer(200, vec![("Content-Type", "application/x-protobuf".to_owned())], answer)
+    let dir = test_dir();
+    let web = MockServer::start(move |heard| {
+        let answer = refuses(http_records(heard).len()).encode_to_vec();
+        Web1::Full(200, vec![("Content-Type", "application/x-protobuf".to_owned())], answer)
     });
-    let done = run(dir.path(), FIVE, &format!("url: '{}'", web.url())).exits(0);
-    let heard = web.heard();
-    check(dir.path(), done, heard.len(), heard.iter().map(|heard| of_http(heard).len()).sum());
-    let dir = folder();
-    let grpc = Grpc::start(None, move |_, call| Say::Message(refuses(call.records.len())));
-    let done = run(dir.path(), FIVE, &format!("url: '{}', protocol: grpc", grpc.url())).exits(0);
+    let done = run(dir.path(), FIVE, &format!("url: '{}'", web.url())).assert_code(0);
+    let heard = web.requests();
+    check(dir.path(), done, heard.len(), heard.iter().map(|heard| http_records(heard).len()).sum());
+    let dir = test_dir();
+    let grpc = GrpcServer::start(None, move |_, call| GrpcResponse::Message(refuses(call.records.len())));
+    let done = run(dir.path(), FIVE, &format!("url: '{}', protocol: grpc", grpc.url())).assert_code(0);
     let calls = grpc.calls();
     check(dir.path(), done, calls.len(), calls.iter().map(|call| call.records.len()).sum());
 }
 
 #[test]
 fn dead_letter_is_replayed_unchanged() {
-    let (refuses, dir) = (Web::start(|_| Web1::Answer(400, vec![], b"no".to_vec())), folder());
-    run(dir.path(), LINES, &format!("url: '{}', {MORE}", refuses.url())).exits(0);
-    assert_eq!(letters(dir.path()).len(), 4);
-    let takes = Grpc::start(None, |_, _| Say::ok());
+    let (refuses, dir) = (MockServer::start(|_| Web1::Full(400, vec![], b"no".to_vec())), test_dir());
+    run(dir.path(), LINES, &format!("url: '{}', {MORE}", refuses.url())).assert_code(0);
+    assert_eq!(dead_letters(dir.path()).len(), 4);
+    let takes = GrpcServer::start(None, |_, _| GrpcResponse::ok());
     let pipeline = std::fs::read_to_string(dir.path().join("pipeline.yaml")).unwrap();
     let pipeline =
         pipeline.replace(&format!("'{}'", refuses.url()), &format!("'{}', protocol: grpc", takes.url()));
-    let pipeline = put(dir.path(), "pipeline.yaml", pipeline);
+    let pipeline = write_file(dir.path(), "pipeline.yaml", pipeline);
     let replay =
         mcpp(["dlq", "replay", "out", "--pipeline", &pipeline, "--data-dir"]).args([dir.path().join("data")]);
-    replay.done().exits(0);
+    replay.output().assert_code(0);
     check(takes.calls().into_iter().flat_map(|call| call.records).collect());
 }
 
 #[test]
 fn check_connect_verifies_that_records_are_accepted() {
-    let dir = folder();
+    let dir = test_dir();
     let try_out = |url: &str, protocol: &str, code: i32, part: &str| {
         let text = format!(
             "sources: {{ in: {{ stdin: {{}} }} }}\nsinks: {{ out: {{ otlp: {{ url: '{url}', protocol: {protocol} }} }} }}\n"
         );
-        let file = put(dir.path(), "pipeline.yaml", text);
-        let done = mcpp(["check", "--connect", &file]).done().exits(code);
+        let file = write_file(dir.path(), "pipeline.yaml", text);
+        let done = mcpp(["check", "--connect", &file]).output().assert_code(code);
         assert!(done.text().contains(part), "{url} {protocol}: {}", done.text());
     };
     for (status, code, part) in
         [(200, 0, "accepts log records"), (401, 1, "401"), (404, 1, "404"), (500, 1, "500")]
     {
-        let web = Web::start(move |heard| {
-            assert!(of_http(heard).is_empty());
+        let web = MockServer::start(move |heard| {
+            assert!(http_records(heard).is_empty());
             Web1::status(status)
         });
         try_out(&web.url(), "http/protobuf", code, part);
         try_out(&web.url(), "http/json", code, part);
     }
     for (say, code, part) in [
-        (Say::ok(), 0, "accepts log records"),
-        (Say::Status(16, "who are you", vec![]), 1, "UNAUTHENTICATED"),
-        (Say::Http(404), 1, "404"),
+        (GrpcResponse::ok(), 0, "accepts log records"),
+        (GrpcResponse::Status(16, "who are you", vec![]), 1, "UNAUTHENTICATED"),
+        (GrpcResponse::Http(404), 1, "404"),
     ] {
-        let grpc = Grpc::start(None, move |_, _| say.clone());
+        let grpc = GrpcServer::start(None, move |_, _| say.clone());
         try_out(&grpc.url(), "grpc", code, part);
     }
     // A server that speaks HTTP/1.1 only.
-    let web = Web::start(|_| Web1::status(200));
+    let web = MockServer::start(|_| Web1::status(200));
     try_out(&web.url(), "grpc", 1, "");
 }
 
@@ -290,29 +290,29 @@ fn an_address_may_have_a_path() {
         ("/api/ingest", "/api/ingest"),
     ] {
         for unknown in [404, 405, 403, 200] {
-            let web = Web::start(move |heard| match heard.path == receiver {
+            let web = MockServer::start(move |heard| match heard.path == receiver {
                 true => Web1::status(200),
                 // A web application returns its HTML page for any path.
                 false => {
-                    Web1::Answer(unknown, vec![("Content-Type", "text/html".to_owned())], b"<html>".to_vec())
+                    Web1::Full(unknown, vec![("Content-Type", "text/html".to_owned())], b"<html>".to_vec())
                 }
             });
-            let dir = folder();
-            let done = run(dir.path(), LINES, &format!("url: '{}{path}'", web.url())).exits(0);
+            let dir = test_dir();
+            let done = run(dir.path(), LINES, &format!("url: '{}{path}'", web.url())).assert_code(0);
             assert!(!done.stderr.contains("fails"), "{path}: {}", done.stderr);
             let found: Vec<Record> =
-                web.heard().iter().filter(|heard| heard.path == receiver).flat_map(read_http).collect();
-            assert_eq!((found.len(), letters(dir.path()).len()), (4, 0), "{path} {unknown}");
+                web.requests().iter().filter(|heard| heard.path == receiver).flat_map(read_http).collect();
+            assert_eq!((found.len(), dead_letters(dir.path()).len()), (4, 0), "{path} {unknown}");
         }
     }
     // If neither URL exists, the error names both.
-    let (web, dir) = (Web::start(|_| Web1::status(404)), folder());
+    let (web, dir) = (MockServer::start(|_| Web1::status(404)), test_dir());
     let text = format!(
         "sources: {{ in: {{ stdin: {{}} }} }}\nsinks: {{ out: {{ otlp: {{ url: '{}/a' }} }} }}\n",
         web.url()
     );
-    let file = put(dir.path(), "pipeline.yaml", text);
-    let done = mcpp(["check", "--connect", &file]).done().exits(1);
+    let file = write_file(dir.path(), "pipeline.yaml", text);
+    let done = mcpp(["check", "--connect", &file]).output().assert_code(1);
     let (first, other) =
         (format!("{}/a/v1/logs answered 404", web.url()), format!("{}/a does not accept", web.url()));
     assert!(done.text().contains(&first) && done.text().contains(&other), "{}", done.text());
@@ -327,19 +327,19 @@ fn errors_not_caused_by_a_record_drop_nothing() {
     let status = [&[0x12][..], &length, disallowed.as_bytes()].concat();
     for (answer, part) in [
         (
-            Web1::Answer(400, vec![("Content-Type", "application/octet-stream".to_owned())], status),
+            Web1::Full(400, vec![("Content-Type", "application/octet-stream".to_owned())], status),
             "use the sink `loki`",
         ),
         (Web1::status(415), "set `compression: none`, or change the setting `protocol`"),
     ] {
         let tries = std::sync::atomic::AtomicUsize::new(0);
-        let web = Web::start(move |_| match tries.fetch_add(1, std::sync::atomic::Ordering::SeqCst) {
+        let web = MockServer::start(move |_| match tries.fetch_add(1, std::sync::atomic::Ordering::SeqCst) {
             0 => answer.clone(),
             _ => Web1::status(200),
         });
-        let dir = folder();
-        run(dir.path(), LINES, &format!("url: '{}'", web.url())).exits(0).says(part);
-        assert_eq!(letters(dir.path()).len(), 0);
+        let dir = test_dir();
+        run(dir.path(), LINES, &format!("url: '{}'", web.url())).assert_code(0).assert_stderr_contains(part);
+        assert_eq!(dead_letters(dir.path()).len(), 0);
     }
 }
 
@@ -351,11 +351,11 @@ const CALLS: &str = "{\"time\":\"2026-01-27T16:47:31Z\",\"level\":\"info\",\"msg
     {\"time\":\"2026-01-27T16:47:34Z\",\"level\":\"info\",\"msg\":\"tool finished\",\"tool\":\"search\",\"duration_ms\":7,\"session_id\":\"s1\"}\n";
 
 /// The spans received as JSON over HTTP, sorted by end time.
-fn spans(dir: &Path, web: &Web) -> Vec<Value> {
+fn spans(dir: &Path, web: &MockServer) -> Vec<Value> {
     let settings = format!("url: '{}', signal: traces, protocol: http/json, {MORE}", web.url());
-    run(dir, CALLS, &settings).exits(0);
+    run(dir, CALLS, &settings).assert_code(0);
     let mut all = Vec::new();
-    for heard in web.heard() {
+    for heard in web.requests() {
         assert_eq!((heard.method.as_str(), heard.path.as_str()), ("POST", "/v1/traces"));
         let request: Value = serde_json::from_slice(&heard.body).unwrap();
         for resource in request["resourceSpans"].as_array().unwrap() {
@@ -376,9 +376,9 @@ fn spans(dir: &Path, web: &Web) -> Vec<Value> {
 
 #[test]
 fn tool_call_becomes_a_span_with_stable_ids() {
-    let dir = folder();
+    let dir = test_dir();
     let read = |_| {
-        let found = spans(dir.path(), &Web::start(|_| Web1::status(200)));
+        let found = spans(dir.path(), &MockServer::start(|_| Web1::status(200)));
         std::fs::remove_dir_all(dir.path().join("data")).unwrap();
         found
     };
@@ -412,15 +412,15 @@ fn tool_call_becomes_a_span_with_stable_ids() {
 
 #[test]
 fn rejected_spans_are_dead_letters_and_other_events_are_not() {
-    let (web, dir) = (Web::start(|_| Web1::status(400)), folder());
-    run(dir.path(), CALLS, &format!("url: '{}', signal: traces", web.url())).exits(0);
-    let mut dead = letters(dir.path());
+    let (web, dir) = (MockServer::start(|_| Web1::status(400)), test_dir());
+    run(dir.path(), CALLS, &format!("url: '{}', signal: traces", web.url())).assert_code(0);
+    let mut dead = dead_letters(dir.path());
     dead.sort_by_key(|letter| letter["event"]["timestamp"].as_str().unwrap().to_owned());
     assert_eq!(dead.len(), 4);
     let event = &dead[1]["event"];
     assert_eq!((&event["tool"], &event["tool_error"]), (&"write_file".into(), &"tool_error".into()));
     assert_eq!((&event["deployment"], &event["tool_duration_ms"]), (&"demo".into(), &2.5.into()));
     let pipeline = std::fs::read_to_string(dir.path().join("pipeline.yaml")).unwrap();
-    let file = put(dir.path(), "none.yaml", pipeline.replace("{ extract: tools }, ", ""));
-    mcpp(["check", &file]).done().exits(78).says("no event here has tool call fields");
+    let file = write_file(dir.path(), "none.yaml", pipeline.replace("{ extract: tools }, ", ""));
+    mcpp(["check", &file]).output().assert_code(78).assert_stderr_contains("no event here has tool call fields");
 }

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::Command;
 
 use harness::services::{FASTMCP, docker, unique};
-use harness::{folder, put, wait_until};
+use harness::{test_dir, write_file, wait_until};
 
 fn shipped(name: &str) -> String {
     std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging").join(name)).unwrap()
@@ -31,10 +31,10 @@ fn dockerfile() -> String {
 
 #[test]
 fn image_reads_containers_unprivileged_and_is_healthy() {
-    let (engine, dir) = (docker(), folder());
+    let (engine, dir) = (docker(), test_dir());
     let socket =
         engine.host().strip_prefix("unix://").expect("the engine of the tests has a socket").to_owned();
-    put(dir.path(), "Dockerfile", dockerfile());
+    write_file(dir.path(), "Dockerfile", dockerfile());
     let program = dir.path().join("mcpp");
     let stripped = Command::new("strip").arg("-o").arg(&program).arg(env!("CARGO_BIN_EXE_mcpp")).status();
     assert!(stripped.unwrap().success());
@@ -47,7 +47,7 @@ fn image_reads_containers_unprivileged_and_is_healthy() {
     let mark = unique("mark");
     let server =
         engine.shell(unique("server"), "echo INFO ready; exec sleep 600").label("mark", &mark).start();
-    let pipeline = put(
+    let pipeline = write_file(
         dir.path(),
         "pipeline.yaml",
         format!(
@@ -85,10 +85,10 @@ fn image_reads_containers_unprivileged_and_is_healthy() {
     });
     wait_until("its health", || mcpp.inspect("{{.State.Health.Status}}") == "healthy");
     // mcpp stores its data in the volume and drains on shutdown.
-    let (_, said) = mcpp.logs::<&str>([]);
-    assert!(!said.contains("writable layer"), "{said}");
-    engine.ask(["stop", "--time=30", mcpp.id()]);
-    assert_eq!(mcpp.inspect("{{.State.ExitCode}}"), "0", "{said}");
+    let (_, stderr) = mcpp.logs::<&str>([]);
+    assert!(!stderr.contains("writable layer"), "{stderr}");
+    engine.cli(["stop", "--time=30", mcpp.id()]);
+    assert_eq!(mcpp.inspect("{{.State.ExitCode}}"), "0", "{stderr}");
     mcpp.remove();
-    engine.ask(["rmi", &image]);
+    engine.cli(["rmi", &image]);
 }

@@ -4,7 +4,7 @@
 mod harness;
 
 use harness::export;
-use harness::script::{self, Answer, Script, Step, batches, counted, keep, messages, panics_on};
+use harness::script::{self, SinkMode, Script, Step, batches, branch_counters, recording_branch, messages, panics_on};
 use mcpp::config::{Diags, Settings};
 use mcpp::event::{Batch, EventKey, FlushReason, Nanos, Row, Schema, StageState};
 use mcpp::plan::PlannedStage;
@@ -38,7 +38,7 @@ fn text(from: u64, to: u64, marked: &[u64]) -> String {
 fn run(partitions: Vec<Vec<Step>>, dead: &std::path::Path) -> (mcpp::engine::RunOutcome, Vec<String>) {
     let mut plan = script::plan(PIPELINE, Script { partitions, ends: true });
     plan.stages.push(panics_on("boom"));
-    let (branch, kept) = keep("kept", Answer::Stored);
+    let (branch, kept) = recording_branch("kept", SinkMode::Stored);
     plan.branches.push(branch);
     let outcome = script::run(plan, Some(dead));
     let kept = messages(&kept);
@@ -47,7 +47,7 @@ fn run(partitions: Vec<Vec<Step>>, dead: &std::path::Path) -> (mcpp::engine::Run
 
 #[test]
 fn only_the_poison_line_is_dead_lettered() {
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let marked = [3, 20, 21, 57];
     let first = batches(&text(0, 100, &marked), &[10, 11, 30, 64, 90]);
     let second = batches(&text(1000, 1050, &[]), &[20]);
@@ -65,8 +65,8 @@ fn only_the_poison_line_is_dead_lettered() {
         assert!(trace.ends_with("ValueError: x"), "joined as without the panic: {trace:?}");
     }
 
-    let summary = counted(&outcome, "counts");
-    let sink = counted(&outcome, "kept");
+    let summary = branch_counters(&outcome, "counts");
+    let sink = branch_counters(&outcome, "kept");
     assert_eq!(outcome.dead_letters, 2 * marked.len() as u64, "one for each branch");
     assert_eq!((summary.dead_lettered.get(), sink.dead_lettered.get()), (4, 4));
     assert_eq!(sink.delivered.get(), kept.len() as u64);
@@ -82,25 +82,25 @@ fn only_the_poison_line_is_dead_lettered() {
 }
 
 /// Delays each event until the next one arrives, and panics when it emits a marked one.
-struct Holds;
+struct DelayStage;
 
 #[derive(Clone, Default)]
-struct Held(Option<(Vec<u8>, Row)>);
+struct DelayState(Option<(Vec<u8>, Row)>);
 
-impl StageState for Held {
-    fn owed(&self) -> Vec<EventKey> {
+impl StageState for DelayState {
+    fn pending_keys(&self) -> Vec<EventKey> {
         self.0.iter().map(|(_, row)| row.key).collect()
     }
     fn save(&self) -> Value {
         json!(self.0.as_ref().map(|(text, _)| String::from_utf8_lossy(text)))
     }
-    fn restore(_: &Value) -> Result<Held, String> {
+    fn restore(_: &Value) -> Result<DelayState, String> {
         Err("no test needs it".to_owned())
     }
 }
 
-impl Held {
-    fn let_out(&mut self, next: Option<(Vec<u8>, Row)>, batch: &mut Batch) {
+impl DelayState {
+    fn emit(&mut self, next: Option<(Vec<u8>, Row)>, batch: &mut Batch) {
         let Some((text, row)) = std::mem::replace(&mut self.0, next) else { return };
         assert!(!text.windows(4).any(|word| word == b"boom"), "a marked line");
         let text = batch.text.push(&text);
@@ -108,28 +108,28 @@ impl Held {
     }
 }
 
-impl Scan for Holds {
-    type Memory = Held;
+impl Scan for DelayStage {
+    type Memory = DelayState;
     fn check(&self, input: &Schema, _: &Settings<'_>, _: &mut Diags) -> Schema {
         input.clone()
     }
-    fn start(&self) -> Held {
-        Held::default()
+    fn new_state(&self) -> DelayState {
+        DelayState::default()
     }
-    fn apply(&self, memory: &mut Held, batch: &mut Batch, _: Nanos) {
+    fn apply(&self, state: &mut DelayState, batch: &mut Batch, _: Nanos) {
         for row in std::mem::take(&mut batch.rows) {
             let text = batch.text.plain(row.message, &mut Vec::new()).to_vec();
-            memory.let_out(Some((text, row)), batch);
+            state.emit(Some((text, row)), batch);
         }
     }
-    fn release(&self, memory: &mut Held, batch: &mut Batch, _: Nanos, _: FlushReason) {
-        memory.let_out(None, batch);
+    fn flush(&self, state: &mut DelayState, batch: &mut Batch, _: Nanos, _: FlushReason) {
+        state.emit(None, batch);
     }
 }
 
 #[test]
 fn poisoned_stage_state_does_not_affect_later_events() {
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     // The next line flushes one, and the end of input flushes the other.
     let text: String = (0..40)
         .map(|number| format!("{} <<a-{number}>>\n", if [7, 39].contains(&number) { "boom" } else { "fine" }))
@@ -140,15 +140,15 @@ fn poisoned_stage_state_does_not_affect_later_events() {
     plan.stages.push(PlannedStage {
         kind: "holds",
         key: "main/holds/0/0".to_owned(),
-        stage: Stage::Scan(Box::new(Holds)),
+        stage: Stage::Scan(Box::new(DelayStage)),
         schema: Schema::default(),
     });
-    let (branch, kept) = keep("kept", Answer::Stored);
+    let (branch, kept) = recording_branch("kept", SinkMode::Stored);
     plan.branches.push(branch);
     let outcome = script::run(plan, Some(dir.path()));
     let found: Vec<u64> = messages(&kept).iter().flat_map(|message| export::numbers("a", message)).collect();
     assert_eq!(found, (0..39).filter(|number| *number != 7).collect::<Vec<u64>>());
-    assert_eq!(counted(&outcome, "kept").dead_lettered.get(), 2);
+    assert_eq!(branch_counters(&outcome, "kept").dead_lettered.get(), 2);
     let letters = export::read(&dir.path().join("dead-letters/kept.ndjson"));
     let texts: Vec<String> = letters.iter().map(Value::to_string).collect();
     assert!(texts.len() == 2 && texts[0].contains("<<a-7>>") && texts[1].contains("<<a-39>>"), "{texts:?}");
@@ -156,7 +156,7 @@ fn poisoned_stage_state_does_not_affect_later_events() {
 
 #[test]
 fn rerun_after_a_panic_matches_a_normal_batch() {
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let plain = text(0, 60, &[]);
     let (_, calm) = run(vec![batches(&plain, &[])], &dir.path().join("calm"));
     let broken = plain.replace("fine <<a-30>>", "boom <<a-30>>");
@@ -167,7 +167,7 @@ fn rerun_after_a_panic_matches_a_normal_batch() {
 
 #[test]
 fn poison_dead_letters_are_redacted() {
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let pipeline = PIPELINE.replace("  - parse: auto\n", "  - parse: auto\n  - redact: {}\n");
     let line = "2026-01-27T16:00:00Z INFO boom password=hunter2hunter2 <<a-0>>\n";
     let mut plan = script::plan(&pipeline, Script { partitions: vec![batches(line, &[])], ends: true });

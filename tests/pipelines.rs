@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use harness::scrape;
 use harness::search::{both, opensearch};
 use harness::services::{Container, Engine, deployment_name, docker, unique};
-use harness::web::{Say, Web};
-use harness::{Done, export, folder, mcpp, put, wait_until};
+use harness::web::{HttpReply, MockServer};
+use harness::{ProcessOutput, export, test_dir, mcpp, write_file, wait_until};
 
 /// The pipeline files that the tests below cover.
-const RUN: &[&str] = &[
+const COVERED: &[&str] = &[
     "container-files",
     "elasticsearch",
     "http-forward",
@@ -35,20 +35,20 @@ fn file(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("pipelines/{name}.yaml"))
 }
 
-fn shown(done: &Done) -> String {
+fn stdout_text(done: &ProcessOutput) -> String {
     String::from_utf8(done.stdout.clone()).unwrap()
 }
 
-fn run(name: &str, folder: &Path, variables: &[(&str, &str)]) -> Done {
-    let mut command = mcpp(["run"]).args([file(name)]).args(["--once"]).at(folder);
+fn run(name: &str, dir: &Path, variables: &[(&str, &str)]) -> ProcessOutput {
+    let mut command = mcpp(["run"]).args([file(name)]).args(["--once"]).current_dir(dir);
     for (key, value) in variables {
         command = command.env(key, value);
     }
-    command.done()
+    command.output()
 }
 
 /// Writes a log in the container engine's format and returns a glob that matches it.
-fn containers(folder: &Path, lines: &[&str]) -> String {
+fn containers(dir: &Path, lines: &[&str]) -> String {
     let id = "3f4e5d6c7b8a90123f4e5d6c7b8a90123f4e5d6c7b8a90123f4e5d6c7b8a9012";
     let text: String = lines
         .iter()
@@ -59,13 +59,13 @@ fn containers(folder: &Path, lines: &[&str]) -> String {
                 + "\n"
         })
         .collect();
-    std::fs::create_dir_all(folder.join(id)).unwrap();
-    put(folder, &format!("{id}/{id}-json.log"), text);
+    std::fs::create_dir_all(dir.join(id)).unwrap();
+    write_file(dir, &format!("{id}/{id}-json.log"), text);
     let config = serde_json::json!({ "ID": id, "Name": "/mcp-demo-0127-164700-0a1b2c3d", "Config": {
         "Image": "demo:1", "Labels": { "template": "demo", "managed-by": "mcp-template",
             "com.docker.compose.service": "api" } } });
-    put(folder, &format!("{id}/config.v2.json"), config.to_string());
-    format!("{}/*/*-json.log", folder.display())
+    write_file(dir, &format!("{id}/config.v2.json"), config.to_string());
+    format!("{}/*/*-json.log", dir.display())
 }
 
 const LINES: &[&str] = &[
@@ -79,7 +79,7 @@ const LINES: &[&str] = &[
 
 /// Asserts that each message of `LINES` occurs `times` times, in any order.
 #[track_caller]
-fn are_all<'a>(messages: impl Iterator<Item = &'a str>, times: usize) {
+fn assert_all_messages<'a>(messages: impl Iterator<Item = &'a str>, times: usize) {
     let mut messages: Vec<&str> = messages.collect();
     messages.sort_unstable();
     let wanted = LINES.iter().map(|line| line.split_once(' ').unwrap().1);
@@ -97,22 +97,22 @@ fn every_pipeline_file_is_run_here() {
         .map(|path| path.file_stem().unwrap().to_str().unwrap().to_owned())
         .collect();
     names.sort();
-    assert_eq!(names, RUN);
+    assert_eq!(names, COVERED);
 }
 
 #[test]
 fn container_labels_are_usable_as_fields() {
-    let dir = folder();
+    let dir = test_dir();
     let logs = containers(dir.path(), LINES);
     let run = |stages: &str, sink: &str| {
         let text = format!(
             "sources: {{ in: {{ container_files: {{ paths: ['{logs}'] }} }} }}
 stages: [ {{ parse: auto }}, {stages} ]\nsinks: {{ out: {{ {sink} }} }}\n"
         );
-        let pipeline = put(dir.path(), "labels.yaml", text);
-        let done = mcpp(["run", &pipeline, "--once"]).done().exits(0);
+        let pipeline = write_file(dir.path(), "labels.yaml", text);
+        let done = mcpp(["run", &pipeline, "--once"]).output().assert_code(0);
         assert!(!done.stderr.contains("labels."), "no warning: {}", done.stderr);
-        shown(&done)
+        stdout_text(&done)
     };
     const SERVICE: &str = "labels.com.docker.compose.service";
     let template = format!("console: {{ format: '{{{SERVICE}}}/{{labels.managed-by}} {{message}}' }}");
@@ -147,22 +147,22 @@ stages: [ {{ parse: auto }}, {stages} ]\nsinks: {{ out: {{ {sink} }} }}\n"
 
 #[test]
 fn quickstart_shows_servers_and_their_tools() {
-    let dir = folder();
-    let done = run("quickstart", dir.path(), &[]).exits(0);
-    let shown = shown(&done);
+    let dir = test_dir();
+    let done = run("quickstart", dir.path(), &[]).assert_code(0);
+    let shown = stdout_text(&done);
     assert!(shown.contains("read_file") && shown.contains("p95"), "{shown}");
 }
 
 #[test]
 fn tail_all_errors_shows_each_error_once_with_context() {
-    let dir = folder();
+    let dir = test_dir();
     let logs = containers(dir.path(), LINES);
     // The pipeline follows only new records; remove that setting to read existing ones.
     let text =
         std::fs::read_to_string(file("tail-all-errors")).unwrap().replace("start: now", "start: oldest");
-    let pipeline = put(dir.path(), "tail-all-errors.yaml", text);
-    let done = mcpp(["run", &pipeline, "--once"]).env("LOGS", &logs).done().exits(0);
-    let shown = shown(&done);
+    let pipeline = write_file(dir.path(), "tail-all-errors.yaml", text);
+    let done = mcpp(["run", &pipeline, "--once"]).env("LOGS", &logs).output().assert_code(0);
+    let shown = stdout_text(&done);
     assert_eq!(shown.matches("disk is full").count(), 1, "{shown}");
     assert!(shown.contains("ready") && shown.contains("read_file") && shown.contains("demo"), "{shown}");
     assert!(!shown.contains("idle") && !shown.contains("slow"), "{shown}");
@@ -184,23 +184,23 @@ fn quickstart_docker_shows_deployments_and_their_tools() {
     let (_server, mark) = server(&engine);
     let pipeline = file("quickstart-docker");
     let command = mcpp(["run"]).args([pipeline]).args(["--once"]);
-    let done = command.env("DOCKER_HOST", engine.host()).env("LABEL", &mark).done().exits(0);
-    let shown = shown(&done);
+    let done = command.env("DOCKER_HOST", engine.host()).env("LABEL", &mark).output().assert_code(0);
+    let shown = stdout_text(&done);
     assert!(shown.contains("read_file") && shown.contains("p95"), "{shown}");
     assert!(shown.contains("disk is full") && shown.contains("demo"), "{shown}");
 }
 
 #[test]
 fn tail_all_errors_docker_shows_each_error_once_with_context() {
-    let (engine, dir) = (docker(), folder());
+    let (engine, dir) = (docker(), test_dir());
     let (_server, mark) = server(&engine);
     let text = std::fs::read_to_string(file("tail-all-errors-docker"))
         .unwrap()
         .replace("start: now", "start: oldest");
-    let pipeline = put(dir.path(), "tail-all-errors-docker.yaml", text);
+    let pipeline = write_file(dir.path(), "tail-all-errors-docker.yaml", text);
     let command = mcpp(["run", &pipeline, "--once"]);
-    let done = command.env("DOCKER_HOST", engine.host()).env("LABEL", &mark).done().exits(0);
-    let shown = shown(&done);
+    let done = command.env("DOCKER_HOST", engine.host()).env("LABEL", &mark).output().assert_code(0);
+    let shown = stdout_text(&done);
     assert_eq!(shown.matches("disk is full").count(), 1, "{shown}");
     assert!(shown.contains("ready") && shown.contains("read_file"), "{shown}");
     assert!(!shown.contains("idle") && !shown.contains("slow"), "{shown}");
@@ -211,11 +211,11 @@ fn elasticsearch_stores_every_record_in_its_daily_index() {
     let engine = docker();
     let (server, mark) = server(&engine);
     for search in both() {
-        let (dir, indices) = (folder(), search.indices("mcp-platform"));
+        let (dir, indices) = (test_dir(), search.indices("mcp-platform"));
         let run = || {
             let command = mcpp(["run"]).args([file("elasticsearch")]).args(["--once", "--data-dir"]);
             let command = command.args([dir.path()]).env("DOCKER_HOST", engine.host()).env("LABEL", &mark);
-            command.env("ELASTICSEARCH", search.url()).env("INDEX", &indices.name).done().exits(0);
+            command.env("ELASTICSEARCH", search.url()).env("INDEX", &indices.name).output().assert_code(0);
         };
         run();
         // A second run reads nothing again. Without the checkpoint it re-reads but stores no duplicates.
@@ -225,7 +225,7 @@ fn elasticsearch_stores_every_record_in_its_daily_index() {
         run();
         let day = chrono::Utc::now().format("%Y.%m");
         let documents = search.documents(&format!("{}-*", indices.name));
-        are_all(documents.iter().map(|document| export::message(&document["_source"])), 1);
+        assert_all_messages(documents.iter().map(|document| export::message(&document["_source"])), 1);
         for document in &documents {
             assert!(document["_index"].as_str().unwrap().starts_with(&format!("{}-{day}", indices.name)));
             assert_eq!(document["_source"]["deployment"], server.name());
@@ -236,7 +236,7 @@ fn elasticsearch_stores_every_record_in_its_daily_index() {
 
 #[test]
 fn sidecar_keeps_all_in_elasticsearch_and_errors_in_a_file() {
-    let (engine, search, dir) = (docker(), opensearch(), folder());
+    let (engine, search, dir) = (docker(), opensearch(), test_dir());
     let (_server, mark) = server(&engine);
     let (indices, errors) = (search.indices("sidecar"), dir.path().join("errors.ndjson"));
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
@@ -244,42 +244,42 @@ fn sidecar_keeps_all_in_elasticsearch_and_errors_in_a_file() {
     let command = command.env("DOCKER_HOST", engine.host()).env("LABEL", &mark);
     let command = command.env("ELASTIC_URL", search.url()).env("INDEX", &indices.name);
     let command = command.env("ERRORS", errors.to_str().unwrap()).env("API", &format!("127.0.0.1:{port}"));
-    command.done().exits(0);
+    command.output().assert_code(0);
     let documents = search.documents(&format!("{}-*", indices.name));
-    are_all(documents.iter().map(|document| export::message(&document["_source"])), 1);
+    assert_all_messages(documents.iter().map(|document| export::message(&document["_source"])), 1);
     let errors = export::read(&errors);
     assert!(errors.len() == 2 && errors.iter().all(|event| event["level"] == "ERROR"), "{errors:?}");
 }
 
 #[test]
 fn http_forward_sends_every_record_with_its_deployment() {
-    let (engine, web) = (docker(), Web::start(|_| Say::status(200)));
+    let (engine, web) = (docker(), MockServer::start(|_| HttpReply::status(200)));
     let (server, mark) = server(&engine);
     let command = mcpp(["run"]).args([file("http-forward")]).args(["--once"]);
     let command = command.env("DOCKER_HOST", engine.host()).env("LABEL", &mark);
-    command.env("URL", &web.url()).done().exits(0);
-    let heard = web.heard();
+    command.env("URL", &web.url()).output().assert_code(0);
+    let heard = web.requests();
     assert!(heard.iter().all(|heard| heard.header("x-deployment") == Some(server.name())), "{heard:?}");
     let events: Vec<_> = heard.iter().flat_map(|heard| heard.lines()).collect();
-    are_all(events.iter().map(export::message), 1);
-    export::no_id_twice(&events);
+    assert_all_messages(events.iter().map(export::message), 1);
+    export::assert_unique_ids(&events);
 }
 
 #[test]
 fn loki_gets_every_record_with_its_labels() {
-    let (engine, web) = (docker(), Web::start(|_| Say::status(204)));
+    let (engine, web) = (docker(), MockServer::start(|_| HttpReply::status(204)));
     let (server, mark) = server(&engine);
     let command = mcpp(["run"]).args([file("loki")]).args(["--once"]);
     let command = command.env("DOCKER_HOST", engine.host()).env("LABEL", &mark);
-    command.env("LOKI", &web.url()).done().exits(0);
-    let streams: Vec<_> = web.heard().iter().flat_map(harness::loki::streams).collect();
+    command.env("LOKI", &web.url()).output().assert_code(0);
+    let streams: Vec<_> = web.requests().iter().flat_map(harness::loki::streams).collect();
     let deployment = format!("deployment={:?}", server.name());
     assert!(
         streams.iter().all(|s| s.labels.contains(&deployment) && s.labels.contains("template=\"demo\"")),
         "{streams:?}"
     );
     let entries: Vec<_> = streams.iter().flat_map(|stream| &stream.entries).collect();
-    are_all(entries.iter().map(|entry| entry.line.as_str()), 1);
+    assert_all_messages(entries.iter().map(|entry| entry.line.as_str()), 1);
     let tools = entries.iter().filter(|entry| entry.metadata("tool") == Some("read_file"));
     assert_eq!(tools.filter(|entry| entry.metadata("tool_call") == Some("true")).count(), 1);
 }
@@ -290,15 +290,15 @@ fn otlp_sends_every_record_with_its_resource() {
     let engine = docker();
     let (server, mark) = server(&engine);
     let (web, grpc) =
-        (Web::start(|_| Say::status(200)), harness::otlp::Grpc::start(None, |_, _| harness::otlp::Say::ok()));
+        (MockServer::start(|_| HttpReply::status(200)), harness::otlp::GrpcServer::start(None, |_, _| harness::otlp::GrpcResponse::ok()));
     for (url, protocol) in [(web.url(), "http/protobuf"), (web.url(), "http/json"), (grpc.url(), "grpc")] {
         let command = mcpp(["run"]).args([file("otlp")]).args(["--once"]);
         let command = command.env("DOCKER_HOST", engine.host()).env("LABEL", &mark);
-        command.env("OTLP", &url).env("OTLP_PROTOCOL", protocol).env("ENVIRONMENT", "test").done().exits(0);
+        command.env("OTLP", &url).env("OTLP_PROTOCOL", protocol).env("ENVIRONMENT", "test").output().assert_code(0);
     }
-    let mut records: Vec<_> = web.heard().iter().flat_map(harness::otlp::of_http).collect();
+    let mut records: Vec<_> = web.requests().iter().flat_map(harness::otlp::http_records).collect();
     records.extend(grpc.calls().into_iter().flat_map(|call| call.records));
-    are_all(records.iter().map(|record| record.message()), 3);
+    assert_all_messages(records.iter().map(|record| record.message()), 3);
     let text = |text: &str| Some(Any::StringValue(text.to_owned()));
     for record in &records {
         assert_eq!(record.resource.get("service.name").cloned(), text(server.name()));
@@ -314,10 +314,10 @@ fn otlp_sends_every_record_with_its_resource() {
 
 #[test]
 fn container_files_writes_all_and_noteworthy_events() {
-    let dir = folder();
+    let dir = test_dir();
     let logs = containers(dir.path(), LINES);
     let out = dir.path().to_str().unwrap().to_owned();
-    run("container-files", dir.path(), &[("LOGS", &logs), ("OUT", &out), ("ENVIRONMENT", "test")]).exits(0);
+    run("container-files", dir.path(), &[("LOGS", &logs), ("OUT", &out), ("ENVIRONMENT", "test")]).assert_code(0);
     let all = export::read(&dir.path().join("all.ndjson"));
     let messages: Vec<&str> = all.iter().map(export::message).collect();
     assert_eq!(messages.len(), LINES.len(), "{messages:?}");
@@ -332,27 +332,27 @@ fn container_files_writes_all_and_noteworthy_events() {
 /// Two aggregators in one consumer group read the events of two agents once, with all extracted fields.
 #[test]
 fn kafka_agent_and_kafka_aggregator_are_a_chain() {
-    let (agents, aggregators) = ([folder(), folder()], [folder(), folder()]);
+    let (agents, aggregators) = ([test_dir(), test_dir()], [test_dir(), test_dir()]);
     let broker = harness::services::address("MCPP_TEST_KAFKA");
     let (topic, group) = (unique("mcpp-chain"), unique("group"));
     let mut expected = Vec::new();
     for agent in &agents {
         let logs = containers(agent.path(), LINES);
-        run("kafka-agent", agent.path(), &[("LOGS", &logs), ("KAFKA", &broker), ("TOPIC", &topic)]).exits(0);
+        run("kafka-agent", agent.path(), &[("LOGS", &logs), ("KAFKA", &broker), ("TOPIC", &topic)]).assert_code(0);
         let out = agent.path().to_str().unwrap().to_owned();
         // The same without Kafka.
         let text = std::fs::read_to_string(file("kafka-agent")).unwrap();
         let sinks = text.find("sinks:").unwrap();
         let direct =
             format!("{}sinks: {{ all: {{ file: {{ path: '{out}/direct.ndjson' }} }} }}", &text[..sinks]);
-        let direct = put(agent.path(), "direct.yaml", direct);
-        mcpp(["run", &direct, "--once"]).env("LOGS", &logs).done().exits(0);
+        let direct = write_file(agent.path(), "direct.yaml", direct);
+        mcpp(["run", &direct, "--once"]).env("LOGS", &logs).output().assert_code(0);
         expected.extend(export::read(&agent.path().join("direct.ndjson")));
     }
     for aggregator in &aggregators {
         let out = aggregator.path().to_str().unwrap().to_owned();
         let variables = [("KAFKA", &broker[..]), ("TOPIC", &topic), ("GROUP", &group), ("OUT", &out)];
-        run("kafka-aggregator", aggregator.path(), &variables).exits(0);
+        run("kafka-aggregator", aggregator.path(), &variables).assert_code(0);
     }
     let mut found: Vec<_> = aggregators
         .iter()
@@ -371,15 +371,15 @@ fn kafka_agent_and_kafka_aggregator_are_a_chain() {
 
 #[test]
 fn offline_export_writes_each_event_once_with_its_tool() {
-    let dir = folder();
-    let input = put(dir.path(), "in.log", LINES.join("\n") + "\n");
+    let dir = test_dir();
+    let input = write_file(dir.path(), "in.log", LINES.join("\n") + "\n");
     let out = dir.path().join("out.ndjson");
     let variables = [("INPUT", input.as_str()), ("OUTPUT", out.to_str().unwrap())];
     for _ in 0..2 {
-        let done = run("offline-export", dir.path(), &variables).exits(0);
+        let done = run("offline-export", dir.path(), &variables).assert_code(0);
         assert!(done.stderr.contains("ERROR"), "the table of levels: {}", done.stderr);
         let events = export::read(&out);
-        export::no_id_twice(&events);
+        export::assert_unique_ids(&events);
         assert_eq!(events.len(), LINES.len());
         assert_eq!(events.iter().filter(|event| event["tool"] == "read_file").count(), 1);
     }
@@ -387,11 +387,11 @@ fn offline_export_writes_each_event_once_with_its_tool() {
 
 #[test]
 fn redact_shows_no_secret() {
-    let dir = folder();
+    let dir = test_dir();
     let line = "INFO login of ann@example.com password=hunter2hunter2 for CUST-12345\n";
-    let input = put(dir.path(), "in.log", line);
-    let done = run("redact", dir.path(), &[("INPUT", &input)]).exits(0);
-    let shown = shown(&done);
+    let input = write_file(dir.path(), "in.log", line);
+    let done = run("redact", dir.path(), &[("INPUT", &input)]).assert_code(0);
+    let shown = stdout_text(&done);
     assert!(shown.contains("login of"), "{shown}");
     for secret in ["ann@", "hunter2", "CUST-12345"] {
         assert!(!shown.contains(secret), "{shown}");
@@ -414,10 +414,10 @@ fn redact_shows_no_key_that_was_printed_over_several_lines() {
         })
         .collect();
     for input in [text, as_container] {
-        let dir = folder();
-        let input = put(dir.path(), "in.log", input);
-        let done = run("redact", dir.path(), &[("INPUT", &input)]).exits(0);
-        let shown = shown(&done);
+        let dir = test_dir();
+        let input = write_file(dir.path(), "in.log", input);
+        let done = run("redact", dir.path(), &[("INPUT", &input)]).assert_code(0);
+        let shown = stdout_text(&done);
         assert_eq!(shown.lines().count(), 4, "{shown}");
         for secret in body {
             assert!(!shown.contains(secret), "{shown}");
@@ -427,8 +427,8 @@ fn redact_shows_no_key_that_was_printed_over_several_lines() {
 
 #[test]
 fn tool_windows_emits_one_event_per_minute_and_tool() {
-    let dir = folder();
-    let done = run("tool-windows", dir.path(), &[]).exits(0);
+    let dir = test_dir();
+    let done = run("tool-windows", dir.path(), &[]).assert_code(0);
     let events = done.json();
     let calls = |tool: &str| {
         events
@@ -443,7 +443,7 @@ fn tool_windows_emits_one_event_per_minute_and_tool() {
 
 #[test]
 fn tool_metrics_exposes_calls_to_scrapers() {
-    let (engine, dir) = (docker(), folder());
+    let (engine, dir) = (docker(), test_dir());
     let (server, mark) = server(&engine);
     let port = scrape::port();
     let command = mcpp(["run"]).args([file("tool-metrics")]).args(["--data-dir"]).args([dir.path()]);
@@ -451,5 +451,5 @@ fn tool_metrics_exposes_calls_to_scrapers() {
     let life = command.env("LISTEN", &format!("127.0.0.1:{port}")).start();
     let calls = format!("mcp_tool_calls_total{{deployment=\"{}\",tool=\"read_file\"}} 1\n", server.name());
     wait_until("the call", || scrape::get(port, "/metrics").is_some_and(|text| text.contains(&calls)));
-    life.stop().exits(0);
+    life.stop().assert_code(0);
 }

@@ -13,10 +13,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use harness::scripted::{self, Reply, Scripted};
-use harness::{Done, Mcpp, mcpp, wait_until};
+use harness::scripted::{self, Reply, MockEngine};
+use harness::{ProcessOutput, Mcpp, mcpp, wait_until};
 use mcpp::platform::address::{Address, TlsFiles};
-use mcpp::platform::client::{SilencePolicy, Timeouts};
+use mcpp::platform::client::{ReadTimeout, Timeouts};
 use mcpp::platform::events::ContainerAction;
 use mcpp::platform::{Client, ClientError};
 use serde_json::{Value, json};
@@ -27,15 +27,15 @@ fn container(id: &str, name: &str, template: &str) -> Value {
         "Ports": [{ "IP": "0.0.0.0", "PrivatePort": 7071, "PublicPort": 7071, "Type": "tcp" }] })
 }
 
-fn with(engine: &Scripted, args: &[&str]) -> Mcpp {
+fn with(engine: &MockEngine, args: &[&str]) -> Mcpp {
     mcpp(args).args(["--host", &engine.host()])
 }
 
-fn run(engine: &Scripted, args: &[&str]) -> Done {
-    with(engine, args).done()
+fn run(engine: &MockEngine, args: &[&str]) -> ProcessOutput {
+    with(engine, args).output()
 }
 
-fn parsed(done: &Done) -> Value {
+fn parsed(done: &ProcessOutput) -> Value {
     serde_json::from_slice(&done.stdout).unwrap_or_else(|e| panic!("{e}: {}", done.text()))
 }
 
@@ -54,8 +54,8 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(future)
 }
 
-fn connect(engine: &Scripted) -> Client {
-    let patience = Timeouts { silence: Duration::from_secs(1), ..Timeouts::default() };
+fn connect(engine: &MockEngine) -> Client {
+    let patience = Timeouts { read: Duration::from_secs(1), ..Timeouts::default() };
     block_on(Client::connect(&Address::Unix(engine.socket()), patience)).unwrap()
 }
 
@@ -70,8 +70,8 @@ fn malformed_container_does_not_hide_others() {
     bare["New"] = json!([{ "deep": [1, 2, { "er": null }] }]);
     let all =
         json!([container("aa11", "mcp-a", "a"), odd, bare, null, 7, [], {}, container("dd44", "mcp-d", "d")]);
-    let engine = Scripted::with(all, |_| None);
-    let done = run(&engine, &["list", "--format", "json"]).exits(0).quietly();
+    let engine = MockEngine::with_containers(all, |_| None);
+    let done = run(&engine, &["list", "--format", "json"]).assert_code(0).assert_no_stderr();
     let list = parsed(&done);
     has_no_null(&list);
     let ids: Vec<&str> = list.as_array().unwrap().iter().map(|one| one["id"].as_str().unwrap()).collect();
@@ -82,7 +82,7 @@ fn malformed_container_does_not_hide_others() {
         (&list[1]["ports"], &list[1]["endpoint"]),
         (&json!("7071->7071"), &json!("http://localhost:7071"))
     );
-    let table = run(&engine, &["list"]).exits(0).quietly();
+    let table = run(&engine, &["list"]).assert_code(0).assert_no_stderr();
     assert!(!table.text().contains('\u{1b}') && table.text().contains("x,y z="), "{}", table.text());
 }
 
@@ -96,30 +96,30 @@ fn non_engine_server_is_reported() {
         ("HTTP/1.1 200 OK\r\nContent-Length: 999\r\n\r\n{", "connection closed unexpectedly"),
         ("", "connection closed unexpectedly"),
     ] {
-        let engine = Scripted::start(move |_| Reply::Bytes(bytes.into()));
-        run(&engine, &["list"]).exits(1).says("cannot reach the container engine set by --host").says(part);
+        let engine = MockEngine::start(move |_| Reply::Bytes(bytes.into()));
+        run(&engine, &["list"]).assert_code(1).assert_stderr_contains("cannot reach the container engine set by --host").assert_stderr_contains(part);
     }
-    let old = Scripted::start(|_| Reply::Json(200, json!({ "Version": "1.9", "ApiVersion": "1.21" })));
-    run(&old, &["list"]).exits(1).says("API 1.21").says("1.24 or later");
-    let torn = Scripted::with(json!([]), |path| {
+    let old = MockEngine::start(|_| Reply::Json(200, json!({ "Version": "1.9", "ApiVersion": "1.21" })));
+    run(&old, &["list"]).assert_code(1).assert_stderr_contains("API 1.21").assert_stderr_contains("1.24 or later");
+    let torn = MockEngine::with_containers(json!([]), |path| {
         path.starts_with("/containers/json").then(|| Reply::Bytes(html.into()))
     });
-    run(&torn, &["status"]).exits(1).says("invalid response from");
+    run(&torn, &["status"]).assert_code(1).assert_stderr_contains("invalid response from");
 }
 
 #[test]
 fn unresponsive_server_times_out() {
-    let engine = Scripted::start(|_| Reply::Silence(Vec::new()));
-    run(&engine, &["list"]).exits(1).says("no response within 5 s");
+    let engine = MockEngine::start(|_| Reply::Hang(Vec::new()));
+    run(&engine, &["list"]).assert_code(1).assert_stderr_contains("no response within 5 s");
 }
 
 #[test]
 fn socket_permission_error_suggests_a_fix() {
-    let engine = Scripted::with(json!([]), |_| None);
-    std::fs::set_permissions(engine.folder(), std::fs::Permissions::from_mode(0o755)).unwrap();
+    let engine = MockEngine::with_containers(json!([]), |_| None);
+    std::fs::set_permissions(engine.dir(), std::fs::Permissions::from_mode(0o755)).unwrap();
     std::fs::set_permissions(engine.socket(), std::fs::Permissions::from_mode(0o000)).unwrap();
     // Root can open any socket, so run as another user, from a path that user can access.
-    let program = engine.folder().join("mcpp");
+    let program = engine.dir().join("mcpp");
     std::fs::copy(env!("CARGO_BIN_EXE_mcpp"), &program).unwrap();
     let is_root = std::os::unix::fs::MetadataExt::uid(&std::fs::metadata("/proc/self").unwrap()) == 0;
     let mut command = Command::new(if is_root { "setpriv".as_ref() } else { program.as_os_str() });
@@ -135,20 +135,20 @@ fn socket_permission_error_suggests_a_fix() {
 
 #[test]
 fn explicit_engine_has_no_fallback() {
-    let engine = Scripted::with(json!([]), |_| None);
+    let engine = MockEngine::with_containers(json!([]), |_| None);
     let host = "unix:///nonexistent/other.sock";
-    let done = mcpp(["list", "--host", host]).env("DOCKER_HOST", &engine.host()).done().exits(1);
+    let done = mcpp(["list", "--host", host]).env("DOCKER_HOST", &engine.host()).output().assert_code(1);
     assert!(done.stderr.contains("/nonexistent/other.sock: no such socket"), "{}", done.stderr);
     assert!(!done.stderr.contains("/var/run/docker.sock"), "{}", done.stderr);
-    mcpp(["list"]).env("DOCKER_HOST", &engine.host()).done().exits(0).quietly();
-    mcpp(["list"]).env("MCPP_HOST", &engine.host()).done().exits(0).quietly();
-    mcpp(["list"]).env("DOCKER_HOST", "ssh://me@there").done().exits(1).says("forward the socket");
-    run(&engine, &["list", "--backend", "docker"]).exits(0).quietly();
-    run(&engine, &["list", "--backend", "podman"]).exits(1).says("found Docker, expected Podman");
+    mcpp(["list"]).env("DOCKER_HOST", &engine.host()).output().assert_code(0).assert_no_stderr();
+    mcpp(["list"]).env("MCPP_HOST", &engine.host()).output().assert_code(0).assert_no_stderr();
+    mcpp(["list"]).env("DOCKER_HOST", "ssh://me@there").output().assert_code(1).assert_stderr_contains("forward the socket");
+    run(&engine, &["list", "--backend", "docker"]).assert_code(0).assert_no_stderr();
+    run(&engine, &["list", "--backend", "podman"]).assert_code(1).assert_stderr_contains("found Docker, expected Podman");
     for command in ["list", "status", "list-deployments"] {
-        run(&engine, &[command, "--backend", "kubernetes"]).exits(2).says("Docker and Podman");
+        run(&engine, &[command, "--backend", "kubernetes"]).assert_code(2).assert_stderr_contains("Docker and Podman");
     }
-    let text = mcpp([""; 0]).env("DOCKER_HOST", &engine.host()).done().exits(0).text().to_owned();
+    let text = mcpp([""; 0]).env("DOCKER_HOST", &engine.host()).output().assert_code(0).text().to_owned();
     assert!(text.contains("Docker Engine 20.10.24 (API 1.41)"), "{text}");
 }
 
@@ -157,51 +157,51 @@ fn api_version_is_negotiated() {
     for (newest, least, spoken) in
         [("1.41", "1.12", "/v1.41/"), ("1.52", "1.44", "/v1.47/"), ("1.30", "1.24", "/v1.30/")]
     {
-        let engine = Scripted::start(move |path| match path {
+        let engine = MockEngine::start(move |path| match path {
             "/version" => {
                 Reply::Json(200, json!({ "Version": "x", "ApiVersion": newest, "MinAPIVersion": least }))
             }
             _ => Reply::Json(200, json!([])),
         });
-        run(&engine, &["list"]).exits(0).quietly();
-        let asked = engine.asked();
+        run(&engine, &["list"]).assert_code(0).assert_no_stderr();
+        let asked = engine.requests();
         assert!(asked[1].starts_with(spoken), "{asked:?}");
     }
 }
 
 #[test]
 fn error_statuses_are_distinguished() {
-    let engine = Scripted::with(json!([]), |path| {
+    let engine = MockEngine::with_containers(json!([]), |path| {
         let status = path.strip_prefix("/containers/")?.split('/').next()?.parse().ok()?;
         Some(Reply::Json(status, json!({ "message": "because" })))
     });
     let client = connect(&engine);
     for status in [404, 409, 501, 500, 304] {
         let path = format!("/containers/{status}/logs?stdout=1");
-        let answer = block_on(client.get(&path, SilencePolicy::Answer)).unwrap();
+        let answer = block_on(client.get(&path, ReadTimeout::Enabled)).unwrap();
         assert_eq!(answer.status, status);
-        let error = block_on(answer.checked()).err().unwrap();
+        let error = block_on(answer.error_for_status()).err().unwrap();
         let right = match status {
             404 => matches!(error, ClientError::NotFound { .. }),
             409 => matches!(error, ClientError::Conflict { .. }),
             501 => matches!(error, ClientError::Unsupported { .. }),
-            _ => matches!(error, ClientError::Refused { status: s, .. } if s == status),
+            _ => matches!(error, ClientError::Rejected { status: s, .. } if s == status),
         };
         assert!(right, "{status}: {error:?}");
-        assert_eq!(error.is_passing(), status == 500);
+        assert_eq!(error.is_transient(), status == 500);
         assert!(error.to_string().contains(&path), "{error}");
         assert_eq!(error.message(), (status != 304).then_some("because").or(Some("")));
     }
     assert!(matches!(block_on(client.inspect("../a b")), Err(ClientError::NotFound { .. })));
-    assert!(engine.asked().last().unwrap().ends_with("/containers/..%2Fa%20b/json"));
+    assert!(engine.requests().last().unwrap().ends_with("/containers/..%2Fa%20b/json"));
 }
 
 #[test]
 fn responses_have_time_and_size_limits_unless_followed() {
-    let engine = Scripted::with(json!([]), |path| {
+    let engine = MockEngine::with_containers(json!([]), |path| {
         let head = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n".to_vec();
         match path {
-            "/silent" => Some(Reply::Silence(head)),
+            "/silent" => Some(Reply::Hang(head)),
             "/cut" => Some(Reply::Bytes(head)),
             "/large" => Some(Reply::Json(200, json!("x".repeat(100_000)))),
             _ => None,
@@ -210,18 +210,18 @@ fn responses_have_time_and_size_limits_unless_followed() {
     let client = connect(&engine);
     block_on(async {
         let mut text = Vec::new();
-        let mut answer = client.get("/silent", SilencePolicy::Answer).await.unwrap();
+        let mut answer = client.get("/silent", ReadTimeout::Enabled).await.unwrap();
         assert!(answer.body.read(&mut text).await.unwrap());
-        assert!(matches!(answer.body.read(&mut text).await, Err(ClientError::Silent { .. })));
-        let mut answer = client.get("/silent", SilencePolicy::Endless).await.unwrap();
+        assert!(matches!(answer.body.read(&mut text).await, Err(ClientError::Timeout { .. })));
+        let mut answer = client.get("/silent", ReadTimeout::Disabled).await.unwrap();
         assert!(answer.body.read(&mut text).await.unwrap());
         assert_eq!(text, b"hellohello");
         // Longer than the read timeout.
         let next = tokio::time::timeout(Duration::from_millis(1500), answer.body.read(&mut text)).await;
         assert!(next.is_err(), "a stream that is followed may be silent");
-        let mut answer = client.get("/cut", SilencePolicy::Endless).await.unwrap();
+        let mut answer = client.get("/cut", ReadTimeout::Disabled).await.unwrap();
         assert!(answer.body.read(&mut text).await.unwrap());
-        assert!(matches!(answer.body.read(&mut text).await, Err(ClientError::Cut { .. })));
+        assert!(matches!(answer.body.read(&mut text).await, Err(ClientError::Disconnected { .. })));
         let large = client.get_json::<Value>("/large", 100_001).await;
         assert!(matches!(large, Err(ClientError::TooLarge { limit: 100_001, .. })), "{large:?}");
         assert!(client.get_json::<Value>("/large", 100_002).await.is_ok());
@@ -241,7 +241,7 @@ fn events_are_streamed_and_malformed_ones_skipped() {
         "x".repeat(3 << 20),
         line("die")
     );
-    let engine = Scripted::with(json!([]), move |path| {
+    let engine = MockEngine::with_containers(json!([]), move |path| {
         let head = "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n";
         path.starts_with("/events?").then(|| Reply::Bytes(format!("{head}{body}").into_bytes()))
     });
@@ -256,7 +256,7 @@ fn events_are_streamed_and_malformed_ones_skipped() {
         actions
     });
     assert_eq!(actions, [ContainerAction::Start, ContainerAction::Die]);
-    assert!(engine.asked().last().unwrap().ends_with("&since=1700000000.000000001"));
+    assert!(engine.requests().last().unwrap().ends_with("&since=1700000000.000000001"));
 }
 
 #[test]
@@ -273,32 +273,32 @@ fn ten_thousand_containers_are_listed() {
         })
         .collect();
     let body = scripted::to_bytes(200, &json!(all));
-    let engine = Scripted::with(json!([]), move |path| {
+    let engine = MockEngine::with_containers(json!([]), move |path| {
         path.starts_with("/containers/json").then(|| Reply::Bytes(body.clone()))
     });
     let begun = Instant::now();
-    let done = run(&engine, &["list", "--format", "json"]).exits(0).quietly();
+    let done = run(&engine, &["list", "--format", "json"]).assert_code(0).assert_no_stderr();
     println!("10,000 containers listed in {:?}", begun.elapsed());
-    let asked = engine.asked();
+    let asked = engine.requests();
     let of_containers: Vec<_> = asked.iter().filter(|path| path.contains("/containers/")).collect();
     assert_eq!(of_containers.len(), 1, "one list, and no question about any of them: {of_containers:?}");
     assert_eq!(parsed(&done).as_array().unwrap().len(), 10_000);
-    let table = run(&engine, &["list"]).exits(0).quietly();
+    let table = run(&engine, &["list"]).assert_code(0).assert_no_stderr();
     assert_eq!(table.text().lines().count(), 10_004);
     // Scripts written for the platform pass `--all`.
-    let flat = run(&engine, &["list-deployments", "--all", "--format", "json"]).exits(0).quietly();
+    let flat = run(&engine, &["list-deployments", "--all", "--format", "json"]).assert_code(0).assert_no_stderr();
     assert_eq!(parsed(&flat)[0]["id"], "000000000000");
 }
 
 /// Three containers: one running with stats, one failed, and one without details.
-fn three() -> Scripted {
+fn three_containers() -> MockEngine {
     let mut failed = container("bb22", "mcp-b", "b");
     failed["State"] = json!("exited");
     failed["Status"] = json!("Exited (137) 5 minutes ago");
     let mut silent = container("cc33", "mcp-c", "c");
     silent["Labels"] = json!({ "mcpp.collect": "true" });
     let all = json!([container("aa11", "mcp-a", "a"), failed, silent]);
-    Scripted::with(all, |path| {
+    MockEngine::with_containers(all, |path| {
         let body = match path.split('?').next().unwrap() {
             "/containers/aa11/json" => {
                 json!({ "Id": "aa11", "Name": "/mcp-a", "RestartCount": 2, "SizeRw": 4096,
@@ -323,8 +323,8 @@ fn three() -> Scripted {
 
 #[test]
 fn status_is_nested_and_has_no_nulls() {
-    let engine = three();
-    let status = parsed(&run(&engine, &["status", "--format", "json"]).exits(0));
+    let engine = three_containers();
+    let status = parsed(&run(&engine, &["status", "--format", "json"]).assert_code(0));
     has_no_null(&status);
     let all = &status["deployments"];
     let [a, b, c] = [&all[0], &all[1], &all[2]];
@@ -348,9 +348,9 @@ fn status_is_nested_and_has_no_nulls() {
 
 #[test]
 fn status_of_one_deployment_is_an_object() {
-    let engine = three();
+    let engine = three_containers();
     let one =
-        parsed(&run(&engine, &["status", "mcp-a", "--detailed", "--format", "json"]).exits(0).quietly());
+        parsed(&run(&engine, &["status", "mcp-a", "--detailed", "--format", "json"]).assert_code(0).assert_no_stderr());
     has_no_null(&one);
     assert_eq!(one["deployment_id"], "mcp-a");
     assert_eq!(one["container"]["cpu_limit"], 0.5);
@@ -358,14 +358,14 @@ fn status_of_one_deployment_is_an_object() {
         (&one["container"]["network_rx_bytes"], &one["container"]["disk_usage"]),
         (&json!(10), &json!(4096))
     );
-    assert!(engine.asked().iter().any(|path| path.ends_with("/containers/aa11/json?size=1")));
-    let by_template = parsed(&run(&engine, &["status", "a", "--format", "json"]).exits(0));
+    assert!(engine.requests().iter().any(|path| path.ends_with("/containers/aa11/json?size=1")));
+    let by_template = parsed(&run(&engine, &["status", "a", "--format", "json"]).assert_code(0));
     assert_eq!(by_template["deployment_id"], "mcp-a");
-    let yaml = run(&engine, &["status", "mcp-b", "--format", "yaml"]).exits(0).quietly();
+    let yaml = run(&engine, &["status", "mcp-b", "--format", "yaml"]).assert_code(0).assert_no_stderr();
     assert!(
         yaml.text().starts_with("deployment_id: mcp-b\ntemplate:\n  name: b\nstatus:\n  health: critical\n")
     );
-    let page = run(&engine, &["status", "mcp-a"]).exits(0).quietly();
+    let page = run(&engine, &["status", "mcp-a"]).assert_code(0).assert_no_stderr();
     let text = page.text();
     assert!(text.starts_with("⚠️ Warning  mcp-a\n  uses 80 %"), "{text}");
     assert!(text.contains("CPU        40.00% of one CPU (80% of its limit)"), "{text}");
@@ -373,24 +373,24 @@ fn status_of_one_deployment_is_an_object() {
 
 #[test]
 fn thresholds_can_be_set() {
-    let engine = three();
+    let engine = three_containers();
     let health = |flags: &[&str]| {
         let args = [&["status", "mcp-a", "--format", "json"], flags].concat();
-        parsed(&run(&engine, &args).exits(0))["status"]["health"].clone()
+        parsed(&run(&engine, &args).assert_code(0))["status"]["health"].clone()
     };
     assert_eq!(health(&["--cpu-warning", "90"]), "healthy");
     assert_eq!(health(&["--cpu-warning", "79"]), "warning");
     let set =
-        with(&engine, &["status", "mcp-a", "--health-only"]).env("MCPP_CPU_WARNING", "90").done().exits(0);
+        with(&engine, &["status", "mcp-a", "--health-only"]).env("MCPP_CPU_WARNING", "90").output().assert_code(0);
     assert_eq!(set.text(), "✅ Healthy  mcp-a\n");
-    run(&engine, &["status", "--refresh", "0"]).exits(2);
-    run(&engine, &["status", "--health-only", "--detailed"]).exits(2);
+    run(&engine, &["status", "--refresh", "0"]).assert_code(2);
+    run(&engine, &["status", "--health-only", "--detailed"]).assert_code(2);
 }
 
 #[test]
 fn tables_match_the_platform_docs() {
-    let engine = three();
-    let done = run(&engine, &["status"]).exits(0);
+    let engine = three_containers();
+    let done = run(&engine, &["status"]).assert_code(0);
     for line in [
         "┌────────────┬──────────┬─────────────┬───────────────────────────┐",
         "│ Deployment │ Template │ Status      │ Resource Usage            │",
@@ -402,35 +402,35 @@ fn tables_match_the_platform_docs() {
         let squeezed = |text: &str| text.replace(['─', ' '], "");
         assert!(squeezed(done.text()).contains(&squeezed(line)), "{line}\n{}", done.text());
     }
-    let only = run(&engine, &["status", "--health-only"]).exits(0);
+    let only = run(&engine, &["status", "--health-only"]).assert_code(0);
     assert!(
         !only.text().contains("Resource Usage") && only.text().contains("❌ Critical"),
         "{}",
         only.text()
     );
-    let coloured = run(&engine, &["list", "--status", "--color", "always"]).exits(0);
+    let coloured = run(&engine, &["list", "--status", "--color", "always"]).assert_code(0);
     assert!(coloured.text().contains("\u{1b}[31m❌ Critical\u{1b}[0m"), "{}", coloured.text());
 }
 
 #[test]
 fn unknown_names_get_suggestions() {
-    let engine = Scripted::with(
+    let engine = MockEngine::with_containers(
         json!([
             container("aa11", "mcp-filesystem-1", "filesystem"),
             container("aa22", "mcp-filesystem-2", "filesystem")
         ]),
         |_| None,
     );
-    let done = run(&engine, &["status", "filesytem"]).exits(1);
+    let done = run(&engine, &["status", "filesytem"]).assert_code(1);
     assert_eq!(done.stderr, "mcpp: no deployment 'filesytem'; did you mean 'filesystem' (2 running)?\n");
-    run(&engine, &["status", "aa"]).exits(1).says("'aa' is a prefix of 2 ids");
+    run(&engine, &["status", "aa"]).assert_code(1).assert_stderr_contains("'aa' is a prefix of 2 ids");
 }
 
 #[test]
 fn file_given_as_deployment_gets_a_hint() {
-    let (engine, dir) = (three(), harness::folder());
-    harness::put(dir.path(), "logs.json", "{}\n");
-    let logs = |name: &str| with(&engine, &["logs", name]).at(dir.path()).done().exits(1).stderr;
+    let (engine, dir) = (three_containers(), harness::test_dir());
+    harness::write_file(dir.path(), "logs.json", "{}\n");
+    let logs = |name: &str| with(&engine, &["logs", name]).current_dir(dir.path()).output().assert_code(1).stderr;
     assert_eq!(
         logs("logs.json"),
         "mcpp: no deployment 'logs.json'; to read the file, use --file logs.json\n"
@@ -443,17 +443,17 @@ fn file_given_as_deployment_gets_a_hint() {
 
 #[test]
 fn nothing_deployed_is_an_empty_list() {
-    let engine = Scripted::with(json!([]), |_| None);
-    assert_eq!(run(&engine, &["list", "--format", "json"]).exits(0).quietly().text(), "[]\n");
-    let status = parsed(&run(&engine, &["status", "--format", "json"]).exits(0).quietly());
+    let engine = MockEngine::with_containers(json!([]), |_| None);
+    assert_eq!(run(&engine, &["list", "--format", "json"]).assert_code(0).assert_no_stderr().text(), "[]\n");
+    let status = parsed(&run(&engine, &["status", "--format", "json"]).assert_code(0).assert_no_stderr());
     assert_eq!(status["deployments"], json!([]));
-    run(&engine, &["list-deployments"]).exits(0).quietly();
+    run(&engine, &["list-deployments"]).assert_code(0).assert_no_stderr();
 }
 
 #[test]
 fn the_flat_list_has_the_platforms_keys() {
-    let engine = three();
-    let list = parsed(&run(&engine, &["list-deployments", "--format", "json"]).exits(0).quietly());
+    let engine = three_containers();
+    let list = parsed(&run(&engine, &["list-deployments", "--format", "json"]).assert_code(0).assert_no_stderr());
     has_no_null(&list);
     let expected = json!({ "id": "aa11", "name": "mcp-a", "template": "a", "state": "running",
         "status": "Up 5 minutes", "running": true, "created": "2023-11-14 22:13:20 +0000 UTC", "since": "5 minutes",
@@ -465,25 +465,25 @@ fn the_flat_list_has_the_platforms_keys() {
 
 #[test]
 fn watch_runs_until_interrupted() {
-    let engine = three();
+    let engine = three_containers();
     let watching = with(&engine, &["status", "--watch", "--refresh", "1", "--format", "json"]).start();
-    harness::wait_until("a second look", || watching.shown().lines().count() >= 2);
+    harness::wait_until("a second look", || watching.stdout_so_far().lines().count() >= 2);
     watching.signal("INT");
-    let done = watching.wait().exits(130);
+    let done = watching.wait().assert_code(130);
     let lines: Vec<Value> = done.text().lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert!(lines.len() >= 2);
     assert!(lines.iter().all(|line| line["deployments"].as_array().unwrap().len() == 3));
     let yaml = with(&engine, &["status", "mcp-b", "--watch", "--refresh", "1", "--format", "yaml"]).start();
-    harness::wait_until("a second look", || yaml.shown().matches("---\n").count() >= 2);
+    harness::wait_until("a second look", || yaml.stdout_so_far().matches("---\n").count() >= 2);
     yaml.signal("INT");
-    assert!(yaml.wait().exits(130).text().starts_with("---\ndeployment_id: mcp-b\n"));
+    assert!(yaml.wait().assert_code(130).text().starts_with("---\ndeployment_id: mcp-b\n"));
 }
 
 #[test]
 fn watch_waits_for_an_unreachable_engine() {
     let away = Arc::new(AtomicBool::new(false));
     let gone = away.clone();
-    let engine = Scripted::with(json!([container("aa11", "mcp-a", "a")]), move |path| {
+    let engine = MockEngine::with_containers(json!([container("aa11", "mcp-a", "a")]), move |path| {
         if path == "/containers/aa11/json" {
             return Some(Reply::Json(200, json!({ "Id": "aa11", "State": { "Status": "running" } })));
         }
@@ -491,7 +491,7 @@ fn watch_waits_for_an_unreachable_engine() {
         hides.then(|| Reply::Bytes(Vec::new()))
     });
     let watching = with(&engine, &["status", "--watch", "--refresh", "1", "--health-only"]).start();
-    let looks = || watching.shown().matches("✅ Healthy │").count();
+    let looks = || watching.stdout_so_far().matches("✅ Healthy │").count();
     harness::wait_until("a look", || looks() >= 1);
     away.store(true, Ordering::SeqCst);
     // Wait for two more failed polls.
@@ -499,7 +499,7 @@ fn watch_waits_for_an_unreachable_engine() {
     away.store(false, Ordering::SeqCst);
     harness::wait_until("two more looks", || looks() >= 3);
     watching.signal("INT");
-    let done = watching.wait().exits(130);
+    let done = watching.wait().assert_code(130);
     // One warning, regardless of the number of attempts.
     assert_eq!(done.stderr.matches("waiting for it").count(), 1, "{}", done.stderr);
 }
@@ -509,7 +509,7 @@ fn certificates() -> PathBuf {
 }
 
 /// A TLS engine that requires a client certificate and serves a few connections.
-fn behind_tls() -> u16 {
+fn tls_engine() -> u16 {
     use tokio_rustls::rustls;
     let read = |name: &str| BufReader::new(File::open(certificates().join(name)).unwrap());
     use rustls::pki_types::pem::PemObject;
@@ -550,7 +550,7 @@ fn behind_tls() -> u16 {
 
 #[test]
 fn tls_uses_custom_ca_and_client_certificate() {
-    let port = behind_tls();
+    let port = tls_engine();
     let folder = tempfile::tempdir().unwrap();
     for (from, to) in [("ca.pem", "ca.pem"), ("client.pem", "cert.pem"), ("client-key.pem", "key.pem")] {
         std::fs::copy(certificates().join(from), folder.path().join(to)).unwrap();
@@ -560,12 +560,12 @@ fn tls_uses_custom_ca_and_client_certificate() {
             .env("DOCKER_TLS_VERIFY", "1")
             .env("DOCKER_CERT_PATH", folder.path().to_str().unwrap())
     };
-    assert_eq!(list().done().exits(0).quietly().text(), "[]\n");
+    assert_eq!(list().output().assert_code(0).assert_no_stderr().text(), "[]\n");
     // The server's certificate is not signed by this CA.
     std::fs::copy(certificates().join("other-ca.pem"), folder.path().join("ca.pem")).unwrap();
-    list().done().exits(1).says("certificate");
+    list().output().assert_code(1).assert_stderr_contains("certificate");
     std::fs::write(folder.path().join("ca.pem"), "nothing").unwrap();
-    list().done().exits(1).says("ca.pem: no certificate found");
+    list().output().assert_code(1).assert_stderr_contains("ca.pem: no certificate found");
     // The server rejects clients without a certificate.
     let files = TlsFiles { ca: Some(certificates().join("ca.pem")), client: None };
     let address = Address::Tls { host: "localhost".into(), port, files };
@@ -579,7 +579,7 @@ fn following_resumes_after_a_long_outage() {
     let now = phase.clone();
     let frame = |text: &str| [&[1, 0, 0, 0, 0, 0, 0, text.len() as u8], text.as_bytes()].concat();
     let log = frame("2026-01-27T16:47:00.000000001Z behind it\n");
-    let engine = Scripted::with(json!([]), move |path| {
+    let engine = MockEngine::with_containers(json!([]), move |path| {
         let head = b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n";
         let phase = || now.load(Ordering::SeqCst);
         match (phase(), path.split('?').next().unwrap()) {
@@ -590,22 +590,22 @@ fn following_resumes_after_a_long_outage() {
                 }
                 Some(Reply::Bytes(Vec::new()))
             }
-            (_, "/events") => Some(Reply::Silence(head.to_vec())),
+            (_, "/events") => Some(Reply::Hang(head.to_vec())),
             (2, "/containers/json") => Some(Reply::Json(200, json!([container("aa11", "mcp-a", "a")]))),
             (2, "/containers/aa11/json") => Some(Reply::Json(
                 200,
                 json!({ "Id": "aa11", "Name": "/mcp-a", "State": { "Status": "running" } }),
             )),
-            (2, "/containers/aa11/logs") => Some(Reply::Silence([&head[..], &log].concat())),
+            (2, "/containers/aa11/logs") => Some(Reply::Hang([&head[..], &log].concat())),
             _ => None,
         }
     });
-    let asked = || engine.asked().len();
-    let dir = harness::folder();
+    let asked = || engine.requests().len();
+    let dir = harness::test_dir();
     let out = dir.path().join("out.txt");
     let life = with(&engine, &["logs", "--all", "--follow", "--output", out.to_str().unwrap()]).start();
     wait_until("a question about what happens", || {
-        engine.asked().iter().any(|path| path.contains("/events"))
+        engine.requests().iter().any(|path| path.contains("/events"))
     });
     let before = asked();
     phase.store(1, Ordering::SeqCst);
@@ -615,7 +615,7 @@ fn following_resumes_after_a_long_outage() {
     wait_until("its container", || {
         std::fs::read_to_string(&out).is_ok_and(|text| text.contains("behind it"))
     });
-    life.stop().says("the container engine is unreachable").says("the container engine is back");
+    life.stop().assert_stderr_contains("the container engine is unreachable").assert_stderr_contains("the container engine is back");
 }
 
 #[test]
@@ -625,16 +625,16 @@ fn omitted_text_of_a_removed_container_is_reported() {
     for ended in [false, true] {
         let logs = AtomicUsize::new(0);
         let begun = now();
-        let engine = Scripted::with(json!([container("aa11", "mcp-a", "a")]), move |path| {
+        let engine = MockEngine::with_containers(json!([container("aa11", "mcp-a", "a")]), move |path| {
             let head = &b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n"[..];
             let gone = || Some(Reply::Json(404, json!({ "message": "No such container: aa11" })));
             match path.split('?').next().unwrap() {
                 "/events" if path.contains("until") => None,
                 "/events" if ended => {
                     let die = json!({ "Type": "container", "Action": "die", "Actor": { "ID": "aa11" } });
-                    Some(Reply::Silence([head, die.to_string().as_bytes()].concat()))
+                    Some(Reply::Hang([head, die.to_string().as_bytes()].concat()))
                 }
-                "/events" => Some(Reply::Silence(head.to_vec())),
+                "/events" => Some(Reply::Hang(head.to_vec())),
                 "/containers/aa11/json" if ended && logs.load(Ordering::SeqCst) > 0 => gone(),
                 "/containers/aa11/json" => Some(Reply::Json(
                     200,
@@ -654,7 +654,7 @@ fn omitted_text_of_a_removed_container_is_reported() {
                 _ => None,
             }
         });
-        let dir = harness::folder();
+        let dir = harness::test_dir();
         let out = dir.path().join("out.ndjson");
         let pipeline = format!(
             "sources: {{ here: {{ docker: {{ all: true, read: api, events: true, host: '{}' }} }} }}\n\
@@ -662,7 +662,7 @@ fn omitted_text_of_a_removed_container_is_reported() {
             engine.host(),
             out.display()
         );
-        let life = mcpp(["run", &harness::put(dir.path(), "p.yaml", pipeline)]).at(dir.path()).start();
+        let life = mcpp(["run", &harness::write_file(dir.path(), "p.yaml", pipeline)]).current_dir(dir.path()).start();
         wait_until("the loss", || {
             std::fs::read_to_string(&out)
                 .is_ok_and(|text| text.contains("mcp-a was removed before its log could be read"))
@@ -689,7 +689,7 @@ fn past_events_are_emitted_once_and_in_order() {
         happened("gone", "destroy", 7),
         happened("there", "die", 8),
     ];
-    let engine = Scripted::with(json!([container("there", "mcp-there", "a")]), move |path| {
+    let engine = MockEngine::with_containers(json!([container("there", "mcp-there", "a")]), move |path| {
         let head = "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n";
         match path.split('?').next().unwrap() {
             "/events" if path.contains("until") => {
@@ -715,21 +715,21 @@ fn past_events_are_emitted_once_and_in_order() {
         "mcp-gone was removed",
         "mcp-there exited with code 3",
     ];
-    let done = run(&engine, &["logs", "--all", "--events", "--format", "json"]).exits(0);
+    let done = run(&engine, &["logs", "--all", "--events", "--format", "json"]).assert_code(0);
     assert_eq!(done.messages(), all);
-    run(&engine, &["logs", "--all", "--events", "--since", "2023-11-14"]).exits(0);
-    let since = |time: &str| engine.asked().iter().any(|path| path.contains(&format!("&since={time}")));
-    assert!(since("0.") && since("1699920000."), "{:?}", engine.asked());
+    run(&engine, &["logs", "--all", "--events", "--since", "2023-11-14"]).assert_code(0);
+    let since = |time: &str| engine.requests().iter().any(|path| path.contains(&format!("&since={time}")));
+    assert!(since("0.") && since("1699920000."), "{:?}", engine.requests());
 
-    let dir = harness::folder();
+    let dir = harness::test_dir();
     let pipeline = format!(
         "sources: {{ here: {{ docker: {{ all: true, events: true, host: '{}' }} }} }}\n\
          sinks: {{ out: {{ console: {{ format: json }} }} }}\n",
         engine.host()
     );
-    let pipeline = harness::put(dir.path(), "p.yaml", pipeline);
+    let pipeline = harness::write_file(dir.path(), "p.yaml", pipeline);
     for events in [5, 0] {
-        let done = mcpp(["run", "--once", &pipeline, "--data-dir"]).args([dir.path()]).done().exits(0);
+        let done = mcpp(["run", "--once", &pipeline, "--data-dir"]).args([dir.path()]).output().assert_code(0);
         let told = done.json().iter().filter(|event| event.get("event.kind").is_some()).count();
         assert_eq!(told, events);
     }

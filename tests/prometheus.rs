@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use harness::scrape::{get, port};
 use harness::services::{self, BUSYBOX};
-use harness::web::{Say, Web};
-use harness::{append, folder, mcpp, put, wait_until};
+use harness::web::{HttpReply, MockServer};
+use harness::{append, test_dir, mcpp, write_file, wait_until};
 use serde_json::Value;
 
 struct Prometheus {
@@ -28,7 +28,7 @@ impl Prometheus {
              scrape_configs: [ {{ job_name: scraped, static_configs: [ {{ targets: [{}] }} ] }} ]\n",
             targets.join(", ")
         );
-        let config = put(dir, "prometheus.yml", config);
+        let config = write_file(dir, "prometheus.yml", config);
         let log = std::fs::File::create(dir.join("prometheus.log")).unwrap();
         let child = Command::new("prometheus")
             .arg(format!("--config.file={config}"))
@@ -45,7 +45,7 @@ impl Prometheus {
         server
     }
 
-    fn ask(&self, path: &str, query: &str) -> Value {
+    fn api_query(&self, path: &str, query: &str) -> Value {
         let url = format!("http://127.0.0.1:{}{path}", self.port);
         let query = format!("query={query}");
         let answer = Command::new("curl").args(["-sS", "--data-urlencode", &query, &url]).output().unwrap();
@@ -54,7 +54,7 @@ impl Prometheus {
 
     /// The single value of a query; `None` if the result is empty.
     fn value(&self, query: &str) -> Option<f64> {
-        let answer = self.ask("/api/v1/query", query);
+        let answer = self.api_query("/api/v1/query", query);
         assert_eq!(answer["status"], "success", "{query}: {answer}");
         let found = answer["data"]["result"].as_array().unwrap();
         assert!(found.len() < 2, "{query}: {answer}");
@@ -87,11 +87,11 @@ fn calls(numbers: std::ops::Range<u64>) -> String {
 
 #[test]
 fn metrics_match_the_log_across_kills() {
-    let dir = folder();
+    let dir = test_dir();
     let root = dir.path().display();
     let target = port();
     let prometheus = Prometheus::start(dir.path(), &[target]);
-    let pipeline = put(
+    let pipeline = write_file(
         dir.path(),
         "pipeline.yaml",
         format!(
@@ -149,7 +149,7 @@ sinks:
     assert!((0.025..=0.05).contains(&classic), "{classic}");
     let known = prometheus.value("mcpp_extract_coverage{job='written',signal='calls'}");
     assert_eq!(known, Some(1.0));
-    life.stop().exits(0);
+    life.stop().assert_code(0);
 }
 
 /// A pipeline that counts the calls in `app.log` and writes them to a server.
@@ -164,12 +164,12 @@ sinks:
 ",
         dir.display()
     );
-    put(dir, "write.yaml", text)
+    write_file(dir, "write.yaml", text)
 }
 
 #[test]
 fn a_clean_stop_ends_the_series_and_the_next_run_continues_them() {
-    let dir = folder();
+    let dir = test_dir();
     let prometheus = Prometheus::start(dir.path(), &[]);
     let url = format!("http://127.0.0.1:{}", prometheus.port);
     let log = dir.path().join("app.log");
@@ -177,14 +177,14 @@ fn a_clean_stop_ends_the_series_and_the_next_run_continues_them() {
     let counter = "mcp_tool_calls_total{tool='search'}";
     // A run that finishes before its first periodic write leaves its counts queryable.
     let once = writes_to(dir.path(), &url, "1m");
-    mcpp(["run", &once, "--once"]).done().exits(0);
+    mcpp(["run", &once, "--once"]).output().assert_code(0);
     assert_eq!(prometheus.value(counter), Some(7.0));
     let pipeline = writes_to(dir.path(), &url, "1s");
     for written in [7, 8] {
         append(&log, calls(written..written + 1));
         let life = mcpp(["run", &pipeline, "--data-dir"]).args([dir.path().join("data")]).start();
         wait_until("the counter", || prometheus.value(counter) == Some(written as f64 + 1.0));
-        life.stop().exits(0);
+        life.stop().assert_code(0);
         // Without a stale marker the series would remain for five minutes.
         std::thread::sleep(Duration::from_millis(10));
         assert_eq!(prometheus.value("count({job='mcpp'})"), None);
@@ -204,18 +204,18 @@ fn only_retryable_statuses_are_retried() {
         (500, true),
         (503, true),
     ] {
-        let dir = folder();
+        let dir = test_dir();
         append(dir.path().join("app.log"), calls(0..7));
         let first = std::sync::atomic::AtomicBool::new(true);
-        let web = Web::start(move |_| match first.swap(false, std::sync::atomic::Ordering::SeqCst) {
-            true => Say::status(status),
-            false => Say::status(200),
+        let web = MockServer::start(move |_| match first.swap(false, std::sync::atomic::Ordering::SeqCst) {
+            true => HttpReply::status(status),
+            false => HttpReply::status(200),
         });
         let pipeline = writes_to(dir.path(), &web.url(), "1s");
         let life = mcpp(["run", &pipeline, "--data-dir"]).args([dir.path().join("data")]).start();
-        wait_until("the next request", || web.heard().len() > 1);
-        life.stop().exits(0).says(&format!("answered {status}"));
-        let heard = web.heard();
+        wait_until("the next request", || web.requests().len() > 1);
+        life.stop().assert_code(0).assert_stderr_contains(&format!("answered {status}"));
+        let heard = web.requests();
         assert_eq!(heard[1].body == heard[0].body, again, "{status}");
     }
 }
@@ -232,12 +232,12 @@ fn queries() -> Vec<String> {
 
 #[test]
 fn every_dashboard_query_returns_data() {
-    let dir = folder();
+    let dir = test_dir();
     let root = dir.path().display();
     let [tools, api, containers] = [port(), port(), port()];
     let prometheus = Prometheus::start(dir.path(), &[tools, api, containers]);
-    let web = Web::start(|_| Say::status(200));
-    let pipeline = put(
+    let web = MockServer::start(|_| HttpReply::status(200));
+    let pipeline = write_file(
         dir.path(),
         "pipeline.yaml",
         format!(
@@ -271,7 +271,7 @@ sinks:
         written += 20;
         std::thread::sleep(Duration::from_millis(500));
         left.retain(|query| {
-            let answer = prometheus.ask("/api/v1/query", query);
+            let answer = prometheus.api_query("/api/v1/query", query);
             assert_eq!(answer["status"], "success", "{query}: {answer}");
             answer["data"]["result"].as_array().unwrap().is_empty()
         });
@@ -280,6 +280,6 @@ sinks:
         }
         left.is_empty()
     });
-    run.stop().exits(0);
+    run.stop().assert_code(0);
     exporter.stop();
 }

@@ -10,7 +10,7 @@ use mcpp::event::{
 };
 use mcpp::event::{escape, time::to_rfc3339};
 use mcpp::input::DynDecoder;
-use mcpp::input::decode::{JsonFile, LONGEST};
+use mcpp::input::decode::{JsonFile, DEFAULT_LINE_LIMIT};
 use mcpp::plan::{CheckOptions, Plan, PlannedStage};
 use mcpp::stages::Stage;
 
@@ -68,8 +68,8 @@ const FILTERS: [&str; 50] = [
 ];
 
 fn outputs() -> Vec<PathBuf> {
-    fn walk(folder: &Path, found: &mut Vec<PathBuf>) {
-        for entry in std::fs::read_dir(folder).unwrap() {
+    fn walk(dir: &Path, found: &mut Vec<PathBuf>) {
+        for entry in std::fs::read_dir(dir).unwrap() {
             let path = entry.unwrap().path();
             if path.is_dir() {
                 walk(&path, found);
@@ -125,7 +125,7 @@ fn run(stages: &[PlannedStage], text: &[u8], lines_each: usize) -> Vec<String> {
                 engine_time: NO_TIME,
                 timestamp: NO_TIME,
                 key: EventKey { seq, index: 0 },
-                place: seq,
+                position: seq,
                 records: 1,
                 ..Row::default()
             });
@@ -136,15 +136,15 @@ fn run(stages: &[PlannedStage], text: &[u8], lines_each: usize) -> Vec<String> {
         show(&batch, &mut shown);
     }
     let mut batch = Batch::new(partition, Text::default());
-    pass(stages, &mut memories, &mut batch, Some(FlushReason::Input));
+    pass(stages, &mut memories, &mut batch, Some(FlushReason::EndOfInput));
     show(&batch, &mut shown);
     shown
 }
 
 fn start(stages: &[PlannedStage]) -> Vec<Option<Box<dyn DynStageState>>> {
     let start = |stage: &PlannedStage| match &stage.stage {
-        Stage::Map(_) | Stage::Fold(_) => None,
-        Stage::Scan(scan) => Some(scan.start()),
+        Stage::Map(_) | Stage::Aggregator(_) => None,
+        Stage::Scan(scan) => Some(scan.new_state()),
     };
     stages.iter().map(start).collect()
 }
@@ -208,7 +208,7 @@ fn run_framed(stages: &[PlannedStage], lines: &[Vec<u8>], lines_each: usize) -> 
         origin: Arc::new(SharedOrigin::default()),
     });
     let mut memories = start(stages);
-    let decoder = JsonFile::new(LONGEST);
+    let decoder = JsonFile::new(DEFAULT_LINE_LIMIT);
     let mut decoded = DynDecoder::start(&decoder);
     let (mut shown, mut seq) = (Vec::new(), 0);
     for piece in lines.chunks(lines_each) {
@@ -219,7 +219,7 @@ fn run_framed(stages: &[PlannedStage], lines: &[Vec<u8>], lines_each: usize) -> 
         show(&batch, &mut shown);
     }
     let mut batch = Batch::new(partition, Text::default());
-    pass(stages, &mut memories, &mut batch, Some(FlushReason::Input));
+    pass(stages, &mut memories, &mut batch, Some(FlushReason::EndOfInput));
     show(&batch, &mut shown);
     shown
 }
@@ -236,11 +236,11 @@ fn pass(
             (Stage::Scan(scan), Some(memory)) => {
                 scan.apply(&mut **memory, batch, 0);
                 if let Some(end) = end {
-                    scan.release(&mut **memory, batch, 0, end);
+                    scan.flush(&mut **memory, batch, 0, end);
                 }
             }
             (Stage::Scan(_), None) => panic!("a Scan has a Memory"),
-            (Stage::Fold(_), _) => panic!("a fold stands before a sink"),
+            (Stage::Aggregator(_), _) => panic!("a fold stands before a sink"),
         }
     }
 }
@@ -255,7 +255,7 @@ fn show(batch: &Batch, shown: &mut Vec<String>) {
         Field::TOOL_DURATION,
     ];
     for row in batch.alive() {
-        let Row { key, place, engine_time, level, .. } = batch.rows[row];
+        let Row { key, position: place, engine_time, level, .. } = batch.rows[row];
         let mut text = format!("{key:?} {place} {engine_time} {level:?}");
         for field in fields {
             let value = batch.value(row, field);

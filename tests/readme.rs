@@ -35,15 +35,15 @@ fn blocks() -> Vec<(String, String)> {
 }
 
 /// Runs a block verbatim. `target/release/mcpp` and `mcpp` resolve to the already built binary under test.
-fn run(block: &str, folder: &Path) -> (bool, String, String) {
+fn run(block: &str, dir: &Path) -> (bool, String, String) {
     let binary = env!("CARGO_BIN_EXE_mcpp");
     for (link, to) in [("fixtures", "fixtures"), ("pipelines", "pipelines")] {
-        let link = folder.join(link);
+        let link = dir.join(link);
         if !link.exists() {
             std::os::unix::fs::symlink(Path::new(ROOT).join(to), link).unwrap();
         }
     }
-    let release = folder.join("target/release");
+    let release = dir.join("target/release");
     fs::create_dir_all(&release).unwrap();
     if !release.join("mcpp").exists() {
         std::os::unix::fs::symlink(binary, release.join("mcpp")).unwrap();
@@ -58,11 +58,11 @@ fn run(block: &str, folder: &Path) -> (bool, String, String) {
     let path = format!("{}:{}", release.display(), std::env::var("PATH").unwrap_or_default());
     let output = Command::new("bash")
         .args(["-euo", "pipefail", "-c", block])
-        .current_dir(folder)
+        .current_dir(dir)
         .env("PATH", path)
         .env("TZ", "UTC")
-        .env("HOME", folder)
-        .env("OUTPUT", folder.join("export.ndjson"))
+        .env("HOME", dir)
+        .env("OUTPUT", dir.join("export.ndjson"))
         .stdin(Stdio::null())
         .output()
         .unwrap();
@@ -166,7 +166,7 @@ fn opensearch_tutorial_finds_the_error() {
         surroundings.iter().map(|(key, value)| format!("export {key}='{value}'\n")).collect();
     let folder = tempfile::tempdir().unwrap();
     let (good, stdout, stderr) = run(&format!("{exports}{steps}"), folder.path());
-    engine.call(["rm", "--force", &name]);
+    engine.try_cli(["rm", "--force", &name]);
     assert!(good, "{stdout}{stderr}");
     let (_, found) = stdout.rsplit_once("\"hits\"").unwrap();
     assert!(found.contains("disk is full") && !found.contains("ready"), "{stdout}");

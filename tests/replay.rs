@@ -7,7 +7,7 @@ mod harness;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-use harness::{Life, append, export, mcpp, needs_faults, put, wait_until};
+use harness::{Process, append, export, mcpp, require_failpoints, write_file, wait_until};
 use serde_json::Value;
 
 /// An independent pipeline over a shared log.
@@ -36,20 +36,20 @@ impl Run {
              \x20 good: {{ file: {{ path: '{root}/good.ndjson' }} }}\n\
              \x20 late: {{ file: {{ path: '{root}/late.ndjson' }} }}\n"
         );
-        put(&self.folder, "pipeline.yaml", text);
+        write_file(&self.folder, "pipeline.yaml", text);
     }
 
     fn command(&self) -> harness::Mcpp {
         mcpp(["--log", "error", "run", &self.pipeline, "--data-dir"]).args([self.folder.join("data")])
     }
 
-    fn start(&self) -> Life {
+    fn start(&self) -> Process {
         self.command().start()
     }
 
     /// Runs until the failpoint kills the process.
     fn dies_at(&self, point: &str, count: u32) {
-        self.command().fault(point, count).done().ends_at_a_point(point);
+        self.command().failpoint(point, count).output().assert_aborted_at(point);
     }
 
     fn path(&self, sink: &str) -> PathBuf {
@@ -77,7 +77,7 @@ impl Run {
     }
 
     /// Makes `late` writable again and restores its contents.
-    fn mend_late(&self) {
+    fn repair_late(&self) {
         let path = self.path("late");
         std::fs::remove_file(&path).unwrap();
         if self.folder.join("late.kept").exists() {
@@ -95,7 +95,7 @@ const BODY: &str = "  File \"/app/server.py\", line 7, in call\n    return await
 const FOOT: &str = "ValueError: quota exceeded\n";
 
 #[track_caller]
-fn same(found: &[Value], expected: &[Value]) {
+fn assert_same_events(found: &[Value], expected: &[Value]) {
     for (at, (found, expected)) in found.iter().zip(expected).enumerate() {
         assert_eq!(found, expected, "event {at}");
     }
@@ -104,17 +104,17 @@ fn same(found: &[Value], expected: &[Value]) {
 
 /// Kills a run around the flushes of two records and compares it with an uninterrupted run. With `delivered_first`,
 /// both sinks receive events before one fails.
-fn cut_records_come_again_as_they_were(had: bool) {
-    needs_faults();
-    let dir = harness::folder();
-    let log = put(dir.path(), "app.log", line(0) + &line(1));
+fn check_flush_replay(delivered_first: bool) {
+    require_failpoints();
+    let dir = harness::test_dir();
+    let log = write_file(dir.path(), "app.log", line(0) + &line(1));
     let calm = Run::new(dir.path(), "calm", &log, "auto");
     let hurt = Run::new(dir.path(), "hurt", &log, "auto");
     let undisturbed = calm.start();
-    if had {
+    if delivered_first {
         let life = hurt.start();
         hurt.wait_for("late", "<<a-0>>");
-        life.stop().exits(0);
+        life.stop().assert_code(0);
     }
     hurt.break_late();
 
@@ -139,40 +139,40 @@ fn cut_records_come_again_as_they_were(had: bool) {
     life.kill();
     append(&log, BODY.to_owned() + FOOT + &line(4) + &line(5));
 
-    hurt.mend_late();
+    hurt.repair_late();
     let life = hurt.start();
     for run in [&calm, &hurt] {
         for sink in ["good", "late"] {
             run.wait_for(sink, "<<a-5>>");
         }
     }
-    life.stop().exits(0);
-    undisturbed.stop().exits(0);
+    life.stop().assert_code(0);
+    undisturbed.stop().assert_code(0);
     let expected = calm.events("good");
-    export::holds_all(&expected, "a", 6);
-    same(&hurt.events("good"), &expected);
-    same(&hurt.events("late"), &expected);
+    export::assert_all_numbers(&expected, "a", 6);
+    assert_same_events(&hurt.events("good"), &expected);
+    assert_same_events(&hurt.events("late"), &expected);
 }
 
 #[test]
 fn flushes_are_replayed_for_a_sink_that_received_nothing() {
-    cut_records_come_again_as_they_were(false);
+    check_flush_replay(false);
 }
 
 #[test]
 fn flushes_are_replayed_for_sinks_at_different_positions() {
-    cut_records_come_again_as_they_were(true);
+    check_flush_replay(true);
 }
 
 #[test]
 fn record_open_at_a_kill_is_joined_with_its_continuation() {
-    needs_faults();
-    let dir = harness::folder();
-    let log = put(dir.path(), "app.log", line(0) + &line(1));
+    require_failpoints();
+    let dir = harness::test_dir();
+    let log = write_file(dir.path(), "app.log", line(0) + &line(1));
     let hurt = Run::new(dir.path(), "hurt", &log, "auto");
     let life = hurt.start();
     hurt.wait_for("late", "<<a-0>>");
-    life.stop().exits(0);
+    life.stop().assert_code(0);
     hurt.break_late();
     for (number, part) in [HEAD, BODY, BODY].into_iter().enumerate() {
         append(&log, part);
@@ -184,29 +184,29 @@ fn record_open_at_a_kill_is_joined_with_its_continuation() {
         );
     }
     append(&log, FOOT.to_owned() + &line(2) + &line(3));
-    hurt.mend_late();
+    hurt.repair_late();
     let life = hurt.start();
     hurt.wait_for("good", "<<a-3>>");
     hurt.wait_for("late", "<<a-3>>");
-    life.stop().exits(0);
+    life.stop().assert_code(0);
 
     let calm = Run::new(dir.path(), "calm", &log, "auto");
-    calm.command().args(["--once"]).done().exits(0);
+    calm.command().args(["--once"]).output().assert_code(0);
     let expected = calm.events("good");
     assert!(expected.iter().any(|event| export::message(event).ends_with("ValueError: quota exceeded")));
-    same(&hurt.events("good"), &expected);
-    same(&hurt.events("late"), &expected);
+    assert_same_events(&hurt.events("good"), &expected);
+    assert_same_events(&hurt.events("late"), &expected);
 }
 
 #[test]
 fn changed_stage_settings_lose_nothing() {
-    needs_faults();
-    let dir = harness::folder();
-    let log = put(dir.path(), "app.log", line(0) + &line(1));
+    require_failpoints();
+    let dir = harness::test_dir();
+    let log = write_file(dir.path(), "app.log", line(0) + &line(1));
     let run = Run::new(dir.path(), "run", &log, "auto");
     let life = run.start();
     run.wait_for("good", "<<a-0>>");
-    life.stop().exits(0);
+    life.stop().assert_code(0);
     append(&log, line(2) + &HEAD.replace("failed", "failed <<a-3>>") + &BODY.replace("7", "7 <<a-4>>"));
     // Lines are in flight and the record is buffered.
     run.dies_at("before-cut", 1);
@@ -221,7 +221,7 @@ fn changed_stage_settings_lose_nothing() {
         life.kill();
     }
     run.configure("run", &log, "auto");
-    run.command().args(["--once"]).done().exits(0);
+    run.command().args(["--once"]).output().assert_code(0);
     for sink in ["good", "late"] {
         let mut seen: Vec<u64> =
             run.events(sink).iter().flat_map(|event| export::numbers("a", export::message(event))).collect();
@@ -233,35 +233,35 @@ fn changed_stage_settings_lose_nothing() {
 
 #[test]
 fn flush_after_the_last_record_is_replayed_without_earlier_records() {
-    needs_faults();
-    let dir = harness::folder();
-    let log = put(dir.path(), "app.log", (0..3).map(line).collect::<String>());
+    require_failpoints();
+    let dir = harness::test_dir();
+    let log = write_file(dir.path(), "app.log", (0..3).map(line).collect::<String>());
     let run = Run::new(dir.path(), "cut-at-the-end", &log, "auto");
     run.dies_at("after-cut", 1);
     let again = run.start();
     run.wait_for("good", "<<a-2>>");
-    again.stop().exits(0);
+    again.stop().assert_code(0);
     let events = run.events("good");
-    export::no_id_twice(&events);
+    export::assert_unique_ids(&events);
     assert_eq!(events.len(), 3);
 }
 
 #[test]
 fn flushed_part_of_a_long_line_is_flushed_again_on_replay() {
-    needs_faults();
-    let dir = harness::folder();
+    require_failpoints();
+    let dir = harness::test_dir();
     let part = |text: String, end: &str| {
         format!("{{\"log\":\"{text}{end}\",\"stream\":\"stdout\",\"time\":\"2026-01-27T16:47:00.5Z\"}}\n")
     };
-    let log = put(dir.path(), "box-json.log", part("short".to_owned(), "\\n") + &part("a".repeat(16384), ""));
+    let log = write_file(dir.path(), "box-json.log", part("short".to_owned(), "\\n") + &part("a".repeat(16384), ""));
     let run = Run::new(dir.path(), "parts", &log, "auto");
     run.dies_at("after-cut", 1);
     append(&log, part("the rest <<a-0>>".to_owned(), "\\n"));
     let again = run.start();
     run.wait_for("good", "<<a-0>>");
-    again.stop().exits(0);
+    again.stop().assert_code(0);
     let events = run.events("good");
-    export::no_id_twice(&events);
+    export::assert_unique_ids(&events);
     let lengths: Vec<usize> = events.iter().map(|event| export::message(event).len()).collect();
     assert_eq!(lengths, [5, 16384, 16]);
 }

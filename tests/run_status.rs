@@ -7,8 +7,8 @@ use std::fs::File;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use harness::web::{Say, Web};
-use harness::{append, folder, mcpp, on_a_terminal, put, wait_for, wait_until};
+use harness::web::{HttpReply, MockServer};
+use harness::{append, test_dir, mcpp, spawn_in_pty, write_file, wait_for, wait_until};
 
 /// Runs a shell command in which `mcpp` resolves to the binary under test.
 fn in_a_shell(line: &str, folder: &Path) -> std::process::Output {
@@ -19,12 +19,12 @@ fn in_a_shell(line: &str, folder: &Path) -> std::process::Output {
 
 #[test]
 fn a_run_that_leaves_dead_letters_ends_with_the_command_that_shows_them() {
-    let dir = folder();
-    let web = Web::start(|heard| {
+    let dir = test_dir();
+    let web = MockServer::start(|heard| {
         let refused = heard.body.windows(3).any(|part| part == b"bad");
-        if refused { Say::status(400) } else { Say::status(204) }
+        if refused { HttpReply::status(400) } else { HttpReply::status(204) }
     });
-    put(dir.path(), "in.log", "one good\ntwo bad\nthree bad\n");
+    write_file(dir.path(), "in.log", "one good\ntwo bad\nthree bad\n");
     let text = |name: &str| {
         let url = web.url();
         format!(
@@ -32,14 +32,14 @@ fn a_run_that_leaves_dead_letters_ends_with_the_command_that_shows_them() {
         )
     };
     let run = |name: &str| {
-        let file = put(dir.path(), "p.yaml", text(name));
-        mcpp(["run", "--once", &file, "--data-dir", "it's here"]).at(dir.path())
+        let file = write_file(dir.path(), "p.yaml", text(name));
+        mcpp(["run", "--once", &file, "--data-dir", "it's here"]).current_dir(dir.path())
     };
     // Another pipeline also has dead letters for a sink of this name.
-    run("other").done().exits(0);
-    let done = run("mine").done().exits(0).says("sink out: 2 events are dead letters");
+    run("other").output().assert_code(0);
+    let done = run("mine").output().assert_code(0).assert_stderr_contains("sink out: 2 events are dead letters");
     let command = done.stderr.lines().find_map(|line| line.split_once("show them with: ")).unwrap().1;
-    let elsewhere = folder();
+    let elsewhere = test_dir();
     let shown = in_a_shell(command, elsewhere.path());
     let mut letters: Vec<String> = harness::export::parse(&shown.stdout)
         .iter()
@@ -48,10 +48,10 @@ fn a_run_that_leaves_dead_letters_ends_with_the_command_that_shows_them() {
     letters.sort();
     assert_eq!(letters, ["three bad", "two bad"], "{command}");
 
-    run("strict").args(["--strict"]).done().exits(1).says("2 events are dead letters");
-    run("variable").env("MCPP_STRICT", "yes").done().exits(1);
+    run("strict").args(["--strict"]).output().assert_code(1).assert_stderr_contains("2 events are dead letters");
+    run("variable").env("MCPP_STRICT", "yes").output().assert_code(1);
     // Nothing new is read, so the dead letters are from the previous run.
-    run("strict").args(["--strict"]).done().exits(0);
+    run("strict").args(["--strict"]).output().assert_code(0);
 }
 
 /// A process with stdout and stderr redirected to files; killed on drop.
@@ -76,19 +76,19 @@ impl Drop for Running {
 
 #[test]
 fn log_reports_the_status_of_every_sink() {
-    let (dir, strict) = (folder(), folder());
-    let web = Web::start(|_| Say::status(400));
+    let (dir, strict) = (test_dir(), test_dir());
+    let web = MockServer::start(|_| HttpReply::status(400));
     let sinks = "  all: { console: { format: raw } }\n  errors: { stages: [ { filter: level >= ERROR } ], file: { path: out.ndjson } }\n";
     let refused = format!("  refused: {{ http: {{ url: '{}' }} }}\n", web.url());
     for (dir, sinks) in [(&dir, sinks), (&strict, &refused)] {
-        put(dir.path(), "in.log", "INFO one\nERROR two\nERROR three\n");
+        write_file(dir.path(), "in.log", "INFO one\nERROR two\nERROR three\n");
         let text = format!(
             "sources: {{ in: {{ file: {{ paths: [in.log] }} }} }}\nstages: [ {{ parse: auto }} ]\nsinks:\n{sinks}"
         );
-        put(dir.path(), "p.yaml", text);
+        write_file(dir.path(), "p.yaml", text);
     }
-    let read = |dir: &harness::Folder, name: &str| std::fs::read_to_string(dir.path().join(name)).unwrap();
-    let line = |dir: &harness::Folder, part: &str| {
+    let read = |dir: &harness::TestDir, name: &str| std::fs::read_to_string(dir.path().join(name)).unwrap();
+    let line = |dir: &harness::TestDir, part: &str| {
         wait_for(part, || read(dir, "stderr").lines().find(|line| line.contains(part)).map(str::to_owned))
     };
     let _run = Running::start(dir.path(), &[]);
@@ -109,13 +109,13 @@ fn log_reports_the_status_of_every_sink() {
 
 #[test]
 fn status_line_does_not_corrupt_terminal_output() {
-    let dir = folder();
-    put(dir.path(), "in.log", "record 0\n");
+    let dir = test_dir();
+    write_file(dir.path(), "in.log", "record 0\n");
     let text = "sources: { in: { file: { paths: [in.log, missing.log] } } }\nsinks: { out: { console: { format: raw } } }\n";
-    put(dir.path(), "p.yaml", text);
-    let life = on_a_terminal("exec \"$MCPP\" run p.yaml --data-dir data", dir.path());
-    let count = |word: &str| life.shown().matches(word).count();
-    wait_until("the status line", || life.shown().contains("out: 1 in, 1 out, 0 waiting"));
+    write_file(dir.path(), "p.yaml", text);
+    let life = spawn_in_pty("exec \"$MCPP\" run p.yaml --data-dir data", dir.path());
+    let count = |word: &str| life.stdout_so_far().matches(word).count();
+    wait_until("the status line", || life.stdout_so_far().contains("out: 1 in, 1 out, 0 waiting"));
     for number in 1..=3 {
         let before = count("waiting");
         append(dir.path().join("in.log"), format!("record {number}\n"));
@@ -130,10 +130,10 @@ fn status_line_does_not_corrupt_terminal_output() {
     signal("-HUP");
     wait_until("the reload", || count("draining the running pipelines") == 1);
     wait_until("the status line of the new run", || {
-        life.shown().rsplit("draining the running pipelines").next().unwrap().contains("waiting")
+        life.stdout_so_far().rsplit("draining the running pipelines").next().unwrap().contains("waiting")
     });
     signal("-TERM");
-    let done = life.wait().exits(0);
+    let done = life.wait().assert_code(0);
     let text = done.text();
     for line in ["record 1", "record 2", "record 3", "mcpp: SIGHUP"] {
         let (before, _) = text.split_once(line).unwrap();

@@ -16,7 +16,7 @@ use mcpp::stages::parse::{Parse, ParseState};
 use mcpp::stages::prefilter::RequiredLiterals;
 use serde_json::Value as Json;
 
-fn folder() -> PathBuf {
+fn samples_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/samples")
 }
 
@@ -53,7 +53,7 @@ fn collect(batch: &Batch, out: &mut Vec<Event>) {
     for at in batch.alive() {
         let row = &batch.rows[at];
         let fields = batch
-            .rest(row)
+            .record_fields(row)
             .iter()
             .map(|pair| {
                 let key = String::from_utf8_lossy(batch.text.plain(pair.key, &mut scratch)).into_owned();
@@ -108,7 +108,7 @@ fn feed(parse: &Parse, text: &[u8], how: Feed<'_>) -> Vec<Event> {
         origin: Arc::new(SharedOrigin::default()),
     });
     let lines = lines_of(text);
-    let mut memory = parse.start();
+    let mut memory = parse.new_state();
     let mut events = Vec::new();
     let (mut at, mut dropped) = (0, 0);
     let mut pieces = how.pieces.iter().copied();
@@ -133,7 +133,7 @@ fn feed(parse: &Parse, text: &[u8], how: Feed<'_>) -> Vec<Event> {
                 engine_time: time,
                 timestamp: time,
                 key: EventKey { seq, index: 0 },
-                place: seq,
+                position: seq,
                 records: 1,
                 ..Row::default()
             });
@@ -144,29 +144,29 @@ fn feed(parse: &Parse, text: &[u8], how: Feed<'_>) -> Vec<Event> {
         memory = ParseState::restore(&saved).expect("what was saved can be restored");
         parse.apply(&mut memory, &mut batch, 0);
         collect(&batch, &mut events);
-        dropped += dead(&batch);
+        dropped += dropped_lines(&batch);
         if how.clock
             && let Some(next) = how.times.get(end)
         {
             // Flush at a time before the next line.
             let mut batch = Batch::new(partition.clone(), Text::default());
-            parse.release(&mut memory, &mut batch, next - 1, FlushReason::Clock);
+            parse.flush(&mut memory, &mut batch, next - 1, FlushReason::Idle);
             collect(&batch, &mut events);
-            dropped += dead(&batch);
+            dropped += dropped_lines(&batch);
         }
         at = end;
     }
     let mut batch = Batch::new(partition, Text::default());
-    parse.release(&mut memory, &mut batch, 0, FlushReason::Input);
+    parse.flush(&mut memory, &mut batch, 0, FlushReason::EndOfInput);
     collect(&batch, &mut events);
-    dropped += dead(&batch);
+    dropped += dropped_lines(&batch);
     let records: u64 = events.iter().map(|e| u64::from(e.records)).sum();
     assert_eq!(records + dropped, lines.len() as u64, "every line is in one event");
     events
 }
 
 /// Counts the lines that produce no event.
-fn dead(batch: &Batch) -> u64 {
+fn dropped_lines(batch: &Batch) -> u64 {
     batch.rows.iter().filter(|row| !row.alive()).map(|row| u64::from(row.records)).sum()
 }
 
@@ -200,7 +200,7 @@ fn decoded(parse: &Parse, text: &[u8], head: usize, lines: usize) -> Vec<Event> 
         origin: Arc::new(SharedOrigin::default()),
     });
     let decoder = mcpp::input::decode::sniff(&text[..head]).decoder(1 << 20);
-    let (mut known, mut memory, mut seq) = (decoder.start(), parse.start(), 0);
+    let (mut known, mut memory, mut seq) = (decoder.start(), parse.new_state(), 0);
     let mut events = Vec::new();
     let all: Vec<&[u8]> = text.split_inclusive(|b| *b == b'\n').collect();
     for some in all.chunks(lines) {
@@ -212,18 +212,18 @@ fn decoded(parse: &Parse, text: &[u8], head: usize, lines: usize) -> Vec<Event> 
         collect(&batch, &mut events);
     }
     let mut batch = Batch::new(partition, Text::default());
-    parse.release(&mut memory, &mut batch, 0, FlushReason::Input);
+    parse.flush(&mut memory, &mut batch, 0, FlushReason::EndOfInput);
     collect(&batch, &mut events);
     events
 }
 
 fn cases() -> Vec<Json> {
-    let text = std::fs::read(folder().join("cases.json")).expect("fixtures/samples/cases.json is there");
+    let text = std::fs::read(samples_dir().join("cases.json")).expect("fixtures/samples/cases.json is there");
     serde_json::from_slice(&text).expect("cases.json is JSON")
 }
 
 fn read(file: &str) -> Vec<u8> {
-    std::fs::read(folder().join(file)).unwrap_or_else(|e| panic!("{file}: {e}"))
+    std::fs::read(samples_dir().join(file)).unwrap_or_else(|e| panic!("{file}: {e}"))
 }
 
 fn number(value: &Json) -> usize {
@@ -284,7 +284,7 @@ fn records_and_levels_of_every_case_are_as_stated() {
 
 fn all_logs() -> Vec<String> {
     let mut files = Vec::new();
-    for folder in std::fs::read_dir(folder()).expect("fixtures").flatten() {
+    for folder in std::fs::read_dir(samples_dir()).expect("fixtures").flatten() {
         if !folder.path().is_dir() {
             continue;
         }
@@ -399,7 +399,7 @@ fn prefilter_does_not_change_results() {
     let mut skipped = 0;
     for word in words {
         let mut guarded = Parse::default();
-        assert!(guarded.guard(&RequiredLiterals::texts(&[word])), "{word}");
+        assert!(guarded.push_down(&RequiredLiterals::texts(&[word])), "{word}");
         for file in all_logs() {
             let text = read(&file);
             for escaped in [false, true] {

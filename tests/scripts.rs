@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use harness::services::{self, Container};
-use harness::web::Web;
-use harness::{folder, mcp, put};
+use harness::web::MockServer;
+use harness::{test_dir, mcp, write_file};
 use serde_json::json;
 
 /// Server output with the lines that the scripts expect.
@@ -26,12 +26,12 @@ sleep 600
 "#;
 
 /// Sets up a directory with the system Python as `python` and a minimal `prometheus_client` stub.
-fn machine(folder: &Path) -> PathBuf {
+fn machine(dir: &Path) -> PathBuf {
     let python = Command::new("python3").args(["-c", "import sys; print(sys.executable)"]).output().unwrap();
     let python = String::from_utf8(python.stdout).unwrap();
-    std::os::unix::fs::symlink(python.trim(), folder.join("python")).unwrap();
-    put(
-        folder,
+    std::os::unix::fs::symlink(python.trim(), dir.join("python")).unwrap();
+    write_file(
+        dir,
         "prometheus_client.py",
         r#"
 class Metric:
@@ -58,7 +58,7 @@ def start_http_server(port):
     pass
 "#,
     );
-    folder.to_owned()
+    dir.to_owned()
 }
 
 /// A `python` command with mcpp and the shim installed, connected to the test container engine.
@@ -119,7 +119,7 @@ fn script(name: &str) -> String {
 
 #[test]
 fn log_analyzer_reports_one_or_all_deployments() {
-    let folder = folder();
+    let folder = test_dir();
     let machine = machine(folder.path());
     let containers = deployments();
     let name = containers[0].name();
@@ -132,7 +132,7 @@ fn log_analyzer_reports_one_or_all_deployments() {
 
 #[test]
 fn the_metrics_script_collects_status_and_tools() {
-    let folder = folder();
+    let folder = test_dir();
     let machine = machine(folder.path());
     let containers = deployments();
     let all = run(&machine, &["-c", "import custom_metrics; custom_metrics.collect_metrics()"]);
@@ -160,7 +160,7 @@ fn the_metrics_script_collects_status_and_tools() {
     // mcpp's own counts agree.
     for container in &containers {
         let metrics = ["metrics", container.name(), "--output", "prometheus"];
-        let done = harness::mcpp(metrics).env("DOCKER_HOST", services::docker().host()).done().exits(0);
+        let done = harness::mcpp(metrics).env("DOCKER_HOST", services::docker().host()).output().assert_code(0);
         for (metric, tool, value) in [
             ("mcp_tool_calls_total", "read_file", "2"),
             ("mcp_tool_calls_total", "list_folder", "1"),
@@ -178,19 +178,19 @@ fn the_metrics_script_collects_status_and_tools() {
 
 #[test]
 fn alert_script_reports_failed_and_degraded_deployments() {
-    let folder = folder();
+    let folder = test_dir();
     let machine = machine(folder.path());
     // Stub the alert's recipient.
-    put(&machine, "requests.py", "def post(url, json):\n    print(url, __import__('json').dumps(json))\n");
+    write_file(&machine, "requests.py", "def post(url, json):\n    print(url, __import__('json').dumps(json))\n");
     let smtp = "class SMTP:\n    def __init__(self, server, port):\n        self.to = f'{server}:{port}'\n\
                 \x20   def send_message(self, msg):\n        print(self.to, msg['Subject'], msg.get_payload().replace('\\n', ' '))\n\
                 \x20   def quit(self):\n        pass\n";
-    put(&machine, "smtplib.py", smtp);
+    write_file(&machine, "smtplib.py", smtp);
     let config = json!({
         "slack_webhook": "http://slack.test/hook", "pagerduty_key": "key",
         "email": { "from": "a@b.test", "to": "c@d.test", "smtp_server": "mail.test", "smtp_port": 25 },
     });
-    let config = put(&machine, "alert-config.json", config.to_string());
+    let config = write_file(&machine, "alert-config.json", config.to_string());
     let troubled = deployments();
     let failed =
         services::docker().deployment("broken", services::BUSYBOX).command(["sh", "-c", "exit 3"]).start();
@@ -214,12 +214,12 @@ fn alert_script_reports_failed_and_degraded_deployments() {
 
 #[test]
 fn the_benchmark_finds_the_tools_of_a_deployment() {
-    let folder = folder();
+    let folder = test_dir();
     let machine = machine(folder.path());
     // The script imports this module but does not use it.
-    put(&machine, "requests.py", "");
+    write_file(&machine, "requests.py", "");
     let tools = ["read_file", "list_folder", "delete"].map(|name| json!({ "name": name }));
-    let server = Web::start(move |heard| mcp::answer(heard, &json!(tools)));
+    let server = MockServer::start(move |heard| mcp::handle_request(heard, &json!(tools)));
     let deployment = services::docker().deployment("filesystem", services::BUSYBOX);
     let deployment = deployment.label("mcpp.url", &format!("{}/mcp", server.url()));
     let container = deployment.command(["sleep", "600"]).start();
@@ -231,7 +231,7 @@ fn the_benchmark_finds_the_tools_of_a_deployment() {
 
 #[test]
 fn output_and_exit_code_pass_through() {
-    let folder = folder();
+    let folder = test_dir();
     let machine = machine(folder.path());
     let call = |args: &[&str]| python(&machine).args(["-m", "mcp_platform"]).args(args).output().unwrap();
     let version = call(&["--version"]);

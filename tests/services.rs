@@ -6,26 +6,26 @@ mod harness;
 use harness::services::{self, Engine};
 
 /// Runs a container that prints to both streams and checks its stored log.
-fn prints(engine: &Engine) {
+fn assert_logs_are_stored(engine: &Engine) {
     let name = services::unique("mcpp-test-prints");
     let container = engine.shell(&name, "echo out; echo err >&2; exit 3").label("a", "b,c\nd").start();
     assert_eq!(container.wait(), 3);
     assert_eq!(container.logs([""; 0]), ("out\n".to_owned(), "err\n".to_owned()));
     assert_eq!(container.inspect(r#"{{index .Config.Labels "a"}}"#), "b,c\nd");
     let id = container.id().to_owned();
-    assert!(engine.call(["inspect", &id]).status.success());
+    assert!(engine.try_cli(["inspect", &id]).status.success());
     container.remove();
-    assert!(!engine.call(["inspect", &id]).status.success(), "a container is left behind");
+    assert!(!engine.try_cli(["inspect", &id]).status.success(), "a container is left behind");
 }
 
 #[test]
 fn docker_runs_a_container_and_keeps_its_output() {
-    prints(&services::docker());
+    assert_logs_are_stored(&services::docker());
 }
 
 #[test]
 fn podman_runs_a_container_and_keeps_its_output() {
-    prints(&services::podman());
+    assert_logs_are_stored(&services::podman());
 }
 
 #[test]
@@ -46,7 +46,7 @@ fn both_search_servers_report_their_versions() {
     for (server, version) in
         [(harness::search::opensearch(), "2.19."), (harness::search::elasticsearch(), "7.10.")]
     {
-        let (status, about) = server.ask("GET", "", None);
+        let (status, about) = server.request("GET", "", None);
         let number = about["version"]["number"].as_str().unwrap_or_default().to_owned();
         assert!(status == 200 && number.starts_with(version), "{about}");
     }

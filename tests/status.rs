@@ -11,8 +11,8 @@ use harness::{mcpp, wait_for, wait_until};
 use serde_json::Value;
 
 /// `mcpp ARGS… --format json` on an engine.
-fn ask(engine: &Engine, args: &[&str]) -> Value {
-    let done = mcpp(args).args(["--format", "json", "--host", engine.host()]).done().exits(0);
+fn run_json(engine: &Engine, args: &[&str]) -> Value {
+    let done = mcpp(args).args(["--format", "json", "--host", engine.host()]).output().assert_code(0);
     serde_json::from_slice(&done.stdout).unwrap_or_else(|e| panic!("{e}: {}", done.text()))
 }
 
@@ -38,12 +38,12 @@ fn states(engine: &Engine) {
     let failed = engine.deployment("eng-b", services::BUSYBOX).command(["sh", "-c", "exit 3"]).start();
     assert_eq!(failed.wait(), 3);
     let created = engine.deployment("eng-c", services::BUSYBOX).create();
-    let list = ask(engine, &["list"]);
+    let list = run_json(engine, &["list"]);
     let names: Vec<&str> = list.as_array().unwrap().iter().map(|one| one["id"].as_str().unwrap()).collect();
     for container in [&running, &failed, &created] {
         assert!(names.contains(&container.name()), "{names:?}");
     }
-    let one = ask(engine, &["status", running.name()]);
+    let one = run_json(engine, &["status", running.name()]);
     assert_eq!(
         (&one["status"]["health"], &one["status"]["state"]),
         (&"healthy".into(), &"running".into()),
@@ -54,14 +54,14 @@ fn states(engine: &Engine) {
     assert!(one["status"]["uptime_seconds"].as_i64().unwrap() < 300, "started {started}: {one}");
     assert_eq!(one["container"]["memory_limit"], 64 << 20);
     assert!(running.id().starts_with(one["container"]["id"].as_str().unwrap()));
-    let one = ask(engine, &["status", failed.name()]);
+    let one = run_json(engine, &["status", failed.name()]);
     assert_eq!(
         (&one["status"]["health"], &one["status"]["state"]),
         (&"critical".into(), &"failed".into()),
         "{one}"
     );
     assert_eq!(one["status"]["exit_code"], 3);
-    let one = ask(engine, &["status", &created.id()[..20]]);
+    let one = run_json(engine, &["status", &created.id()[..20]]);
     assert_eq!(
         (&one["status"]["health"], &one["status"]["state"]),
         (&"unknown".into(), &"created".into()),
@@ -88,9 +88,9 @@ fn figures_agree_with_dockers_own_client() {
     // Usage varies from second to second, so retry until the figures are close.
     wait_for("figures that agree", || {
         let said =
-            docker.ask(["stats", "--no-stream", "--format", "{{.CPUPerc}} {{.MemUsage}}", container.id()]);
+            docker.cli(["stats", "--no-stream", "--format", "{{.CPUPerc}} {{.MemUsage}}", container.id()]);
         let words: Vec<&str> = said.split_whitespace().collect();
-        let one = ask(&docker, &["status", container.name()]);
+        let one = run_json(&docker, &["status", container.name()]);
         let (cpu, memory) = (&one["container"]["cpu_percent"], &one["container"]["memory_usage"]);
         let theirs = (words[0].trim_end_matches('%').parse::<f64>().unwrap(), bytes(words[1]));
         let ours = (cpu.as_f64().unwrap(), memory.as_f64().unwrap());
@@ -99,9 +99,9 @@ fn figures_agree_with_dockers_own_client() {
         let near = (theirs.0 - ours.0).abs() < 5.0 && (theirs.1 - ours.1).abs() < 512.0 * 1024.0;
         (near && ours.0 > 1.0).then_some(())
     });
-    let one = ask(&docker, &["status", container.name(), "--detailed"]);
+    let one = run_json(&docker, &["status", container.name(), "--detailed"]);
     assert_eq!(one["container"]["cpu_limit"], 0.2);
-    let size = docker.ask(["inspect", "--size", "--format", "{{.SizeRw}}", container.id()]);
+    let size = docker.cli(["inspect", "--size", "--format", "{{.SizeRw}}", container.id()]);
     assert_eq!(one["container"]["disk_usage"].to_string(), size);
     assert_eq!(one["status"]["restarts"].to_string(), container.inspect("{{.RestartCount}}"));
 }
@@ -110,17 +110,17 @@ fn figures_agree_with_dockers_own_client() {
 fn restarts_are_counted_from_engine_history() {
     let docker = services::docker();
     let container = docker.deployment("eng-restarts", services::BUSYBOX).command(["sleep", "600"]).start();
-    assert_eq!(ask(&docker, &["status", container.name()])["status"]["health"], "healthy");
+    assert_eq!(run_json(&docker, &["status", container.name()])["status"]["health"], "healthy");
     for (times, health) in [(1, "warning"), (2, "warning"), (3, "critical")] {
         container.restart();
-        let one = ask(&docker, &["status", container.name()]);
+        let one = run_json(&docker, &["status", container.name()]);
         assert_eq!(one["status"]["restarts_lately"], times, "{one}");
         assert_eq!(one["status"]["health"], health, "{one}");
     }
     let crashing = docker.deployment("eng-crashing", services::BUSYBOX).option("--restart=always");
     let crashing = crashing.command(["sh", "-c", "exit 1"]).start();
     wait_until("three restarts", || crashing.inspect("{{.RestartCount}}").parse::<u32>().unwrap() >= 3);
-    assert_eq!(ask(&docker, &["status", crashing.name()])["status"]["health"], "critical");
+    assert_eq!(run_json(&docker, &["status", crashing.name()])["status"]["health"], "critical");
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn health_checks_affect_health() {
             .start()
     };
     let (well, sick) = (checked("eng-well", "true"), checked("eng-sick", "echo no database; exit 1"));
-    let health = |name: &str| ask(&docker, &["status", name])["status"].clone();
+    let health = |name: &str| run_json(&docker, &["status", name])["status"].clone();
     wait_until("a healthy one", || health(well.name())["health"] == "healthy");
     wait_until("a sick one", || health(sick.name())["health"] == "critical");
     assert_eq!(health(sick.name())["reasons"][0], "its health check fails: no database");
@@ -151,7 +151,7 @@ fn failing_tool_calls_affect_health() {
     };
     let (failing, well) = (start("eng-failing", calls), start("eng-working", &calls.replace("1 2;", "1;")));
     let status =
-        |name: &str, more: &[&str]| ask(&docker, &[&["status", name], more].concat())["status"].clone();
+        |name: &str, more: &[&str]| run_json(&docker, &[&["status", name], more].concat())["status"].clone();
     wait_until("calls that fail", || status(failing.name(), &[])["health"] == "warning");
     let reasons = &status(failing.name(), &[])["reasons"];
     assert_eq!(reasons[0], "2 of 11 tool calls failed in the last 5 minutes");
@@ -159,7 +159,7 @@ fn failing_tool_calls_affect_health() {
     assert_eq!(status(well.name(), &[])["health"], "healthy");
     assert_eq!(status(well.name(), &["--tool-errors-warning", "9"])["health"], "warning");
     assert_eq!(status(failing.name(), &["--tool-errors-warning", "20"])["health"], "healthy");
-    let list = ask(&docker, &["list", "--status"]);
+    let list = run_json(&docker, &["list", "--status"]);
     let health = |name: &str| {
         let one = list.as_array().unwrap().iter().find(|one| one["id"] == name).unwrap();
         one["health"].clone()
@@ -169,9 +169,9 @@ fn failing_tool_calls_affect_health() {
     let watch = ["status", failing.name(), "--watch", "--refresh", "1", "--format", "json", "--host"];
     let warns = || {
         let watching = mcpp(watch).args([docker.host()]).start();
-        wait_until("two looks", || watching.shown().lines().count() >= 2);
+        wait_until("two looks", || watching.stdout_so_far().lines().count() >= 2);
         watching.signal("INT");
-        let looks = watching.wait().exits(130).json();
+        let looks = watching.wait().assert_code(130).json();
         looks.iter().all(|look| look["status"]["health"] == "warning")
     };
     assert!((0..3).any(|_| warns()), "not every look says so");
@@ -222,9 +222,9 @@ fn scripts_that_call_the_python_package_work() {
     let printing = "echo INFO tool_call: read_file; echo ERROR it broke; echo WARNING slow; sleep 600";
     let container = container.command(["sh", "-c", printing]).start();
     wait_until("three lines", || container.logs([""; 0]).0.lines().count() == 3);
-    let folder = harness::folder();
+    let folder = harness::test_dir();
     // Scripts call `python`, which not every machine has.
-    let python = harness::put(folder.path(), "python", "#!/bin/sh\nexec python3 \"$@\"\n");
+    let python = harness::write_file(folder.path(), "python", "#!/bin/sh\nexec python3 \"$@\"\n");
     std::fs::set_permissions(python, std::fs::Permissions::from_mode(0o755)).unwrap();
     let path = std::env::var("PATH").unwrap();
     let done = Command::new("python3")

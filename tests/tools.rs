@@ -76,20 +76,20 @@ const RULES: &[(&[&str], &str)] = &[
     ),
 ];
 
-fn folder() -> PathBuf {
+fn samples_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/samples")
 }
 
 fn read(file: &str) -> Vec<u8> {
-    std::fs::read(folder().join(file)).unwrap_or_else(|e| panic!("{file}: {e}"))
+    std::fs::read(samples_dir().join(file)).unwrap_or_else(|e| panic!("{file}: {e}"))
 }
 
 fn build(kind: &mcpp::stages::StageKind, yaml: &str) -> Box<dyn DynScan> {
     let mut diags = Diags::default();
     let node = document::parse(yaml, 0, &mut diags).expect("YAML");
-    let settings = Settings { node: &node, folder: Path::new(".") };
+    let settings = Settings { node: &node, dir: Path::new(".") };
     let stage = (kind.build)(&settings, &mut diags);
-    assert!(!diags.failed(), "{yaml}: {diags:?}");
+    assert!(!diags.has_errors(), "{yaml}: {diags:?}");
     match stage {
         Some(Stage::Scan(stage)) => stage,
         _ => panic!("{} is no Scan", kind.name),
@@ -133,7 +133,7 @@ fn collect(batch: &Batch, out: &mut Vec<Event>) {
         let row = &batch.rows[at];
         out.push(Event {
             key: row.key,
-            made: row.flags.has(RowFlags::MADE),
+            made: row.flags.has(RowFlags::EMITTED),
             level: row.level,
             tool: text(batch.value(at, Field::TOOL_NAME)),
             call: batch.value(at, Field::TOOL_CALL) == Value::Bool(true),
@@ -178,10 +178,10 @@ fn feed(extract: &dyn DynScan, input: &[u8], how: Feed<'_>) -> Vec<Event> {
     events
 }
 
-fn feed_to(extract: &dyn DynScan, input: &[u8], how: Feed<'_>, see: &mut dyn FnMut(&Batch)) {
+fn feed_to(extract: &dyn DynScan, input: &[u8], how: Feed<'_>, visit: &mut dyn FnMut(&Batch)) {
     let parse = build(&parse::KIND, "auto");
     let stages: [&dyn DynScan; 2] = [&*parse, extract];
-    let mut memory: Vec<Box<dyn DynStageState>> = stages.iter().map(|stage| stage.start()).collect();
+    let mut memory: Vec<Box<dyn DynStageState>> = stages.iter().map(|stage| stage.new_state()).collect();
     let partition = Arc::new(PartitionId {
         key: "test".into(),
         name: "test".into(),
@@ -209,7 +209,7 @@ fn feed_to(extract: &dyn DynScan, input: &[u8], how: Feed<'_>, see: &mut dyn FnM
                 engine_time: time,
                 timestamp: time,
                 key: EventKey { seq, index: 0 },
-                place: seq,
+                position: seq,
                 records: 1,
                 ..Row::default()
             });
@@ -221,19 +221,19 @@ fn feed_to(extract: &dyn DynScan, input: &[u8], how: Feed<'_>, see: &mut dyn FnM
             *memory = stage.restore(&saved).expect("what was saved can be restored");
             stage.apply(memory.as_mut(), &mut batch, 0);
         }
-        see(&batch);
+        visit(&batch);
         if how.clock
             && let Some(next) = how.times.get(end)
         {
             // Flush at a time before the next line.
-            release(&stages, &mut memory, &partition, next - 1, FlushReason::Clock, see);
+            flush_stages(&stages, &mut memory, &partition, next - 1, FlushReason::Idle, visit);
         }
         at = end;
     }
-    release(&stages, &mut memory, &partition, 0, FlushReason::Input, see);
+    flush_stages(&stages, &mut memory, &partition, 0, FlushReason::EndOfInput, visit);
 }
 
-fn release(
+fn flush_stages(
     stages: &[&dyn DynScan],
     memory: &mut [Box<dyn DynStageState>],
     partition: &Arc<PartitionId>,
@@ -246,7 +246,7 @@ fn release(
         if !batch.rows.is_empty() {
             stage.apply(memory.as_mut(), &mut batch, now);
         }
-        stage.release(memory.as_mut(), &mut batch, now, end);
+        stage.flush(memory.as_mut(), &mut batch, now, end);
     }
     see(&batch);
 }
@@ -284,9 +284,9 @@ fn allowed(case: &Json, key: &str) -> Vec<Counts> {
     all
 }
 
-fn check(case: &Json, events: &[Event], wrong: &mut Vec<String>) {
+fn check(case: &Json, events: &[Event], failures: &mut Vec<String>) {
     let file = case["file"].as_str().expect("a file");
-    let mut say = |what: String| wrong.push(format!("{file}: {what}"));
+    let mut say = |what: String| failures.push(format!("{file}: {what}"));
     let unnamed = |key: &str| case["unnamed"][key].as_u64().unwrap_or(0);
     for (key, mut found) in
         [("calls", count(events, |e| e.call)), ("errors", count(events, |e| !e.error.is_empty()))]
@@ -382,13 +382,13 @@ const LESS: &[(&str, [u64; 3])] = &[
 fn counted(extract: &dyn DynScan, input: &[u8]) -> ([u64; 3], [bool; 3]) {
     let mut diags = Diags::default();
     let node = document::parse("tools", 0, &mut diags).expect("YAML");
-    let settings = Settings { node: &node, folder: Path::new(".") };
-    let Some(Stage::Fold(fold)) = (mcpp::stages::metrics::KIND.build)(&settings, &mut diags) else {
+    let settings = Settings { node: &node, dir: Path::new(".") };
+    let Some(Stage::Aggregator(fold)) = (mcpp::stages::metrics::KIND.build)(&settings, &mut diags) else {
         panic!("{diags:?}")
     };
-    let mut part = fold.part();
+    let mut part = fold.new_delta();
     feed_to(extract, input, Feed::default(), &mut |batch| fold.absorb(&mut part, batch));
-    let mut total = fold.start(None);
+    let mut total = fold.restore(None);
     fold.add(&mut total, part);
     let (mut counts, mut covered) = ([0; 3], [false; 3]);
     for family in fold.snapshot(&total).families {
@@ -463,7 +463,7 @@ impl Dice {
 
 fn all_logs() -> Vec<String> {
     let mut files = Vec::new();
-    for folder in std::fs::read_dir(folder()).expect("fixtures").flatten().filter(|f| f.path().is_dir()) {
+    for folder in std::fs::read_dir(samples_dir()).expect("fixtures").flatten().filter(|f| f.path().is_dir()) {
         for file in std::fs::read_dir(folder.path()).expect("a folder of fixtures").flatten() {
             let name =
                 format!("{}/{}", folder.file_name().to_string_lossy(), file.file_name().to_string_lossy());

@@ -7,7 +7,7 @@ use mcpp::event::{
     Batch, Buffer, DynStageState, Identity, Nanos, Origin, PartitionId, SECOND, SharedOrigin, Text, time,
 };
 use mcpp::input::DynDecoder;
-use mcpp::input::decode::{LONGEST, sniff};
+use mcpp::input::decode::{DEFAULT_LINE_LIMIT, sniff};
 use mcpp::output::{AnySink, Chunk, Event};
 use mcpp::plan::{CheckOptions, Plan};
 use mcpp::stages::Stage;
@@ -48,7 +48,7 @@ pub fn docker_log(lines: usize) -> Vec<u8> {
 }
 
 /// Splits text at line ends into pieces of at most 256 KiB.
-pub fn cut(bytes: &[u8]) -> Vec<&[u8]> {
+pub fn split_batches(bytes: &[u8]) -> Vec<&[u8]> {
     let mut pieces = Vec::new();
     let mut rest = bytes;
     while rest.len() > BATCH {
@@ -64,8 +64,8 @@ pub fn cut(bytes: &[u8]) -> Vec<&[u8]> {
 pub struct Lane {
     plan: Plan,
     decoder: Arc<dyn DynDecoder>,
-    decoded: Box<dyn DynStageState>,
-    memories: Vec<Option<Box<dyn DynStageState>>>,
+    decoder_state: Box<dyn DynStageState>,
+    states: Vec<Option<Box<dyn DynStageState>>>,
     partition: Arc<PartitionId>,
     seq: u64,
     /// The current batch.
@@ -76,7 +76,7 @@ pub struct Lane {
 }
 
 /// The states of the decoder and each stage.
-pub type Remembered = (Box<dyn DynStageState>, Vec<Option<Box<dyn DynStageState>>>);
+pub type LaneState = (Box<dyn DynStageState>, Vec<Option<Box<dyn DynStageState>>>);
 
 impl Lane {
     /// A lane for the stages and the sink of a pipeline: `stages` and `sink` are JSON.
@@ -93,14 +93,14 @@ impl Lane {
             identity: Identity::Container,
             origin: SharedOrigin::new(origin),
         });
-        let decoder = sniff(head).decoder(LONGEST);
-        let memories = plan.stages.iter().map(|planned| match &planned.stage {
-            Stage::Map(_) | Stage::Fold(_) => None,
-            Stage::Scan(scan) => Some(scan.start()),
+        let decoder = sniff(head).decoder(DEFAULT_LINE_LIMIT);
+        let states = plan.stages.iter().map(|planned| match &planned.stage {
+            Stage::Map(_) | Stage::Aggregator(_) => None,
+            Stage::Scan(scan) => Some(scan.new_state()),
         });
         Lane {
-            memories: memories.collect(),
-            decoded: decoder.start(),
+            states: states.collect(),
+            decoder_state: decoder.start(),
             decoder,
             batch: Batch::new(partition.clone(), Text::default()),
             partition,
@@ -114,13 +114,13 @@ impl Lane {
     /// Reads a piece into the batch and decodes it.
     pub fn decode(&mut self, bytes: Vec<u8>) {
         self.batch.reset(self.partition.clone(), Text::new(Buffer { bytes, lease: None }));
-        self.seq = self.decoder.decode(self.decoded.as_mut(), &mut self.batch, self.seq);
+        self.seq = self.decoder.decode(self.decoder_state.as_mut(), &mut self.batch, self.seq);
     }
 
     /// Clones all state, as the engine does before every batch.
-    pub fn snapshot(&self) -> Remembered {
-        let memories = self.memories.iter().map(|memory| memory.as_ref().map(|memory| memory.snapshot()));
-        (self.decoded.snapshot(), memories.collect())
+    pub fn snapshot(&self) -> LaneState {
+        let states = self.states.iter().map(|memory| memory.as_ref().map(|memory| memory.snapshot()));
+        (self.decoder_state.snapshot(), states.collect())
     }
 
     /// Runs one stage over the batch.
@@ -128,10 +128,10 @@ impl Lane {
         match &self.plan.stages[at].stage {
             Stage::Map(map) => map.apply(&mut self.batch),
             Stage::Scan(scan) => {
-                let memory = self.memories[at].as_mut().expect("a Scan has state");
-                scan.apply(memory.as_mut(), &mut self.batch, START);
+                let state = self.states[at].as_mut().expect("a Scan has state");
+                scan.apply(state.as_mut(), &mut self.batch, START);
             }
-            Stage::Fold(_) => unreachable!("aggregators occur only in a sink's stages"),
+            Stage::Aggregator(_) => unreachable!("aggregators occur only in a sink's stages"),
         }
     }
 

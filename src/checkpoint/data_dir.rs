@@ -31,20 +31,20 @@ pub mod migrate_v1;
 const VERSION: u64 = 2;
 
 /// Format identifier of the checkpoint file.
-const CHECKPOINT: &str = "mcpp checkpoint";
+const CHECKPOINT_FORMAT: &str = "mcpp checkpoint";
 
 /// First line of the journal: format identifier and version.
-const JOURNAL: &str = "mcpp cuts 1\n";
+const JOURNAL_HEADER: &str = "mcpp cuts 1\n";
 
 /// The newest supported journal version.
 const JOURNAL_VERSION: u64 = 1;
 
 /// Number of stale entries that triggers journal compaction.
-const STALE: usize = 1000;
+const MAX_STALE_ENTRIES: usize = 1000;
 
 /// Locking is retried because [`is_running`] holds the lock briefly.
-const LOOK: Duration = Duration::from_millis(10);
-const LOOKS: usize = 5;
+const LOCK_RETRY_DELAY: Duration = Duration::from_millis(10);
+const LOCK_RETRIES: usize = 5;
 
 /// Why the data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -80,7 +80,7 @@ pub enum DataDirError {
     },
     /// The file is corrupt or was not written by mcpp.
     #[error("{path} cannot be used: {why}; move it away to start from scratch")]
-    Refused {
+    Invalid {
         /// Path.
         path: String,
         /// The reason.
@@ -95,7 +95,7 @@ pub struct DataDir {
     journal_path: PathBuf,
     journal: File,
     /// Journal entries that are still needed.
-    cuts: Vec<JournalEntry>,
+    entries: Vec<JournalEntry>,
     /// Number of obsolete journal entries.
     stale: usize,
     lock: File,
@@ -122,19 +122,19 @@ impl DataDir {
     /// [`SavedPartition::cuts`](super::snapshot::SavedPartition). A partition with flush records but no saved position
     /// gets position `null` and starts from the beginning.
     pub fn open(dir: &Path, pipeline: &str) -> Result<(DataDir, Checkpoint), DataDirError> {
-        create_folder(dir).map_err(|cause| failed(dir, cause))?;
-        let path = |ending: &str| dir.join(format!("{}.{ending}", file_name(pipeline)));
+        create_private_dir(dir).map_err(|cause| io_error(dir, cause))?;
+        let path = |extension: &str| dir.join(format!("{}.{extension}", file_name(pipeline)));
         let lock = lock(&path("lock"))?;
         let checkpoint = path("checkpoint");
         let mut saved = read_checkpoint(&checkpoint)?;
         let journal_path = path("cuts");
         let (journal, all) = open_journal(&journal_path)?;
         let needed = |entry: &JournalEntry| is_needed(&saved, entry);
-        let (cuts, stale): (Vec<JournalEntry>, Vec<JournalEntry>) = all.into_iter().partition(needed);
-        for JournalEntry { partition, cut } in &cuts {
+        let (entries, stale): (Vec<JournalEntry>, Vec<JournalEntry>) = all.into_iter().partition(needed);
+        for JournalEntry { partition, cut } in &entries {
             saved.partitions.entry(partition.clone()).or_default().cuts.push(*cut);
         }
-        let store = DataDir { checkpoint, journal_path, journal, cuts, stale: stale.len(), lock };
+        let store = DataDir { checkpoint, journal_path, journal, entries, stale: stale.len(), lock };
         Ok((store, saved))
     }
 
@@ -147,46 +147,46 @@ impl DataDir {
 
     /// Replaces the checkpoint durably and prunes the flush records before its positions.
     pub fn write(&mut self, saved: &Checkpoint) -> Result<(), DataDirError> {
-        let document = CheckpointFile { format: CHECKPOINT.to_owned(), version: VERSION, saved };
-        let bytes = serde_json::to_vec(&document).map_err(|cause| failed(&self.checkpoint, cause.into()))?;
-        replace(&self.checkpoint, &bytes).map_err(|cause| failed(&self.checkpoint, cause))?;
-        let before = self.cuts.len();
-        self.cuts.retain(|entry| is_needed(saved, entry));
-        self.stale += before - self.cuts.len();
-        if self.stale >= STALE || (self.stale > 0 && self.cuts.is_empty()) {
-            self.shorten().map_err(|cause| failed(&self.journal_path, cause))?;
+        let document = CheckpointFile { format: CHECKPOINT_FORMAT.to_owned(), version: VERSION, saved };
+        let bytes = serde_json::to_vec(&document).map_err(|cause| io_error(&self.checkpoint, cause.into()))?;
+        replace(&self.checkpoint, &bytes).map_err(|cause| io_error(&self.checkpoint, cause))?;
+        let before = self.entries.len();
+        self.entries.retain(|entry| is_needed(saved, entry));
+        self.stale += before - self.entries.len();
+        if self.stale >= MAX_STALE_ENTRIES || (self.stale > 0 && self.entries.is_empty()) {
+            self.compact_journal().map_err(|cause| io_error(&self.journal_path, cause))?;
         }
         Ok(())
     }
 
     /// Durably appends a partition's flush records, without waiting for the next checkpoint.
-    pub fn append_cuts(&mut self, partition: &str, cuts: &[FlushRecord]) -> Result<(), DataDirError> {
+    pub fn append_flushes(&mut self, partition: &str, flushes: &[FlushRecord]) -> Result<(), DataDirError> {
         let mut lines = Vec::new();
-        let first = self.cuts.len();
-        self.cuts.extend(cuts.iter().map(|cut| JournalEntry { partition: partition.to_owned(), cut: *cut }));
-        for entry in &self.cuts[first..] {
+        let first = self.entries.len();
+        self.entries.extend(flushes.iter().map(|cut| JournalEntry { partition: partition.to_owned(), cut: *cut }));
+        for entry in &self.entries[first..] {
             serde_json::to_writer(&mut lines, entry)
-                .map_err(|cause| failed(&self.journal_path, cause.into()))?;
+                .map_err(|cause| io_error(&self.journal_path, cause.into()))?;
             lines.push(b'\n');
         }
         let appended = append(&mut self.journal, &lines);
-        appended.map_err(|cause| failed(&self.journal_path, cause))
+        appended.map_err(|cause| io_error(&self.journal_path, cause))
     }
 
     /// Removes a partition's flush records immediately, because their numbers will be reused.
-    pub fn forget_cuts(&mut self, partition: &str) -> Result<(), DataDirError> {
-        let before = self.cuts.len();
-        self.cuts.retain(|entry| entry.partition != partition);
-        if self.cuts.len() == before && self.stale == 0 {
+    pub fn remove_flushes(&mut self, partition: &str) -> Result<(), DataDirError> {
+        let before = self.entries.len();
+        self.entries.retain(|entry| entry.partition != partition);
+        if self.entries.len() == before && self.stale == 0 {
             return Ok(());
         }
-        self.shorten().map_err(|cause| failed(&self.journal_path, cause))
+        self.compact_journal().map_err(|cause| io_error(&self.journal_path, cause))
     }
 
     /// Rewrites the journal without its stale entries.
-    fn shorten(&mut self) -> io::Result<()> {
-        let mut bytes = JOURNAL.as_bytes().to_vec();
-        for entry in &self.cuts {
+    fn compact_journal(&mut self) -> io::Result<()> {
+        let mut bytes = JOURNAL_HEADER.as_bytes().to_vec();
+        for entry in &self.entries {
             serde_json::to_writer(&mut bytes, entry)?;
             bytes.push(b'\n');
         }
@@ -202,12 +202,12 @@ impl DataDir {
 /// # Errors
 ///
 /// The directory cannot be created.
-pub fn create_folder(folder: &Path) -> io::Result<()> {
-    if let Some(parent) = folder.parent().filter(|parent| !parent.as_os_str().is_empty()) {
+pub fn create_private_dir(dir: &Path) -> io::Result<()> {
+    if let Some(parent) = dir.parent().filter(|parent| !parent.as_os_str().is_empty()) {
         fs::create_dir_all(parent)?;
     }
-    match DirBuilder::new().mode(0o700).create(folder) {
-        Err(_) if folder.is_dir() => Ok(()),
+    match DirBuilder::new().mode(0o700).create(dir) {
+        Err(_) if dir.is_dir() => Ok(()),
         created => created,
     }
 }
@@ -252,20 +252,20 @@ fn append(file: &mut File, lines: &[u8]) -> io::Result<()> {
 
 fn lock(path: &Path) -> Result<File, DataDirError> {
     let open = File::options().create(true).write(true).truncate(false).mode(0o600).open(path);
-    let mut file = open.map_err(|cause| failed(path, cause))?;
-    let mut taken = file.try_lock();
-    for _ in 0..LOOKS {
-        if matches!(taken, Err(TryLockError::WouldBlock)) {
-            std::thread::sleep(LOOK);
-            taken = file.try_lock();
+    let mut file = open.map_err(|cause| io_error(path, cause))?;
+    let mut locked = file.try_lock();
+    for _ in 0..LOCK_RETRIES {
+        if matches!(locked, Err(TryLockError::WouldBlock)) {
+            std::thread::sleep(LOCK_RETRY_DELAY);
+            locked = file.try_lock();
         }
     }
-    match taken {
+    match locked {
         Ok(()) => {
             // The pid is only for other processes' error messages. The OS releases the lock at exit.
             let text = format!("{}\n", std::process::id());
             let written = file.set_len(0).and_then(|()| file.write_all(text.as_bytes()));
-            written.map_err(|cause| failed(path, cause))?;
+            written.map_err(|cause| io_error(path, cause))?;
             Ok(file)
         }
         Err(TryLockError::WouldBlock) => {
@@ -276,7 +276,7 @@ fn lock(path: &Path) -> Result<File, DataDirError> {
             };
             Err(DataDirError::Locked { path: path.display().to_string(), holder })
         }
-        Err(TryLockError::Error(cause)) => Err(failed(path, cause)),
+        Err(TryLockError::Error(cause)) => Err(io_error(path, cause)),
     }
 }
 
@@ -284,13 +284,13 @@ fn read_checkpoint(path: &Path) -> Result<Checkpoint, DataDirError> {
     let Some(document) = read_document(path)? else { return Ok(Checkpoint::default()) };
     let saved = parse(path, &document)?;
     if document.version < VERSION {
-        keep(path, document.version)?;
+        back_up(path, document.version)?;
     }
     Ok(saved)
 }
 
 fn parse(path: &Path, document: &CheckpointFile<Box<RawValue>>) -> Result<Checkpoint, DataDirError> {
-    serde_json::from_str(document.saved.get()).map_err(|error| refused(path, error.to_string()))
+    serde_json::from_str(document.saved.get()).map_err(|error| invalid_file(path, error.to_string()))
 }
 
 /// Reads the checkpoint file, if any, and validates its format and version.
@@ -298,80 +298,80 @@ fn read_document(path: &Path) -> Result<Option<CheckpointFile<Box<RawValue>>>, D
     let bytes = match fs::read(path) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(cause) => return Err(failed(path, cause)),
+        Err(cause) => return Err(io_error(path, cause)),
     };
     let document: CheckpointFile<Box<RawValue>> =
-        serde_json::from_slice(&bytes).map_err(|error| refused(path, error.to_string()))?;
-    if document.format != CHECKPOINT {
-        return Err(refused(path, "not an mcpp checkpoint".to_owned()));
+        serde_json::from_slice(&bytes).map_err(|error| invalid_file(path, error.to_string()))?;
+    if document.format != CHECKPOINT_FORMAT {
+        return Err(invalid_file(path, "not an mcpp checkpoint".to_owned()));
     }
     if document.version > VERSION {
-        return Err(newer(path, document.version, VERSION));
+        return Err(newer_version(path, document.version, VERSION));
     }
     Ok(Some(document))
 }
 
 /// Backs up a checkpoint of an older version.
-fn keep(path: &Path, version: u64) -> Result<(), DataDirError> {
+fn back_up(path: &Path, version: u64) -> Result<(), DataDirError> {
     let copy = PathBuf::from(format!("{}.v{version}", path.display()));
-    let kept = fs::read(path).and_then(|bytes| replace(&copy, &bytes));
-    kept.map_err(|cause| failed(&copy, cause))
+    let copied = fs::read(path).and_then(|bytes| replace(&copy, &bytes));
+    copied.map_err(|cause| io_error(&copy, cause))
 }
 
 /// Parses the version number that follows `prefix` at the start of a file.
-pub fn version_behind(file: &[u8], what: &str) -> Option<u64> {
-    let rest = file.strip_prefix(what.as_bytes())?;
+pub fn version_after(file: &[u8], prefix: &str) -> Option<u64> {
+    let rest = file.strip_prefix(prefix.as_bytes())?;
     let digits = rest.iter().take_while(|b| b.is_ascii_digit()).count();
     std::str::from_utf8(&rest[..digits]).ok()?.parse().ok()
 }
 
 /// Opens the journal and truncates a torn last line.
 fn open_journal(path: &Path) -> Result<(File, Vec<JournalEntry>), DataDirError> {
-    let io = |cause| failed(path, cause);
+    let io = |cause| io_error(path, cause);
     let mut file = File::options().read(true).append(true).create(true).mode(0o600).open(path).map_err(io)?;
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes).map_err(io)?;
-    if let Some(version) = version_behind(&bytes, "mcpp cuts ").filter(|version| *version > JOURNAL_VERSION) {
-        return Err(newer(path, version, JOURNAL_VERSION));
+    if let Some(version) = version_after(&bytes, "mcpp cuts ").filter(|version| *version > JOURNAL_VERSION) {
+        return Err(newer_version(path, version, JOURNAL_VERSION));
     }
-    let whole = bytes.iter().rposition(|b| *b == b'\n').map_or(0, |at| at + 1);
-    if whole < bytes.len() {
-        file.set_len(whole as u64).map_err(io)?;
+    let complete_len = bytes.iter().rposition(|b| *b == b'\n').map_or(0, |at| at + 1);
+    if complete_len < bytes.len() {
+        file.set_len(complete_len as u64).map_err(io)?;
         file.seek(SeekFrom::End(0)).map_err(io)?;
-        bytes.truncate(whole);
+        bytes.truncate(complete_len);
     }
     if bytes.is_empty() {
-        file.write_all(JOURNAL.as_bytes()).and_then(|()| file.sync_all()).map_err(io)?;
-        sync_folder(path).map_err(io)?;
+        file.write_all(JOURNAL_HEADER.as_bytes()).and_then(|()| file.sync_all()).map_err(io)?;
+        sync_parent_dir(path).map_err(io)?;
         return Ok((file, Vec::new()));
     }
-    let Some(lines) = bytes.strip_prefix(JOURNAL.as_bytes()) else {
-        return Err(refused(path, "not an mcpp journal".to_owned()));
+    let Some(lines) = bytes.strip_prefix(JOURNAL_HEADER.as_bytes()) else {
+        return Err(invalid_file(path, "not an mcpp journal".to_owned()));
     };
     let lines = lines.split(|b| *b == b'\n').filter(|line| !line.is_empty());
     let entries = lines.map(serde_json::from_slice).collect::<Result<_, _>>();
-    Ok((file, entries.map_err(|error| refused(path, error.to_string()))?))
+    Ok((file, entries.map_err(|error| invalid_file(path, error.to_string()))?))
 }
 
 /// Replaces a file atomically and durably.
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut part = path.as_os_str().to_owned();
-    part.push(".part");
-    let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&part)?;
+    let mut temp_path = path.as_os_str().to_owned();
+    temp_path.push(".part");
+    let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&temp_path)?;
     file.write_all(bytes)?;
     failpoint::point("replacement-written");
     file.sync_all()?;
     failpoint::point("replacement-durable");
-    fs::rename(&part, path)?;
+    fs::rename(&temp_path, path)?;
     failpoint::point("replacement-renamed");
-    sync_folder(path)?;
+    sync_parent_dir(path)?;
     failpoint::point("replaced");
     Ok(())
 }
 
-fn sync_folder(path: &Path) -> io::Result<()> {
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
+fn sync_parent_dir(path: &Path) -> io::Result<()> {
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
+    File::open(dir.unwrap_or(Path::new(".")))?.sync_all()
 }
 
 /// Encodes a pipeline name as a file name: all but letters, digits, `-`, `_` and non-leading dots become `%XX`.
@@ -388,16 +388,16 @@ fn file_name(pipeline: &str) -> String {
     name
 }
 
-fn failed(path: &Path, cause: io::Error) -> DataDirError {
+fn io_error(path: &Path, cause: io::Error) -> DataDirError {
     DataDirError::Io { path: path.display().to_string(), cause }
 }
 
-fn newer(path: &Path, found: u64, known: u64) -> DataDirError {
+fn newer_version(path: &Path, found: u64, known: u64) -> DataDirError {
     DataDirError::Newer { path: path.display().to_string(), found, known }
 }
 
-fn refused(path: &Path, why: String) -> DataDirError {
-    DataDirError::Refused { path: path.display().to_string(), why }
+fn invalid_file(path: &Path, why: String) -> DataDirError {
+    DataDirError::Invalid { path: path.display().to_string(), why }
 }
 
 #[cfg(test)]

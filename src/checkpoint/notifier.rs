@@ -12,48 +12,48 @@ use tokio::sync::oneshot;
 #[derive(Debug)]
 #[must_use]
 pub struct AckNotifier {
-    asking: Arc<PendingAcks>,
-    settled: bool,
+    pending: Arc<PendingAcks>,
+    acked: bool,
 }
 
 #[derive(Debug)]
 struct PendingAcks {
     lost: AtomicBool,
-    tell: Option<oneshot::Sender<bool>>,
+    sender: Option<oneshot::Sender<bool>>,
 }
 
 impl AckNotifier {
     /// Creates the first handle and the receiver of the result.
     pub fn new() -> (AckNotifier, oneshot::Receiver<bool>) {
-        let (tell, told) = oneshot::channel();
-        let asking = Arc::new(PendingAcks { lost: AtomicBool::new(false), tell: Some(tell) });
-        (AckNotifier { asking, settled: false }, told)
+        let (sender, receiver) = oneshot::channel();
+        let pending = Arc::new(PendingAcks { lost: AtomicBool::new(false), sender: Some(sender) });
+        (AckNotifier { pending, acked: false }, receiver)
     }
 
     /// Creates another handle for the same request.
-    pub fn part(&self) -> AckNotifier {
-        AckNotifier { asking: self.asking.clone(), settled: false }
+    pub fn fork(&self) -> AckNotifier {
+        AckNotifier { pending: self.pending.clone(), acked: false }
     }
 
     /// Acknowledges this part.
-    pub fn settled(mut self) {
-        self.settled = true;
+    pub fn ack(mut self) {
+        self.acked = true;
     }
 }
 
 impl Drop for AckNotifier {
     fn drop(&mut self) {
-        if !self.settled {
-            self.asking.lost.store(true, Ordering::Release);
+        if !self.acked {
+            self.pending.lost.store(true, Ordering::Release);
         }
     }
 }
 
 impl Drop for PendingAcks {
     fn drop(&mut self) {
-        if let Some(tell) = self.tell.take() {
+        if let Some(sender) = self.sender.take() {
             // The receiver may have been dropped.
-            let _ = tell.send(!*self.lost.get_mut());
+            let _ = sender.send(!*self.lost.get_mut());
         }
     }
 }
@@ -65,18 +65,18 @@ mod tests {
     #[test]
     fn result_waits_for_the_last_handle() {
         let (first, mut told) = AckNotifier::new();
-        let second = first.part();
-        first.settled();
+        let second = first.fork();
+        first.ack();
         assert!(told.try_recv().is_err(), "one part is still out");
-        second.settled();
+        second.ack();
         assert_eq!(told.try_recv(), Ok(true));
     }
 
     #[test]
     fn one_dropped_handle_fails_the_request() {
         let (first, mut told) = AckNotifier::new();
-        drop(first.part());
-        first.settled();
+        drop(first.fork());
+        first.ack();
         assert_eq!(told.try_recv(), Ok(false));
     }
 }

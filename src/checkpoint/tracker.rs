@@ -15,7 +15,7 @@ use serde_json::Value;
 use super::AckNotifier;
 
 /// Maximum resume points per partition that wait for acks.
-pub const WAITING: usize = 4;
+pub const MAX_PENDING_POINTS: usize = 4;
 
 /// Position and stage state captured together after a batch, from which a partition can resume exactly.
 #[derive(Debug, Clone)]
@@ -29,18 +29,18 @@ pub struct ResumePoint {
     /// Records read so far in the partition.
     pub seq: u64,
     /// Serialised decoder and stage state, by key.
-    pub memory: Vec<(String, Value)>,
+    pub states: Vec<(String, Value)>,
     /// Per branch: the keys pending in the stages on its path, as `(seq, index)`.
-    pub owed: Vec<Vec<(u64, u32)>>,
+    pub pending_keys: Vec<Vec<(u64, u32)>>,
     /// Where to resume if the state is unusable: position and seq of the newest resume point before all buffered
     /// records. `None` means the start of the partition.
     pub fallback: Option<(Value, u64)>,
     /// Number of the last flush record reflected in the state. Later ones must be replayed.
-    pub cut: u64,
+    pub last_flush: u64,
     /// Epoch of the sequence numbers.
     pub epoch: u64,
     /// Number of the last sink state poll before this point.
-    pub look: u64,
+    pub sink_poll: u64,
 }
 
 /// Records a flush that the input bytes did not trigger: its position, time and reason.
@@ -71,10 +71,10 @@ struct TrackerState {
     /// Per batch: bitmask of the branches that have acked it.
     open: VecDeque<u64>,
     /// Per branch: every batch below this number is acked.
-    safe: Vec<u64>,
+    committed: Vec<u64>,
     /// Per branch: a receipt was lost.
     lost: Vec<bool>,
-    marks: VecDeque<Arc<ResumePoint>>,
+    points: VecDeque<Arc<ResumePoint>>,
     serial: u64,
     /// Per branch: the newest resume point it has passed.
     passed: Vec<Option<Arc<ResumePoint>>>,
@@ -88,9 +88,9 @@ impl AckTracker {
             state: Mutex::new(TrackerState {
                 first: 0,
                 open: VecDeque::new(),
-                safe: vec![0; branches],
+                committed: vec![0; branches],
                 lost: vec![false; branches],
-                marks: VecDeque::new(),
+                points: VecDeque::new(),
                 serial: 0,
                 passed: vec![None; branches],
                 in_flight: 0,
@@ -104,38 +104,38 @@ impl AckTracker {
 
     /// Opens the next batch: one receipt per branch.
     pub fn open(self: &Arc<Self>) -> Vec<AckReceipt> {
-        self.open_for(None)
+        self.open_with_notifier(None)
     }
 
     /// Opens the next batch. `notifier` is acked once every branch has acked the batch.
-    pub fn open_for(self: &Arc<Self>, ask: Option<AckNotifier>) -> Vec<AckReceipt> {
+    pub fn open_with_notifier(self: &Arc<Self>, notifier: Option<AckNotifier>) -> Vec<AckReceipt> {
         let mut state = self.lock();
         let batch = state.first + state.open.len() as u64;
         state.open.push_back(0);
-        let branches = state.safe.len();
+        let branches = state.committed.len();
         state.in_flight += branches as u64;
         drop(state);
         let receipt = |branch| {
-            let ask = ask.as_ref().map(AckNotifier::part);
-            AckReceipt { ledger: self.clone(), batch, branch, settled: false, ask }
+            let notifier = notifier.as_ref().map(AckNotifier::fork);
+            AckReceipt { tracker: self.clone(), batch, branch, acked: false, notifier }
         };
         let receipts = (0..branches).map(receipt).collect();
-        if let Some(ask) = ask {
+        if let Some(notifier) = notifier {
             // Each receipt holds its own handle.
-            ask.settled();
+            notifier.ack();
         }
         receipts
     }
 
     /// Adds a resume point after the last opened batch and returns its serial.
-    pub fn mark(&self, mut mark: ResumePoint) -> u64 {
+    pub fn add_resume_point(&self, mut mark: ResumePoint) -> u64 {
         let mut state = self.lock();
         mark.batch = (state.first + state.open.len() as u64).saturating_sub(1);
         state.serial += 1;
         mark.serial = state.serial;
-        state.marks.push_back(Arc::new(mark));
-        if state.marks.len() > WAITING {
-            state.marks.remove(WAITING / 2);
+        state.points.push_back(Arc::new(mark));
+        if state.points.len() > MAX_PENDING_POINTS {
+            state.points.remove(MAX_PENDING_POINTS / 2);
         }
         state.advance();
         state.serial
@@ -148,15 +148,15 @@ impl AckTracker {
 
     /// Per branch: number of the newest sink state poll that precedes all events a replay would resend; `u64::MAX` if
     /// it would resend none.
-    pub fn looks(&self) -> Vec<u64> {
+    pub fn sink_polls(&self) -> Vec<u64> {
         let state = self.lock();
         let opened = state.first + state.open.len() as u64;
-        let look = |passed: &Option<Arc<ResumePoint>>| match passed {
-            Some(mark) if mark.batch + 1 == opened => u64::MAX,
-            Some(mark) => mark.look,
+        let sink_poll = |passed: &Option<Arc<ResumePoint>>| match passed {
+            Some(point) if point.batch + 1 == opened => u64::MAX,
+            Some(point) => point.sink_poll,
             None => 0,
         };
-        state.passed.iter().map(look).collect()
+        state.passed.iter().map(sink_poll).collect()
     }
 
     /// Whether any receipt of the branch was lost.
@@ -165,7 +165,7 @@ impl AckTracker {
     }
 
     /// Whether every branch has passed the newest resume point and no receipt is outstanding.
-    pub fn is_settled(&self) -> bool {
+    pub fn is_fully_acked(&self) -> bool {
         let state = self.lock();
         let passed =
             |passed: &Option<Arc<ResumePoint>>| passed.as_ref().map_or(0, |mark| mark.serial) == state.serial;
@@ -179,7 +179,7 @@ impl AckTracker {
 }
 
 impl TrackerState {
-    fn settle(&mut self, batch: u64, branch: usize) {
+    fn ack(&mut self, batch: u64, branch: usize) {
         let Some(bits) = self.open.get_mut((batch - self.first) as usize) else {
             return;
         };
@@ -188,30 +188,30 @@ impl TrackerState {
     }
 
     fn advance(&mut self) {
-        for branch in 0..self.safe.len() {
-            while let Some(bits) = self.open.get((self.safe[branch] - self.first) as usize)
+        for branch in 0..self.committed.len() {
+            while let Some(bits) = self.open.get((self.committed[branch] - self.first) as usize)
                 && bits & (1 << branch) != 0
             {
-                self.safe[branch] += 1;
+                self.committed[branch] += 1;
             }
-            let safe = self.safe[branch];
-            let newest = self.marks.iter().rev().find(|mark| mark.batch < safe);
-            if let Some(mark) = newest
-                && self.passed[branch].as_ref().is_none_or(|old| old.serial < mark.serial)
+            let committed = self.committed[branch];
+            let newest = self.points.iter().rev().find(|mark| mark.batch < committed);
+            if let Some(point) = newest
+                && self.passed[branch].as_ref().is_none_or(|old| old.serial < point.serial)
             {
-                self.passed[branch] = Some(mark.clone());
+                self.passed[branch] = Some(point.clone());
             }
         }
-        let least = self.safe.iter().copied().min().unwrap_or(u64::MAX);
-        while self.first < least && self.open.pop_front().is_some() {
+        let min_committed = self.committed.iter().copied().min().unwrap_or(u64::MAX);
+        while self.first < min_committed && self.open.pop_front().is_some() {
             self.first += 1;
         }
         // Keep only the newest of the resume points that every branch has passed.
-        while let [first, second, ..] = self.marks.make_contiguous()
-            && first.batch < least
-            && second.batch < least
+        while let [first, second, ..] = self.points.make_contiguous()
+            && first.batch < min_committed
+            && second.batch < min_committed
         {
-            self.marks.pop_front();
+            self.points.pop_front();
         }
     }
 }
@@ -222,31 +222,31 @@ impl TrackerState {
 #[derive(Debug)]
 #[must_use]
 pub struct AckReceipt {
-    ledger: Arc<AckTracker>,
+    tracker: Arc<AckTracker>,
     batch: u64,
     branch: usize,
-    settled: bool,
-    ask: Option<AckNotifier>,
+    acked: bool,
+    notifier: Option<AckNotifier>,
 }
 
 impl AckReceipt {
     /// Acknowledges that the destination has durably stored the whole batch, or that there was nothing to send.
-    pub fn delivered(mut self) {
-        self.settled = true;
-        let mut state = self.ledger.lock();
+    pub fn ack(mut self) {
+        self.acked = true;
+        let mut state = self.tracker.lock();
         state.in_flight -= 1;
-        state.settle(self.batch, self.branch);
+        state.ack(self.batch, self.branch);
         drop(state);
-        if let Some(ask) = self.ask.take() {
-            ask.settled();
+        if let Some(notifier) = self.notifier.take() {
+            notifier.ack();
         }
     }
 }
 
 impl Drop for AckReceipt {
     fn drop(&mut self) {
-        if !self.settled {
-            let mut state = self.ledger.lock();
+        if !self.acked {
+            let mut state = self.tracker.lock();
             state.in_flight -= 1;
             state.lost[self.branch] = true;
         }
@@ -258,23 +258,23 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn mark(seq: u64) -> ResumePoint {
+    fn resume_point(seq: u64) -> ResumePoint {
         ResumePoint {
             batch: 0,
             serial: 0,
             position: seq.into(),
             seq,
-            memory: Vec::new(),
-            owed: Vec::new(),
+            states: Vec::new(),
+            pending_keys: Vec::new(),
             fallback: None,
-            cut: 0,
+            last_flush: 0,
             epoch: 0,
-            look: seq,
+            sink_poll: seq,
         }
     }
 
-    fn seqs(ledger: &AckTracker) -> Vec<Option<u64>> {
-        ledger.passed().iter().map(|m| m.as_ref().map(|m| m.seq)).collect()
+    fn seqs(tracker: &AckTracker) -> Vec<Option<u64>> {
+        tracker.passed().iter().map(|m| m.as_ref().map(|m| m.seq)).collect()
     }
 
     #[test]
@@ -283,14 +283,14 @@ mod tests {
         let mut receipts: Vec<_> = (0..3)
             .map(|n| {
                 let receipt = ledger.open().remove(0);
-                ledger.mark(mark(n + 1));
+                ledger.add_resume_point(resume_point(n + 1));
                 receipt
             })
             .collect();
         let last = receipts.pop().unwrap();
         drop(receipts.pop());
-        receipts.pop().unwrap().delivered();
-        last.delivered();
+        receipts.pop().unwrap().ack();
+        last.ack();
         assert_eq!(seqs(&ledger), [Some(1)]);
         assert!(ledger.is_lost(0));
         assert_eq!(ledger.in_flight(), 0);
@@ -300,32 +300,32 @@ mod tests {
     fn slow_branch_does_not_block_another() {
         let ledger = AckTracker::new(2);
         let mut first = ledger.open();
-        ledger.mark(mark(1));
-        first.remove(1).delivered();
+        ledger.add_resume_point(resume_point(1));
+        first.remove(1).ack();
         assert_eq!(seqs(&ledger), [None, Some(1)]);
-        first.remove(0).delivered();
+        first.remove(0).ack();
         assert_eq!(seqs(&ledger), [Some(1), Some(1)]);
     }
 
     #[test]
     fn sink_poll_precedes_all_replayed_batches() {
         let ledger = AckTracker::new(1);
-        assert_eq!(ledger.looks(), [0], "nobody knows how far an earlier run came");
+        assert_eq!(ledger.sink_polls(), [0], "nobody knows how far an earlier run came");
         let first = ledger.open().remove(0);
-        assert_eq!(ledger.looks(), [0], "everything would be sent again");
-        ledger.mark(mark(7));
-        first.delivered();
-        assert_eq!(ledger.looks(), [u64::MAX], "nothing lies behind the mark");
-        ledger.open().remove(0).delivered();
-        assert_eq!(ledger.looks(), [7]);
+        assert_eq!(ledger.sink_polls(), [0], "everything would be sent again");
+        ledger.add_resume_point(resume_point(7));
+        first.ack();
+        assert_eq!(ledger.sink_polls(), [u64::MAX], "nothing lies behind the mark");
+        ledger.open().remove(0).ack();
+        assert_eq!(ledger.sink_polls(), [7]);
     }
 
     #[test]
     fn newer_resume_point_after_the_same_batch_wins() {
         let ledger = AckTracker::new(1);
-        ledger.open().remove(0).delivered();
-        ledger.mark(mark(7));
-        ledger.mark(ResumePoint { position: "elsewhere".into(), ..mark(7) });
+        ledger.open().remove(0).ack();
+        ledger.add_resume_point(resume_point(7));
+        ledger.add_resume_point(ResumePoint { position: "elsewhere".into(), ..resume_point(7) });
         assert_eq!(ledger.passed()[0].as_ref().unwrap().position, "elsewhere");
     }
 
@@ -333,7 +333,7 @@ mod tests {
     fn acked_batches_without_resume_points_are_pruned() {
         let ledger = AckTracker::new(1);
         for _ in 0..1000 {
-            ledger.open().remove(0).delivered();
+            ledger.open().remove(0).ack();
         }
         assert!(ledger.lock().open.is_empty());
     }
@@ -356,7 +356,7 @@ mod tests {
                             out.push((opened, receipt));
                         }
                     }
-                    1 if opened > 0 => assert!(ledger.mark(mark(opened)) > 0),
+                    1 if opened > 0 => assert!(ledger.add_resume_point(resume_point(opened)) > 0),
                     _ if !out.is_empty() => {
                         let (batch, receipt) = out.swap_remove(which.index(out.len()));
                         let branch = receipt.branch;
@@ -364,7 +364,7 @@ mod tests {
                             drop(receipt);
                         } else {
                             unsettled[branch].remove(&batch);
-                            receipt.delivered();
+                            receipt.ack();
                         }
                     }
                     _ => {}
@@ -374,7 +374,7 @@ mod tests {
                         prop_assert!(passed < *least);
                     }
                 }
-                prop_assert!(ledger.lock().marks.len() <= WAITING);
+                prop_assert!(ledger.lock().points.len() <= MAX_PENDING_POINTS);
             }
         }
     }

@@ -70,7 +70,7 @@ pub fn run(args: &CheckArgs) -> u8 {
     let (mut failed, mut unreachable) = (false, false);
     for checked in &mut all {
         inputs::add_warnings(checked, args.connect);
-        failed |= checked.report.failed();
+        failed |= checked.report.has_errors();
         let name = checked.report.files.all().first().map_or("", |file| file.name.as_str());
         let probed = match &checked.plan {
             Some(plan) if args.connect => match probe::probe(&plan.branches) {
@@ -92,7 +92,7 @@ pub fn run(args: &CheckArgs) -> u8 {
             files.push(entry);
             continue;
         }
-        show(&checked.report);
+        print_report(&checked.report);
         if checked.plan.is_none() {
             continue;
         }
@@ -118,16 +118,16 @@ pub fn run(args: &CheckArgs) -> u8 {
 }
 
 /// Prints the findings to stderr.
-pub fn show(report: &Report) {
+pub fn print_report(report: &Report) {
     let terminal = io::stderr().is_terminal();
-    let look = ReportStyle {
+    let style = ReportStyle {
         color: terminal && std::env::var_os("NO_COLOR").is_none(),
         width: terminal
             .then(|| terminal_size::terminal_size().map(|(width, _)| usize::from(width.0)))
             .flatten(),
     };
-    let _alone = clear_status_line();
-    eprint!("{}", report.to_text(look));
+    let _guard = clear_status_line();
+    eprint!("{}", report.to_text(style));
 }
 
 /// Formats a load error with a hint on how to fix it.
@@ -137,7 +137,7 @@ pub(super) fn describe(error: &LoadError) -> String {
     };
     match cause.kind() {
         io::ErrorKind::IsADirectory => format!("{error}: is a directory; specify a pipeline file in it"),
-        io::ErrorKind::NotFound => match inputs::similar(Path::new(path)) {
+        io::ErrorKind::NotFound => match inputs::similar_name(Path::new(path)) {
             Some(near) => format!("{error}: no such file; did you mean `{near}`?"),
             None => format!("{error}: no such file"),
         },

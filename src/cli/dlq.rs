@@ -16,8 +16,8 @@ use crate::output::dead_letter::to_line;
 use crate::plan::{CheckOptions, Plan};
 use crate::telemetry::error_chain;
 
-use super::{DONE, FAILED, LEFT, USAGE, check, fail, print, signals};
-use locations::{LetterFolder, LetterLocation, LetterOwner, failed, folder_of, folders, load, tell_of_none};
+use super::{DONE, FAILED, UNDELIVERED, USAGE, check, fail, print, signals};
+use locations::{DlqDirectory, DataDirFlag, DlqScope, report_io_error, directory_of, directories, load, warn_if_none};
 
 mod locations;
 
@@ -51,7 +51,7 @@ enum DlqCommand {
 #[derive(Clone, Debug, Args)]
 struct DlqListArgs {
     #[command(flatten)]
-    whose: LetterOwner,
+    whose: DlqScope,
     /// Output format.
     #[arg(long, value_enum, default_value = "table")]
     format: DlqFormat,
@@ -69,7 +69,7 @@ struct DlqShowArgs {
     /// Sink name. Default: all sinks.
     sink: Option<String>,
     #[command(flatten)]
-    whose: LetterOwner,
+    whose: DlqScope,
     /// Show only events that match this expression.
     #[arg(long = "where", value_name = "EXPR")]
     condition: Option<String>,
@@ -83,7 +83,7 @@ struct DlqReplayArgs {
     /// Sink name, as in the pipeline file.
     sink: String,
     #[command(flatten)]
-    place: LetterLocation,
+    place: DataDirFlag,
     /// Pipeline file that defines the sink. Default: ./mcpp.yaml, else /etc/mcpp/*.yaml.
     #[arg(long, value_name = "FILE")]
     pipeline: Vec<PathBuf>,
@@ -97,7 +97,7 @@ struct DlqPurgeArgs {
     /// Sink name.
     sink: String,
     #[command(flatten)]
-    whose: LetterOwner,
+    whose: DlqScope,
     /// Delete only events that match this expression.
     #[arg(long = "where", value_name = "EXPR")]
     condition: Option<String>,
@@ -111,13 +111,13 @@ struct DlqPurgeArgs {
 
 /// Runs the command.
 pub fn run(args: &DlqArgs) -> u8 {
-    let ended = match &args.command {
+    let result = match &args.command {
         DlqCommand::List(args) => list(args),
         DlqCommand::Show(args) => show(args),
         DlqCommand::Replay(args) => replay(args),
         DlqCommand::Purge(args) => purge(args),
     };
-    ended.unwrap_or_else(|code| code)
+    result.unwrap_or_else(|code| code)
 }
 
 #[derive(Default)]
@@ -131,16 +131,16 @@ struct DlqSummary {
 }
 
 fn list(args: &DlqListArgs) -> Result<u8, u8> {
-    let mut rows: Vec<(String, LetterFolder, DlqSummary)> = Vec::new();
-    for folder in folders(&args.whose)? {
+    let mut rows: Vec<(String, DlqDirectory, DlqSummary)> = Vec::new();
+    for folder in directories(&args.whose)? {
         let path = &folder.path;
-        for sink in files::sinks(path).map_err(failed(path))? {
+        for sink in files::sinks(path).map_err(report_io_error(path))? {
             let mut summary = DlqSummary::default();
-            for file in files::files(path, &sink).map_err(failed(path))? {
+            for file in files::files(path, &sink).map_err(report_io_error(path))? {
                 summary.bytes += std::fs::metadata(&file).map_or(0, |metadata| metadata.len());
-                files::lines(&file, |line| summary.add(line)).map_err(failed(&file))?;
+                files::for_each_line(&file, |line| summary.add(line)).map_err(report_io_error(&file))?;
             }
-            let folder = LetterFolder { pipeline: folder.pipeline.clone(), path: path.clone() };
+            let folder = DlqDirectory { pipeline: folder.pipeline.clone(), path: path.clone() };
             rows.push((sink, folder, summary));
         }
     }
@@ -154,7 +154,7 @@ fn list(args: &DlqListArgs) -> Result<u8, u8> {
     let mut out = String::new();
     for (sink, folder, summary) in &rows {
         let times = match (&summary.oldest, &summary.newest) {
-            (Some(oldest), Some(newest)) => format!(", {} to {}", second(oldest), second(newest)),
+            (Some(oldest), Some(newest)) => format!(", {} to {}", truncate_to_seconds(oldest), truncate_to_seconds(newest)),
             _ => String::new(),
         };
         out += &format!(
@@ -181,7 +181,7 @@ fn list(args: &DlqListArgs) -> Result<u8, u8> {
 
 impl DlqSummary {
     fn add(&mut self, line: &[u8]) {
-        let Ok(letter) = StoredLetter::read(line) else {
+        let Ok(letter) = StoredLetter::parse(line) else {
             self.unreadable += 1;
             return;
         };
@@ -198,7 +198,7 @@ impl DlqSummary {
         *self.reasons.entry(if known { reason } else { "others".to_owned() }).or_default() += 1;
     }
 
-    fn to_json(&self, sink: &str, folder: &LetterFolder) -> serde_json::Value {
+    fn to_json(&self, sink: &str, folder: &DlqDirectory) -> serde_json::Value {
         json!({
             "pipeline": folder.pipeline,
             "sink": sink,
@@ -214,27 +214,27 @@ impl DlqSummary {
 }
 
 fn show(args: &DlqShowArgs) -> Result<u8, u8> {
-    let sieve = sieve(args.condition.as_deref())?;
+    let filter = compile_filter(args.condition.as_deref())?;
     let mut left = args.limit.unwrap_or(usize::MAX);
     let mut code = DONE;
-    let folders = folders(&args.whose)?;
+    let folders = directories(&args.whose)?;
     if let Some(sink) = &args.sink {
-        tell_of_none(&folders, sink)?;
+        warn_if_none(&folders, sink)?;
     }
-    for LetterFolder { path: folder, .. } in folders {
+    for DlqDirectory { path: folder, .. } in folders {
         let sinks = match &args.sink {
             Some(sink) => vec![sink.clone()],
-            None => files::sinks(&folder).map_err(failed(&folder))?,
+            None => files::sinks(&folder).map_err(report_io_error(&folder))?,
         };
         for sink in sinks {
-            for file in files::files(&folder, &sink).map_err(failed(&folder))? {
+            for file in files::files(&folder, &sink).map_err(report_io_error(&folder))? {
                 let each = |line: &[u8]| {
-                    if left > 0 && code == DONE && wanted(line, sieve.as_ref()) {
+                    if left > 0 && code == DONE && matches_filter(line, filter.as_ref()) {
                         left -= 1;
-                        code = print(&format!("{}\n", files::to_shown(line)));
+                        code = print(&format!("{}\n", files::redact_for_display(line)));
                     }
                 };
-                files::lines(&file, each).map_err(failed(&file))?;
+                files::for_each_line(&file, each).map_err(report_io_error(&file))?;
             }
         }
     }
@@ -242,7 +242,7 @@ fn show(args: &DlqShowArgs) -> Result<u8, u8> {
 }
 
 fn replay(args: &DlqReplayArgs) -> Result<u8, u8> {
-    let sieve = sieve(args.condition.as_deref())?;
+    let filter = compile_filter(args.condition.as_deref())?;
     let mut found = None;
     for plan in load(&args.pipeline)? {
         let Some(branch) = plan.branches.into_iter().find(|branch| branch.name == args.sink) else {
@@ -259,18 +259,18 @@ fn replay(args: &DlqReplayArgs) -> Result<u8, u8> {
     let Some((pipeline, branch)) = found else {
         return Err(fail(&format!("no pipeline has a sink `{}`", args.sink)));
     };
-    let giving_up = Arc::new(AtomicBool::new(false));
-    give_up_at_a_signal(&giving_up)?;
-    let (mut stored_again, mut refused_again, mut left, mut unsendable) = (0, 0, 0, 0);
-    let folder = folder_of(&args.place, pipeline)?.path;
-    files::set_apart(&folder, &args.sink).map_err(failed(&folder))?;
-    for file in files::files(&folder, &args.sink).map_err(failed(&folder))? {
+    let cancelled = Arc::new(AtomicBool::new(false));
+    cancel_on_signal(&cancelled)?;
+    let (mut delivered, mut rejected, mut left, mut unsendable) = (0, 0, 0, 0);
+    let folder = directory_of(&args.place, pipeline)?.path;
+    files::rotate(&folder, &args.sink).map_err(report_io_error(&folder))?;
+    for file in files::files(&folder, &args.sink).map_err(report_io_error(&folder))? {
         let mut chunks = Vec::new();
         // The chunk index of each line.
         let mut sent: Vec<Option<usize>> = Vec::new();
         let each = |line: &[u8]| {
-            let chunk = match StoredLetter::read(line) {
-                Ok(letter) if wanted(line, sieve.as_ref()) => letter.frame(chunks.len() as u64),
+            let chunk = match StoredLetter::parse(line) {
+                Ok(letter) if matches_filter(line, filter.as_ref()) => letter.frame(chunks.len() as u64),
                 Ok(_) => return sent.push(None),
                 Err(why) => Err(why),
             };
@@ -286,12 +286,12 @@ fn replay(args: &DlqReplayArgs) -> Result<u8, u8> {
                 }
             }
         };
-        files::lines(&file, each).map_err(failed(&file))?;
-        let mut again: BTreeMap<usize, Vec<u8>> = BTreeMap::new();
-        let mut refused = |at: usize, letter: &crate::output::dead_letter::DeadLetter<'_>| {
-            again.insert(at, to_line(letter));
+        files::for_each_line(&file, each).map_err(report_io_error(&file))?;
+        let mut rejected_lines: BTreeMap<usize, Vec<u8>> = BTreeMap::new();
+        let mut on_rejected = |at: usize, letter: &crate::output::dead_letter::DeadLetter<'_>| {
+            rejected_lines.insert(at, to_line(letter));
         };
-        let outcome = engine::resend(&branch, chunks, &mut refused, &giving_up)
+        let outcome = engine::resend(&branch, chunks, &mut on_rejected, &cancelled)
             .map_err(|error| fail(&error_chain(&error)))?;
         let mut number = 0;
         let keep = |line: &[u8]| {
@@ -299,32 +299,32 @@ fn replay(args: &DlqReplayArgs) -> Result<u8, u8> {
             number += 1;
             match chunk.map(|at| (at, outcome[at])) {
                 Some((_, ReplayResult::Stored)) => {
-                    stored_again += 1;
+                    delivered += 1;
                     None
                 }
-                Some((at, ReplayResult::Refused)) => {
-                    refused_again += 1;
-                    Some(again.remove(&at).unwrap_or_else(|| line.to_vec()))
+                Some((at, ReplayResult::Rejected)) => {
+                    rejected += 1;
+                    Some(rejected_lines.remove(&at).unwrap_or_else(|| line.to_vec()))
                 }
-                Some((_, ReplayResult::Left)) => {
+                Some((_, ReplayResult::Undelivered)) => {
                     left += 1;
                     Some(line.to_vec())
                 }
                 None => Some(line.to_vec()),
             }
         };
-        files::rewrite(&file, keep).map_err(failed(&file))?;
+        files::rewrite(&file, keep).map_err(report_io_error(&file))?;
     }
-    let code = print(&format!("{stored_again} delivered, {refused_again} rejected again, {left} not sent\n"));
-    Ok(match (left, refused_again + unsendable) {
+    let code = print(&format!("{delivered} delivered, {rejected} rejected again, {left} not sent\n"));
+    Ok(match (left, rejected + unsendable) {
         (0, 0) => code,
         (0, _) => FAILED,
-        _ => LEFT,
+        _ => UNDELIVERED,
     })
 }
 
 fn purge(args: &DlqPurgeArgs) -> Result<u8, u8> {
-    let sieve = sieve(args.condition.as_deref())?;
+    let filter = compile_filter(args.condition.as_deref())?;
     let before = match &args.older_than {
         None => None,
         Some(text) => {
@@ -336,15 +336,15 @@ fn purge(args: &DlqPurgeArgs) -> Result<u8, u8> {
             Some(chrono::Utc::now() - age)
         }
     };
-    let goes = |line: &[u8]| {
+    let should_purge = |line: &[u8]| {
         let old = before.is_none_or(|before| {
-            let written = StoredLetter::read(line).ok().and_then(|letter| letter.time.parse().ok());
+            let written = StoredLetter::parse(line).ok().and_then(|letter| letter.time.parse().ok());
             written.is_some_and(|time: chrono::DateTime<chrono::Utc>| time < before)
         });
-        old && wanted(line, sieve.as_ref())
+        old && matches_filter(line, filter.as_ref())
     };
-    let mut folders = folders(&args.whose)?;
-    tell_of_none(&folders, &args.sink)?;
+    let mut folders = directories(&args.whose)?;
+    warn_if_none(&folders, &args.sink)?;
     folders.retain(|folder| files::files(&folder.path, &args.sink).is_ok_and(|files| !files.is_empty()));
     if folders.len() > 1 {
         let names: Vec<String> = folders.iter().map(|folder| folder.name(&args.sink)).collect();
@@ -354,23 +354,23 @@ fn purge(args: &DlqPurgeArgs) -> Result<u8, u8> {
         )));
     }
     let mut count = 0;
-    for LetterFolder { path: folder, .. } in folders {
+    for DlqDirectory { path: folder, .. } in folders {
         if args.yes {
-            files::set_apart(&folder, &args.sink).map_err(failed(&folder))?;
+            files::rotate(&folder, &args.sink).map_err(report_io_error(&folder))?;
         }
-        for file in files::files(&folder, &args.sink).map_err(failed(&folder))? {
+        for file in files::files(&folder, &args.sink).map_err(report_io_error(&folder))? {
             let mut each = |line: &[u8]| {
-                let gone = goes(line);
-                count += u64::from(gone);
-                gone
+                let purged = should_purge(line);
+                count += u64::from(purged);
+                purged
             };
             if args.yes {
-                files::rewrite(&file, |line| (!each(line)).then(|| line.to_vec())).map_err(failed(&file))?;
+                files::rewrite(&file, |line| (!each(line)).then(|| line.to_vec())).map_err(report_io_error(&file))?;
             } else {
-                files::lines(&file, |line| {
+                files::for_each_line(&file, |line| {
                     each(line);
                 })
-                .map_err(failed(&file))?;
+                .map_err(report_io_error(&file))?;
             }
         }
     }
@@ -381,12 +381,12 @@ fn purge(args: &DlqPurgeArgs) -> Result<u8, u8> {
 }
 
 /// Whether a dead letter's event passes the filter. An unreadable line fails every filter.
-fn wanted(line: &[u8], sieve: Option<&RecordFilter>) -> bool {
-    sieve.is_none_or(|sieve| StoredLetter::read(line).is_ok_and(|letter| sieve.passes(&letter.text())))
+fn matches_filter(line: &[u8], filter: Option<&RecordFilter>) -> bool {
+    filter.is_none_or(|sieve| StoredLetter::parse(line).is_ok_and(|letter| sieve.passes(&letter.text())))
 }
 
 /// Compiles the `--where` expression like a pipeline's filter.
-fn sieve(condition: Option<&str>) -> Result<Option<RecordFilter>, u8> {
+fn compile_filter(condition: Option<&str>) -> Result<Option<RecordFilter>, u8> {
     let Some(condition) = condition else { return Ok(None) };
     let pipeline = json!({
         "sources": { "letters": { "stdin": {} } },
@@ -394,29 +394,29 @@ fn sieve(condition: Option<&str>) -> Result<Option<RecordFilter>, u8> {
         "sinks": { "nowhere": { "blackhole": {} } },
     });
     let options = CheckOptions { pushdown: false, ..CheckOptions::default() };
-    let mut typed = FlagSources::default();
-    typed.add("--where", condition);
-    let checked = Plan::from_flags("letters", &pipeline, typed, &options);
-    check::show(&checked.report);
+    let mut flags = FlagSources::default();
+    flags.add("--where", condition);
+    let checked = Plan::from_flags("letters", &pipeline, flags, &options);
+    check::print_report(&checked.report);
     checked.plan.map(|plan| Some(RecordFilter::new(plan))).ok_or(USAGE)
 }
 
 /// Cancels the replay on Ctrl-C; unsent dead letters are kept.
-fn give_up_at_a_signal(giving_up: &Arc<AtomicBool>) -> Result<(), u8> {
-    let (happens, happened) = std::sync::mpsc::channel();
-    signals::report(happens, LEFT).map_err(|error| fail(&format!("cannot listen for signals: {error}")))?;
-    let giving_up = giving_up.clone();
+fn cancel_on_signal(cancelled: &Arc<AtomicBool>) -> Result<(), u8> {
+    let (sender, receiver) = std::sync::mpsc::channel();
+    signals::forward(sender, UNDELIVERED).map_err(|error| fail(&format!("cannot listen for signals: {error}")))?;
+    let cancelled = cancelled.clone();
     super::in_background(move || {
-        while let Ok(happening) = happened.recv() {
-            if happening == signals::RunSignal::Stop {
-                giving_up.store(true, std::sync::atomic::Ordering::SeqCst);
+        while let Ok(signal) = receiver.recv() {
+            if signal == signals::RunSignal::Stop {
+                cancelled.store(true, std::sync::atomic::Ordering::SeqCst);
             }
         }
     });
     Ok(())
 }
 
-fn second(time: &str) -> &str {
+fn truncate_to_seconds(time: &str) -> &str {
     time.get(..19).unwrap_or(time)
 }
 

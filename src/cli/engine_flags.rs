@@ -59,7 +59,7 @@ impl EngineFlags {
     }
 
     /// Converts the flags to a container engine choice. The error is a usage message.
-    pub fn to_wanted(&self) -> Result<EngineChoice, String> {
+    pub fn to_choice(&self) -> Result<EngineChoice, String> {
         let product = match self.backend {
             None => None,
             Some(EngineBackend::Docker) => Some(EngineProduct::Docker),
@@ -75,11 +75,11 @@ impl EngineFlags {
 
     /// Connects to the container engine. On failure, prints the error and returns the exit code.
     pub async fn connect(&self) -> Result<Client, u8> {
-        let wanted = self.to_wanted().map_err(|sentence| {
-            fail(&sentence);
+        let choice = self.to_choice().map_err(|message| {
+            fail(&message);
             USAGE
         })?;
-        discovery::find(&wanted, &Environment::here()).await.map_err(|error| fail(&error.to_string()))
+        discovery::find(&choice, &Environment::current()).await.map_err(|error| fail(&error.to_string()))
     }
 }
 
@@ -105,6 +105,6 @@ pub(super) fn block_on(command: impl Future<Output = Result<u8, u8>>) -> u8 {
 
 /// Builds a runtime for container engine requests. The error is an exit code.
 pub(super) fn runtime() -> Result<Runtime, u8> {
-    let made = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    made.map_err(|cause| fail(&format!("cannot start: {cause}")))
+    let built = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    built.map_err(|cause| fail(&format!("cannot start: {cause}")))
 }

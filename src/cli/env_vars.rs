@@ -12,11 +12,11 @@ use clap::error::{ContextKind, ContextValue, Error};
 use clap::{Arg, ArgAction, Command};
 
 /// Binds an environment variable to every flag of a command and its subcommands.
-pub(super) fn with(command: Command, prefix: &str) -> Command {
+pub(super) fn bind(command: Command, prefix: &str) -> Command {
     let command = command.mut_args(|arg| match arg.get_long() {
         Some(long) if !matches!(long, "help" | "version") => {
             let prefix = if long == "format" { prefix } else { "MCPP_" };
-            let variable = format!("{prefix}{}", shouted(long));
+            let variable = format!("{prefix}{}", upper_snake_case(long));
             let arg = arg.env(variable).hide_env_values(true);
             match arg.get_action() {
                 ArgAction::SetTrue => arg.value_parser(BoolishValueParser::new()),
@@ -26,18 +26,18 @@ pub(super) fn with(command: Command, prefix: &str) -> Command {
         }
         _ => arg,
     });
-    command.mut_subcommands(|below| {
-        let prefix = format!("{prefix}{}_", shouted(below.get_name()));
-        with(below, &prefix)
+    command.mut_subcommands(|subcommand| {
+        let prefix = format!("{prefix}{}_", upper_snake_case(subcommand.get_name()));
+        bind(subcommand, &prefix)
     })
 }
 
-fn shouted(name: &str) -> String {
+fn upper_snake_case(name: &str) -> String {
     name.replace('-', "_").to_uppercase()
 }
 
 /// Returns the variable that supplied an invalid value, unless the flag was on the command line.
-pub(super) fn behind(error: &Error, args: &[OsString]) -> Option<String> {
+pub(super) fn offending_variable(error: &Error, args: &[OsString]) -> Option<String> {
     let text = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => Some(text.as_str()),
         _ => None,
@@ -47,14 +47,14 @@ pub(super) fn behind(error: &Error, args: &[OsString]) -> Option<String> {
     if args.iter().any(|arg| arg.to_string_lossy().starts_with(&format!("--{long}"))) {
         return None;
     }
-    let holds =
+    let has_value =
         |variable: &String| std::env::var(variable).is_ok_and(|all| all.split('\n').any(|one| one == value));
-    of(&super::command(), long).into_iter().find(holds)
+    variables_for(&super::command(), long).into_iter().find(has_value)
 }
 
 /// Returns the variables bound to a flag in a command and its subcommands.
-fn of(command: &Command, long: &str) -> Vec<String> {
+fn variables_for(command: &Command, long: &str) -> Vec<String> {
     let own = command.get_arguments().filter(|arg| arg.get_long() == Some(long)).filter_map(Arg::get_env);
     let own = own.map(|variable| variable.to_string_lossy().into_owned());
-    own.chain(command.get_subcommands().flat_map(|below| of(below, long))).collect()
+    own.chain(command.get_subcommands().flat_map(|below| variables_for(below, long))).collect()
 }

@@ -14,7 +14,7 @@ Examples:
   HEALTHCHECK CMD [\"mcpp\", \"healthcheck\"]      (in a Dockerfile)";
 
 /// Request timeout.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Arguments of `mcpp healthcheck`.
 #[derive(Clone, Debug, Args)]
@@ -36,16 +36,16 @@ pub fn run(args: &HealthcheckArgs) -> u8 {
         Ok(runtime) => runtime,
         Err(code) => return code,
     };
-    let asked = runtime.block_on(async {
+    let result = runtime.block_on(async {
         // The client requires a TLS provider even for plain HTTP.
         let _ = rustls::crypto::ring::default_provider().install_default();
         // The target is a local process, so ignore proxy variables.
-        let client = reqwest::Client::builder().no_proxy().timeout(PATIENCE).build()?;
-        let answer = client.get(&url).send().await?;
-        let status = answer.status();
-        Ok::<_, reqwest::Error>((status, answer.text().await?))
+        let client = reqwest::Client::builder().no_proxy().timeout(TIMEOUT).build()?;
+        let response = client.get(&url).send().await?;
+        let status = response.status();
+        Ok::<_, reqwest::Error>((status, response.text().await?))
     });
-    match asked {
+    match result {
         Ok((status, _)) if status.is_success() => DONE,
         Ok((status, body)) => {
             fail(&format!("{url} returned {status}: {}", body.trim()));

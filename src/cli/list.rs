@@ -69,7 +69,7 @@ pub fn run_flat(args: &ListDeploymentsArgs) -> u8 {
 
 async fn list(args: &ListArgs) -> Result<u8, u8> {
     let client = args.engine.connect().await?;
-    let all = deployments::choose(&client, &[]).await?;
+    let all = deployments::select(&client, &[]).await?;
     let colours = deployments::has_colour(args.color);
     if !args.status {
         return Ok(print(&match args.format {
@@ -78,20 +78,20 @@ async fn list(args: &ListArgs) -> Result<u8, u8> {
         }));
     }
     let limits = Thresholds::default();
-    let mut survey = StatusCollector::start(&client, limits).await;
+    let mut collector = StatusCollector::start(&client, limits).await;
     let calls = CallPipeline::read(&args.engine, &all, limits.tool_window);
-    let seen = survey.look(all, false, calls.all()).await;
+    let statuses = collector.collect(all, false, calls.finish()).await;
     Ok(print(&match args.format {
-        DeploymentFormat::Json => json_output::list_status(&seen, survey.machine(), &client).to_json(),
+        DeploymentFormat::Json => json_output::list_status(&statuses, collector.machine(), &client).to_json(),
         DeploymentFormat::Table => {
-            status::to_table(&seen, &limits, json_output::DetailLevel::default(), terminal_width(), colours)
+            status::to_table(&statuses, &limits, json_output::DetailLevel::default(), terminal_width(), colours)
         }
     }))
 }
 
 async fn list_flat(args: &ListDeploymentsArgs) -> Result<u8, u8> {
     let client = args.engine.connect().await?;
-    let all = deployments::choose(&client, &[]).await?;
+    let all = deployments::select(&client, &[]).await?;
     if args.format == DeploymentFormat::Json {
         return Ok(print(&json_output::list_deployments(&all, &client).to_json()));
     }
@@ -102,7 +102,7 @@ async fn list_flat(args: &ListDeploymentsArgs) -> Result<u8, u8> {
                 one.short_id(),
                 &one.name,
                 one.template.as_deref().unwrap_or_default(),
-                one.state_word(),
+                one.state_name(),
                 one.image.as_deref().unwrap_or_default(),
                 &humanize::ports(&one.ports),
                 client.product().as_str(),
@@ -110,8 +110,8 @@ async fn list_flat(args: &ListDeploymentsArgs) -> Result<u8, u8> {
             cells.map(TableCell::new).to_vec()
         })
         .collect();
-    let head = ["ID", "Name", "Template", "State", "Image", "Ports", "Backend"];
-    Ok(print(&framed(&head, &rows, &[4, 1], terminal_width(), false)))
+    let header = ["ID", "Name", "Template", "State", "Image", "Ports", "Backend"];
+    Ok(print(&framed(&header, &rows, &[4, 1], terminal_width(), false)))
 }
 
 /// Returns the terminal width, if standard output is a terminal.
@@ -133,20 +133,20 @@ fn to_table(all: &[Deployment], colours: bool) -> String {
                 HealthLevel::Healthy => Colour::Green,
                 HealthLevel::Unknown => Colour::Faint,
             };
-            let doing = one.status.as_deref().unwrap_or_default();
+            let status_text = one.status.as_deref().unwrap_or_default();
             // Drop the redundant "Up" from the container engine's status text.
-            let doing =
-                if one.state == ContainerState::Running { doing.trim_start_matches("Up ") } else { doing };
+            let status_text =
+                if one.state == ContainerState::Running { status_text.trim_start_matches("Up ") } else { status_text };
             vec![
                 TableCell::new(&one.name),
                 TableCell::new(one.template.as_deref().unwrap_or_default()),
-                TableCell::coloured(one.state_word(), colour),
-                TableCell::new(doing),
+                TableCell::coloured(one.state_name(), colour),
+                TableCell::new(status_text),
                 TableCell::new(one.image.as_deref().unwrap_or_default()),
                 TableCell::new(&humanize::ports(&one.ports)),
             ]
         })
         .collect();
-    let head = ["Deployment", "Template", "State", "Since", "Image", "Ports"];
-    framed(&head, &rows, &[4, 0], terminal_width(), colours)
+    let header = ["Deployment", "Template", "State", "Since", "Image", "Ports"];
+    framed(&header, &rows, &[4, 0], terminal_width(), colours)
 }

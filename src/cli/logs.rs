@@ -36,7 +36,7 @@ pub use console::{ColorFlag, LogFormat};
 pub use targets::ReadMode;
 
 /// Default number of records shown on a terminal.
-const SHOWN: usize = 100;
+const DEFAULT_TAIL: usize = 100;
 
 /// How long a new record waits for earlier records of other partitions while following.
 const REORDER: &str = "300ms";
@@ -216,7 +216,7 @@ pub struct LogsEnvironment {
 
 impl LogsEnvironment {
     /// Returns the context of this process.
-    pub fn here() -> LogsEnvironment {
+    pub fn current() -> LogsEnvironment {
         let now = chrono::Utc::now().timestamp_nanos_opt().unwrap_or(0);
         LogsEnvironment { now, terminal: std::io::stdout().is_terminal() }
     }
@@ -225,22 +225,22 @@ impl LogsEnvironment {
 impl LogsArgs {
     /// Whether the output is limited to the last [`DEFAULT_TAIL`] records because no flag sets a range. Never true for
     /// standard input, which may not end.
-    pub fn is_cut(&self, around: LogsEnvironment) -> bool {
-        let says = self.since.is_some() || self.until.is_some() || self.tail.is_some();
-        around.terminal && self.shows() && !says && !self.is_piped()
+    pub fn uses_default_tail(&self, env: LogsEnvironment) -> bool {
+        let has_range = self.since.is_some() || self.until.is_some() || self.tail.is_some();
+        env.terminal && self.writes_to_stdout() && !has_range && !self.is_piped()
     }
 
     /// Whether records go to standard output.
-    fn shows(&self) -> bool {
+    fn writes_to_stdout(&self) -> bool {
         self.output.is_none() && self.to.is_none()
     }
 
     /// Returns the number of trailing records to show, or `None` for all.
-    fn last(&self, around: LogsEnvironment) -> Option<usize> {
+    fn tail_limit(&self, env: LogsEnvironment) -> Option<usize> {
         match self.tail {
             Some(TailCount::Last(last)) => Some(last),
             Some(TailCount::All) => None,
-            None => self.is_cut(around).then_some(SHOWN),
+            None => self.uses_default_tail(env).then_some(DEFAULT_TAIL),
         }
     }
 
@@ -251,23 +251,23 @@ impl LogsArgs {
 
     /// Translates the flags to a pipeline, along with their original text for diagnostics. The error is a usage
     /// message.
-    pub fn to_pipeline(&self, around: LogsEnvironment) -> Result<(Value, FlagSources), String> {
-        let mut typed = FlagSources::default();
-        self.add_typed(&mut typed);
-        let mut stages = vec![json!({ "parse": self.parse() }), json!({ "extract": "tools" })];
+    pub fn to_pipeline(&self, env: LogsEnvironment) -> Result<(Value, FlagSources), String> {
+        let mut flags = FlagSources::default();
+        self.add_flag_sources(&mut flags);
+        let mut stages = vec![json!({ "parse": self.parse_settings() }), json!({ "extract": "tools" })];
         if self.redact {
             stages.push(json!({ "redact": {} }));
         }
-        if let Some(period) = self.to_period(around)? {
+        if let Some(period) = self.to_period(env)? {
             stages.push(json!({ "period": period }));
         }
         let mut output = match &self.to {
             Some(url) => self.to_http(url)?,
-            None => self.to_sink(around),
+            None => self.to_sink(env),
         };
-        let mut filter = self.to_filter(&mut typed)?;
+        let mut filter = self.to_filter(&mut flags)?;
         let lines =
-            if self.wants_lines(around) { Some(json!({ "where": filter_flags::LINES })) } else { None };
+            if self.hides_call_events(env) { Some(json!({ "where": filter_flags::LINES })) } else { None };
         let filter = lines.into_iter().chain(filter.take()).map(|filter| json!({ "filter": filter }));
         let mut sinks = json!({});
         if let Some(expression) = &self.fail_on {
@@ -279,12 +279,12 @@ impl LogsArgs {
         sinks[OUTPUT] = output;
         let pipeline = json!({
             "name": "logs",
-            "shutdown": if self.to.is_some() && !self.follow { forward::LAST_TRY } else { "20s" },
-            "sources": { "input": self.to_source(around)? },
+            "shutdown": if self.to.is_some() && !self.follow { forward::SHUTDOWN_TIMEOUT } else { "20s" },
+            "sources": { "input": self.to_source(env)? },
             "stages": stages,
             "sinks": sinks,
         });
-        Ok((pipeline, typed))
+        Ok((pipeline, flags))
     }
 
     /// Returns the input that the flags select. The error is a usage message.
@@ -304,14 +304,14 @@ impl LogsArgs {
         }
     }
 
-    fn parse(&self) -> Value {
+    fn parse_settings(&self) -> Value {
         match &self.timezone {
             Some(zone) => json!({ "format": "auto", "timezone": zone }),
             None => json!("auto"),
         }
     }
 
-    fn to_source(&self, around: LogsEnvironment) -> Result<Value, String> {
+    fn to_source(&self, env: LogsEnvironment) -> Result<Value, String> {
         let mut settings = Map::new();
         if let Some(name) = &self.name {
             settings.insert("deployment".to_owned(), json!(name));
@@ -325,7 +325,7 @@ impl LogsArgs {
             LogInput::Engine => {
                 let mut settings = self.to_docker();
                 if let Some(since) = &self.since {
-                    let when = units::parse_when(since, around.now, self.utc)?;
+                    let when = units::parse_time_bound(since, env.now, self.utc)?;
                     settings.insert("since".to_owned(), json!(crate::event::time::to_rfc3339(when)));
                 }
                 Ok(json!({ "docker": settings }))
@@ -336,7 +336,7 @@ impl LogsArgs {
 
 /// Builds the pipeline from the flags and runs it.
 pub fn run(args: &LogsArgs) -> u8 {
-    let around = LogsEnvironment::here();
+    let env = LogsEnvironment::current();
     let mut args = args.clone();
     let prepared = args.input().and_then(|input| {
         if let Err(message) = units::Interval::parse(&args.reorder) {
@@ -345,20 +345,20 @@ pub fn run(args: &LogsArgs) -> u8 {
         if let Err(message) = units::Interval::parse(&args.retry_for) {
             return Err(format!("--retry-for: {message}"));
         }
-        args.engine.to_wanted()?;
+        args.engine.to_choice()?;
         // Report usage errors before contacting a container engine.
-        args.to_pipeline(around).map(|_| input)
+        args.to_pipeline(env).map(|_| input)
     });
     let chosen = match prepared {
-        Ok(LogInput::Engine) => targets::choose(&mut args),
+        Ok(LogInput::Engine) => targets::resolve(&mut args),
         Ok(_) => Ok(()),
         Err(message) => {
             fail(&message);
             return USAGE;
         }
     };
-    match chosen.map(|()| args.to_pipeline(around)) {
-        Ok(Ok((pipeline, typed))) => run_pipeline(&args, around, &pipeline, typed),
+    match chosen.map(|()| args.to_pipeline(env)) {
+        Ok(Ok((pipeline, flags))) => run_pipeline(&args, env, &pipeline, flags),
         Ok(Err(message)) => {
             fail(&message);
             USAGE
@@ -367,23 +367,23 @@ pub fn run(args: &LogsArgs) -> u8 {
     }
 }
 
-fn run_pipeline(args: &LogsArgs, around: LogsEnvironment, pipeline: &Value, typed: FlagSources) -> u8 {
-    let checked = Plan::from_flags("logs", pipeline, typed, &plan::CheckOptions::default());
-    check::show(&checked.report);
-    let Some(mut plan) = checked.plan.filter(|_| !fail_on::is_doubtful(&checked.report)) else {
+fn run_pipeline(args: &LogsArgs, env: LogsEnvironment, pipeline: &Value, flags: FlagSources) -> u8 {
+    let checked = Plan::from_flags("logs", pipeline, flags, &plan::CheckOptions::default());
+    check::print_report(&checked.report);
+    let Some(mut plan) = checked.plan.filter(|_| !fail_on::has_findings(&checked.report)) else {
         return USAGE;
     };
-    if args.last(around).is_some() {
-        args.count_what_passes(&mut plan);
+    if args.tail_limit(env).is_some() {
+        args.count_only_matches(&mut plan);
     }
-    let is_cut = args.is_cut(around);
-    let tell_of_the_rest = || {
+    let uses_default_tail = args.uses_default_tail(env);
+    let print_tail_hint = || {
         eprintln!(
-            "mcpp: showing the last {SHOWN} records; use --tail all, --tail N or --since TIME for more"
+            "mcpp: showing the last {DEFAULT_TAIL} records; use --tail all, --tail N or --since TIME for more"
         );
     };
-    if is_cut && args.follow {
-        tell_of_the_rest();
+    if uses_default_tail && args.follow {
+        print_tail_hint();
     }
     let (stop, _) = watch::channel(false);
     let caught = match signals::listen(stop.clone(), INTERRUPTED) {
@@ -393,34 +393,34 @@ fn run_pipeline(args: &LogsArgs, around: LogsEnvironment, pipeline: &Value, type
     let progress = Arc::new(Progress::default());
     let line = (!args.follow && !args.quiet).then(|| progress::show(vec![progress.clone()])).flatten();
     let screen =
-        (args.follow && !args.quiet).then(|| follow_status::show(progress.clone(), OUTPUT, args.awaited()));
+        (args.follow && !args.quiet).then(|| follow_status::start(progress.clone(), OUTPUT, args.waiting_message()));
     if args.to.is_some() && !args.follow {
-        forward::give_up_in_time(&args.retry_for, progress.clone(), stop.clone());
+        forward::stop_after_retry_timeout(&args.retry_for, progress.clone(), stop.clone());
     }
     if args.fail_on.is_some() && args.follow {
-        fail_on::stop_when_found(progress.clone(), stop.clone());
+        fail_on::stop_on_match(progress.clone(), stop.clone());
     }
-    if let Some(end) = args.ends_at(around) {
-        until::stop_when_over(end, progress.clone(), stop.clone());
+    if let Some(end) = args.ends_at(env) {
+        until::stop_after(end, progress.clone(), stop.clone());
     }
     // A closed stdout must not cut a `--fail-on` check short.
-    if (args.follow || args.is_piped()) && args.shows() && args.fail_on.is_none() {
+    if (args.follow || args.is_piped()) && args.writes_to_stdout() && args.fail_on.is_none() {
         stdout_closed::stop_when_closed(stop.clone());
     }
     let fail_fast = args.to.is_none();
     let live = args.follow && args.to.is_none();
     let options = EngineOptions { once: !args.follow, fail_fast, live, progress, ..EngineOptions::default() };
-    let runs = (args.to.is_some() && !args.quiet).then(|| forward::tell_of_the_rest(caught.clone()));
-    let ended = engine::run(plan, options, &stop);
-    drop((line, screen, runs));
-    if let Ok(outcome) = &ended
-        && around.terminal
+    let drain_notice = (args.to.is_some() && !args.quiet).then(|| forward::announce_drain(caught.clone()));
+    let result = engine::run(plan, options, &stop);
+    drop((line, screen, drain_notice));
+    if let Ok(outcome) = &result
+        && env.terminal
         && !args.follow
         && let Some((_, counters)) = outcome.branches.iter().find(|(name, _)| name == OUTPUT)
     {
         let (read, shown) = (counters.read.get(), counters.delivered.get());
-        if is_cut && shown > SHOWN as u64 {
-            tell_of_the_rest();
+        if uses_default_tail && shown > DEFAULT_TAIL as u64 {
+            print_tail_hint();
         } else if shown == 0
             && read > 0
             && !args.quiet
@@ -431,7 +431,7 @@ fn run_pipeline(args: &LogsArgs, around: LogsEnvironment, pipeline: &Value, type
             );
         }
     }
-    match ended {
+    match result {
         Ok(outcome) if caught.interrupted() => {
             // Console output needs no summary, but undelivered `--to` events must be reported.
             if args.to.is_some() {
@@ -440,7 +440,7 @@ fn run_pipeline(args: &LogsArgs, around: LogsEnvironment, pipeline: &Value, type
             INTERRUPTED
         }
         Ok(outcome) => match report(&outcome).min(FAILED) {
-            DONE if fail_on::has_found(&outcome.branches) => MATCHED,
+            DONE if fail_on::has_matched(&outcome.branches) => MATCHED,
             DONE if (args.strict || args.fail_on.is_some()) && READ.failed.get() > 0 => FAILED,
             code => code,
         },

@@ -40,7 +40,7 @@ use render::MetricsView;
 use tools::ToolsByDeployment;
 
 /// Timeout for listing a deployment's tools.
-const PROBE: Duration = Duration::from_secs(5);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -121,9 +121,9 @@ impl MetricsArgs {
     }
 
     /// Parses `--since`. The error is an exit code.
-    fn begin(&self) -> Result<Option<Nanos>, u8> {
+    fn start_time(&self) -> Result<Option<Nanos>, u8> {
         let now = chrono::Utc::now().timestamp_nanos_opt().unwrap_or(0);
-        let begin = self.since.as_ref().map(|since| units::parse_when(since, now, false)).transpose();
+        let begin = self.since.as_ref().map(|since| units::parse_time_bound(since, now, false)).transpose();
         begin.map_err(|message| {
             fail(&format!("--since: {message}"));
             USAGE
@@ -167,26 +167,26 @@ fn sinks(listen: Option<SocketAddr>) -> Value {
 }
 
 async fn show(args: &MetricsArgs) -> Result<u8, u8> {
-    let since = args.begin()?;
+    let since = args.start_time()?;
     let client = args.engine.connect().await?;
-    let (_, chosen) = deployments::choose_by(&client, &args.to_selection()).await?;
+    let (_, chosen) = deployments::select_by(&client, &args.to_selection()).await?;
     let limits = Thresholds::default();
-    let mut survey = StatusCollector::start(&client, limits).await;
+    let mut collector = StatusCollector::start(&client, limits).await;
     if args.probe {
-        let prober = Prober::new(&client, PROBE).map_err(|error| fail(&error.to_string()))?;
-        survey = survey.with_prober(prober);
+        let prober = Prober::new(&client, PROBE_TIMEOUT).map_err(|error| fail(&error.to_string()))?;
+        collector = collector.with_prober(prober);
     }
     let calls = tool_counts::count(args, since, &chosen, limits.tool_window).await?;
-    let seen = survey.look(chosen, true, async { calls.lately }).await;
+    let statuses = collector.collect(chosen, true, async { calls.recent }).await;
     let tools = calls.counted;
     let terminal = std::io::stdout().is_terminal();
     let format =
         args.format.unwrap_or(if terminal { MetricsOutput::Table } else { MetricsOutput::Prometheus });
-    let view = MetricsView { seen: &seen, machine: survey.machine(), tools: ToolsByDeployment::of(&tools) };
+    let view = MetricsView { statuses: &statuses, machine: collector.machine(), tools: ToolsByDeployment::from_snapshot(&tools) };
     let text = match format {
         MetricsOutput::Prometheus => {
-            let mut all = containers::snapshot(&seen, survey.machine());
-            all.add(tools);
+            let mut all = containers::snapshot(&statuses, collector.machine());
+            all.merge(tools);
             String::from_utf8_lossy(&ExpositionFormat::Text.encode(&all)).into_owned()
         }
         MetricsOutput::Json => view.to_json(),

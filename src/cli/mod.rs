@@ -34,7 +34,7 @@ pub const FAILED: u8 = 1;
 /// Invalid command line.
 pub const USAGE: u8 = 2;
 /// `run` stopped with undelivered events.
-pub const LEFT: u8 = 3;
+pub const UNDELIVERED: u8 = 3;
 /// A record matched `--fail-on`.
 pub const MATCHED: u8 = 4;
 /// Invalid pipeline file.
@@ -103,11 +103,11 @@ enum CliCommand {
 }
 
 /// Default filter for mcpp's own log.
-const USUAL: &str = "warn";
+const DEFAULT_LOG_FILTER: &str = "warn";
 
 impl CliCommand {
     /// Returns the command's default log filter. Commands with an internal pipeline suppress its warnings.
-    fn says(&self) -> &'static str {
+    fn default_log_filter(&self) -> &'static str {
         match self {
             CliCommand::Status(_) | CliCommand::List(_) | CliCommand::Metrics(_) | CliCommand::Doctor(_) => {
                 "warn,mcpp::sources=error,mcpp::engine=error,mcpp::stages=error"
@@ -115,7 +115,7 @@ impl CliCommand {
             // `logs` reports unmatched targets itself.
             CliCommand::Logs(_) => "warn,mcpp::sources::docker::unmatched=off",
             CliCommand::Run(_) => "warn,mcpp::status=info",
-            _ => USUAL,
+            _ => DEFAULT_LOG_FILTER,
         }
     }
 }
@@ -129,7 +129,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> u8 {
             let code = if error.use_stderr() { USAGE } else { DONE };
             // A closed pipe during --help is not an error.
             drop(error.print());
-            if let Some(variable) = env_vars::behind(&error, &args) {
+            if let Some(variable) = env_vars::offending_variable(&error, &args) {
                 eprintln!("mcpp: the value comes from the environment variable {variable}");
             }
             return code;
@@ -142,7 +142,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> u8 {
             return USAGE;
         }
     };
-    start_log(cli.global.log.as_deref().unwrap_or(cli.command.as_ref().map_or(USUAL, CliCommand::says)));
+    init_logging(cli.global.log.as_deref().unwrap_or(cli.command.as_ref().map_or(DEFAULT_LOG_FILTER, CliCommand::default_log_filter)));
     // The reader keeps one file open per container, and soft limits are sized for programs that use select().
     if let Err(cause) = rlimit::increase_nofile_limit(u64::MAX) {
         tracing::debug!(%cause, "cannot raise the open file limit");
@@ -168,11 +168,11 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> u8 {
 
 /// Builds the clap command, with an `MCPP_` variable for every flag.
 pub fn command() -> Command {
-    env_vars::with(Cli::command(), "MCPP_")
+    env_vars::bind(Cli::command(), "MCPP_")
 }
 
 /// Initialises mcpp's own log: one line per entry on stderr.
-fn start_log(filter: &str) {
+fn init_logging(filter: &str) {
     use tracing_subscriber::EnvFilter;
     let filter = EnvFilter::try_new(filter).unwrap_or_else(|_| EnvFilter::new("warn"));
     let colour = io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
@@ -193,7 +193,7 @@ impl Write for LogWriter {
     fn write(&mut self, entry: &[u8]) -> io::Result<usize> {
         let stderr = io::stderr();
         // A blocked terminal must not block a redirected log.
-        let _alone = stderr.is_terminal().then(clear_status_line);
+        let _guard = stderr.is_terminal().then(clear_status_line);
         stderr.lock().write_all(entry)?;
         Ok(entry.len())
     }
@@ -205,7 +205,7 @@ impl Write for LogWriter {
 
 /// Resolves the data directory of `mcpp run` for other commands. An explicit directory must exist. `Err` is the exit
 /// code.
-fn kept_in(named: Option<&Path>) -> Result<PathBuf, u8> {
+fn existing_data_dir(named: Option<&Path>) -> Result<PathBuf, u8> {
     if let Some(dir) = named.filter(|dir| !dir.is_dir()) {
         return Err(fail(&format!("--data-dir: no such directory {}", dir.display())));
     }
@@ -223,7 +223,7 @@ fn print(text: &str) -> u8 {
 
 /// Prints an error to stderr and returns `FAILED`.
 fn fail(message: &str) -> u8 {
-    tell(message);
+    print_notice(message);
     FAILED
 }
 
@@ -235,7 +235,7 @@ fn in_background(work: impl FnOnce() + Send + 'static) {
 }
 
 /// Prints a message to stderr, clearing the status line first.
-fn tell(message: &str) {
-    let _alone = clear_status_line();
+fn print_notice(message: &str) {
+    let _guard = clear_status_line();
     eprintln!("mcpp: {message}");
 }

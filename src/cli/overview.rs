@@ -9,16 +9,16 @@ use super::{engine_flags, print};
 
 /// Prints the overview. Exits with 0 even if no container engine is found.
 pub fn run() -> u8 {
-    let around = Environment::here();
+    let environment = Environment::current();
     let runtime = match engine_flags::runtime() {
         Ok(runtime) => runtime,
         Err(code) => return code,
     };
     let found = runtime.block_on(async {
-        let client = discovery::find(&EngineChoice::default(), &around).await?;
+        let client = discovery::find(&EngineChoice::default(), &environment).await?;
         let listed = client.containers(false).await.map_err(|cause| cause.to_string());
-        Ok(Surroundings {
-            engine: to_line(&client),
+        Ok(HostSummary {
+            engine: describe_engine(&client),
             deployments: listed.map_or_else(|cause| cause, |all| count(&all)),
         })
     });
@@ -26,12 +26,12 @@ pub fn run() -> u8 {
     print(&screen(&found, fixture))
 }
 
-fn to_line(client: &Client) -> String {
+fn describe_engine(client: &Client) -> String {
     format!("{} Engine {} (API {}) at {}", client.product(), client.version(), client.api(), client.address())
 }
 
 /// Descriptions of the container engine and its deployments.
-struct Surroundings {
+struct HostSummary {
     engine: String,
     deployments: String,
 }
@@ -46,16 +46,16 @@ fn count(all: &[Deployment]) -> String {
     }
 }
 
-fn screen(found: &Result<Surroundings, NotFound>, in_checkout: bool) -> String {
+fn screen(found: &Result<HostSummary, NotFound>, in_checkout: bool) -> String {
     let mut text =
         format!("mcpp {}: a log pipeline for containerised MCP servers\n\n", env!("CARGO_PKG_VERSION"));
     match found {
-        Ok(Surroundings { engine, deployments }) => {
+        Ok(HostSummary { engine, deployments }) => {
             text += &format!("engine        {engine}\ndeployments   {deployments}\n");
         }
         Err(NotFound { tried, .. }) => {
             text += "engine   none found\n";
-            for FailedCandidate { place, why, .. } in tried {
+            for FailedCandidate { address: place, why, .. } in tried {
                 text += &format!("           {place}: {why}\n");
             }
         }
@@ -94,8 +94,8 @@ mod tests {
     #[test]
     fn overview_suggests_three_commands_with_or_without_engine() {
         let place = "unix:///var/run/docker.sock".to_owned();
-        let tried = FailedCandidate { place, why: "no such socket".into(), advice: None };
-        let not_found = NotFound { by: ChosenBy::Usual, tried: vec![tried; 4] };
+        let tried = FailedCandidate { address: place, why: "no such socket".into(), advice: None };
+        let not_found = NotFound { by: ChosenBy::DefaultSockets, tried: vec![tried; 4] };
         let without = screen(&Err(not_found), true);
         assert!(without.contains("none found\n           unix:///var/run/docker.sock: no such"), "{without}");
         let line = "Docker Engine 20.10.24 (API 1.41) at unix:///run/x.sock";
@@ -112,7 +112,7 @@ mod tests {
         let deployments = count(&all);
         assert_eq!(deployments, "2 MCP servers, 1 running, among 3 containers");
         assert_eq!(count(&all[2..]), "no MCP servers among 1 containers");
-        let with = screen(&Ok(Surroundings { engine: line.to_owned(), deployments }), false);
+        let with = screen(&Ok(HostSummary { engine: line.to_owned(), deployments }), false);
         assert!(with.contains(line) && with.contains("\ndeployments   2 of"), "{with}");
         for text in [without, with] {
             assert!(text.lines().count() <= 24);

@@ -15,7 +15,7 @@ use crate::telemetry::follow_status::lock_terminal;
 use crate::telemetry::read_counters::READ;
 
 /// Delay before the bar appears.
-const PATIENCE: Duration = Duration::from_millis(700);
+const INITIAL_DELAY: Duration = Duration::from_millis(700);
 
 /// An active progress bar, removed on drop.
 pub(super) struct ProgressLine {
@@ -31,7 +31,7 @@ pub(super) fn show(all: Vec<Arc<Progress>>) -> Option<ProgressLine> {
     let done = Arc::new(AtomicBool::new(false));
     let stop = done.clone();
     let thread = std::thread::Builder::new().name("progress".to_owned()).spawn(move || {
-        std::thread::park_timeout(PATIENCE);
+        std::thread::park_timeout(INITIAL_DELAY);
         let bar = ProgressBar::with_draw_target(Some(0), ProgressDrawTarget::stderr());
         while !stop.load(Ordering::Relaxed) {
             let mut terminal = lock_terminal();
@@ -41,7 +41,7 @@ pub(super) fn show(all: Vec<Arc<Progress>>) -> Option<ProgressLine> {
                 terminal.bar = false;
                 return;
             }
-            if terminal.line && !terminal.bar {
+            if terminal.has_status_line && !terminal.bar {
                 // The first draw replaces the status line.
                 eprint!("\r\x1b[K");
             }
@@ -57,12 +57,12 @@ pub(super) fn show(all: Vec<Arc<Progress>>) -> Option<ProgressLine> {
             }
             bar.set_length(total);
             bar.set_position(all.iter().map(|progress| progress.bytes.get()).sum());
-            (terminal.line, terminal.bar) = (true, true);
+            (terminal.has_status_line, terminal.bar) = (true, true);
             drop(terminal);
             std::thread::park_timeout(Duration::from_millis(200));
         }
         let mut terminal = lock_terminal();
-        if !std::mem::take(&mut terminal.line) {
+        if !std::mem::take(&mut terminal.has_status_line) {
             bar.set_draw_target(ProgressDrawTarget::hidden());
         }
         bar.finish_and_clear();

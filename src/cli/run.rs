@@ -12,7 +12,7 @@ use crate::metrics::self_metrics;
 use crate::plan::{self, CheckedPipeline, LoadError, PipelineText, Plan};
 
 use super::signals::{self, RunSignal};
-use super::{BAD_FILE, DONE, FAILED, LEFT, check, fail, tell};
+use super::{BAD_FILE, DONE, FAILED, UNDELIVERED, check, fail, print_notice};
 
 mod api;
 mod backlog;
@@ -22,7 +22,7 @@ mod pipelines;
 mod status;
 
 use api::RunningPipelines;
-use dead_letters::LetterStore;
+use dead_letters::DlqLocation;
 use pipelines::PipelineStarter;
 
 const EXAMPLES: &str = "\
@@ -62,7 +62,7 @@ pub struct RunArgs {
 
 /// Runs until the sources end or a signal arrives.
 pub fn run(args: &RunArgs) -> u8 {
-    self_metrics::started();
+    self_metrics::record_start_time();
     let (mut documents, plans) = match load(&args.files) {
         Ok(loaded) => loaded,
         Err(code) => return code,
@@ -76,32 +76,32 @@ pub fn run(args: &RunArgs) -> u8 {
         },
     };
     if let Some(warning) = data_dir.as_deref().and_then(container_layer::warning) {
-        tell(&warning);
+        print_notice(&warning);
     }
-    let (happens, happened) = mpsc::channel();
-    if let Err(error) = signals::report(happens.clone(), LEFT) {
+    let (sender, receiver) = mpsc::channel();
+    if let Err(error) = signals::forward(sender.clone(), UNDELIVERED) {
         return fail(&format!("cannot listen for signals: {error}"));
     }
-    let mut runs = PipelineStarter {
+    let mut starter = PipelineStarter {
         args,
         data_dir,
-        happens,
+        signal_sender: sender,
         running: RunningPipelines::default(),
         served: Vec::new(),
         dead_letters: 0,
     };
-    let mut current = match runs.start(plans) {
+    let mut current = match starter.start(plans) {
         Ok(current) => current,
         Err(code) => return code,
     };
     // The configuration before the last SIGHUP, restored if the new one fails to start.
-    let mut before: Option<Vec<PipelineText>> = None;
+    let mut previous: Option<Vec<PipelineText>> = None;
     let mut stopping = false;
     loop {
         // This function holds a sender, so the channel never closes.
-        let next = match happened.recv() {
+        let next = match receiver.recv() {
             Ok(RunSignal::Stop) => {
-                (before, stopping) = (None, true);
+                (previous, stopping) = (None, true);
                 current.stop();
                 continue;
             }
@@ -109,9 +109,9 @@ pub fn run(args: &RunArgs) -> u8 {
                 if !current.one_ended() {
                     continue;
                 }
-                let finished = runs.finish(current);
-                if finished.began || before.is_none() {
-                    return runs.exit_code(finished.code);
+                let finished = starter.finish(current);
+                if finished.all_started || previous.is_none() {
+                    return starter.exit_code(finished.code);
                 }
                 Err(finished.code)
             }
@@ -119,45 +119,45 @@ pub fn run(args: &RunArgs) -> u8 {
             Ok(RunSignal::Reload) if stopping => continue,
             Ok(RunSignal::Reload) => {
                 let Ok((mut new, mut plans)) = load(&args.files) else {
-                    tell("SIGHUP: the new file is invalid; keeping the old one");
+                    print_notice("SIGHUP: the new file is invalid; keeping the old one");
                     continue;
                 };
-                tell("SIGHUP: the new file is valid; draining the running pipelines");
+                print_notice("SIGHUP: the new file is valid; draining the running pipelines");
                 current.stop();
-                let code = runs.finish(current).code;
+                let code = starter.finish(current).code;
                 // Drain the channel: `Ended` from the old pipelines must not apply to the new ones.
-                let mut again = false;
-                while let Ok(happening) = happened.try_recv() {
-                    match happening {
-                        RunSignal::Stop => return runs.exit_code(code),
-                        RunSignal::Reload => again = true,
+                let mut reload_again = false;
+                while let Ok(signal) = receiver.try_recv() {
+                    match signal {
+                        RunSignal::Stop => return starter.exit_code(code),
+                        RunSignal::Reload => reload_again = true,
                         RunSignal::Ended => {}
                     }
                 }
-                if again {
+                if reload_again {
                     match load(&args.files) {
                         Ok(newer) => (new, plans) = newer,
-                        Err(_) => tell("SIGHUP: the newest file is invalid; using the previous one"),
+                        Err(_) => print_notice("SIGHUP: the newest file is invalid; using the previous one"),
                     }
                 }
                 if code != DONE {
-                    tell(&format!("SIGHUP: the old pipelines exited with code {code}; starting the new file"));
+                    print_notice(&format!("SIGHUP: the old pipelines exited with code {code}; starting the new file"));
                 }
-                before = Some(std::mem::replace(&mut documents, new));
-                runs.start(plans)
+                previous = Some(std::mem::replace(&mut documents, new));
+                starter.start(plans)
             }
         };
         let next = next.or_else(|code| {
-            let Some(old) = before.take() else { return Err(code) };
-            tell("SIGHUP: the new file cannot be started; restoring the old one");
+            let Some(old) = previous.take() else { return Err(code) };
+            print_notice("SIGHUP: the new file cannot be started; restoring the old one");
             let again = old.iter().map(|document| Plan::build(document, &plan::CheckOptions::default()));
-            let plans = all_good(again)?;
+            let plans = require_valid(again)?;
             documents = old;
-            runs.start(plans)
+            starter.start(plans)
         });
         current = match next {
             Ok(next) => next,
-            Err(code) => return runs.exit_code(code),
+            Err(code) => return starter.exit_code(code),
         };
     }
 }
@@ -171,28 +171,28 @@ fn load(files: &[PathBuf]) -> Result<(Vec<PipelineText>, Vec<Plan>), u8> {
     let mut documents = Vec::new();
     for file in checked.iter().flat_map(|one| one.report.files.all()) {
         if files.is_empty() {
-            tell(&format!("running {}", file.name));
+            print_notice(&format!("running {}", file.name));
         }
-        let SourceFile { name, folder, text, .. } = file.clone();
+        let SourceFile { name, dir: folder, text, .. } = file.clone();
         documents.push(PipelineText { name, folder, text });
     }
-    let obstacles: Vec<_> = checked.iter().flat_map(check::inputs::obstacles).collect();
-    let plans = all_good(checked)?;
-    for (source, obstacle) in obstacles {
-        tell(&format!("source {source}: {obstacle}"));
+    let problems: Vec<_> = checked.iter().flat_map(check::inputs::path_problems).collect();
+    let plans = require_valid(checked)?;
+    for (source, problem) in problems {
+        print_notice(&format!("source {source}: {problem}"));
     }
     Ok((documents, plans))
 }
 
 /// Prints the diagnostics and returns the plans if all pipelines are valid.
-fn all_good(checked: impl IntoIterator<Item = CheckedPipeline>) -> Result<Vec<Plan>, u8> {
+fn require_valid(checked: impl IntoIterator<Item = CheckedPipeline>) -> Result<Vec<Plan>, u8> {
     let (mut plans, mut bad) = (Vec::new(), false);
     for one in checked {
-        check::show(&one.report);
+        check::print_report(&one.report);
         bad |= one.plan.is_none();
         plans.extend(one.plan);
     }
-    if let Some(clash) = plan::written_twice(&plans).filter(|_| !bad) {
+    if let Some(clash) = plan::find_output_conflict(&plans).filter(|_| !bad) {
         fail(&clash);
         bad = true;
     }
@@ -205,9 +205,9 @@ pub(super) fn report(outcome: &RunOutcome) -> u8 {
 }
 
 /// Reports the outcome of a run, with the command that shows its dead letters, and returns the exit code.
-fn report_with(outcome: &RunOutcome, kept: Option<&LetterStore>) -> u8 {
+fn report_with(outcome: &RunOutcome, store: Option<&DlqLocation>) -> u8 {
     for failed in &outcome.failed {
-        tell(failed);
+        print_notice(failed);
     }
     for (name, counters) in &outcome.branches {
         let lost = counters.unaccounted();
@@ -216,30 +216,30 @@ fn report_with(outcome: &RunOutcome, kept: Option<&LetterStore>) -> u8 {
         }
         let refused = counters.refused.get();
         if refused > 0 {
-            tell(&format!(
+            print_notice(&format!(
                 "sink {name}: {refused} non-numeric values or events with an implausible time were not counted"
             ));
         }
         let late = counters.late.get();
         if late > 0 {
-            tell(&format!(
+            print_notice(&format!(
                 "sink {name}: {late} events arrived after their window closed; see `late` and `lateness`"
             ));
         }
     }
-    if outcome.cut > 0 {
-        tell(&format!("{} records were too long and were truncated", outcome.cut));
+    if outcome.truncated > 0 {
+        print_notice(&format!("{} records were too long and were truncated", outcome.truncated));
     }
-    for line in dead_letters::lines(outcome, kept) {
-        tell(&line);
+    for line in dead_letters::summary_lines(outcome, store) {
+        print_notice(&line);
     }
     if outcome.spooled > 0 {
-        tell(&format!("{} events wait in the spool for the next run", outcome.spooled));
+        print_notice(&format!("{} events wait in the spool for the next run", outcome.spooled));
     }
     // Events for a closed pipe do not count as undelivered.
-    if outcome.left > 0 && !outcome.closed {
-        tell(&format!("stopped with {} events not delivered", outcome.left));
-        return LEFT;
+    if outcome.undelivered > 0 && !outcome.closed {
+        print_notice(&format!("stopped with {} events not delivered", outcome.undelivered));
+        return UNDELIVERED;
     }
     if !outcome.failed.is_empty() || outcome.dead_letters_lost {
         return FAILED;
@@ -255,7 +255,7 @@ pub(super) fn data_dir(named: Option<&Path>) -> Option<PathBuf> {
 
 /// Lists the pipeline directories in a data directory, with their names. The data directory itself comes first, because
 /// older versions stored data there.
-pub(super) fn homes(dir: &Path) -> Vec<(Option<String>, PathBuf)> {
+pub(super) fn pipeline_dirs(dir: &Path) -> Vec<(Option<String>, PathBuf)> {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     let mut all: Vec<_> = entries
         .filter(|path| path.is_dir())

@@ -30,9 +30,9 @@ pub(super) enum RunSignal {
 }
 
 /// Forwards SIGINT, SIGTERM and SIGHUP to `sender`. A second SIGINT or SIGTERM exits with `forced_exit_code`.
-pub(super) fn report(happens: Sender<RunSignal>, at_once: u8) -> std::io::Result<()> {
+pub(super) fn forward(sender: Sender<RunSignal>, forced_exit_code: u8) -> std::io::Result<()> {
     let (stop, mut stopped) = watch::channel(false);
-    listen(stop, at_once)?;
+    listen(stop, forced_exit_code)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (ready, is_ready) = std::sync::mpsc::channel();
     std::thread::Builder::new().name("hangups".to_owned()).spawn(move || {
@@ -43,14 +43,14 @@ pub(super) fn report(happens: Sender<RunSignal>, at_once: u8) -> std::io::Result
             };
             drop(ready.send(Ok(())));
             loop {
-                let happening = tokio::select! {
+                let message = tokio::select! {
                     _ = hangup.recv() => RunSignal::Reload,
                     changed = stopped.changed() => match changed {
                         Ok(()) => RunSignal::Stop,
                         Err(_) => return,
                     },
                 };
-                if happens.send(happening).is_err() {
+                if sender.send(message).is_err() {
                     return;
                 }
             }
@@ -60,7 +60,7 @@ pub(super) fn report(happens: Sender<RunSignal>, at_once: u8) -> std::io::Result
 }
 
 /// Sets `stop` at the first SIGINT or SIGTERM; the second exits with `forced_exit_code`.
-pub(super) fn listen(stop: watch::Sender<bool>, at_once: u8) -> std::io::Result<CaughtSignal> {
+pub(super) fn listen(stop: watch::Sender<bool>, forced_exit_code: u8) -> std::io::Result<CaughtSignal> {
     let caught = CaughtSignal::default();
     let seen = caught.clone();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -82,7 +82,7 @@ pub(super) fn listen(stop: watch::Sender<bool>, at_once: u8) -> std::io::Result<
                     _ = terminate.recv() => SignalKind::terminate(),
                 };
                 if seen.0.swap(kind.as_raw_value() as u8, Ordering::SeqCst) != 0 {
-                    std::process::exit(i32::from(at_once));
+                    std::process::exit(i32::from(forced_exit_code));
                 }
                 stop.send_replace(true);
             }

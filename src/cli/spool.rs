@@ -9,8 +9,8 @@ use crate::event::Nanos;
 use crate::output::delivery::spool::{Spool, SpoolInfo};
 use crate::telemetry::error_chain;
 
-use super::run::homes;
-use super::{DONE, fail, kept_in, print};
+use super::run::pipeline_dirs;
+use super::{DONE, fail, existing_data_dir, print};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -44,12 +44,12 @@ struct SpoolInspectArgs {
 /// Runs the command.
 pub fn run(args: &SpoolArgs) -> u8 {
     let SpoolSubcommand::Inspect(args) = &args.command;
-    let dir = match kept_in(args.data_dir.as_deref()) {
+    let dir = match existing_data_dir(args.data_dir.as_deref()) {
         Ok(dir) => dir,
         Err(code) => return code,
     };
     let (mut code, mut all, mut text) = (DONE, Vec::new(), String::new());
-    for folder in homes(&dir).iter().flat_map(|(_, home)| folders(&home.join("spool"))) {
+    for folder in pipeline_dirs(&dir).iter().flat_map(|(_, home)| sink_dirs(&home.join("spool"))) {
         let names: Vec<_> =
             folder.components().rev().take(2).map(|part| part.as_os_str().to_string_lossy()).collect();
         let [sink, pipeline] = names.as_slice() else { continue };
@@ -69,15 +69,15 @@ pub fn run(args: &SpoolArgs) -> u8 {
 }
 
 /// Lists the `SPOOL/PIPELINE/SINK` directories, sorted.
-fn folders(spool: &std::path::Path) -> Vec<PathBuf> {
-    let below = |folder: &std::path::Path| {
+fn sink_dirs(spool: &std::path::Path) -> Vec<PathBuf> {
+    let subdirs = |folder: &std::path::Path| {
         let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
         let mut folders: Vec<PathBuf> =
             entries.map(|entry| entry.path()).filter(|path| path.is_dir()).collect();
         folders.sort();
         folders
     };
-    below(spool).iter().flat_map(|pipeline| below(pipeline)).collect()
+    subdirs(spool).iter().flat_map(|pipeline| subdirs(pipeline)).collect()
 }
 
 fn to_text(pipeline: &str, sink: &str, folder: &std::path::Path, found: &SpoolInfo) -> String {
@@ -97,7 +97,7 @@ fn to_text(pipeline: &str, sink: &str, folder: &std::path::Path, found: &SpoolIn
         let name = segment.file.file_name().unwrap_or_default().to_string_lossy();
         out += &format!(
             "  {name}: {} of {} events wait, {} bytes\n",
-            segment.unsettled, segment.events, segment.bytes
+            segment.unacked, segment.events, segment.bytes
         );
     }
     out
@@ -112,7 +112,7 @@ fn to_json(pipeline: &str, sink: &str, folder: &std::path::Path, found: &SpoolIn
                 "file": segment.file.display().to_string(),
                 "entries": segment.entries,
                 "events": segment.events,
-                "waiting": segment.unsettled,
+                "waiting": segment.unacked,
                 "bytes": segment.bytes,
                 "broken": segment.broken,
             })

@@ -9,7 +9,7 @@ use crate::config::units::Interval;
 use crate::platform::deployment::ContainerState;
 use crate::platform::health::{HealthLevel, Machine, Thresholds, memory_limit};
 use crate::platform::probe::{Probe, Prober};
-use crate::platform::status_collector::{DeploymentStatus, PATIENCE, StatusCollector};
+use crate::platform::status_collector::{DeploymentStatus, TIMEOUTS, StatusCollector};
 use crate::platform::{Client, Deployment};
 
 use super::deployments::json_output::DetailLevel;
@@ -161,35 +161,35 @@ async fn show(args: &StatusArgs) -> Result<u8, u8> {
     let view = StatusView {
         client: &client,
         limits,
-        depth: DetailLevel { health_only: args.health_only, detailed: args.detailed },
+        detail: DetailLevel { health_only: args.health_only, detailed: args.detailed },
         format: args.format,
         single: args.names.len() == 1,
         watch: args.watch,
         colours: deployments::has_colour(args.color),
     };
-    let mut chosen = deployments::choose(&client, &args.names).await?;
-    let mut survey = StatusCollector::start(&client, limits).await;
+    let mut chosen = deployments::select(&client, &args.names).await?;
+    let mut collector = StatusCollector::start(&client, limits).await;
     if args.probe {
         let prober = Prober::new(&client, args.probe_timeout).map_err(|error| fail(&error.to_string()))?;
-        survey = survey.with_prober(prober);
+        collector = collector.with_prober(prober);
     }
     if !args.watch {
         let calls = CallPipeline::read(&args.engine, &chosen, limits.tool_window);
-        let seen = survey.look(chosen, args.detailed, calls.all()).await;
-        return Ok(print(&view.text(&seen, survey.machine())));
+        let statuses = collector.collect(chosen, args.detailed, calls.finish()).await;
+        return Ok(print(&view.render(&statuses, collector.machine())));
     }
     // Use short timeouts so that a hanging container engine is reported promptly.
-    let quick = client.clone().with_patience(PATIENCE);
+    let quick = client.clone().with_timeouts(TIMEOUTS);
     let mut calls = CallWatcher::start(&args.engine, &chosen, &args.names, limits.tool_window);
     let mut screen = LiveScreen::new(args.format == StatusFormat::Table && std::io::stdout().is_terminal());
     loop {
         let begun = tokio::time::Instant::now();
-        let mut seen = survey.look(chosen, args.detailed, calls.lately()).await;
-        let mut text = view.text(&seen, survey.machine());
-        if screen.cuts(&text) {
+        let mut statuses = collector.collect(chosen, args.detailed, calls.in_window()).await;
+        let mut text = view.render(&statuses, collector.machine());
+        if screen.overflows(&text) {
             // Keep unhealthy deployments visible.
-            seen.sort_by_key(|one| std::cmp::Reverse(one.health.level));
-            text = view.text(&seen, survey.machine());
+            statuses.sort_by_key(|one| std::cmp::Reverse(one.health.level));
+            text = view.render(&statuses, collector.machine());
         }
         if args.format == StatusFormat::Table {
             text += &format!(
@@ -204,19 +204,19 @@ async fn show(args: &StatusArgs) -> Result<u8, u8> {
             Err(error) => return Err(fail(&format!("cannot write to stdout: {error}"))),
         }
         tokio::time::sleep_until(begun + args.refresh).await;
-        chosen = next(&quick, &args.names, args.refresh).await;
+        chosen = list_with_retry(&quick, &args.names, args.refresh).await;
     }
 }
 
 /// Lists the deployments for the next refresh. Retries an unreachable container engine and reports it once.
-async fn next(client: &Client, names: &[String], refresh: Duration) -> Vec<Deployment> {
-    let mut told = false;
+async fn list_with_retry(client: &Client, names: &[String], refresh: Duration) -> Vec<Deployment> {
+    let mut reported = false;
     loop {
         let error = match client.containers(false).await {
-            Ok(all) => return pick(all, names),
+            Ok(all) => return select_lenient(all, names),
             Err(error) => error,
         };
-        if !std::mem::replace(&mut told, true) {
+        if !std::mem::replace(&mut reported, true) {
             fail(&format!("{error}; waiting for it"));
         }
         tokio::time::sleep(refresh).await;
@@ -224,18 +224,18 @@ async fn next(client: &Client, names: &[String], refresh: Duration) -> Vec<Deplo
 }
 
 /// Selects deployments by name, tolerating names without a match.
-fn pick(all: Vec<Deployment>, names: &[String]) -> Vec<Deployment> {
+fn select_lenient(all: Vec<Deployment>, names: &[String]) -> Vec<Deployment> {
     use crate::platform::select::Selection;
     let selection = Selection { all: names.is_empty(), targets: names.to_vec(), ..Selection::default() };
-    let choice = selection.resolve(&all).unwrap_or_else(|_| selection.to_choice());
-    deployments::pick(all, &choice)
+    let choice = selection.resolve(&all).unwrap_or_else(|_| selection.to_matcher());
+    deployments::filter_selected(all, &choice)
 }
 
 /// Rendering options for deployment statuses.
 struct StatusView<'a> {
     client: &'a Client,
     limits: Thresholds,
-    depth: DetailLevel,
+    detail: DetailLevel,
     format: StatusFormat,
     /// Whether exactly one name was given.
     single: bool,
@@ -244,23 +244,23 @@ struct StatusView<'a> {
 }
 
 impl StatusView<'_> {
-    fn text(&self, seen: &[DeploymentStatus], machine: Machine) -> String {
-        let one = match seen {
+    fn render(&self, statuses: &[DeploymentStatus], machine: Machine) -> String {
+        let one = match statuses {
             [one] if self.single => Some(one),
             _ => None,
         };
         if self.format == StatusFormat::Table {
             return match one {
-                Some(one) => to_page(one, machine, self.depth, self.colours),
+                Some(one) => to_page(one, machine, self.detail, self.colours),
                 None => {
-                    to_table(seen, &self.limits, self.depth, terminal_width(), self.colours)
-                        + &to_summary(seen)
+                    to_table(statuses, &self.limits, self.detail, terminal_width(), self.colours)
+                        + &to_summary(statuses)
                 }
             };
         }
         let node = match one {
-            Some(one) => json_output::nested(one, machine, self.client, self.depth),
-            None => json_output::status(seen, machine, self.client, self.depth),
+            Some(one) => json_output::nested(one, machine, self.client, self.detail),
+            None => json_output::status(statuses, machine, self.client, self.detail),
         };
         match (self.format, self.watch) {
             (StatusFormat::Yaml, true) => format!("---\n{}", node.to_yaml()),
@@ -281,16 +281,16 @@ fn colour_of(level: HealthLevel) -> Colour {
 }
 
 /// Formats resource usage, or the container's state if there is none.
-fn resources(seen: &DeploymentStatus, limits: &Thresholds) -> String {
+fn resources(status: &DeploymentStatus, limits: &Thresholds) -> String {
     let mut parts = Vec::new();
-    if let Some(usage) = &seen.usage {
+    if let Some(usage) = &status.usage {
         parts.extend(usage.cpu_percent.map(|share| format!("{} CPU", humanize::percent(share))));
         parts.extend(usage.memory.map(humanize::bytes));
     }
     if parts.is_empty() {
-        return seen.deployment.status.clone().unwrap_or_else(|| seen.deployment.state_word().to_owned());
+        return status.deployment.status.clone().unwrap_or_else(|| status.deployment.state_name().to_owned());
     }
-    let light = seen.sample.map_or("", |sample| humanize::light(sample, limits));
+    let light = status.sample.map_or("", |sample| humanize::usage_icon(sample, limits));
     format!("{light} {}", parts.join(", "))
 }
 
@@ -305,8 +305,8 @@ fn traffic(first: Option<u64>, second: Option<u64>) -> String {
 }
 
 /// Formats the probe's tool count and latency.
-fn tools(seen: &DeploymentStatus) -> Option<String> {
-    let Some(Ok(Probe { tools, took })) = &seen.probe else { return None };
+fn tools(status: &DeploymentStatus) -> Option<String> {
+    let Some(Ok(Probe { tools, took })) = &status.probe else { return None };
     Some(format!("{tools} in {} ms", took.as_millis()))
 }
 
@@ -314,20 +314,20 @@ fn tools(seen: &DeploymentStatus) -> Option<String> {
 pub(super) fn to_table(
     all: &[DeploymentStatus],
     limits: &Thresholds,
-    depth: DetailLevel,
+    detail: DetailLevel,
     width: Option<usize>,
     colours: bool,
 ) -> String {
-    let mut head = vec!["Deployment", "Template", "Status"];
-    if !depth.health_only {
-        head.push("Resource Usage");
+    let mut header = vec!["Deployment", "Template", "Status"];
+    if !detail.health_only {
+        header.push("Resource Usage");
     }
-    if depth.detailed {
-        head.extend(["Uptime", "Restarts", "Network in / out", "Written"]);
+    if detail.detailed {
+        header.extend(["Uptime", "Restarts", "Network in / out", "Written"]);
     }
     let is_probed = all.iter().any(|seen| seen.probe.is_some());
     if is_probed {
-        head.push("Tools");
+        header.push("Tools");
     }
     let rows: Vec<Vec<TableCell>> = all
         .iter()
@@ -338,13 +338,13 @@ pub(super) fn to_table(
                 TableCell::new(one.template.as_deref().unwrap_or_default()),
                 TableCell::coloured(humanize::level(seen.health.level), colour_of(seen.health.level)),
             ];
-            if !depth.health_only {
+            if !detail.health_only {
                 row.push(TableCell::new(&resources(seen, limits)));
             }
-            if depth.detailed {
+            if detail.detailed {
                 let usage = seen.usage.as_ref();
                 let restarts = one.details.as_ref().and_then(|details| details.restarts);
-                row.push(TableCell::new(&seen.uptime().map(humanize::span).unwrap_or_default()));
+                row.push(TableCell::new(&seen.uptime().map(humanize::duration).unwrap_or_default()));
                 row.push(TableCell::new(&restarts.map(|count| count.to_string()).unwrap_or_default()));
                 let network = usage.map(|usage| traffic(usage.received, usage.sent));
                 row.push(TableCell::new(&network.unwrap_or_default()));
@@ -356,7 +356,7 @@ pub(super) fn to_table(
             row
         })
         .collect();
-    let mut text = framed(&head, &rows, &[0, 1], width, colours);
+    let mut text = framed(&header, &rows, &[0, 1], width, colours);
     for seen in
         all.iter().filter(|seen| seen.health.level != HealthLevel::Healthy && !seen.health.reasons.is_empty())
     {
@@ -393,54 +393,54 @@ fn to_summary(all: &[DeploymentStatus]) -> String {
 }
 
 /// Renders the detail view of one deployment.
-fn to_page(seen: &DeploymentStatus, machine: Machine, depth: DetailLevel, colours: bool) -> String {
-    let one = &seen.deployment;
-    let level = seen.health.level;
+fn to_page(status: &DeploymentStatus, machine: Machine, detail: DetailLevel, colours: bool) -> String {
+    let one = &status.deployment;
+    let level = status.health.level;
     let mut text = format!(
         "{}  {}\n",
         colour_of(level).paint(humanize::level(level), colours),
         humanize::clean(&one.name)
     );
-    for reason in &seen.health.reasons {
+    for reason in &status.health.reasons {
         text += &format!("  {}\n", colour_of(level).paint(&humanize::clean(reason), colours));
     }
-    if depth.health_only {
+    if detail.health_only {
         return text;
     }
     let details = one.details.as_deref();
-    let usage = seen.usage.clone().unwrap_or_default();
+    let usage = status.usage.clone().unwrap_or_default();
     let mut rows: Vec<(&str, String)> = Vec::new();
     let mut add = |name: &'static str, value: Option<String>| {
         rows.extend(value.filter(|value| !value.is_empty()).map(|value| (name, value)));
     };
     add("Template", one.template.clone());
-    let uptime = seen.uptime().map(|time| format!(", up {}", humanize::span(time)));
-    add("State", Some(format!("{}{}", one.state_word(), uptime.unwrap_or_default())));
+    let uptime = status.uptime().map(|time| format!(", up {}", humanize::duration(time)));
+    add("State", Some(format!("{}{}", one.state_name(), uptime.unwrap_or_default())));
     add("Image", one.image.clone());
     add("Container", Some(one.short_id().to_owned()));
     add("Ports", Some(humanize::ports(&one.ports)));
-    let of = |share: Option<f64>| {
+    let of_limit = |share: Option<f64>| {
         share.map(|share| format!(" ({} of its limit)", humanize::percent(share))).unwrap_or_default()
     };
-    let (cpu, memory) = seen.sample.map_or((None, None), |sample| (sample.cpu, sample.memory));
-    add("CPU", usage.cpu_percent.map(|share| format!("{share:.2}% of one CPU{}", of(cpu))));
+    let (cpu, memory) = status.sample.map_or((None, None), |sample| (sample.cpu, sample.memory));
+    add("CPU", usage.cpu_percent.map(|share| format!("{share:.2}% of one CPU{}", of_limit(cpu))));
     let limit = memory_limit(one, Some(&usage), machine);
     add(
         "Memory",
         usage.memory.map(|used| match limit {
-            Some(limit) => format!("{} / {}{}", humanize::bytes(used), humanize::bytes(limit), of(memory)),
+            Some(limit) => format!("{} / {}{}", humanize::bytes(used), humanize::bytes(limit), of_limit(memory)),
             None => humanize::bytes(used),
         }),
     );
     if let Some(restarts) = details.and_then(|details| details.restarts) {
-        add("Restarts", Some(format!("{restarts} by the engine, {} recent", seen.restarts_lately)));
+        add("Restarts", Some(format!("{restarts} by the engine, {} recent", status.recent_restarts)));
     }
-    add("Tools", tools(seen).or_else(|| Some(format!("– {}", seen.probe.as_ref()?.as_ref().err()?))));
+    add("Tools", tools(status).or_else(|| Some(format!("– {}", status.probe.as_ref()?.as_ref().err()?))));
     add(
         "Exit code",
         one.exit_code.filter(|_| one.state != ContainerState::Running).map(|code| code.to_string()),
     );
-    if depth.detailed {
+    if detail.detailed {
         let when = |time: Option<i64>| time.map(crate::event::time::to_rfc3339);
         add("Created", when(one.created));
         add("Started", when(details.and_then(|details| details.started)));

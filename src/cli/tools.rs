@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 
 use crate::platform::deployment::ContainerState;
-use crate::platform::mcp::{McpError, ServerOffer, ToolInfo};
+use crate::platform::mcp::{McpError, ToolListing, ToolInfo};
 use crate::platform::probe::{LABEL, ProbeError, Prober};
 
 use super::deployments::output_value::{OutputObject, OutputValue};
@@ -26,7 +26,7 @@ mcpp connects as an MCP client (streamable HTTP) to /mcp and /mcp/ on the publis
 address. No tool is called.";
 
 /// Maximum cell width; tool descriptions can be pages long.
-const WIDEST: usize = 80;
+const MAX_CELL_WIDTH: usize = 80;
 
 /// Arguments of `mcpp tools`.
 #[derive(Clone, Debug, Args)]
@@ -51,27 +51,27 @@ pub struct ToolsArgs {
 
 /// Requests and prints the tool list.
 pub fn run(args: &ToolsArgs) -> u8 {
-    engine_flags::block_on(ask(args))
+    engine_flags::block_on(list_tools(args))
 }
 
-async fn ask(args: &ToolsArgs) -> Result<u8, u8> {
+async fn list_tools(args: &ToolsArgs) -> Result<u8, u8> {
     let client = args.engine.connect().await?;
-    let chosen = deployments::choose(&client, std::slice::from_ref(&args.name)).await?;
+    let chosen = deployments::select(&client, std::slice::from_ref(&args.name)).await?;
     let mut running: Vec<_> = chosen.iter().filter(|one| one.state == ContainerState::Running).collect();
     let first = running.first().copied().or(chosen.first());
     let mut one = first.ok_or_else(|| fail(&format!("'{}' is mcpp itself", args.name)))?;
     let prober = Prober::new(&client, args.timeout).map_err(|error| fail(&error.to_string()))?;
-    let mut answer = prober.ask(one, args.url.as_deref()).await;
+    let mut response = prober.list_tools(one, args.url.as_deref()).await;
     // If several deployments match, use the first that has a port.
     for other in running.drain(..).skip(1) {
-        if !matches!(answer, Err(ProbeError::NoPort)) {
+        if !matches!(response, Err(ProbeError::NoPort)) {
             break;
         }
-        (one, answer) = (other, prober.ask(other, args.url.as_deref()).await);
+        (one, response) = (other, prober.list_tools(other, args.url.as_deref()).await);
     }
-    match answer {
+    match response {
         Ok((url, offer)) => Ok(print(&match args.format {
-            DeploymentFormat::Json => to_node(&one.name, &url, offer).to_json(),
+            DeploymentFormat::Json => to_output(&one.name, &url, offer).to_json(),
             DeploymentFormat::Table => to_table(&one.name, &url, &offer, terminal_width()),
         })),
         Err(error) => {
@@ -80,7 +80,7 @@ async fn ask(args: &ToolsArgs) -> Result<u8, u8> {
                 eprintln!("  {advice}");
             }
             // An invalid --url is a usage error; an invalid label is not.
-            let is_usage = matches!(error, ProbeError::NoPlace) && args.url.is_some();
+            let is_usage = matches!(error, ProbeError::InvalidEndpoint) && args.url.is_some();
             Err(if is_usage { USAGE } else { code })
         }
     }
@@ -90,15 +90,15 @@ async fn ask(args: &ToolsArgs) -> Result<u8, u8> {
 fn advice(error: &ProbeError) -> Option<String> {
     let elsewhere = || format!("if it listens elsewhere: --url http://HOST:PORT/PATH, or the label {LABEL}");
     let tried = match error {
-        ProbeError::NotRunning(_) | ProbeError::NoPlace => return None,
+        ProbeError::NotRunning(_) | ProbeError::InvalidEndpoint => return None,
         ProbeError::NoPort => {
             let port = "if it listens on a port that its image does not declare: --url :PORT, such as :8000";
             return Some(format!("{port}\n  {}", elsewhere()));
         }
-        ProbeError::Tried(tried) => tried,
+        ProbeError::AllFailed(tried) => tried,
     };
     let any = |is: fn(&McpError) -> bool| tried.iter().any(|tried| is(&tried.error));
-    if any(|error| matches!(error, McpError::Silent)) {
+    if any(|error| matches!(error, McpError::Timeout)) {
         Some("increase --timeout to wait longer".to_owned())
     } else if any(
         |error| matches!(error, McpError::Status { status, .. } if matches!(status.as_u16(), 401 | 403)),
@@ -109,10 +109,10 @@ fn advice(error: &ProbeError) -> Option<String> {
     }
 }
 
-fn to_node(name: &str, url: &str, offer: ServerOffer) -> OutputValue {
+fn to_output(name: &str, url: &str, offer: ToolListing) -> OutputValue {
     let tool = |tool: ToolInfo| -> OutputValue {
         let object = OutputObject::default().add("name", tool.name).maybe("description", tool.description);
-        let more = tool.more.into_iter();
+        let more = tool.extra.into_iter();
         more.fold(object, |object, (key, value)| object.add(&key, OutputValue::Json(value.get().to_owned())))
             .into()
     };
@@ -128,16 +128,16 @@ fn to_node(name: &str, url: &str, offer: ServerOffer) -> OutputValue {
         .into()
 }
 
-fn to_table(name: &str, url: &str, offer: &ServerOffer, width: Option<usize>) -> String {
+fn to_table(name: &str, url: &str, offer: &ToolListing, width: Option<usize>) -> String {
     let rows: Vec<Vec<TableCell>> = offer
         .tools
         .iter()
         .map(|tool| {
             let arguments = tool.arguments().into_iter();
-            let arguments = arguments.map(|(name, must)| if must { name } else { format!("[{name}]") });
+            let arguments = arguments.map(|(name, required)| if required { name } else { format!("[{name}]") });
             let about = tool.description.as_deref().unwrap_or_default().trim().lines().next();
             let cells = [&tool.name, &arguments.collect::<Vec<_>>().join(" "), about.unwrap_or_default()];
-            cells.map(|text| TableCell::new(&short(text))).to_vec()
+            cells.map(|text| TableCell::new(&truncate(text))).to_vec()
         })
         .collect();
     let table = if rows.is_empty() {
@@ -145,7 +145,7 @@ fn to_table(name: &str, url: &str, offer: &ServerOffer, width: Option<usize>) ->
     } else {
         framed(&["Tool", "Arguments", "Description"], &rows, &[2, 1], width, false)
     };
-    let server = [&offer.server.name, &offer.server.version].map(|text| text.as_deref().map(short));
+    let server = [&offer.server.name, &offer.server.version].map(|text| text.as_deref().map(truncate));
     let server = server.into_iter().flatten().collect::<Vec<_>>().join(" ");
     let server = if server.is_empty() { server } else { format!(" ({})", humanize::clean(&server)) };
     let (count, took) = (offer.tools.len(), offer.took.as_millis());
@@ -153,8 +153,8 @@ fn to_table(name: &str, url: &str, offer: &ServerOffer, width: Option<usize>) ->
 }
 
 /// Truncates text to the maximum cell width.
-fn short(text: &str) -> String {
-    match text.char_indices().nth(WIDEST) {
+fn truncate(text: &str) -> String {
+    match text.char_indices().nth(MAX_CELL_WIDTH) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),
     }

@@ -3,10 +3,10 @@
 use std::path::{Component, Path, PathBuf};
 
 /// The absolute path without `..`, with symlinks resolved in its existing prefix.
-pub fn location(path: &Path) -> PathBuf {
+pub fn resolve_path(path: &Path) -> PathBuf {
     let full = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    for there in full.ancestors() {
-        let (Ok(mut real), Ok(rest)) = (there.canonicalize(), full.strip_prefix(there)) else { continue };
+    for ancestor in full.ancestors() {
+        let (Ok(mut real), Ok(rest)) = (ancestor.canonicalize(), full.strip_prefix(ancestor)) else { continue };
         for part in rest.components() {
             match part {
                 Component::ParentDir => drop(real.pop()),
@@ -31,8 +31,8 @@ mod tests {
         for written in
             ["a/new/x.log", "./a/new/x.log", "link/new/x.log", "a/../link/new/x.log", "b/../a/new/x.log"]
         {
-            assert_eq!(location(&real.join(written)), real.join("a/new/x.log"), "{written}");
+            assert_eq!(resolve_path(&real.join(written)), real.join("a/new/x.log"), "{written}");
         }
-        assert_eq!(location(&real.join("link")), real.join("a"));
+        assert_eq!(resolve_path(&real.join("link")), real.join("a"));
     }
 }

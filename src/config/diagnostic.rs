@@ -69,7 +69,7 @@ impl Diags {
     }
 
     /// Whether any finding is an error.
-    pub fn failed(&self) -> bool {
+    pub fn has_errors(&self) -> bool {
         self.findings.iter().any(|f| f.severity == Severity::Error)
     }
 }

@@ -92,19 +92,19 @@ impl Node {
 ///
 /// Returns `None` and reports to `diags` if the text is invalid, empty or uses unsupported features.
 pub fn parse(text: &str, base: usize, diags: &mut Diags) -> Option<Node> {
-    let places = OffsetMap::new(text, base);
-    let mut builder = TreeBuilder { text, places, open: Vec::new(), root: None, diags, documents: 0 };
+    let offsets = OffsetMap::new(text, base);
+    let mut builder = TreeBuilder { text, offsets, open: Vec::new(), root: None, diags, documents: 0 };
     let mut parser = Parser::new_from_str(text);
     while let Some(event) = parser.next_event() {
         match event {
             Ok((event, span)) => {
-                let range = builder.places.at(span.start.index())..builder.places.at(span.end.index());
-                if !builder.take(event, range) {
+                let range = builder.offsets.at(span.start.index())..builder.offsets.at(span.end.index());
+                if !builder.handle_event(event, range) {
                     return None;
                 }
             }
             Err(error) => {
-                let at = builder.places.at(error.marker().index());
+                let at = builder.offsets.at(error.marker().index());
                 builder.report_syntax(at, error.info());
                 return None;
             }
@@ -163,7 +163,7 @@ enum OpenKind {
 
 struct TreeBuilder<'a> {
     text: &'a str,
-    places: OffsetMap,
+    offsets: OffsetMap,
     open: Vec<OpenCollection>,
     root: Option<Node>,
     diags: &'a mut Diags,
@@ -172,7 +172,7 @@ struct TreeBuilder<'a> {
 
 impl TreeBuilder<'_> {
     /// Handles one parser event. Returns false to stop parsing.
-    fn take(&mut self, event: Event<'_>, range: Range<usize>) -> bool {
+    fn handle_event(&mut self, event: Event<'_>, range: Range<usize>) -> bool {
         match event {
             Event::Nothing | Event::StreamStart | Event::StreamEnd | Event::DocumentEnd => {}
             Event::DocumentStart(_) => {
@@ -197,16 +197,16 @@ impl TreeBuilder<'_> {
                 self.add(Node { value: NodeValue::Null, range });
             }
             Event::Scalar(text, style, anchor, tag) => {
-                self.refuse_marks(&range, anchor, tag.is_some());
+                self.reject_anchor_and_tag(&range, anchor, tag.is_some());
                 let node = self.scalar(&text, style, range);
                 self.add(node);
             }
             Event::SequenceStart(anchor, tag) => {
-                self.refuse_marks(&range, anchor, tag.is_some());
+                self.reject_anchor_and_tag(&range, anchor, tag.is_some());
                 return self.begin(range, OpenKind::List(Vec::new()));
             }
             Event::MappingStart(anchor, tag) => {
-                self.refuse_marks(&range, anchor, tag.is_some());
+                self.reject_anchor_and_tag(&range, anchor, tag.is_some());
                 let kind = OpenKind::Map { entries: Vec::new(), key: None, seen: HashMap::new() };
                 return self.begin(range, kind);
             }
@@ -216,10 +216,10 @@ impl TreeBuilder<'_> {
     }
 
     fn source(&self, range: &Range<usize>) -> &str {
-        self.text.get(range.start - self.places.base..range.end - self.places.base).unwrap_or("")
+        self.text.get(range.start - self.offsets.base..range.end - self.offsets.base).unwrap_or("")
     }
 
-    fn refuse_marks(&mut self, range: &Range<usize>, anchor: usize, tag: bool) {
+    fn reject_anchor_and_tag(&mut self, range: &Range<usize>, anchor: usize, tag: bool) {
         if anchor != 0 {
             self.diags.error(
                 range.clone(),
@@ -288,7 +288,7 @@ impl TreeBuilder<'_> {
                     let text = match node.value {
                         NodeValue::Text { text, .. } => text,
                         _ => {
-                            let base = self.places.base;
+                            let base = self.offsets.base;
                             let source = self.text.get(node.range.start - base..node.range.end - base);
                             source.unwrap_or("").to_owned()
                         }
@@ -311,7 +311,7 @@ impl TreeBuilder<'_> {
                             Some(format!("first defined on line {line}; keep one of them")),
                         );
                     }
-                    seen.entry(text.clone()).or_insert(node.range.start - self.places.base);
+                    seen.entry(text.clone()).or_insert(node.range.start - self.offsets.base);
                     *key = Some((text, node.range));
                 }
             },
@@ -341,8 +341,8 @@ impl TreeBuilder<'_> {
     }
 
     fn report_syntax(&mut self, at: usize, info: &str) {
-        let rest = &self.text[at - self.places.base..];
-        let before = &self.text[..at - self.places.base];
+        let rest = &self.text[at - self.offsets.base..];
+        let before = &self.text[..at - self.offsets.base];
         let line_start = before.rfind('\n').map_or(0, |n| n + 1);
         let line = self.text[line_start..].lines().next().unwrap_or("");
         let indent = &line[..line.len() - line.trim_start().len()];

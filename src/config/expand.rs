@@ -17,10 +17,10 @@ use super::{Diags, secret_masking};
 mod address;
 
 /// Largest file that `${file:…}` reads.
-const LARGEST_FILE: u64 = 1 << 20;
+const MAX_FILE_SIZE: u64 = 1 << 20;
 
 /// Shortest value that is masked inside longer text. Shorter ones would match everywhere.
-const SHORTEST_MASKED: usize = 3;
+const MIN_MASKED_LEN: usize = 3;
 
 /// Values under this key are credentials and are never treated as templates.
 const HEADERS: &str = "headers";
@@ -32,7 +32,7 @@ const SECRET_NAMES: [&str; 8] = ["AUTH", "CREDENTIAL", "KEY", "PASS", "PWD", "SE
 #[derive(Clone, Default)]
 pub struct Secrets {
     values: Vec<(String, String)>,
-    places: Vec<Range<usize>>,
+    ranges: Vec<Range<usize>>,
 }
 
 impl std::fmt::Debug for Secrets {
@@ -44,19 +44,19 @@ impl std::fmt::Debug for Secrets {
 impl Secrets {
     /// Whether the value at this location is a single reference, as in `port: ${PORT}`.
     pub fn is_expanded(&self, range: &Range<usize>) -> bool {
-        self.places.contains(range)
+        self.ranges.contains(range)
     }
 
     /// Replaces every substituted value in `text` with its `${…}` reference.
     pub fn mask(&self, text: &str) -> String {
         let mut masked = text.to_owned();
-        for (value, written) in &self.values {
-            if value.len() < SHORTEST_MASKED {
+        for (value, reference) in &self.values {
+            if value.len() < MIN_MASKED_LEN {
                 continue;
             }
             for form in [value.clone(), value.escape_debug().to_string(), value.escape_default().to_string()]
             {
-                masked = masked.replace(&form, written);
+                masked = masked.replace(&form, reference);
             }
         }
         self.mask_quoted(&masked)
@@ -76,11 +76,11 @@ impl Secrets {
             let Some(end) = rest.find(quote) else { break };
             let word = &rest[..end];
             let hidden =
-                self.values.iter().find(|(value, _)| word.len() >= SHORTEST_MASKED && value.contains(word));
-            let Some((_, written)) = hidden else {
+                self.values.iter().find(|(value, _)| word.len() >= MIN_MASKED_LEN && value.contains(word));
+            let Some((_, reference)) = hidden else {
                 continue;
             };
-            out.push_str(written);
+            out.push_str(reference);
             out.push(quote);
             rest = &rest[end + 1..];
         }
@@ -95,14 +95,14 @@ pub type VariableLookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 /// Expands the references in every text value of a tree.
 pub fn expand(
     node: &mut Node,
-    folder: &Path,
+    dir: &Path,
     variables: VariableLookup<'_>,
     secrets: &mut Secrets,
     diags: &mut Diags,
 ) {
-    let mut expander = Expander { folder, variables, secrets, diags, texts: SettingTexts::new() };
-    expander.node(node, false);
-    variables::remember(expander.texts);
+    let mut expander = Expander { dir, variables, secrets, diags, texts: SettingTexts::new() };
+    expander.expand_node(node, false);
+    variables::set_file_texts(expander.texts);
 }
 
 /// A segment of a text: literal, or the expansion of a `${…}`.
@@ -115,7 +115,7 @@ struct TextPiece {
 }
 
 struct Expander<'a> {
-    folder: &'a Path,
+    dir: &'a Path,
     variables: VariableLookup<'a>,
     secrets: &'a mut Secrets,
     diags: &'a mut Diags,
@@ -124,29 +124,29 @@ struct Expander<'a> {
 
 impl Expander<'_> {
     /// `is_secret`: values in this node are credentials, never templates.
-    fn node(&mut self, node: &mut Node, is_secret: bool) {
+    fn expand_node(&mut self, node: &mut Node, is_secret: bool) {
         match &mut node.value {
-            NodeValue::List(items) => items.iter_mut().for_each(|item| self.node(item, is_secret)),
+            NodeValue::List(items) => items.iter_mut().for_each(|item| self.expand_node(item, is_secret)),
             NodeValue::Map(entries) => {
                 for (key, _, value) in entries {
-                    self.node(value, is_secret || key == HEADERS);
+                    self.expand_node(value, is_secret || key == HEADERS);
                 }
             }
             NodeValue::Text { text, offsets } if text.contains("${") => {
                 let mut pieces = self.pieces(text, offsets);
                 let end = offsets[text.len()];
-                if text.starts_with("${") && closing(text, 0) == Some(text.len()) {
-                    self.secrets.places.push(node.range.clone());
+                if text.starts_with("${") && reference_end(text, 0) == Some(text.len()) {
+                    self.secrets.ranges.push(node.range.clone());
                 }
-                self.hide(&pieces, is_secret);
+                self.register_secrets(&pieces, is_secret);
                 address::escape(&mut pieces);
-                self.hide(&pieces, is_secret);
-                let given = self.parts(&pieces, is_secret);
+                self.register_secrets(&pieces, is_secret);
+                let values = self.value_ranges(&pieces, is_secret);
                 let text: String = pieces.iter().map(|piece| piece.text.as_str()).collect();
                 let mut offsets: Vec<usize> = pieces.into_iter().flat_map(|piece| piece.offsets).collect();
                 offsets.push(end);
-                if !given.parts.is_empty() {
-                    self.texts.insert(node.range.clone(), (text.clone(), given));
+                if !values.parts.is_empty() {
+                    self.texts.insert(node.range.clone(), (text.clone(), values));
                 }
                 node.value = NodeValue::Text { text, offsets };
             }
@@ -155,7 +155,7 @@ impl Expander<'_> {
     }
 
     /// The byte ranges of the substituted values.
-    fn parts(&self, pieces: &[TextPiece], is_secret: bool) -> SettingValues {
+    fn value_ranges(&self, pieces: &[TextPiece], is_secret: bool) -> SettingValues {
         let (mut parts, mut at) = (Vec::new(), 0);
         for piece in pieces {
             let end = at + piece.text.len();
@@ -167,13 +167,13 @@ impl Expander<'_> {
     }
 
     /// Registers values to be masked in messages.
-    fn hide(&mut self, pieces: &[TextPiece], is_secret: bool) {
+    fn register_secrets(&mut self, pieces: &[TextPiece], is_secret: bool) {
         for TextPiece { text, variable, .. } in pieces {
-            let Some(written) = variable else { continue };
+            let Some(reference) = variable else { continue };
             if !text.is_empty() && !self.secrets.values.iter().any(|(known, _)| known == text) {
-                let name = written.to_uppercase();
+                let name = reference.to_uppercase();
                 secret_masking::add(text, is_secret || SECRET_NAMES.iter().any(|word| name.contains(word)));
-                self.secrets.values.push((text.clone(), written.clone()));
+                self.secrets.values.push((text.clone(), reference.clone()));
             }
         }
         // Longest first, so that a value that contains another is fully masked.
@@ -181,7 +181,7 @@ impl Expander<'_> {
     }
 
     fn pieces(&mut self, text: &str, offsets: &[usize]) -> Vec<TextPiece> {
-        let own = |range: Range<usize>| TextPiece {
+        let literal = |range: Range<usize>| TextPiece {
             text: text[range.clone()].to_owned(),
             offsets: offsets[range].to_vec(),
             variable: None,
@@ -192,13 +192,13 @@ impl Expander<'_> {
             let start = at + found;
             if text[..start].ends_with('$') && start > at {
                 // `$${` is an escape: drop one `$` and do not expand.
-                pieces.push(own(at..start - 1));
-                pieces.push(own(start..start + 2));
+                pieces.push(literal(at..start - 1));
+                pieces.push(literal(start..start + 2));
                 at = start + 2;
                 continue;
             }
-            pieces.push(own(at..start));
-            let Some(end) = closing(text, start) else {
+            pieces.push(literal(at..start));
+            let Some(end) = reference_end(text, start) else {
                 self.diags.error(
                     offsets[start]..offsets[text.len()],
                     "`${` is not closed",
@@ -208,25 +208,25 @@ impl Expander<'_> {
                 at = start;
                 break;
             };
-            let place = offsets[start]..offsets[end];
-            match value_of(&text[start + 2..end - 1], self.folder, self.variables) {
+            let location = offsets[start]..offsets[end];
+            match resolve_reference(&text[start + 2..end - 1], self.dir, self.variables) {
                 Ok((value, is_given)) => pieces.push(TextPiece {
-                    offsets: vec![place.start; value.len()],
+                    offsets: vec![location.start; value.len()],
                     text: value,
                     variable: is_given.then(|| text[start..end].to_owned()),
                 }),
-                Err((message, label, help)) => self.diags.error(place, message, label, Some(help)),
+                Err((message, label, help)) => self.diags.error(location, message, label, Some(help)),
             }
             at = end;
         }
-        pieces.push(own(at..text.len()));
+        pieces.push(literal(at..text.len()));
         pieces.retain(|piece| !piece.text.is_empty() || piece.variable.is_some());
         pieces
     }
 }
 
 /// The end of the `${…}` at `start`. A default may contain pairs of braces: `${INDEX:-mcp-{deployment}}`.
-fn closing(text: &str, start: usize) -> Option<usize> {
+fn reference_end(text: &str, start: usize) -> Option<usize> {
     let first = start + text[start..].find('}')? + 1;
     if !text[start..first].contains(":-") {
         return Some(first);
@@ -247,13 +247,13 @@ fn closing(text: &str, start: usize) -> Option<usize> {
 type ExpansionError = (String, String, String);
 
 /// Resolves a reference. The flag is false if the default was used.
-fn value_of(
+fn resolve_reference(
     inside: &str,
-    folder: &Path,
+    dir: &Path,
     variables: VariableLookup<'_>,
 ) -> Result<(String, bool), ExpansionError> {
     if let Some(path) = inside.strip_prefix("file:") {
-        return read_secret(&folder.join(path)).map(|value| (value, true)).map_err(|error| {
+        return read_secret(&dir.join(path)).map(|value| (value, true)).map_err(|error| {
             (
                 format!("cannot read {path}: {error}"),
                 "read from here".into(),
@@ -265,10 +265,10 @@ fn value_of(
         Some((name, default)) => (name, Some(default)),
         None => (inside, None),
     };
-    let fits = !name.is_empty()
+    let valid = !name.is_empty()
         && !name.starts_with(|c: char| c.is_ascii_digit())
         && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_');
-    if !fits {
+    if !valid {
         return Err((
             format!("`{name}` is not a valid variable name"),
             "here".into(),
@@ -291,8 +291,8 @@ fn value_of(
 fn read_secret(path: &Path) -> Result<String, String> {
     let file = std::fs::File::open(path).map_err(|e| e.to_string())?;
     let mut text = String::new();
-    file.take(LARGEST_FILE + 1).read_to_string(&mut text).map_err(|e| e.to_string())?;
-    if text.len() as u64 > LARGEST_FILE {
+    file.take(MAX_FILE_SIZE + 1).read_to_string(&mut text).map_err(|e| e.to_string())?;
+    if text.len() as u64 > MAX_FILE_SIZE {
         return Err("it is larger than 1MiB".into());
     }
     if text.ends_with('\n') {
@@ -352,7 +352,7 @@ mod tests {
         }
         let NodeValue::Text { text, offsets } = &found.value else { panic!("{found:?}") };
         assert_eq!(offsets.len(), text.len() + 1);
-        (text.clone(), SettingValues::of(text))
+        (text.clone(), SettingValues::lookup(text))
     }
 
     #[test]

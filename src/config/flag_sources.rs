@@ -40,45 +40,45 @@ impl Default for FlagSources {
 impl FlagSources {
     /// Adds a flag's argument.
     pub fn add(&mut self, flag: &str, text: &str) {
-        let place = self.place(flag, text);
-        self.texts.push((text.to_owned(), (place.start..=place.end).collect()));
+        let range = self.locate(flag, text);
+        self.texts.push((text.to_owned(), (range.start..=range.end).collect()));
     }
 
     /// Adds a possibly secret argument; reports show `name` instead.
     pub fn add_hidden(&mut self, flag: &str, text: &str, name: &str) {
-        let place = self.place(flag, name);
-        self.texts.push((text.to_owned(), ends(&place, text)));
+        let range = self.locate(flag, name);
+        self.texts.push((text.to_owned(), opaque_offsets(&range, text)));
         secret_masking::add(text, false);
         let parts = vec![(0..text.len(), format!("{flag} {name}").trim_end().to_owned())];
         self.secret.insert(text.to_owned(), SettingValues { parts, is_template: is_template(text) });
     }
 
     /// Adds conditions and returns their conjunction.
-    pub fn add_all(&mut self, conditions: &[Condition<'_>]) -> String {
-        let (mut whole, mut offsets) = (String::new(), vec![0]);
+    pub fn add_conditions(&mut self, conditions: &[Condition<'_>]) -> String {
+        let (mut expression, mut offsets) = (String::new(), vec![0]);
         for (flag, typed, text) in conditions {
-            let place = self.place(flag, typed);
-            if !whole.is_empty() {
-                whole += " and ";
-                offsets.resize(whole.len() + 1, offsets[offsets.len() - 1]);
+            let range = self.locate(flag, typed);
+            if !expression.is_empty() {
+                expression += " and ";
+                offsets.resize(expression.len() + 1, offsets[offsets.len() - 1]);
             }
             offsets.pop();
             match text.strip_prefix('(').and_then(|text| text.strip_suffix(')')) {
                 Some(inside) if inside == *typed => {
-                    offsets.push(place.start);
-                    offsets.extend(place.start..=place.end);
-                    offsets.push(place.end);
+                    offsets.push(range.start);
+                    offsets.extend(range.start..=range.end);
+                    offsets.push(range.end);
                 }
-                _ => offsets.extend(ends(&place, text)),
+                _ => offsets.extend(opaque_offsets(&range, text)),
             }
-            whole += text;
+            expression += text;
         }
-        self.texts.push((whole.clone(), offsets));
-        whole
+        self.texts.push((expression.clone(), offsets));
+        expression
     }
 
     /// The location of a flag's argument. Repeated uses share one location, so an error is reported once.
-    fn place(&mut self, flag: &str, text: &str) -> Range<usize> {
+    fn locate(&mut self, flag: &str, text: &str) -> Range<usize> {
         let known = self.files.all().iter().position(|file| file.name == flag && file.text == text);
         let file = known.unwrap_or_else(|| self.files.add(flag, Path::new(""), text.to_owned()));
         let start = self.files.all()[file].start;
@@ -94,7 +94,7 @@ impl FlagSources {
     pub fn to_tree(&self, value: &Value) -> Node {
         let (tree, mut texts) = (self.node(value), SettingTexts::new());
         self.add_secret(&tree, &mut texts);
-        variables::remember(texts);
+        variables::set_file_texts(texts);
         tree
     }
 
@@ -136,9 +136,9 @@ impl FlagSources {
 }
 
 /// Offsets for derived text: every byte maps to the start of `range`, and the end to its end.
-fn ends(place: &Range<usize>, text: &str) -> Vec<usize> {
-    let mut offsets = vec![place.start; text.len()];
-    offsets.push(place.end);
+fn opaque_offsets(range: &Range<usize>, text: &str) -> Vec<usize> {
+    let mut offsets = vec![range.start; text.len()];
+    offsets.push(range.end);
     offsets
 }
 
@@ -149,7 +149,7 @@ mod tests {
     #[test]
     fn expression_parts_map_to_their_flags() {
         let mut typed = FlagSources::default();
-        let expression = typed.add_all(&[
+        let expression = typed.add_conditions(&[
             ("--level", "warning", "level >= WARN".to_owned()),
             ("--grep", "a(", "message matches \"a(\"".to_owned()),
             ("--where", "(x) == 1", "((x) == 1)".to_owned()),
@@ -168,7 +168,7 @@ mod tests {
         ] {
             let start = expression.find(part).unwrap();
             let place = offsets[start]..offsets[start + part.len()];
-            assert_eq!(files.of(place.start).unwrap().name, flag, "{part}");
+            assert_eq!(files.file_at(place.start).unwrap().name, flag, "{part}");
             assert_eq!(files.source(&place), text, "{part}");
         }
     }

@@ -10,7 +10,7 @@ use reqwest::{ClientBuilder, Url};
 use super::secret_masking;
 
 /// Maximum bytes of a response body to show.
-const SHOWN: usize = 500;
+const MAX_EXCERPT: usize = 500;
 
 /// A client builder with mcpp's user agent, no redirects and no retries.
 pub fn client() -> ClientBuilder {
@@ -32,7 +32,7 @@ pub fn without_secrets(url: &Url) -> Url {
 }
 
 /// The URL for display, without secrets or a trailing `/`.
-pub fn shown(url: &Url) -> String {
+pub fn display_url(url: &Url) -> String {
     let mut url = without_secrets(url);
     // Some services take a token in the path.
     let path = secret_masking::mask(url.path());
@@ -43,7 +43,7 @@ pub fn shown(url: &Url) -> String {
 }
 
 /// The root cause. The outer errors only state that a request failed.
-pub fn innermost<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
+pub fn root_cause<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
     let mut last = error;
     while let Some(cause) = last.source() {
         last = cause;
@@ -52,12 +52,12 @@ pub fn innermost<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'stat
 }
 
 /// The start of a response body on one line, without secrets or control characters.
-pub fn said(body: &[u8]) -> String {
+pub fn body_excerpt(body: &[u8]) -> String {
     // Mask before truncating, because a partial secret would not be recognised.
-    let text = String::from_utf8_lossy(&body[..body.len().min(8 * SHOWN)]);
+    let text = String::from_utf8_lossy(&body[..body.len().min(8 * MAX_EXCERPT)]);
     let line: String = text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
     let mut line = secret_masking::mask(line.trim().trim_end_matches('\u{fffd}'));
-    let is_long = line.len() > SHOWN || body.len() > 8 * SHOWN;
-    line.truncate(line.floor_char_boundary(SHOWN));
+    let is_long = line.len() > MAX_EXCERPT || body.len() > 8 * MAX_EXCERPT;
+    line.truncate(line.floor_char_boundary(MAX_EXCERPT));
     if is_long { format!("{line}…") } else { line }
 }

@@ -95,7 +95,7 @@ pub struct ClusterSettings<'a> {
 impl ClusterSettings<'_> {
     /// The librdkafka options derived from the settings, without the raw overrides. `resolve_path` resolves a
     /// configured path.
-    pub fn options(&self, file: impl Fn(&str) -> String) -> Vec<(String, String)> {
+    pub fn options(&self, resolve_path: impl Fn(&str) -> String) -> Vec<(String, String)> {
         let mut options: Vec<(String, String)> = Vec::new();
         let mut set = |key: &str, value: &str| options.push((key.to_owned(), value.to_owned()));
         set("bootstrap.servers", &self.brokers.join(","));
@@ -118,7 +118,7 @@ impl ClusterSettings<'_> {
             ];
             for (key, path) in paths {
                 if let Some(path) = path {
-                    set(key, &file(path));
+                    set(key, &resolve_path(path));
                 }
             }
             if let Some(password) = &tls.key_password {
@@ -142,7 +142,7 @@ impl ClusterSettings<'_> {
     }
 
     /// The raw librdkafka options. Apply them last, so that they take precedence.
-    pub fn own_options(&self) -> Vec<(String, String)> {
+    pub fn overrides(&self) -> Vec<(String, String)> {
         let text = |value: &Value| match value {
             Value::String(text) => text.clone(),
             other => other.to_string(),
@@ -191,7 +191,7 @@ mod tests {
         let librdkafka = own.into_iter().collect();
         let cluster =
             ClusterSettings { brokers: &[], client_id: "", tls: None, sasl: None, librdkafka: &librdkafka };
-        let options: Vec<String> = cluster.own_options().into_iter().map(|(_, value)| value).collect();
+        let options: Vec<String> = cluster.overrides().into_iter().map(|(_, value)| value).collect();
         assert_eq!(options, ["5", "true", "x"]);
     }
 }

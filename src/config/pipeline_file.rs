@@ -37,7 +37,7 @@ pub struct ComponentKinds {
     /// Sink kinds.
     pub sinks: Vec<ComponentKind>,
     /// Keys allowed next to a sink's kind, with their schemas.
-    pub beside_sinks: Vec<ComponentKind>,
+    pub sink_options: Vec<ComponentKind>,
     /// Kinds of sources and sinks that this binary was built without.
     pub absent: Vec<&'static str>,
 }
@@ -92,23 +92,23 @@ pub struct Component {
     /// Index of its kind in the list of kinds.
     pub kind: usize,
     /// Location of the kind's key.
-    pub place: Range<usize>,
+    pub location: Range<usize>,
     /// The settings, after validation.
     pub settings: Node,
     /// Base directory for relative paths.
-    pub folder: PathBuf,
+    pub dir: PathBuf,
     /// Whether the settings are valid, so that it can be built.
-    pub good: bool,
+    pub valid: bool,
     /// The branch's stages; sinks only.
     pub stages: Vec<Component>,
     /// Validated keys next to the kind, as name, location and value; sinks only.
-    pub beside: Vec<(String, Range<usize>, Value)>,
+    pub sink_options: Vec<(String, Range<usize>, Value)>,
 }
 
 impl Component {
     /// The settings, for building and checking.
     pub fn settings(&self) -> Settings<'_> {
-        Settings { node: &self.settings, folder: &self.folder }
+        Settings { node: &self.settings, dir: &self.dir }
     }
 }
 
@@ -125,13 +125,13 @@ pub struct PipelineFile {
     pub sinks: Vec<Component>,
     /// Whether an invalid entry was skipped. Later components may then use fields that it would have set.
     pub incomplete: bool,
-    places: HashMap<String, Range<usize>>,
+    locations: HashMap<String, Range<usize>>,
 }
 
 impl PipelineFile {
     /// Location of a top-level key.
-    pub fn place_of(&self, key: &str) -> Range<usize> {
-        self.places.get(key).cloned().unwrap_or_default()
+    pub fn location_of(&self, key: &str) -> Range<usize> {
+        self.locations.get(key).cloned().unwrap_or_default()
     }
 }
 
@@ -140,7 +140,7 @@ const KEYS: [&str; 3] = ["sources", "stages", "sinks"];
 /// Reads a document tree into a [`PipelineFile`].
 pub struct PipelineReader<'a> {
     /// Validates settings.
-    pub walker: Validator<'a>,
+    pub validator: Validator<'a>,
     /// The available kinds.
     pub kinds: &'a ComponentKinds,
 }
@@ -173,14 +173,14 @@ impl ComponentType {
 
 impl PipelineReader<'_> {
     /// Reads a file's tree, reporting invalid and missing entries.
-    pub fn read(&self, root: Node, folder: &std::path::Path, diags: &mut Diags) -> PipelineFile {
-        let mut shape = PipelineFile::default();
+    pub fn read(&self, root: Node, dir: &std::path::Path, diags: &mut Diags) -> PipelineFile {
+        let mut pipeline = PipelineFile::default();
         let range = root.range.clone();
         let described = root.describe();
         let NodeValue::Map(entries) = root.value else {
             let help = Some("a pipeline has `sources:`, `stages:` and `sinks:`".into());
             diags.error(range, format!("expected a map, found {described}"), "not a map", help);
-            return shape;
+            return pipeline;
         };
         let schema = schemars::schema_for!(RunOptions).to_value();
         let properties = schema["properties"].as_object().cloned().unwrap_or_default();
@@ -191,21 +191,21 @@ impl PipelineReader<'_> {
             }
             let known = properties.keys().map(String::as_str).chain(KEYS);
             if !KEYS.contains(&key.as_str()) && !properties.contains_key(&key) {
-                self.walker.unknown_key(&key, &range, &node, known, diags);
+                self.validator.unknown_key(&key, &range, &node, known, diags);
                 continue;
             }
-            shape.places.insert(key.clone(), range.clone());
+            pipeline.locations.insert(key.clone(), range.clone());
             match key.as_str() {
-                "sources" => self.named(ComponentType::Source, node, &range, folder, &mut shape, diags),
-                "sinks" => self.named(ComponentType::Sink, node, &range, folder, &mut shape, diags),
+                "sources" => self.read_named(ComponentType::Source, node, &range, dir, &mut pipeline, diags),
+                "sinks" => self.read_named(ComponentType::Sink, node, &range, dir, &mut pipeline, diags),
                 "stages" => {
                     let before = diags.findings.len();
-                    shape.stages.extend(self.stages(node, &range, folder, diags));
-                    shape.incomplete |= diags.findings.len() > before;
+                    pipeline.stages.extend(self.stages(node, &range, dir, diags));
+                    pipeline.incomplete |= diags.findings.len() > before;
                 }
                 _ => {
                     let before = diags.findings.len();
-                    self.walker.walk(&with_root(&schema, &properties[&key]), &mut node, &range, diags);
+                    self.validator.validate(&with_root(&schema, &properties[&key]), &mut node, &range, diags);
                     if diags.findings.len() == before {
                         run.insert(key, node.to_json());
                     }
@@ -213,40 +213,40 @@ impl PipelineReader<'_> {
             }
         }
         match serde_json::from_value(Value::Object(run)) {
-            Ok(run) => shape.run = run,
+            Ok(run) => pipeline.run = run,
             Err(error) => diags.error(range.clone(), error.to_string(), "in this file", None),
         }
-        if let Some(name) = &shape.run.name {
-            check_name(name, &shape.place_of("name"), diags);
+        if let Some(name) = &pipeline.run.name {
+            check_name(name, &pipeline.location_of("name"), diags);
         }
-        check_whole(&shape, range.start, diags);
-        shape
+        check_required(&pipeline, range.start, diags);
+        pipeline
     }
 
     /// `sources:` or `sinks:`, a map from name to entry.
-    fn named(
+    fn read_named(
         &self,
-        what: ComponentType,
+        ty: ComponentType,
         node: Node,
         key: &Range<usize>,
-        folder: &std::path::Path,
-        shape: &mut PipelineFile,
+        dir: &std::path::Path,
+        pipeline: &mut PipelineFile,
         diags: &mut Diags,
     ) {
         let described = node.describe();
         let NodeValue::Map(entries) = node.value else {
             let message = format!("expected a map, found {described}");
-            let place = if node.range.is_empty() { key.clone() } else { node.range };
-            diags.error(place, message, "not a map of names", Some(what.example().into()));
+            let location = if node.range.is_empty() { key.clone() } else { node.range };
+            diags.error(location, message, "not a map of names", Some(ty.example().into()));
             return;
         };
         if entries.is_empty() {
-            let message = format!("there is no {}", what.name());
-            diags.error(key.clone(), message, "empty", Some(what.example().into()));
+            let message = format!("there is no {}", ty.name());
+            diags.error(key.clone(), message, "empty", Some(ty.example().into()));
         }
         for (name, range, node) in entries {
             check_name(&name, &range, diags);
-            if what == ComponentType::Sink && name == "main" {
+            if ty == ComponentType::Sink && name == "main" {
                 let help = Some("give it another name".into());
                 diags.error(
                     range.clone(),
@@ -255,13 +255,13 @@ impl PipelineReader<'_> {
                     help,
                 );
             }
-            let entry = self.entry(what, node, &range, folder, diags);
-            shape.incomplete |= entry.is_none();
+            let entry = self.entry(ty, node, &range, dir, diags);
+            pipeline.incomplete |= entry.is_none();
             if let Some(mut entry) = entry {
                 entry.name = name;
-                match what {
-                    ComponentType::Source => shape.sources.push(entry),
-                    _ => shape.sinks.push(entry),
+                match ty {
+                    ComponentType::Source => pipeline.sources.push(entry),
+                    _ => pipeline.sinks.push(entry),
                 }
             }
         }
@@ -271,24 +271,24 @@ impl PipelineReader<'_> {
         &self,
         node: Node,
         key: &Range<usize>,
-        folder: &std::path::Path,
+        dir: &std::path::Path,
         diags: &mut Diags,
     ) -> Vec<Component> {
-        let place = if node.range.is_empty() { key.clone() } else { node.range.clone() };
+        let location = if node.range.is_empty() { key.clone() } else { node.range.clone() };
         let described = node.describe();
         let items = match node.value {
             NodeValue::List(items) => items,
             NodeValue::Null => return Vec::new(),
             _ => {
                 let message = format!("expected a list, found {described}");
-                diags.error(place, message, "not a list", Some("begin every stage with `- `".into()));
+                diags.error(location, message, "not a list", Some("begin every stage with `- `".into()));
                 return Vec::new();
             }
         };
         let mut stages = Vec::new();
         for item in items {
-            let own = item.range.clone();
-            stages.extend(self.entry(ComponentType::Stage, item, &own, folder, diags));
+            let range = item.range.clone();
+            stages.extend(self.entry(ComponentType::Stage, item, &range, dir, diags));
         }
         stages
     }
@@ -296,52 +296,52 @@ impl PipelineReader<'_> {
     /// Reads `{kind: settings}`, and for a sink also `stages` and its other options.
     fn entry(
         &self,
-        what: ComponentType,
+        ty: ComponentType,
         node: Node,
         name: &Range<usize>,
-        folder: &std::path::Path,
+        dir: &std::path::Path,
         diags: &mut Diags,
     ) -> Option<Component> {
-        let kinds = match what {
+        let kinds = match ty {
             ComponentType::Source => &self.kinds.sources,
             ComponentType::Stage => &self.kinds.stages,
             ComponentType::Sink => &self.kinds.sinks,
         };
         let names = || kinds.iter().map(|kind| kind.name);
-        let place = if node.range.is_empty() { name.clone() } else { node.range.clone() };
+        let location = if node.range.is_empty() { name.clone() } else { node.range.clone() };
         let described = node.describe();
         let NodeValue::Map(entries) = node.value else {
             let help = match &node.value {
                 NodeValue::Text { text, .. } if names().any(|kind| kind == text) => {
                     format!("write {text}: and its settings")
                 }
-                _ => what.example().to_owned(),
+                _ => ty.example().to_owned(),
             };
-            let message = format!("expected a {}, found {described}", what.name());
-            diags.error(place, message, "no kind here", Some(help));
+            let message = format!("expected a {}, found {described}", ty.name());
+            diags.error(location, message, "no kind here", Some(help));
             return None;
         };
         let mut stages = Vec::new();
         let mut found: Option<(usize, Range<usize>, Node)> = None;
         let mut unknown = Vec::new();
-        let mut beside = Vec::new();
+        let mut sink_options = Vec::new();
         for (key, range, mut node) in entries {
             let kind = kinds.iter().position(|kind| kind.name == key);
-            if what == ComponentType::Sink && key == "stages" {
-                stages = self.stages(node, &range, folder, diags);
-            } else if let Some(own) = self.kinds.beside_sinks.iter().find(|own| own.name == key)
-                && what == ComponentType::Sink
+            if ty == ComponentType::Sink && key == "stages" {
+                stages = self.stages(node, &range, dir, diags);
+            } else if let Some(option) = self.kinds.sink_options.iter().find(|option| option.name == key)
+                && ty == ComponentType::Sink
             {
                 let before = diags.findings.len();
-                self.walker.walk(&(own.schema)().to_value(), &mut node, &range, diags);
+                self.validator.validate(&(option.schema)().to_value(), &mut node, &range, diags);
                 if diags.findings.len() == before {
-                    beside.push((key, range, node.to_json()));
+                    sink_options.push((key, range, node.to_json()));
                 }
             } else if let Some(kind) = kind {
                 if let Some((first, _, _)) = &found {
                     let message =
-                        format!("two kinds in one {}: `{}` and `{key}`", what.name(), kinds[*first].name);
-                    let help = match what {
+                        format!("two kinds in one {}: `{}` and `{key}`", ty.name(), kinds[*first].name);
+                    let help = match ty {
                         ComponentType::Stage => "begin the second one with `- `",
                         _ => "give each its own name",
                     };
@@ -353,8 +353,8 @@ impl PipelineReader<'_> {
                 unknown.push((key, range, node));
             }
         }
-        let Some((kind, place, mut settings)) = found else {
-            self.report_no_kind(what, unknown, kinds, place, diags);
+        let Some((kind, key_location, mut settings)) = found else {
+            self.report_no_kind(ty, unknown, kinds, location, diags);
             return None;
         };
         let schema = (kinds[kind].schema)().to_value();
@@ -366,43 +366,43 @@ impl PipelineReader<'_> {
                 diags.error(range, format!("`{key}` is a setting of `{kind}`"), "wrong level", help);
             } else {
                 let mut extra = Vec::new();
-                if what == ComponentType::Sink {
+                if ty == ComponentType::Sink {
                     extra.push("stages");
-                    extra.extend(self.kinds.beside_sinks.iter().map(|own| own.name));
+                    extra.extend(self.kinds.sink_options.iter().map(|option| option.name));
                 }
-                self.walker.unknown_key(&key, &range, &node, names().chain(extra), diags);
+                self.validator.unknown_key(&key, &range, &node, names().chain(extra), diags);
             }
         }
         let before = diags.findings.len();
-        self.walker.walk(&schema, &mut settings, &place, diags);
-        let good = diags.findings.len() == before;
+        self.validator.validate(&schema, &mut settings, &key_location, diags);
+        let valid = diags.findings.len() == before;
         if settings.range.is_empty() {
-            settings.range = place.clone();
+            settings.range = key_location.clone();
         }
         Some(Component {
             name: String::new(),
             kind,
-            place,
+            location: key_location,
             settings,
-            folder: folder.to_owned(),
-            good,
+            dir: dir.to_owned(),
+            valid,
             stages,
-            beside,
+            sink_options,
         })
     }
 
     fn report_no_kind(
         &self,
-        what: ComponentType,
+        ty: ComponentType,
         unknown: Vec<(String, Range<usize>, Node)>,
         kinds: &[ComponentKind],
-        place: Range<usize>,
+        location: Range<usize>,
         diags: &mut Diags,
     ) {
         let names: Vec<&str> = kinds.iter().map(|kind| kind.name).collect();
         if unknown.is_empty() {
             let help = Some(format!("expected one of: {}", names.join(", ")));
-            diags.error(place, format!("this {} has no kind", what.name()), "no kind here", help);
+            diags.error(location, format!("this {} has no kind", ty.name()), "no kind here", help);
         }
         // The syntax of other tools: `{ type: file, … }`.
         let named = unknown.iter().find_map(|(key, range, node)| match &node.value {
@@ -410,46 +410,46 @@ impl PipelineReader<'_> {
             _ => None,
         });
         if let Some((kind, range)) = named.filter(|(kind, _)| names.contains(&kind.as_str())) {
-            let message = format!("the kind of a {} is the key of its settings", what.name());
+            let message = format!("the kind of a {} is the key of its settings", ty.name());
             diags.error(range.clone(), message, "not a key", Some(format!("write `{kind}: {{ … }}`")));
             return;
         }
         for (key, range, node) in unknown {
             let is_word = key.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-' | b'.'));
             if !is_word {
-                self.walker.unknown_key(&key, &range, &node, names.iter().copied(), diags);
+                self.validator.unknown_key(&key, &range, &node, names.iter().copied(), diags);
                 continue;
             }
-            if what != ComponentType::Stage && self.kinds.absent.contains(&key.as_str()) {
+            if ty != ComponentType::Stage && self.kinds.absent.contains(&key.as_str()) {
                 let message = format!("this mcpp was built without `{key}`");
                 let help = format!("build it with `--features {key}`, which is the default");
                 diags.error(range, message, "not in this binary", Some(help));
                 continue;
             }
-            let message = format!("unknown {} kind `{key}`", what.name());
+            let message = format!("unknown {} kind `{key}`", ty.name());
             diags.error(range, message, "unknown", suggest::help(&key, names.iter().copied()));
         }
     }
 }
 
 /// Whether a character is allowed in names, which are used for directories and files.
-pub fn fits_name(letter: char) -> bool {
-    letter.is_ascii_alphanumeric() || matches!(letter, '_' | '-' | '.')
+pub fn is_name_char(c: char) -> bool {
+    c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.')
 }
 
 fn check_name(name: &str, range: &Range<usize>, diags: &mut Diags) {
-    if !name.chars().all(fits_name) || name.starts_with('.') || name.is_empty() || name.len() > 64 {
+    if !name.chars().all(is_name_char) || name.starts_with('.') || name.is_empty() || name.len() > 64 {
         let help = Some("use letters, digits, `_`, `-` and `.`, at most 64".into());
         diags.error(range.clone(), format!("`{name}` is not a valid name"), "this name", help);
     }
 }
 
 /// Reports missing `sources` or `sinks`.
-fn check_whole(shape: &PipelineFile, start: usize, diags: &mut Diags) {
-    for what in [ComponentType::Source, ComponentType::Sink] {
-        let key = format!("{}s", what.name());
-        if !shape.places.contains_key(&key) {
-            let help = Some(format!("a pipeline needs at least one {}: {}", what.name(), what.example()));
+fn check_required(pipeline: &PipelineFile, start: usize, diags: &mut Diags) {
+    for ty in [ComponentType::Source, ComponentType::Sink] {
+        let key = format!("{}s", ty.name());
+        if !pipeline.locations.contains_key(&key) {
+            let help = Some(format!("a pipeline needs at least one {}: {}", ty.name(), ty.example()));
             diags.error(start..start, format!("`{key}` is missing"), "nowhere in this file", help);
         }
     }

@@ -60,22 +60,22 @@ impl Report {
     }
 
     /// Whether any finding is an error.
-    pub fn failed(&self) -> bool {
+    pub fn has_errors(&self) -> bool {
         self.findings.iter().any(|finding| finding.severity == Severity::Error)
     }
 
     /// Every finding with its file, line and column, the text underlined, and help.
-    pub fn to_text(&self, look: ReportStyle) -> String {
-        let theme = if look.color { GraphicalTheme::unicode() } else { GraphicalTheme::unicode_nocolor() };
+    pub fn to_text(&self, style: ReportStyle) -> String {
+        let theme = if style.color { GraphicalTheme::unicode() } else { GraphicalTheme::unicode_nocolor() };
         let handler = GraphicalReportHandler::new_themed(theme)
-            .with_width(look.width.unwrap_or(WIDTH))
+            .with_width(style.width.unwrap_or(WIDTH))
             .with_context_lines(1)
             .with_links(false);
         let mut out = String::new();
         for finding in &self.findings {
-            let shown = RenderedFinding::new(finding, self.files.of(finding.range.start));
+            let rendered = RenderedFinding::new(finding, self.files.file_at(finding.range.start));
             // If rendering fails, still show the message. Writing to a `String` cannot fail.
-            if handler.render_report(&mut out, &shown).is_err() {
+            if handler.render_report(&mut out, &rendered).is_err() {
                 let _ = writeln!(out, "{}", finding.message);
             }
             out.push('\n');
@@ -100,9 +100,9 @@ impl Report {
             .findings
             .iter()
             .map(|finding| {
-                let file = self.files.of(finding.range.start);
-                let place = file.map(|file| (file, file.place(finding.range.start)));
-                let end = file.map(|file| file.place(finding.range.end));
+                let file = self.files.file_at(finding.range.start);
+                let start = file.map(|file| (file, file.line_column(finding.range.start)));
+                let end = file.map(|file| file.line_column(finding.range.end));
                 let mut entry = json!({
                     "severity": match finding.severity {
                         Severity::Error => "error",
@@ -111,10 +111,10 @@ impl Report {
                     "message": finding.message,
                     "label": finding.label,
                 });
-                if let (Some((file, place)), Some(end)) = (place, end) {
+                if let (Some((file, position)), Some(end)) = (start, end) {
                     entry["file"] = json!(file.name);
-                    entry["line"] = json!(place.line);
-                    entry["column"] = json!(place.column);
+                    entry["line"] = json!(position.line);
+                    entry["column"] = json!(position.column);
                     entry["end_line"] = json!(end.line);
                     entry["end_column"] = json!(end.column);
                 }
@@ -124,7 +124,7 @@ impl Report {
                 entry
             })
             .collect();
-        json!({ "ok": !self.failed(), "findings": findings })
+        json!({ "ok": !self.has_errors(), "findings": findings })
     }
 }
 

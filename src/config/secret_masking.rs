@@ -4,13 +4,13 @@
 use std::sync::{PoisonError, RwLock};
 
 /// Minimum length for substring masking. Shorter values occur in ordinary text.
-const SHORTEST: usize = 8;
+const MIN_LEN: usize = 8;
 
 /// Shorter values are not masked even if they are known to be secret.
-const SHORTEST_SECRET: usize = 4;
+const MIN_SECRET_LEN: usize = 4;
 
 /// Length from which a part of a URL counts as a token, whatever characters it has.
-const LONG: usize = 20;
+const TOKEN_LEN: usize = 20;
 
 /// Replacement for a masked value.
 const STARS: &str = "***";
@@ -22,7 +22,7 @@ static VALUES: RwLock<Vec<String>> = RwLock::new(Vec::new());
 
 /// Registers a value to be masked. Short values are masked as separate words only, and only if they are known to be secret.
 pub fn add(value: &str, is_secret: bool) {
-    let shortest = if is_secret { SHORTEST_SECRET } else { SHORTEST };
+    let shortest = if is_secret { MIN_SECRET_LEN } else { MIN_LEN };
     let mut values = VALUES.write().unwrap_or_else(PoisonError::into_inner);
     // As it appears in JSON.
     let escaped = value.replace('\\', "\\\\").replace('"', "\\\"");
@@ -37,20 +37,20 @@ pub fn add(value: &str, is_secret: bool) {
 
 /// Parts of a URL that look like tokens, such as those of a webhook. Host and ordinary path segments stay readable.
 fn tokens(address: &str) -> impl Iterator<Item = &str> {
-    let (_, behind) = address.split_once("://").unwrap_or_default();
+    let (_, rest) = address.split_once("://").unwrap_or_default();
     let is_token = |part: &&str| {
         let mixed = part.contains(|c: char| c.is_ascii_digit()) && part.contains(|c: char| c.is_alphabetic());
-        part.len() >= LONG || (part.len() >= SHORTEST && mixed)
+        part.len() >= TOKEN_LEN || (part.len() >= MIN_LEN && mixed)
     };
     // The first part is the host.
-    behind.split(['/', '?', '&', '=', '#']).skip(1).filter(is_token)
+    rest.split(['/', '?', '&', '=', '#']).skip(1).filter(is_token)
 }
 
 /// Masks registered values and authorization credentials.
 pub fn mask(text: &str) -> String {
     let mut text = text.to_owned();
     for value in VALUES.read().unwrap_or_else(PoisonError::into_inner).iter() {
-        text = if value.len() < SHORTEST { without_word(&text, value) } else { text.replace(value, STARS) };
+        text = if value.len() < MIN_LEN { mask_word(&text, value) } else { text.replace(value, STARS) };
     }
     for scheme in SCHEMES {
         let mut from = 0;
@@ -65,7 +65,7 @@ pub fn mask(text: &str) -> String {
 }
 
 /// Masks a value where it is a separate word.
-fn without_word(text: &str, word: &str) -> String {
+fn mask_word(text: &str, word: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(at) = rest.find(word) {

@@ -14,7 +14,7 @@ pub struct Settings<'a> {
     /// The value under the kind's key.
     pub node: &'a Node,
     /// Base directory for relative paths.
-    pub folder: &'a Path,
+    pub dir: &'a Path,
 }
 
 impl Settings<'_> {
@@ -59,7 +59,7 @@ impl Settings<'_> {
 
     /// Reads a file, resolving a relative path against the base directory.
     pub fn read_file(&self, path: &str) -> Result<Vec<u8>, String> {
-        let full = self.folder.join(path);
+        let full = self.dir.join(path);
         std::fs::read(&full).map_err(|e| format!("cannot read {}: {e}", full.display()))
     }
 

@@ -8,7 +8,7 @@ pub struct SourceFile {
     /// Its name in messages, as the user wrote it.
     pub name: String,
     /// Base directory for relative paths.
-    pub folder: PathBuf,
+    pub dir: PathBuf,
     /// The contents.
     pub text: String,
     /// Offset of its first byte.
@@ -32,9 +32,9 @@ pub struct SourceFiles {
 
 impl SourceFiles {
     /// Adds a file; returns its index.
-    pub fn add(&mut self, name: &str, folder: &Path, text: String) -> usize {
+    pub fn add(&mut self, name: &str, dir: &Path, text: String) -> usize {
         let start = self.files.last().map_or(0, |file| file.start + file.text.len() + 1);
-        self.files.push(SourceFile { name: name.to_owned(), folder: folder.to_owned(), text, start });
+        self.files.push(SourceFile { name: name.to_owned(), dir: dir.to_owned(), text, start });
         self.files.len() - 1
     }
 
@@ -44,20 +44,20 @@ impl SourceFiles {
     }
 
     /// The file that contains an offset.
-    pub fn of(&self, offset: usize) -> Option<&SourceFile> {
+    pub fn file_at(&self, offset: usize) -> Option<&SourceFile> {
         self.files.iter().rev().find(|file| file.start <= offset)
     }
 
     /// The source text of a range.
     pub fn source(&self, range: &std::ops::Range<usize>) -> &str {
-        let Some(file) = self.of(range.start) else { return "" };
+        let Some(file) = self.file_at(range.start) else { return "" };
         file.text.get(range.start - file.start..range.end.saturating_sub(file.start)).unwrap_or("")
     }
 }
 
 impl SourceFile {
     /// Line and column of an offset.
-    pub fn place(&self, offset: usize) -> LineColumn {
+    pub fn line_column(&self, offset: usize) -> LineColumn {
         let mut at = offset.saturating_sub(self.start).min(self.text.len());
         while !self.text.is_char_boundary(at) {
             at -= 1;
@@ -81,10 +81,10 @@ mod tests {
         files.add("a.yaml", Path::new("."), "é: 1\nb".into());
         files.add("b.yaml", Path::new("."), "c\nd".into());
         let second = files.all()[1].start;
-        assert_eq!(files.of(3).unwrap().name, "a.yaml");
-        assert_eq!(files.of(3).unwrap().place(3), LineColumn { line: 1, column: 3 });
-        assert_eq!(files.of(second + 2).unwrap().name, "b.yaml");
-        assert_eq!(files.of(second + 2).unwrap().place(second + 2), LineColumn { line: 2, column: 1 });
+        assert_eq!(files.file_at(3).unwrap().name, "a.yaml");
+        assert_eq!(files.file_at(3).unwrap().line_column(3), LineColumn { line: 1, column: 3 });
+        assert_eq!(files.file_at(second + 2).unwrap().name, "b.yaml");
+        assert_eq!(files.file_at(second + 2).unwrap().line_column(second + 2), LineColumn { line: 2, column: 1 });
         assert_eq!(files.source(&(second + 2..second + 3)), "d");
     }
 }

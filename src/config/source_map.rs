@@ -48,8 +48,8 @@ impl Aligner<'_> {
     }
 
     fn push(&mut self, bytes: usize) {
-        let place = self.base + self.at;
-        self.out.extend(std::iter::repeat_n(place, bytes));
+        let offset = self.base + self.at;
+        self.out.extend(std::iter::repeat_n(offset, bytes));
     }
 
     /// Aligns the next piece of decoded text and returns its length in bytes.
@@ -57,7 +57,7 @@ impl Aligner<'_> {
         let source = &self.source[self.at..];
         let first = source.chars().next()?;
         if first.is_ascii_whitespace() {
-            return self.blanks(text, style);
+            return self.align_whitespace(text, style);
         }
         let decoded = text.chars().next()?;
         if style == Style::Double && first == '\\' {
@@ -89,7 +89,7 @@ impl Aligner<'_> {
     }
 
     /// Aligns a run of whitespace, which may contain folded line breaks.
-    fn blanks(&mut self, text: &str, style: Style) -> Option<usize> {
+    fn align_whitespace(&mut self, text: &str, style: Style) -> Option<usize> {
         let source = &self.source[self.at..];
         let written = source.len() - source.trim_start_matches([' ', '\t', '\n', '\r']).len();
         let decoded = text.len() - text.trim_start_matches([' ', '\t', '\n', '\r']).len();

@@ -4,20 +4,20 @@
 ///
 /// Ignores case, `_`, `-` and `.`. Up to a third of the remaining letters may differ.
 pub fn near_miss<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    let plain = |s: &str| -> String {
+    let normalise = |s: &str| -> String {
         s.chars().filter(|c| !matches!(c, '_' | '-' | '.')).flat_map(char::to_lowercase).collect()
     };
-    let word = plain(word);
+    let word = normalise(word);
     let allowed = (word.chars().count() / 3).max(1);
     let mut best: Option<((usize, bool), &str)> = None;
     for candidate in candidates {
-        let letters = plain(candidate);
+        let letters = normalise(candidate);
         let distance = strsim::osa_distance(&word, &letters);
         // In a word of one or two letters, any change makes a different word.
         let near = distance == 0 || (distance <= allowed && distance * 2 < word.chars().count());
         // On a tie, prefer a candidate that starts with the word.
         let rank = (distance, !letters.starts_with(&word));
-        if near && best.is_none_or(|(least, _)| rank < least) {
+        if near && best.is_none_or(|(best_rank, _)| rank < best_rank) {
             best = Some((rank, candidate));
         }
     }

@@ -75,7 +75,7 @@ pub fn scale(number: &str, unit: u64) -> Option<u64> {
 }
 
 /// Splits `1.5GiB` into number and unit.
-fn cut(text: &str) -> (&str, &str) {
+fn split_unit(text: &str) -> (&str, &str) {
     let end = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
     (&text[..end], text[end..].trim_start())
 }
@@ -84,7 +84,7 @@ impl Size {
     /// Parses a size. The error includes examples.
     pub fn parse(text: &str) -> Result<Size, String> {
         const WRITE: &str = "write 512KiB, 4MiB, 1GB";
-        let (number, name) = cut(text.trim());
+        let (number, name) = split_unit(text.trim());
         if number.is_empty() {
             return Err(format!("'{text}' is not a size; {WRITE}"));
         }
@@ -109,12 +109,12 @@ fn parse_nanos(text: &str, write: &str) -> Result<u64, String> {
     let mut rest = text.trim();
     let mut total = 0u64;
     while !rest.is_empty() || total == 0 {
-        let (number, behind) = cut(rest);
+        let (number, suffix) = split_unit(rest);
         if number.is_empty() {
             return Err(format!("'{text}' is not a duration; {write}"));
         }
-        let end = behind.find(|c: char| c.is_ascii_digit() || c == ' ').unwrap_or(behind.len());
-        let name = &behind[..end];
+        let end = suffix.find(|c: char| c.is_ascii_digit() || c == ' ').unwrap_or(suffix.len());
+        let name = &suffix[..end];
         if name.is_empty() {
             return Err(format!("'{text}' has no unit; {write}"));
         }
@@ -124,7 +124,7 @@ fn parse_nanos(text: &str, write: &str) -> Result<u64, String> {
         total = scale(number, *unit)
             .and_then(|part| total.checked_add(part))
             .ok_or_else(|| format!("'{text}' is too long; {write}"))?;
-        rest = behind[end..].trim_start();
+        rest = suffix[end..].trim_start();
         if rest.is_empty() {
             break;
         }
@@ -133,14 +133,14 @@ fn parse_nanos(text: &str, write: &str) -> Result<u64, String> {
 }
 
 /// Parses a duration in a log line to nanoseconds, without allocating. Accepts Go's `1m30.5s`.
-pub fn nanos_of(text: &str) -> Option<u64> {
+pub fn parse_duration_nanos(text: &str) -> Option<u64> {
     let (mut rest, mut total) = (text.trim(), 0u64);
     loop {
-        let (number, behind) = cut(rest);
-        let end = behind.find(|c: char| c.is_ascii_digit() || c == ' ').unwrap_or(behind.len());
-        let (_, unit) = INTERVALS.iter().find(|(n, _)| *n == &behind[..end])?;
+        let (number, suffix) = split_unit(rest);
+        let end = suffix.find(|c: char| c.is_ascii_digit() || c == ' ').unwrap_or(suffix.len());
+        let (_, unit) = INTERVALS.iter().find(|(n, _)| *n == &suffix[..end])?;
         total = total.checked_add(scale(number, *unit)?)?;
-        rest = behind[end..].trim_start();
+        rest = suffix[end..].trim_start();
         if rest.is_empty() {
             return Some(total);
         }
@@ -155,26 +155,26 @@ pub fn parse_listen(text: &str) -> Option<SocketAddr> {
 }
 
 /// Parses a size in a log line to bytes, without allocating.
-pub fn bytes_of(text: &str) -> Option<u64> {
-    let (number, name) = cut(text.trim());
+pub fn parse_size_bytes(text: &str) -> Option<u64> {
+    let (number, name) = split_unit(text.trim());
     let (_, unit) = SIZES.iter().find(|(n, _)| *n == name)?;
     scale(number, *unit)
 }
 
 /// Parses `--since` and `--until` to nanoseconds since the epoch. Accepts a duration before `now` (`5m`, `24h`), a
 /// date, a date and time, a time of day, or Unix seconds. Without a zone it is local time, or UTC if `utc`.
-pub fn parse_when(text: &str, now: i64, utc: bool) -> Result<i64, String> {
+pub fn parse_time_bound(text: &str, now: i64, utc: bool) -> Result<i64, String> {
     const WRITE: &str = "write 5m, 24h, 2026-01-27, 2026-01-27T16:47Z";
     let text = text.trim();
     if text.len() > 9
-        && let Some(ns) = seconds(text)
+        && let Some(ns) = parse_unix_seconds(text)
     {
         return Ok(ns);
     }
     if text.len() > 4 && text.as_bytes()[..4].iter().all(u8::is_ascii_digit) && text.as_bytes()[4] == b'-' {
         return parse_time(text, utc).ok_or_else(|| format!("'{text}' is not a valid time; {WRITE}"));
     }
-    if let Some(time) = parse_clock(text, now, utc) {
+    if let Some(time) = parse_time_of_day(text, now, utc) {
         return Ok(time);
     }
     let before = parse_nanos(text, WRITE)?;
@@ -185,7 +185,7 @@ pub fn parse_when(text: &str, now: i64, utc: bool) -> Result<i64, String> {
 }
 
 /// Parses a time of day, `16:47` or `16:47:30`, as its most recent occurrence.
-fn parse_clock(text: &str, now: i64, utc: bool) -> Option<i64> {
+fn parse_time_of_day(text: &str, now: i64, utc: bool) -> Option<i64> {
     ["%H:%M", "%H:%M:%S"].iter().find_map(|format| NaiveTime::parse_from_str(text, format).ok())?;
     let now = Utc.timestamp_nanos(now);
     let today = if utc { now.date_naive() } else { now.with_timezone(&Local).date_naive() };
@@ -193,7 +193,7 @@ fn parse_clock(text: &str, now: i64, utc: bool) -> Option<i64> {
     on(today).filter(|time| *time <= now.timestamp_nanos_opt().unwrap_or(0)).or_else(|| on(today.pred_opt()?))
 }
 
-fn seconds(text: &str) -> Option<i64> {
+fn parse_unix_seconds(text: &str) -> Option<i64> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let digits = |s: &str| s.bytes().all(|b| b.is_ascii_digit());
     if !digits(whole) || !digits(fraction) || fraction.len() > 9 {
@@ -410,7 +410,7 @@ mod tests {
             ("2026-01-27T16:47+0100", at("2026-01-27T15:47:00Z")),
             ("1769532420", 1_769_532_420_000_000_000),
         ] {
-            assert_eq!(parse_when(text, now, true), Ok(expected), "{text}");
+            assert_eq!(parse_time_bound(text, now, true), Ok(expected), "{text}");
         }
     }
 
@@ -422,14 +422,14 @@ mod tests {
             ("2026-13-27", "'2026-13-27' is not a valid time; write 5m, 24h, 2026-01-27, 2026-01-27T16:47Z"),
             ("soon", "'soon' is not a duration; write 5m, 24h, 2026-01-27, 2026-01-27T16:47Z"),
         ] {
-            assert_eq!(parse_when(text, 0, true), Err(error.to_owned()));
+            assert_eq!(parse_time_bound(text, 0, true), Err(error.to_owned()));
         }
     }
 
     proptest::proptest! {
         #[test]
         fn arbitrary_input_does_not_panic(text in "\\PC{0,20}") {
-            let _ = (Size::parse(&text), Interval::parse(&text), parse_when(&text, 0, true));
+            let _ = (Size::parse(&text), Interval::parse(&text), parse_time_bound(&text, 0, true));
         }
     }
 }

@@ -26,63 +26,63 @@ pub struct Validator<'a> {
 
 /// One JSON Schema with its definitions.
 #[derive(Clone, Copy)]
-struct SchemaNode<'a> {
+struct RootSchema<'a> {
     root: &'a Value,
 }
 
 impl Validator<'_> {
     /// Validates settings. `name` is the location of their key, which is underlined if something is missing.
-    pub fn walk(&self, schema: &Value, node: &mut Node, name: &Range<usize>, diags: &mut Diags) {
-        self.value(SchemaNode { root: schema }, schema, node, name, diags);
+    pub fn validate(&self, schema: &Value, node: &mut Node, name: &Range<usize>, diags: &mut Diags) {
+        self.check_value(RootSchema { root: schema }, schema, node, name, diags);
     }
 
-    fn value(
+    fn check_value(
         &self,
-        scheme: SchemaNode<'_>,
+        root: RootSchema<'_>,
         schema: &Value,
         node: &mut Node,
         name: &Range<usize>,
         diags: &mut Diags,
     ) {
-        let schema = scheme.resolve(schema);
+        let schema = root.resolve(schema);
         let Some(rules) = schema.as_object() else { return };
         for part in list(rules, "allOf") {
-            self.value(scheme, part, node, name, diags);
+            self.check_value(root, part, node, name, diags);
         }
         let alternatives: Vec<&Value> = list(rules, "anyOf").iter().chain(list(rules, "oneOf")).collect();
         if !alternatives.is_empty() {
-            self.alternatives(scheme, &alternatives, node, name, diags);
+            self.check_alternatives(root, &alternatives, node, name, diags);
             return;
         }
-        self.make_easy(scheme, rules, node);
-        let place = if node.range.is_empty() { name.clone() } else { node.range.clone() };
-        if !scheme.takes(schema, node) {
-            let expected = scheme.describe(schema);
+        self.coerce(root, rules, node);
+        let location = if node.range.is_empty() { name.clone() } else { node.range.clone() };
+        if !root.accepts_type(schema, node) {
+            let expected = root.describe(schema);
             let message = format!("expected {expected}, found {}", node.describe());
-            diags.error(place, message, format!("not {expected}"), self.help_for_type(scheme, schema, node));
+            diags.error(location, message, format!("not {expected}"), self.help_for_type(root, schema, node));
             return;
         }
         match &mut node.value {
-            NodeValue::Text { .. } => self.text(rules, node, &place, diags),
-            NodeValue::Int(n) => check_number(rules, *n as f64, place, diags),
-            NodeValue::Float(n) => check_number(rules, *n, place, diags),
+            NodeValue::Text { .. } => self.check_text(rules, node, &location, diags),
+            NodeValue::Int(n) => check_number(rules, *n as f64, location, diags),
+            NodeValue::Float(n) => check_number(rules, *n, location, diags),
             NodeValue::List(items) => {
-                check_length(rules, items.len(), &place, diags);
+                check_length(rules, items.len(), &location, diags);
                 if let Some(schema) = rules.get("items") {
                     for item in items {
-                        let own = item.range.clone();
-                        self.value(scheme, schema, item, &own, diags);
+                        let range = item.range.clone();
+                        self.check_value(root, schema, item, &range, diags);
                     }
                 }
             }
-            NodeValue::Map(_) => self.map(scheme, rules, node, name, diags),
+            NodeValue::Map(_) => self.check_map(root, rules, node, name, diags),
             NodeValue::Null | NodeValue::Bool(_) => {}
         }
     }
 
     /// Coerces an empty value to an empty map, and a single variable to the expected scalar type.
-    fn make_easy(&self, scheme: SchemaNode<'_>, rules: &Map<String, Value>, node: &mut Node) {
-        let wanted = scheme.types(rules);
+    fn coerce(&self, root: RootSchema<'_>, rules: &Map<String, Value>, node: &mut Node) {
+        let wanted = root.types(rules);
         match &node.value {
             NodeValue::Null if wanted == ["object"] && list(rules, "required").is_empty() => {
                 node.value = NodeValue::Map(Vec::new());
@@ -100,9 +100,9 @@ impl Validator<'_> {
         }
     }
 
-    fn help_for_type(&self, scheme: SchemaNode<'_>, schema: &Value, node: &Node) -> Option<String> {
+    fn help_for_type(&self, root: RootSchema<'_>, schema: &Value, node: &Node) -> Option<String> {
         let rules = schema.as_object()?;
-        let wanted = scheme.types(rules);
+        let wanted = root.types(rules);
         let source = self.files.source(&node.range);
         let format = rules.get("format").and_then(Value::as_str);
         match &node.value {
@@ -130,27 +130,27 @@ impl Validator<'_> {
         }
     }
 
-    fn text(&self, rules: &Map<String, Value>, node: &Node, place: &Range<usize>, diags: &mut Diags) {
+    fn check_text(&self, rules: &Map<String, Value>, node: &Node, location: &Range<usize>, diags: &mut Diags) {
         let NodeValue::Text { text, .. } = &node.value else { return };
         if let Some(values) = allowed(rules) {
             if !values.contains(&text.as_str()) {
                 let message = format!("`{text}` is not a valid value for this setting");
-                diags.error(place.clone(), message, "unknown", suggest::help(text, values.iter().copied()));
+                diags.error(location.clone(), message, "unknown", suggest::help(text, values.iter().copied()));
             }
             return;
         }
-        let wrong = match rules.get("format").and_then(Value::as_str) {
+        let parse_error = match rules.get("format").and_then(Value::as_str) {
             Some("size") => units::Size::parse(text).err(),
             Some("interval") => units::Interval::parse(text).err(),
             _ => None,
         };
-        if let Some(wrong) = wrong {
-            let (message, help) = wrong.split_once("; ").unwrap_or((&wrong, ""));
-            diags.error(place.clone(), message, "here", (!help.is_empty()).then(|| help.to_owned()));
+        if let Some(error) = parse_error {
+            let (message, help) = error.split_once("; ").unwrap_or((&error, ""));
+            diags.error(location.clone(), message, "here", (!help.is_empty()).then(|| help.to_owned()));
             return;
         }
-        if text.is_empty() && rules.get("minLength").and_then(Value::as_u64).is_some_and(|least| least > 0) {
-            diags.error(place.clone(), "this must not be empty", "empty", Some("write a value".into()));
+        if text.is_empty() && rules.get("minLength").and_then(Value::as_u64).is_some_and(|min| min > 0) {
+            diags.error(location.clone(), "this must not be empty", "empty", Some("write a value".into()));
             return;
         }
         let formatted = rules.contains_key("format");
@@ -160,13 +160,13 @@ impl Validator<'_> {
             && !regex.is_match(text)
         {
             let help = Some(format!("it must match {pattern}"));
-            diags.error(place.clone(), format!("`{text}` has an invalid format"), "invalid format", help);
+            diags.error(location.clone(), format!("`{text}` has an invalid format"), "invalid format", help);
         }
     }
 
-    fn map(
+    fn check_map(
         &self,
-        scheme: SchemaNode<'_>,
+        root: RootSchema<'_>,
         rules: &Map<String, Value>,
         node: &mut Node,
         name: &Range<usize>,
@@ -178,17 +178,17 @@ impl Validator<'_> {
         let others = rules.get("additionalProperties").or_else(|| rules.get("unevaluatedProperties"));
         for (key, range, value) in entries.iter_mut() {
             match (properties.get(key), others) {
-                (Some(schema), _) => self.value(scheme, schema, value, range, diags),
+                (Some(schema), _) => self.check_value(root, schema, value, range, diags),
                 (None, Some(Value::Bool(false))) => {
                     self.unknown_key(key, range, value, properties.keys().map(String::as_str), diags);
                 }
-                (None, Some(schema)) => self.value(scheme, schema, value, range, diags),
+                (None, Some(schema)) => self.check_value(root, schema, value, range, diags),
                 (None, None) => {}
             }
         }
         for required in list(rules, "required").iter().filter_map(Value::as_str) {
             if !entries.iter().any(|(key, _, _)| key == required) {
-                let schema = properties.get(required).map(|schema| scheme.describe(scheme.resolve(schema)));
+                let schema = properties.get(required).map(|schema| root.describe(root.resolve(schema)));
                 let help = schema.map(|what| format!("write {required}: and {what}"));
                 diags.error(name.clone(), format!("`{required}` is missing"), "required here", help);
             }
@@ -218,9 +218,9 @@ impl Validator<'_> {
         );
     }
 
-    fn alternatives(
+    fn check_alternatives(
         &self,
-        scheme: SchemaNode<'_>,
+        root: RootSchema<'_>,
         alternatives: &[&Value],
         node: &mut Node,
         name: &Range<usize>,
@@ -229,30 +229,30 @@ impl Validator<'_> {
         let mut best: Option<(usize, Diags)> = None;
         for alternative in alternatives {
             let (mut copy, mut found) = (node.clone(), Diags::default());
-            self.value(scheme, alternative, &mut copy, name, &mut found);
+            self.check_value(root, alternative, &mut copy, name, &mut found);
             if found.findings.is_empty() {
                 *node = copy;
                 return;
             }
-            let fit = scheme.fit(scheme.resolve(alternative), node);
+            let fit = root.match_score(root.resolve(alternative), node);
             if fit > 0 && best.as_ref().is_none_or(|(old, _)| fit > *old) {
                 best = Some((fit, found));
             }
         }
-        let place = if node.range.is_empty() { name.clone() } else { node.range.clone() };
+        let location = if node.range.is_empty() { name.clone() } else { node.range.clone() };
         if let NodeValue::Text { text, .. } = &node.value {
             let values: Vec<&str> = alternatives
                 .iter()
-                .filter_map(|a| allowed(scheme.resolve(a).as_object()?))
+                .filter_map(|a| allowed(root.resolve(a).as_object()?))
                 .flatten()
                 .collect();
             if !values.is_empty() {
                 let message = format!("`{text}` is not a valid value for this setting");
-                diags.error(place, message, "unknown", suggest::help(text, values));
+                diags.error(location, message, "unknown", suggest::help(text, values));
                 return;
             }
         }
-        if let (NodeValue::Map(entries), Some(keys)) = (&node.value, scheme.tags(alternatives))
+        if let (NodeValue::Map(entries), Some(keys)) = (&node.value, root.tags(alternatives))
             && let Some((key, range, value)) =
                 entries.iter().find(|(key, _, _)| !keys.contains(&key.as_str()))
         {
@@ -265,21 +265,21 @@ impl Validator<'_> {
         }
         let mut expected: Vec<String> = alternatives
             .iter()
-            .map(|a| scheme.describe(scheme.resolve(a)))
+            .map(|a| root.describe(root.resolve(a)))
             .filter(|d| d != "nothing")
             .collect();
         expected.dedup();
         let expected = expected.join(" or ");
         let message = format!("expected {expected}, found {}", node.describe());
         let help = match alternatives {
-            [one, ..] => self.help_for_type(scheme, scheme.resolve(one), node),
+            [one, ..] => self.help_for_type(root, root.resolve(one), node),
             [] => None,
         };
-        diags.error(place, message, format!("not {expected}"), help);
+        diags.error(location, message, format!("not {expected}"), help);
     }
 }
 
-impl<'a> SchemaNode<'a> {
+impl<'a> RootSchema<'a> {
     fn resolve(self, schema: &'a Value) -> &'a Value {
         let mut schema = schema;
         // `$ref` chains are short; the limit guards against a cycle.
@@ -306,25 +306,25 @@ impl<'a> SchemaNode<'a> {
     }
 
     /// Whether the schema accepts the node's type.
-    fn takes(self, schema: &'a Value, node: &Node) -> bool {
+    fn accepts_type(self, schema: &'a Value, node: &Node) -> bool {
         let Some(rules) = schema.as_object() else { return true };
         let types = self.types(rules);
-        let whole = rules.get("format").and_then(Value::as_str);
+        let format = rules.get("format").and_then(Value::as_str);
         types.is_empty()
             || match &node.value {
                 NodeValue::Null => types.contains(&"null"),
                 NodeValue::Bool(_) => types.contains(&"boolean"),
                 NodeValue::Int(_) => types.contains(&"integer") || types.contains(&"number"),
                 NodeValue::Float(_) => types.contains(&"number"),
-                NodeValue::Text { .. } => types.contains(&"string") || whole == Some("any"),
+                NodeValue::Text { .. } => types.contains(&"string") || format == Some("any"),
                 NodeValue::List(_) => types.contains(&"array"),
                 NodeValue::Map(_) => types.contains(&"object"),
             }
     }
 
     /// Scores a failed alternative: 0 for the wrong type, else 1 plus the number of known keys.
-    fn fit(self, schema: &'a Value, node: &Node) -> usize {
-        if !self.takes(schema, node) {
+    fn match_score(self, schema: &'a Value, node: &Node) -> usize {
+        if !self.accepts_type(schema, node) {
             return 0;
         }
         let NodeValue::Map(entries) = &node.value else { return 1 };
@@ -404,7 +404,7 @@ fn allowed(rules: &Map<String, Value>) -> Option<Vec<&str>> {
     (!values.is_empty()).then(|| values.iter().filter_map(Value::as_str).collect())
 }
 
-fn check_number(rules: &Map<String, Value>, n: f64, place: Range<usize>, diags: &mut Diags) {
+fn check_number(rules: &Map<String, Value>, n: f64, location: Range<usize>, diags: &mut Diags) {
     let bound = |key: &str| rules.get(key).and_then(Value::as_f64);
     let least = bound("minimum").filter(|least| n < *least);
     let above = bound("exclusiveMinimum").filter(|above| n <= *above);
@@ -417,16 +417,16 @@ fn check_number(rules: &Map<String, Value>, n: f64, place: Range<usize>, diags: 
         (_, _, _, Some(below)) => format!("write less than {below}"),
         _ => return,
     };
-    diags.error(place, format!("{n} is out of range"), "out of range", Some(help));
+    diags.error(location, format!("{n} is out of range"), "out of range", Some(help));
 }
 
-fn check_length(rules: &Map<String, Value>, length: usize, place: &Range<usize>, diags: &mut Diags) {
+fn check_length(rules: &Map<String, Value>, length: usize, location: &Range<usize>, diags: &mut Diags) {
     let bound = |key: &str| rules.get(key).and_then(Value::as_u64).map(|n| n as usize);
     if bound("minItems").is_some_and(|least| length < least) {
-        diags.error(place.clone(), "the list is too short", "too few", Some("write at least one".into()));
+        diags.error(location.clone(), "the list is too short", "too few", Some("write at least one".into()));
     }
     if let Some(most) = bound("maxItems").filter(|most| length > *most) {
-        diags.error(place.clone(), "the list is too long", "too many", Some(format!("write at most {most}")));
+        diags.error(location.clone(), "the list is too long", "too many", Some(format!("write at most {most}")));
     }
 }
 

@@ -14,7 +14,7 @@ use std::sync::{PoisonError, RwLock};
 use super::document::{Node, NodeValue};
 
 /// Shorter pieces are not replaced: they occur in ordinary words.
-const SHORTEST: usize = 6;
+const MIN_PIECE_LEN: usize = 6;
 
 thread_local! {
     /// Texts with substituted values, from the file that this thread expanded last.
@@ -40,17 +40,17 @@ pub struct SettingValues {
 
 impl SettingValues {
     /// The values in a text of the settings that were decoded last.
-    pub fn of(text: &str) -> SettingValues {
+    pub fn lookup(text: &str) -> SettingValues {
         SETTINGS.with_borrow(|texts| texts.get(text).cloned()).unwrap_or_default()
     }
 
     /// Like [`SettingValues::lookup`], for settings that take date specifiers. A value that is the complete setting may
     /// contain them, as in `mcp-%Y.%m.%d`.
-    pub fn of_dated(text: &str) -> SettingValues {
-        let mut given = SettingValues::of(text);
-        let is_whole = matches!(given.parts.as_slice(), [(part, _)] if *part == (0..text.len()));
-        given.is_template |= is_whole && text.contains('%');
-        given
+    pub fn lookup_dated(text: &str) -> SettingValues {
+        let mut values = SettingValues::lookup(text);
+        let is_whole = matches!(values.parts.as_slice(), [(part, _)] if *part == (0..text.len()));
+        values.is_template |= is_whole && text.contains('%');
+        values
     }
 
     /// Whether a byte is from a variable.
@@ -59,10 +59,10 @@ impl SettingValues {
     }
 
     /// The offset of the first of `chars` at or after byte `from`, skipping literal values.
-    pub fn find(&self, text: &str, from: usize, signs: &[char]) -> Option<usize> {
+    pub fn find(&self, text: &str, from: usize, chars: &[char]) -> Option<usize> {
         let mut at = from;
         loop {
-            at += text.get(at..)?.find(signs)?;
+            at += text.get(at..)?.find(chars)?;
             let inside = self.parts.iter().find(|(part, _)| !self.is_template && part.contains(&at));
             let Some((part, _)) = inside else { return Some(at) };
             at = part.end;
@@ -71,8 +71,8 @@ impl SettingValues {
 
     /// Registers `piece`, the constant piece that bytes `range` of the text expand to, if it contains values. `number` is its
     /// index in the template.
-    pub fn hide(&self, text: &str, range: Range<usize>, number: usize, piece: &str) {
-        let (mut written, mut at, mut holds_any) = (String::new(), range.start, false);
+    pub fn register_piece(&self, text: &str, range: Range<usize>, number: usize, piece: &str) {
+        let (mut written, mut at, mut has_value) = (String::new(), range.start, false);
         for (part, name) in
             self.parts.iter().filter(|(part, _)| part.start < range.end && part.end > range.start)
         {
@@ -82,10 +82,10 @@ impl SettingValues {
                 written += &format!("[{number}]");
             }
             at = part.end;
-            holds_any |= !part.is_empty();
+            has_value |= !part.is_empty();
         }
         written.push_str(text.get(at..range.end).unwrap_or_default());
-        if holds_any && piece.len() >= SHORTEST {
+        if has_value && piece.len() >= MIN_PIECE_LEN {
             let mut pieces = PIECES.write().unwrap_or_else(PoisonError::into_inner);
             pieces.retain(|(known, name)| (known.as_str(), name) != (piece, &written));
             pieces.push((piece.to_owned(), written));
@@ -94,7 +94,7 @@ impl SettingValues {
 }
 
 /// Replaces the texts of the previous file.
-pub(super) fn remember(texts: SettingTexts) {
+pub(super) fn set_file_texts(texts: SettingTexts) {
     FILE.set(texts);
 }
 
@@ -103,7 +103,7 @@ pub(super) fn select(settings: &Node) {
     let (mut found, mut templates) = (HashMap::new(), Vec::new());
     FILE.with_borrow(|file| collect(settings, file, &mut found, &mut templates));
     for text in templates {
-        found.entry(text).and_modify(|given: &mut SettingValues| given.is_template = true);
+        found.entry(text).and_modify(|values: &mut SettingValues| values.is_template = true);
     }
     SETTINGS.set(found);
 }
@@ -121,11 +121,11 @@ fn collect(
             entries.iter().for_each(|(_, _, value)| collect(value, file, found, templates));
         }
         NodeValue::Text { text, .. } => match file.get(&node.range).filter(|(known, _)| known == text) {
-            Some((_, given)) => {
-                if given.is_template {
+            Some((_, values)) => {
+                if values.is_template {
                     templates.push(text.clone());
                 }
-                found.insert(text.clone(), given.clone());
+                found.insert(text.clone(), values.clone());
             }
             None if text.contains('{') => templates.push(text.clone()),
             None => {}
@@ -240,7 +240,7 @@ mod tests {
         crate::config::expand::expand(&mut root, folder, &variables, &mut secrets, &mut diags);
         for (key, first_brace) in [("a", None), ("b", Some(0)), ("c", Some(0))] {
             select(root.get(key).unwrap());
-            assert_eq!(SettingValues::of("{team}").find("{team}", 0, &['{']), first_brace, "{key}");
+            assert_eq!(SettingValues::lookup("{team}").find("{team}", 0, &['{']), first_brace, "{key}");
         }
     }
 
@@ -248,19 +248,19 @@ mod tests {
     fn date_specifiers_apply_in_a_whole_setting_value() {
         let given = |end| SettingValues { parts: vec![(0..end, "${V}".to_owned())], is_template: false };
         SETTINGS.set([("a-%Y".to_owned(), given(4)), ("%Y-%m".to_owned(), given(2))].into());
-        assert_eq!(SettingValues::of_dated("a-%Y").find("a-%Y", 0, &['%']), Some(2));
-        assert_eq!(SettingValues::of_dated("%Y-%m").find("%Y-%m", 0, &['%']), Some(3));
+        assert_eq!(SettingValues::lookup_dated("a-%Y").find("a-%Y", 0, &['%']), Some(2));
+        assert_eq!(SettingValues::lookup_dated("%Y-%m").find("%Y-%m", 0, &['%']), Some(3));
     }
 
     #[test]
     fn pieces_are_stored_as_references_and_restored_with_current_values() {
         let name = "${A_KEY_OF_THIS_TEST}".to_owned();
         let given = |end| SettingValues { parts: vec![(5..end, name.clone())], is_template: false };
-        given(12).hide("?key=first-1&x", 0..14, 0, "?key=first-1&x");
+        given(12).register_piece("?key=first-1&x", 0..14, 0, "?key=first-1&x");
         let parts = to_parts("/in/blue?key=first-1&x\n");
         let setting = TextPart::Setting { setting: "?key=${A_KEY_OF_THIS_TEST}&x".to_owned() };
         assert_eq!(parts, [TextPart::Text("/in/blue".into()), setting.clone(), TextPart::Text("\n".into())]);
-        given(11).hide("?key=other2&x", 0..13, 0, "?key=other2&x");
+        given(11).register_piece("?key=other2&x", 0..13, 0, "?key=other2&x");
         assert_eq!(setting.to_text().as_deref(), Ok("?key=other2&x"));
         // Requests in the spool still contain the previous value.
         assert_eq!(to_parts("/in/blue?key=first-1&x\n"), parts);

@@ -26,11 +26,11 @@ use super::partition_state;
 mod downstream;
 mod source;
 
-pub(super) use downstream::{BranchShare, DownstreamContext, divert};
+pub(super) use downstream::{BranchTelemetry, DownstreamContext, split_downstream};
 use source::QueuedEvent;
 
 /// Queue capacity in bytes. Every checkpoint contains the whole queue.
-const ROOM: usize = 8 << 20;
+const MAX_QUEUE_BYTES: usize = 8 << 20;
 
 /// Undelivered events, numbered consecutively.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ pub(super) struct AggregateQueue {
     /// Generated if there is no saved queue. Within one epoch a number always means the same event.
     epoch: u64,
     state: Mutex<QueueState>,
-    news: Notify,
+    changed: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -57,20 +57,20 @@ struct QueueState {
     /// The queue is closed.
     ended: bool,
     /// The downstream run's committed offset.
-    safe: Option<Arc<CommittedOffset>>,
+    committed: Option<Arc<CommittedOffset>>,
 }
 
 impl QueueState {
-    fn add(&mut self, id: EventId, made: Option<EmittedEvent>, read: Option<OwnedEvent>) {
+    fn add(&mut self, id: EventId, emitted: Option<EmittedEvent>, read: Option<OwnedEvent>) {
         let number = self.first + self.lines.len() as u64;
-        let line = QueuedEvent { number, id: id.to_string(), made, read }.to_line();
+        let line = QueuedEvent { number, id: id.to_string(), made: emitted, read }.to_line();
         self.bytes += line.len();
         self.lines.push_back(line.into());
     }
 }
 
 impl AggregateQueue {
-    fn new(pipeline: &str, sink: &str, keeps: bool, saved: Option<&SavedQueue>) -> AggregateQueue {
+    fn new(pipeline: &str, sink: &str, persistent: bool, saved: Option<&SavedQueue>) -> AggregateQueue {
         let mut state = QueueState::default();
         if let Some(saved) = saved {
             state.first = saved.first;
@@ -78,12 +78,12 @@ impl AggregateQueue {
             state.bytes = saved.lines.iter().map(String::len).sum();
             state.saved = saved.first + state.lines.len() as u64;
         }
-        let epoch = saved.map_or_else(partition_state::draw, |saved| saved.epoch);
+        let epoch = saved.map_or_else(partition_state::new_epoch, |saved| saved.epoch);
         // Ids must differ between machines that run the same pipeline. Without checkpoints, the same logs give the same
         // ids in every run.
-        let instance = if keeps { format!("{epoch:x}") } else { machine_id() };
+        let instance = if persistent { format!("{epoch:x}") } else { machine_id() };
         let origin = format!("{instance}\0{pipeline}\0{sink}");
-        AggregateQueue { sink: sink.to_owned(), origin, epoch, state: Mutex::new(state), news: Notify::new() }
+        AggregateQueue { sink: sink.to_owned(), origin, epoch, state: Mutex::new(state), changed: Notify::new() }
     }
 
     fn lock(&self) -> MutexGuard<'_, QueueState> {
@@ -91,16 +91,16 @@ impl AggregateQueue {
     }
 
     /// Enqueues events emitted by an aggregator.
-    pub(super) fn add(&self, made: Vec<EmittedEvent>) {
+    pub(super) fn push_emitted(&self, events: Vec<EmittedEvent>) {
         let mut state = self.lock();
-        for made in made {
-            let id = EventId(xxh3_128(format!("mcpp1 made\0{}\0{}", self.origin, made.name).as_bytes()));
-            state.add(id, Some(made), None);
+        for event in events {
+            let id = EventId(xxh3_128(format!("mcpp1 made\0{}\0{}", self.origin, event.name).as_bytes()));
+            state.add(id, Some(event), None);
         }
     }
 
     /// Enqueues late events, which the aggregator forwards unchanged.
-    pub(super) fn add_whole(&self, events: Vec<LateEvent>) {
+    pub(super) fn push_late(&self, events: Vec<LateEvent>) {
         let mut state = self.lock();
         for LateEvent { id, event } in events {
             state.add(id, None, Some(event));
@@ -108,10 +108,10 @@ impl AggregateQueue {
     }
 
     /// Removes the events that the downstream run has committed.
-    pub(super) fn settle(&self) {
+    pub(super) fn remove_committed(&self) {
         let mut state = self.lock();
-        let delivered = state.safe.as_ref().map_or(0, |safe| safe.offset());
-        while state.first < delivered
+        let committed = state.committed.as_ref().map_or(0, |safe| safe.offset());
+        while state.first < committed
             && let Some(line) = state.lines.pop_front()
         {
             state.first += 1;
@@ -126,32 +126,32 @@ impl AggregateQueue {
 
     /// Whether the queue is at capacity. While it is, no window closes and sources pause.
     pub(super) fn is_full(&self) -> bool {
-        self.lock().bytes >= ROOM
+        self.lock().bytes >= MAX_QUEUE_BYTES
     }
 
     /// Adds the queue to the checkpoint.
     pub(super) fn save(&self, saved: &mut Checkpoint) {
         let state = self.lock();
-        let made = SavedQueue {
+        let queue = SavedQueue {
             epoch: self.epoch,
             first: state.first,
             lines: state.lines.iter().map(|line| line.to_string()).collect(),
         };
-        saved.made.insert(self.sink.clone(), made);
+        saved.made.insert(self.sink.clone(), queue);
     }
 
     /// Allows all queued events to be sent. Call it once they are checkpointed, or if there is no checkpoint.
-    fn release(&self) {
+    fn publish(&self) {
         let mut state = self.lock();
         state.saved = state.first + state.lines.len() as u64;
         drop(state);
-        self.news.notify_one();
+        self.changed.notify_one();
     }
 
     /// Signals that no more events will be added.
-    fn end(&self) {
+    fn close(&self) {
         self.lock().ended = true;
-        self.news.notify_one();
+        self.changed.notify_one();
     }
 }
 
@@ -159,7 +159,7 @@ impl AggregateQueue {
 #[derive(Clone, Debug, Default)]
 pub(super) struct AggregateQueues {
     /// Emitted events.
-    pub(super) made: Option<Arc<AggregateQueue>>,
+    pub(super) emitted: Option<Arc<AggregateQueue>>,
     /// Late events, if they have a sink.
     pub(super) late: Option<Arc<AggregateQueue>>,
 }
@@ -167,7 +167,7 @@ pub(super) struct AggregateQueues {
 impl AggregateQueues {
     /// The queues that exist.
     pub(super) fn all(&self) -> impl Iterator<Item = &Arc<AggregateQueue>> {
-        self.made.iter().chain(&self.late)
+        self.emitted.iter().chain(&self.late)
     }
 }
 
@@ -181,15 +181,15 @@ impl OrphanedEvents {
     pub(super) fn find(
         saved: &Checkpoint,
         queues: &[AggregateQueues],
-        folds: &[&str],
+        aggregating: &[&str],
         branches: &[&str],
     ) -> OrphanedEvents {
         let is_used =
             |name: &str| queues.iter().flat_map(AggregateQueues::all).any(|queue| queue.sink == name);
-        let left = saved.made.iter().filter(|(name, made)| !made.lines.is_empty() && !is_used(name));
-        let left: HashMap<_, _> = left.map(|(name, made)| (name.clone(), made.clone())).collect();
-        for (name, made) in &left {
-            let events = made.lines.len();
+        let orphaned = saved.made.iter().filter(|(name, made)| !made.lines.is_empty() && !is_used(name));
+        let orphaned: HashMap<_, _> = orphaned.map(|(name, queue)| (name.clone(), queue.clone())).collect();
+        for (name, queue) in &orphaned {
+            let events = queue.lines.len();
             let why = match branches.contains(&name.as_str()) {
                 true => {
                     "which no longer follows an aggregating stage; they are kept, restore the stage to deliver them"
@@ -198,14 +198,14 @@ impl OrphanedEvents {
             };
             tracing::warn!("{events} events from an aggregating stage are queued for sink `{name}`, {why}");
         }
-        for (name, fold) in saved.folds.iter().filter(|(name, _)| !folds.contains(&name.as_str())) {
-            if let Some(events) = SavedAggregate::get(fold)["events"].as_u64().filter(|events| *events > 0) {
+        for (name, aggregate) in saved.folds.iter().filter(|(name, _)| !aggregating.contains(&name.as_str())) {
+            if let Some(events) = SavedAggregate::get(aggregate)["events"].as_u64().filter(|events| *events > 0) {
                 tracing::warn!(
                     "{events} events counted in open windows are discarded: sink `{name}` no longer has an aggregating stage"
                 );
             }
         }
-        OrphanedEvents(left)
+        OrphanedEvents(orphaned)
     }
 
     /// Carries the events over into the next checkpoint.

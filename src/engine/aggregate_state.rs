@@ -26,16 +26,16 @@ use crate::telemetry::BranchCounters;
 use super::aggregate_queue::{AggregateQueues, OrphanedEvents};
 
 /// A partition's delta per branch; `None` if it is empty or the branch has no aggregator.
-pub(super) type AggregateParts = Vec<Option<AnyAggregate>>;
+pub(super) type AggregateDeltas = Vec<Option<AnyAggregate>>;
 
 /// Drains the deltas of `from` into `into`.
-fn merge(branches: &[Branch], into: &mut AggregateParts, from: &mut AggregateParts) {
+fn merge(branches: &[Branch], into: &mut AggregateDeltas, from: &mut AggregateDeltas) {
     into.resize_with(branches.len(), || None);
     for ((branch, into), from) in branches.iter().zip(into).zip(from) {
-        let (Some(fold), Some(mut part)) = (branch.fold(), from.take()) else { continue };
+        let (Some(aggregator), Some(mut delta)) = (branch.aggregator(), from.take()) else { continue };
         match into {
-            Some(into) => fold.merge(into, &mut part),
-            None => *into = Some(part),
+            Some(into) => aggregator.merge(into, &mut delta),
+            None => *into = Some(delta),
         }
     }
 }
@@ -48,8 +48,8 @@ pub(super) struct PartitionDelta(Mutex<PendingDelta>);
 pub(super) struct PendingDelta {
     /// Serial of the newest resume point.
     pub(super) serial: u64,
-    parts: AggregateParts,
-    reading: Option<ReadProgress>,
+    deltas: AggregateDeltas,
+    progress: Option<ReadProgress>,
 }
 
 /// A partition's number in this run and its watermark, which is `None` once it is closed.
@@ -64,9 +64,9 @@ impl PartitionDelta {
 
 impl PendingDelta {
     /// Merges in the deltas since the last resume point.
-    pub(super) fn take(&mut self, branches: &[Branch], parts: &mut AggregateParts, reading: ReadProgress) {
-        merge(branches, &mut self.parts, parts);
-        self.reading = Some(reading);
+    pub(super) fn merge(&mut self, branches: &[Branch], deltas: &mut AggregateDeltas, progress: ReadProgress) {
+        merge(branches, &mut self.deltas, deltas);
+        self.progress = Some(progress);
     }
 }
 
@@ -75,7 +75,7 @@ pub(super) struct AggregateStore {
     /// Per branch; `None` if it has no aggregator.
     totals: Mutex<Vec<Option<AggregateTotal>>>,
     /// Whether the next run resumes from this state.
-    goes_on: bool,
+    resumable: bool,
     /// Every source has opened its initial partitions.
     ready: AtomicBool,
     /// The shutdown signal.
@@ -85,20 +85,20 @@ pub(super) struct AggregateStore {
     /// A queue is full.
     full: AtomicBool,
     /// Events queued for removed sinks.
-    left: OrphanedEvents,
+    orphaned: OrphanedEvents,
 }
 
 struct AggregateTotal {
     state: AnyAggregate,
     /// Watermark of each open partition.
-    readings: HashMap<usize, PartitionWatermark>,
+    watermarks: HashMap<usize, PartitionWatermark>,
     /// Queues for emitted and late events.
     queues: AggregateQueues,
     counters: Arc<BranchCounters>,
     /// Whether `saved` and `snapshot` are out of date.
     changed: bool,
     saved: Option<SavedAggregate>,
-    shown: Arc<MetricsSnapshot>,
+    snapshot: Arc<MetricsSnapshot>,
 }
 
 /// Per-branch metrics, to be published once their checkpoint is written.
@@ -111,40 +111,40 @@ impl AggregateStore {
         saved: &Checkpoint,
         queues: Vec<AggregateQueues>,
         counters: &[Arc<BranchCounters>],
-        goes_on: bool,
+        resumable: bool,
         stop: watch::Receiver<bool>,
     ) -> AggregateStore {
-        let folds: Vec<&str> =
-            branches.iter().filter(|b| b.fold.is_some()).map(|b| b.name.as_str()).collect();
+        let aggregating: Vec<&str> =
+            branches.iter().filter(|b| b.aggregator.is_some()).map(|b| b.name.as_str()).collect();
         let names: Vec<&str> = branches.iter().map(|b| b.name.as_str()).collect();
-        let left = OrphanedEvents::find(saved, &queues, &folds, &names);
+        let orphaned = OrphanedEvents::find(saved, &queues, &aggregating, &names);
         let start = |((branch, queues), counters): ((&Branch, AggregateQueues), &Arc<BranchCounters>)| {
-            let state = branch.fold()?.start(saved.folds.get(&branch.name).map(SavedAggregate::get).as_ref());
-            let (readings, counters) = (HashMap::new(), counters.clone());
+            let state = branch.aggregator()?.restore(saved.folds.get(&branch.name).map(SavedAggregate::get).as_ref());
+            let (watermarks, counters) = (HashMap::new(), counters.clone());
             Some(AggregateTotal {
                 state,
-                readings,
+                watermarks,
                 queues,
                 counters,
                 changed: true,
                 saved: None,
-                shown: Arc::default(),
+                snapshot: Arc::default(),
             })
         };
         AggregateStore {
             totals: Mutex::new(branches.iter().zip(queues).zip(counters).map(start).collect()),
-            goes_on,
+            resumable,
             stop,
             ready: AtomicBool::new(false),
             ended: AtomicBool::new(false),
             full: AtomicBool::new(false),
-            left,
+            orphaned,
         }
     }
 
     /// Registers a partition. No window closes until its watermark is known.
-    pub(super) fn opened(&self, number: usize) {
-        self.move_fronts((number, Some(PartitionWatermark::default())), |_| true);
+    pub(super) fn partition_opened(&self, number: usize) {
+        self.update_watermarks((number, Some(PartitionWatermark::default())), |_| true);
     }
 
     /// Signals that every source has opened its initial partitions.
@@ -158,10 +158,10 @@ impl AggregateStore {
     }
 
     /// Number of queued events that are neither delivered nor saved.
-    pub(super) fn lost(&self) -> u64 {
+    pub(super) fn lost_events(&self) -> u64 {
         let totals = self.lock();
         let queues = totals.iter().flatten().flat_map(|total| total.queues.all());
-        if self.goes_on { 0 } else { queues.map(|queue| queue.len()).sum() }
+        if self.resumable { 0 } else { queues.map(|queue| queue.len()).sum() }
     }
 
     /// Whether sources must pause because a queue is full. Always false during shutdown.
@@ -169,13 +169,13 @@ impl AggregateStore {
         self.full.load(Ordering::Relaxed) && !*self.stop.borrow()
     }
 
-    fn move_fronts(&self, (number, reading): ReadProgress, chosen: impl Fn(usize) -> bool) {
+    fn update_watermarks(&self, (number, watermark): ReadProgress, selected: impl Fn(usize) -> bool) {
         let mut totals = self.lock();
-        for (_, total) in totals.iter_mut().enumerate().filter(|(at, _)| chosen(*at)) {
+        for (_, total) in totals.iter_mut().enumerate().filter(|(at, _)| selected(*at)) {
             let Some(total) = total else { continue };
-            match reading {
-                Some(reading) => drop(total.readings.insert(number, reading)),
-                None => drop(total.readings.remove(&number)),
+            match watermark {
+                Some(watermark) => drop(total.watermarks.insert(number, watermark)),
+                None => drop(total.watermarks.remove(&number)),
             }
         }
     }
@@ -190,42 +190,42 @@ impl AggregateStore {
     }
 
     /// Commits deltas immediately, for input that will not be replayed.
-    pub(super) fn add(&self, branches: &[Branch], parts: &mut AggregateParts, reading: ReadProgress) {
-        self.add_where(branches, parts, |_| true);
-        self.move_fronts(reading, |_| true);
+    pub(super) fn commit_now(&self, branches: &[Branch], deltas: &mut AggregateDeltas, progress: ReadProgress) {
+        self.commit_selected(branches, deltas, |_| true);
+        self.update_watermarks(progress, |_| true);
     }
 
     /// Commits the deltas of the branches whose saved position has advanced to the deltas' resume point.
-    pub(super) fn add_moved(
+    pub(super) fn commit(
         &self,
         branches: &[Branch],
-        handed: &mut PendingDelta,
-        moved: impl Fn(usize) -> bool,
+        pending: &mut PendingDelta,
+        advanced: impl Fn(usize) -> bool,
     ) {
-        self.add_where(branches, &mut handed.parts, &moved);
-        if let Some(reading) = handed.reading {
+        self.commit_selected(branches, &mut pending.deltas, &advanced);
+        if let Some(progress) = pending.progress {
             // A closed partition never holds back the watermark.
-            self.move_fronts(reading, |at| reading.1.is_none() || moved(at));
+            self.update_watermarks(progress, |at| progress.1.is_none() || advanced(at));
         }
     }
 
     /// Drops a partition that another consumer has taken over, discarding its uncommitted deltas. Returns `false` if it
     /// is still being read.
-    pub(super) fn forget(&self, handed: &PendingDelta) -> bool {
-        let Some(gone @ (_, None)) = handed.reading else { return false };
-        self.move_fronts(gone, |_| true);
+    pub(super) fn forget(&self, pending: &PendingDelta) -> bool {
+        let Some(closed @ (_, None)) = pending.progress else { return false };
+        self.update_watermarks(closed, |_| true);
         true
     }
 
-    fn add_where(&self, branches: &[Branch], parts: &mut AggregateParts, chosen: impl Fn(usize) -> bool) {
-        if parts.iter().all(Option::is_none) {
+    fn commit_selected(&self, branches: &[Branch], deltas: &mut AggregateDeltas, selected: impl Fn(usize) -> bool) {
+        if deltas.iter().all(Option::is_none) {
             return;
         }
         let mut totals = self.lock();
-        for (at, part) in parts.iter_mut().enumerate().filter(|(at, _)| chosen(*at)) {
-            if let (Some(total), Some(fold), Some(part)) = (&mut totals[at], branches[at].fold(), part.take())
+        for (at, delta) in deltas.iter_mut().enumerate().filter(|(at, _)| selected(*at)) {
+            if let (Some(total), Some(aggregator), Some(delta)) = (&mut totals[at], branches[at].aggregator(), delta.take())
             {
-                fold.add(&mut total.state, part);
+                aggregator.add(&mut total.state, delta);
                 total.changed = true;
             }
         }
@@ -233,45 +233,45 @@ impl AggregateStore {
 
     /// Closes due windows and adds totals and queues to the checkpoint, if any. Publish the result once that is
     /// written.
-    pub(super) fn compose(
+    pub(super) fn snapshot(
         &self,
         branches: &[Branch],
         mut saved: Option<&mut Checkpoint>,
     ) -> UnpublishedTotals {
         let now = unix_now();
-        let (mut unshown, mut full) = (Vec::new(), false);
+        let (mut unpublished, mut full) = (Vec::new(), false);
         let was_full = self.full.load(Ordering::Relaxed);
         for (branch, total) in branches.iter().zip(self.lock().iter_mut()) {
-            let (Some(fold), Some(total)) = (branch.fold(), total) else {
-                unshown.push(None);
+            let (Some(aggregator), Some(total)) = (branch.aggregator(), total) else {
+                unpublished.push(None);
                 continue;
             };
-            total.changed |= fold.tidy(&mut total.state, now);
-            total.queues.all().for_each(|queue| queue.settle());
+            total.changed |= aggregator.expire(&mut total.state, now);
+            total.queues.all().for_each(|queue| queue.remove_committed());
             if was_full {
                 // Sources were paused by backpressure, so restart their idle timers.
-                let quiet = total.readings.values_mut().filter_map(|reading| reading.quiet.as_mut());
+                let quiet = total.watermarks.values_mut().filter_map(|watermark| watermark.idle_since.as_mut());
                 quiet.for_each(|since| *since = now);
             }
-            if let Some(queue) = &total.queues.made {
+            if let Some(queue) = &total.queues.emitted {
                 // At shutdown sources close partitions that still have unread data, which must not close windows.
                 let ended = self.ended.load(Ordering::Relaxed);
                 if ended || !queue.is_full() && !*self.stop.borrow() {
-                    let clock = Watermark {
+                    let watermark = Watermark {
                         now,
-                        readings: &total.readings,
+                        partitions: &total.watermarks,
                         ready: self.ready.load(Ordering::Relaxed),
                         ended,
-                        goes_on: self.goes_on,
+                        resumable: self.resumable,
                     };
-                    let made = fold.take_due(&mut total.state, &clock);
+                    let emitted = aggregator.take_due(&mut total.state, &watermark);
                     // The end of input may reset the windows.
-                    total.changed |= ended || !made.is_empty();
-                    queue.add(made);
+                    total.changed |= ended || !emitted.is_empty();
+                    queue.push_emitted(emitted);
                 }
             }
             if let Some(queue) = &total.queues.late {
-                queue.add_whole(fold.take_late(&mut total.state));
+                queue.push_late(aggregator.take_late(&mut total.state));
             }
             for queue in total.queues.all() {
                 full |= queue.is_full();
@@ -279,35 +279,35 @@ impl AggregateStore {
                     queue.save(saved);
                 }
             }
-            let AggregationProblems { late, over, refused } = fold.troubles(&total.state);
+            let AggregationProblems { late, overflowed: over, rejected: refused } = aggregator.problems(&total.state);
             total.counters.late.set(late);
-            total.counters.over.set(over);
+            total.counters.overflow.set(over);
             total.counters.refused.set(refused);
             if std::mem::take(&mut total.changed) {
                 if saved.is_some() {
-                    total.saved = Some(SavedAggregate::new(&fold.save(&total.state)));
+                    total.saved = Some(SavedAggregate::new(&aggregator.save(&total.state)));
                 }
-                total.shown = Arc::new(fold.snapshot(&total.state));
+                total.snapshot = Arc::new(aggregator.snapshot(&total.state));
             }
-            if let (Some(saved), Some(own)) = (&mut saved, &total.saved) {
-                saved.folds.insert(branch.name.clone(), own.clone());
+            if let (Some(saved), Some(aggregate)) = (&mut saved, &total.saved) {
+                saved.folds.insert(branch.name.clone(), aggregate.clone());
             }
-            unshown.push(Some(total.shown.clone()));
+            unpublished.push(Some(total.snapshot.clone()));
         }
         if let Some(saved) = saved {
-            self.left.save(saved);
+            self.orphaned.save(saved);
         }
         self.full.store(full, Ordering::Relaxed);
-        UnpublishedTotals(unshown)
+        UnpublishedTotals(unpublished)
     }
 }
 
 impl UnpublishedTotals {
     /// Publishes the totals to the metric sinks. Call it once they are saved, or if there is no checkpoint.
-    pub(super) fn show(self, branches: &[Branch]) {
+    pub(super) fn publish(self, branches: &[Branch]) {
         for (branch, snapshot) in branches.iter().zip(self.0) {
             if let (AnySink::Metrics(sink), Some(snapshot)) = (&branch.sink, snapshot) {
-                sink.show(snapshot);
+                sink.publish(snapshot);
             }
         }
     }
@@ -346,7 +346,7 @@ sinks:
     }
 
     /// A lane's deltas after `events` events.
-    fn parts(branches: &[Branch], events: usize) -> AggregateParts {
+    fn deltas(branches: &[Branch], events: usize) -> AggregateDeltas {
         let partition = PartitionId {
             key: "a/p".into(),
             name: "p".into(),
@@ -355,19 +355,19 @@ sinks:
         };
         let mut batch = Batch::new(Arc::new(partition), Text::default());
         batch.rows.resize(events, Row::default());
-        let fold = branches[1].fold().unwrap();
-        let mut part = fold.part();
+        let fold = branches[1].aggregator().unwrap();
+        let mut part = fold.new_delta();
         fold.absorb(&mut part, &batch);
         vec![None, Some(part)]
     }
 
-    fn shown(unshown: &UnpublishedTotals) -> String {
-        let text = ExpositionFormat::Text.encode(unshown.0[1].as_ref().unwrap());
+    fn render(unpublished: &UnpublishedTotals) -> String {
+        let text = ExpositionFormat::Text.encode(unpublished.0[1].as_ref().unwrap());
         let text = String::from_utf8(text).unwrap();
         text.lines().find(|line| line.starts_with("events_total")).unwrap_or("nothing").to_owned()
     }
 
-    fn kept(branches: &[Branch], saved: &Checkpoint) -> AggregateStore {
+    fn new_store(branches: &[Branch], saved: &Checkpoint) -> AggregateStore {
         let counters: Vec<_> = branches.iter().map(|_| Arc::default()).collect();
         AggregateStore::new(
             branches,
@@ -382,20 +382,20 @@ sinks:
     #[test]
     fn delta_is_committed_when_the_saved_position_advances() {
         let branches = branches();
-        let (kept, counted) = (kept(&branches, &Checkpoint::default()), PartitionDelta::default());
+        let (kept, counted) = (new_store(&branches, &Checkpoint::default()), PartitionDelta::default());
         for events in [2, 3] {
-            counted.lock().take(&branches, &mut parts(&branches, events), (1, None));
-            kept.add_moved(&branches, &mut counted.lock(), |_| false);
-            assert_eq!(shown(&kept.compose(&branches, None)), "nothing");
+            counted.lock().merge(&branches, &mut deltas(&branches, events), (1, None));
+            kept.commit(&branches, &mut counted.lock(), |_| false);
+            assert_eq!(render(&kept.snapshot(&branches, None)), "nothing");
         }
-        kept.add_moved(&branches, &mut counted.lock(), |at| at == 1);
+        kept.commit(&branches, &mut counted.lock(), |at| at == 1);
         // A second commit adds nothing.
-        kept.add_moved(&branches, &mut counted.lock(), |at| at == 1);
+        kept.commit(&branches, &mut counted.lock(), |at| at == 1);
         let mut saved = Checkpoint::default();
-        assert_eq!(shown(&kept.compose(&branches, Some(&mut saved))), "events_total 5");
-        let next = self::kept(&branches, &saved);
-        next.add(&branches, &mut parts(&branches, 1), (1, None));
-        assert_eq!(shown(&next.compose(&branches, Some(&mut saved))), "events_total 6");
+        assert_eq!(render(&kept.snapshot(&branches, Some(&mut saved))), "events_total 5");
+        let next = self::new_store(&branches, &saved);
+        next.commit_now(&branches, &mut deltas(&branches, 1), (1, None));
+        assert_eq!(render(&next.snapshot(&branches, Some(&mut saved))), "events_total 6");
         assert_eq!(saved.folds.keys().collect::<Vec<_>>(), ["scrape"]);
     }
 }

@@ -38,7 +38,7 @@ pub(super) enum CheckpointError {
 }
 
 /// Maximum polled states kept per sink. Beyond that a middle one is dropped, which is always safe.
-const LOOKS: usize = 64;
+const MAX_SINK_STATES: usize = 64;
 
 /// The saved state of a running pipeline.
 pub(super) struct Checkpointer {
@@ -46,23 +46,23 @@ pub(super) struct Checkpointer {
     /// Serialises checkpoint writes.
     saving: Mutex<()>,
     /// Number of sink state polls so far.
-    looks: AtomicU64,
+    sink_polls: AtomicU64,
     branches: Vec<String>,
 }
 
 struct CheckpointState {
     store: DataDir,
     /// Saved state of partitions not yet opened in this run.
-    untouched: HashMap<String, SavedPartition>,
+    unopened: HashMap<String, SavedPartition>,
     /// Saved state of open partitions whose first batch has not reached a lane.
     opening: HashMap<String, SavedPartition>,
     /// Every source has opened its initial partitions.
     ready: bool,
     /// A new partition's start position is not saved yet.
-    new: bool,
+    has_unsaved: bool,
     open: HashMap<String, OpenPartition>,
     /// Deltas of partitions that have since been reopened.
-    over: Vec<Arc<PartitionDelta>>,
+    superseded: Vec<Arc<PartitionDelta>>,
     /// Deltas of partitions that another consumer has taken over, kept until they are closed here.
     forgotten: Vec<Arc<PartitionDelta>>,
     written: Option<Checkpoint>,
@@ -71,9 +71,9 @@ struct CheckpointState {
 }
 
 struct OpenPartition {
-    ledger: Arc<AckTracker>,
-    counted: Arc<PartitionDelta>,
-    before: Option<SavedPartition>,
+    tracker: Arc<AckTracker>,
+    delta: Arc<PartitionDelta>,
+    previous: Option<SavedPartition>,
 }
 
 impl Checkpointer {
@@ -84,22 +84,22 @@ impl Checkpointer {
         branches: &[Branch],
     ) -> Result<(Checkpointer, Checkpoint), DataDirError> {
         let (store, saved) = DataDir::open(dir, name)?;
-        let before = |b: &Branch| saved.sinks.get(&b.name).map(|own| (0, own.clone())).into_iter().collect();
+        let initial_states = |b: &Branch| saved.sinks.get(&b.name).map(|state| (0, state.clone())).into_iter().collect();
         let state = CheckpointState {
             store,
-            untouched: saved.partitions.clone(),
+            unopened: saved.partitions.clone(),
             opening: HashMap::new(),
             ready: false,
-            new: false,
+            has_unsaved: false,
             open: HashMap::new(),
-            over: Vec::new(),
+            superseded: Vec::new(),
             forgotten: Vec::new(),
             written: None,
-            sinks: branches.iter().map(before).collect(),
+            sinks: branches.iter().map(initial_states).collect(),
         };
         let branches = branches.iter().map(|b| b.name.clone()).collect();
         let (state, saving) = (Mutex::new(state), Mutex::new(()));
-        Ok((Checkpointer { state, saving, looks: AtomicU64::new(0), branches }, saved))
+        Ok((Checkpointer { state, saving, sink_polls: AtomicU64::new(0), branches }, saved))
     }
 
     fn lock(&self) -> MutexGuard<'_, CheckpointState> {
@@ -107,32 +107,32 @@ impl Checkpointer {
     }
 
     /// Number of sink state polls so far.
-    pub(super) fn looks(&self) -> u64 {
-        self.looks.load(Ordering::SeqCst)
+    pub(super) fn sink_polls(&self) -> u64 {
+        self.sink_polls.load(Ordering::SeqCst)
     }
 
     /// Notes that a source opened a partition, before its lane registers it. A new partition is saved with position
     /// `start`.
     pub(super) fn opening(&self, key: &str, start: &Value) {
         let mut state = self.lock();
-        if let Some(saved) = state.untouched.remove(key) {
+        if let Some(saved) = state.unopened.remove(key) {
             state.opening.insert(key.to_owned(), saved);
         } else if !start.is_null() && !state.open.contains_key(key) {
-            let begun = SavedPartition {
+            let initial = SavedPartition {
                 position: start.clone(),
-                epoch: partition_state::draw(),
+                epoch: partition_state::new_epoch(),
                 ..SavedPartition::default()
             };
-            state.opening.insert(key.to_owned(), begun);
-            state.new = true;
+            state.opening.insert(key.to_owned(), initial);
+            state.has_unsaved = true;
         }
     }
 
     /// Whether a new partition's start position is not saved yet.
     pub(super) fn has_unsaved(&self) -> bool {
         // Wait for a checkpoint in progress: it has cleared the flag but is not durable yet.
-        let _one = self.saving.lock().unwrap_or_else(|e| e.into_inner());
-        self.lock().new
+        let _guard = self.saving.lock().unwrap_or_else(|e| e.into_inner());
+        self.lock().has_unsaved
     }
 
     /// Signals that every source has opened its initial partitions.
@@ -144,18 +144,18 @@ impl Checkpointer {
     pub(super) fn register(
         &self,
         key: &str,
-        ledger: &Arc<AckTracker>,
-        counted: &Arc<PartitionDelta>,
-        before: Option<SavedPartition>,
+        tracker: &Arc<AckTracker>,
+        delta: &Arc<PartitionDelta>,
+        previous: Option<SavedPartition>,
     ) -> u64 {
         let mut state = self.lock();
-        let untouched = state.untouched.remove(key);
-        let before = before.or(state.opening.remove(key)).or(untouched);
-        let epoch = before.as_ref().map_or(0, |before| before.epoch);
-        let open = OpenPartition { ledger: ledger.clone(), counted: counted.clone(), before };
+        let unopened = state.unopened.remove(key);
+        let previous = previous.or(state.opening.remove(key)).or(unopened);
+        let epoch = previous.as_ref().map_or(0, |before| before.epoch);
+        let open = OpenPartition { tracker: tracker.clone(), delta: delta.clone(), previous };
         if let Some(last) = state.open.insert(key.to_owned(), open) {
             // The old positions are obsolete, so these events will not be counted again.
-            state.over.push(last.counted);
+            state.superseded.push(last.delta);
         }
         epoch
     }
@@ -166,9 +166,9 @@ impl Checkpointer {
     }
 
     /// Makes flush records durable. Call it before the flushed events leave the lane.
-    pub(super) fn store_cuts(&self, key: &str, cuts: &[FlushRecord]) -> Result<(), DataDirError> {
+    pub(super) fn journal_flushes(&self, key: &str, flushes: &[FlushRecord]) -> Result<(), DataDirError> {
         failpoint::point("before-cut");
-        let result = self.lock().store.append_cuts(key, cuts);
+        let result = self.lock().store.append_flushes(key, flushes);
         failpoint::point("after-cut");
         result
     }
@@ -176,81 +176,81 @@ impl Checkpointer {
     /// Discards a partition's saved state: its flush records immediately, its position with the next checkpoint.
     pub(super) fn forget(&self, key: &str) -> Result<(), DataDirError> {
         let mut state = self.lock();
-        state.untouched.remove(key);
+        state.unopened.remove(key);
         state.opening.remove(key);
         if let Some(last) = state.open.remove(key) {
-            state.forgotten.push(last.counted);
+            state.forgotten.push(last.delta);
         }
-        state.store.forget_cuts(key)
+        state.store.remove_flushes(key)
     }
 
     /// Records the current state of every sink.
-    fn look(&self, branches: &[Branch]) {
-        let number = self.looks() + 1;
+    fn poll_sinks(&self, branches: &[Branch]) {
+        let number = self.sink_polls() + 1;
         for (at, branch) in branches.iter().enumerate() {
             let AnySink::Sink(sink) = &branch.sink else { continue };
-            let Some(own) = sink.save() else { continue };
-            let looks = &mut self.lock().sinks[at];
-            looks.push_back((number, own));
-            if looks.len() > LOOKS {
-                looks.remove(LOOKS / 2);
+            let Some(state) = sink.save() else { continue };
+            let states = &mut self.lock().sinks[at];
+            states.push_back((number, state));
+            if states.len() > MAX_SINK_STATES {
+                states.remove(MAX_SINK_STATES / 2);
             }
         }
         // Store the number last, so that a resume point that has it was taken after the poll.
-        self.looks.store(number, Ordering::SeqCst);
+        self.sink_polls.store(number, Ordering::SeqCst);
     }
 
     /// Writes the checkpoint if it has changed, then publishes the aggregator totals.
-    pub(super) fn save(&self, branches: &[Branch], kept: &AggregateStore) -> Result<(), CheckpointError> {
+    pub(super) fn save(&self, branches: &[Branch], aggregates: &AggregateStore) -> Result<(), CheckpointError> {
         // The main loop and a lane with a new partition may call this concurrently.
-        let _one = self.saving.lock().unwrap_or_else(|e| e.into_inner());
-        self.look(branches);
+        let _guard = self.saving.lock().unwrap_or_else(|e| e.into_inner());
+        self.poll_sinks(branches);
         failpoint::point("sinks-saved");
         let mut state = self.lock();
-        state.new = false;
-        let mut partitions = state.untouched.clone();
+        state.has_unsaved = false;
+        let mut partitions = state.unopened.clone();
         partitions.extend(state.opening.clone());
         // Delivery progress is unknown for partitions that are not open yet.
-        let whole = state.ready && state.opening.is_empty();
-        let mut least = vec![if whole { u64::MAX } else { 0 }; branches.len()];
-        for counted in state.over.drain(..) {
-            kept.add_moved(branches, &mut counted.lock(), |_| true);
+        let all_open = state.ready && state.opening.is_empty();
+        let mut oldest_poll = vec![if all_open { u64::MAX } else { 0 }; branches.len()];
+        for delta in state.superseded.drain(..) {
+            aggregates.commit(branches, &mut delta.lock(), |_| true);
         }
-        state.forgotten.retain(|counted| !kept.forget(&counted.lock()) && Arc::strong_count(counted) > 1);
+        state.forgotten.retain(|delta| !aggregates.forget(&delta.lock()) && Arc::strong_count(delta) > 1);
         for (key, open) in &state.open {
             // Order matters: read the poll numbers first, so that the sink state is not newer than the positions.
-            let looks = open.ledger.looks();
-            let mut counted = open.counted.lock();
-            let passed = open.ledger.passed();
-            let saved = combine(&self.branches, &passed, open.before.as_ref());
+            let polls = open.tracker.sink_polls();
+            let mut delta = open.delta.lock();
+            let passed = open.tracker.passed();
+            let saved = merge_offsets(&self.branches, &passed, open.previous.as_ref());
             if saved.is_some() {
-                let moved = |at: usize| {
-                    let old = open.before.as_ref().and_then(|before| before.branches.get(&self.branches[at]));
-                    passed[at].as_ref().is_some_and(|m| m.serial == counted.serial && moves(old, m))
+                let advanced = |at: usize| {
+                    let old = open.previous.as_ref().and_then(|before| before.branches.get(&self.branches[at]));
+                    passed[at].as_ref().is_some_and(|m| m.serial == delta.serial && advances(old, m))
                 };
-                let moved: Vec<bool> = (0..branches.len()).map(moved).collect();
-                kept.add_moved(branches, &mut counted, |at| moved[at]);
+                let advanced: Vec<bool> = (0..branches.len()).map(advanced).collect();
+                aggregates.commit(branches, &mut delta, |at| advanced[at]);
             }
-            drop(counted);
-            let all_again = saved.is_none() && looks.iter().any(|look| *look < u64::MAX);
-            for (least, look) in least.iter_mut().zip(looks) {
-                *least = if all_again { 0 } else { look.min(*least) };
+            drop(delta);
+            let full_replay = saved.is_none() && polls.iter().any(|poll| *poll < u64::MAX);
+            for (oldest, poll) in oldest_poll.iter_mut().zip(polls) {
+                *oldest = if full_replay { 0 } else { poll.min(*oldest) };
             }
             if let Some(saved) = saved {
                 partitions.insert(key.clone(), saved);
             }
         }
         let mut sinks = HashMap::new();
-        for ((name, looks), least) in self.branches.iter().zip(&mut state.sinks).zip(least) {
-            while looks.len() > 1 && looks[1].0 <= least {
-                looks.pop_front();
+        for ((name, states), oldest) in self.branches.iter().zip(&mut state.sinks).zip(oldest_poll) {
+            while states.len() > 1 && states[1].0 <= oldest {
+                states.pop_front();
             }
-            if let Some((_, own)) = looks.front() {
-                sinks.insert(name.clone(), own.clone());
+            if let Some((_, sink_state)) = states.front() {
+                sinks.insert(name.clone(), sink_state.clone());
             }
         }
         let mut saved = Checkpoint { partitions, sinks, folds: HashMap::new(), made: HashMap::new() };
-        let unshown = kept.compose(branches, Some(&mut saved));
+        let unpublished = aggregates.snapshot(branches, Some(&mut saved));
         if state.written.as_ref() == Some(&saved) {
             return Ok(());
         }
@@ -260,7 +260,7 @@ impl Checkpointer {
         state.store.write(&saved)?;
         failpoint::point("after-checkpoint");
         state.written = Some(saved);
-        unshown.show(branches);
+        unpublished.publish(branches);
         Ok(())
     }
 }
@@ -281,24 +281,24 @@ pub(super) fn sync(branches: &[Branch]) -> Result<(), SendError> {
 /// buffered records and starts with empty state. Branches then skip nothing: records may be grouped differently, so one
 /// that starts before a branch's position may contain lines that the branch never received. Only the `aggregating`
 /// branches keep their positions, to avoid double counting.
-pub(super) fn settle(saved: &mut Checkpoint, stages: &[&PlannedStage], folds: &[&str]) {
+pub(super) fn validate_saved(saved: &mut Checkpoint, stages: &[&PlannedStage], aggregating: &[&str]) {
     for (key, partition) in &mut saved.partitions {
         if partition.is_beginning() {
             continue;
         }
-        let Err(why) = usable(partition, stages) else { continue };
+        let Err(why) = check_restorable(partition, stages) else { continue };
         let (position, seq) = partition.fallback.clone().unwrap_or((Value::Null, 0));
         tracing::warn!(partition = %key, records = partition.seq - seq.min(partition.seq), "discarding saved stage state and re-reading records: {why}");
         partition.memory.clear();
         partition.cut = partition.cuts.drain(..).fold(partition.cut, |highest, cut| highest.max(cut.number));
-        partition.branches.retain(|name, _| folds.contains(&name.as_str()));
+        partition.branches.retain(|name, _| aggregating.contains(&name.as_str()));
         // The same sequence numbers may mean different events after the rewind.
         partition.epoch = 0;
         (partition.position, partition.seq) = (position, seq);
     }
 }
 
-fn usable(partition: &SavedPartition, stages: &[&PlannedStage]) -> Result<(), String> {
+fn check_restorable(partition: &SavedPartition, stages: &[&PlannedStage]) -> Result<(), String> {
     let mut keys: Vec<&str> = vec!["decoder", "latest", "reading"];
     for planned in stages {
         let Stage::Scan(stage) = &planned.stage else { continue };
@@ -315,44 +315,44 @@ fn usable(partition: &SavedPartition, stages: &[&PlannedStage]) -> Result<(), St
 }
 
 /// Whether a branch's saved position advances to this resume point. It stays put while it is ahead of a replay.
-fn moves(old: Option<&SavedBranch>, new: &ResumePoint) -> bool {
+fn advances(old: Option<&SavedBranch>, new: &ResumePoint) -> bool {
     old.is_none_or(|old| new.seq >= old.seq)
 }
 
 /// Builds a partition's saved state from each branch's newest resume point and the previously saved state.
-fn combine(
+fn merge_offsets(
     names: &[String],
     passed: &[Option<Arc<ResumePoint>>],
-    before: Option<&SavedPartition>,
+    previous: Option<&SavedPartition>,
 ) -> Option<SavedPartition> {
-    let complete = passed.iter().flatten().min_by_key(|mark| mark.serial);
+    let oldest = passed.iter().flatten().min_by_key(|point| point.serial);
     let all_passed = passed.iter().all(Option::is_some);
-    let mut saved = match (all_passed, complete, before) {
-        (true, Some(least), _) => SavedPartition {
-            position: least.position.clone(),
-            seq: least.seq,
+    let mut saved = match (all_passed, oldest, previous) {
+        (true, Some(oldest), _) => SavedPartition {
+            position: oldest.position.clone(),
+            seq: oldest.seq,
             furthest: Value::Null,
-            memory: least.memory.clone(),
+            memory: oldest.states.clone(),
             branches: HashMap::new(),
-            fallback: least.fallback.clone(),
-            cut: least.cut,
-            epoch: least.epoch,
+            fallback: oldest.fallback.clone(),
+            cut: oldest.last_flush,
+            epoch: oldest.epoch,
             cuts: Vec::new(),
         },
-        (_, _, Some(before)) => SavedPartition { branches: HashMap::new(), ..before.clone() },
+        (_, _, Some(previous)) => SavedPartition { branches: HashMap::new(), ..previous.clone() },
         // A branch has no resume point yet and nothing was saved, so the partition restarts from the beginning.
         _ => return None,
     };
-    for (at, (name, mark)) in names.iter().zip(passed).enumerate() {
-        let old = before.and_then(|b| b.branches.get(name));
-        let branch = match (old, mark) {
-            (_, Some(new)) if moves(old, new) => SavedBranch { seq: new.seq, owed: new.owed[at].clone() },
+    for (at, (name, point)) in names.iter().zip(passed).enumerate() {
+        let old = previous.and_then(|b| b.branches.get(name));
+        let branch = match (old, point) {
+            (_, Some(new)) if advances(old, new) => SavedBranch { seq: new.seq, owed: new.pending_keys[at].clone() },
             (Some(old), _) => old.clone(),
             (None, _) => continue,
         };
         saved.branches.insert(name.clone(), branch);
     }
-    let furthest = passed.iter().flatten().max_by_key(|mark| mark.seq);
+    let furthest = passed.iter().flatten().max_by_key(|point| point.seq);
     if let Some(mark) = furthest.filter(|mark| saved.seq == 0 && mark.seq > 0) {
         saved.furthest = mark.position.clone();
     }
@@ -363,18 +363,18 @@ fn combine(
 mod tests {
     use super::*;
 
-    fn mark(seq: u64) -> Option<Arc<ResumePoint>> {
+    fn resume_point(seq: u64) -> Option<Arc<ResumePoint>> {
         Some(Arc::new(ResumePoint {
             batch: 0,
             serial: seq,
             position: seq.into(),
             seq,
-            memory: Vec::new(),
-            owed: vec![vec![(seq, 0)]; 2],
+            states: Vec::new(),
+            pending_keys: vec![vec![(seq, 0)]; 2],
             fallback: Some((seq.into(), seq)),
-            cut: seq,
+            last_flush: seq,
             epoch: 0,
-            look: 0,
+            sink_poll: 0,
         }))
     }
 
@@ -384,7 +384,7 @@ mod tests {
 
     #[test]
     fn source_resumes_at_the_slowest_branch() {
-        let saved = combine(&names(), &[mark(20), mark(10)], None).unwrap();
+        let saved = merge_offsets(&names(), &[resume_point(20), resume_point(10)], None).unwrap();
         assert_eq!((saved.seq, &saved.position), (10, &10.into()));
         assert_eq!((saved.branches["a"].seq, saved.branches["b"].seq), (20, 10));
         assert_eq!(saved.cut, 10);
@@ -392,23 +392,23 @@ mod tests {
 
     #[test]
     fn branch_without_a_resume_point_holds_the_partition_position() {
-        assert_eq!(combine(&names(), &[mark(20), None], None), None);
-        let before = combine(&names(), &[mark(5), mark(3)], None).unwrap();
-        let saved = combine(&names(), &[mark(20), None], Some(&before)).unwrap();
+        assert_eq!(merge_offsets(&names(), &[resume_point(20), None], None), None);
+        let before = merge_offsets(&names(), &[resume_point(5), resume_point(3)], None).unwrap();
+        let saved = merge_offsets(&names(), &[resume_point(20), None], Some(&before)).unwrap();
         assert_eq!((saved.seq, saved.branches["a"].seq, saved.branches["b"].seq), (3, 20, 3));
         assert!(saved.furthest.is_null());
-        let saved = combine(&names(), &[mark(20), None], Some(&SavedPartition::default())).unwrap();
+        let saved = merge_offsets(&names(), &[resume_point(20), None], Some(&SavedPartition::default())).unwrap();
         assert_eq!((saved.seq, &saved.furthest), (0, &20.into()));
     }
 
     #[test]
     fn unusable_state_rewinds_and_skips_nothing() {
-        let mut partition = combine(&names(), &[mark(20), mark(10)], None).unwrap();
+        let mut partition = merge_offsets(&names(), &[resume_point(20), resume_point(10)], None).unwrap();
         partition.memory.push(("a stage that is gone".into(), Value::Null));
         partition.fallback = Some((7.into(), 7));
         let mut saved =
             Checkpoint { partitions: [("p".to_owned(), partition)].into(), ..Checkpoint::default() };
-        settle(&mut saved, &[], &["b"]);
+        validate_saved(&mut saved, &[], &["b"]);
         let partition = &saved.partitions["p"];
         assert_eq!((partition.seq, &partition.position), (7, &7.into()));
         assert!(partition.memory.is_empty() && partition.cuts.is_empty());
@@ -419,8 +419,8 @@ mod tests {
 
     #[test]
     fn a_branch_ahead_of_the_replay_does_not_go_back() {
-        let before = combine(&names(), &[mark(100), mark(3)], None).unwrap();
-        let saved = combine(&names(), &[mark(50), mark(50)], Some(&before)).unwrap();
+        let before = merge_offsets(&names(), &[resume_point(100), resume_point(3)], None).unwrap();
+        let saved = merge_offsets(&names(), &[resume_point(50), resume_point(50)], Some(&before)).unwrap();
         assert_eq!((saved.seq, saved.branches["a"].seq, saved.branches["b"].seq), (50, 100, 50));
         assert_eq!(saved.branches["a"].owed, [(100, 0)]);
     }

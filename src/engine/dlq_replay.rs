@@ -19,9 +19,9 @@ pub enum ReplayResult {
     /// Stored by the destination.
     Stored,
     /// Rejected again.
-    Refused,
+    Rejected,
     /// Still undelivered when the replay stopped.
-    Left,
+    Undelivered,
 }
 
 /// Sends single-frame chunks, each keyed by its index in `chunks`, and returns one result per chunk. Passes the new
@@ -33,68 +33,68 @@ pub enum ReplayResult {
 pub fn resend(
     branch: &Branch,
     chunks: Vec<Chunk>,
-    refused: &mut (dyn FnMut(usize, &DeadLetter<'_>) + Send),
+    on_rejected: &mut (dyn FnMut(usize, &DeadLetter<'_>) + Send),
     giving_up: &AtomicBool,
 ) -> Result<Vec<ReplayResult>, StartError> {
-    let AnySink::Remote(remote) = &branch.sink else {
-        return Err(StartError::NotRemote { name: branch.name.clone(), kind: branch.kind });
+    let AnySink::Network(remote) = &branch.sink else {
+        return Err(StartError::NotNetworkSink { name: branch.name.clone(), kind: branch.kind });
     };
-    super::threads::need(2)?;
+    super::threads::check_available(2)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
         .build()
         .map_err(StartError::Thread)?;
-    let _inside = runtime.enter();
+    let _guard = runtime.enter();
     remote.open().map_err(|cause| StartError::Sink { name: branch.name.clone(), cause })?;
     let (sender, inbox) = tokio::sync::mpsc::unbounded_channel();
     let counters = BranchCounters::default();
-    let mut ledgers = Vec::new();
+    let mut trackers = Vec::new();
     for chunk in chunks {
-        let ledger = AckTracker::new(1);
+        let tracker = AckTracker::new(1);
         counters.read.add(1);
         counters.in_flight.add(1);
-        if let Some(receipt) = ledger.open().pop() {
+        if let Some(receipt) = tracker.open().pop() {
             // Cannot fail: the receiver is still in scope.
             let _ = sender.send(EncodedBatch { chunk, receipt, lease: None });
         }
-        ledgers.push(ledger);
+        trackers.push(tracker);
     }
     drop(sender);
-    let again = std::sync::Mutex::new((vec![false; ledgers.len()], refused));
+    let rejected = std::sync::Mutex::new((vec![false; trackers.len()], on_rejected));
     let dead_letter = |letter: &DeadLetter<'_>| {
         let Some(frame) = &letter.frame else { return Ok(()) };
         let at = frame.key.seq as usize;
-        let mut again = again.lock().unwrap_or_else(|e| e.into_inner());
-        if let Some(mark) = again.0.get_mut(at) {
-            *mark = true;
-            (again.1)(at, letter);
+        let mut rejected = rejected.lock().unwrap_or_else(|e| e.into_inner());
+        if let Some(flag) = rejected.0.get_mut(at) {
+            *flag = true;
+            (rejected.1)(at, letter);
         }
         Ok(())
     };
     let health = SinkHealth::default();
-    let place = DeliveryContext {
+    let context = DeliveryContext {
         name: &branch.name,
         counters: &counters,
         health: &health,
         dead_letter: &dead_letter,
-        keep_letters: &|| Ok(()),
+        sync_dead_letters: &|| Ok(()),
         giving_up,
         stopping: giving_up,
-        yard: Arc::default(),
+        pool: Arc::default(),
         fail_fast: false,
     };
-    let delivery = remote.delivery().with(&branch.delivery);
+    let delivery = remote.delivery().with_settings(&branch.delivery);
     let ended =
-        runtime.block_on(delivery::run(remote.as_ref(), &delivery, place, DeliveryStorage::default(), inbox));
+        runtime.block_on(delivery::run(remote.as_ref(), &delivery, context, DeliveryStorage::default(), inbox));
     if let Delivered::Left(why) = ended {
         tracing::warn!("{}: {why}", branch.name);
     }
-    let again = again.into_inner().unwrap_or_else(|e| e.into_inner()).0;
-    let outcome = ledgers.iter().zip(again).map(|(ledger, again)| match (again, ledger.is_lost(0)) {
-        (true, _) => ReplayResult::Refused,
-        (false, false) if ledger.in_flight() == 0 => ReplayResult::Stored,
-        _ => ReplayResult::Left,
+    let rejected = rejected.into_inner().unwrap_or_else(|e| e.into_inner()).0;
+    let outcome = trackers.iter().zip(rejected).map(|(tracker, again)| match (again, tracker.is_lost(0)) {
+        (true, _) => ReplayResult::Rejected,
+        (false, false) if tracker.in_flight() == 0 => ReplayResult::Stored,
+        _ => ReplayResult::Undelivered,
     });
     Ok(outcome.collect())
 }

@@ -26,18 +26,18 @@ enum DryRunFormat {
 }
 
 /// Wraps a sink so that it prints instead of sending. Summary sinks only print anyway and stay unchanged.
-pub(super) fn shown(name: &str, sink: AnySink) -> AnySink {
+pub(super) fn wrap(name: &str, sink: AnySink) -> AnySink {
     match sink {
         AnySink::Sink(inner) => {
             AnySink::Sink(Box::new(DryRunSink { name: name.to_owned(), inner: DryRunFormat::Local(inner) }))
         }
-        AnySink::Remote(inner) => {
+        AnySink::Network(inner) => {
             AnySink::Sink(Box::new(DryRunSink { name: name.to_owned(), inner: DryRunFormat::Remote(inner) }))
         }
         AnySink::Metrics(_) => {
             AnySink::Metrics(Box::new(DryRunMetrics { name: name.to_owned(), last: Mutex::default() }))
         }
-        fold @ AnySink::Fold(_) => fold,
+        fold @ AnySink::Summary(_) => fold,
     }
 }
 
@@ -52,22 +52,22 @@ impl MetricSink for DryRunMetrics {
         Ok(())
     }
 
-    fn show(&self, metrics: Arc<MetricsSnapshot>) {
+    fn publish(&self, metrics: Arc<MetricsSnapshot>) {
         *self.last.lock().unwrap_or_else(|e| e.into_inner()) = metrics;
     }
 
     fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {
         let last = self.last.lock().unwrap_or_else(|e| e.into_inner()).clone();
-        let _alone = ConsoleStream::Stdout.reader().make_room();
+        let _guard = ConsoleStream::Stdout.reader().clear_progress();
         let mut out = std::io::stdout().lock();
         let text = ExpositionFormat::Text.encode(&last);
         let written = writeln!(out, "{} <-", self.name).and_then(|()| out.write_all(&text));
-        Box::pin(std::future::ready(written.map_err(gone)))
+        Box::pin(std::future::ready(written.map_err(stdout_error)))
     }
 }
 
 /// Converts a stdout write error.
-fn gone(cause: std::io::Error) -> SendError {
+fn stdout_error(cause: std::io::Error) -> SendError {
     let destination = "stdout".to_owned();
     match cause.kind() {
         std::io::ErrorKind::BrokenPipe => SendError::Closed { destination },
@@ -77,15 +77,15 @@ fn gone(cause: std::io::Error) -> SendError {
 
 impl DryRunSink {
     fn write(&self, chunk: &Chunk) -> std::io::Result<()> {
-        let _alone = ConsoleStream::Stdout.reader().make_room();
+        let _guard = ConsoleStream::Stdout.reader().clear_progress();
         let mut out = std::io::stdout().lock();
         for at in 0..chunk.frames.len() {
             write!(out, "{} <- ", self.name)?;
             let body = match &self.inner {
                 DryRunFormat::Local(_) => Cow::Borrowed(chunk.body(at)),
                 DryRunFormat::Remote(remote) => {
-                    let (frame, head, body) = (&chunk.frames[at], chunk.head(at), chunk.body(at));
-                    remote.letter(&RequestFrame { frame, head, body })
+                    let (frame, head, body) = (&chunk.frames[at], chunk.header(at), chunk.body(at));
+                    remote.dead_letter_body(&RequestFrame { frame, header: head, body })
                 }
             };
             out.write_all(&body)?;
@@ -108,7 +108,7 @@ impl Sink for DryRunSink {
     fn encode(&self, event: Event<'_>, chunk: &mut Chunk) {
         match &self.inner {
             DryRunFormat::Local(sink) => sink.encode(event, chunk),
-            DryRunFormat::Remote(remote) if remote.takes(&event) => remote.encode(event, chunk),
+            DryRunFormat::Remote(remote) if remote.accepts(&event) => remote.encode(event, chunk),
             DryRunFormat::Remote(_) => chunk.count += 1,
         }
     }
@@ -124,7 +124,7 @@ impl Sink for DryRunSink {
     ) -> BoxFuture<'a, Result<ChunkResult, SendError>> {
         let result = match self.write(chunk) {
             Ok(()) => Ok(ChunkResult::AllStored),
-            Err(cause) => Err(gone(cause)),
+            Err(cause) => Err(stdout_error(cause)),
         };
         Box::pin(std::future::ready(result))
     }

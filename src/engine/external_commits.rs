@@ -14,15 +14,15 @@ use super::partition_state::first_awaited;
 /// The partitions whose offsets are stored externally.
 #[derive(Debug, Default)]
 pub(super) struct ExternalCommits {
-    all: Mutex<Vec<ExternalPartition>>,
+    partitions: Mutex<Vec<ExternalPartition>>,
 }
 
 #[derive(Debug)]
 struct ExternalPartition {
     number: usize,
-    ledger: Arc<AckTracker>,
-    safe: Arc<CommittedOffset>,
-    gone: bool,
+    tracker: Arc<AckTracker>,
+    committed: Arc<CommittedOffset>,
+    closed: bool,
 }
 
 /// Offsets to publish once the data before them is durable.
@@ -30,46 +30,46 @@ pub(super) struct PendingCommits(Vec<(Arc<CommittedOffset>, u64, bool)>);
 
 impl ExternalCommits {
     fn lock(&self) -> MutexGuard<'_, Vec<ExternalPartition>> {
-        self.all.lock().unwrap_or_else(|e| e.into_inner())
+        self.partitions.lock().unwrap_or_else(|e| e.into_inner())
     }
 
     /// Registers a partition.
-    pub(super) fn open(&self, number: usize, ledger: &Arc<AckTracker>, safe: Arc<CommittedOffset>) {
-        self.lock().push(ExternalPartition { number, ledger: ledger.clone(), safe, gone: false });
+    pub(super) fn open(&self, number: usize, tracker: &Arc<AckTracker>, committed: Arc<CommittedOffset>) {
+        self.lock().push(ExternalPartition { number, tracker: tracker.clone(), committed, closed: false });
     }
 
     /// Marks a partition as closed, after its last resume point.
-    pub(super) fn gone(&self, number: usize) {
+    pub(super) fn close(&self, number: usize) {
         for entry in self.lock().iter_mut().filter(|entry| entry.number == number) {
-            entry.gone = true;
+            entry.closed = true;
         }
     }
 
     /// Whether a source waits for the final commit of a closed partition.
-    pub(super) fn waits(&self) -> bool {
-        self.lock().iter().any(|entry| entry.gone)
+    pub(super) fn awaits_final_commit(&self) -> bool {
+        self.lock().iter().any(|entry| entry.closed)
     }
 
     /// Collects the offsets that have advanced in the ack trackers.
-    pub(super) fn look(&self) -> PendingCommits {
-        let mut looks = Vec::new();
+    pub(super) fn poll(&self) -> PendingCommits {
+        let mut commits = Vec::new();
         self.lock().retain(|entry| {
             // The source stopped waiting and dropped its handle.
-            if entry.gone && Arc::strong_count(&entry.safe) == 1 {
+            if entry.closed && Arc::strong_count(&entry.committed) == 1 {
                 return false;
             }
-            if entry.safe.is_settled() {
+            if entry.committed.is_drained() {
                 return false;
             }
-            let settled = entry.gone && entry.ledger.is_settled();
-            let offset = safe_offset(&entry.ledger.passed());
-            if offset > entry.safe.offset() || settled {
-                looks.push((entry.safe.clone(), offset, settled));
+            let fully_acked = entry.closed && entry.tracker.is_fully_acked();
+            let offset = committable_offset(&entry.tracker.passed());
+            if offset > entry.committed.offset() || fully_acked {
+                commits.push((entry.committed.clone(), offset, fully_acked));
             }
             // Keep polling the entry until its final offset is published.
             true
         });
-        PendingCommits(looks)
+        PendingCommits(commits)
     }
 }
 
@@ -80,20 +80,20 @@ impl PendingCommits {
 
     /// Publishes the offsets to the sources. The data before them must be durable.
     pub(super) fn publish(self) {
-        for (safe, offset, settled) in self.0 {
-            safe.publish(offset, settled);
+        for (committed, offset, fully_acked) in self.0 {
+            committed.publish(offset, fully_acked);
         }
     }
 }
 
 /// The number of records before the first one that any branch has not acked or still buffers.
-fn safe_offset(passed: &[Option<Arc<ResumePoint>>]) -> u64 {
-    let of = |(branch, mark): (usize, &Option<Arc<ResumePoint>>)| {
-        let Some(mark) = mark else { return 0 };
-        let first = mark.owed.get(branch).and_then(|owed| first_awaited(owed));
-        first.map_or(mark.seq, |first| first.saturating_sub(1).min(mark.seq))
+fn committable_offset(passed: &[Option<Arc<ResumePoint>>]) -> u64 {
+    let branch_offset = |(branch, point): (usize, &Option<Arc<ResumePoint>>)| {
+        let Some(point) = point else { return 0 };
+        let first = point.pending_keys.get(branch).and_then(|owed| first_awaited(owed));
+        first.map_or(point.seq, |first| first.saturating_sub(1).min(point.seq))
     };
-    passed.iter().enumerate().map(of).min().unwrap_or(0)
+    passed.iter().enumerate().map(branch_offset).min().unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -101,32 +101,32 @@ mod tests {
     use super::*;
     use crate::event::EventKey;
 
-    fn mark(seq: u64, owed: Vec<Vec<(u64, u32)>>) -> Option<Arc<ResumePoint>> {
+    fn resume_point(seq: u64, pending_keys: Vec<Vec<(u64, u32)>>) -> Option<Arc<ResumePoint>> {
         Some(Arc::new(ResumePoint {
             batch: 0,
             serial: 0,
             position: seq.into(),
             seq,
-            memory: Vec::new(),
-            owed,
+            states: Vec::new(),
+            pending_keys,
             fallback: None,
-            cut: 0,
+            last_flush: 0,
             epoch: 0,
-            look: 0,
+            sink_poll: 0,
         }))
     }
 
     #[test]
     fn offset_waits_for_every_branch_and_for_buffered_records() {
         for (passed, safe) in [
-            (vec![mark(20, vec![vec![]])], 20),
-            (vec![mark(20, vec![vec![(15, 0), (18, 1)]])], 14),
-            (vec![mark(20, vec![vec![(2, EventKey::LATE + 1), (18, 1)]])], 17),
-            (vec![mark(20, vec![vec![], vec![]]), mark(12, vec![vec![], vec![]])], 12),
-            (vec![mark(20, vec![vec![], vec![(3, 0)]]), mark(20, vec![vec![], vec![(4, 0)]])], 3),
-            (vec![mark(20, vec![vec![], vec![]]), None], 0),
+            (vec![resume_point(20, vec![vec![]])], 20),
+            (vec![resume_point(20, vec![vec![(15, 0), (18, 1)]])], 14),
+            (vec![resume_point(20, vec![vec![(2, EventKey::LATE + 1), (18, 1)]])], 17),
+            (vec![resume_point(20, vec![vec![], vec![]]), resume_point(12, vec![vec![], vec![]])], 12),
+            (vec![resume_point(20, vec![vec![], vec![(3, 0)]]), resume_point(20, vec![vec![], vec![(4, 0)]])], 3),
+            (vec![resume_point(20, vec![vec![], vec![]]), None], 0),
         ] {
-            assert_eq!(safe_offset(&passed), safe);
+            assert_eq!(committable_offset(&passed), safe);
         }
     }
 
@@ -136,14 +136,14 @@ mod tests {
         let safe = Arc::new(CommittedOffset::new(5));
         elsewhere.open(1, &ledger, safe.clone());
         let receipt = ledger.open().remove(0);
-        ledger.mark(ResumePoint::clone(&mark(9, vec![vec![]]).unwrap()));
-        elsewhere.gone(1);
-        elsewhere.look().publish();
-        assert_eq!((safe.offset(), safe.is_settled()), (5, false));
-        receipt.delivered();
-        elsewhere.look().publish();
-        assert_eq!((safe.offset(), safe.is_settled()), (9, true));
-        elsewhere.look();
-        assert!(!elsewhere.waits());
+        ledger.add_resume_point(ResumePoint::clone(&resume_point(9, vec![vec![]]).unwrap()));
+        elsewhere.close(1);
+        elsewhere.poll().publish();
+        assert_eq!((safe.offset(), safe.is_drained()), (5, false));
+        receipt.ack();
+        elsewhere.poll().publish();
+        assert_eq!((safe.offset(), safe.is_drained()), (9, true));
+        elsewhere.poll();
+        assert!(!elsewhere.awaits_final_commit());
     }
 }

@@ -34,36 +34,36 @@ pub(super) use runner::LaneRunner;
 
 struct Lane {
     shared: Arc<EngineState>,
-    slots: FxHashMap<usize, PartitionState>,
+    partitions: FxHashMap<usize, PartitionState>,
     /// Reused for every batch.
     batch: Batch,
     /// Per branch: its output for the current batch.
-    outs: Vec<BranchOutput>,
+    outputs: Vec<BranchOutput>,
     /// Per branch: this lane's total for a summary sink.
     totals: LaneTotals,
     /// During a rerun: the events on which a stage panics.
-    culprits: Option<Vec<PoisonRecord>>,
+    poisoned: Option<Vec<PoisonRecord>>,
 }
 
 /// A branch's output for the current batch.
 struct BranchOutput {
-    what: LaneMessage,
+    payload: BranchPayload,
     /// Events skipped because the branch received them before the last restart.
     replayed: u64,
     /// Counts from the branch's own stages.
-    own: BatchCounts,
+    counts: BatchCounts,
 }
 
-enum LaneMessage {
+enum BranchPayload {
     Sink {
         chunk: Chunk,
     },
-    Fold {
+    Summary {
         scratch: AnyTotal,
         absorbed: u64,
     },
     /// The delta of an aggregating stage before the sink.
-    Part {
+    Delta {
         scratch: AnyTotal,
         absorbed: u64,
         filled: bool,
@@ -72,237 +72,237 @@ enum LaneMessage {
 
 impl Lane {
     fn new(shared: Arc<EngineState>) -> Lane {
-        let outs = shared
+        let outputs = shared
             .branches
             .iter()
             .map(|branch| {
-                let what = match (branch.fold(), &branch.sink) {
-                    (Some(fold), _) => LaneMessage::Part { scratch: fold.part(), absorbed: 0, filled: false },
-                    (None, AnySink::Fold(fold)) => LaneMessage::Fold { scratch: fold.scratch(), absorbed: 0 },
-                    (None, _) => LaneMessage::Sink { chunk: Chunk::default() },
+                let payload = match (branch.aggregator(), &branch.sink) {
+                    (Some(aggregator), _) => BranchPayload::Delta { scratch: aggregator.new_delta(), absorbed: 0, filled: false },
+                    (None, AnySink::Summary(summary)) => BranchPayload::Summary { scratch: summary.scratch(), absorbed: 0 },
+                    (None, _) => BranchPayload::Sink { chunk: Chunk::default() },
                 };
-                BranchOutput { what, replayed: 0, own: BatchCounts::default() }
+                BranchOutput { payload, replayed: 0, counts: BatchCounts::default() }
             })
             .collect();
         let totals = shared
             .branches
             .iter()
             .map(|branch| match &branch.sink {
-                AnySink::Fold(fold) => Some(fold.total()),
-                AnySink::Sink(_) | AnySink::Remote(_) | AnySink::Metrics(_) => None,
+                AnySink::Summary(summary) => Some(summary.total()),
+                AnySink::Sink(_) | AnySink::Network(_) | AnySink::Metrics(_) => None,
             })
             .collect();
-        let nobody = Arc::new(PartitionId {
+        let placeholder = Arc::new(PartitionId {
             key: String::new(),
             name: String::new(),
             identity: crate::event::Identity::Stream,
             origin: Arc::default(),
         });
-        let batch = Batch::new(nobody, Text::default());
-        Lane { shared, slots: FxHashMap::default(), batch, outs, totals, culprits: None }
+        let batch = Batch::new(placeholder, Text::default());
+        Lane { shared, partitions: FxHashMap::default(), batch, outputs, totals, poisoned: None }
     }
 
-    fn take(&mut self, mut delivery: SourceBatch) {
+    fn process(&mut self, mut incoming: SourceBatch) {
         failpoint::point("lane-before");
-        if let Some(opened) = delivery.opened.take() {
-            self.shared.save_beginnings();
-            let slot = PartitionState::new(&self.shared, &delivery, opened);
-            self.slots.insert(delivery.number, slot);
+        if let Some(opened) = incoming.opened.take() {
+            self.shared.save_start_positions();
+            let state = PartitionState::new(&self.shared, &incoming, opened);
+            self.partitions.insert(incoming.number, state);
         }
-        let Some(mut slot) = self.slots.remove(&delivery.number) else {
-            tracing::error!(partition = %delivery.partition.name, "received a batch for a partition that is not open");
+        let Some(mut state) = self.partitions.remove(&incoming.number) else {
+            tracing::error!(partition = %incoming.partition.name, "received a batch for a partition that is not open");
             return;
         };
         // The partition may have been renamed.
-        slot.partition = delivery.partition;
-        let is_news = delivery.caught_up && slot.catch_up(&self.shared);
-        if delivery.buffer.bytes.is_empty() && delivery.end.is_none() && !delivery.gone && !is_news {
-            self.slots.insert(delivery.number, slot);
+        state.partition = incoming.partition;
+        let notify_sinks = incoming.caught_up && state.catch_up(&self.shared);
+        if incoming.buffer.bytes.is_empty() && incoming.end.is_none() && !incoming.closed && !notify_sinks {
+            self.partitions.insert(incoming.number, state);
             return;
         }
-        let bytes = delivery.buffer.bytes.len() as u64;
-        let lease = delivery.buffer.lease.clone();
-        let feed = BatchInput {
-            seed: delivery.seed,
-            offset: delivery.offset,
-            read_at: delivery.read_at,
-            end: delivery.end,
-            came: delivery.read_at,
+        let bytes = incoming.buffer.bytes.len() as u64;
+        let lease = incoming.buffer.lease.clone();
+        let input = BatchInput {
+            seed: incoming.seed,
+            offset: incoming.offset,
+            read_at: incoming.read_at,
+            flush: incoming.end,
+            arrived_at: incoming.read_at,
         };
-        let (before, reading) = (slot.memory.snapshot(), slot.reading);
-        let text = Text::new(delivery.buffer);
+        let (snapshot, watermark) = (state.stages.snapshot(), state.watermark);
+        let text = Text::new(incoming.buffer);
         // The extra reference forces an in-place stage (redact) to copy, so a rerun sees the original bytes.
-        let kept = text.clone();
-        let whole = catch_unwind(AssertUnwindSafe(|| self.run(&mut slot, text, feed)));
-        if whole.is_err() {
-            slot.reading = reading;
-            self.rerun(&mut slot, before, kept.buf(), feed);
+        let original = text.clone();
+        let result = catch_unwind(AssertUnwindSafe(|| self.run(&mut state, text, input)));
+        if result.is_err() {
+            state.watermark = watermark;
+            self.rerun(&mut state, snapshot, original.buf(), input);
         }
-        drop(kept);
+        drop(original);
         failpoint::point("lane-encoded");
-        if delivery.gap {
-            slot.skip_gap(&self.shared);
-        } else if !delivery.gone {
-            slot.position = delivery.position;
+        if incoming.gap {
+            state.skip_gap(&self.shared);
+        } else if !incoming.closed {
+            state.position = incoming.position;
         }
         // More data may follow a gap immediately.
-        let feed = BatchInput { end: feed.end.filter(|_| !delivery.gap), ..feed };
-        slot.ended |= delivery.gone || matches!(feed.end, Some(FlushReason::Input));
-        slot.gone = delivery.gone;
-        match feed.end {
-            Some(FlushReason::Clock | FlushReason::Text | FlushReason::Life) if bytes == 0 => {
-                slot.reading.quiet.get_or_insert(feed.read_at);
+        let input = BatchInput { flush: input.flush.filter(|_| !incoming.gap), ..input };
+        state.ended |= incoming.closed || matches!(input.flush, Some(FlushReason::EndOfInput));
+        state.closed = incoming.closed;
+        match input.flush {
+            Some(FlushReason::Idle | FlushReason::EndOfText | FlushReason::ContainerExit) if bytes == 0 => {
+                state.watermark.idle_since.get_or_insert(input.read_at);
             }
-            Some(FlushReason::Clock | FlushReason::Text | FlushReason::Life) => {
-                slot.reading.quiet = Some(feed.read_at)
+            Some(FlushReason::Idle | FlushReason::EndOfText | FlushReason::ContainerExit) => {
+                state.watermark.idle_since = Some(input.read_at)
             }
-            _ if bytes > 0 => slot.reading.quiet = None,
+            _ if bytes > 0 => state.watermark.idle_since = None,
             _ => {}
         }
-        self.hand_on(&mut slot, feed, bytes, lease, delivery.ask);
+        self.dispatch(&mut state, input, bytes, lease, incoming.ack_notifier);
         failpoint::point("lane-handed-on");
         self.batch.clear();
-        let large = slot.is_large(&self.shared);
-        let due = self.shared.is_due(slot.marked) || feed.end.is_some() || delivery.gone || large;
-        if due && slot.unmarked {
-            slot.mark(&self.shared);
+        let large = state.has_large_delta(&self.shared);
+        let due = self.shared.is_checkpoint_due(state.resume_point_at) || input.flush.is_some() || incoming.closed || large;
+        if due && state.needs_resume_point {
+            state.take_resume_point(&self.shared);
         }
         // A full queue accepts no events, so an early checkpoint would not help.
-        if large && !self.shared.kept.is_full() {
+        if large && !self.shared.aggregates.is_full() {
             self.shared.save();
         }
-        if !delivery.gone {
-            self.slots.insert(delivery.number, slot);
-        } else if slot.elsewhere {
-            self.shared.elsewhere.gone(delivery.number);
-            for (counters, held) in self.shared.counters.iter().zip(&slot.held) {
-                let _moving = counters.moving();
-                counters.left_behind.add(*held);
-                counters.held.sub(*held);
+        if !incoming.closed {
+            self.partitions.insert(incoming.number, state);
+        } else if state.commits_externally {
+            self.shared.external_commits.close(incoming.number);
+            for (counters, buffered) in self.shared.counters.iter().zip(&state.buffered) {
+                let _moving = counters.update_guard();
+                counters.left_behind.add(*buffered);
+                counters.held.sub(*buffered);
             }
         }
     }
 
     /// Processes the input, leaving the results in `self.outputs` and `self.batch.counts`.
-    fn run(&mut self, slot: &mut PartitionState, text: Text, feed: BatchInput) {
-        if slot.memory.repeat.is_empty() {
-            self.run_batch(slot, text, feed);
+    fn run(&mut self, state: &mut PartitionState, text: Text, input: BatchInput) {
+        if state.stages.to_replay.is_empty() {
+            self.run_batch(state, text, input);
         } else {
-            self.run_with_cuts(slot, text, feed);
+            self.run_replaying_flushes(state, text, input);
         }
     }
 
     /// Decodes one batch and runs it through the stages and branches.
-    fn run_batch(&mut self, slot: &mut PartitionState, text: Text, feed: BatchInput) {
+    fn run_batch(&mut self, state: &mut PartitionState, text: Text, input: BatchInput) {
         let batch = &mut self.batch;
-        batch.reset(slot.partition.clone(), text);
-        batch.seeds[0] = feed.seed;
-        (batch.offset, batch.read_at) = (feed.offset, feed.read_at);
-        batch.before = slot.latest.max(slot.before);
-        (batch.reached, batch.ahead) = (slot.reading.latest, slot.reading.ahead);
-        batch.epoch = slot.numbering;
-        let memory = &mut slot.memory;
+        batch.reset(state.partition.clone(), text);
+        batch.seeds[0] = input.seed;
+        (batch.offset, batch.read_at) = (input.offset, input.read_at);
+        batch.previous_time = state.latest.max(state.restored_latest);
+        (batch.watermark, batch.unconfirmed_times) = (state.watermark.latest, state.watermark.ahead);
+        batch.epoch = state.pipeline_epoch;
+        let stages = &mut state.stages;
         if !batch.text.buf().is_empty() {
             stage_runner::search(&self.shared.stages, batch);
-            let before = memory.seq;
-            memory.seq = slot.decoder.decode(memory.decoder.as_mut(), batch, before);
-            batch.tally.read += (memory.seq - before).saturating_sub(batch.tally.unused);
+            let before = stages.seq;
+            stages.seq = state.decoder.decode(stages.decoder.as_mut(), batch, before);
+            batch.counts.read += (stages.seq - before).saturating_sub(batch.counts.unused);
         }
-        if let Some(end) = feed.end {
-            slot.decoder.release(memory.decoder.as_mut(), batch, feed.read_at, end);
+        if let Some(reason) = input.flush {
+            state.decoder.flush(stages.decoder.as_mut(), batch, input.read_at, reason);
         }
-        self.through(slot, feed);
+        self.run_stages(state, input);
     }
 
     /// Runs record by record, replaying each journalled flush after the same record as in the earlier run.
-    fn run_with_cuts(&mut self, slot: &mut PartitionState, text: Text, feed: BatchInput) {
-        let mut tally = BatchCounts::default();
+    fn run_replaying_flushes(&mut self, state: &mut PartitionState, text: Text, input: BatchInput) {
+        let mut counts = BatchCounts::default();
         let mut done = 0;
         while done < text.buf().len() {
-            self.repeat_cuts(slot, feed, &mut tally);
+            self.replay_flushes(state, input, &mut counts);
             let rest = &text.buf()[done..];
-            let (piece, came) = if slot.memory.repeat.is_empty() {
-                (rest, feed.came)
+            let (piece, arrived_at) = if state.stages.to_replay.is_empty() {
+                (rest, input.arrived_at)
             } else {
-                (&rest[..slot.decoder.first_record(rest)], 0)
+                (&rest[..state.decoder.first_record_len(rest)], 0)
             };
-            let own = BatchInput { offset: feed.offset + done as u64, came, end: None, ..feed };
+            let piece_input = BatchInput { offset: input.offset + done as u64, arrived_at, flush: None, ..input };
             done += piece.len();
-            self.run_batch(slot, Text::new(Buffer { bytes: piece.to_vec(), lease: None }), own);
-            tally.add(&self.batch.tally);
+            self.run_batch(state, Text::new(Buffer { bytes: piece.to_vec(), lease: None }), piece_input);
+            counts.add(&self.batch.counts);
         }
-        self.repeat_cuts(slot, feed, &mut tally);
-        if feed.end.is_some() {
-            self.run_batch(slot, Text::default(), feed);
-            tally.add(&self.batch.tally);
+        self.replay_flushes(state, input, &mut counts);
+        if input.flush.is_some() {
+            self.run_batch(state, Text::default(), input);
+            counts.add(&self.batch.counts);
         }
-        self.batch.tally = tally;
+        self.batch.counts = counts;
     }
 
     /// Replays the flushes that followed the last record, without journalling them again.
-    fn repeat_cuts(&mut self, slot: &mut PartitionState, feed: BatchInput, tally: &mut BatchCounts) {
-        let released = slot.released;
-        while let Some(cut) = slot.memory.repeat.pop_front_if(|cut| cut.seq <= slot.memory.seq) {
-            slot.memory.cut = cut.number;
-            let again = BatchInput { read_at: cut.now, end: Some(end_of(cut)), came: 0, ..feed };
-            self.run_batch(slot, Text::default(), again);
-            tally.add(&self.batch.tally);
+    fn replay_flushes(&mut self, state: &mut PartitionState, input: BatchInput, counts: &mut BatchCounts) {
+        let flushed = state.flushed;
+        while let Some(flush) = state.stages.to_replay.pop_front_if(|flush| flush.seq <= state.stages.seq) {
+            state.stages.last_flush = flush.number;
+            let replayed = BatchInput { read_at: flush.now, flush: Some(decode_flush_reason(flush)), arrived_at: 0, ..input };
+            self.run_batch(state, Text::default(), replayed);
+            counts.add(&self.batch.counts);
         }
-        slot.released = released;
+        state.flushed = flushed;
     }
 
     /// Runs the rows of the batch through stages and branches.
-    fn through(&mut self, slot: &mut PartitionState, feed: BatchInput) {
+    fn run_stages(&mut self, state: &mut PartitionState, input: BatchInput) {
         let rows = self.batch.rows.len();
-        let released = stage_runner::run(
+        let flushed = stage_runner::run(
             &self.shared.stages,
-            &mut slot.memory.stages[0],
+            &mut state.stages.states[0],
             &mut self.batch,
-            feed,
-            self.culprits.as_mut(),
+            input,
+            self.poisoned.as_mut(),
         );
-        slot.released |= released || (feed.end.is_some() && rows > 0);
+        state.flushed |= flushed || (input.flush.is_some() && rows > 0);
         for row in &self.batch.rows {
             let time = if row.engine_time == NO_TIME { row.timestamp } else { row.engine_time };
-            slot.latest = slot.latest.max(time);
-            slot.timed |= row.engine_time != NO_TIME;
-            slot.reading.see(row, feed.read_at);
+            state.latest = state.latest.max(time);
+            state.has_engine_time |= row.engine_time != NO_TIME;
+            state.watermark.observe(row, input.read_at);
         }
-        if slot.reading.latest == NO_TIME && !self.batch.rows.is_empty() {
+        if state.watermark.latest == NO_TIME && !self.batch.rows.is_empty() {
             // Not the read time: the file may be old, and its first timestamp may follow shortly.
-            slot.reading.timeless.get_or_insert_with(crate::event::unix_now);
+            state.watermark.untimed_since.get_or_insert_with(crate::event::unix_now);
         }
-        if let Some(culprits) = &mut self.culprits {
-            for culprit in culprits.iter_mut().filter(|culprit| culprit.branch.is_none()) {
-                culprit.branch = Some(stage_runner::ALL);
+        if let Some(poisoned) = &mut self.poisoned {
+            for culprit in poisoned.iter_mut().filter(|culprit| culprit.branch.is_none()) {
+                culprit.branch = Some(stage_runner::ALL_BRANCHES);
             }
         }
-        for at in 0..self.outs.len() {
-            self.branch(slot, at, feed);
+        for at in 0..self.outputs.len() {
+            self.run_branch(state, at, input);
         }
     }
 
     /// Runs a branch's stages over its own view of the batch, then encodes the result.
-    fn branch(&mut self, slot: &mut PartitionState, at: usize, feed: BatchInput) {
+    fn run_branch(&mut self, state: &mut PartitionState, at: usize, input: BatchInput) {
         let branch = &self.shared.branches[at];
-        let skips = slot.skips[at].touches(&self.batch);
-        let out = &mut self.outs[at];
+        let skips = state.replay_filters[at].may_skip(&self.batch);
+        let out = &mut self.outputs[at];
         let mut view;
         let batch = if branch.stages.is_empty() && !skips {
             &self.batch
         } else {
             view = self.batch.clone();
-            view.tally = BatchCounts::default();
-            let memories = &mut slot.memory.stages[at + 1];
-            slot.released |=
-                stage_runner::run(&branch.stages, memories, &mut view, feed, self.culprits.as_mut());
-            for culprit in self.culprits.iter_mut().flatten().filter(|culprit| culprit.branch.is_none()) {
+            view.counts = BatchCounts::default();
+            let states = &mut state.stages.states[at + 1];
+            state.flushed |=
+                stage_runner::run(&branch.stages, states, &mut view, input, self.poisoned.as_mut());
+            for culprit in self.poisoned.iter_mut().flatten().filter(|culprit| culprit.branch.is_none()) {
                 culprit.branch = Some(at);
             }
-            out.own.add(&view.tally);
+            out.counts.add(&view.counts);
             if skips {
                 for row in &mut view.rows {
-                    if row.alive() && slot.skips[at].skips(row.key) {
+                    if row.alive() && state.replay_filters[at].skips(row.key) {
                         row.flags.set(RowFlags::DEAD);
                         out.replayed += 1;
                     }
@@ -310,31 +310,31 @@ impl Lane {
             }
             &view
         };
-        match (&branch.sink, &mut out.what) {
-            (AnySink::Sink(sink), LaneMessage::Sink { chunk }) => {
+        match (&branch.sink, &mut out.payload) {
+            (AnySink::Sink(sink), BranchPayload::Sink { chunk }) => {
                 for index in batch.alive() {
                     sink.encode(Event { batch, index }, chunk);
                 }
             }
-            (AnySink::Remote(remote), LaneMessage::Sink { chunk }) => {
+            (AnySink::Network(remote), BranchPayload::Sink { chunk }) => {
                 for index in batch.alive() {
                     let event = Event { batch, index };
-                    match remote.takes(&event) {
+                    match remote.accepts(&event) {
                         true => remote.encode(event, chunk),
-                        false => out.own.dropped[DropReason::Filtered as usize] += 1,
+                        false => out.counts.dropped[DropReason::Filtered as usize] += 1,
                     }
                 }
             }
-            (AnySink::Fold(fold), LaneMessage::Fold { scratch, absorbed }) => {
+            (AnySink::Summary(summary), BranchPayload::Summary { scratch, absorbed }) => {
                 *absorbed += batch.alive().count() as u64;
-                fold.absorb(scratch, batch);
+                summary.absorb(scratch, batch);
             }
-            (_, LaneMessage::Part { scratch, absorbed, filled }) => {
-                let read = self.batch.tally.read > 0 || !batch.rows.is_empty() || !batch.calls.is_empty();
-                if let Some(fold) = branch.fold().filter(|_| read) {
+            (_, BranchPayload::Delta { scratch, absorbed, filled }) => {
+                let read = self.batch.counts.read > 0 || !batch.rows.is_empty() || !batch.calls.is_empty();
+                if let Some(aggregator) = branch.aggregator().filter(|_| read) {
                     *absorbed += batch.alive().count() as u64;
                     *filled = true;
-                    fold.absorb(scratch, batch);
+                    aggregator.absorb(scratch, batch);
                 }
             }
             _ => unreachable!("outputs match their branches"),
@@ -342,72 +342,72 @@ impl Lane {
     }
 
     /// Finishes a batch: updates counters, journals its flush, opens its receipts and sends the chunks to the sinks.
-    fn hand_on(
+    fn dispatch(
         &mut self,
-        slot: &mut PartitionState,
-        feed: BatchInput,
+        state: &mut PartitionState,
+        input: BatchInput,
         bytes: u64,
         lease: Option<Arc<dyn Lease>>,
-        ask: Option<AckNotifier>,
+        notifier: Option<AckNotifier>,
     ) {
         let shared = &self.shared;
-        shared.count(&self.batch.tally, bytes);
-        if std::mem::take(&mut slot.released) && slot.keeps {
-            let end = feed.end.map_or(0, code_of);
-            slot.cuts += 1;
-            slot.memory.cut = slot.cuts;
+        shared.record_counts(&self.batch.counts, bytes);
+        if std::mem::take(&mut state.flushed) && state.checkpointed {
+            let end = input.flush.map_or(0, encode_flush_reason);
+            state.max_flush += 1;
+            state.stages.last_flush = state.max_flush;
             // Any flushes still to be replayed are either already passed or unreachable.
-            slot.memory.repeat.clear();
-            let cut = FlushRecord { number: slot.cuts, seq: slot.memory.seq, now: feed.read_at, end };
-            shared.store_cuts(&slot.partition.key, &[cut]);
+            state.stages.to_replay.clear();
+            let flush = FlushRecord { number: state.max_flush, seq: state.stages.seq, now: input.read_at, end };
+            shared.journal_flushes(&state.partition.key, &[flush]);
         }
-        let receipts = slot.ledger.open_for(ask);
-        slot.unmarked = true;
-        for (at, (out, receipt)) in self.outs.iter_mut().zip(receipts).enumerate() {
+        let receipts = state.tracker.open_with_notifier(notifier);
+        state.needs_resume_point = true;
+        for (at, (out, receipt)) in self.outputs.iter_mut().zip(receipts).enumerate() {
             let counters = &shared.counters[at];
-            let (tally, own) = (&self.batch.tally, std::mem::take(&mut out.own));
-            let moving = counters.moving();
-            counters.read.add(tally.read);
-            counters.made.add(tally.made + own.made);
-            counters.joined.add(tally.joined + own.joined);
-            counters.dropped.add(tally.dropped.iter().chain(&own.dropped).sum());
-            counters.replayed.add(std::mem::take(&mut out.replayed) + tally.replayed);
-            let owed = slot.memory.owed(at);
-            let held = partition_state::held(&owed);
-            counters.held.add(held);
-            counters.held.sub(std::mem::replace(&mut slot.held[at], held));
-            match &mut out.what {
-                LaneMessage::Fold { .. } | LaneMessage::Part { .. } => {
-                    shared.commit(at, out, &mut self.totals[at], &mut slot.parts[at]);
+            let (counts, branch_counts) = (&self.batch.counts, std::mem::take(&mut out.counts));
+            let moving = counters.update_guard();
+            counters.read.add(counts.read);
+            counters.made.add(counts.emitted + branch_counts.emitted);
+            counters.joined.add(counts.joined + branch_counts.joined);
+            counters.dropped.add(counts.dropped.iter().chain(&branch_counts.dropped).sum());
+            counters.replayed.add(std::mem::take(&mut out.replayed) + counts.replayed);
+            let pending = state.stages.pending_keys(at);
+            let buffered = partition_state::count_buffered(&pending);
+            counters.held.add(buffered);
+            counters.held.sub(std::mem::replace(&mut state.buffered[at], buffered));
+            match &mut out.payload {
+                BranchPayload::Summary { .. } | BranchPayload::Delta { .. } => {
+                    shared.commit(at, out, &mut self.totals[at], &mut state.deltas[at]);
                     drop(moving);
-                    receipt.delivered();
+                    receipt.ack();
                 }
-                LaneMessage::Sink { chunk } => {
+                BranchPayload::Sink { chunk } => {
                     let events = chunk.frames.len() as u64 + chunk.count;
-                    let way = &shared.ways[at];
-                    if events == 0 && !way.wants_frontiers {
-                        receipt.delivered();
+                    let sink = &shared.sinks[at];
+                    if events == 0 && !sink.wants_watermarks {
+                        receipt.ack();
                         continue;
                     }
                     counters.in_flight.add(events);
-                    if let AnySink::Remote(remote) = &shared.branches[at].sink {
-                        let keys = owed.iter().map(|&(seq, index)| EventKey { seq, index });
+                    if let AnySink::Network(remote) = &shared.branches[at].sink {
+                        let keys = pending.iter().map(|&(seq, index)| EventKey { seq, index });
                         remote.seal(chunk, keys.filter(|key| !key.is_late()).min());
                     }
                     drop(moving);
-                    let (first, read) = (partition_state::first_held(&owed), slot.memory.seq);
-                    let held = slot.timed.then_some(first);
+                    let (first, read) = (partition_state::first_buffered(&pending), state.stages.seq);
+                    let held = state.has_engine_time.then_some(first);
                     let from = ChunkOrigin {
-                        partition: slot.number,
-                        frontier: slot.fronts[at].advance(held.unwrap_or(u64::MAX), read, slot.latest),
-                        held,
-                        ended: slot.ended,
-                        caught_up: matches!(feed.end, Some(FlushReason::Clock | FlushReason::Text)),
-                        backlog: slot.backlog(first),
+                        partition: state.number,
+                        watermark: state.branch_watermarks[at].advance(held.unwrap_or(u64::MAX), read, state.latest),
+                        first_buffered: held,
+                        ended: state.ended,
+                        caught_up: matches!(input.flush, Some(FlushReason::Idle | FlushReason::EndOfText)),
+                        backlog: state.backlog(first),
                         lease: lease.clone(),
                     };
-                    let chunk = std::mem::replace(chunk, way.empty_chunk());
-                    way.send(PendingChunk { chunk, from, receipt, lease: lease.clone() });
+                    let chunk = std::mem::replace(chunk, sink.empty_chunk());
+                    sink.send(PendingChunk { chunk, from, receipt, lease: lease.clone() });
                 }
             }
         }
@@ -416,28 +416,28 @@ impl Lane {
     /// Runs after all sources have stopped. Flushes partitions that cannot resume; the others keep their buffered
     /// records in the saved state.
     fn finish(&mut self) {
-        let numbers: Vec<usize> = self.slots.keys().copied().collect();
+        let numbers: Vec<usize> = self.partitions.keys().copied().collect();
         for number in numbers {
-            let Some(mut slot) = self.slots.remove(&number) else { continue };
-            if !slot.ended && !slot.keeps && !slot.elsewhere {
-                let feed = BatchInput {
+            let Some(mut state) = self.partitions.remove(&number) else { continue };
+            if !state.ended && !state.checkpointed && !state.commits_externally {
+                let input = BatchInput {
                     seed: 0,
                     offset: 0,
                     read_at: NO_TIME,
-                    end: Some(FlushReason::Input),
-                    came: NO_TIME,
+                    flush: Some(FlushReason::EndOfInput),
+                    arrived_at: NO_TIME,
                 };
-                let before = slot.memory.snapshot();
-                let done = catch_unwind(AssertUnwindSafe(|| self.run(&mut slot, Text::default(), feed)));
-                if done.is_err() {
-                    self.rerun(&mut slot, before, &[], feed);
+                let snapshot = state.stages.snapshot();
+                let result = catch_unwind(AssertUnwindSafe(|| self.run(&mut state, Text::default(), input)));
+                if result.is_err() {
+                    self.rerun(&mut state, snapshot, &[], input);
                 }
-                slot.ended = true;
-                self.hand_on(&mut slot, feed, 0, None, None);
+                state.ended = true;
+                self.dispatch(&mut state, input, 0, None, None);
                 self.batch.clear();
             }
-            if slot.unmarked && (slot.keeps || !slot.elsewhere) {
-                slot.mark(&self.shared);
+            if state.needs_resume_point && (state.checkpointed || !state.commits_externally) {
+                state.take_resume_point(&self.shared);
             }
         }
     }
@@ -449,16 +449,16 @@ pub(super) struct BatchInput {
     seed: u128,
     offset: u64,
     pub(super) read_at: Nanos,
-    pub(super) end: Option<FlushReason>,
+    pub(super) flush: Option<FlushReason>,
     /// The arrival time passed to stages. It is 0 while flushes remain to be replayed, because the records must appear
     /// older than those flushes.
-    pub(super) came: Nanos,
+    pub(super) arrived_at: Nanos,
 }
 
 impl BatchInput {
     /// Metadata for a single record that has no source.
-    pub(super) fn of_one(now: Nanos, end: FlushReason) -> BatchInput {
-        BatchInput { seed: 0, offset: 0, read_at: now, end: Some(end), came: now }
+    pub(super) fn standalone(now: Nanos, reason: FlushReason) -> BatchInput {
+        BatchInput { seed: 0, offset: 0, read_at: now, flush: Some(reason), arrived_at: now }
     }
 }
 
@@ -469,20 +469,20 @@ impl EngineState {
         at: usize,
         out: &mut BranchOutput,
         total: &mut Option<AnyTotal>,
-        part: &mut Option<AnyTotal>,
+        delta: &mut Option<AnyTotal>,
     ) {
         let branch = &self.branches[at];
-        let absorbed = match &mut out.what {
-            LaneMessage::Sink { .. } => return,
-            LaneMessage::Fold { scratch, absorbed } => {
-                if let (AnySink::Fold(fold), Some(total)) = (&branch.sink, total) {
-                    fold.commit(total, scratch);
+        let absorbed = match &mut out.payload {
+            BranchPayload::Sink { .. } => return,
+            BranchPayload::Summary { scratch, absorbed } => {
+                if let (AnySink::Summary(summary), Some(total)) = (&branch.sink, total) {
+                    summary.commit(total, scratch);
                 }
                 absorbed
             }
-            LaneMessage::Part { scratch, absorbed, filled } => {
-                if let Some(fold) = branch.fold().filter(|_| std::mem::take(filled)) {
-                    fold.merge(part.get_or_insert_with(|| fold.part()), scratch);
+            BranchPayload::Delta { scratch, absorbed, filled } => {
+                if let Some(aggregator) = branch.aggregator().filter(|_| std::mem::take(filled)) {
+                    aggregator.merge(delta.get_or_insert_with(|| aggregator.new_delta()), scratch);
                 }
                 absorbed
             }
@@ -491,22 +491,22 @@ impl EngineState {
     }
 }
 
-fn end_of(cut: FlushRecord) -> FlushReason {
-    match cut.end {
-        1 => FlushReason::Life,
-        2 => FlushReason::Input,
-        3 => FlushReason::Text,
-        4 => FlushReason::Pause,
-        _ => FlushReason::Clock,
+fn decode_flush_reason(flush: FlushRecord) -> FlushReason {
+    match flush.end {
+        1 => FlushReason::ContainerExit,
+        2 => FlushReason::EndOfInput,
+        3 => FlushReason::EndOfText,
+        4 => FlushReason::LivePause,
+        _ => FlushReason::Idle,
     }
 }
 
-fn code_of(end: FlushReason) -> u8 {
-    match end {
-        FlushReason::Clock => 0,
-        FlushReason::Life => 1,
-        FlushReason::Input => 2,
-        FlushReason::Text => 3,
-        FlushReason::Pause => 4,
+fn encode_flush_reason(reason: FlushReason) -> u8 {
+    match reason {
+        FlushReason::Idle => 0,
+        FlushReason::ContainerExit => 1,
+        FlushReason::EndOfInput => 2,
+        FlushReason::EndOfText => 3,
+        FlushReason::LivePause => 4,
     }
 }

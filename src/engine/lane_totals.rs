@@ -12,11 +12,11 @@ pub(super) fn finish(branches: &[Branch], lanes: Vec<LaneTotals>) -> Vec<(String
     let mut columns: Vec<_> = lanes.into_iter().map(Vec::into_iter).collect();
     for branch in branches {
         let mut parts = columns.iter_mut().filter_map(|lane| lane.next().flatten());
-        let (AnySink::Fold(fold), Some(mut total)) = (&branch.sink, parts.next()) else { continue };
+        let (AnySink::Summary(summary), Some(mut total)) = (&branch.sink, parts.next()) else { continue };
         for part in parts {
-            fold.merge(&mut total, part);
+            summary.merge(&mut total, part);
         }
-        if let Err(error) = fold.finish(&total) {
+        if let Err(error) = summary.finish(&total) {
             failed.push((branch.name.clone(), error));
         }
     }

@@ -45,7 +45,7 @@ use crate::telemetry::{BranchCounters, Progress};
 pub use dlq_replay::{ReplayResult, resend};
 pub use record_filter::RecordFilter;
 pub use run::run;
-pub use state_dir::{claim_home, has_positions, home};
+pub use state_dir::{claim_pipeline_dir, has_checkpoint, pipeline_dir};
 
 use external_commits::ExternalCommits;
 
@@ -54,7 +54,7 @@ use checkpointer::Checkpointer;
 use sink_worker::{GivingUp, SinkHandle};
 
 /// Interval between resume points, and between checkpoints.
-const SAVE_EVERY: Duration = Duration::from_secs(1);
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Options for a run.
 #[derive(Clone, Debug, Default)]
@@ -82,7 +82,7 @@ pub struct RunOutcome {
     /// The reader of a sink's output closed the pipe.
     pub closed: bool,
     /// Events read but not delivered by the shutdown deadline. If positions are saved, the next run reads them again.
-    pub left: u64,
+    pub undelivered: u64,
     /// Events that became dead letters.
     pub dead_letters: u64,
     /// Dead letters went to stderr, because there is no data directory.
@@ -90,18 +90,18 @@ pub struct RunOutcome {
     /// Events left in spools for the next run.
     pub spooled: u64,
     /// Records truncated at the size limit.
-    pub cut: u64,
+    pub truncated: u64,
     /// Name and counters of each branch.
     pub branches: Vec<(String, Arc<BranchCounters>)>,
 }
 
 impl RunOutcome {
     /// Merges a downstream run's outcome. Branch counters are already shared.
-    fn take(&mut self, behind: RunOutcome) {
-        self.failed.extend(behind.failed);
-        self.closed |= behind.closed;
-        self.dead_letters += behind.dead_letters;
-        self.spooled += behind.spooled;
+    fn merge(&mut self, downstream: RunOutcome) {
+        self.failed.extend(downstream.failed);
+        self.closed |= downstream.closed;
+        self.dead_letters += downstream.dead_letters;
+        self.spooled += downstream.spooled;
     }
 }
 
@@ -134,7 +134,7 @@ pub enum StartError {
     },
     /// The command requires a network sink.
     #[error("sink {name} is a local `{kind}` sink; dead letters can only be replayed to network sinks")]
-    NotRemote {
+    NotNetworkSink {
         /// Its name in the pipeline file.
         name: String,
         /// Its kind.
@@ -145,7 +145,7 @@ pub enum StartError {
     Thread(#[source] std::io::Error),
     /// Spawning threads kept failing during the run.
     #[error("stopping because no new thread can be started; {}", THREADS)]
-    Refused,
+    ThreadLimit,
 }
 
 /// State shared by lanes, sinks and the checkpointer.
@@ -153,17 +153,17 @@ struct EngineState {
     started: Instant,
     stages: Vec<PlannedStage>,
     branches: Vec<Branch>,
-    ways: Vec<SinkHandle>,
+    sinks: Vec<SinkHandle>,
     counters: Vec<Arc<BranchCounters>>,
     progress: Arc<Progress>,
-    saver: Option<Checkpointer>,
-    kept: AggregateStore,
-    keeps_positions: bool,
-    elsewhere: ExternalCommits,
+    checkpointer: Option<Checkpointer>,
+    aggregates: AggregateStore,
+    saves_positions: bool,
+    external_commits: ExternalCommits,
     dead_letters: DeadLetters,
-    dead: AtomicU64,
+    dead_letter_count: AtomicU64,
     /// Poison records, with their branch index, whose dead letters are not written yet.
-    panics: Mutex<VecDeque<(usize, Vec<u8>)>>,
+    poison_records: Mutex<VecDeque<(usize, Vec<u8>)>>,
     /// Events left in spools for the next run.
     spooled: AtomicU64,
     health: Vec<Arc<SinkHealth>>,
@@ -171,127 +171,127 @@ struct EngineState {
     giving_up: GivingUp,
     /// Shutdown was requested.
     stopping: AtomicBool,
-    troubles: Mutex<Vec<String>>,
+    errors: Mutex<Vec<String>>,
 }
 
 impl EngineState {
     /// Whether the next checkpoint is due. The interval starts short, so that a process that is repeatedly killed
     /// within its first second still makes progress.
-    fn is_due(&self, saved: Instant) -> bool {
-        saved.elapsed() >= SAVE_EVERY.min(self.started.elapsed() / 4)
+    fn is_checkpoint_due(&self, last_saved: Instant) -> bool {
+        last_saved.elapsed() >= CHECKPOINT_INTERVAL.min(self.started.elapsed() / 4)
     }
 
-    fn count(&self, tally: &BatchCounts, bytes: u64) {
+    fn record_counts(&self, counts: &BatchCounts, bytes: u64) {
         let progress = &self.progress;
         progress.bytes.add(bytes);
-        progress.records.add(tally.read);
-        progress.unparsed.add(tally.unparsed);
-        progress.misframed.add(tally.misframed);
-        progress.cut.add(tally.cut);
-        progress.type_misses.add(tally.type_misses);
-        progress.implausible_times.add(tally.implausible_times);
-        progress.redacted.add(tally.redacted);
-        progress.evicted.add(tally.evicted);
-        progress.in_period.add(tally.in_period);
+        progress.records.add(counts.read);
+        progress.unparsed.add(counts.unparsed);
+        progress.misframed.add(counts.misframed);
+        progress.truncated.add(counts.truncated);
+        progress.type_misses.add(counts.type_misses);
+        progress.implausible_times.add(counts.implausible_times);
+        progress.redacted.add(counts.redacted);
+        progress.evicted.add(counts.evicted);
+        progress.in_period.add(counts.in_period);
     }
 
     /// Registers a partition with the checkpointer. Returns its saved epoch, or 0.
     fn register(
         &self,
         key: &str,
-        ledger: &Arc<AckTracker>,
-        counted: &Arc<PartitionDelta>,
-        before: Option<SavedPartition>,
+        tracker: &Arc<AckTracker>,
+        delta: &Arc<PartitionDelta>,
+        previous: Option<SavedPartition>,
     ) -> u64 {
-        self.saver.as_ref().map_or(0, |saver| saver.register(key, ledger, counted, before))
+        self.checkpointer.as_ref().map_or(0, |saver| saver.register(key, tracker, delta, previous))
     }
 
     /// Saves the start positions of new partitions before any of their events are sent. Otherwise a kill would cause
     /// duplicates.
-    fn save_beginnings(&self) {
-        if self.saver.as_ref().is_some_and(Checkpointer::has_unsaved) {
+    fn save_start_positions(&self) {
+        if self.checkpointer.as_ref().is_some_and(Checkpointer::has_unsaved) {
             self.save();
         }
     }
 
     /// Number of sink state polls so far, for resume points.
-    fn looks(&self) -> u64 {
-        self.saver.as_ref().map_or(0, Checkpointer::looks)
+    fn sink_polls(&self) -> u64 {
+        self.checkpointer.as_ref().map_or(0, Checkpointer::sink_polls)
     }
 
-    fn store_cuts(&self, key: &str, cuts: &[FlushRecord]) {
-        if let Some(saver) = &self.saver
-            && let Err(error) = saver.store_cuts(key, cuts)
+    fn journal_flushes(&self, key: &str, flushes: &[FlushRecord]) {
+        if let Some(checkpointer) = &self.checkpointer
+            && let Err(error) = checkpointer.journal_flushes(key, flushes)
         {
-            self.trouble(format!("data directory: {}", error_chain(&error)));
+            self.report_error(format!("data directory: {}", error_chain(&error)));
         }
     }
 
     /// Writes a dead letter. The event may be acked only afterwards.
-    fn write_letter(&self, letter: &DeadLetter<'_>) -> std::io::Result<()> {
+    fn write_dead_letter(&self, letter: &DeadLetter<'_>) -> std::io::Result<()> {
         self.dead_letters.write_letter(letter)?;
-        self.dead.fetch_add(1, Ordering::Relaxed);
+        self.dead_letter_count.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
 
     /// Writes the dead letters of poison records. Lanes do not retry: on a write error the records stay queued and
     /// block checkpoints until they are written.
-    fn write_panics(&self) -> std::io::Result<()> {
-        let mut panics = self.panics.lock().unwrap_or_else(|e| e.into_inner());
-        while let Some((branch, body)) = panics.front() {
-            self.write_letter(&DeadLetter::new(&self.branches[*branch].name, body, "panic"))?;
-            panics.pop_front();
+    fn write_poison_records(&self) -> std::io::Result<()> {
+        let mut records = self.poison_records.lock().unwrap_or_else(|e| e.into_inner());
+        while let Some((branch, body)) = records.front() {
+            self.write_dead_letter(&DeadLetter::new(&self.branches[*branch].name, body, "panic"))?;
+            records.pop_front();
         }
         Ok(())
     }
 
     /// Dead-letters a poison record, or the `records` that a stage had buffered, in one branch or (`None`) in all.
-    fn panicked(&self, partition: &Arc<PartitionId>, line: &[u8], records: u64, branch: Option<usize>) {
+    fn dead_letter_poison(&self, partition: &Arc<PartitionId>, line: &[u8], records: u64, branch: Option<usize>) {
         for (at, counters) in self.counters.iter().enumerate() {
             if branch.is_some_and(|branch| branch != at) {
                 continue;
             }
             let stages = self.stages.iter().chain(&self.branches[at].stages);
-            let shown = stage_runner::shown(partition, line, stages);
-            self.panics.lock().unwrap_or_else(|e| e.into_inner()).push_back((at, shown));
+            let redacted = stage_runner::redact(partition, line, stages);
+            self.poison_records.lock().unwrap_or_else(|e| e.into_inner()).push_back((at, redacted));
             counters.dead_lettered.add(records);
         }
-        if let Err(error) = self.write_panics() {
-            self.trouble(format!("cannot write the dead letters: {error}"));
+        if let Err(error) = self.write_poison_records() {
+            self.report_error(format!("cannot write the dead letters: {error}"));
         }
         tracing::error!(partition = %partition.name, size = line.len(), "a stage panicked on this record; moving it to the dead letters");
     }
 
-    fn trouble(&self, text: String) {
-        let mut troubles = self.troubles.lock().unwrap_or_else(|e| e.into_inner());
-        if troubles.last() != Some(&text) {
+    fn report_error(&self, text: String) {
+        let mut errors = self.errors.lock().unwrap_or_else(|e| e.into_inner());
+        if errors.last() != Some(&text) {
             tracing::error!("{text}");
-            troubles.push(text);
-            troubles.truncate(100);
+            errors.push(text);
+            errors.truncate(100);
         }
     }
 
     fn save(&self) {
-        let look = self.elsewhere.look();
-        if self.saver.is_none() && look.is_empty() && self.kept.is_empty() {
+        let commits = self.external_commits.poll();
+        if self.checkpointer.is_none() && commits.is_empty() && self.aggregates.is_empty() {
             return;
         }
         // Dead letters are already acked, so they must be durable before any later position.
-        if let Err(error) = self.write_panics().and_then(|()| self.dead_letters.sync()) {
-            self.trouble(format!("cannot write the dead letters: {error}"));
+        if let Err(error) = self.write_poison_records().and_then(|()| self.dead_letters.sync()) {
+            self.report_error(format!("cannot write the dead letters: {error}"));
             return;
         }
-        let saved = match &self.saver {
-            Some(saver) => saver.save(&self.branches, &self.kept),
+        let saved = match &self.checkpointer {
+            Some(checkpointer) => checkpointer.save(&self.branches, &self.aggregates),
             None => {
-                self.kept.compose(&self.branches, None).show(&self.branches);
+                self.aggregates.snapshot(&self.branches, None).publish(&self.branches);
                 checkpointer::sync(&self.branches).map_err(Into::into)
             }
         };
         match saved {
-            Ok(()) => look.publish(),
+            Ok(()) => commits.publish(),
             Err(error) => {
-                self.trouble(format!("cannot write the checkpoint: {}", error_chain(&error)));
+                self.report_error(format!("cannot write the checkpoint: {}", error_chain(&error)));
             }
         }
     }

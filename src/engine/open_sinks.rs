@@ -21,14 +21,14 @@ use super::{EngineOptions, StartError, state_dir};
 pub(super) type SinkStart = Option<(SinkInbox, DeliveryStorage)>;
 
 /// Opens every sink. Network sinks connect later, without a deadline.
-pub(super) fn sinks(
+pub(super) fn open_all(
     plan: &Plan,
     saved: &Checkpoint,
     options: &EngineOptions,
     health: &[Arc<SinkHealth>],
     runtime: &Handle,
 ) -> Result<(Vec<SinkHandle>, Vec<SinkStart>), StartError> {
-    let mut ways = Vec::new();
+    let mut handles = Vec::new();
     let mut inboxes = Vec::new();
     for (branch, health) in plan.branches.iter().zip(health) {
         let failed = |cause| StartError::Sink { name: branch.name.clone(), cause };
@@ -36,30 +36,30 @@ pub(super) fn sinks(
             AnySink::Sink(sink) => {
                 sink.open(saved.sinks.get(&branch.name)).map_err(failed)?;
                 let (sender, inbox) = mpsc::channel();
-                ways.push(SinkHandle::new(Some(SinkOutbox::Local(sender)), sink.wants_frontiers()));
+                handles.push(SinkHandle::new(Some(SinkOutbox::Local(sender)), sink.wants_watermarks()));
                 inboxes.push(Some((SinkInbox::Local(inbox), DeliveryStorage::default())));
             }
-            AnySink::Remote(remote) => {
-                let _inside = runtime.enter();
+            AnySink::Network(remote) => {
+                let _guard = runtime.enter();
                 remote.open().map_err(failed)?;
-                let disk = disk(plan, branch, options.data_dir.as_deref(), health)?;
+                let storage = open_storage(plan, branch, options.data_dir.as_deref(), health)?;
                 let (sender, inbox) = tokio::sync::mpsc::unbounded_channel();
-                ways.push(SinkHandle::new(Some(SinkOutbox::Remote(sender)), false));
-                inboxes.push(Some((SinkInbox::Remote(inbox), disk)));
+                handles.push(SinkHandle::new(Some(SinkOutbox::Network(sender)), false));
+                inboxes.push(Some((SinkInbox::Network(inbox), storage)));
             }
             AnySink::Metrics(sink) => {
-                let _inside = runtime.enter();
+                let _guard = runtime.enter();
                 sink.open().map_err(failed)?;
-                ways.push(SinkHandle::new(None, false));
+                handles.push(SinkHandle::new(None, false));
                 inboxes.push(None);
             }
-            AnySink::Fold(_) => {
-                ways.push(SinkHandle::new(None, false));
+            AnySink::Summary(_) => {
+                handles.push(SinkHandle::new(None, false));
                 inboxes.push(None);
             }
         }
     }
-    Ok((ways, inboxes))
+    Ok((handles, inboxes))
 }
 
 /// Opens a network sink's spool, if there is a data directory.
@@ -67,47 +67,47 @@ pub(super) fn sinks(
 /// Unless configured, the spool is enabled if there are several sinks or the sink has groups that can fail
 /// independently. A leftover spool that is not enabled is still drained. It accepts new events only at shutdown, and
 /// never with `spool: false`.
-fn disk(
+fn open_storage(
     plan: &Plan,
     branch: &Branch,
     data_dir: Option<&Path>,
     health: &SinkHealth,
 ) -> Result<DeliveryStorage, StartError> {
     let Some(dir) = data_dir else { return Ok(DeliveryStorage::default()) };
-    let folder = state_dir::spool(dir, &plan.name, &branch.name);
+    let folder = state_dir::spool_dir(dir, &plan.name, &branch.name);
     let settings = match &branch.spool {
         Some(SpoolChoice::Settings(settings)) => Some(settings.clone()),
         Some(SpoolChoice::Given(true)) => Some(SpoolSettings::default()),
         Some(SpoolChoice::Given(false)) => None,
         None => {
-            let groups = matches!(&branch.sink, AnySink::Remote(remote) if remote.has_groups());
+            let groups = matches!(&branch.sink, AnySink::Network(remote) if remote.has_groups());
             (groups || plan.branches.len() > 1).then(SpoolSettings::default)
         }
     };
-    let refuge = (!matches!(branch.spool, Some(SpoolChoice::Given(false)))).then(|| folder.clone());
-    let closed = SpoolSettings { max_size: Size(0), ..SpoolSettings::default() };
-    let Some(settings) = settings.or_else(|| folder.is_dir().then_some(closed)) else {
-        return Ok(DeliveryStorage { spool: None, refuge });
+    let shutdown_spool = (!matches!(branch.spool, Some(SpoolChoice::Given(false)))).then(|| folder.clone());
+    let drain_only = SpoolSettings { max_size: Size(0), ..SpoolSettings::default() };
+    let Some(settings) = settings.or_else(|| folder.is_dir().then_some(drain_only)) else {
+        return Ok(DeliveryStorage { spool: None, fallback_dir: shutdown_spool });
     };
     health.spool_max.set(settings.max_size.0);
     let opened = Spool::open(&folder, settings);
     let spool = opened.map_err(|cause| StartError::Spool { name: branch.name.clone(), cause })?;
-    Ok(DeliveryStorage { spool: Some(spool), refuge })
+    Ok(DeliveryStorage { spool: Some(spool), fallback_dir: shutdown_spool })
 }
 
 /// Warns about spooled events whose sink was renamed or removed.
-pub(super) fn tell_of_left_spools(plan: &Plan, data_dir: &Path) {
+pub(super) fn warn_orphaned_spools(plan: &Plan, data_dir: &Path) {
     let found = std::fs::read_dir(data_dir.join("spool").join(&plan.name));
-    for folder in found.into_iter().flatten().flatten() {
-        let name = folder.file_name();
-        let is_used = |branch: &Branch| name == *branch.name && matches!(branch.sink, AnySink::Remote(_));
+    for entry in found.into_iter().flatten().flatten() {
+        let name = entry.file_name();
+        let is_used = |branch: &Branch| name == *branch.name && matches!(branch.sink, AnySink::Network(_));
         if plan.branches.iter().any(is_used) {
             continue;
         }
-        if let Ok(left) = Spool::inspect(&folder.path())
-            && left.events > 0
+        if let Ok(spool) = Spool::inspect(&entry.path())
+            && spool.events > 0
         {
-            let (events, name) = (left.events, name.display());
+            let (events, name) = (spool.events, name.display());
             tracing::warn!(
                 "{events} events are spooled for `{name}`, but this pipeline has no network sink of that name; \
                  add one to deliver them, or view them with `mcpp spool inspect`"

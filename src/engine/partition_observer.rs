@@ -11,23 +11,23 @@ use super::sink_worker::SinkMessage;
 
 impl PartitionObserver for EngineState {
     fn opened(&self, number: usize, key: &str, start: &serde_json::Value) {
-        self.kept.opened(number);
-        if let Some(saver) = self.saver.as_ref().filter(|_| self.keeps_positions) {
-            saver.opening(key, start);
+        self.aggregates.partition_opened(number);
+        if let Some(checkpointer) = self.checkpointer.as_ref().filter(|_| self.saves_positions) {
+            checkpointer.opening(key, start);
         }
-        for way in self.ways.iter().filter(|way| way.wants_frontiers) {
-            way.tell(SinkMessage::Opened(number));
+        for sink in self.sinks.iter().filter(|sink| sink.wants_watermarks) {
+            sink.send_message(SinkMessage::Opened(number));
         }
     }
     fn ready(&self) {}
     fn is_full(&self) -> bool {
-        self.kept.is_full()
+        self.aggregates.is_full()
     }
     fn forget(&self, key: &str) {
-        if let Some(saver) = &self.saver
-            && let Err(error) = saver.forget(key)
+        if let Some(checkpointer) = &self.checkpointer
+            && let Err(error) = checkpointer.forget(key)
         {
-            self.trouble(format!("data directory: {}", error_chain(&error)));
+            self.report_error(format!("data directory: {}", error_chain(&error)));
         }
     }
 }
@@ -35,7 +35,7 @@ impl PartitionObserver for EngineState {
 /// Notifies merging sinks once every source has opened its initial partitions.
 pub(super) struct StartupBarrier {
     pub(super) shared: Arc<EngineState>,
-    pub(super) missing: AtomicU64,
+    pub(super) remaining: AtomicU64,
 }
 
 impl PartitionObserver for StartupBarrier {
@@ -49,15 +49,15 @@ impl PartitionObserver for StartupBarrier {
         self.shared.is_full()
     }
     fn ready(&self) {
-        if self.missing.fetch_sub(1, Ordering::SeqCst) == 1 {
-            if let Some(saver) = &self.shared.saver {
-                saver.ready();
+        if self.remaining.fetch_sub(1, Ordering::SeqCst) == 1 {
+            if let Some(checkpointer) = &self.shared.checkpointer {
+                checkpointer.ready();
             }
-            self.shared.kept.ready();
+            self.shared.aggregates.ready();
             // Save before reading, so that a restart after an immediate kill uses the same start positions.
             self.shared.save();
-            for way in self.shared.ways.iter().filter(|way| way.wants_frontiers) {
-                way.tell(SinkMessage::Ready);
+            for sink in self.shared.sinks.iter().filter(|sink| sink.wants_watermarks) {
+                sink.send_message(SinkMessage::Ready);
             }
         }
     }

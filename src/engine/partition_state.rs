@@ -17,59 +17,59 @@ use crate::stages::aggregator::{AnyAggregate, PartitionWatermark};
 use crate::telemetry::failpoint;
 
 use super::EngineState;
-use super::aggregate_state::{AggregateParts, PartitionDelta};
+use super::aggregate_state::{AggregateDeltas, PartitionDelta};
 use super::replay_filter::ReplayFilter;
 
 /// Maximum fallback positions kept while a stage buffers a record: over a minute of resume points.
-const ANCHORS: usize = 100;
+const MAX_FALLBACKS: usize = 100;
 
 /// One partition.
 pub(super) struct PartitionState {
     pub(super) number: usize,
     pub(super) partition: Arc<PartitionId>,
     pub(super) decoder: Arc<dyn DynDecoder>,
-    pub(super) memory: PartitionStages,
-    pub(super) skips: Vec<ReplayFilter>,
-    pub(super) ledger: Arc<AckTracker>,
+    pub(super) stages: PartitionStages,
+    pub(super) replay_filters: Vec<ReplayFilter>,
+    pub(super) tracker: Arc<AckTracker>,
     pub(super) position: Position,
     /// Epoch of the sequence numbers; 0 if the partition cannot be replayed.
     pub(super) epoch: u64,
     /// The epoch that sinks see. It includes the stages, because different stages produce different events from the
     /// same records.
-    pub(super) numbering: u64,
+    pub(super) pipeline_epoch: u64,
     /// Latest event time that has passed the stages.
     pub(super) latest: Nanos,
     /// The value of `latest` from earlier runs.
-    pub(super) before: Nanos,
+    pub(super) restored_latest: Nanos,
     /// The event-time watermark.
-    pub(super) reading: PartitionWatermark,
+    pub(super) watermark: PartitionWatermark,
     /// The records have container engine times, which decide when a buffered record is flushed.
-    pub(super) timed: bool,
+    pub(super) has_engine_time: bool,
     /// Seq of the last record when the source first caught up.
     pub(super) backlog: Option<u64>,
     /// Highest flush record number so far.
-    pub(super) cuts: u64,
+    pub(super) max_flush: u64,
     /// Seq and position of earlier resume points that may be needed as a fallback.
-    pub(super) anchors: VecDeque<(u64, serde_json::Value)>,
+    pub(super) fallbacks: VecDeque<(u64, serde_json::Value)>,
     /// Per-branch watermarks, for sinks that merge in time order.
-    pub(super) fronts: Vec<BranchWatermark>,
-    pub(super) marked: Instant,
+    pub(super) branch_watermarks: Vec<BranchWatermark>,
+    pub(super) resume_point_at: Instant,
     /// Whether the position is checkpointed. False if the partition cannot be replayed.
-    pub(super) keeps: bool,
-    pub(super) unmarked: bool,
+    pub(super) checkpointed: bool,
+    pub(super) needs_resume_point: bool,
     /// A flush in the current batch emitted events.
-    pub(super) released: bool,
+    pub(super) flushed: bool,
     /// Per branch: records buffered after the last batch.
-    pub(super) held: Vec<u64>,
+    pub(super) buffered: Vec<u64>,
     pub(super) ended: bool,
     /// The source has closed the partition.
-    pub(super) gone: bool,
+    pub(super) closed: bool,
     /// Offsets are stored outside the checkpoint.
-    pub(super) elsewhere: bool,
+    pub(super) commits_externally: bool,
     /// Aggregator deltas since the last resume point.
-    pub(super) parts: AggregateParts,
+    pub(super) deltas: AggregateDeltas,
     /// Uncommitted deltas up to the last resume point.
-    counted: Arc<PartitionDelta>,
+    pending_delta: Arc<PartitionDelta>,
 }
 
 /// A partition's decoder and stage state, with its sequence number.
@@ -77,23 +77,23 @@ pub(super) struct PartitionStages {
     /// Records read so far.
     pub(super) seq: u64,
     /// Number of the last flush record.
-    pub(super) cut: u64,
+    pub(super) last_flush: u64,
     /// Flush records of an earlier run that remain to be replayed.
-    pub(super) repeat: VecDeque<FlushRecord>,
+    pub(super) to_replay: VecDeque<FlushRecord>,
     pub(super) decoder: Box<dyn DynStageState>,
     /// The shared stages, then each branch's; `None` for stateless stages.
-    pub(super) stages: Vec<Vec<Option<Box<dyn DynStageState>>>>,
+    pub(super) states: Vec<Vec<Option<Box<dyn DynStageState>>>>,
 }
 
 impl PartitionStages {
     pub(super) fn snapshot(&self) -> PartitionStages {
         PartitionStages {
             seq: self.seq,
-            cut: self.cut,
-            repeat: self.repeat.clone(),
+            last_flush: self.last_flush,
+            to_replay: self.to_replay.clone(),
             decoder: self.decoder.snapshot(),
-            stages: self
-                .stages
+            states: self
+                .states
                 .iter()
                 .map(|path| path.iter().map(|m| m.as_ref().map(|m| m.snapshot())).collect())
                 .collect(),
@@ -101,15 +101,15 @@ impl PartitionStages {
     }
 
     /// Keys pending in the decoder and the stages on a branch's path.
-    pub(super) fn owed(&self, branch: usize) -> Vec<(u64, u32)> {
-        let paths = self.stages[0].iter().chain(&self.stages[branch + 1]).flatten();
+    pub(super) fn pending_keys(&self, branch: usize) -> Vec<(u64, u32)> {
+        let paths = self.states[0].iter().chain(&self.states[branch + 1]).flatten();
         let all = std::iter::once(&self.decoder).chain(paths);
-        all.flat_map(|m| m.owed()).map(|key| (key.seq, key.index)).collect()
+        all.flat_map(|m| m.pending_keys()).map(|key| (key.seq, key.index)).collect()
     }
 
     /// Number of records buffered on a branch's path. Derived events are counted only when emitted.
-    pub(super) fn held(&self, branch: usize) -> u64 {
-        held(&self.owed(branch))
+    pub(super) fn buffered(&self, branch: usize) -> u64 {
+        count_buffered(&self.pending_keys(branch))
     }
 }
 
@@ -130,12 +130,12 @@ impl Default for BranchWatermark {
 impl BranchWatermark {
     /// Advances and returns the watermark, given the first buffered seq, the number of records read and the latest
     /// emitted time.
-    pub(super) fn advance(&mut self, held: u64, read: u64, latest: Nanos) -> Nanos {
-        if held > self.next.0 {
+    pub(super) fn advance(&mut self, first_buffered: u64, read: u64, latest: Nanos) -> Nanos {
+        if first_buffered > self.next.0 {
             self.time = self.next.1;
             self.next = (read, latest);
         }
-        if held > read {
+        if first_buffered > read {
             self.time = latest;
         }
         self.time
@@ -143,22 +143,22 @@ impl BranchWatermark {
 }
 
 /// The number of pending keys that are records rather than derived events.
-pub(super) fn held(owed: &[(u64, u32)]) -> u64 {
-    owed.iter().filter(|(_, index)| *index == 0).count() as u64
+pub(super) fn count_buffered(pending: &[(u64, u32)]) -> u64 {
+    pending.iter().filter(|(_, index)| *index == 0).count() as u64
 }
 
 /// Seq of the first buffered record; [`u64::MAX`] if there is none.
-pub(super) fn first_held(owed: &[(u64, u32)]) -> u64 {
-    owed.iter().filter(|(_, index)| *index == 0).map(|(seq, _)| *seq).min().unwrap_or(u64::MAX)
+pub(super) fn first_buffered(pending: &[(u64, u32)]) -> u64 {
+    pending.iter().filter(|(_, index)| *index == 0).map(|(seq, _)| *seq).min().unwrap_or(u64::MAX)
 }
 
 /// Seq of the first pending key, ignoring late keys, which may never be emitted.
-pub(super) fn first_awaited(owed: &[(u64, u32)]) -> Option<u64> {
-    owed.iter().filter(|(_, index)| *index < EventKey::LATE).map(|(seq, _)| *seq).min()
+pub(super) fn first_awaited(pending: &[(u64, u32)]) -> Option<u64> {
+    pending.iter().filter(|(_, index)| *index < EventKey::LATE).map(|(seq, _)| *seq).min()
 }
 
 /// Hashes the epoch with the stage keys; 0 stays 0.
-fn numbering(shared: &EngineState, epoch: u64) -> u64 {
+fn pipeline_epoch(shared: &EngineState, epoch: u64) -> u64 {
     if epoch == 0 {
         return 0;
     }
@@ -171,23 +171,23 @@ fn numbering(shared: &EngineState, epoch: u64) -> u64 {
 }
 
 /// Generates a random, non-zero epoch.
-pub(super) fn draw() -> u64 {
+pub(super) fn new_epoch() -> u64 {
     RandomState::new().hash_one(std::process::id()) | 1
 }
 
 impl PartitionState {
     pub(super) fn new(
         shared: &EngineState,
-        delivery: &SourceBatch,
+        batch: &SourceBatch,
         opened: PartitionStart,
     ) -> PartitionState {
         let saved = opened.saved.as_ref();
         let find = |key: &str| saved.and_then(|s| s.memory.iter().find(|(k, _)| k == key).map(|(_, v)| v));
         let warn = |key: &str, why: String| {
-            tracing::warn!(partition = %delivery.partition.name, stage = key, "discarding saved stage state: {why}");
+            tracing::warn!(partition = %batch.partition.name, stage = key, "discarding saved stage state: {why}");
         };
         let decoder = match find("decoder").map(|saved| opened.decoder.restore(saved)) {
-            Some(Ok(memory)) => memory,
+            Some(Ok(state)) => state,
             Some(Err(why)) => {
                 warn("decoder", why);
                 opened.decoder.start()
@@ -195,182 +195,182 @@ impl PartitionState {
             None => opened.decoder.start(),
         };
         let start = |planned: &PlannedStage| match &planned.stage {
-            Stage::Map(_) | Stage::Fold(_) => None,
+            Stage::Map(_) | Stage::Aggregator(_) => None,
             Stage::Scan(stage) => Some(match find(&planned.key).map(|saved| stage.restore(saved)) {
-                Some(Ok(memory)) => memory,
+                Some(Ok(state)) => state,
                 Some(Err(why)) => {
                     warn(&planned.key, why);
-                    stage.start()
+                    stage.new_state()
                 }
                 None => {
                     if saved.is_some_and(|s| !s.is_beginning()) {
                         warn(&planned.key, "the stage is new or has new settings".to_owned());
                     }
-                    stage.start()
+                    stage.new_state()
                 }
             }),
         };
-        let mut stages = vec![shared.stages.iter().map(start).collect()];
+        let mut states = vec![shared.stages.iter().map(start).collect()];
         for branch in &shared.branches {
-            stages.push(branch.stages.iter().map(start).collect());
+            states.push(branch.stages.iter().map(start).collect());
         }
-        let anchors = saved
+        let fallbacks = saved
             .map(|s| {
                 let before = s.fallback.iter().map(|(position, seq)| (*seq, position.clone()));
                 before.chain([(s.seq, s.position.clone())]).collect()
             })
             .unwrap_or_default();
         let position = saved.map_or(serde_json::Value::Null, |s| s.position.clone());
-        let repeat: VecDeque<FlushRecord> =
+        let to_replay: VecDeque<FlushRecord> =
             saved.map(|s| s.cuts.iter().copied().collect()).unwrap_or_default();
-        let cut = saved.map_or(0, |s| s.cut);
-        let cuts = repeat.iter().fold(cut, |highest, cut| highest.max(cut.number));
-        let memory = PartitionStages { seq: opened.seq, cut, repeat, decoder, stages };
+        let last_flush = saved.map_or(0, |s| s.cut);
+        let max_flush = to_replay.iter().fold(last_flush, |highest, cut| highest.max(cut.number));
+        let restored = PartitionStages { seq: opened.seq, last_flush, to_replay, decoder, states };
         // Count restored records as read, because this run will emit them.
-        let held: Vec<u64> = (0..shared.branches.len()).map(|at| memory.held(at)).collect();
-        for (counters, held) in shared.counters.iter().zip(&held) {
-            counters.read.add(*held);
-            counters.held.add(*held);
+        let buffered: Vec<u64> = (0..shared.branches.len()).map(|at| restored.buffered(at)).collect();
+        for (counters, count) in shared.counters.iter().zip(&buffered) {
+            counters.read.add(*count);
+            counters.held.add(*count);
         }
         let names = shared.branches.iter().map(|b| b.name.as_str());
-        let skips = names.map(|name| ReplayFilter::new(saved.and_then(|s| s.branches.get(name)))).collect();
-        let ledger = AckTracker::new(shared.branches.len());
-        if let Some(safe) = &delivery.safe {
-            shared.elsewhere.open(delivery.number, &ledger, safe.clone());
+        let replay_filters = names.map(|name| ReplayFilter::new(saved.and_then(|s| s.branches.get(name)))).collect();
+        let tracker = AckTracker::new(shared.branches.len());
+        if let Some(committed) = &batch.committed_offset {
+            shared.external_commits.open(batch.number, &tracker, committed.clone());
         }
-        let before = find("latest").and_then(serde_json::Value::as_i64).unwrap_or(NO_TIME);
-        let reading = find("reading").map(PartitionWatermark::restore).unwrap_or_default();
+        let restored_latest = find("latest").and_then(serde_json::Value::as_i64).unwrap_or(NO_TIME);
+        let watermark = find("reading").map(PartitionWatermark::restore).unwrap_or_default();
         let mut epoch = 0;
-        let is_stream = matches!(delivery.partition.identity, Identity::Stream);
-        let nobody_can_go_back = is_stream && opened.saved.is_none() && opened.start.is_null();
-        let keeps = shared.keeps_positions && !nobody_can_go_back;
-        let counted = Arc::<PartitionDelta>::default();
-        if keeps {
-            epoch = shared.register(&delivery.partition.key, &ledger, &counted, opened.saved);
+        let is_stream = matches!(batch.partition.identity, Identity::Stream);
+        let unreplayable = is_stream && opened.saved.is_none() && opened.start.is_null();
+        let checkpointed = shared.saves_positions && !unreplayable;
+        let pending_delta = Arc::<PartitionDelta>::default();
+        if checkpointed {
+            epoch = shared.register(&batch.partition.key, &tracker, &pending_delta, opened.saved);
             if epoch == 0 {
-                epoch = draw();
+                epoch = new_epoch();
             }
         }
         PartitionState {
-            number: delivery.number,
-            partition: delivery.partition.clone(),
+            number: batch.number,
+            partition: batch.partition.clone(),
             decoder: opened.decoder,
-            memory,
-            skips,
-            ledger,
+            stages: restored,
+            replay_filters,
+            tracker,
             position: position.into(),
             epoch,
-            numbering: numbering(shared, epoch),
+            pipeline_epoch: pipeline_epoch(shared, epoch),
             latest: NO_TIME,
-            before,
-            reading,
-            timed: false,
+            restored_latest,
+            watermark,
+            has_engine_time: false,
             backlog: None,
-            cuts,
-            anchors,
-            fronts: vec![BranchWatermark::default(); shared.branches.len()],
-            marked: Instant::now(),
-            keeps,
-            unmarked: false,
-            released: false,
-            held,
+            max_flush,
+            fallbacks,
+            branch_watermarks: vec![BranchWatermark::default(); shared.branches.len()],
+            resume_point_at: Instant::now(),
+            checkpointed,
+            needs_resume_point: false,
+            flushed: false,
+            buffered,
             ended: false,
-            gone: false,
-            elsewhere: delivery.safe.is_some(),
-            parts: shared.branches.iter().map(|_| None).collect(),
-            counted,
+            closed: false,
+            commits_externally: batch.committed_offset.is_some(),
+            deltas: shared.branches.iter().map(|_| None).collect(),
+            pending_delta,
         }
     }
 
     /// Records that the source has caught up. Returns whether any sink needs to know, since notifying costs a state
     /// snapshot.
     pub(super) fn catch_up(&mut self, shared: &EngineState) -> bool {
-        self.backlog.get_or_insert(self.memory.seq);
-        shared.ways.iter().any(|way| way.wants_frontiers)
+        self.backlog.get_or_insert(self.stages.seq);
+        shared.sinks.iter().any(|way| way.wants_watermarks)
     }
 
     /// The backlog status of a branch whose first buffered record is `first_buffered`.
-    pub(super) fn backlog(&self, held: u64) -> Option<Backlog> {
+    pub(super) fn backlog(&self, first_buffered: u64) -> Option<Backlog> {
         let last = self.backlog.unwrap_or(u64::MAX);
         // For containers, timestamps identify the backlog.
         let is_file = matches!(self.partition.identity, Identity::File);
-        is_file.then_some(Backlog { last, sent: self.backlog.is_some() && held > last })
+        is_file.then_some(Backlog { last, sent: self.backlog.is_some() && first_buffered > last })
     }
 
     /// Skips a gap of records that at least one sink never received. Later records get sequence numbers that no sink
     /// has seen.
     pub(super) fn skip_gap(&mut self, shared: &EngineState) {
-        self.memory.repeat.clear();
-        self.memory.seq = self.skips.iter().map(ReplayFilter::seq).fold(self.memory.seq, u64::max);
+        self.stages.to_replay.clear();
+        self.stages.seq = self.replay_filters.iter().map(ReplayFilter::seq).fold(self.stages.seq, u64::max);
         // Sent but unacked events may have used these numbers.
         if self.epoch != 0 {
-            self.epoch = draw();
-            self.numbering = numbering(shared, self.epoch);
+            self.epoch = new_epoch();
+            self.pipeline_epoch = pipeline_epoch(shared, self.epoch);
         }
     }
 
     /// Takes a resume point and hands over the aggregator deltas. Called about once a second.
-    pub(super) fn mark(&mut self, shared: &EngineState) {
-        self.marked = Instant::now();
-        self.unmarked = false;
-        let reading = (self.number, (!self.gone).then_some(self.reading));
-        if !self.keeps {
+    pub(super) fn take_resume_point(&mut self, shared: &EngineState) {
+        self.resume_point_at = Instant::now();
+        self.needs_resume_point = false;
+        let progress = (self.number, (!self.closed).then_some(self.watermark));
+        if !self.checkpointed {
             // This input is never replayed, or only by a consumer that does not share these totals.
-            shared.kept.add(&shared.branches, &mut self.parts, reading);
+            shared.aggregates.commit_now(&shared.branches, &mut self.deltas, progress);
         }
-        if self.keeps || self.elsewhere {
-            let mark = self.make_mark(shared);
-            let mut counted = self.counted.lock();
-            counted.take(&shared.branches, &mut self.parts, reading);
-            counted.serial = self.ledger.mark(mark);
-            drop(counted);
+        if self.checkpointed || self.commits_externally {
+            let point = self.build_resume_point(shared);
+            let mut pending = self.pending_delta.lock();
+            pending.merge(&shared.branches, &mut self.deltas, progress);
+            pending.serial = self.tracker.add_resume_point(point);
+            drop(pending);
             failpoint::point("lane-marked");
         }
     }
 
     /// Whether a delta is large enough to be committed early.
-    pub(super) fn is_large(&self, shared: &EngineState) -> bool {
+    pub(super) fn has_large_delta(&self, shared: &EngineState) -> bool {
         let is_large = |(branch, part): (&Branch, &Option<AnyAggregate>)| {
-            branch.fold().zip(part.as_ref()).is_some_and(|(fold, part)| fold.is_large(part))
+            branch.aggregator().zip(part.as_ref()).is_some_and(|(fold, part)| fold.is_large(part))
         };
-        shared.branches.iter().zip(&self.parts).any(is_large)
+        shared.branches.iter().zip(&self.deltas).any(is_large)
     }
 
-    fn make_mark(&mut self, shared: &EngineState) -> ResumePoint {
-        let latest = self.latest.max(self.before);
-        let mut memory = vec![
-            ("decoder".to_owned(), self.memory.decoder.save()),
+    fn build_resume_point(&mut self, shared: &EngineState) -> ResumePoint {
+        let latest = self.latest.max(self.restored_latest);
+        let mut states = vec![
+            ("decoder".to_owned(), self.stages.decoder.save()),
             ("latest".to_owned(), latest.into()),
-            ("reading".to_owned(), self.reading.save()),
+            ("reading".to_owned(), self.watermark.save()),
         ];
         let paths = std::iter::once(&shared.stages).chain(shared.branches.iter().map(|b| &b.stages));
-        for (stages, memories) in paths.zip(&self.memory.stages) {
-            for (planned, kept) in stages.iter().zip(memories) {
-                if let Some(kept) = kept {
-                    memory.push((planned.key.clone(), kept.save()));
+        for (stages, path_states) in paths.zip(&self.stages.states) {
+            for (planned, state) in stages.iter().zip(path_states) {
+                if let Some(state) = state {
+                    states.push((planned.key.clone(), state.save()));
                 }
             }
         }
-        let owed: Vec<_> = (0..shared.branches.len()).map(|at| self.memory.owed(at)).collect();
-        let least = owed.iter().filter_map(|owed| first_awaited(owed)).min().unwrap_or(u64::MAX);
+        let pending_keys: Vec<_> = (0..shared.branches.len()).map(|at| self.stages.pending_keys(at)).collect();
+        let first_pending = pending_keys.iter().filter_map(|owed| first_awaited(owed)).min().unwrap_or(u64::MAX);
         let position = self.position.to_json();
-        self.anchors.push_back((self.memory.seq, position.clone()));
-        while self.anchors.len() > 1 && (self.anchors[1].0 < least || self.anchors.len() > ANCHORS) {
-            self.anchors.pop_front();
+        self.fallbacks.push_back((self.stages.seq, position.clone()));
+        while self.fallbacks.len() > 1 && (self.fallbacks[1].0 < first_pending || self.fallbacks.len() > MAX_FALLBACKS) {
+            self.fallbacks.pop_front();
         }
         let fallback =
-            self.anchors.front().filter(|(seq, _)| *seq < least).map(|(seq, at)| (at.clone(), *seq));
+            self.fallbacks.front().filter(|(seq, _)| *seq < first_pending).map(|(seq, at)| (at.clone(), *seq));
         ResumePoint {
             batch: 0,
             serial: 0,
             position,
-            seq: self.memory.seq,
-            memory,
-            owed,
+            seq: self.stages.seq,
+            states,
+            pending_keys,
             fallback,
-            cut: self.memory.cut,
+            last_flush: self.stages.last_flush,
             epoch: self.epoch,
-            look: shared.looks(),
+            sink_poll: shared.sink_polls(),
         }
     }
 }

@@ -35,12 +35,12 @@ impl RecordFilter {
         let all = Span::in_buf(0, record.len());
         batch.rows.push(Row { raw: all, message: all, records: 1, ..Row::default() });
         let start = |planned: &PlannedStage| match &planned.stage {
-            Stage::Scan(stage) => Some(stage.start()),
-            Stage::Map(_) | Stage::Fold(_) => None,
+            Stage::Scan(stage) => Some(stage.new_state()),
+            Stage::Map(_) | Stage::Aggregator(_) => None,
         };
-        let mut memory: Vec<_> = self.stages.iter().map(start).collect();
-        let feed = BatchInput::of_one(NO_TIME, FlushReason::Input);
-        stage_runner::run(&self.stages, &mut memory, &mut batch, feed, None);
+        let mut states: Vec<_> = self.stages.iter().map(start).collect();
+        let input = BatchInput::standalone(NO_TIME, FlushReason::EndOfInput);
+        stage_runner::run(&self.stages, &mut states, &mut batch, input, None);
         batch.alive().next().is_some()
     }
 }

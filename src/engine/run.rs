@@ -23,7 +23,7 @@ use crate::telemetry::error_chain;
 use crate::telemetry::failpoint;
 use crate::telemetry::read_counters::READ;
 
-use super::aggregate_queue::{self, BranchShare, DownstreamContext};
+use super::aggregate_queue::{self, BranchTelemetry, DownstreamContext};
 use super::aggregate_state::{self, AggregateStore};
 use super::checkpointer::{self, Checkpointer};
 use super::external_commits::ExternalCommits;
@@ -50,46 +50,46 @@ enum SourceEnd {
 ///
 /// Blocks, and creates its own runtime. The run sets `stop` itself on a fatal error.
 pub fn run(plan: Plan, options: EngineOptions, stop: &watch::Sender<bool>) -> Result<RunOutcome, StartError> {
-    run_at(plan, options, stop, None)
+    run_with_context(plan, options, stop, None)
 }
 
 /// Like [`run`], with a context if this is a downstream run.
-pub(super) fn run_at(
+pub(super) fn run_with_context(
     mut plan: Plan,
     mut options: EngineOptions,
     stop: &watch::Sender<bool>,
-    place: Option<DownstreamContext>,
+    context: Option<DownstreamContext>,
 ) -> Result<RunOutcome, StartError> {
     if options.dry_run {
         options.data_dir = None;
-        let shown = |b: Branch| Branch { sink: dry_run::shown(&b.name, b.sink), ..b };
-        plan.branches = plan.branches.into_iter().map(shown).collect();
+        let wrap = |b: Branch| Branch { sink: dry_run::wrap(&b.name, b.sink), ..b };
+        plan.branches = plan.branches.into_iter().map(wrap).collect();
     }
-    if let (Some(dir), None) = (&options.data_dir, &place) {
-        open_sinks::tell_of_left_spools(&plan, dir);
+    if let (Some(dir), None) = (&options.data_dir, &context) {
+        open_sinks::warn_orphaned_spools(&plan, dir);
     }
     // Late-event branches receive nothing from this run's sources.
     let late: Vec<Branch> = plan.branches.extract_if(.., |branch| branch.late_of.is_some()).collect();
     let resumes = plan.sources.iter().any(|s| s.source.resumes());
-    let (saver, mut saved) = match &options.data_dir {
+    let (checkpointer, mut saved) = match &options.data_dir {
         Some(dir) => {
-            let name = place.as_ref().map_or(&plan.name, |place| &place.checkpoint);
-            let (saver, saved) = Checkpointer::open(dir, name, &plan.branches)?;
-            (Some(saver), saved)
+            let name = context.as_ref().map_or(&plan.name, |place| &place.checkpoint);
+            let (checkpointer, saved) = Checkpointer::open(dir, name, &plan.branches)?;
+            (Some(checkpointer), saved)
         }
         None => (None, Checkpoint::default()),
     };
-    let own = plan.branches.iter().flat_map(|b| &b.stages);
-    let folds = plan.branches.iter().filter(|b| b.fold.is_some()).map(|b| b.name.as_str());
-    checkpointer::settle(
+    let branch_stages = plan.branches.iter().flat_map(|b| &b.stages);
+    let aggregating = plan.branches.iter().filter(|b| b.aggregator.is_some()).map(|b| b.name.as_str());
+    checkpointer::validate_saved(
         &mut saved,
-        &plan.stages.iter().chain(own).collect::<Vec<_>>(),
-        &folds.collect::<Vec<_>>(),
+        &plan.stages.iter().chain(branch_stages).collect::<Vec<_>>(),
+        &aggregating.collect::<Vec<_>>(),
     );
     let lanes = plan.run.lanes.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, |n| n.get()));
     let lanes = lanes.max(1);
     // Each source needs a reader thread and one for file notifications. One more runs short blocking tasks.
-    threads::need(WORKERS + lanes + plan.branches.len() + 2 * plan.sources.len() + 1)?;
+    threads::check_available(WORKERS + lanes + plan.branches.len() + 2 * plan.sources.len() + 1)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(WORKERS)
         .enable_all()
@@ -97,32 +97,32 @@ pub(super) fn run_at(
         .map_err(StartError::Thread)?;
     let runtime = DetachedRuntime(Some(runtime));
     let handle = runtime.handle();
-    let shares: Vec<BranchShare> = match &place {
-        Some(place) => vec![place.share.clone()],
+    let telemetry: Vec<BranchTelemetry> = match &context {
+        Some(context) => vec![context.telemetry.clone()],
         None => plan.branches.iter().map(|_| Default::default()).collect(),
     };
     // The runtime waits for the sources, so they must be stopped even if this thread panics.
-    let _told = StopOnPanic(stop);
-    let late: Vec<(Branch, BranchShare)> =
-        late.into_iter().map(|branch| (branch, BranchShare::default())).collect();
+    let _stop_on_panic = StopOnPanic(stop);
+    let late: Vec<(Branch, BranchTelemetry)> =
+        late.into_iter().map(|branch| (branch, BranchTelemetry::default())).collect();
     // Telemetry covers all sinks, including those for late events.
-    let all = plan.branches.iter().zip(&shares).chain(late.iter().map(|(branch, share)| (branch, share)));
-    let all: Vec<(String, BranchShare)> =
+    let all = plan.branches.iter().zip(&telemetry).chain(late.iter().map(|(branch, share)| (branch, share)));
+    let all: Vec<(String, BranchTelemetry)> =
         all.map(|(branch, share)| (branch.name.clone(), share.clone())).collect();
-    let (queues, behind) = aggregate_queue::divert(&mut plan, &shares, late, &saved, &options, stop);
-    let (counters, health): (Vec<_>, Vec<_>) = shares.into_iter().unzip();
-    let (ways, inboxes) = open_sinks::sinks(&plan, &saved, &options, &health, &handle).inspect_err(|_| {
+    let (queues, downstream_outcomes) = aggregate_queue::split_downstream(&mut plan, &telemetry, late, &saved, &options, stop);
+    let (counters, health): (Vec<_>, Vec<_>) = telemetry.into_iter().unzip();
+    let (sinks, inboxes) = open_sinks::open_all(&plan, &saved, &options, &health, &handle).inspect_err(|_| {
         // Close any downstream runs that have started, because the next run needs their files.
         stop.send_replace(true);
         aggregate_state::close(&plan.branches, &handle);
     })?;
-    let keeps_positions = saver.is_some() && resumes;
-    let kept =
-        AggregateStore::new(&plan.branches, &saved, queues, &counters, keeps_positions, stop.subscribe());
-    let may_hang = place.is_none();
-    if let Some(begun) = place.and_then(|place| place.begun) {
+    let saves_positions = checkpointer.is_some() && resumes;
+    let aggregates =
+        AggregateStore::new(&plan.branches, &saved, queues, &counters, saves_positions, stop.subscribe());
+    let enforce_deadline = context.is_none();
+    if let Some(started) = context.and_then(|place| place.started) {
         // The upstream run waits for this signal.
-        let _ = begun.send(());
+        let _ = started.send(());
     }
     let branches: Vec<_> = all.iter().map(|(name, (counters, _))| (name.clone(), counters.clone())).collect();
     // Reusing a `Progress` is a caller error; it keeps the first run's counters.
@@ -132,22 +132,22 @@ pub(super) fn run_at(
         started: Instant::now(),
         stages: plan.stages,
         branches: plan.branches,
-        ways,
+        sinks,
         counters,
         progress: options.progress.clone(),
-        keeps_positions,
-        saver,
-        kept,
-        elsewhere: ExternalCommits::default(),
+        saves_positions,
+        checkpointer,
+        aggregates,
+        external_commits: ExternalCommits::default(),
         dead_letters: DeadLetters::new(options.data_dir.as_deref()),
-        dead: AtomicU64::new(0),
-        panics: Mutex::default(),
+        dead_letter_count: AtomicU64::new(0),
+        poison_records: Mutex::default(),
         spooled: AtomicU64::new(0),
         health,
         fail_fast: options.fail_fast,
         giving_up: GivingUp::new(options.fail_fast),
         stopping: AtomicBool::new(false),
-        troubles: Mutex::default(),
+        errors: Mutex::default(),
     });
     // Save each sink's initial state before sending, as the baseline for the first replay.
     shared.save();
@@ -161,23 +161,23 @@ pub(super) fn run_at(
     let mut lane_threads = Vec::new();
     let mut runners = Vec::new();
     for number in 0..lanes {
-        let (sender, deliveries) = mpsc::channel();
+        let (sender, batches) = mpsc::channel();
         senders.push(sender);
         let runner = Arc::new(LaneRunner::new(shared.clone()));
         runners.push(runner.clone());
-        let thread = spawn(&format!("lane-{number}"), move || runner.run(&deliveries));
+        let thread = spawn(&format!("lane-{number}"), move || runner.run(&batches));
         lane_threads.push(thread.inspect_err(not_started)?);
     }
-    let only =
+    let inline_lane =
         runners.first().filter(|_| lanes == 1).map(|runner| runner.clone() as Arc<dyn input::InlineLane>);
     let mut sink_threads = 0;
     for (at, inbox) in inboxes.into_iter().enumerate() {
-        let Some((inbox, disk)) = inbox else { continue };
+        let Some((inbox, storage)) = inbox else { continue };
         let (shared, reports, handle) = (shared.clone(), reports.clone(), handle.clone());
         let name = format!("sink-{}", shared.branches[at].name);
         let body = move || {
             // Always report the sink's exit, even after a panic.
-            let run = || sink_worker::run(&shared, at, inbox, disk, &handle);
+            let run = || sink_worker::run(&shared, at, inbox, storage, &handle);
             let ended = catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
                 let reason = format!("panicked: {}", threads::panic_text(&*panic));
                 SinkEnd::Failed(SendError::Refused { destination: shared.branches[at].name.clone(), reason })
@@ -189,14 +189,14 @@ pub(super) fn run_at(
     }
     let mode = RunMode { once: options.once, from_now: plan.run.from_now, live: options.live };
     // One per source, plus one for the root sender that theirs are derived from.
-    let watch = Arc::new(StartupBarrier {
+    let barrier = Arc::new(StartupBarrier {
         shared: shared.clone(),
-        missing: AtomicU64::new(plan.sources.len() as u64 + 1),
+        remaining: AtomicU64::new(plan.sources.len() as u64 + 1),
     });
-    let emit = SourceSender::new(senders, only, plan.run.memory, saved.partitions, watch);
+    let root_sender = SourceSender::new(senders, inline_lane, plan.run.memory, saved.partitions, barrier);
     let mut sources = plan.sources.len();
     for planned in plan.sources {
-        let source = planned.source.run(emit.for_source(&planned.name), mode, stop.subscribe());
+        let source = planned.source.run(root_sender.for_source(&planned.name), mode, stop.subscribe());
         let (name, reports) = (planned.name, reports.clone());
         let source = handle.spawn(source);
         handle.spawn(async move {
@@ -212,19 +212,19 @@ pub(super) fn run_at(
             drop(reports.send(ThreadReport::Source(name, result)));
         });
     }
-    drop(emit);
+    drop(root_sender);
 
-    let mut waiting = ShutdownWatch {
+    let mut shutdown = ShutdownWatch {
         shared: &shared,
         stop,
         deadline: plan.run.shutdown,
         stopped: None,
         outcome: RunOutcome::default(),
-        may_hang,
+        enforce_deadline,
     };
     let mut saved_at = Instant::now();
-    let mut refusals = ThreadLimitWatch::new(&handle);
-    while sources > 0 && !waiting.is_over() {
+    let mut thread_limit = ThreadLimitWatch::new(&handle);
+    while sources > 0 && !shutdown.sources_timed_out() {
         match reported.recv_timeout(Duration::from_millis(100)) {
             Ok(ThreadReport::Source(name, result)) => {
                 sources -= 1;
@@ -237,21 +237,21 @@ pub(super) fn run_at(
                         format!("panicked: {text}")
                     }
                 };
-                waiting.outcome.failed.push(format!("source {name}: {cause}"));
+                shutdown.outcome.failed.push(format!("source {name}: {cause}"));
             }
             Ok(ThreadReport::Sink(at, ended)) => {
                 sink_threads -= 1;
-                waiting.sink_ended(at, ended);
+                shutdown.sink_ended(at, ended);
             }
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => break,
         }
-        waiting.look();
-        if !*stop.borrow() && refusals.look() {
-            waiting.outcome.failed.push(StartError::Refused.to_string());
+        shutdown.poll();
+        if !*stop.borrow() && thread_limit.poll_exhausted() {
+            shutdown.outcome.failed.push(StartError::ThreadLimit.to_string());
             stop.send_replace(true);
         }
-        if shared.is_due(saved_at) || shared.elsewhere.waits() {
+        if shared.is_checkpoint_due(saved_at) || shared.external_commits.awaits_final_commit() {
             shared.save();
             saved_at = Instant::now();
         }
@@ -259,7 +259,7 @@ pub(super) fn run_at(
     if sources > 0 {
         // Their batches are still delivered and positions saved. The sources end with the process.
         let late = format!("{sources} of the sources did not stop in time and were abandoned");
-        waiting.outcome.failed.push(late);
+        shutdown.outcome.failed.push(late);
     }
     let ended = lane_threads.into_iter().zip(runners).map(|(thread, runner)| match sources {
         0 => thread.join().ok(),
@@ -268,32 +268,32 @@ pub(super) fn run_at(
     let totals = ended
         .map(|totals| {
             totals.unwrap_or_else(|| {
-                shared.trouble("a lane panicked".to_owned());
+                shared.report_error("a lane panicked".to_owned());
                 shared.branches.iter().map(|_| None).collect()
             })
         })
         .collect();
     failpoint::point("lanes-done");
-    for way in &shared.ways {
-        way.close();
+    for sink in &shared.sinks {
+        sink.close();
     }
     while sink_threads > 0 {
         match reported.recv_timeout(Duration::from_millis(100)) {
             Ok(ThreadReport::Sink(at, ended)) => {
                 sink_threads -= 1;
-                waiting.sink_ended(at, ended);
+                shutdown.sink_ended(at, ended);
             }
             Ok(ThreadReport::Source(..)) | Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => break,
         }
-        waiting.look();
-        if shared.is_due(saved_at) || shared.elsewhere.waits() {
+        shutdown.poll();
+        if shared.is_checkpoint_due(saved_at) || shared.external_commits.awaits_final_commit() {
             shared.save();
             saved_at = Instant::now();
         }
     }
     failpoint::point("sinks-done");
-    let mut outcome = std::mem::take(&mut waiting.outcome);
+    let mut outcome = std::mem::take(&mut shutdown.outcome);
     for (name, error) in lane_totals::finish(&shared.branches, totals) {
         match error {
             SendError::Closed { .. } => outcome.closed = true,
@@ -301,25 +301,25 @@ pub(super) fn run_at(
         }
     }
     // A stopped run may have unread input, so its windows stay open for the next run.
-    shared.kept.input_ended(*stop.borrow() && shared.saver.is_some());
+    shared.aggregates.input_ended(*stop.borrow() && shared.checkpointer.is_some());
     shared.save();
     for (name, error) in aggregate_state::close(&shared.branches, &handle) {
         outcome.failed.push(format!("sink {name}: {}", error_chain(&error)));
     }
-    for behind in behind.lock().unwrap_or_else(|e| e.into_inner()).drain(..) {
+    for downstream in downstream_outcomes.lock().unwrap_or_else(|e| e.into_inner()).drain(..) {
         // Remove the events that the downstream run delivered from the checkpoint.
         shared.save();
-        outcome.take(behind);
+        outcome.merge(downstream);
     }
-    outcome.failed.append(&mut shared.troubles.lock().unwrap_or_else(|e| e.into_inner()));
-    outcome.dead_letters += shared.dead.load(Ordering::Relaxed);
+    outcome.failed.append(&mut shared.errors.lock().unwrap_or_else(|e| e.into_inner()));
+    outcome.dead_letters += shared.dead_letter_count.load(Ordering::Relaxed);
     outcome.spooled += shared.spooled.load(Ordering::Relaxed);
     outcome.dead_letters_lost = outcome.dead_letters > 0 && options.data_dir.is_none();
-    outcome.left = branches.iter().map(|(_, c)| c.in_flight.get()).sum::<u64>() + shared.kept.lost();
-    outcome.cut = shared.progress.cut.get() + READ.cut.get();
+    outcome.undelivered = branches.iter().map(|(_, c)| c.in_flight.get()).sum::<u64>() + shared.aggregates.lost_events();
+    outcome.truncated = shared.progress.truncated.get() + READ.truncated_lines.get();
     outcome.branches = branches;
-    if let Some(saver) = &shared.saver {
-        saver.release();
+    if let Some(checkpointer) = &shared.checkpointer {
+        checkpointer.release();
     }
     Ok(outcome)
 }

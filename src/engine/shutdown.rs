@@ -10,7 +10,7 @@ use super::sink_worker::SinkEnd;
 use super::{EngineState, RunOutcome};
 
 /// Extra time after the deadline for sources to disconnect.
-const LEAVING: Duration = Duration::from_secs(5);
+const DISCONNECT_GRACE: Duration = Duration::from_secs(5);
 
 /// State of the supervising thread.
 pub(super) struct ShutdownWatch<'a> {
@@ -20,7 +20,7 @@ pub(super) struct ShutdownWatch<'a> {
     pub(super) stopped: Option<Instant>,
     pub(super) outcome: RunOutcome,
     /// Whether the deadline applies to sources. False in a downstream run, whose source ends with the upstream run.
-    pub(super) may_hang: bool,
+    pub(super) enforce_deadline: bool,
 }
 
 impl ShutdownWatch<'_> {
@@ -40,12 +40,12 @@ impl ShutdownWatch<'_> {
     }
 
     /// Whether the sources have run out of time to stop.
-    pub(super) fn is_over(&self) -> bool {
-        self.may_hang && self.stopped.is_some_and(|since| since.elapsed() >= self.deadline + LEAVING)
+    pub(super) fn sources_timed_out(&self) -> bool {
+        self.enforce_deadline && self.stopped.is_some_and(|since| since.elapsed() >= self.deadline + DISCONNECT_GRACE)
     }
 
     /// Checks the stop signal. Sinks give up after three quarters of the deadline.
-    pub(super) fn look(&mut self) {
+    pub(super) fn poll(&mut self) {
         if !*self.stop.borrow() {
             return;
         }

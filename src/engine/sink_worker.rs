@@ -25,11 +25,11 @@ use crate::telemetry::failpoint;
 use super::EngineState;
 
 /// Initial retry delay; doubles up to [`MAX_BACKOFF`].
-const RETRY_FIRST: Duration = Duration::from_millis(100);
-const RETRY_MOST: Duration = Duration::from_secs(10);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
 /// Maximum empty chunks pooled for the lanes.
-const KEPT: usize = 8;
+const MAX_POOLED_CHUNKS: usize = 8;
 
 /// A chunk in flight.
 pub(super) struct PendingChunk {
@@ -42,7 +42,7 @@ pub(super) struct PendingChunk {
 
 /// A message to a sink's thread.
 pub(super) enum SinkMessage {
-    Parcel(Box<PendingChunk>),
+    Chunk(Box<PendingChunk>),
     /// A partition is open.
     Opened(usize),
     /// Every partition known at the start is open.
@@ -54,37 +54,37 @@ pub(super) enum SinkInbox {
     /// A local sink, which handles one chunk at a time.
     Local(Receiver<SinkMessage>),
     /// A network sink.
-    Remote(UnboundedReceiver<EncodedBatch>),
+    Network(UnboundedReceiver<EncodedBatch>),
 }
 
 /// The sending end of a sink's channel.
 pub(super) enum SinkOutbox {
     Local(Sender<SinkMessage>),
-    Remote(UnboundedSender<EncodedBatch>),
+    Network(UnboundedSender<EncodedBatch>),
 }
 
 /// The lanes' handle to one sink.
 pub(super) struct SinkHandle {
     outbox: Mutex<Option<SinkOutbox>>,
-    empty: Mutex<Vec<Chunk>>,
-    pub(super) wants_frontiers: bool,
+    pool: Mutex<Vec<Chunk>>,
+    pub(super) wants_watermarks: bool,
 }
 
 impl SinkHandle {
-    pub(super) fn new(outbox: Option<SinkOutbox>, wants_frontiers: bool) -> SinkHandle {
-        SinkHandle { outbox: Mutex::new(outbox), empty: Mutex::default(), wants_frontiers }
+    pub(super) fn new(outbox: Option<SinkOutbox>, wants_watermarks: bool) -> SinkHandle {
+        SinkHandle { outbox: Mutex::new(outbox), pool: Mutex::default(), wants_watermarks }
     }
 
     /// Queues a chunk. If the sink's thread has exited, the receipt is dropped and correctly counts as lost.
-    pub(super) fn send(&self, parcel: PendingChunk) {
-        self.tell(SinkMessage::Parcel(Box::new(parcel)));
+    pub(super) fn send(&self, pending: PendingChunk) {
+        self.send_message(SinkMessage::Chunk(Box::new(pending)));
     }
 
-    pub(super) fn tell(&self, message: SinkMessage) {
+    pub(super) fn send_message(&self, message: SinkMessage) {
         match (&*self.outbox.lock().unwrap_or_else(|e| e.into_inner()), message) {
             (Some(SinkOutbox::Local(sender)), message) => drop(sender.send(message)),
-            (Some(SinkOutbox::Remote(sender)), SinkMessage::Parcel(parcel)) => {
-                let PendingChunk { chunk, receipt, lease, .. } = *parcel;
+            (Some(SinkOutbox::Network(sender)), SinkMessage::Chunk(pending)) => {
+                let PendingChunk { chunk, receipt, lease, .. } = *pending;
                 drop(sender.send(EncodedBatch { chunk, receipt, lease }));
             }
             _ => {}
@@ -97,14 +97,14 @@ impl SinkHandle {
     }
 
     pub(super) fn empty_chunk(&self) -> Chunk {
-        self.empty.lock().unwrap_or_else(|e| e.into_inner()).pop().unwrap_or_default()
+        self.pool.lock().unwrap_or_else(|e| e.into_inner()).pop().unwrap_or_default()
     }
 
     fn recycle(&self, mut chunk: Chunk) {
-        let mut empty = self.empty.lock().unwrap_or_else(|e| e.into_inner());
-        if empty.len() < KEPT && chunk.bytes.capacity() <= 2 << 20 {
+        let mut pool = self.pool.lock().unwrap_or_else(|e| e.into_inner());
+        if pool.len() < MAX_POOLED_CHUNKS && chunk.bytes.capacity() <= 2 << 20 {
             chunk.clear();
-            empty.push(chunk);
+            pool.push(chunk);
         }
     }
 }
@@ -125,56 +125,56 @@ pub(super) fn run(
     shared: &Arc<EngineState>,
     at: usize,
     inbox: SinkInbox,
-    disk: DeliveryStorage,
+    storage: DeliveryStorage,
     runtime: &Handle,
 ) -> SinkEnd {
     match (&shared.branches[at].sink, inbox) {
         (AnySink::Sink(sink), SinkInbox::Local(messages)) => {
             run_local(shared, at, sink.as_ref(), messages, runtime)
         }
-        (AnySink::Remote(remote), SinkInbox::Remote(inbox)) => {
+        (AnySink::Network(remote), SinkInbox::Network(inbox)) => {
             // Drive connections and timers on this thread: waking another would cost more than the work itself.
-            let own = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-                Ok(own) => own,
+            let local_runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+                Ok(built) => built,
                 Err(cause) => {
                     let destination = shared.branches[at].name.clone();
                     return SinkEnd::Failed(SendError::Unreachable { destination, cause });
                 }
             };
-            let ended = own.block_on(run_remote(shared, at, remote.as_ref(), inbox, disk));
+            let ended = local_runtime.block_on(run_network(shared, at, remote.as_ref(), inbox, storage));
             // A pending DNS lookup must not delay the exit.
-            own.shutdown_background();
+            local_runtime.shutdown_background();
             ended
         }
         _ => SinkEnd::Done,
     }
 }
 
-async fn run_remote(
+async fn run_network(
     shared: &Arc<EngineState>,
     at: usize,
-    remote: &dyn NetworkSink,
+    sink: &dyn NetworkSink,
     inbox: UnboundedReceiver<EncodedBatch>,
-    disk: DeliveryStorage,
+    storage: DeliveryStorage,
 ) -> SinkEnd {
     let branch = &shared.branches[at];
-    let yard = {
+    let pool = {
         let shared = shared.clone();
-        ChunkPool::new(move |chunk| shared.ways[at].recycle(chunk))
+        ChunkPool::new(move |chunk| shared.sinks[at].recycle(chunk))
     };
-    let place = delivery::DeliveryContext {
+    let context = delivery::DeliveryContext {
         name: &branch.name,
         counters: &shared.counters[at],
         health: &shared.health[at],
-        dead_letter: &|letter| shared.write_letter(letter),
-        keep_letters: &|| shared.dead_letters.sync(),
+        dead_letter: &|letter| shared.write_dead_letter(letter),
+        sync_dead_letters: &|| shared.dead_letters.sync(),
         giving_up: &shared.giving_up,
         stopping: &shared.stopping,
-        yard,
+        pool,
         fail_fast: shared.fail_fast,
     };
-    let delivery = remote.delivery().with(&branch.delivery);
-    match delivery::run(remote, &delivery, place, disk, inbox).await {
+    let delivery = sink.delivery().with_settings(&branch.delivery);
+    match delivery::run(sink, &delivery, context, storage, inbox).await {
         Delivered::All => SinkEnd::Done,
         Delivered::Spooled(events) => {
             shared.spooled.fetch_add(events, Ordering::Relaxed);
@@ -194,26 +194,26 @@ fn run_local(
     runtime: &Handle,
 ) -> SinkEnd {
     let mut worker = SinkWorker { shared, at, sink, runtime, waiting: Some(Vec::new()) };
-    if !shared.ways[at].wants_frontiers {
+    if !shared.sinks[at].wants_watermarks {
         worker.waiting = None;
     }
     loop {
-        let wait = sink.due().map(|due| due.saturating_duration_since(Instant::now()));
+        let wait = sink.next_tick().map(|due| due.saturating_duration_since(Instant::now()));
         let message = match wait {
             Some(wait) => messages.recv_timeout(wait),
             None => messages.recv().map_err(|_| RecvTimeoutError::Disconnected),
         };
-        let taken = match message {
-            Ok(message) => worker.take(message),
+        let result = match message {
+            Ok(message) => worker.handle(message),
             Err(RecvTimeoutError::Timeout) => worker.tick(),
             Err(RecvTimeoutError::Disconnected) => break,
         };
-        if let Err(ended) = taken {
+        if let Err(ended) = result {
             return ended;
         }
     }
-    for parcel in worker.waiting.take().unwrap_or_default() {
-        if let Err(ended) = worker.send(parcel) {
+    for pending in worker.waiting.take().unwrap_or_default() {
+        if let Err(ended) = worker.send(pending) {
             return ended;
         }
     }
@@ -234,13 +234,13 @@ struct SinkWorker<'a> {
 }
 
 impl SinkWorker<'_> {
-    fn take(&mut self, message: SinkMessage) -> Result<(), SinkEnd> {
+    fn handle(&mut self, message: SinkMessage) -> Result<(), SinkEnd> {
         match message {
             SinkMessage::Opened(partition) => {
                 let from = ChunkOrigin {
                     partition,
-                    frontier: NO_TIME,
-                    held: None,
+                    watermark: NO_TIME,
+                    first_buffered: None,
                     ended: false,
                     lease: None,
                     caught_up: false,
@@ -254,17 +254,17 @@ impl SinkWorker<'_> {
                 }
             }
             SinkMessage::Ready => {
-                for parcel in self.waiting.take().unwrap_or_default() {
-                    self.send(parcel)?;
+                for pending in self.waiting.take().unwrap_or_default() {
+                    self.send(pending)?;
                 }
                 Ok(())
             }
-            SinkMessage::Parcel(parcel) => match &mut self.waiting {
+            SinkMessage::Chunk(pending) => match &mut self.waiting {
                 Some(waiting) => {
-                    waiting.push(*parcel);
+                    waiting.push(*pending);
                     Ok(())
                 }
-                None => self.send(*parcel),
+                None => self.send(*pending),
             },
         }
     }
@@ -276,104 +276,104 @@ impl SinkWorker<'_> {
             Err(error) if self.shared.giving_up.load(Ordering::Relaxed) => Err(SinkEnd::Failed(error)),
             Err(error) => {
                 tracing::warn!(sink = %self.shared.branches[self.at].name, "{}", error_chain(&error));
-                self.pause(RETRY_FIRST);
+                self.pause(INITIAL_BACKOFF);
                 Ok(())
             }
         }
     }
 
     /// Retries a chunk until each event is stored or dead-lettered.
-    fn send(&mut self, parcel: PendingChunk) -> Result<(), SinkEnd> {
-        let PendingChunk { mut chunk, from, receipt, lease } = parcel;
+    fn send(&mut self, pending: PendingChunk) -> Result<(), SinkEnd> {
+        let PendingChunk { mut chunk, from, receipt, lease } = pending;
         let counters = &self.shared.counters[self.at];
-        let mut wait = RETRY_FIRST;
-        let mut told = false;
+        let mut backoff = INITIAL_BACKOFF;
+        let mut logged = false;
         loop {
-            let mut unwritten = None;
+            let mut dlq_error = None;
             failpoint::point("before-send");
-            let answer = self.runtime.block_on(self.sink.send(&from, &chunk));
+            let response = self.runtime.block_on(self.sink.send(&from, &chunk));
             failpoint::point("after-send");
             let events = chunk.frames.len() as u64 + chunk.count;
-            let left = match answer {
+            let retry = match response {
                 Ok(ChunkResult::AllStored) => {
-                    let _moving = counters.moving();
+                    let _moving = counters.update_guard();
                     counters.delivered.add(events);
                     counters.in_flight.sub(events);
                     None
                 }
-                Ok(ChunkResult::Each(verdicts)) => self.judge(&chunk, &verdicts, &mut unwritten),
+                Ok(ChunkResult::Each(results)) => self.apply_results(&chunk, &results, &mut dlq_error),
                 Err(SendError::Closed { .. }) => return Err(SinkEnd::Closed),
                 Err(SendError::Refused { reason, .. }) => {
-                    let all = vec![FrameResult::Rejected(Rejection::because(reason)); chunk.frames.len()];
-                    self.judge(&chunk, &all, &mut unwritten)
+                    let all = vec![FrameResult::Rejected(Rejection::from_reason(reason)); chunk.frames.len()];
+                    self.apply_results(&chunk, &all, &mut dlq_error)
                 }
-                Err(error @ (SendError::Unreachable { .. } | SendError::Deaf { .. })) => {
+                Err(error @ (SendError::Unreachable { .. } | SendError::Listen { .. })) => {
                     if self.shared.giving_up.load(Ordering::Relaxed) {
                         return Err(SinkEnd::Failed(error));
                     }
-                    tracing::warn!(sink = %self.shared.branches[self.at].name, delay = ?wait, "{}", error_chain(&error));
+                    tracing::warn!(sink = %self.shared.branches[self.at].name, delay = ?backoff, "{}", error_chain(&error));
                     Some(None)
                 }
             };
-            let Some(left) = left else { break };
-            if let Some(left) = left {
-                chunk = left;
+            let Some(retry) = retry else { break };
+            if let Some(remaining) = retry {
+                chunk = remaining;
             }
-            if let Some(error) = unwritten {
+            if let Some(error) = dlq_error {
                 let name = &self.shared.branches[self.at].name;
                 let reason = format!("dead letters cannot be written: {error}");
                 if self.shared.giving_up.load(Ordering::Relaxed) {
                     return Err(SinkEnd::Failed(SendError::Refused { destination: name.clone(), reason }));
                 }
-                if !std::mem::replace(&mut told, true) {
+                if !std::mem::replace(&mut logged, true) {
                     tracing::error!(sink = %name, "{reason}; sources are paused until the write succeeds");
                 }
             }
-            self.pause(wait);
-            wait = (wait * 2).min(RETRY_MOST);
+            self.pause(backoff);
+            backoff = (backoff * 2).min(MAX_BACKOFF);
         }
-        receipt.delivered();
+        receipt.ack();
         failpoint::point("after-settle");
         drop(lease);
-        self.shared.ways[self.at].recycle(chunk);
+        self.shared.sinks[self.at].recycle(chunk);
         Ok(())
     }
 
     /// Counts stored events, dead-letters rejected ones, and returns those to retry. A rejected event whose dead letter
     /// cannot be written is retried too, and the error is stored in `dlq_error`.
-    fn judge(
+    fn apply_results(
         &self,
         chunk: &Chunk,
-        verdicts: &[FrameResult],
-        unwritten: &mut Option<std::io::Error>,
+        results: &[FrameResult],
+        dlq_error: &mut Option<std::io::Error>,
     ) -> Option<Option<Chunk>> {
         let counters = &self.shared.counters[self.at];
         let name = &self.shared.branches[self.at].name;
-        let mut again = Chunk { groups: chunk.groups.clone(), ..Chunk::default() };
+        let mut retry = Chunk { groups: chunk.groups.clone(), ..Chunk::default() };
         for (at, frame) in chunk.frames.iter().enumerate() {
-            let settled = match verdicts.get(at).unwrap_or(&FrameResult::Busy) {
+            let counter = match results.get(at).unwrap_or(&FrameResult::Busy) {
                 FrameResult::Stored => Some(&counters.delivered),
-                FrameResult::Rejected(refusal) => {
-                    match self.shared.write_letter(&DeadLetter::new(name, chunk.body(at), &refusal.reason)) {
+                FrameResult::Rejected(rejection) => {
+                    match self.shared.write_dead_letter(&DeadLetter::new(name, chunk.body(at), &rejection.reason)) {
                         Ok(()) => Some(&counters.dead_lettered),
                         Err(error) => {
-                            *unwritten = Some(error);
+                            *dlq_error = Some(error);
                             None
                         }
                     }
                 }
                 FrameResult::Busy | FrameResult::Retry(_) => None,
             };
-            if let Some(settled) = settled {
-                let _moving = counters.moving();
-                settled.add(1);
+            if let Some(counter) = counter {
+                let _moving = counters.update_guard();
+                counter.add(1);
                 counters.in_flight.sub(1);
             } else {
-                again.bytes.extend_from_slice(chunk.body(at));
-                again.frames.push(crate::output::Frame { end: again.bytes.len() as u32, ..*frame });
+                retry.bytes.extend_from_slice(chunk.body(at));
+                retry.frames.push(crate::output::Frame { end: retry.bytes.len() as u32, ..*frame });
             }
         }
-        (!again.frames.is_empty()).then_some(Some(again))
+        (!retry.frames.is_empty()).then_some(Some(retry))
     }
 
     /// Sleeps, returning early if the pipeline gives up.

@@ -17,7 +17,7 @@ use crate::stages::Stage;
 use super::lane::BatchInput;
 
 /// Branch index for a panic in a shared stage, which affects all branches.
-pub(super) const ALL: usize = usize::MAX;
+pub(super) const ALL_BRANCHES: usize = usize::MAX;
 
 /// An event, or a stage's whole state, that causes a panic.
 pub(super) struct PoisonRecord {
@@ -41,77 +41,77 @@ pub(super) fn search(stages: &[PlannedStage], batch: &mut Batch) {
 /// stage panics are moved there.
 pub(super) fn run(
     stages: &[PlannedStage],
-    memory: &mut [Option<Box<dyn DynStageState>>],
+    states: &mut [Option<Box<dyn DynStageState>>],
     batch: &mut Batch,
-    feed: BatchInput,
-    mut culprits: Option<&mut Vec<PoisonRecord>>,
+    input: BatchInput,
+    mut poisoned: Option<&mut Vec<PoisonRecord>>,
 ) -> bool {
-    let mut released = false;
-    for (planned, memory) in stages.iter().zip(memory) {
-        match &mut culprits {
-            Some(culprits) => apply_carefully(&planned.stage, memory, batch, feed, culprits),
-            None => apply(&planned.stage, memory, batch, feed),
+    let mut flushed = false;
+    for (planned, state) in stages.iter().zip(states) {
+        match &mut poisoned {
+            Some(poisoned) => apply_isolating_panics(&planned.stage, state, batch, input, poisoned),
+            None => apply(&planned.stage, state, batch, input),
         }
-        if let (Stage::Scan(stage), Some(memory), Some(end)) = (&planned.stage, memory, feed.end) {
+        if let (Stage::Scan(stage), Some(state), Some(reason)) = (&planned.stage, state, input.flush) {
             let before = batch.rows.len();
-            match &mut culprits {
-                None => stage.release(memory.as_mut(), batch, feed.read_at, end),
-                Some(culprits) => {
-                    let (held, whole) = (memory.snapshot(), batch.clone());
-                    let release = || stage.release(memory.as_mut(), batch, feed.read_at, end);
-                    if catch_unwind(AssertUnwindSafe(release)).is_err() {
-                        *batch = whole;
-                        culprits.push(held_by(held.as_ref()));
-                        *memory = stage.start();
+            match &mut poisoned {
+                None => stage.flush(state.as_mut(), batch, input.read_at, reason),
+                Some(poisoned) => {
+                    let (state_before, batch_before) = (state.snapshot(), batch.clone());
+                    let flush = || stage.flush(state.as_mut(), batch, input.read_at, reason);
+                    if catch_unwind(AssertUnwindSafe(flush)).is_err() {
+                        *batch = batch_before;
+                        poisoned.push(poisoned_state(state_before.as_ref()));
+                        *state = stage.new_state();
                     }
                 }
             }
-            released |= batch.rows.len() > before;
+            flushed |= batch.rows.len() > before;
         }
     }
-    released
+    flushed
 }
 
-fn apply(stage: &Stage, memory: &mut Option<Box<dyn DynStageState>>, batch: &mut Batch, feed: BatchInput) {
+fn apply(stage: &Stage, state: &mut Option<Box<dyn DynStageState>>, batch: &mut Batch, input: BatchInput) {
     if batch.rows.is_empty() {
         return;
     }
-    match (stage, memory) {
+    match (stage, state) {
         (Stage::Map(stage), _) => stage.apply(batch),
-        (Stage::Scan(stage), Some(memory)) => stage.apply(memory.as_mut(), batch, feed.came),
+        (Stage::Scan(stage), Some(state)) => stage.apply(state.as_mut(), batch, input.arrived_at),
         (Stage::Scan(_), None) => unreachable!("every stateful stage has state"),
-        (Stage::Fold(_), _) => unreachable!("aggregators are not in the stage list"),
+        (Stage::Aggregator(_), _) => unreachable!("aggregators are not in the stage list"),
     }
 }
 
-fn apply_carefully(
+fn apply_isolating_panics(
     stage: &Stage,
-    memory: &mut Option<Box<dyn DynStageState>>,
+    state: &mut Option<Box<dyn DynStageState>>,
     batch: &mut Batch,
-    feed: BatchInput,
-    culprits: &mut Vec<PoisonRecord>,
+    input: BatchInput,
+    poisoned: &mut Vec<PoisonRecord>,
 ) {
     let snapshot = |memory: &Option<Box<dyn DynStageState>>| memory.as_ref().map(|memory| memory.snapshot());
-    let (memory_before, batch_before) = (snapshot(memory), batch.clone());
-    let Err(panic) = catch_unwind(AssertUnwindSafe(|| apply(stage, memory, batch, feed))) else { return };
+    let (state_before, batch_before) = (snapshot(state), batch.clone());
+    let Err(panic) = catch_unwind(AssertUnwindSafe(|| apply(stage, state, batch, input))) else { return };
     let alive: Vec<usize> = batch_before.alive().collect();
     let panics_alone = |at: &usize| {
         let mut alone = batch_before.clone();
         for other in alive.iter().filter(|other| *other != at) {
             alone.rows[*other].flags.set(RowFlags::DEAD);
         }
-        let mut memory = snapshot(&memory_before);
-        catch_unwind(AssertUnwindSafe(|| apply(stage, &mut memory, &mut alone, feed))).is_err()
+        let mut state = snapshot(&state_before);
+        catch_unwind(AssertUnwindSafe(|| apply(stage, &mut state, &mut alone, input))).is_err()
     };
     let bad: Vec<usize> = alive.iter().copied().filter(|at| panics_alone(at)).collect();
     // If all events or none panic on their own, the state may be the cause.
     if (bad.is_empty() || bad.len() == alive.len())
-        && let (Stage::Scan(scan), Some(held)) = (stage, &memory_before)
+        && let (Stage::Scan(scan), Some(suspect)) = (stage, &state_before)
     {
-        let (mut anew, mut whole) = (Some(scan.start()), batch_before.clone());
-        if catch_unwind(AssertUnwindSafe(|| apply(stage, &mut anew, &mut whole, feed))).is_ok() {
-            culprits.push(held_by(held.as_ref()));
-            (*memory, *batch) = (anew, whole);
+        let (mut fresh_state, mut retried) = (Some(scan.new_state()), batch_before.clone());
+        if catch_unwind(AssertUnwindSafe(|| apply(stage, &mut fresh_state, &mut retried, input))).is_ok() {
+            poisoned.push(poisoned_state(suspect.as_ref()));
+            (*state, *batch) = (fresh_state, retried);
             return;
         }
     }
@@ -124,20 +124,20 @@ fn apply_carefully(
         cleared.rows[at].flags.set(RowFlags::DEAD);
         let mut scratch = Vec::new();
         let text = batch_before.text.plain(batch_before.rows[at].raw, &mut scratch).to_vec();
-        culprits.push(PoisonRecord { text, records: 1, branch: None });
+        poisoned.push(PoisonRecord { text, records: 1, branch: None });
     }
-    (*memory, *batch) = (memory_before, cleared);
-    apply(stage, memory, batch, feed);
+    (*state, *batch) = (state_before, cleared);
+    apply(stage, state, batch, input);
 }
 
 /// Serialises a stage's state for a dead letter.
-fn held_by(memory: &dyn DynStageState) -> PoisonRecord {
-    let records = memory.owed().iter().filter(|key| key.index == 0).count() as u64;
-    PoisonRecord { text: memory.save().to_string().into_bytes(), records, branch: None }
+fn poisoned_state(state: &dyn DynStageState) -> PoisonRecord {
+    let records = state.pending_keys().iter().filter(|key| key.index == 0).count() as u64;
+    PoisonRecord { text: state.save().to_string().into_bytes(), records, branch: None }
 }
 
 /// Applies the redacting stages to a poison record, for its dead letter.
-pub(super) fn shown<'a>(
+pub(super) fn redact<'a>(
     partition: &Arc<PartitionId>,
     record: &[u8],
     stages: impl Iterator<Item = &'a PlannedStage>,
@@ -147,7 +147,7 @@ pub(super) fn shown<'a>(
     batch.rows.push(Row { raw: all, message: all, records: 1, ..Row::default() });
     for planned in stages {
         let Stage::Map(stage) = &planned.stage else { continue };
-        if stage.hides() && catch_unwind(AssertUnwindSafe(|| stage.apply(&mut batch))).is_err() {
+        if stage.redacts() && catch_unwind(AssertUnwindSafe(|| stage.apply(&mut batch))).is_err() {
             return format!("[{} bytes on which {} panics]", record.len(), planned.kind).into_bytes();
         }
     }

@@ -15,13 +15,13 @@ use tokio::task::JoinHandle;
 use super::StartError;
 
 /// Interval between probe tasks. Short enough to keep one blocking thread alive, which DNS lookups also use.
-const EVERY: Duration = Duration::from_secs(5);
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long a probe task may wait for a thread.
-const PATIENCE: Duration = Duration::from_secs(10);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Checks that `count` threads can run at the same time.
-pub(super) fn need(count: usize) -> Result<(), StartError> {
+pub(super) fn check_available(count: usize) -> Result<(), StartError> {
     let gate = &Mutex::new(());
     std::thread::scope(|scope| {
         let closed = gate.lock();
@@ -38,30 +38,30 @@ pub(super) fn need(count: usize) -> Result<(), StartError> {
 /// Detects that the runtime cannot spawn threads.
 pub(super) struct ThreadLimitWatch<'a> {
     runtime: &'a Handle,
-    asked: Instant,
-    answer: JoinHandle<()>,
+    probed_at: Instant,
+    probe: JoinHandle<()>,
 }
 
 impl ThreadLimitWatch<'_> {
     pub(super) fn new(runtime: &Handle) -> ThreadLimitWatch<'_> {
-        ThreadLimitWatch { runtime, asked: Instant::now(), answer: runtime.spawn_blocking(|| ()) }
+        ThreadLimitWatch { runtime, probed_at: Instant::now(), probe: runtime.spawn_blocking(|| ()) }
     }
 
     /// Whether the probe has timed out and no thread can be spawned.
-    pub(super) fn look(&mut self) -> bool {
-        self.look_with(|| need(1).is_err())
+    pub(super) fn poll_exhausted(&mut self) -> bool {
+        self.poll_exhausted_with(|| check_available(1).is_err())
     }
 
-    fn look_with(&mut self, is_refused: impl FnOnce() -> bool) -> bool {
-        let waited = self.asked.elapsed();
-        if self.answer.is_finished() {
-            if waited >= EVERY {
+    fn poll_exhausted_with(&mut self, spawn_fails: impl FnOnce() -> bool) -> bool {
+        let waited = self.probed_at.elapsed();
+        if self.probe.is_finished() {
+            if waited >= PROBE_INTERVAL {
                 *self = ThreadLimitWatch::new(self.runtime);
             }
             return false;
         }
         // A timeout alone may only mean that all threads are busy.
-        waited >= PATIENCE && is_refused()
+        waited >= PROBE_TIMEOUT && spawn_fails()
     }
 }
 
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn available_threads_pass_the_check() {
-        need(20).unwrap();
+        check_available(20).unwrap();
     }
 
     #[test]
@@ -90,15 +90,15 @@ mod tests {
         let (go_on, is_told) = std::sync::mpsc::channel::<()>();
         let busy = runtime.spawn_blocking(move || is_told.recv());
         let mut refusals = ThreadLimitWatch::new(runtime.handle());
-        assert!(!refusals.look_with(|| true), "not yet");
-        refusals.asked = Instant::now().checked_sub(PATIENCE).unwrap();
-        assert!(!refusals.look_with(|| false), "all of its threads are at work");
-        assert!(refusals.look_with(|| true));
+        assert!(!refusals.poll_exhausted_with(|| true), "not yet");
+        refusals.probed_at = Instant::now().checked_sub(PROBE_TIMEOUT).unwrap();
+        assert!(!refusals.poll_exhausted_with(|| false), "all of its threads are at work");
+        assert!(refusals.poll_exhausted_with(|| true));
         go_on.send(()).unwrap();
         runtime.block_on(async { busy.await.unwrap().unwrap() });
-        runtime.block_on(&mut refusals.answer).unwrap();
-        assert!(!refusals.look_with(|| true));
-        assert!(refusals.asked.elapsed() < PATIENCE, "it is asked again");
+        runtime.block_on(&mut refusals.probe).unwrap();
+        assert!(!refusals.poll_exhausted_with(|| true));
+        assert!(refusals.probed_at.elapsed() < PROBE_TIMEOUT, "it is asked again");
     }
 
     #[test]

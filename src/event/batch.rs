@@ -88,13 +88,13 @@ pub struct Row {
     /// Its key within the partition.
     pub key: EventKey,
     /// Source-defined position within the origin: an offset in the uncompressed text, an ordinal, or the seq.
-    pub place: u64,
+    pub position: u64,
     /// Number of physical records joined into this event, at least 1.
     pub records: u32,
     /// Index of the record's first own field in [`Batch::pairs`].
-    pub rest_at: u32,
+    pub fields_start: u32,
     /// Number of its own fields.
-    pub rest_len: u16,
+    pub fields_len: u16,
     /// Boolean properties.
     pub flags: RowFlags,
     /// Index in [`Batch::origins`] of the origin that the line names; 0 is the partition's origin.
@@ -143,11 +143,11 @@ pub struct Batch {
     /// Wall time when the source read it.
     pub read_at: Nanos,
     /// The partition's latest event time before this batch; [`NO_TIME`] if no event had one.
-    pub before: Nanos,
+    pub previous_time: Nanos,
     /// The partition's watermark: the latest of the events' own timestamps, capped at their read time.
-    pub reached: Nanos,
+    pub watermark: Nanos,
     /// Times far ahead of the watermark that later records have not confirmed yet; unused slots are [`Nanos::MAX`].
-    pub ahead: [Nanos; 3],
+    pub unconfirmed_times: [Nanos; 3],
     /// The epoch of [`EventKey::seq`]; 0 if the partition cannot be replayed.
     pub epoch: u64,
     /// Whether the input may contain escapes that hide characters (`\u0041`, `\/`) or terminal codes. False only if the
@@ -158,10 +158,10 @@ pub struct Batch {
     /// Tool call coverage that this batch changed.
     pub calls: Vec<ToolCallCoverage>,
     /// Event counts by outcome.
-    pub tally: BatchCounts,
+    pub counts: BatchCounts,
     columns: Vec<(Field, Column)>,
     /// Maps a known field's number to its column index plus 1; 0 means no column.
-    places: [u16; KNOWN.len()],
+    column_index: [u16; KNOWN.len()],
     /// Emptied columns for reuse.
     spare: Vec<Vec<(u32, Cell)>>,
 }
@@ -179,16 +179,16 @@ impl Batch {
             seeds: vec![0],
             offset: 0,
             read_at: NO_TIME,
-            before: NO_TIME,
-            reached: NO_TIME,
-            ahead: [Nanos::MAX; 3],
+            previous_time: NO_TIME,
+            watermark: NO_TIME,
+            unconfirmed_times: [Nanos::MAX; 3],
             epoch: 0,
             unicode_escapes: true,
             hits: PrefilterHits::default(),
             calls: Vec::new(),
-            tally: BatchCounts::default(),
+            counts: BatchCounts::default(),
             columns: Vec::new(),
-            places: [0; KNOWN.len()],
+            column_index: [0; KNOWN.len()],
             spare: Vec::new(),
         }
     }
@@ -205,11 +205,11 @@ impl Batch {
         self.seeds.clear();
         self.seeds.push(0);
         self.offset = 0;
-        (self.before, self.reached, self.ahead) = (NO_TIME, NO_TIME, [Nanos::MAX; 3]);
+        (self.previous_time, self.watermark, self.unconfirmed_times) = (NO_TIME, NO_TIME, [Nanos::MAX; 3]);
         self.unicode_escapes = true;
         self.hits.clear();
         self.calls.clear();
-        self.tally = BatchCounts::default();
+        self.counts = BatchCounts::default();
         self.partition = partition;
     }
 
@@ -223,7 +223,7 @@ impl Batch {
                 self.spare.push(cells);
             }
         }
-        self.places = [0; KNOWN.len()];
+        self.column_index = [0; KNOWN.len()];
     }
 
     /// Releases the buffer and keeps the allocations for the next batch.
@@ -242,7 +242,7 @@ impl Batch {
         let row = &mut self.rows[row];
         if row.alive() {
             row.flags.set(RowFlags::DEAD);
-            self.tally.dropped[reason as usize] += 1;
+            self.counts.dropped[reason as usize] += 1;
         }
     }
 
@@ -252,9 +252,9 @@ impl Batch {
     }
 
     /// A record's own fields.
-    pub fn rest(&self, row: &Row) -> &[RecordField] {
-        let at = row.rest_at as usize;
-        &self.pairs[at..at + usize::from(row.rest_len)]
+    pub fn record_fields(&self, row: &Row) -> &[RecordField] {
+        let at = row.fields_start as usize;
+        &self.pairs[at..at + usize::from(row.fields_len)]
     }
 
     /// The columns in creation order.
@@ -268,7 +268,7 @@ impl Batch {
     }
 
     /// [`Batch::value`] for rows that are read in ascending order.
-    pub fn value_by(&self, cursor: &mut Cursor<'_>, row: usize, field: Field) -> Value<'_> {
+    pub fn value_with_cursor(&self, cursor: &mut Cursor<'_>, row: usize, field: Field) -> Value<'_> {
         match cursor.at(row as u32) {
             Cell::Missing => self.value(row, field),
             cell => self.cell_value(cell),
@@ -289,29 +289,29 @@ impl Batch {
         }
         // Borrowing `cell` itself would force it onto the stack on the fast path too, which would dominate the cost.
         let copy = cell;
-        self.set_anywhere(row, field, &copy);
+        self.set_slow(row, field, &copy);
     }
 
     /// The index of a field's column.
     #[inline]
     fn column_of(&self, field: Field) -> Option<usize> {
-        match self.places.get(field.number()) {
-            Some(place) => usize::from(*place).checked_sub(1),
+        match self.column_index.get(field.number()) {
+            Some(index) => usize::from(*index).checked_sub(1),
             None => self.columns.iter().position(|(name, _)| *name == field),
         }
     }
 
     fn add_column(&mut self, field: Field, column: Column) -> usize {
         self.columns.push((field, column));
-        if let Some(place) = self.places.get_mut(field.number()) {
+        if let Some(index) = self.column_index.get_mut(field.number()) {
             // Each known field has at most one column.
-            *place = self.columns.len() as u16;
+            *index = self.columns.len() as u16;
         }
         self.columns.len() - 1
     }
 
     #[cold]
-    fn set_anywhere(&mut self, row: u32, field: Field, cell: &Cell) {
+    fn set_slow(&mut self, row: u32, field: Field, cell: &Cell) {
         let at = match self.column_of(field) {
             Some(at) => at,
             None => {
@@ -346,10 +346,10 @@ impl Batch {
     pub fn remove_column(&mut self, field: Field) -> Option<Column> {
         let at = self.column_of(field)?;
         let column = self.columns.remove(at).1;
-        self.places = [0; KNOWN.len()];
+        self.column_index = [0; KNOWN.len()];
         for (at, (field, _)) in self.columns.iter().enumerate() {
-            if let Some(place) = self.places.get_mut(field.number()) {
-                *place = at as u16 + 1;
+            if let Some(index) = self.column_index.get_mut(field.number()) {
+                *index = at as u16 + 1;
             }
         }
         Some(column)

@@ -41,7 +41,7 @@ pub struct BatchCounts {
     /// Records that the sender had already sent.
     pub replayed: u64,
     /// Events emitted by stages.
-    pub made: u64,
+    pub emitted: u64,
     /// Records joined into another record's event.
     pub joined: u64,
     /// Dropped events, by [`DropReason`].
@@ -51,7 +51,7 @@ pub struct BatchCounts {
     /// Lines that violate the source's framing; kept as text.
     pub misframed: u64,
     /// Records truncated at the size limit.
-    pub cut: u64,
+    pub truncated: u64,
     /// Values treated as missing because they do not match their field's type.
     pub type_misses: u64,
     /// Timestamps replaced by engine time because they differ from it by over a day.
@@ -70,14 +70,14 @@ impl BatchCounts {
         self.read += other.read;
         self.unused += other.unused;
         self.replayed += other.replayed;
-        self.made += other.made;
+        self.emitted += other.emitted;
         self.joined += other.joined;
         for (mine, theirs) in self.dropped.iter_mut().zip(other.dropped) {
             *mine += theirs;
         }
         self.unparsed += other.unparsed;
         self.misframed += other.misframed;
-        self.cut += other.cut;
+        self.truncated += other.truncated;
         self.type_misses += other.type_misses;
         self.implausible_times += other.implausible_times;
         self.redacted += other.redacted;

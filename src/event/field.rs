@@ -35,10 +35,10 @@ enum FieldLookup {
 }
 
 /// Prefix of container label fields.
-pub const LABEL: &str = "labels.";
+pub const LABEL_PREFIX: &str = "labels.";
 
 /// Prefix that selects a record's own field instead of the built-in field of the same name.
-pub const OWN: &str = "record.";
+pub const RECORD_PREFIX: &str = "record.";
 
 /// JSON keys that `parse` maps to built-in fields, most common first. If a record has several for one field, `parse`
 /// maps one and leaves the others as record fields.
@@ -198,11 +198,11 @@ known! {
 
 impl FieldLookup {
     /// The lookup rule for a name that is not [`KNOWN`].
-    fn of(name: &str) -> FieldLookup {
-        if name.len() > LABEL.len() && name.starts_with(LABEL) {
+    fn from_name(name: &str) -> FieldLookup {
+        if name.len() > LABEL_PREFIX.len() && name.starts_with(LABEL_PREFIX) {
             return FieldLookup::Label;
         }
-        let own = name.strip_prefix(OWN).unwrap_or(name);
+        let own = name.strip_prefix(RECORD_PREFIX).unwrap_or(name);
         match ALIASES.iter().find(|(_, names)| names.contains(&own)) {
             Some((Field::TIMESTAMP, _)) => FieldLookup::Timestamp,
             Some((Field::LEVEL, _)) => FieldLookup::Level,
@@ -213,7 +213,7 @@ impl FieldLookup {
     }
 }
 
-fn custom() -> &'static RwLock<Vec<&'static str>> {
+fn custom_names() -> &'static RwLock<Vec<&'static str>> {
     static NAMES: OnceLock<RwLock<Vec<&'static str>>> = OnceLock::new();
     NAMES.get_or_init(RwLock::default)
 }
@@ -224,13 +224,13 @@ impl Field {
         if let Some(at) = KNOWN.iter().position(|known| known.name == name) {
             return Field { number: at as u16, lookup: FieldLookup::Plain };
         }
-        let mut names = custom().write().unwrap_or_else(|e| e.into_inner());
+        let mut names = custom_names().write().unwrap_or_else(|e| e.into_inner());
         let at = names.iter().position(|n| *n == name).unwrap_or_else(|| {
             // Leaking is fine: plans are few and live as long as the process.
             names.push(Box::leak(name.to_owned().into_boxed_str()));
             names.len() - 1
         });
-        Field { number: (KNOWN.len() + at) as u16, lookup: FieldLookup::of(name) }
+        Field { number: (KNOWN.len() + at) as u16, lookup: FieldLookup::from_name(name) }
     }
 
     /// Whether it is a label of the container.
@@ -239,7 +239,7 @@ impl Field {
     }
 
     /// The built-in field that `parse` maps this key to; see [`ALIASES`].
-    pub fn read_as(self) -> Option<Field> {
+    pub fn alias_target(self) -> Option<Field> {
         match self.lookup {
             FieldLookup::Plain | FieldLookup::Label => None,
             FieldLookup::Timestamp => Some(Field::TIMESTAMP),
@@ -264,7 +264,7 @@ impl Field {
         match self.known() {
             Some(known) => known.name,
             None => {
-                custom().read().unwrap_or_else(|e| e.into_inner())[usize::from(self.number) - KNOWN.len()]
+                custom_names().read().unwrap_or_else(|e| e.into_inner())[usize::from(self.number) - KNOWN.len()]
             }
         }
     }

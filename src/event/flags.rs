@@ -8,13 +8,13 @@ impl RowFlags {
     /// Dropped by a filter or another stage; encoders skip it.
     pub const DEAD: RowFlags = RowFlags(1);
     /// Truncated at the record size limit.
-    pub const CUT: RowFlags = RowFlags(1 << 1);
+    pub const TRUNCATED: RowFlags = RowFlags(1 << 1);
     /// `parse` recognised a log format. Otherwise the message is the raw text.
     pub const PARSED: RowFlags = RowFlags(1 << 2);
     /// Crash output: traceback, panic, uncaught exception, fatal runtime message.
     pub const CRASH: RowFlags = RowFlags(1 << 3);
     /// Emitted by a stage, without a log line of its own; see its `event.kind`.
-    pub const MADE: RowFlags = RowFlags(1 << 4);
+    pub const EMITTED: RowFlags = RowFlags(1 << 4);
     /// The record's own fields already contain extraction results (an mcpp export).
     pub const EXTRACTED: RowFlags = RowFlags(1 << 5);
     /// A JSON document, possibly after a line header. The record's own fields are its members.
@@ -22,7 +22,7 @@ impl RowFlags {
     /// A fragment that awaits its continuation (container engines split lines at 16 KiB).
     pub const PARTIAL: RowFlags = RowFlags(1 << 7);
     /// The line has no prefilter hit, so its text was not validated: see [`PrefilterHits`](super::PrefilterHits).
-    pub const UNSEEN: RowFlags = RowFlags(1 << 8);
+    pub const PREFILTER_MISS: RowFlags = RowFlags(1 << 8);
 
     /// The raw bits, for serialisation.
     pub fn bits(self) -> u16 {

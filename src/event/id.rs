@@ -20,7 +20,7 @@ pub struct EventId(pub u128);
 
 impl EventId {
     /// The id of a row of a batch.
-    pub fn of(batch: &Batch, row: &Row) -> EventId {
+    pub fn from_row(batch: &Batch, row: &Row) -> EventId {
         let seed = batch.seeds[usize::from(row.seed)];
         if batch.partition.identity == Identity::Record && row.records == 1 && row.key.index == 0 {
             return EventId(seed);
@@ -34,7 +34,7 @@ impl EventId {
         };
         input[21] = row.stream as u8;
         input[22..30].copy_from_slice(&time.to_le_bytes());
-        input[30..38].copy_from_slice(&row.place.to_le_bytes());
+        input[30..38].copy_from_slice(&row.position.to_le_bytes());
         input[38..42].copy_from_slice(&row.records.to_le_bytes());
         input[42..46].copy_from_slice(&row.key.index.to_le_bytes());
         EventId(xxh3_128(&input))

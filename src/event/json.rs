@@ -10,7 +10,7 @@ use memchr::memchr2;
 use super::value::Value;
 
 /// Maximum nesting depth, the same as in `serde_json`.
-pub const DEPTH: usize = 127;
+pub const MAX_DEPTH: usize = 127;
 
 /// One member of an object: offsets into the text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,16 +44,16 @@ pub enum JsonType {
 ///
 /// Returns the object's end offset, or `None` if it is invalid; `f` may already have been called by then.
 pub fn members(s: &[u8], mut f: impl FnMut(JsonMember)) -> Option<usize> {
-    let at = blank(s, 0);
-    object(s, at, DEPTH, &mut f)
+    let at = skip_whitespace(s, 0);
+    object(s, at, MAX_DEPTH, &mut f)
 }
 
 /// Whether `s` is exactly one JSON object, ignoring surrounding whitespace.
 pub fn is_object(s: &[u8]) -> bool {
-    members(s, |_| {}).is_some_and(|end| blank(s, end) == s.len())
+    members(s, |_| {}).is_some_and(|end| skip_whitespace(s, end) == s.len())
 }
 
-fn blank(s: &[u8], mut at: usize) -> usize {
+fn skip_whitespace(s: &[u8], mut at: usize) -> usize {
     while let Some(b' ' | b'\n' | b'\r' | b'\t') = s.get(at) {
         at += 1;
     }
@@ -64,23 +64,23 @@ fn object(s: &[u8], at: usize, depth: usize, f: &mut impl FnMut(JsonMember)) -> 
     if s.get(at) != Some(&b'{') || depth == 0 {
         return None;
     }
-    let mut at = blank(s, at + 1);
+    let mut at = skip_whitespace(s, at + 1);
     if s.get(at) == Some(&b'}') {
         return Some(at + 1);
     }
     loop {
         let key_end = string(s, at)?;
         let key = (at + 1, key_end - 1);
-        at = blank(s, key_end);
+        at = skip_whitespace(s, key_end);
         if s.get(at) != Some(&b':') {
             return None;
         }
-        at = blank(s, at + 1);
+        at = skip_whitespace(s, at + 1);
         let (end, kind) = value(s, at, depth - 1)?;
         f(JsonMember { key, value: (at, end), kind });
-        at = blank(s, end);
+        at = skip_whitespace(s, end);
         match s.get(at)? {
-            b',' => at = blank(s, at + 1),
+            b',' => at = skip_whitespace(s, at + 1),
             b'}' => return Some(at + 1),
             _ => return None,
         }
@@ -91,15 +91,15 @@ fn array(s: &[u8], at: usize, depth: usize) -> Option<usize> {
     if depth == 0 {
         return None;
     }
-    let mut at = blank(s, at + 1);
+    let mut at = skip_whitespace(s, at + 1);
     if s.get(at) == Some(&b']') {
         return Some(at + 1);
     }
     loop {
         let (end, _) = value(s, at, depth - 1)?;
-        at = blank(s, end);
+        at = skip_whitespace(s, end);
         match s.get(at)? {
-            b',' => at = blank(s, at + 1),
+            b',' => at = skip_whitespace(s, at + 1),
             b']' => return Some(at + 1),
             _ => return None,
         }
@@ -174,9 +174,9 @@ fn has_control(s: &[u8]) -> bool {
 pub fn escape(s: &[u8], at: usize) -> Option<usize> {
     match s.get(at + 1)? {
         b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't' => Some(at + 2),
-        b'u' => match unit(s, at)? {
+        b'u' => match utf16_unit(s, at)? {
             0xDC00..=0xDFFF => None,
-            0xD800..=0xDBFF => match unit(s, at + 6)? {
+            0xD800..=0xDBFF => match utf16_unit(s, at + 6)? {
                 0xDC00..=0xDFFF => Some(at + 12),
                 _ => None,
             },
@@ -186,7 +186,7 @@ pub fn escape(s: &[u8], at: usize) -> Option<usize> {
     }
 }
 
-fn unit(s: &[u8], at: usize) -> Option<u32> {
+fn utf16_unit(s: &[u8], at: usize) -> Option<u32> {
     if s.get(at..at + 2)? != b"\\u" {
         return None;
     }
@@ -200,7 +200,7 @@ fn unit(s: &[u8], at: usize) -> Option<u32> {
 /// Looks up a dotted path (`user.id`) in an object's text.
 ///
 /// Keys may contain dots; an exact key match takes precedence.
-pub fn walk<'a>(object: &'a [u8], path: &[u8]) -> Value<'a> {
+pub fn get_path<'a>(object: &'a [u8], path: &[u8]) -> Value<'a> {
     let mut exact = None;
     let mut deeper = Value::Missing;
     members(object, |m| {
@@ -212,7 +212,7 @@ pub fn walk<'a>(object: &'a [u8], path: &[u8]) -> Value<'a> {
             && path.starts_with(key)
             && path[key.len()] == b'.'
         {
-            let found = walk(&object[m.value.0..m.value.1], &path[key.len() + 1..]);
+            let found = get_path(&object[m.value.0..m.value.1], &path[key.len() + 1..]);
             if found != Value::Missing {
                 deeper = found;
             }
@@ -288,10 +288,10 @@ mod tests {
     #[test]
     fn dotted_paths_resolve_nested_members() {
         let s = br#"{"user":{"id":7,"name":"x\"y","a.b":true},"user.id":8}"#;
-        assert_eq!(walk(s, b"user.id"), Value::Int(8));
-        assert_eq!(walk(s, b"user.name"), Value::Escaped(br#"x\"y"#));
-        assert_eq!(walk(s, b"user.a.b"), Value::Bool(true));
-        assert_eq!(walk(s, b"user.none"), Value::Missing);
+        assert_eq!(get_path(s, b"user.id"), Value::Int(8));
+        assert_eq!(get_path(s, b"user.name"), Value::Escaped(br#"x\"y"#));
+        assert_eq!(get_path(s, b"user.a.b"), Value::Bool(true));
+        assert_eq!(get_path(s, b"user.none"), Value::Missing);
     }
 
     proptest! {

@@ -8,19 +8,19 @@
 #[derive(Clone, Debug, Default)]
 pub struct PrefilterHits {
     /// Ascending buffer offsets.
-    at: Vec<u32>,
+    offsets: Vec<u32>,
     next: usize,
     /// Line end offsets, a by-product of the search.
     line_ends: Vec<u32>,
-    known: bool,
+    searched: bool,
 }
 
 impl PrefilterHits {
     /// Runs `search`, which appends the match offsets and all line end offsets.
     pub fn search(&mut self, search: impl FnOnce(&mut Vec<u32>, &mut Vec<u32>)) {
         self.clear();
-        self.known = true;
-        search(&mut self.at, &mut self.line_ends);
+        self.searched = true;
+        search(&mut self.offsets, &mut self.line_ends);
     }
 
     /// Line end offsets; empty unless the buffer was searched.
@@ -30,25 +30,25 @@ impl PrefilterHits {
 
     /// Resets to the unsearched state.
     pub fn clear(&mut self) {
-        self.at.clear();
+        self.offsets.clear();
         self.line_ends.clear();
-        (self.next, self.known) = (0, false);
+        (self.next, self.searched) = (0, false);
     }
 
     /// Whether the buffer was searched. If not, any line may match.
-    pub fn are_known(&self) -> bool {
-        self.known
+    pub fn is_searched(&self) -> bool {
+        self.searched
     }
 
     /// Whether there is a hit in `start..end`. Advances the cursor if `start` increases, else uses binary search.
-    pub fn within(&mut self, start: usize, end: usize) -> bool {
-        if self.next > 0 && self.at[self.next - 1] as usize >= start {
-            self.next = self.at.partition_point(|at| (*at as usize) < start);
+    pub fn any_within(&mut self, start: usize, end: usize) -> bool {
+        if self.next > 0 && self.offsets[self.next - 1] as usize >= start {
+            self.next = self.offsets.partition_point(|at| (*at as usize) < start);
         }
-        while self.at.get(self.next).is_some_and(|at| (*at as usize) < start) {
+        while self.offsets.get(self.next).is_some_and(|at| (*at as usize) < start) {
             self.next += 1;
         }
-        self.at.get(self.next).is_some_and(|at| (*at as usize) < end)
+        self.offsets.get(self.next).is_some_and(|at| (*at as usize) < end)
     }
 }
 
@@ -58,14 +58,14 @@ mod tests {
 
     #[test]
     fn hits_are_found_in_any_order() {
-        let mut hits = PrefilterHits { at: vec![5, 20, 40], known: true, ..PrefilterHits::default() };
-        assert!(!hits.within(0, 5));
-        assert!(hits.within(5, 6));
-        assert!(hits.within(0, 6));
-        assert!(!hits.within(6, 20));
-        assert!(hits.within(30, 41));
-        assert!(hits.within(10, 30));
-        assert!(!hits.within(41, 100));
-        assert!(hits.within(0, 100));
+        let mut hits = PrefilterHits { offsets: vec![5, 20, 40], searched: true, ..PrefilterHits::default() };
+        assert!(!hits.any_within(0, 5));
+        assert!(hits.any_within(5, 6));
+        assert!(hits.any_within(0, 6));
+        assert!(!hits.any_within(6, 20));
+        assert!(hits.any_within(30, 41));
+        assert!(hits.any_within(10, 30));
+        assert!(!hits.any_within(41, 100));
+        assert!(hits.any_within(0, 100));
     }
 }

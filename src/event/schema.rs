@@ -75,7 +75,7 @@ pub struct Schema {
     /// Whether events may have further fields that are only known at run time.
     pub open: bool,
     /// Whether earlier stages may have dropped events.
-    pub sifted: bool,
+    pub filtered: bool,
     /// Whether a stage before this point has parsed the records.
     pub parsed: bool,
     /// The labels of containers, one field each: `labels.NAME`.
@@ -88,8 +88,8 @@ pub struct Schema {
 
 impl Schema {
     /// This schema after a stage that drops events.
-    pub fn to_sifted(&self) -> Schema {
-        Schema { sifted: true, ..self.clone() }
+    pub fn to_filtered(&self) -> Schema {
+        Schema { filtered: true, ..self.clone() }
     }
 
     /// The field, if events have it. Container labels resolve without being listed.
@@ -105,7 +105,7 @@ impl Schema {
     }
 
     /// Copies the label declaration from another schema.
-    pub fn take_labels(&mut self, from: &Schema) {
+    pub fn copy_labels(&mut self, from: &Schema) {
         self.labels.clone_from(&from.labels);
     }
 
@@ -116,11 +116,11 @@ impl Schema {
 
     /// The kind of the stage that removed this field or its parent object.
     pub fn removed_by(&self, name: &str) -> Option<&'static str> {
-        let holds = |field: &Field| {
+        let covers = |field: &Field| {
             let inside = name.strip_prefix(field.name());
             inside.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
         };
-        self.removed.iter().find(|(field, _)| holds(field)).map(|(_, by)| *by)
+        self.removed.iter().find(|(field, _)| covers(field)).map(|(_, by)| *by)
     }
 
     fn is_removed(&self, field: Field) -> bool {
@@ -140,7 +140,7 @@ impl Schema {
     }
 
     /// Marks the records as parsed, which restores all their own fields.
-    pub fn parse(&mut self) {
+    pub fn mark_parsed(&mut self) {
         self.parsed = true;
         self.removed.clear();
     }

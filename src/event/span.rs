@@ -19,8 +19,8 @@ pub struct Span(u64);
 
 const SIDE: u64 = 1 << 63;
 const ESCAPED: u64 = 1 << 62;
-const MARKS: u64 = SIDE | ESCAPED;
-const LEN: usize = (1 << 29) - 1;
+const FLAGS: u64 = SIDE | ESCAPED;
+const LEN_MASK: usize = (1 << 29) - 1;
 
 impl Span {
     /// The empty span.
@@ -36,9 +36,9 @@ impl Span {
         Self::new(start, end, SIDE)
     }
 
-    fn new(start: usize, end: usize, marks: u64) -> Span {
-        debug_assert!(start <= end && end - start <= LEN && end <= u32::MAX as usize);
-        Span(u64::from(start as u32) | (((end - start) & LEN) as u64) << 32 | marks)
+    fn new(start: usize, end: usize, flags: u64) -> Span {
+        debug_assert!(start <= end && end - start <= LEN_MASK && end <= u32::MAX as usize);
+        Span(u64::from(start as u32) | (((end - start) & LEN_MASK) as u64) << 32 | flags)
     }
 
     /// The same range with the escaped flag set or cleared.
@@ -63,11 +63,11 @@ impl Span {
 
     /// Length in bytes, as stored.
     pub fn len(self) -> usize {
-        (self.0 >> 32) as usize & LEN
+        (self.0 >> 32) as usize & LEN_MASK
     }
 
     /// A cache slot below 2^`bits`, hashed from the start offset.
-    pub fn place(self, bits: u32) -> usize {
+    pub fn cache_slot(self, bits: u32) -> usize {
         // Knuth's multiplicative hash, "The Art of Computer Programming" 3, 6.4. The upper bits are the best
         // distributed.
         ((self.0 as u32).wrapping_mul(2_654_435_769) >> (u32::BITS - bits)) as usize
@@ -83,7 +83,7 @@ impl Span {
     /// In escaped text the bounds must not split an escape.
     pub fn slice(self, from: usize, to: usize) -> Span {
         debug_assert!(from <= to && to <= self.len());
-        Self::new(self.start() + from, self.start() + to, self.0 & MARKS)
+        Self::new(self.start() + from, self.start() + to, self.0 & FLAGS)
     }
 }
 

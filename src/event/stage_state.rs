@@ -10,23 +10,23 @@ use super::batch::EventKey;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FlushReason {
     /// The source polled at `now` and found no new data.
-    Clock,
+    Idle,
     /// Input paused briefly while a user follows the output, so a just-started record gets a shorter timeout. More data
     /// may already be available.
-    Pause,
+    LivePause,
     /// The container exited (or the file will not grow). The next record belongs to a new run.
-    Life,
+    ContainerExit,
     /// A self-contained text, such as a request body, ended. Its last record is complete and is not joined with the
     /// next. State about the container is kept.
-    Text,
+    EndOfText,
     /// The partition's input ended permanently.
-    Input,
+    EndOfInput,
 }
 
 /// State kept between batches. Cloned before every batch for rollback after a panic, so keep it small.
 pub trait StageState: Clone + Send + 'static {
     /// Keys of events that are started but not yet emitted.
-    fn owed(&self) -> Vec<EventKey>;
+    fn pending_keys(&self) -> Vec<EventKey>;
 
     /// Serialises the state for the checkpoint, including its own format version.
     fn save(&self) -> Value;
@@ -42,7 +42,7 @@ pub trait DynStageState: Send {
     /// Clones the state.
     fn snapshot(&self) -> Box<dyn DynStageState>;
     /// See [`StageState::pending_keys`].
-    fn owed(&self) -> Vec<EventKey>;
+    fn pending_keys(&self) -> Vec<EventKey>;
     /// See [`StageState::save`].
     fn save(&self) -> Value;
 }
@@ -54,8 +54,8 @@ impl<M: StageState> DynStageState for M {
     fn snapshot(&self) -> Box<dyn DynStageState> {
         Box::new(self.clone())
     }
-    fn owed(&self) -> Vec<EventKey> {
-        StageState::owed(self)
+    fn pending_keys(&self) -> Vec<EventKey> {
+        StageState::pending_keys(self)
     }
     fn save(&self) -> Value {
         StageState::save(self)
@@ -63,6 +63,6 @@ impl<M: StageState> DynStageState for M {
 }
 
 /// Downcasts to the state type that the decoder or stage created.
-pub fn own<M: StageState>(memory: &mut dyn DynStageState) -> &mut M {
-    memory.as_any().downcast_mut().expect("the lane passes each stage the state it created")
+pub fn downcast_state<M: StageState>(state: &mut dyn DynStageState) -> &mut M {
+    state.as_any().downcast_mut().expect("the lane passes each stage the state it created")
 }

@@ -40,7 +40,7 @@ pub struct TimeReader {
     base: Nanos,
 }
 
-fn two(b: &[u8]) -> Option<i64> {
+fn two_digits(b: &[u8]) -> Option<i64> {
     let (a, b) = (b[0].wrapping_sub(b'0'), b[1].wrapping_sub(b'0'));
     (a < 10 && b < 10).then(|| i64::from(a) * 10 + i64::from(b))
 }
@@ -62,7 +62,7 @@ impl TimeReader {
         if body[16] != b':' {
             return None;
         }
-        let second = two(&body[17..19])?;
+        let second = two_digits(&body[17..19])?;
         if second > 60 {
             return None;
         }
@@ -74,9 +74,9 @@ fn minute_start(b: &[u8]) -> Option<Nanos> {
     if b[4] != b'-' || b[7] != b'-' || !matches!(b[10], b'T' | b't' | b' ') || b[13] != b':' {
         return None;
     }
-    let year = two(&b[0..2])? * 100 + two(&b[2..4])?;
-    let (month, day) = (two(&b[5..7])? as u32, two(&b[8..10])? as u32);
-    let (hour, minute) = (two(&b[11..13])?, two(&b[14..16])?);
+    let year = two_digits(&b[0..2])? * 100 + two_digits(&b[2..4])?;
+    let (month, day) = (two_digits(&b[5..7])? as u32, two_digits(&b[8..10])? as u32);
+    let (hour, minute) = (two_digits(&b[11..13])?, two_digits(&b[14..16])?);
     if !(1..=12).contains(&month) || !(1..=31).contains(&day) || hour > 23 || minute > 59 {
         return None;
     }
@@ -85,7 +85,7 @@ fn minute_start(b: &[u8]) -> Option<Nanos> {
 }
 
 /// Nanoseconds per unit of each fractional digit.
-const WORTH: [u32; 9] = [100_000_000, 10_000_000, 1_000_000, 100_000, 10_000, 1_000, 100, 10, 1];
+const DIGIT_WEIGHTS: [u32; 9] = [100_000_000, 10_000_000, 1_000_000, 100_000, 10_000, 1_000, 100, 10, 1];
 
 /// A fraction of a second with its point (`.5`, `,126`, or nothing), in nanoseconds; digits past the ninth are dropped.
 #[inline(always)]
@@ -106,14 +106,14 @@ fn any_fraction(f: &[u8]) -> Option<Nanos> {
         return None;
     }
     // Branch-free, and the digits are converted independently.
-    let (mut ns, mut good) = (0u32, true);
-    for (digit, worth) in digits.iter().zip(WORTH) {
+    let (mut ns, mut valid) = (0u32, true);
+    for (digit, weight) in digits.iter().zip(DIGIT_WEIGHTS) {
         let digit = digit.wrapping_sub(b'0');
-        good &= digit < 10;
-        ns = ns.wrapping_add(u32::from(digit).wrapping_mul(worth));
+        valid &= digit < 10;
+        ns = ns.wrapping_add(u32::from(digit).wrapping_mul(weight));
     }
-    let rest = digits.get(WORTH.len()..).unwrap_or_default();
-    (good && rest.iter().all(u8::is_ascii_digit)).then_some(Nanos::from(ns))
+    let rest = digits.get(DIGIT_WEIGHTS.len()..).unwrap_or_default();
+    (valid && rest.iter().all(u8::is_ascii_digit)).then_some(Nanos::from(ns))
 }
 
 /// Parses eight digits at once (SWAR).
@@ -160,17 +160,17 @@ impl TimeWriter {
         let (second, mut ns) = (t.div_euclid(SECOND), t.rem_euclid(SECOND));
         if self.second != second {
             let date = DateTime::from_timestamp(second, 0).unwrap_or_default();
-            put(&mut self.text[0..4], date.year() as u32);
+            write_digits(&mut self.text[0..4], date.year() as u32);
             self.text[4] = b'-';
-            put(&mut self.text[5..7], date.month());
+            write_digits(&mut self.text[5..7], date.month());
             self.text[7] = b'-';
-            put(&mut self.text[8..10], date.day());
+            write_digits(&mut self.text[8..10], date.day());
             self.text[10] = b'T';
-            put(&mut self.text[11..13], date.hour());
+            write_digits(&mut self.text[11..13], date.hour());
             self.text[13] = b':';
-            put(&mut self.text[14..16], date.minute());
+            write_digits(&mut self.text[14..16], date.minute());
             self.text[16] = b':';
-            put(&mut self.text[17..19], date.second());
+            write_digits(&mut self.text[17..19], date.second());
             self.text[19] = b'.';
             self.second = second;
         }
@@ -186,7 +186,7 @@ impl TimeWriter {
 }
 
 /// Fills `out` with the last digits of a number.
-fn put(out: &mut [u8], mut number: u32) {
+fn write_digits(out: &mut [u8], mut number: u32) {
     for digit in out.iter_mut().rev() {
         *digit = b'0' + (number % 10) as u8;
         number /= 10;

@@ -12,7 +12,7 @@ pub struct ToolCallCoverage {
     /// Whether the logs show calls, errors and durations. A measure that they do not show is unknown, not zero.
     pub shows: [bool; 3],
     /// For each measure, the log format it is counted from, as an index into `extract`'s list; 255 if none.
-    pub notations: [u8; 3],
+    pub formats: [u8; 3],
     /// Calls in flight; `None` if the logs do not show both starts and ends.
     pub running: Option<Vec<CallInFlight>>,
 }

@@ -5,64 +5,64 @@ use std::time::{Duration, Instant};
 use crate::event::FlushReason;
 
 /// Idle markers after the last data: initial delay, interval, and total duration (longer than any stage timeout).
-pub(crate) const FIRST: Duration = Duration::from_millis(1200);
-const EVERY: Duration = Duration::from_secs(1);
-const LAST: Duration = Duration::from_secs(35);
+pub(crate) const INITIAL_DELAY: Duration = Duration::from_millis(1200);
+const INTERVAL: Duration = Duration::from_secs(1);
+const STOP_AFTER: Duration = Duration::from_secs(35);
 
 /// Delay of the pause marker in live mode, which is sent even if more data arrives. Slightly longer than the gap
 /// between lines of one record.
-const SOON: Duration = Duration::from_millis(110);
+const PAUSE_DELAY: Duration = Duration::from_millis(110);
 
 /// The marker schedule of one partition.
 #[derive(Debug)]
 pub(crate) struct IdleTimer {
     live: bool,
-    last: Instant,
-    soon: Option<Instant>,
-    next: Option<Instant>,
+    last_data: Instant,
+    next_pause: Option<Instant>,
+    next_idle: Option<Instant>,
 }
 
 impl IdleTimer {
     /// Creates a stopped timer. `live` enables pause markers, for interactive use.
     pub(crate) fn new(live: bool) -> IdleTimer {
-        IdleTimer { live, last: Instant::now(), soon: None, next: None }
+        IdleTimer { live, last_data: Instant::now(), next_pause: None, next_idle: None }
     }
 
     /// Restarts the timer because data arrived.
-    pub(crate) fn heard(&mut self) {
-        self.last = Instant::now();
-        self.next = Some(self.last + FIRST);
+    pub(crate) fn reset(&mut self) {
+        self.last_data = Instant::now();
+        self.next_idle = Some(self.last_data + INITIAL_DELAY);
         if self.live {
-            self.soon.get_or_insert(self.last + SOON);
+            self.next_pause.get_or_insert(self.last_data + PAUSE_DELAY);
         }
     }
 
     /// Moves the next idle marker, if any, to `after` past the last data.
-    pub(crate) fn hurry(&mut self, after: Duration) {
-        self.next = self.next.map(|_| self.last + after);
+    pub(crate) fn reschedule(&mut self, after: Duration) {
+        self.next_idle = self.next_idle.map(|_| self.last_data + after);
     }
 
     /// Cancels all markers.
     pub(crate) fn stop(&mut self) {
-        (self.soon, self.next) = (None, None);
+        (self.next_pause, self.next_idle) = (None, None);
     }
 
     /// Deadline of the next marker.
     pub(crate) fn due(&self) -> Option<Instant> {
-        self.soon.into_iter().chain(self.next).min()
+        self.next_pause.into_iter().chain(self.next_idle).min()
     }
 
     /// Returns the marker due at `now`, if any, and schedules the next.
-    pub(crate) fn say(&mut self, now: Instant) -> Option<FlushReason> {
-        if let Some(due) = self.next.filter(|next| *next <= now) {
-            let next = (due + EVERY).max(now);
-            self.next = Some(next).filter(|next| next.duration_since(self.last) <= LAST);
-            self.soon = None;
-            return Some(FlushReason::Clock);
+    pub(crate) fn poll(&mut self, now: Instant) -> Option<FlushReason> {
+        if let Some(due) = self.next_idle.filter(|next| *next <= now) {
+            let next = (due + INTERVAL).max(now);
+            self.next_idle = Some(next).filter(|next| next.duration_since(self.last_data) <= STOP_AFTER);
+            self.next_pause = None;
+            return Some(FlushReason::Idle);
         }
-        self.soon.filter(|soon| *soon <= now)?;
-        self.soon = Some(self.last + SOON).filter(|soon| *soon > now);
-        Some(FlushReason::Pause)
+        self.next_pause.filter(|soon| *soon <= now)?;
+        self.next_pause = Some(self.last_data + PAUSE_DELAY).filter(|soon| *soon > now);
+        Some(FlushReason::LivePause)
     }
 }
 
@@ -74,28 +74,28 @@ mod tests {
     fn idle_markers_repeat_every_second_for_a_limited_time() {
         let mut quiet = IdleTimer::new(false);
         assert_eq!(quiet.due(), None);
-        quiet.heard();
+        quiet.reset();
         let mut said = Vec::new();
         while let Some(due) = quiet.due() {
-            assert_eq!(quiet.say(due - Duration::from_millis(1)), None);
-            assert_eq!(quiet.say(due), Some(FlushReason::Clock));
-            said.push(due - quiet.last);
+            assert_eq!(quiet.poll(due - Duration::from_millis(1)), None);
+            assert_eq!(quiet.poll(due), Some(FlushReason::Idle));
+            said.push(due - quiet.last_data);
         }
-        assert_eq!((said[0], said[1], said.len()), (FIRST, FIRST + EVERY, 34));
+        assert_eq!((said[0], said[1], said.len()), (INITIAL_DELAY, INITIAL_DELAY + INTERVAL, 34));
     }
 
     #[test]
     fn live_mode_sends_pause_markers_under_continuous_input() {
         let mut quiet = IdleTimer::new(true);
-        quiet.heard();
-        let first = quiet.last;
-        while quiet.last == first {
-            quiet.heard();
+        quiet.reset();
+        let first = quiet.last_data;
+        while quiet.last_data == first {
+            quiet.reset();
         }
-        assert_eq!(quiet.due(), Some(first + SOON), "what comes later does not put it off");
-        assert_eq!(quiet.say(first + SOON), Some(FlushReason::Pause));
-        assert_eq!(quiet.due(), Some(quiet.last + SOON), "for what came later");
-        assert_eq!(quiet.say(quiet.last + SOON), Some(FlushReason::Pause));
-        assert_eq!(quiet.due(), Some(quiet.last + FIRST));
+        assert_eq!(quiet.due(), Some(first + PAUSE_DELAY), "what comes later does not put it off");
+        assert_eq!(quiet.poll(first + PAUSE_DELAY), Some(FlushReason::LivePause));
+        assert_eq!(quiet.due(), Some(quiet.last_data + PAUSE_DELAY), "for what came later");
+        assert_eq!(quiet.poll(quiet.last_data + PAUSE_DELAY), Some(FlushReason::LivePause));
+        assert_eq!(quiet.due(), Some(quiet.last_data + INITIAL_DELAY));
     }
 }

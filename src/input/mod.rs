@@ -91,12 +91,12 @@ pub trait Source: Send {
     fn resumes(&self) -> bool;
 
     /// Whether the source acknowledges data to its clients, which resend anything unacknowledged.
-    fn answers(&self) -> bool {
+    fn acknowledges(&self) -> bool {
         false
     }
 
     /// The configured path or pattern that matches `path`, whether or not the file exists yet.
-    fn reads(&self, _path: &Path) -> Option<&str> {
+    fn matching_pattern(&self, _path: &Path) -> Option<&str> {
         None
     }
 
@@ -108,7 +108,7 @@ pub trait Source: Send {
     /// Reads until the end (`once`), the shutdown or an error. Resumes each partition through [`SourceSender::resume`].
     fn run(
         self: Box<Self>,
-        emit: SourceSender,
+        sender: SourceSender,
         mode: RunMode,
         shutdown: Shutdown,
     ) -> BoxFuture<'static, Result<(), SourceError>>;
@@ -127,13 +127,13 @@ pub trait Decoder: Send + Sync {
     /// Sets `raw`, `message` (= `raw`), `engine_time`, `timestamp` (= engine time), `key.seq` (continuing from `seq`,
     /// the number of records before this batch), the position, `records`, `stream`, `origin` and flags. Returns the new
     /// `seq`.
-    fn decode(&self, memory: &mut Self::State, batch: &mut Batch, seq: u64) -> u64;
+    fn decode(&self, state: &mut Self::State, batch: &mut Batch, seq: u64) -> u64;
 
     /// Adds rows for buffered partial lines that are due.
-    fn release(&self, memory: &mut Self::State, batch: &mut Batch, now: Nanos, end: FlushReason);
+    fn flush(&self, state: &mut Self::State, batch: &mut Batch, now: Nanos, end: FlushReason);
 
     /// Length of the first record: at most `bytes.len()`, and 0 only for empty input.
-    fn first_record(&self, bytes: &[u8]) -> usize {
+    fn first_record_len(&self, bytes: &[u8]) -> usize {
         memchr::memchr(b'\n', bytes).map_or(bytes.len(), |at| at + 1)
     }
 }
@@ -145,11 +145,11 @@ pub trait DynDecoder: Send + Sync {
     /// See [`StageState::restore`].
     fn restore(&self, saved: &Value) -> Result<Box<dyn DynStageState>, String>;
     /// See [`Decoder::decode`].
-    fn decode(&self, memory: &mut dyn DynStageState, batch: &mut Batch, seq: u64) -> u64;
+    fn decode(&self, state: &mut dyn DynStageState, batch: &mut Batch, seq: u64) -> u64;
     /// See [`Decoder::flush`].
-    fn release(&self, memory: &mut dyn DynStageState, batch: &mut Batch, now: Nanos, end: FlushReason);
+    fn flush(&self, state: &mut dyn DynStageState, batch: &mut Batch, now: Nanos, end: FlushReason);
     /// See [`Decoder::first_record_len`].
-    fn first_record(&self, bytes: &[u8]) -> usize;
+    fn first_record_len(&self, bytes: &[u8]) -> usize;
 }
 
 impl<D: Decoder> DynDecoder for D {
@@ -159,13 +159,13 @@ impl<D: Decoder> DynDecoder for D {
     fn restore(&self, saved: &Value) -> Result<Box<dyn DynStageState>, String> {
         Ok(Box::new(<D::State as StageState>::restore(saved)?))
     }
-    fn decode(&self, memory: &mut dyn DynStageState, batch: &mut Batch, seq: u64) -> u64 {
-        Decoder::decode(self, stage_state::own(memory), batch, seq)
+    fn decode(&self, state: &mut dyn DynStageState, batch: &mut Batch, seq: u64) -> u64 {
+        Decoder::decode(self, stage_state::downcast_state(state), batch, seq)
     }
-    fn release(&self, memory: &mut dyn DynStageState, batch: &mut Batch, now: Nanos, end: FlushReason) {
-        Decoder::release(self, stage_state::own(memory), batch, now, end);
+    fn flush(&self, state: &mut dyn DynStageState, batch: &mut Batch, now: Nanos, end: FlushReason) {
+        Decoder::flush(self, stage_state::downcast_state(state), batch, now, end);
     }
-    fn first_record(&self, bytes: &[u8]) -> usize {
-        Decoder::first_record(self, bytes)
+    fn first_record_len(&self, bytes: &[u8]) -> usize {
+        Decoder::first_record_len(self, bytes)
     }
 }

@@ -6,8 +6,8 @@ use std::path::{Component, Path, PathBuf};
 
 use glob::{MatchOptions, Pattern};
 
-use super::decode::{LONGEST, LONGEST_MAX, LONGEST_MIN};
-use crate::config::canonical_path::location;
+use super::decode::{DEFAULT_LINE_LIMIT, MAX_LINE_LIMIT, MIN_LINE_LIMIT};
+use crate::config::canonical_path::resolve_path;
 use crate::config::units::Size;
 use crate::config::{Diags, Settings};
 
@@ -20,28 +20,28 @@ const OPTIONS: MatchOptions = MatchOptions {
 
 /// The default of `longest_line`.
 pub(crate) fn longest() -> Size {
-    Size(LONGEST as u64)
+    Size(DEFAULT_LINE_LIMIT as u64)
 }
 
 /// Validates `longest_line` and returns it in bytes.
-pub(crate) fn read_longest(given: &Settings<'_>, diags: &mut Diags, size: Size) -> Option<usize> {
+pub(crate) fn validate_line_limit(settings: &Settings<'_>, diags: &mut Diags, size: Size) -> Option<usize> {
     let bytes = usize::try_from(size.0).unwrap_or(usize::MAX);
-    if !(LONGEST_MIN..=LONGEST_MAX).contains(&bytes) {
+    if !(MIN_LINE_LIMIT..=MAX_LINE_LIMIT).contains(&bytes) {
         let help = Some("use 128KiB to 64MiB; container engines split lines into parts of up to 100 KiB".to_owned());
-        diags.error(given.range_at(&["longest_line"]), "invalid line length limit", "out of range", help);
+        diags.error(settings.range_at(&["longest_line"]), "invalid line length limit", "out of range", help);
         return None;
     }
     Some(bytes)
 }
 
 /// The files that currently match a pattern.
-fn files_of(pattern: &str) -> impl Iterator<Item = PathBuf> {
+fn matching_files(pattern: &str) -> impl Iterator<Item = PathBuf> {
     let found = glob::glob_with(pattern, OPTIONS).into_iter().flatten();
     found.flatten().filter(|path| path.is_file())
 }
 
 /// Resolves `..` lexically, without following symlinks.
-fn without_dots(path: &Path) -> PathBuf {
+fn normalize(path: &Path) -> PathBuf {
     let mut direct = PathBuf::new();
     for part in path.components() {
         match part {
@@ -61,7 +61,7 @@ pub(crate) struct PathPatterns {
     /// Normalized, like the paths they are matched against.
     exclude: Vec<Pattern>,
     /// Exclude patterns without a slash, which match file names in any directory.
-    names: Vec<Pattern>,
+    exclude_names: Vec<Pattern>,
     /// Unreadable directories and dangling symlinks that were already logged.
     warned: HashSet<PathBuf>,
 }
@@ -69,21 +69,21 @@ pub(crate) struct PathPatterns {
 impl PathPatterns {
     /// Parses the settings `include_key` and `exclude_key`. Relative patterns are resolved against the pipeline file's
     /// directory.
-    pub(crate) fn read(
-        given: &Settings<'_>,
+    pub(crate) fn from_settings(
+        settings: &Settings<'_>,
         diags: &mut Diags,
         (include_key, include): (&str, &[String]),
         (exclude_key, exclude): (&str, &[String]),
     ) -> Option<PathPatterns> {
         let mut good = true;
         let mut absolute = |key: &str, at: usize, text: &String| {
-            let path = given.folder.join(text);
+            let path = settings.dir.join(text);
             let full = std::path::absolute(&path).unwrap_or(path);
             let pattern = Pattern::new(&full.to_string_lossy());
             if let Err(error) = &pattern
                 && !full.exists()
             {
-                let range = given.range_at(&[key, &at.to_string()]);
+                let range = settings.range_at(&[key, &at.to_string()]);
                 let label = format!("{} at character {}", error.msg, error.pos + 1);
                 let help = "a literal `*`, `?` or `[` is written `[*]`, `[?]`, `[[]`";
                 diags.error(range, "invalid glob pattern", label, Some(help.to_owned()));
@@ -98,19 +98,19 @@ impl PathPatterns {
         let names = names.filter_map(|text| Pattern::new(text).ok()).collect();
         let exclude = exclude.iter().enumerate().filter_map(|(at, text)| {
             let (full, pattern) = absolute(exclude_key, at, text);
-            pattern.and(Pattern::new(&without_dots(Path::new(&full)).to_string_lossy()).ok())
+            pattern.and(Pattern::new(&normalize(Path::new(&full)).to_string_lossy()).ok())
         });
         let exclude: Vec<_> = exclude.collect();
         if include.is_empty() {
             let help = Some(format!("write {include_key}: [\"logs/*.log\"]"));
-            diags.error(given.range(), "no paths specified", "nothing to read", help);
+            diags.error(settings.range(), "no paths specified", "nothing to read", help);
             good = false;
         }
-        good.then_some(PathPatterns { include, written, exclude, names, warned: HashSet::new() })
+        good.then_some(PathPatterns { include, written, exclude, exclude_names: names, warned: HashSet::new() })
     }
 
     /// The currently matching files, sorted and deduplicated.
-    pub(crate) fn now(&mut self) -> Vec<PathBuf> {
+    pub(crate) fn list(&mut self) -> Vec<PathBuf> {
         let mut found = std::collections::BTreeSet::new();
         for text in &self.include {
             // Treat the pattern as a literal path if that file exists, even if it contains brackets.
@@ -135,48 +135,48 @@ impl PathPatterns {
                 }
             }
         }
-        found.retain(|path| !self.leaves_out(path));
+        found.retain(|path| !self.is_excluded(path));
         found.into_iter().collect()
     }
 
     /// Whether `path` is included and not excluded.
-    pub(crate) fn wants(&self, path: &Path) -> bool {
+    pub(crate) fn matches_path(&self, path: &Path) -> bool {
         let named = |text: &String| {
             Path::new(text) == path || Pattern::new(text).is_ok_and(|p| p.matches_path_with(path, OPTIONS))
         };
-        self.include.iter().any(named) && !self.leaves_out(path)
+        self.include.iter().any(named) && !self.is_excluded(path)
     }
 
     /// The include pattern, as written, that matches `path` directly or through links. The file need not exist.
-    pub(crate) fn reading(&self, path: &Path) -> Option<&str> {
-        let real = location(path);
+    pub(crate) fn matching_pattern(&self, path: &Path) -> Option<&str> {
+        let real = resolve_path(path);
         let fits = |text: &str| {
-            let wanted = location(Path::new(text));
+            let wanted = resolve_path(Path::new(text));
             let pattern = Pattern::new(&wanted.to_string_lossy());
             wanted == real || pattern.is_ok_and(|pattern| pattern.matches_path_with(&real, OPTIONS))
         };
-        let identity = |path: &Path| path.metadata().map(|there| (there.dev(), there.ino())).ok();
+        let identity = |path: &Path| path.metadata().map(|metadata| (metadata.dev(), metadata.ino())).ok();
         let own = identity(path);
         let is_found = |text: &str| {
-            let same = |found: PathBuf| identity(&found) == own && !self.leaves_out(&found);
-            own.is_some() && files_of(text).any(same)
+            let same = |found: PathBuf| identity(&found) == own && !self.is_excluded(&found);
+            own.is_some() && matching_files(text).any(same)
         };
-        let left_out = self.leaves_out(path) || self.exclude.iter().any(|pattern| fits(pattern.as_str()));
-        let at = self.include.iter().position(|text| !left_out && fits(text) || is_found(text))?;
+        let excluded = self.is_excluded(path) || self.exclude.iter().any(|pattern| fits(pattern.as_str()));
+        let at = self.include.iter().position(|text| !excluded && fits(text) || is_found(text))?;
         Some(&self.written[at])
     }
 
-    fn leaves_out(&self, path: &Path) -> bool {
-        let direct = without_dots(path);
+    fn is_excluded(&self, path: &Path) -> bool {
+        let direct = normalize(path);
         let name = path.file_name().map(Path::new);
         self.exclude.iter().any(|pattern| pattern.matches_path_with(&direct, OPTIONS))
-            || name.is_some_and(|name| self.names.iter().any(|p| p.matches_path_with(name, OPTIONS)))
+            || name.is_some_and(|name| self.exclude_names.iter().any(|p| p.matches_path_with(name, OPTIONS)))
     }
 
     /// Include patterns that match no file.
     pub(crate) fn missing(&self) -> Vec<&str> {
-        let is_there = |text: &str| Path::new(text).is_file() || files_of(text).next().is_some();
-        self.include.iter().map(String::as_str).filter(|text| !is_there(text)).collect()
+        let has_match = |text: &str| Path::new(text).is_file() || matching_files(text).next().is_some();
+        self.include.iter().map(String::as_str).filter(|text| !has_match(text)).collect()
     }
 
     /// Number of include patterns.
@@ -185,7 +185,7 @@ impl PathPatterns {
     }
 
     /// The include patterns, comma-separated, for messages.
-    pub(crate) fn shown(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         self.include.join(", ")
     }
 }

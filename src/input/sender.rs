@@ -37,19 +37,19 @@ pub use position::Position;
 pub const IN_FLIGHT: usize = 3;
 
 /// Minimum bytes charged to the window per batch, to account for per-batch overhead.
-const SMALL: usize = BATCH / 16;
+const MIN_BATCH_COST: usize = MAX_BATCH_BYTES / 16;
 
 /// Maximum batch size in bytes, unless a single record is longer.
-pub const BATCH: usize = 768 * 1024;
+pub const MAX_BATCH_BYTES: usize = 768 * 1024;
 
 /// Smallest batch, in bytes, however many partitions share the budget.
-pub const BATCH_MIN: usize = 4 * 1024;
+pub const MIN_BATCH_BYTES: usize = 4 * 1024;
 
 /// Bytes per semaphore permit.
-const GRAIN: usize = 1024;
+const BYTES_PER_PERMIT: usize = 1024;
 
 /// In-flight limit per partition, in semaphore permits.
-const WINDOW: usize = IN_FLIGHT * BATCH / GRAIN;
+const WINDOW: usize = IN_FLIGHT * MAX_BATCH_BYTES / BYTES_PER_PERMIT;
 
 /// The shutdown signal for sources.
 pub type Shutdown = watch::Receiver<bool>;
@@ -64,7 +64,7 @@ pub struct SourceBatch {
     pub opened: Option<PartitionStart>,
     /// Handle for publishing the committable offset. Set only on the first batch of a partition whose offsets are
     /// stored externally.
-    pub safe: Option<Arc<CommittedOffset>>,
+    pub committed_offset: Option<Arc<CommittedOffset>>,
     /// The bytes, ending at a record boundary. Empty for a control message.
     pub buffer: Buffer,
     /// Seed of the event ids of these records.
@@ -78,9 +78,9 @@ pub struct SourceBatch {
     /// Requests a flush after these bytes. `FlushReason::Idle` means that the source polled and found nothing more.
     pub end: Option<FlushReason>,
     /// Notified once every branch has acknowledged these bytes.
-    pub ask: Option<AckNotifier>,
+    pub ack_notifier: Option<AckNotifier>,
     /// The source has closed the partition; no more batches follow in this run.
-    pub gone: bool,
+    pub closed: bool,
     /// Records were lost at this point; see [`PartitionSender::skip_gap`].
     pub gap: bool,
     /// The backlog has been sent; see [`PartitionSender::catch_up`].
@@ -118,14 +118,14 @@ pub trait PartitionObserver: Send + Sync {
 /// A lane that can run on the reader's thread.
 pub trait InlineLane: Send + Sync {
     /// Processes a batch, blocking the caller. Returns `false` if the pipeline has shut down.
-    fn take(&self, delivery: SourceBatch) -> bool;
+    fn process_inline(&self, batch: SourceBatch) -> bool;
 }
 
 /// How often a blocked source rechecks whether it may read.
-const FULL: Duration = Duration::from_millis(50);
+const BACKPRESSURE_POLL: Duration = Duration::from_millis(50);
 
 /// Maximum wait for more capacity than one batch needs.
-const LULL: Duration = Duration::from_millis(2);
+const COALESCE_TIMEOUT: Duration = Duration::from_millis(2);
 
 /// A source's handle to the lanes.
 pub struct SourceSender {
@@ -138,17 +138,17 @@ pub struct SourceSender {
 struct SenderState {
     lanes: Vec<Sender<SourceBatch>>,
     /// The lane, if there is only one.
-    only: Option<Arc<dyn InlineLane>>,
+    inline_lane: Option<Arc<dyn InlineLane>>,
     budget: Arc<Semaphore>,
     budget_bytes: usize,
     pool: Arc<BufferPool>,
-    reading: AtomicUsize,
-    numbers: AtomicUsize,
+    open_partitions: AtomicUsize,
+    next_number: AtomicUsize,
     saved: Mutex<HashMap<String, SavedPartition>>,
     /// New name and origin of partitions renamed since they were opened, by key. `renames` counts the updates.
     renamed: Mutex<HashMap<String, (String, Arc<SharedOrigin>)>>,
     renames: AtomicUsize,
-    watch: Arc<dyn PartitionObserver>,
+    observer: Arc<dyn PartitionObserver>,
 }
 
 impl SourceSender {
@@ -156,24 +156,24 @@ impl SourceSender {
     /// there is only one lane.
     pub fn new(
         lanes: Vec<Sender<SourceBatch>>,
-        only: Option<Arc<dyn InlineLane>>,
+        inline_lane: Option<Arc<dyn InlineLane>>,
         budget: usize,
         saved: HashMap<String, SavedPartition>,
-        watch: Arc<dyn PartitionObserver>,
+        observer: Arc<dyn PartitionObserver>,
     ) -> SourceSender {
         SourceSender {
             shared: Arc::new(SenderState {
                 lanes,
-                only,
-                budget: Arc::new(Semaphore::new((budget / GRAIN).max(1))),
+                inline_lane,
+                budget: Arc::new(Semaphore::new((budget / BYTES_PER_PERMIT).max(1))),
                 budget_bytes: budget,
                 pool: Arc::default(),
-                reading: AtomicUsize::new(0),
-                numbers: AtomicUsize::new(0),
+                open_partitions: AtomicUsize::new(0),
+                next_number: AtomicUsize::new(0),
                 saved: Mutex::new(saved),
                 renamed: Mutex::default(),
                 renames: AtomicUsize::new(0),
-                watch,
+                observer,
             }),
             prefix: String::new(),
             ready: AtomicBool::new(false),
@@ -193,7 +193,7 @@ impl SourceSender {
     /// before blocking. Also called on drop.
     pub fn ready(&self) {
         if !self.ready.swap(true, Ordering::Relaxed) {
-            self.shared.watch.ready();
+            self.shared.observer.ready();
         }
     }
 
@@ -204,7 +204,7 @@ impl SourceSender {
 
     /// Whether a sink's queue is full, so that no buffer permits are granted.
     pub fn is_full(&self) -> bool {
-        self.shared.watch.is_full()
+        self.shared.observer.is_full()
     }
 
     /// Takes the saved state of a partition when opening it. `key` excludes the source prefix.
@@ -222,17 +222,17 @@ impl SourceSender {
     /// it. `key` excludes the source prefix.
     pub fn forget(&self, key: &str) {
         self.resume(key);
-        self.shared.watch.forget(&format!("{}{key}", self.prefix));
+        self.shared.observer.forget(&format!("{}{key}", self.prefix));
     }
 
     /// Whether an unopened partition has saved state.
-    pub fn has(&self, key: &str) -> bool {
+    pub fn has_saved(&self, key: &str) -> bool {
         let saved = self.shared.saved.lock().unwrap_or_else(|e| e.into_inner());
         saved.contains_key(&format!("{}{key}", self.prefix))
     }
 
     /// Whether an unopened partition's saved state has buffered records, which are flushed only if it is opened.
-    pub fn owes(&self, key: &str) -> bool {
+    pub fn has_pending(&self, key: &str) -> bool {
         let saved = self.shared.saved.lock().unwrap_or_else(|e| e.into_inner());
         saved.get(&format!("{}{key}", self.prefix)).is_some_and(|partition| {
             !partition.cuts.is_empty() || partition.branches.values().any(|branch| !branch.owed.is_empty())
@@ -248,30 +248,30 @@ impl SourceSender {
     /// Changes a partition's name and origin for later batches. Positions and ids are unaffected. `key` excludes the
     /// source prefix.
     pub fn rename(&self, key: &str, name: &str, origin: &Origin) {
-        let now = (name.to_owned(), SharedOrigin::new(origin.clone()));
+        let entry = (name.to_owned(), SharedOrigin::new(origin.clone()));
         let mut renamed = self.shared.renamed.lock().unwrap_or_else(|e| e.into_inner());
-        renamed.insert(format!("{}{key}", self.prefix), now);
+        renamed.insert(format!("{}{key}", self.prefix), entry);
         self.shared.renames.fetch_add(1, Ordering::Release);
     }
 
     /// Opens a partition. Its key must not include the source prefix.
     pub fn open(&self, mut partition: PartitionId, opened: PartitionStart) -> PartitionSender {
         partition.key.insert_str(0, &self.prefix);
-        self.shared.reading.fetch_add(1, Ordering::Relaxed);
+        self.shared.open_partitions.fetch_add(1, Ordering::Relaxed);
         let lane = FxBuildHasher.hash_one(&partition.key) as usize % self.shared.lanes.len();
-        let number = self.shared.numbers.fetch_add(1, Ordering::Relaxed);
+        let number = self.shared.next_number.fetch_add(1, Ordering::Relaxed);
         let start = if opened.saved.is_none() && opened.seq == 0 { &opened.start } else { &Value::Null };
-        self.shared.watch.opened(number, &partition.key, start);
+        self.shared.observer.opened(number, &partition.key, start);
         PartitionSender {
             shared: self.shared.clone(),
             number,
             lane,
             partition: Arc::new(partition),
             opened: Some(opened),
-            safe: None,
+            committed_offset: None,
             window: Arc::new(Semaphore::new(WINDOW)),
             renames: 0,
-            own: None,
+            inline_lane: None,
         }
     }
 }
@@ -289,13 +289,13 @@ pub struct PartitionSender {
     lane: usize,
     partition: Arc<PartitionId>,
     opened: Option<PartitionStart>,
-    safe: Option<Arc<CommittedOffset>>,
+    committed_offset: Option<Arc<CommittedOffset>>,
     /// Remaining capacity of [`WINDOW`].
     window: Arc<Semaphore>,
     /// Last seen value of the shared rename counter.
     renames: usize,
     /// The lane, if it runs on the sending thread.
-    own: Option<Arc<dyn InlineLane>>,
+    inline_lane: Option<Arc<dyn InlineLane>>,
 }
 
 impl PartitionSender {
@@ -307,44 +307,44 @@ impl PartitionSender {
     /// Runs the lane on the calling thread if there is only one lane, so sending blocks while a batch is processed.
     /// This keeps the data in the CPU cache and avoids a wakeup. Call before the first send.
     pub fn run_inline(mut self) -> PartitionSender {
-        self.own = self.shared.only.clone();
+        self.inline_lane = self.shared.inline_lane.clone();
         self
     }
 
     /// Declares that the partition's offsets are also stored externally, currently at `offset`. From the first batch
     /// on, the returned handle reports the offset that is safe to commit.
-    pub fn keep_elsewhere(&mut self, offset: u64) -> Arc<CommittedOffset> {
-        let safe = Arc::new(CommittedOffset::new(offset));
-        self.safe = Some(safe.clone());
-        safe
+    pub fn track_committed_offset(&mut self, offset: u64) -> Arc<CommittedOffset> {
+        let committed = Arc::new(CommittedOffset::new(offset));
+        self.committed_offset = Some(committed.clone());
+        committed
     }
 
     /// Current read size in bytes, from dividing the budget among the open partitions.
     pub fn batch_size(&self) -> usize {
-        let reading = self.shared.reading.load(Ordering::Relaxed).max(1);
-        (self.shared.budget_bytes / (2 * reading)).clamp(BATCH_MIN, BATCH)
+        let partitions = self.shared.open_partitions.load(Ordering::Relaxed).max(1);
+        (self.shared.budget_bytes / (2 * partitions)).clamp(MIN_BATCH_BYTES, MAX_BATCH_BYTES)
     }
 
     /// Waits for a buffer permit for `size` bytes.
-    pub async fn room(&self, size: usize) -> BufferPermit {
-        while self.shared.watch.is_full() {
-            tokio::time::sleep(FULL).await;
+    pub async fn acquire(&self, size: usize) -> BufferPermit {
+        while self.shared.observer.is_full() {
+            tokio::time::sleep(BACKPRESSURE_POLL).await;
         }
-        let share = share(size);
-        let window = self.window.clone().acquire_many_owned(share).await.expect("never closed");
-        if self.is_first(share) {
-            return self.shared.pool.room(size, window, None);
+        let cost = window_cost(size);
+        let window = self.window.clone().acquire_many_owned(cost).await.expect("never closed");
+        if self.may_overdraw(cost) {
+            return self.shared.pool.permit(size, window, None);
         }
-        let budget = self.shared.budget.clone().acquire_many_owned(self.grains(size));
+        let budget = self.shared.budget.clone().acquire_many_owned(self.budget_cost(size));
         tokio::pin!(budget);
         loop {
             tokio::select! {
-                budget = &mut budget => return self.shared.pool.room(size, window, Some(budget.expect("never closed"))),
+                budget = &mut budget => return self.shared.pool.permit(size, window, Some(budget.expect("never closed"))),
                 // Its in-flight batches may have been acknowledged while others hold the whole budget: see
                 // `may_overdraw`.
-                () = tokio::time::sleep(FULL) => {
-                    if self.is_first(share) {
-                        return self.shared.pool.room(size, window, None);
+                () = tokio::time::sleep(BACKPRESSURE_POLL) => {
+                    if self.may_overdraw(cost) {
+                        return self.shared.pool.permit(size, window, None);
                     }
                 }
             }
@@ -354,85 +354,85 @@ impl PartitionSender {
     /// Waits briefly for capacity for two batches of `size` bytes, because waking up for each batch costs more than
     /// reading it.
     pub async fn wait_to_coalesce(&self, size: usize) {
-        let both = (2 * share(size)).min(WINDOW as u32);
-        drop(tokio::time::timeout(LULL, self.window.acquire_many(both)).await);
+        let both = (2 * window_cost(size)).min(WINDOW as u32);
+        drop(tokio::time::timeout(COALESCE_TIMEOUT, self.window.acquire_many(both)).await);
     }
 
     /// Returns a buffer permit for `size` bytes without waiting, so that a reader can move on to another partition.
-    pub fn try_room(&self, size: usize) -> Option<BufferPermit> {
-        if self.shared.watch.is_full() {
+    pub fn try_acquire(&self, size: usize) -> Option<BufferPermit> {
+        if self.shared.observer.is_full() {
             return None;
         }
-        let share = share(size);
-        let window = self.window.clone().try_acquire_many_owned(share).ok()?;
-        if self.is_first(share) {
-            return Some(self.shared.pool.room(size, window, None));
+        let cost = window_cost(size);
+        let window = self.window.clone().try_acquire_many_owned(cost).ok()?;
+        if self.may_overdraw(cost) {
+            return Some(self.shared.pool.permit(size, window, None));
         }
-        let budget = self.shared.budget.clone().try_acquire_many_owned(self.grains(size)).ok()?;
-        Some(self.shared.pool.room(size, window, Some(budget)))
+        let budget = self.shared.budget.clone().try_acquire_many_owned(self.budget_cost(size)).ok()?;
+        Some(self.shared.pool.permit(size, window, Some(budget)))
     }
 
     /// A partition with nothing in flight may overdraw the budget by one batch. Otherwise a time-ordered merge waiting
     /// for it would deadlock while other partitions hold the whole budget.
-    fn is_first(&self, share: u32) -> bool {
-        self.window.available_permits() + share as usize == WINDOW
+    fn may_overdraw(&self, cost: u32) -> bool {
+        self.window.available_permits() + cost as usize == WINDOW
     }
 
-    fn grains(&self, size: usize) -> u32 {
-        size.min(self.shared.budget_bytes).div_ceil(GRAIN).max(1) as u32
+    fn budget_cost(&self, size: usize) -> u32 {
+        size.min(self.shared.budget_bytes).div_ceil(BYTES_PER_PERMIT).max(1) as u32
     }
 
     /// Sends bytes to the lane. Returns `false` if the pipeline has shut down and the source should stop.
     pub fn send(
         &mut self,
-        room: BufferPermit,
+        permit: BufferPermit,
         seed: u128,
         offset: u64,
         read_at: Nanos,
         position: impl Into<Position>,
         end: Option<FlushReason>,
     ) -> bool {
-        let buffer = room.into_buffer();
-        let delivery = self.delivery(read_at, position);
-        self.deliver(SourceBatch { buffer, seed, offset, end, ..delivery })
+        let buffer = permit.into_buffer();
+        let batch = self.empty_batch(read_at, position);
+        self.deliver(SourceBatch { buffer, seed, offset, end, ..batch })
     }
 
     /// Sends bytes that cannot be replayed. `notifier` fires once every branch has acknowledged them.
-    pub fn send_asking(
+    pub fn send_with_ack(
         &mut self,
-        room: BufferPermit,
+        permit: BufferPermit,
         seed: u128,
         offset: u64,
         read_at: Nanos,
         end: Option<FlushReason>,
-        ask: AckNotifier,
+        notifier: AckNotifier,
     ) -> bool {
-        let buffer = room.into_buffer();
-        let delivery = self.delivery(read_at, Value::Null);
-        self.deliver(SourceBatch { buffer, seed, offset, end, ask: Some(ask), ..delivery })
+        let buffer = permit.into_buffer();
+        let batch = self.empty_batch(read_at, Value::Null);
+        self.deliver(SourceBatch { buffer, seed, offset, end, ack_notifier: Some(notifier), ..batch })
     }
 
     /// Sends a control message: the input is idle (`FlushReason::Idle`), or a container run or the input has ended.
     pub fn send_marker(&mut self, read_at: Nanos, position: impl Into<Position>, end: FlushReason) -> bool {
-        let delivery = self.delivery(read_at, position);
-        self.deliver(SourceBatch { end: Some(end), ..delivery })
+        let batch = self.empty_batch(read_at, position);
+        self.deliver(SourceBatch { end: Some(end), ..batch })
     }
 
     /// Reports that unread records were lost. Stages flush their buffered records, and sinks do not mistake later
     /// records for replayed ones.
     pub fn skip_gap(&mut self, read_at: Nanos) -> bool {
-        let delivery = self.delivery(read_at, Value::Null);
-        self.deliver(SourceBatch { end: Some(FlushReason::Text), gap: true, ..delivery })
+        let batch = self.empty_batch(read_at, Value::Null);
+        self.deliver(SourceBatch { end: Some(FlushReason::EndOfText), gap: true, ..batch })
     }
 
     /// Reports the first EOF: later data is live. Text files need this because their lines may have no timestamps.
     pub fn catch_up(&mut self, read_at: Nanos, position: impl Into<Position>) -> bool {
-        let delivery = self.delivery(read_at, position);
-        self.deliver(SourceBatch { caught_up: true, ..delivery })
+        let batch = self.empty_batch(read_at, position);
+        self.deliver(SourceBatch { caught_up: true, ..batch })
     }
 
     /// Applies a pending rename of the partition.
-    fn take_name(&mut self) {
+    fn apply_rename(&mut self) {
         let renames = self.shared.renames.load(Ordering::Acquire);
         if std::mem::replace(&mut self.renames, renames) == renames {
             return;
@@ -446,46 +446,46 @@ impl PartitionSender {
     }
 
     /// An empty batch for this partition.
-    fn delivery(&mut self, read_at: Nanos, position: impl Into<Position>) -> SourceBatch {
-        self.take_name();
+    fn empty_batch(&mut self, read_at: Nanos, position: impl Into<Position>) -> SourceBatch {
+        self.apply_rename();
         SourceBatch {
             number: self.number,
             partition: self.partition.clone(),
             opened: self.opened.take(),
-            safe: self.safe.take(),
+            committed_offset: self.committed_offset.take(),
             buffer: Buffer::default(),
             seed: 0,
             offset: 0,
             read_at,
             position: position.into(),
             end: None,
-            ask: None,
-            gone: false,
+            ack_notifier: None,
+            closed: false,
             gap: false,
             caught_up: false,
         }
     }
 
-    fn deliver(&self, delivery: SourceBatch) -> bool {
-        match &self.own {
-            Some(lane) => lane.take(delivery),
-            None => self.shared.lanes[self.lane].send(delivery).is_ok(),
+    fn deliver(&self, batch: SourceBatch) -> bool {
+        match &self.inline_lane {
+            Some(lane) => lane.process_inline(batch),
+            None => self.shared.lanes[self.lane].send(batch).is_ok(),
         }
     }
 }
 
 /// The number of window permits that a batch takes.
-fn share(size: usize) -> u32 {
-    (size.clamp(SMALL, BATCH) / GRAIN) as u32
+fn window_cost(size: usize) -> u32 {
+    (size.clamp(MIN_BATCH_COST, MAX_BATCH_BYTES) / BYTES_PER_PERMIT) as u32
 }
 
 impl Drop for PartitionSender {
     fn drop(&mut self) {
-        self.shared.reading.fetch_sub(1, Ordering::Relaxed);
+        self.shared.open_partitions.fetch_sub(1, Ordering::Relaxed);
         self.shared.renamed.lock().unwrap_or_else(|e| e.into_inner()).remove(&self.partition.key);
-        let delivery = SourceBatch { gone: true, ..self.delivery(NO_TIME, Value::Null) };
+        let batch = SourceBatch { closed: true, ..self.empty_batch(NO_TIME, Value::Null) };
         // A failed send means that the pipeline has already shut down.
-        self.deliver(delivery);
+        self.deliver(batch);
     }
 }
 

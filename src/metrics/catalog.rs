@@ -39,7 +39,7 @@ impl MetricInfo {
     }
 
     /// Builds a metric family from this entry and `series`.
-    pub fn with(&self, series: Vec<Series>) -> MetricFamily {
+    pub fn with_series(&self, series: Vec<Series>) -> MetricFamily {
         let MetricInfo { name, kind, help, .. } = *self;
         MetricFamily { name: name.into(), help: help.into(), unit: unit_of(name), kind, series }
     }
@@ -144,7 +144,7 @@ pub const TOOLS: &[MetricInfo] = &[
 ];
 
 /// mcpp's internal metrics, served at the `api:` address.
-pub const OWN: &[MetricInfo] = &[
+pub const INTERNAL: &[MetricInfo] = &[
     gauge("mcpp_build_info", &["version"], "Always 1; the label contains the version."),
     gauge("mcpp_start_time_seconds", &[], "Process start time, in seconds since the epoch.")
         .alert("changes often: mcpp is restarting repeatedly"),
@@ -303,8 +303,8 @@ pub const OWN: &[MetricInfo] = &[
 ];
 
 /// Returns a metric's entry. Call it in a `const { }` block, so that an unknown name is a compile error.
-pub const fn known(name: &str) -> &'static MetricInfo {
-    let (lists, mut list) = ([CONTAINERS, TOOLS, OWN], 0);
+pub const fn lookup(name: &str) -> &'static MetricInfo {
+    let (lists, mut list) = ([CONTAINERS, TOOLS, INTERNAL], 0);
     while list < lists.len() {
         let mut at = 0;
         while at < lists[list].len() {

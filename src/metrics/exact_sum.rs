@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 /// Fixed-point units per 1.
-const PARTS: i128 = 1_000_000_000;
+const SCALE: i128 = 1_000_000_000;
 
 /// A sum with a precision of 1e-9. Integers and nanosecond durations are exact, and the order in which lanes add values
 /// does not matter.
@@ -13,14 +13,14 @@ pub struct ExactSum(i128);
 impl ExactSum {
     /// Adds one.
     pub fn add_one(&mut self) {
-        self.0 = self.0.saturating_add(PARTS);
+        self.0 = self.0.saturating_add(SCALE);
     }
 
     /// Adds a number. NaN is ignored.
     pub fn add_number(&mut self, number: f64) {
         // Convert the integer and fractional parts separately to keep large integers exact.
-        let whole = (number.trunc() as i128).saturating_mul(PARTS);
-        self.0 = self.0.saturating_add(whole).saturating_add((number.fract() * PARTS as f64).round() as i128);
+        let whole = (number.trunc() as i128).saturating_mul(SCALE);
+        self.0 = self.0.saturating_add(whole).saturating_add((number.fract() * SCALE as f64).round() as i128);
     }
 
     /// Adds nanoseconds, as seconds.
@@ -40,12 +40,12 @@ impl ExactSum {
 
     /// Returns the sum as a float.
     pub fn get(self) -> f64 {
-        (self.0 / PARTS) as f64 + (self.0 % PARTS) as f64 / PARTS as f64
+        (self.0 / SCALE) as f64 + (self.0 % SCALE) as f64 / SCALE as f64
     }
 
     /// Serialises the sum for the checkpoint.
     pub fn to_json(self) -> Value {
-        let (whole, rest) = (self.0 / PARTS, self.0 % PARTS);
+        let (whole, rest) = (self.0 / SCALE, self.0 % SCALE);
         match i64::try_from(whole) {
             Ok(whole) if rest == 0 => whole.into(),
             Ok(whole) => json!([whole, rest as i64]),
@@ -59,7 +59,7 @@ impl ExactSum {
             return text.parse().ok().map(ExactSum);
         }
         let whole = saved.as_i64().or_else(|| saved[0].as_i64())?;
-        Some(ExactSum(i128::from(whole) * PARTS + i128::from(saved[1].as_i64().unwrap_or(0))))
+        Some(ExactSum(i128::from(whole) * SCALE + i128::from(saved[1].as_i64().unwrap_or(0))))
     }
 }
 

@@ -12,19 +12,19 @@ use serde_json::{Value, json};
 use super::ExactSum;
 
 /// Maximum number of native buckets per histogram.
-pub const MOST: usize = 160;
+pub const MAX_NATIVE_BUCKETS: usize = 160;
 
 /// The finest resolution of native buckets.
-const SCHEMA: i32 = 3;
+const MAX_SCHEMA: i32 = 3;
 
 /// Upper bound of the zero bucket.
-pub const ZERO: f64 = 2.938735877055719e-39; // 2^-128, as in Prometheus' own clients
+pub const ZERO_THRESHOLD: f64 = 2.938735877055719e-39; // 2^-128, as in Prometheus' own clients
 
 /// The eight bucket boundaries from 0.5 up to 1.
-static EIGHTHS: LazyLock<[f64; 8]> = LazyLock::new(|| std::array::from_fn(|n| 0.5 * (n as f64 / 8.0).exp2()));
+static MANTISSA_BOUNDS: LazyLock<[f64; 8]> = LazyLock::new(|| std::array::from_fn(|n| 0.5 * (n as f64 / 8.0).exp2()));
 
 /// Default bounds for call durations in seconds. Real calls take from 0.2 ms to minutes.
-pub const SECONDS: &[f64] =
+pub const DURATION_BOUNDS: &[f64] =
     &[0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 120.0, 300.0];
 
 /// A histogram with classic and native buckets.
@@ -47,7 +47,7 @@ impl Histogram {
     pub fn new(bounds: Arc<[f64]>) -> Histogram {
         let counts = vec![0; bounds.len() + 1];
         let (sum, native) = (ExactSum::default(), Vec::new());
-        Histogram { bounds, counts, sum, schema: SCHEMA, zero: 0, native, range: None }
+        Histogram { bounds, counts, sum, schema: MAX_SCHEMA, zero: 0, native, range: None }
     }
 
     /// Returns an empty histogram with the same bounds.
@@ -63,35 +63,35 @@ impl Histogram {
     /// Records a finite, non-negative value.
     pub fn add_number(&mut self, value: f64) {
         self.sum.add_number(value);
-        self.place(value);
+        self.add_to_buckets(value);
     }
 
     /// Records a non-negative nanosecond duration as seconds.
     pub fn add_nanos(&mut self, ns: i64) {
         self.sum.add_nanos(ns);
-        self.place(ns as f64 / 1e9);
+        self.add_to_buckets(ns as f64 / 1e9);
     }
 
-    fn place(&mut self, value: f64) {
-        self.widen((value, value));
+    fn add_to_buckets(&mut self, value: f64) {
+        self.extend_range((value, value));
         self.counts[self.bounds.partition_point(|bound| *bound < value)] += 1;
-        if value <= ZERO {
+        if value <= ZERO_THRESHOLD {
             self.zero += 1;
         } else {
-            self.add_native(number_of(value, self.schema), 1);
+            self.add_native(bucket_index(value, self.schema), 1);
         }
     }
 
-    fn widen(&mut self, with: (f64, f64)) {
-        self.range = Some(self.range.map_or(with, |(least, most)| (least.min(with.0), most.max(with.1))));
+    fn extend_range(&mut self, with: (f64, f64)) {
+        self.range = Some(self.range.map_or(with, |(min, max)| (min.min(with.0), max.max(with.1))));
     }
 
-    fn add_native(&mut self, number: i32, count: u64) {
-        match self.native.binary_search_by_key(&number, |(number, _)| *number) {
+    fn add_native(&mut self, index: i32, count: u64) {
+        match self.native.binary_search_by_key(&index, |(number, _)| *number) {
             Ok(at) => self.native[at].1 += count,
             Err(at) => {
-                self.native.insert(at, (number, count));
-                while self.native.len() > MOST {
+                self.native.insert(at, (index, count));
+                while self.native.len() > MAX_NATIVE_BUCKETS {
                     self.coarsen();
                 }
             }
@@ -112,14 +112,14 @@ impl Histogram {
     }
 
     /// Merges and empties `from`, which must have the same bounds.
-    pub fn take(&mut self, from: &mut Histogram) {
+    pub fn merge(&mut self, from: &mut Histogram) {
         for (mine, theirs) in self.counts.iter_mut().zip(&mut from.counts) {
             *mine += std::mem::take(theirs);
         }
         self.sum.add(std::mem::take(&mut from.sum));
         self.zero += std::mem::take(&mut from.zero);
         if let Some(range) = from.range.take() {
-            self.widen(range);
+            self.extend_range(range);
         }
         while self.schema > from.schema {
             self.coarsen();
@@ -132,7 +132,7 @@ impl Histogram {
             let number = (self.schema..from.schema).fold(number, |number, _| coarser(number));
             self.add_native(number, count);
         }
-        from.schema = SCHEMA;
+        from.schema = MAX_SCHEMA;
     }
 
     /// The number of values.
@@ -147,8 +147,8 @@ impl Histogram {
 
     /// Estimates quantile `q` (0 to 1) to within half a native bucket: 5 %, or more at reduced resolution. The result
     /// is clamped to the observed range. Returns `None` if the histogram is empty.
-    pub fn quantile(&self, share: f64) -> Option<f64> {
-        let rank = ((share * self.count() as f64).ceil() as u64).max(1);
+    pub fn quantile(&self, q: f64) -> Option<f64> {
+        let rank = ((q * self.count() as f64).ceil() as u64).max(1);
         let mut below = self.zero;
         if below >= rank {
             return Some(0.0);
@@ -158,7 +158,7 @@ impl Histogram {
             if below >= rank {
                 let middle = f64::from(*number) - 0.5;
                 let value = (middle * f64::from(-self.schema).exp2()).exp2();
-                return Some(self.range.map_or(value, |(least, most)| value.clamp(least, most)));
+                return Some(self.range.map_or(value, |(min, max)| value.clamp(min, max)));
             }
         }
         None
@@ -179,7 +179,7 @@ impl Histogram {
     }
 
     /// The number of values in the zero bucket.
-    pub fn zero(&self) -> u64 {
+    pub fn zero_count(&self) -> u64 {
         self.zero
     }
 
@@ -216,18 +216,18 @@ impl Histogram {
 }
 
 /// Returns the native bucket index of a positive value.
-fn number_of(value: f64, schema: i32) -> i32 {
+fn bucket_index(value: f64, schema: i32) -> i32 {
     // The value is `mantissa` * 2^exponent, with 0.5 <= `mantissa` < 1.
     let bits = value.to_bits();
     let exponent = ((bits >> 52) & 0x7ff) as i32 - 1022;
-    let part = f64::from_bits(bits & !(0x7ff << 52) | (1022 << 52));
-    let number = EIGHTHS.partition_point(|end| *end < part) as i32 + (exponent - 1) * 8;
-    (schema..SCHEMA).fold(number, |number, _| coarser(number))
+    let mantissa = f64::from_bits(bits & !(0x7ff << 52) | (1022 << 52));
+    let number = MANTISSA_BOUNDS.partition_point(|end| *end < mantissa) as i32 + (exponent - 1) * 8;
+    (schema..MAX_SCHEMA).fold(number, |number, _| coarser(number))
 }
 
 /// Maps a bucket index to the next lower resolution.
-fn coarser(number: i32) -> i32 {
-    (number + 1) >> 1
+fn coarser(index: i32) -> i32 {
+    (index + 1) >> 1
 }
 
 #[cfg(test)]
@@ -235,8 +235,8 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn of(values: &[f64]) -> Histogram {
-        let mut histogram = Histogram::new(SECONDS.into());
+    fn histogram_of(values: &[f64]) -> Histogram {
+        let mut histogram = Histogram::new(DURATION_BOUNDS.into());
         values.iter().for_each(|value| histogram.add_number(*value));
         histogram
     }
@@ -249,19 +249,19 @@ mod tests {
             all.add_number(value);
         }
         assert_eq!(all.buckets().collect::<Vec<_>>(), [(1.0, 2), (2.0, 4), (f64::INFINITY, 5)]);
-        assert_eq!((all.count(), all.sum(), all.zero()), (5, 6.6, 1));
+        assert_eq!((all.count(), all.sum(), all.zero_count()), (5, 6.6, 1));
     }
 
     #[test]
     fn quantiles_are_close() {
         let values: Vec<f64> = (1..=1000).map(|n| f64::from(n) / 1000.0).collect();
         for (share, value) in [(0.5, 0.5), (0.95, 0.95), (0.0, 0.001), (1.0, 1.0)] {
-            let found = of(&values).quantile(share).unwrap();
+            let found = histogram_of(&values).quantile(share).unwrap();
             assert!((found / value - 1.0).abs() < 0.05, "{share}: {found}");
         }
-        assert_eq!((of(&[]).quantile(0.5), of(&[0.0, 7.0]).quantile(0.5)), (None, Some(0.0)));
+        assert_eq!((histogram_of(&[]).quantile(0.5), histogram_of(&[0.0, 7.0]).quantile(0.5)), (None, Some(0.0)));
         // Never outside the observed range.
-        assert_eq!(of(&[2.0; 10]).quantile(0.99), Some(2.0));
+        assert_eq!(histogram_of(&[2.0; 10]).quantile(0.99), Some(2.0));
     }
 
     #[test]
@@ -270,7 +270,7 @@ mod tests {
         for (value, number) in
             [(1.0, 0), (1.000001, 1), (1.0905, 1), (1.0906, 2), (2.0, 8), (0.5, -8), (0.9, -1), (1000.0, 80)]
         {
-            assert_eq!(number_of(value, 3), number, "{value}");
+            assert_eq!(bucket_index(value, 3), number, "{value}");
             let end = |number: i32| (f64::from(number) / 8.0).exp2();
             assert!(end(number - 1) < value && value <= end(number) * (1.0 + 1e-12), "{value}");
         }
@@ -279,9 +279,9 @@ mod tests {
     #[test]
     fn too_many_buckets_reduce_the_resolution() {
         let values: Vec<f64> = (0..400).map(|n| (f64::from(n) / 8.0).exp2() * 0.99).collect();
-        let histogram = of(&values);
+        let histogram = histogram_of(&values);
         assert_eq!((histogram.schema(), histogram.count()), (1, 400));
-        assert!(histogram.native().len() <= MOST);
+        assert!(histogram.native().len() <= MAX_NATIVE_BUCKETS);
         assert_eq!(histogram.native().iter().map(|(_, count)| count).sum::<u64>(), 400);
     }
 
@@ -292,12 +292,12 @@ mod tests {
             cut in 0usize..400
         ) {
             let cut = cut.min(values.len());
-            let (mut first, mut second) = (of(&values[..cut]), of(&values[cut..]));
-            second.take(&mut first);
-            let all = of(&values);
+            let (mut first, mut second) = (histogram_of(&values[..cut]), histogram_of(&values[cut..]));
+            second.merge(&mut first);
+            let all = histogram_of(&values);
             prop_assert_eq!(&second, &all);
-            prop_assert_eq!(first, of(&[]));
-            let saved = Histogram::from_json(SECONDS.into(), &all.to_json());
+            prop_assert_eq!(first, histogram_of(&[]));
+            let saved = Histogram::from_json(DURATION_BOUNDS.into(), &all.to_json());
             prop_assert_eq!(saved, Some(all));
         }
     }

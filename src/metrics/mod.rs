@@ -36,7 +36,7 @@ pub struct MetricsSnapshot {
 
 impl MetricsSnapshot {
     /// Merges another snapshot. No series may be in both.
-    pub fn add(&mut self, other: MetricsSnapshot) {
+    pub fn merge(&mut self, other: MetricsSnapshot) {
         for family in other.families {
             match self.families.iter_mut().find(|own| own.name == family.name) {
                 Some(own) => own.series.extend(family.series),
@@ -145,14 +145,14 @@ pub fn unit_of(name: &str) -> &'static str {
 }
 
 /// Whether `name` is a valid metric name.
-pub fn is_name(name: &str) -> bool {
+pub fn is_metric_name(name: &str) -> bool {
     let letter = |b: u8| b.is_ascii_alphabetic() || b == b'_' || b == b':';
     name.bytes().enumerate().all(|(at, b)| letter(b) || (at > 0 && b.is_ascii_digit())) && !name.is_empty()
 }
 
 /// Whether `name` is a valid label name. Prometheus reserves the prefix `__`.
-pub fn is_label(name: &str) -> bool {
-    is_name(name) && !name.contains(':') && !name.starts_with("__")
+pub fn is_label_name(name: &str) -> bool {
+    is_metric_name(name) && !name.contains(':') && !name.starts_with("__")
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ pub enum ExpositionFormat {
 
 impl ExpositionFormat {
     /// Returns the scraper's preferred format. The default is text.
-    pub fn accepted(accept: &str) -> ExpositionFormat {
+    pub fn negotiate(accept: &str) -> ExpositionFormat {
         let mut best = (0.0, ExpositionFormat::Text);
         for range in accept.split(',') {
             let mut parts = range.split(';').map(str::trim);
@@ -93,7 +93,7 @@ mod tests {
             ("application/vnd.google.protobuf;proto=other,text/plain;q=0.1", ExpositionFormat::Text),
             ("application/openmetrics-text;q=0,text/plain;q=nonsense", ExpositionFormat::Text),
         ] {
-            assert_eq!(ExpositionFormat::accepted(accept), format, "{accept}");
+            assert_eq!(ExpositionFormat::negotiate(accept), format, "{accept}");
         }
     }
 }

@@ -7,16 +7,16 @@ use hdrhistogram::serialization::{Deserializer, Serializer as _, V2Serializer};
 use serde_json::{Value, json};
 
 /// Maximum number of values stored exactly. Beyond it, a histogram keeps two significant digits (error under 0.8 %).
-const EXACT: usize = 4_096;
+const MAX_EXACT: usize = 4_096;
 
 /// Larger values are clamped to this in the histogram.
-const MOST: u64 = 1 << 62;
+const MAX_VALUE: u64 = 1 << 62;
 
 /// A percentile estimator. Results are independent of the order of values and of how they are split and merged.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Percentiles {
     exact: Vec<u64>,
-    many: Option<Box<Histogram<u64>>>,
+    histogram: Option<Box<Histogram<u64>>>,
     max: u64,
 }
 
@@ -24,36 +24,36 @@ impl Percentiles {
     /// Records a value.
     pub fn add(&mut self, value: u64) {
         self.max = self.max.max(value);
-        match &mut self.many {
-            Some(many) => record(many, value),
+        match &mut self.histogram {
+            Some(histogram) => record(histogram, value),
             None => {
                 self.exact.push(value);
-                if self.exact.len() > EXACT {
-                    self.spill();
+                if self.exact.len() > MAX_EXACT {
+                    self.switch_to_histogram();
                 }
             }
         }
     }
 
-    fn spill(&mut self) {
-        let many =
-            self.many.get_or_insert_with(|| Box::new(Histogram::new(2).expect("two digits are allowed")));
+    fn switch_to_histogram(&mut self) {
+        let histogram =
+            self.histogram.get_or_insert_with(|| Box::new(Histogram::new(2).expect("two digits are allowed")));
         for value in self.exact.drain(..) {
-            record(many, value);
+            record(histogram, value);
         }
     }
 
     /// The number of values.
     pub fn count(&self) -> u64 {
-        self.exact.len() as u64 + self.many.as_ref().map_or(0, |many| many.len())
+        self.exact.len() as u64 + self.histogram.as_ref().map_or(0, |many| many.len())
     }
 
     /// Merges and empties `from`.
-    pub fn take(&mut self, from: &mut Percentiles) {
+    pub fn merge(&mut self, from: &mut Percentiles) {
         self.max = self.max.max(std::mem::take(&mut from.max));
-        if let Some(theirs) = from.many.take() {
-            self.spill();
-            let mine = self.many.as_mut().expect("the histogram was just created");
+        if let Some(theirs) = from.histogram.take() {
+            self.switch_to_histogram();
+            let mine = self.histogram.as_mut().expect("the histogram was just created");
             mine.add(&*theirs).expect("the histogram resizes automatically");
         }
         for value in from.exact.drain(..) {
@@ -63,8 +63,8 @@ impl Percentiles {
 
     /// Returns the nearest-rank percentile, or `None` if there are no values.
     pub fn percentile(&self, percent: f64) -> Option<u64> {
-        if let Some(many) = &self.many {
-            return Some(many.value_at_percentile(percent).min(self.max));
+        if let Some(histogram) = &self.histogram {
+            return Some(histogram.value_at_percentile(percent).min(self.max));
         }
         let mut sorted = self.exact.clone();
         sorted.sort_unstable();
@@ -73,9 +73,9 @@ impl Percentiles {
     }
 
     /// Returns the value at `rank`; the minimum has rank 1.
-    pub fn at(&self, rank: u64) -> Option<u64> {
-        if let Some(many) = &self.many {
-            return Some(many.value_at_quantile((rank as f64 - 0.5) / many.len() as f64).min(self.max));
+    pub fn at_rank(&self, rank: u64) -> Option<u64> {
+        if let Some(histogram) = &self.histogram {
+            return Some(histogram.value_at_quantile((rank as f64 - 0.5) / histogram.len() as f64).min(self.max));
         }
         let mut sorted = self.exact.clone();
         sorted.sort_unstable();
@@ -91,7 +91,7 @@ impl Percentiles {
     pub fn to_json(&self) -> Value {
         let mut exact = self.exact.clone();
         exact.sort_unstable();
-        let many = self.many.as_ref().map(|many| {
+        let many = self.histogram.as_ref().map(|many| {
             let mut bytes = Vec::new();
             V2Serializer::new().serialize(many, &mut bytes).expect("writing to a Vec cannot fail");
             STANDARD.encode(bytes)
@@ -101,23 +101,23 @@ impl Percentiles {
 
     /// Restores saved state.
     pub fn from_json(saved: &Value) -> Option<Percentiles> {
-        let many = match saved[2].as_str() {
+        let histogram = match saved[2].as_str() {
             Some(text) => {
                 let bytes = STANDARD.decode(text).ok()?;
-                let mut many: Histogram<u64> = Deserializer::new().deserialize(&mut bytes.as_slice()).ok()?;
+                let mut histogram: Histogram<u64> = Deserializer::new().deserialize(&mut bytes.as_slice()).ok()?;
                 // The auto-resize flag is not serialised.
-                many.auto(true);
-                Some(Box::new(many))
+                histogram.auto(true);
+                Some(Box::new(histogram))
             }
             None => None,
         };
         let exact: Option<Vec<u64>> = saved[1].as_array()?.iter().map(Value::as_u64).collect();
-        Some(Percentiles { exact: exact?, many, max: saved[0].as_u64()? })
+        Some(Percentiles { exact: exact?, histogram, max: saved[0].as_u64()? })
     }
 }
 
-fn record(many: &mut Histogram<u64>, value: u64) {
-    many.record(value.min(MOST)).expect("the histogram resizes automatically");
+fn record(histogram: &mut Histogram<u64>, value: u64) {
+    histogram.record(value.min(MAX_VALUE)).expect("the histogram resizes automatically");
 }
 
 #[cfg(test)]
@@ -131,13 +131,13 @@ mod tests {
             for n in 1..=count {
                 if n % 3 == 0 { &mut other } else { &mut one }.add(n * 1_000_003);
             }
-            one.take(&mut other);
+            one.merge(&mut other);
             assert_eq!((one.count(), other.count()), (count, 0));
             assert_eq!(one.max(), Some(count * 1_000_003));
             for percent in [50.0, 95.0, 99.0] {
                 let right = (percent / 100.0 * count as f64).ceil() * 1_000_003.0;
                 let error = one.percentile(percent).unwrap() as f64 / right - 1.0;
-                let allowed = if count <= EXACT as u64 { 0.0 } else { 0.008 };
+                let allowed = if count <= MAX_EXACT as u64 { 0.0 } else { 0.008 };
                 assert!(error.abs() <= allowed, "{count} {percent}: {error}");
             }
             let saved = Percentiles::from_json(&one.to_json()).unwrap();

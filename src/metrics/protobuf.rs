@@ -11,7 +11,7 @@ use crate::event::{NO_TIME, SECOND};
 pub fn encode(snapshot: &MetricsSnapshot) -> Vec<u8> {
     let mut out = Vec::new();
     for family in snapshot.families.iter().filter(|family| !family.series.is_empty()) {
-        family_of(family).encode_length_delimited(&mut out).expect("writing to a Vec cannot fail");
+        proto_family(family).encode_length_delimited(&mut out).expect("writing to a Vec cannot fail");
     }
     out
 }
@@ -123,16 +123,16 @@ struct ProtoTimestamp {
     nanos: i32,
 }
 
-fn family_of(family: &MetricFamily) -> ProtoFamily {
+fn proto_family(family: &MetricFamily) -> ProtoFamily {
     let metric = |series: &super::Series| {
-        let exemplar = series.exemplar.as_ref().map(example_of);
-        let mut metric = ProtoMetric { label: pairs_of(&series.labels), ..ProtoMetric::default() };
+        let exemplar = series.exemplar.as_ref().map(proto_exemplar);
+        let mut metric = ProtoMetric { label: proto_labels(&series.labels), ..ProtoMetric::default() };
         match &series.value {
             MetricValue::Number(value) if family.kind == MetricType::Counter => {
                 metric.counter = Some(ProtoCounter { value: *value, exemplar });
             }
             MetricValue::Number(value) => metric.gauge = Some(ProtoGauge { value: *value }),
-            MetricValue::Histogram(histogram) => metric.histogram = Some(buckets_of(histogram, exemplar)),
+            MetricValue::Histogram(histogram) => metric.histogram = Some(proto_histogram(histogram, exemplar)),
         }
         metric
     };
@@ -149,21 +149,21 @@ fn family_of(family: &MetricFamily) -> ProtoFamily {
     }
 }
 
-fn pairs_of(labels: &[MetricLabel]) -> Vec<ProtoLabel> {
+fn proto_labels(labels: &[MetricLabel]) -> Vec<ProtoLabel> {
     let pair =
         |label: &MetricLabel| ProtoLabel { name: label.name.to_string(), value: label.value.to_string() };
     labels.iter().map(pair).collect()
 }
 
-fn example_of(exemplar: &Exemplar) -> ProtoExemplar {
+fn proto_exemplar(exemplar: &Exemplar) -> ProtoExemplar {
     let time = (exemplar.time != NO_TIME).then(|| ProtoTimestamp {
         seconds: exemplar.time.div_euclid(SECOND),
         nanos: exemplar.time.rem_euclid(SECOND) as i32,
     });
-    ProtoExemplar { label: pairs_of(&exemplar.labels), value: exemplar.value, timestamp: time }
+    ProtoExemplar { label: proto_labels(&exemplar.labels), value: exemplar.value, timestamp: time }
 }
 
-fn buckets_of(histogram: &Histogram, mut exemplar: Option<ProtoExemplar>) -> ProtoHistogram {
+fn proto_histogram(histogram: &Histogram, mut exemplar: Option<ProtoExemplar>) -> ProtoHistogram {
     let bucket = |(bound, count)| ProtoBucket {
         cumulative_count: count,
         upper_bound: bound,
@@ -174,8 +174,8 @@ fn buckets_of(histogram: &Histogram, mut exemplar: Option<ProtoExemplar>) -> Pro
         sample_sum: histogram.sum(),
         bucket: histogram.buckets().map(bucket).collect(),
         schema: Some(histogram.schema()),
-        zero_threshold: super::histogram::ZERO,
-        zero_count: histogram.zero(),
+        zero_threshold: super::histogram::ZERO_THRESHOLD,
+        zero_count: histogram.zero_count(),
         ..ProtoHistogram::default()
     };
     let (mut next, mut before) = (0, 0);
@@ -202,7 +202,7 @@ mod tests {
     fn histogram(values: &[f64]) -> ProtoHistogram {
         let mut histogram = Histogram::new([1.0].into());
         values.iter().for_each(|value| histogram.add_number(*value));
-        buckets_of(&histogram, None)
+        proto_histogram(&histogram, None)
     }
 
     #[test]

@@ -13,7 +13,7 @@ use super::{Histogram, MetricFamily, MetricLabel, MetricType, MetricValue, Metri
 use crate::event::Nanos;
 
 /// Maximum series per request, the same as in Prometheus.
-pub const MOST: usize = 2_000;
+pub const MAX_SERIES_PER_REQUEST: usize = 2_000;
 
 /// The NaN that Prometheus uses as a staleness marker.
 const STALE: u64 = 0x7ff0_0000_0000_0002;
@@ -66,31 +66,31 @@ struct MetricMetadata {
 /// Encodes all series in `current`, plus staleness markers for those only in `previous`. The `external` labels are
 /// added to every series that does not already have them.
 pub fn encode(
-    now: &MetricsSnapshot,
-    before: &MetricsSnapshot,
+    current: &MetricsSnapshot,
+    previous: &MetricsSnapshot,
     time: Nanos,
     external: &[MetricLabel],
 ) -> Vec<Vec<u8>> {
     let timestamp = time.div_euclid(1_000_000);
     let mut writer =
-        WriteRequestBuilder { timestamp, external, request: WriteRequest::default(), done: Vec::new() };
-    let mut there = HashSet::new();
-    for family in &now.families {
-        writer.describe(family);
+        WriteRequestBuilder { timestamp, external, request: WriteRequest::default(), encoded: Vec::new() };
+    let mut present = HashSet::new();
+    for family in &current.families {
+        writer.add_metadata(family);
         for series in &family.series {
-            there.insert(key_of(family, series));
+            present.insert(series_key(family, series));
             writer.series(family, series, false);
         }
     }
-    for family in &before.families {
-        for series in family.series.iter().filter(|series| !there.contains(&key_of(family, series))) {
+    for family in &previous.families {
+        for series in family.series.iter().filter(|series| !present.contains(&series_key(family, series))) {
             writer.series(family, series, true);
         }
     }
     writer.finish()
 }
 
-fn key_of(family: &MetricFamily, series: &Series) -> u64 {
+fn series_key(family: &MetricFamily, series: &Series) -> u64 {
     let mut text = family.name.as_bytes().to_vec();
     for label in &series.labels {
         for part in [&label.name, &label.value] {
@@ -105,11 +105,11 @@ struct WriteRequestBuilder<'a> {
     timestamp: i64,
     external: &'a [MetricLabel],
     request: WriteRequest,
-    done: Vec<Vec<u8>>,
+    encoded: Vec<Vec<u8>>,
 }
 
 impl WriteRequestBuilder<'_> {
-    fn describe(&mut self, family: &MetricFamily) {
+    fn add_metadata(&mut self, family: &MetricFamily) {
         self.request.metadata.push(MetricMetadata {
             kind: match family.kind {
                 MetricType::Counter => 1,
@@ -122,57 +122,57 @@ impl WriteRequestBuilder<'_> {
         });
     }
 
-    fn series(&mut self, family: &MetricFamily, series: &Series, gone: bool) {
+    fn series(&mut self, family: &MetricFamily, series: &Series, stale: bool) {
         match &series.value {
-            MetricValue::Number(value) => self.sample(&family.name, "", series, None, *value, gone),
-            MetricValue::Histogram(histogram) => self.histogram(&family.name, histogram, series, gone),
+            MetricValue::Number(value) => self.sample(&family.name, "", series, None, *value, stale),
+            MetricValue::Histogram(histogram) => self.histogram(&family.name, histogram, series, stale),
         }
     }
 
-    fn histogram(&mut self, name: &str, histogram: &Histogram, series: &Series, gone: bool) {
+    fn histogram(&mut self, name: &str, histogram: &Histogram, series: &Series, stale: bool) {
         for (bound, count) in histogram.buckets() {
-            self.sample(name, "_bucket", series, Some(bound), count as f64, gone);
+            self.sample(name, "_bucket", series, Some(bound), count as f64, stale);
         }
-        self.sample(name, "_sum", series, None, histogram.sum(), gone);
-        self.sample(name, "_count", series, None, histogram.count() as f64, gone);
+        self.sample(name, "_sum", series, None, histogram.sum(), stale);
+        self.sample(name, "_count", series, None, histogram.count() as f64, stale);
     }
 
     fn sample(
         &mut self,
         name: &str,
-        ending: &str,
+        suffix: &str,
         series: &Series,
         bound: Option<f64>,
         value: f64,
-        gone: bool,
+        stale: bool,
     ) {
         let pair = |name: &str, value: String| RemoteLabel { name: name.to_owned(), value };
-        let has = |label: &&MetricLabel| !series.labels.iter().any(|own| own.name == label.name);
-        let all = series.labels.iter().chain(self.external.iter().filter(has));
+        let is_missing = |label: &&MetricLabel| !series.labels.iter().any(|own| own.name == label.name);
+        let all = series.labels.iter().chain(self.external.iter().filter(is_missing));
         // A label with an empty value counts as absent.
         let mut labels: Vec<RemoteLabel> =
             all.filter(|label| !label.value.is_empty()).map(|l| pair(&l.name, l.value.to_string())).collect();
-        labels.push(pair("__name__", format!("{name}{ending}")));
-        labels.extend(bound.map(|bound| pair("le", super::text_format::to_bound(bound))));
+        labels.push(pair("__name__", format!("{name}{suffix}")));
+        labels.extend(bound.map(|bound| pair("le", super::text_format::format_bound(bound))));
         labels.sort_by(|a, b| a.name.cmp(&b.name));
-        let value = if gone { f64::from_bits(STALE) } else { value };
+        let value = if stale { f64::from_bits(STALE) } else { value };
         self.request
             .timeseries
             .push(TimeSeries { labels, samples: vec![RemoteSample { value, timestamp: self.timestamp }] });
-        if self.request.timeseries.len() == MOST {
-            self.end();
+        if self.request.timeseries.len() == MAX_SERIES_PER_REQUEST {
+            self.flush();
         }
     }
 
-    fn end(&mut self) {
-        self.done.push(std::mem::take(&mut self.request).encode_to_vec());
+    fn flush(&mut self) {
+        self.encoded.push(std::mem::take(&mut self.request).encode_to_vec());
     }
 
     fn finish(mut self) -> Vec<Vec<u8>> {
         if !self.request.timeseries.is_empty() {
-            self.end();
+            self.flush();
         }
-        self.done
+        self.encoded
     }
 }
 
@@ -242,10 +242,10 @@ mod tests {
 
     #[test]
     fn many_series_are_split_into_requests() {
-        let names: Vec<String> = (0..MOST + 1).map(|number| number.to_string()).collect();
+        let names: Vec<String> = (0..MAX_SERIES_PER_REQUEST + 1).map(|number| number.to_string()).collect();
         let series: Vec<_> = names.iter().map(|name| (name.as_str(), MetricValue::Number(1.0))).collect();
         let messages = encode(&snapshot(&series), &MetricsSnapshot::default(), 0, &[]);
-        assert_eq!((messages.len(), read(&messages).len()), (2, MOST + 1));
+        assert_eq!((messages.len(), read(&messages).len()), (2, MAX_SERIES_PER_REQUEST + 1));
         assert!(encode(&MetricsSnapshot::default(), &MetricsSnapshot::default(), 0, &[]).is_empty());
     }
 }

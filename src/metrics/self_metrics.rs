@@ -5,7 +5,7 @@
 use std::sync::{Arc, LazyLock};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::catalog::{MetricInfo, known};
+use super::catalog::{MetricInfo, lookup};
 use super::{MetricLabel, MetricValue, MetricsSnapshot, Series};
 use crate::telemetry::follow_status::FOLLOW;
 use crate::telemetry::health::SinkHealth;
@@ -26,7 +26,7 @@ enum CounterReader {
     /// One value for the process.
     Process(fn() -> f64),
     /// One process-wide value per label value.
-    Kinds(fn() -> Vec<(&'static str, u64)>),
+    Labelled(fn() -> Vec<(&'static str, u64)>),
     /// One value per pipeline.
     Pipeline(fn(&Progress) -> u64),
     /// One value per sink.
@@ -38,64 +38,64 @@ enum CounterReader {
 }
 
 /// All internal metrics and their readers, in output order.
-const READS: &[(&MetricInfo, CounterReader)] = &[
-    (known("mcpp_build_info"), CounterReader::Process(|| 1.0)),
-    (known("mcpp_start_time_seconds"), CounterReader::Process(|| *STARTED)),
-    (known("mcpp_pipeline_read_bytes_total"), CounterReader::Pipeline(|progress| progress.bytes.get())),
-    (known("mcpp_pipeline_read_records_total"), CounterReader::Pipeline(|progress| progress.records.get())),
+const READERS: &[(&MetricInfo, CounterReader)] = &[
+    (lookup("mcpp_build_info"), CounterReader::Process(|| 1.0)),
+    (lookup("mcpp_start_time_seconds"), CounterReader::Process(|| *STARTED)),
+    (lookup("mcpp_pipeline_read_bytes_total"), CounterReader::Pipeline(|progress| progress.bytes.get())),
+    (lookup("mcpp_pipeline_read_records_total"), CounterReader::Pipeline(|progress| progress.records.get())),
     (
-        known("mcpp_pipeline_unparsed_records_total"),
+        lookup("mcpp_pipeline_unparsed_records_total"),
         CounterReader::Pipeline(|progress| progress.unparsed.get()),
     ),
     (
-        known("mcpp_pipeline_misframed_records_total"),
+        lookup("mcpp_pipeline_misframed_records_total"),
         CounterReader::Pipeline(|progress| progress.misframed.get()),
     ),
-    (known("mcpp_pipeline_cut_records_total"), CounterReader::Pipeline(|progress| progress.cut.get())),
+    (lookup("mcpp_pipeline_cut_records_total"), CounterReader::Pipeline(|progress| progress.truncated.get())),
     (
-        known("mcpp_pipeline_type_misses_total"),
+        lookup("mcpp_pipeline_type_misses_total"),
         CounterReader::Pipeline(|progress| progress.type_misses.get()),
     ),
     (
-        known("mcpp_pipeline_implausible_times_total"),
+        lookup("mcpp_pipeline_implausible_times_total"),
         CounterReader::Pipeline(|progress| progress.implausible_times.get()),
     ),
-    (known("mcpp_pipeline_redacted_total"), CounterReader::Pipeline(|progress| progress.redacted.get())),
+    (lookup("mcpp_pipeline_redacted_total"), CounterReader::Pipeline(|progress| progress.redacted.get())),
     (
-        known("mcpp_pipeline_evicted_entries_total"),
+        lookup("mcpp_pipeline_evicted_entries_total"),
         CounterReader::Pipeline(|progress| progress.evicted.get()),
     ),
-    (known("mcpp_pipeline_panics_total"), CounterReader::Pipeline(|progress| progress.panics.get())),
-    (known("mcpp_source_gaps_total"), CounterReader::Process(|| READ.gaps.get() as f64)),
-    (known("mcpp_source_gap_bytes_total"), CounterReader::Process(|| READ.gap_bytes.get() as f64)),
-    (known("mcpp_source_rotations_total"), CounterReader::Process(|| READ.rotations.get() as f64)),
-    (known("mcpp_source_failed_files_total"), CounterReader::Process(|| READ.failed.get() as f64)),
-    (known("mcpp_source_engine_reconnects_total"), CounterReader::Process(|| FOLLOW.reconnects.get() as f64)),
+    (lookup("mcpp_pipeline_panics_total"), CounterReader::Pipeline(|progress| progress.panics.get())),
+    (lookup("mcpp_source_gaps_total"), CounterReader::Process(|| READ.gaps.get() as f64)),
+    (lookup("mcpp_source_gap_bytes_total"), CounterReader::Process(|| READ.gap_bytes.get() as f64)),
+    (lookup("mcpp_source_rotations_total"), CounterReader::Process(|| READ.rotations.get() as f64)),
+    (lookup("mcpp_source_failed_files_total"), CounterReader::Process(|| READ.failed.get() as f64)),
+    (lookup("mcpp_source_engine_reconnects_total"), CounterReader::Process(|| FOLLOW.reconnects.get() as f64)),
     (
-        known("mcpp_source_reader_changes_total"),
+        lookup("mcpp_source_reader_changes_total"),
         CounterReader::Process(|| FOLLOW.reader_changes.get() as f64),
     ),
-    (known("mcpp_source_http_requests_total"), CounterReader::Process(|| RECEIVE.requests.get() as f64)),
-    (known("mcpp_source_http_events_total"), CounterReader::Process(|| RECEIVE.events.get() as f64)),
-    (known("mcpp_source_http_not_json_total"), CounterReader::Process(|| RECEIVE.not_json.get() as f64)),
+    (lookup("mcpp_source_http_requests_total"), CounterReader::Process(|| RECEIVE.requests.get() as f64)),
+    (lookup("mcpp_source_http_events_total"), CounterReader::Process(|| RECEIVE.events.get() as f64)),
+    (lookup("mcpp_source_http_not_json_total"), CounterReader::Process(|| RECEIVE.not_json.get() as f64)),
     (
-        known("mcpp_source_http_refused_requests_total"),
-        CounterReader::Kinds(|| {
+        lookup("mcpp_source_http_refused_requests_total"),
+        CounterReader::Labelled(|| {
             vec![
                 ("busy", RECEIVE.busy.get()),
                 ("too_large", RECEIVE.too_large.get()),
                 ("unauthorized", RECEIVE.unauthorized.get()),
                 ("unreadable", RECEIVE.unreadable.get()),
-                ("unsure", RECEIVE.unsure.get()),
+                ("unsure", RECEIVE.unacknowledged.get()),
             ]
         }),
     ),
     (
-        known("mcpp_sink_events_in_total"),
+        lookup("mcpp_sink_events_in_total"),
         CounterReader::Outcomes(|s| vec![("read", s.read), ("made", s.made), ("recovered", s.recovered)]),
     ),
     (
-        known("mcpp_sink_events_out_total"),
+        lookup("mcpp_sink_events_out_total"),
         CounterReader::Outcomes(|s| {
             vec![
                 ("delivered", s.delivered),
@@ -109,33 +109,33 @@ const READS: &[(&MetricInfo, CounterReader)] = &[
         }),
     ),
     (
-        known("mcpp_sink_events"),
+        lookup("mcpp_sink_events"),
         CounterReader::Outcomes(|s| {
             vec![("in_flight", s.in_flight), ("spooled", s.spooled), ("held", s.held)]
         }),
     ),
-    (known("mcpp_pipeline_unaccounted_events"), CounterReader::Sink(|s| s.unaccounted() as f64)),
-    (known("mcpp_sink_late_events_total"), CounterReader::Sink(|s| s.late as f64)),
-    (known("mcpp_sink_overflow_events_total"), CounterReader::Sink(|s| s.over as f64)),
-    (known("mcpp_sink_refused_values_total"), CounterReader::Sink(|s| s.refused as f64)),
-    (known("mcpp_sink_failing"), CounterReader::Health(|health| f64::from(health.failing().is_some()))),
-    (known("mcpp_sink_requests_total"), CounterReader::Health(|health| health.requests.get() as f64)),
-    (known("mcpp_sink_retries_total"), CounterReader::Health(|health| health.retries.get() as f64)),
-    (known("mcpp_sink_sent_bytes_total"), CounterReader::Health(|health| health.bytes.get() as f64)),
-    (known("mcpp_spool_bytes"), CounterReader::Health(|health| health.spool_bytes.get() as f64)),
-    (known("mcpp_spool_max_bytes"), CounterReader::Health(|health| health.spool_max.get() as f64)),
+    (lookup("mcpp_pipeline_unaccounted_events"), CounterReader::Sink(|s| s.unaccounted() as f64)),
+    (lookup("mcpp_sink_late_events_total"), CounterReader::Sink(|s| s.late as f64)),
+    (lookup("mcpp_sink_overflow_events_total"), CounterReader::Sink(|s| s.over as f64)),
+    (lookup("mcpp_sink_refused_values_total"), CounterReader::Sink(|s| s.refused as f64)),
+    (lookup("mcpp_sink_failing"), CounterReader::Health(|health| f64::from(health.failing().is_some()))),
+    (lookup("mcpp_sink_requests_total"), CounterReader::Health(|health| health.requests.get() as f64)),
+    (lookup("mcpp_sink_retries_total"), CounterReader::Health(|health| health.retries.get() as f64)),
+    (lookup("mcpp_sink_sent_bytes_total"), CounterReader::Health(|health| health.bytes.get() as f64)),
+    (lookup("mcpp_spool_bytes"), CounterReader::Health(|health| health.spool_bytes.get() as f64)),
+    (lookup("mcpp_spool_max_bytes"), CounterReader::Health(|health| health.spool_max.get() as f64)),
     (
-        known("mcpp_spool_dropped_events_total"),
+        lookup("mcpp_spool_dropped_events_total"),
         CounterReader::Health(|health| health.spool_dropped.get() as f64),
     ),
-    (known("mcpp_spool_lost_events_total"), CounterReader::Health(|health| health.spool_lost.get() as f64)),
+    (lookup("mcpp_spool_lost_events_total"), CounterReader::Health(|health| health.spool_lost.get() as f64)),
 ];
 
 static STARTED: LazyLock<f64> =
     LazyLock::new(|| SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64());
 
 /// Records the process start time.
-pub fn started() {
+pub fn record_start_time() {
     LazyLock::force(&STARTED);
 }
 
@@ -149,7 +149,7 @@ pub fn snapshot(observed: &[ObservedPipeline]) -> MetricsSnapshot {
             all.map(|(sink, counters)| (one.pipeline.as_str(), sink.as_str(), counters.snapshot()))
         })
         .collect();
-    let families = READS.iter().map(|(metric, read)| {
+    let families = READERS.iter().map(|(metric, read)| {
         let mut series = Vec::new();
         let mut add = |values: &[&str], value: f64| {
             let labels = metric.labels.iter().zip(values).map(|(name, value)| MetricLabel::new(name, value));
@@ -161,7 +161,7 @@ pub fn snapshot(observed: &[ObservedPipeline]) -> MetricsSnapshot {
         };
         match read {
             CounterReader::Process(read) => add(&[env!("CARGO_PKG_VERSION")], read()),
-            CounterReader::Kinds(read) => {
+            CounterReader::Labelled(read) => {
                 read().into_iter().for_each(|(kind, value)| add(&[kind], value as f64))
             }
             CounterReader::Pipeline(read) => {
@@ -187,7 +187,7 @@ pub fn snapshot(observed: &[ObservedPipeline]) -> MetricsSnapshot {
                 }
             }
         }
-        metric.with(series)
+        metric.with_series(series)
     });
     MetricsSnapshot { families: families.collect() }
 }
@@ -205,7 +205,7 @@ mod tests {
         progress.branches.get().unwrap()[0].1.read.add(5);
         let all = snapshot(&[ObservedPipeline { pipeline: "p".to_owned(), progress }]);
         let names: Vec<&str> = all.families.iter().map(|family| &*family.name).collect();
-        assert_eq!(names, catalog::OWN.iter().map(|metric| metric.name).collect::<Vec<_>>());
+        assert_eq!(names, catalog::INTERNAL.iter().map(|metric| metric.name).collect::<Vec<_>>());
         assert!(all.families.iter().all(|family| !family.series.is_empty()));
         let text = String::from_utf8(ExpositionFormat::Text.encode(&all)).unwrap();
         assert!(

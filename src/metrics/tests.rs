@@ -138,6 +138,6 @@ fn name_validation_follows_prometheus() {
         ("größe", false, false),
         ("", false, false),
     ] {
-        assert_eq!((is_name(name), is_label(name)), (metric, label), "{name}");
+        assert_eq!((is_metric_name(name), is_label_name(name)), (metric, label), "{name}");
     }
 }

@@ -15,25 +15,25 @@ const EXEMPLAR_MAX: usize = 128;
 
 /// Encodes a snapshot in the Prometheus text format 0.0.4.
 pub fn text(snapshot: &MetricsSnapshot) -> Vec<u8> {
-    TextWriter { out: Vec::new(), open: false }.all(snapshot)
+    TextWriter { out: Vec::new(), open_metrics: false }.encode(snapshot)
 }
 
 /// Encodes a snapshot in the OpenMetrics text format 1.0.0.
 pub fn open_metrics(snapshot: &MetricsSnapshot) -> Vec<u8> {
-    let mut out = TextWriter { out: Vec::new(), open: true }.all(snapshot);
+    let mut out = TextWriter { out: Vec::new(), open_metrics: true }.encode(snapshot);
     out.extend_from_slice(b"# EOF\n");
     out
 }
 
 struct TextWriter {
     out: Vec<u8>,
-    open: bool,
+    open_metrics: bool,
 }
 
 impl TextWriter {
-    fn all(mut self, snapshot: &MetricsSnapshot) -> Vec<u8> {
+    fn encode(mut self, snapshot: &MetricsSnapshot) -> Vec<u8> {
         for family in snapshot.families.iter().filter(|family| !family.series.is_empty()) {
-            self.head(family);
+            self.header(family);
             let mut labels = Vec::new();
             for series in &family.series {
                 labels.clear();
@@ -44,28 +44,28 @@ impl TextWriter {
         self.out
     }
 
-    fn head(&mut self, family: &MetricFamily) {
+    fn header(&mut self, family: &MetricFamily) {
         // OpenMetrics metadata uses the family name, without the sample suffix.
         let name = match family.kind {
-            MetricType::Counter if self.open => family.name.strip_suffix("_total").unwrap_or(&family.name),
+            MetricType::Counter if self.open_metrics => family.name.strip_suffix("_total").unwrap_or(&family.name),
             _ => &family.name,
         };
-        let mut line = |what: &str, text: &str, quotes: bool| {
-            for part in ["# ", what, " ", name, " "] {
+        let mut line = |keyword: &str, text: &str, quotes: bool| {
+            for part in ["# ", keyword, " ", name, " "] {
                 self.out.extend_from_slice(part.as_bytes());
             }
             escape(text, quotes, &mut self.out);
             self.out.push(b'\n');
         };
-        line("HELP", &family.help, self.open);
+        line("HELP", &family.help, self.open_metrics);
         line("TYPE", family.kind.as_str(), false);
-        if self.open && !family.unit.is_empty() {
+        if self.open_metrics && !family.unit.is_empty() {
             line("UNIT", family.unit, false);
         }
     }
 
     fn series(&mut self, family: &MetricFamily, series: &Series, labels: &[u8]) {
-        let exemplar = series.exemplar.as_ref().filter(|exemplar| self.open && fits(exemplar));
+        let exemplar = series.exemplar.as_ref().filter(|exemplar| self.open_metrics && fits(exemplar));
         match &series.value {
             MetricValue::Number(number) => {
                 self.sample(&family.name, "", labels, None, *number);
@@ -92,16 +92,16 @@ impl TextWriter {
             }
             self.out.push(b'\n');
         }
-        for (ending, number) in [("_sum", histogram.sum()), ("_count", histogram.count() as f64)] {
-            self.sample(name, ending, labels, None, number);
+        for (suffix, number) in [("_sum", histogram.sum()), ("_count", histogram.count() as f64)] {
+            self.sample(name, suffix, labels, None, number);
             self.out.push(b'\n');
         }
     }
 
     /// Writes a sample without the trailing newline.
-    fn sample(&mut self, name: &str, ending: &str, labels: &[u8], bound: Option<f64>, value: f64) {
+    fn sample(&mut self, name: &str, suffix: &str, labels: &[u8], bound: Option<f64>, value: f64) {
         self.out.extend_from_slice(name.as_bytes());
-        self.out.extend_from_slice(ending.as_bytes());
+        self.out.extend_from_slice(suffix.as_bytes());
         if !labels.is_empty() || bound.is_some() {
             self.out.push(b'{');
             self.out.extend_from_slice(labels);
@@ -161,7 +161,7 @@ fn escape(text: &str, quotes: bool, out: &mut Vec<u8>) {
 }
 
 /// Formats a bucket bound, identically for all formats.
-pub(super) fn to_bound(bound: f64) -> String {
+pub(super) fn format_bound(bound: f64) -> String {
     let mut out = Vec::new();
     write_bound(bound, &mut out);
     String::from_utf8(out).expect("numbers are ASCII")

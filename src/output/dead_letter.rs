@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::checkpoint::data_dir::create_folder;
+use crate::checkpoint::data_dir::create_private_dir;
 use crate::config::variables;
 use crate::event::escape::escape_into;
 use crate::event::time::TimeWriter;
@@ -30,10 +30,10 @@ use crate::event::{EventId, EventKey, Nanos, json};
 pub mod files;
 
 /// Size at which a dead letter file is rotated.
-pub const SIZE: u64 = 64 << 20;
+pub const MAX_FILE_SIZE: u64 = 64 << 20;
 
 /// Minimum time between automatic syncs. One rejected batch can produce thousands of dead letters.
-const LINGER: Duration = Duration::from_millis(200);
+const SYNC_INTERVAL: Duration = Duration::from_millis(200);
 
 /// One event that will not be delivered.
 #[derive(Clone, Copy, Debug)]
@@ -60,7 +60,7 @@ pub struct LetterFrame<'a> {
     /// Request group.
     pub group: &'a str,
     /// Frame header.
-    pub head: &'a [u8],
+    pub header: &'a [u8],
     /// Frame body, if it differs from the event's JSON.
     pub body: Option<&'a [u8]>,
     /// Event time.
@@ -81,16 +81,16 @@ impl<'a> DeadLetter<'a> {
 /// Dead letter writer shared by all sinks.
 #[derive(Debug)]
 pub struct DeadLetters {
-    folder: Option<PathBuf>,
+    dir: Option<PathBuf>,
     open: Mutex<HashMap<String, OpenLetterFile>>,
-    size: u64,
+    max_file_size: u64,
 }
 
 #[derive(Debug)]
 struct OpenLetterFile {
     file: File,
     length: u64,
-    synced: Instant,
+    synced_at: Instant,
     dirty: bool,
 }
 
@@ -99,34 +99,34 @@ impl DeadLetters {
     /// use.
     pub fn new(data_dir: Option<&Path>) -> DeadLetters {
         DeadLetters {
-            folder: data_dir.map(|dir| dir.join("dead-letters")),
+            dir: data_dir.map(|dir| dir.join("dead-letters")),
             open: Mutex::default(),
-            size: SIZE,
+            max_file_size: MAX_FILE_SIZE,
         }
     }
 
     /// Writes one dead letter. Thread-safe.
     pub fn write_letter(&self, letter: &DeadLetter<'_>) -> io::Result<()> {
         let mut line = Vec::with_capacity(letter.body.len() + 256);
-        let Some(folder) = &self.folder else {
+        let Some(dir) = &self.dir else {
             // Others can read the logs, and logged dead letters cannot be replayed anyway.
-            let frame = letter.frame.map(|frame| LetterFrame { group: "", head: b"", body: None, ..frame });
+            let frame = letter.frame.map(|frame| LetterFrame { group: "", header: b"", body: None, ..frame });
             encode(&DeadLetter { frame, ..*letter }, unix_now(), &mut line);
             return io::stderr().lock().write_all(&line);
         };
         encode(letter, unix_now(), &mut line);
         let mut open = self.open.lock().unwrap_or_else(|e| e.into_inner());
         if !open.contains_key(letter.sink) {
-            create_folder(folder)?;
-            open.insert(letter.sink.to_owned(), OpenLetterFile::at(&path_of(folder, letter.sink))?);
+            create_private_dir(dir)?;
+            open.insert(letter.sink.to_owned(), OpenLetterFile::open(&current_path(dir, letter.sink))?);
         }
         let Some(current) = open.get_mut(letter.sink) else { return Ok(()) };
-        let path = path_of(folder, letter.sink);
+        let path = current_path(dir, letter.sink);
         current.file.lock()?;
         if !current.is_at(&path) {
             // Another process renamed or removed the file.
             current.sync()?;
-            *current = OpenLetterFile::at(&path)?;
+            *current = OpenLetterFile::open(&path)?;
             current.file.lock()?;
         }
         let written = self.append(current, &path, &line);
@@ -135,10 +135,10 @@ impl DeadLetters {
     }
 
     fn append(&self, current: &mut OpenLetterFile, path: &Path, line: &[u8]) -> io::Result<()> {
-        if current.length > 0 && current.length + line.len() as u64 > self.size {
+        if current.length > 0 && current.length + line.len() as u64 > self.max_file_size {
             current.file.sync_data()?;
-            fs::rename(path, free_path(path))?;
-            *current = OpenLetterFile::at(path)?;
+            fs::rename(path, next_rotated_path(path))?;
+            *current = OpenLetterFile::open(path)?;
         }
         if let Err(error) = current.file.write_all(line) {
             // Remove the partial write, so that the next dead letter starts on its own line.
@@ -146,7 +146,7 @@ impl DeadLetters {
             return Err(error);
         }
         current.dirty = true;
-        if current.synced.elapsed() >= LINGER {
+        if current.synced_at.elapsed() >= SYNC_INTERVAL {
             current.sync().inspect_err(|_| {
                 // The caller retries the write.
                 let _ = current.file.set_len(current.length);
@@ -167,7 +167,7 @@ impl DeadLetters {
 }
 
 impl OpenLetterFile {
-    fn at(path: &Path) -> io::Result<OpenLetterFile> {
+    fn open(path: &Path) -> io::Result<OpenLetterFile> {
         let mut file = File::options().read(true).append(true).create(true).mode(0o600).open(path)?;
         let mut length = file.metadata()?.len();
         if length > 0 {
@@ -180,15 +180,15 @@ impl OpenLetterFile {
             }
         }
         // Backdated so that the first write is synced immediately.
-        let synced = Instant::now().checked_sub(LINGER).unwrap_or_else(Instant::now);
-        Ok(OpenLetterFile { file, length, synced, dirty: false })
+        let synced_at = Instant::now().checked_sub(SYNC_INTERVAL).unwrap_or_else(Instant::now);
+        Ok(OpenLetterFile { file, length, synced_at, dirty: false })
     }
 
     /// Whether `path` still refers to the open file.
     fn is_at(&self, path: &Path) -> bool {
-        let of = |metadata: fs::Metadata| (metadata.dev(), metadata.ino());
+        let file_id = |metadata: fs::Metadata| (metadata.dev(), metadata.ino());
         match (self.file.metadata(), fs::metadata(path)) {
-            (Ok(own), Ok(there)) => of(own) == of(there),
+            (Ok(opened), Ok(at_path)) => file_id(opened) == file_id(at_path),
             _ => false,
         }
     }
@@ -196,7 +196,7 @@ impl OpenLetterFile {
     fn sync(&mut self) -> io::Result<()> {
         if self.dirty {
             self.file.sync_data()?;
-            (self.dirty, self.synced) = (false, Instant::now());
+            (self.dirty, self.synced_at) = (false, Instant::now());
         }
         Ok(())
     }
@@ -211,13 +211,13 @@ pub fn to_line(letter: &DeadLetter<'_>) -> Vec<u8> {
 }
 
 /// Path of a sink's current file. Replaces characters of the sink name that are unsafe in file names.
-fn path_of(folder: &Path, sink: &str) -> PathBuf {
+fn current_path(dir: &Path, sink: &str) -> PathBuf {
     let name: String =
         sink.chars().map(|c| if c.is_alphanumeric() || "-_".contains(c) { c } else { '_' }).collect();
-    folder.join(format!("{name}.ndjson"))
+    dir.join(format!("{name}.ndjson"))
 }
 
-fn free_path(path: &Path) -> PathBuf {
+fn next_rotated_path(path: &Path) -> PathBuf {
     let mut number = 1u64;
     loop {
         let mut name = path.as_os_str().to_owned();
@@ -289,7 +289,7 @@ fn encode_frame(frame: &LetterFrame<'_>, line: bool, out: &mut Vec<u8>) {
     } else if !group.is_empty() {
         out.extend_from_slice(format!(",\"group\":{}", serde_json::json!(group)).as_bytes());
     }
-    for (name, bytes) in [("head", Some(frame.head)), ("body", frame.body)] {
+    for (name, bytes) in [("head", Some(frame.header)), ("body", frame.body)] {
         if let Some(bytes) = bytes.filter(|bytes| !bytes.is_empty()) {
             out.extend_from_slice(format!(",\"{name}_base64\":\"{}\"", STANDARD.encode(bytes)).as_bytes());
         }
@@ -365,7 +365,7 @@ mod tests {
     #[test]
     fn files_are_rotated_by_size_and_none_is_removed() {
         let dir = tempfile::tempdir().unwrap();
-        let letters = DeadLetters { size: 300, ..DeadLetters::new(Some(dir.path())) };
+        let letters = DeadLetters { max_file_size: 300, ..DeadLetters::new(Some(dir.path())) };
         for n in 0..10 {
             letters.write_letter(&DeadLetter::new("s", format!("letter {n}").as_bytes(), "no")).unwrap();
         }

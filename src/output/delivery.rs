@@ -57,26 +57,26 @@ use suspects::SuspectEvents;
 pub use suspects::SuspectState;
 
 /// Memory limit above which new batches go to the spool, if there is one.
-const AT_HAND: usize = 8 << 20;
+const MAX_BUFFERED_BYTES: usize = 8 << 20;
 
 /// Time after which an unacknowledged event is spooled, so that a slow sink does not block its source.
-const PATIENCE: Duration = Duration::from_secs(1);
+const SPILL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Minimum backoff after a destination denied access.
-const DENIED: Duration = Duration::from_secs(5);
+const DENIED_BACKOFF: Duration = Duration::from_secs(5);
 
 /// At the end of the input, retries continue for this long after the last success. Remaining events then stay in the
 /// spool.
-const LAST_TRIES: Duration = Duration::from_secs(30);
+const FINAL_RETRY_WINDOW: Duration = Duration::from_secs(30);
 
 /// Maximum backoff while searching for a poison event.
-const SEARCH_WAIT: Duration = Duration::from_secs(1);
+const MAX_SEARCH_BACKOFF: Duration = Duration::from_secs(1);
 
 /// How often the spool's cursor is saved.
-const SAVE_EVERY: Duration = Duration::from_secs(1);
+const CURSOR_SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Retry delay after a disk error.
-const DISK_AGAIN: Duration = Duration::from_secs(1);
+const DISK_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The encoded events of one batch, sent by a lane.
 #[derive(Debug)]
@@ -101,13 +101,13 @@ pub struct DeliveryContext<'a> {
     /// Writes a dead letter. The event is acknowledged only after this succeeds.
     pub dead_letter: &'a dyn Fn(&DeadLetter<'_>) -> std::io::Result<()>,
     /// Syncs dead letters to disk.
-    pub keep_letters: &'a dyn Fn() -> std::io::Result<()>,
+    pub sync_dead_letters: &'a dyn Fn() -> std::io::Result<()>,
     /// Set once the shutdown deadline has passed; stops retries.
     pub giving_up: &'a AtomicBool,
     /// Set if shutdown was requested, as opposed to the input ending.
     pub stopping: &'a AtomicBool,
     /// Recycles used chunks.
-    pub yard: Arc<ChunkPool>,
+    pub pool: Arc<ChunkPool>,
     /// Stop at the first error, for interactive commands.
     pub fail_fast: bool,
 }
@@ -119,7 +119,7 @@ pub struct DeliveryStorage {
     pub spool: Option<Spool>,
     /// Without a spool: the directory for events that are unacknowledged at shutdown although later ones were
     /// delivered.
-    pub refuge: Option<PathBuf>,
+    pub fallback_dir: Option<PathBuf>,
 }
 
 /// How delivery ended.
@@ -140,63 +140,63 @@ type Attempt<'a> = LocalBoxFuture<'a, (u64, Request, Result<SinkResponse, Reques
 #[derive(Debug)]
 struct PendingBatch {
     chunk: Chunk,
-    owes: PendingAck,
+    pending_ack: PendingAck,
 }
 
 impl From<EncodedBatch> for PendingBatch {
-    fn from(handed: EncodedBatch) -> PendingBatch {
-        PendingBatch { chunk: handed.chunk, owes: PendingAck::Receipt(handed.receipt, handed.lease) }
+    fn from(batch: EncodedBatch) -> PendingBatch {
+        PendingBatch { chunk: batch.chunk, pending_ack: PendingAck::Receipt(batch.receipt, batch.lease) }
     }
 }
 
 /// Delivers batches until the channel closes and all events are acknowledged.
 pub async fn run(
-    remote: &dyn NetworkSink,
-    delivery: &DeliveryOptions,
-    place: DeliveryContext<'_>,
+    sink: &dyn NetworkSink,
+    options: &DeliveryOptions,
+    context: DeliveryContext<'_>,
     disk: DeliveryStorage,
     mut inbox: UnboundedReceiver<EncodedBatch>,
 ) -> Delivered {
-    let mut queues = DeliveryQueues::open(DeliveryQueue::new(remote, delivery, place, disk));
+    let mut queues = DeliveryQueues::open(DeliveryQueue::new(sink, options, context, disk));
     let mut attempts: FuturesUnordered<Attempt<'_>> = FuturesUnordered::new();
     loop {
         let now = Instant::now();
-        queues.look_after(now);
-        queues.start(&mut attempts, now);
+        queues.maintain(now);
+        queues.start_requests(&mut attempts, now);
         if queues.main.closing && attempts.is_empty() && queues.is_done() {
             break;
         }
-        if let Some(why) = queues.gives_up() {
+        if let Some(reason) = queues.abort_reason() {
             let mut rest = Vec::new();
-            while let Ok(handed) = inbox.try_recv() {
-                rest.push(handed.into());
+            while let Ok(batch) = inbox.try_recv() {
+                rest.push(batch.into());
             }
-            queues.main.take(rest);
-            return queues.end(Some(why)).await;
+            queues.main.accept(rest);
+            return queues.shut_down(Some(reason)).await;
         }
-        let due = queues.due(now);
+        let due = queues.next_wakeup(now);
         tokio::select! {
             biased;
             Some((queue, request, result)) = attempts.next(), if !attempts.is_empty() => {
                 failpoint::point("deliver-answered");
-                queues.answered(queue, request, result);
+                queues.handle_result(queue, request, result);
             }
             handed = inbox.recv(), if !queues.main.closing => match handed {
                 Some(handed) => {
-                    let mut all = vec![handed.into()];
-                    while all.len() < 64
+                    let mut batches = vec![handed.into()];
+                    while batches.len() < 64
                         && let Ok(more) = inbox.try_recv()
                     {
-                        all.push(more.into());
+                        batches.push(more.into());
                     }
-                    queues.main.take(all);
+                    queues.main.accept(batches);
                 }
                 None => queues.main.closing = true,
             },
             () = tokio::time::sleep_until(due.into()) => {}
         }
     }
-    queues.end(None).await
+    queues.shut_down(None).await
 }
 
 /// State of the search for a poison event, one that makes the server fail. Used if delivery is ordered or there is only
@@ -213,18 +213,18 @@ enum PoisonSearch {
 
 /// One queue of a sink: the main one, or that of a failing group.
 struct DeliveryQueue<'a> {
-    remote: &'a dyn NetworkSink,
-    delivery: &'a DeliveryOptions,
-    place: DeliveryContext<'a>,
+    sink: &'a dyn NetworkSink,
+    options: &'a DeliveryOptions,
+    context: DeliveryContext<'a>,
     /// Set only for the queue of a failing group.
     group: Option<GroupQueue>,
     batcher: Batcher,
     /// Requests to retry, in order.
-    again: VecDeque<Request>,
+    retry_queue: VecDeque<Request>,
     suspects: SuspectEvents,
-    letters: PendingLetters,
+    dead_letters: PendingLetters,
     /// Number of requests in flight.
-    under_way: usize,
+    in_flight: usize,
     /// Number of requests that succeeded fully or partly.
     successes: u64,
     /// Time of the last success.
@@ -232,13 +232,13 @@ struct DeliveryQueue<'a> {
     /// Consecutive failures.
     failures: u32,
     /// End of the current backoff.
-    resume: Instant,
+    resume_at: Instant,
     /// Detects a poison event if there are no concurrent requests to compare with.
-    isolation: PoisonSearch,
+    poison_search: PoisonSearch,
     /// Request groups that have failed since the last success.
     failed_groups: Vec<FailedGroup>,
     /// The last two groups whose requests succeeded, and when.
-    worked_groups: Vec<(String, Instant)>,
+    succeeded_groups: Vec<(String, Instant)>,
     /// Maps the key of each separated group to its queue number.
     routes: HashMap<u64, u64>,
     /// Number for the next group queue.
@@ -248,196 +248,196 @@ struct DeliveryQueue<'a> {
     /// Batches to pass to group queues, with the queue number.
     delegated: Vec<(u64, PendingBatch)>,
     /// Delegated events that this queue has acknowledged.
-    released: Vec<Delegated>,
+    acked_delegations: Vec<Delegated>,
     /// Unacknowledged batches with their arrival times, oldest first.
-    unsettled: VecDeque<(Instant, Arc<InFlightBatch>)>,
+    unacked: VecDeque<(Instant, Arc<InFlightBatch>)>,
     spool: Option<Spool>,
-    refuge: Option<PathBuf>,
+    fallback_dir: Option<PathBuf>,
     /// Memory limit above which new batches go only to the spool.
-    at_hand: usize,
+    max_buffered_bytes: usize,
     /// Whether all new batches go through the spool.
     spooling: bool,
     /// Batches waiting for space in the spool.
     blocked: VecDeque<PendingBatch>,
     /// When to retry writing after a disk error.
-    disk_again: Option<Instant>,
+    disk_retry_at: Option<Instant>,
     /// When to retry reading. Tracked separately, because reading is how a full disk is drained.
-    read_again: Option<Instant>,
-    saved: Instant,
+    read_retry_at: Option<Instant>,
+    cursor_saved_at: Instant,
     /// The channel from the lanes is closed.
     closing: bool,
-    reporter: OutageLog,
+    outage_log: OutageLog,
     random: u64,
 }
 
 impl<'a> DeliveryQueue<'a> {
     fn new(
-        remote: &'a dyn NetworkSink,
-        delivery: &'a DeliveryOptions,
-        place: DeliveryContext<'a>,
-        DeliveryStorage { spool, refuge }: DeliveryStorage,
+        sink: &'a dyn NetworkSink,
+        options: &'a DeliveryOptions,
+        context: DeliveryContext<'a>,
+        DeliveryStorage { spool, fallback_dir: refuge }: DeliveryStorage,
     ) -> DeliveryQueue<'a> {
-        let found = spool.as_ref().map_or(0, Spool::events);
-        let moving = place.counters.moving();
-        place.counters.recovered.add(found);
-        place.counters.spooled.add(found);
+        let recovered = spool.as_ref().map_or(0, Spool::events);
+        let moving = context.counters.update_guard();
+        context.counters.recovered.add(recovered);
+        context.counters.spooled.add(recovered);
         drop(moving);
         let spooling = spool.as_ref().is_some_and(|spool| !spool.is_empty());
         let now = Instant::now();
         // Events buffered in memory cannot be dropped, and most of the spool must remain droppable.
-        let open = spool.as_ref().filter(|spool| !spool.is_closed());
-        let most = open.map_or(u64::MAX, |spool| spool.max_size() / 4);
-        let at_hand = usize::try_from(most).unwrap_or(usize::MAX).min(AT_HAND);
+        let open = spool.as_ref().filter(|spool| !spool.is_drain_only());
+        let limit = open.map_or(u64::MAX, |spool| spool.max_size() / 4);
+        let max_buffered_bytes = usize::try_from(limit).unwrap_or(usize::MAX).min(MAX_BUFFERED_BYTES);
         DeliveryQueue {
-            at_hand,
-            remote,
-            delivery,
-            place,
+            max_buffered_bytes,
+            sink,
+            options,
+            context,
             group: None,
-            batcher: Batcher::new(delivery),
-            again: VecDeque::new(),
+            batcher: Batcher::new(options),
+            retry_queue: VecDeque::new(),
             suspects: SuspectEvents::default(),
-            letters: PendingLetters::default(),
-            under_way: 0,
+            dead_letters: PendingLetters::default(),
+            in_flight: 0,
             successes: 0,
             succeeded_at: None,
             failures: 0,
-            resume: now,
-            isolation: PoisonSearch::Idle,
+            resume_at: now,
+            poison_search: PoisonSearch::Idle,
             failed_groups: Vec::new(),
-            worked_groups: Vec::new(),
+            succeeded_groups: Vec::new(),
             routes: HashMap::new(),
             next_queue: 1,
             separated: Vec::new(),
             delegated: Vec::new(),
-            released: Vec::new(),
-            unsettled: VecDeque::new(),
+            acked_delegations: Vec::new(),
+            unacked: VecDeque::new(),
             spool,
-            refuge,
+            fallback_dir: refuge,
             spooling,
             blocked: VecDeque::new(),
-            disk_again: None,
-            read_again: None,
-            saved: now,
+            disk_retry_at: None,
+            read_retry_at: None,
+            cursor_saved_at: now,
             closing: false,
-            reporter: OutageLog::default(),
+            outage_log: OutageLog::default(),
             random: seed(),
         }
     }
 
     /// Whether a request succeeded recently and no shutdown was requested. An import may have no next run, so its
     /// remaining events are retried for a while.
-    fn worked_lately(&self) -> bool {
-        let is_stopping = self.place.stopping.load(Ordering::Relaxed);
-        !is_stopping && self.succeeded_at.is_some_and(|at| at.elapsed() < LAST_TRIES)
+    fn in_final_retry_window(&self) -> bool {
+        let is_stopping = self.context.stopping.load(Ordering::Relaxed);
+        !is_stopping && self.succeeded_at.is_some_and(|at| at.elapsed() < FINAL_RETRY_WINDOW)
     }
 
     /// Whether the queue may finish. Spooled events may be left for the next run if the destination is failing or they
     /// are suspects.
     fn is_done(&self) -> bool {
-        if !self.blocked.is_empty() || !self.unsettled.is_empty() {
+        if !self.blocked.is_empty() || !self.unacked.is_empty() {
             return false;
         }
         if self.spooling
             && self.failures > 0
-            && self.isolation != PoisonSearch::Searching
-            && !self.worked_lately()
+            && self.poison_search != PoisonSearch::Searching
+            && !self.in_final_retry_window()
         {
             return true;
         }
-        let is_sent = self.again.is_empty() && self.batcher.is_empty() && self.letters.is_empty();
+        let is_sent = self.retry_queue.is_empty() && self.batcher.is_empty() && self.dead_letters.is_empty();
         let is_read = self.spool.as_ref().is_none_or(Spool::is_read);
         match self.suspects.is_empty() {
-            true => is_sent && !self.has_more(),
-            false => is_sent && is_read && self.spooling && !self.worked_lately(),
+            true => is_sent && !self.has_spool_backlog(),
+            false => is_sent && is_read && self.spooling && !self.in_final_retry_window(),
         }
     }
 
-    fn has_more(&self) -> bool {
+    fn has_spool_backlog(&self) -> bool {
         self.spooling && self.spool.as_ref().is_some_and(|spool| !spool.is_empty())
     }
 
     /// The reason to abort delivery with events pending, if any.
-    fn gives_up(&self) -> Option<String> {
-        let told = self.place.giving_up.load(Ordering::Relaxed);
-        if !told || (self.place.fail_fast && self.works_fully()) {
+    fn abort_reason(&self) -> Option<String> {
+        let giving_up = self.context.giving_up.load(Ordering::Relaxed);
+        if !giving_up || (self.context.fail_fast && self.is_healthy()) {
             return None;
         }
-        if !self.letters.is_empty() {
+        if !self.dead_letters.is_empty() {
             return Some("cannot write dead letters for rejected events".to_owned());
         }
-        Some(self.trouble().unwrap_or_else(|| "no response before the deadline".to_owned()))
+        Some(self.current_error().unwrap_or_else(|| "no response before the deadline".to_owned()))
     }
 
-    fn works_fully(&self) -> bool {
-        self.failures == 0 && self.letters.is_empty() && self.suspects.is_empty()
+    fn is_healthy(&self) -> bool {
+        self.failures == 0 && self.dead_letters.is_empty() && self.suspects.is_empty()
     }
 
     /// The current error, if the queue is failing.
-    fn trouble(&self) -> Option<String> {
+    fn current_error(&self) -> Option<String> {
         match &self.group {
-            Some(group) => group.trouble.clone(),
-            None => self.place.health.failing().map(|failing| failing.reason),
+            Some(group) => group.error.clone(),
+            None => self.context.health.failing().map(|failing| failing.reason),
         }
     }
 
     /// When the queue next needs to wake up without input. Send timers count only if there is capacity for another
     /// request.
-    fn due(&self, now: Instant, has_room: bool) -> Instant {
-        let mut due = now + SAVE_EVERY;
-        if has_room && self.under_way < self.most() {
-            let waits = !self.again.is_empty() || !self.batcher.is_empty() || self.has_more();
-            if waits && self.resume > now {
-                due = due.min(self.resume);
+    fn next_wakeup(&self, now: Instant, has_capacity: bool) -> Instant {
+        let mut due = now + CURSOR_SAVE_INTERVAL;
+        if has_capacity && self.in_flight < self.max_in_flight() {
+            let has_pending = !self.retry_queue.is_empty() || !self.batcher.is_empty() || self.has_spool_backlog();
+            if has_pending && self.resume_at > now {
+                due = due.min(self.resume_at);
             }
-            if let Some(linger) = self.batcher.due() {
-                due = due.min(linger.max(self.resume));
+            if let Some(linger) = self.batcher.linger_deadline() {
+                due = due.min(linger.max(self.resume_at));
             }
             if !self.leaves_suspects()
-                && let Some(next) = self.suspects.due(self.delivery.in_flight)
+                && let Some(next) = self.suspects.next_retry_at(self.options.in_flight)
             {
-                due = due.min(next.max(self.resume));
+                due = due.min(next.max(self.resume_at));
             }
         }
-        if let Some((came, _)) = self.unsettled.front()
+        if let Some((arrived_at, _)) = self.unacked.front()
             && self.may_spool()
             && !self.spooling
-            && self.disk_again.is_none()
+            && self.disk_retry_at.is_none()
         {
-            due = due.min(*came + PATIENCE);
+            due = due.min(*arrived_at + SPILL_TIMEOUT);
         }
         due.max(now + Duration::from_millis(1))
     }
 
     /// Concurrency limit: one while the destination is failing.
-    fn most(&self) -> usize {
-        if self.failures > 0 { 1 } else { self.delivery.in_flight }
+    fn max_in_flight(&self) -> usize {
+        if self.failures > 0 { 1 } else { self.options.in_flight }
     }
 
     /// Starts up to `capacity` requests within the concurrency limit. `number` identifies this queue.
-    fn start(
+    fn start_requests(
         &mut self,
         number: u64,
         attempts: &mut FuturesUnordered<Attempt<'a>>,
         now: Instant,
-        room: usize,
+        capacity: usize,
     ) {
-        let most = self.most().min(self.under_way.saturating_add(room));
-        while self.under_way < most {
-            let Some(mut request) = self.next(now) else { return };
-            request.first_tried.get_or_insert_with(unix_now);
+        let limit = self.max_in_flight().min(self.in_flight.saturating_add(capacity));
+        while self.in_flight < limit {
+            let Some(mut request) = self.next_request(now) else { return };
+            request.first_attempt_at.get_or_insert_with(unix_now);
             request.successes_before.get_or_insert(self.successes);
-            request.sent = Some(now);
-            self.under_way += 1;
-            let (remote, patience) = (self.remote, self.delivery.timeout);
+            request.sent_at = Some(now);
+            self.in_flight += 1;
+            let (sink, timeout) = (self.sink, self.options.timeout);
             attempts.push(Box::pin(async move {
-                if let Err(reason) = request.prepare(remote) {
+                if let Err(reason) = request.prepare(sink) {
                     return (number, request, Err(RequestError::Refused { status: None, reason }));
                 }
                 failpoint::point("deliver-before-send");
-                let result = tokio::time::timeout(patience, remote.send(&request)).await;
+                let result = tokio::time::timeout(timeout, sink.send(&request)).await;
                 let result = result.unwrap_or_else(|_| {
-                    Err(RequestError::Later { reason: format!("no response within {patience:?}"), after: None })
+                    Err(RequestError::Later { reason: format!("no response within {timeout:?}"), after: None })
                 });
                 (number, request, result)
             }));
@@ -445,99 +445,99 @@ impl<'a> DeliveryQueue<'a> {
     }
 
     /// Picks the next request to send.
-    fn next(&mut self, now: Instant) -> Option<Request> {
+    fn next_request(&mut self, now: Instant) -> Option<Request> {
         self.refill(now);
-        if now < self.resume {
+        if now < self.resume_at {
             // One group's backoff does not delay groups that have not failed.
             let failed: Vec<&str> = self.failed_groups.iter().map(|failed| failed.group.as_str()).collect();
-            if failed.is_empty() || failed.len() >= group_queues::MOST {
+            if failed.is_empty() || failed.len() >= group_queues::MAX_QUEUES {
                 return None;
             }
-            let other = self.again.iter().position(|request| !failed.contains(&request.group()));
+            let other = self.retry_queue.iter().position(|request| !failed.contains(&request.group()));
             return match other {
-                Some(at) => self.again.remove(at),
-                None => self.batcher.next_of(now, true, |group| !failed.contains(&group)),
+                Some(at) => self.retry_queue.remove(at),
+                None => self.batcher.next_matching(now, true, |group| !failed.contains(&group)),
             };
         }
         if !self.leaves_suspects()
-            && let Some(suspect) = self.suspects.next(now, self.delivery.in_flight)
+            && let Some(suspect) = self.suspects.next(now, self.options.in_flight)
         {
             return Some(suspect);
         }
-        let all = self.closing || self.spooling || self.failures > 0;
+        let flush = self.closing || self.spooling || self.failures > 0;
         // If a request keeps failing, send another one to find out whether the request or the destination is at fault.
-        if self.delivery.in_flight > 1
-            && self.again.front().is_some_and(|first| first.attempts >= 2)
-            && let Some(other) = self.batcher.next(now, all)
+        if self.options.in_flight > 1
+            && self.retry_queue.front().is_some_and(|first| first.attempts >= 2)
+            && let Some(other) = self.batcher.next(now, flush)
         {
             return Some(other);
         }
-        self.again.pop_front().or_else(|| self.batcher.next(now, all))
+        self.retry_queue.pop_front().or_else(|| self.batcher.next(now, flush))
     }
 
     /// Handles the result of an attempt.
-    fn answered(&mut self, mut request: Request, result: Result<SinkResponse, RequestError>) {
+    fn handle_result(&mut self, mut request: Request, result: Result<SinkResponse, RequestError>) {
         request.attempts += 1;
-        self.under_way -= 1;
-        self.suspects.is_back(&request);
-        self.place.health.requests.add(1);
+        self.in_flight -= 1;
+        self.suspects.finish_attempt(&request);
+        self.context.health.requests.add(1);
         let sent = request.body().len();
         match result {
-            Ok(answer) => {
-                self.place.health.bytes.add(sent as u64);
-                self.judge(request, answer);
+            Ok(response) => {
+                self.context.health.bytes.add(sent as u64);
+                self.handle_response(request, response);
             }
             Err(RequestError::Later { reason, after }) => {
-                let may_be_its_fault = after.is_none() && self.remote.may_fail_at_one_event();
-                self.failed(
+                let may_be_poison = after.is_none() && self.sink.may_have_poison_events();
+                self.handle_failure(
                     request,
                     Rejection { status: None, reason },
                     after,
                     Duration::ZERO,
-                    may_be_its_fault,
+                    may_be_poison,
                 )
             }
             Err(RequestError::Failed { status, reason }) => {
-                self.failed(request, Rejection { status: Some(status), reason }, None, Duration::ZERO, true)
+                self.handle_failure(request, Rejection { status: Some(status), reason }, None, Duration::ZERO, true)
             }
             Err(RequestError::Denied { reason }) => {
-                self.failed(request, Rejection { status: None, reason }, None, DENIED, false)
+                self.handle_failure(request, Rejection { status: None, reason }, None, DENIED_BACKOFF, false)
             }
             Err(RequestError::TooLarge { reason }) => {
-                self.split(request, Rejection { status: Some(413), reason })
+                self.split_or_reject(request, Rejection { status: Some(413), reason })
             }
             Err(RequestError::Refused { status, reason }) => {
-                self.split(request, Rejection { status, reason })
+                self.split_or_reject(request, Rejection { status, reason })
             }
         }
     }
 
     /// Schedules a retry for a failed request.
-    fn failed(
+    fn handle_failure(
         &mut self,
         request: Request,
-        refusal: Rejection,
-        after: Option<Duration>,
-        least: Duration,
-        may_be_its_fault: bool,
+        rejection: Rejection,
+        retry_after: Option<Duration>,
+        min_delay: Duration,
+        may_be_poison: bool,
     ) {
-        self.place.health.retries.add(1);
+        self.context.health.retries.add(1);
         let now = Instant::now();
-        let reason = refusal.reason.clone();
+        let reason = rejection.reason.clone();
         // The group may have been given its own queue while the request was in flight.
         let Some(request) = self.reroute(request) else { return };
         if request.suspicion.is_some() {
-            return self.suspect_failed(request, refusal, now);
+            return self.handle_suspect_failure(request, rejection, now);
         }
-        let others = request.successes_before.is_some_and(|before| self.successes > before);
+        let others_succeeded = request.successes_before.is_some_and(|before| self.successes > before);
         if self.is_groups_fault(&request) {
-            let wait = self.wait(after, least, 1);
+            let wait = self.retry_delay(retry_after, min_delay, 1);
             return self.separate(request, now + wait, &reason);
         }
-        if may_be_its_fault && others && request.attempts >= suspects::TRIES_TOGETHER {
-            if request.len() == 1 && self.suspects.has_room() {
-                let random = self.draw();
-                let wait = self.delivery.backoff(1, random);
+        if may_be_poison && others_succeeded && request.attempts >= suspects::ATTEMPTS_BEFORE_SPLIT {
+            if request.len() == 1 && self.suspects.has_capacity() {
+                let random = self.next_random();
+                let wait = self.options.backoff(1, random);
                 return self.suspects.add(request, now + wait, self.successes);
             }
             if request.len() > 1 {
@@ -545,151 +545,151 @@ impl<'a> DeliveryQueue<'a> {
             }
         }
         self.failures = self.failures.saturating_add(1);
-        let mut wait = self.wait(after, least, self.failures);
+        let mut wait = self.retry_delay(retry_after, min_delay, self.failures);
         // With concurrent requests no search is needed: their results show which one is at fault.
-        let is_alone = self.again.is_empty() && self.batcher.is_empty() && self.under_way == 0;
+        let is_alone = self.retry_queue.is_empty() && self.batcher.is_empty() && self.in_flight == 0;
         let may_search =
-            self.delivery.in_flight == 1 || is_alone || self.isolation == PoisonSearch::Searching;
+            self.options.in_flight == 1 || is_alone || self.poison_search == PoisonSearch::Searching;
         if may_search
-            && may_be_its_fault
-            && refusal.status.is_some()
-            && self.isolation != PoisonSearch::Refuted
+            && may_be_poison
+            && rejection.status.is_some()
+            && self.poison_search != PoisonSearch::Refuted
         {
-            self.isolation = PoisonSearch::Searching;
-            wait = wait.min(SEARCH_WAIT);
-        } else if self.isolation == PoisonSearch::Searching {
+            self.poison_search = PoisonSearch::Searching;
+            wait = wait.min(MAX_SEARCH_BACKOFF);
+        } else if self.poison_search == PoisonSearch::Searching {
             // The server has stopped responding altogether.
-            self.isolation = PoisonSearch::Idle;
+            self.poison_search = PoisonSearch::Idle;
         }
-        self.resume = now + wait;
-        self.note_failed_group(&request, &reason);
-        let compares = self.again.front().is_some_and(|first| first.is_passed_over);
-        let searches = self.isolation == PoisonSearch::Searching && !compares;
-        if searches && request.attempts >= suspects::TRIES_TOGETHER {
+        self.resume_at = now + wait;
+        self.record_failed_group(&request, &reason);
+        let is_comparing = self.retry_queue.front().is_some_and(|first| first.is_deferred);
+        let is_searching = self.poison_search == PoisonSearch::Searching && !is_comparing;
+        if is_searching && request.attempts >= suspects::ATTEMPTS_BEFORE_SPLIT {
             // No later request can show whether this one is at fault, so narrow it down to one event.
-            if request.len() > 1 { self.halve(request) } else { self.pass_over(request, now) }
+            if request.len() > 1 { self.halve(request) } else { self.defer(request, now) }
         } else {
-            self.later(request);
+            self.requeue(request);
         }
         if self.group.is_none() || self.closing {
             self.spill();
         }
-        self.fails(&reason);
+        self.report_failure(&reason);
     }
 
     /// How long to wait before the next attempt.
-    fn wait(&mut self, after: Option<Duration>, least: Duration, failures: u32) -> Duration {
+    fn retry_delay(&mut self, retry_after: Option<Duration>, min_delay: Duration, failures: u32) -> Duration {
         // Ignore a requested delay of zero, which would cause a busy loop.
-        let named = after.filter(|after| !after.is_zero());
-        let random = self.draw();
-        let wait = named.unwrap_or_else(|| self.delivery.backoff(failures, random));
-        wait.max(least.min(self.delivery.retry_most))
+        let requested = retry_after.filter(|after| !after.is_zero());
+        let random = self.next_random();
+        let wait = requested.unwrap_or_else(|| self.options.backoff(failures, random));
+        wait.max(min_delay.min(self.options.max_backoff))
     }
 
     /// Marks the queue as failing and logs the error.
-    fn fails(&mut self, reason: &str) {
+    fn report_failure(&mut self, reason: &str) {
         let (name, first) = match &mut self.group {
-            Some(group) => (&*group.name, group.trouble.replace(reason.to_owned()).is_none()),
-            None => (self.place.name, self.place.health.fails(reason)),
+            Some(group) => (&*group.name, group.error.replace(reason.to_owned()).is_none()),
+            None => (self.context.name, self.context.health.record_failure(reason)),
         };
-        self.reporter.fails(name, reason, first, self.place.health);
+        self.outage_log.record_failure(name, reason, first, self.context.health);
     }
 
     /// Requeues a request: at the front if delivery is ordered, else after other retries, which may succeed.
-    fn later(&mut self, request: Request) {
-        let is_ordered = self.delivery.in_flight == 1;
-        let first = self.again.pop_front_if(|first| first.is_passed_over);
+    fn requeue(&mut self, request: Request) {
+        let is_ordered = self.options.in_flight == 1;
+        let first = self.retry_queue.pop_front_if(|first| first.is_deferred);
         if is_ordered {
-            self.again.push_front(request);
+            self.retry_queue.push_front(request);
         } else {
-            self.again.push_back(request);
+            self.retry_queue.push_back(request);
         }
         if let Some(mut first) = first {
             // The following request also failed, so the deferred one is not at fault.
-            first.is_passed_over = false;
-            self.isolation = PoisonSearch::Refuted;
-            self.again.push_front(first);
+            first.is_deferred = false;
+            self.poison_search = PoisonSearch::Refuted;
+            self.retry_queue.push_front(first);
         }
     }
 
     /// Defers a failing single-event request until the next request has been attempted.
-    fn pass_over(&mut self, mut request: Request, now: Instant) {
-        let next = self.again.pop_front().or_else(|| self.batcher.next(now, true));
-        request.is_passed_over = next.is_some();
+    fn defer(&mut self, mut request: Request, now: Instant) {
+        let next = self.retry_queue.pop_front().or_else(|| self.batcher.next(now, true));
+        request.is_deferred = next.is_some();
         if next.is_none() {
             // There is no other request to compare with.
-            self.isolation = PoisonSearch::Idle;
+            self.poison_search = PoisonSearch::Idle;
         }
-        self.again.push_front(request);
-        next.into_iter().for_each(|next| self.again.push_front(next));
+        self.retry_queue.push_front(request);
+        next.into_iter().for_each(|next| self.retry_queue.push_front(next));
     }
 
     fn halve(&mut self, request: Request) {
         let [left, right] = request.halves();
-        self.again.push_front(right);
-        self.again.push_front(left);
+        self.retry_queue.push_front(right);
+        self.retry_queue.push_front(left);
     }
 
     /// Resets the failure state because the destination responded.
-    fn works(&mut self) {
+    fn mark_healthy(&mut self) {
         self.failures = 0;
-        self.isolation = PoisonSearch::Idle;
-        self.resume = Instant::now();
+        self.poison_search = PoisonSearch::Idle;
+        self.resume_at = Instant::now();
         let outage = match &mut self.group {
-            Some(group) => group.trouble.take().map(|_| group.since.elapsed()),
-            None => self.place.health.works(),
+            Some(group) => group.error.take().map(|_| group.since.elapsed()),
+            None => self.context.health.record_success(),
         };
         if let Some(outage) = outage {
-            self.reporter.works(outage);
+            self.outage_log.record_recovery(outage);
         }
     }
 
     /// The next pseudorandom number, for jitter: a step of a linear congruential generator.
-    fn draw(&mut self) -> u64 {
+    fn next_random(&mut self) -> u64 {
         self.random =
             self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         self.random >> 16
     }
 
     /// Bisects a rejected request to isolate the bad event. A single event is dead-lettered.
-    fn split(&mut self, request: Request, refusal: Rejection) {
-        self.works();
+    fn split_or_reject(&mut self, request: Request, rejection: Rejection) {
+        self.mark_healthy();
         if request.len() > 1 {
             return self.halve(request);
         }
-        request.parts.iter().for_each(|part| self.refuse(&request, part, &refusal));
-        self.write_letters(Instant::now());
+        request.parts.iter().for_each(|part| self.reject(&request, part, &rejection));
+        self.write_dead_letters(Instant::now());
     }
 
-    fn judge(&mut self, request: Request, answer: SinkResponse) {
+    fn handle_response(&mut self, request: Request, response: SinkResponse) {
         let now = Instant::now();
-        let (verdicts, after) = match answer {
+        let (results, after) = match response {
             SinkResponse::AllStored => {
-                self.succeeded(request.group());
-                return self.settle_all(&request, true);
+                self.record_success(request.group());
+                return self.ack_request(&request, true);
             }
-            SinkResponse::Each { verdicts, after } => (verdicts, after),
+            SinkResponse::Each { results: verdicts, after } => (verdicts, after),
         };
         let mut busy = Vec::new();
-        let mut why: Option<Rejection> = None;
+        let mut first_rejection: Option<Rejection> = None;
         let mut at = 0;
         for part in &request.parts {
             // Handle consecutive frames with the same result together.
             let mut from = part.from;
             while from < part.to {
                 // A frame without a result may not have been stored.
-                let verdict = verdicts.get(at).unwrap_or(&FrameResult::Busy);
-                let run = verdicts.iter().skip(at).take((part.to - from) as usize);
-                let same = run.take_while(|other| *other == verdict).count().max(1);
+                let result = results.get(at).unwrap_or(&FrameResult::Busy);
+                let run = results.iter().skip(at).take((part.to - from) as usize);
+                let same = run.take_while(|other| *other == result).count().max(1);
                 let to = from + same as u32;
-                let judged = FrameRange { load: part.load.clone(), from, to };
-                match verdict {
-                    FrameResult::Stored => self.settle(&part.load, from, to, true),
-                    FrameResult::Rejected(refusal) => self.refuse(&request, &judged, refusal),
-                    FrameResult::Busy => busy.push((judged, None)),
-                    FrameResult::Retry(refusal) => {
-                        why.get_or_insert_with(|| refusal.clone());
-                        busy.push((judged, Some(refusal.clone())));
+                let range = FrameRange { batch: part.batch.clone(), from, to };
+                match result {
+                    FrameResult::Stored => self.ack(&part.batch, from, to, true),
+                    FrameResult::Rejected(rejection) => self.reject(&request, &range, rejection),
+                    FrameResult::Busy => busy.push((range, None)),
+                    FrameResult::Retry(rejection) => {
+                        first_rejection.get_or_insert_with(|| rejection.clone());
+                        busy.push((range, Some(rejection.clone())));
                     }
                 }
                 from = to;
@@ -698,48 +698,48 @@ impl<'a> DeliveryQueue<'a> {
         }
         let left: usize = busy.iter().map(|(part, _)| part.len()).sum();
         if left == request.len() {
-            let of_events = busy.iter().all(|(_, refusal)| refusal.is_some());
-            let refusal = why.unwrap_or_else(|| Rejection::because("the destination is too busy to accept any event"));
-            if of_events && request.suspicion.is_none() && self.may_separate() {
+            let has_event_errors = busy.iter().all(|(_, rejection)| rejection.is_some());
+            let rejection = first_rejection.unwrap_or_else(|| Rejection::from_reason("the destination is too busy to accept any event"));
+            if has_event_errors && request.suspicion.is_none() && self.may_separate() {
                 // The destination responds, so only the target of these events is failing.
-                self.place.health.retries.add(1);
-                let wait = self.wait(after, Duration::ZERO, 1);
-                return self.separate(request, now + wait, &refusal.reason);
+                self.context.health.retries.add(1);
+                let wait = self.retry_delay(after, Duration::ZERO, 1);
+                return self.separate(request, now + wait, &rejection.reason);
             }
-            return self.failed(request, refusal, after, Duration::ZERO, of_events);
+            return self.handle_failure(request, rejection, after, Duration::ZERO, has_event_errors);
         }
-        self.write_letters(now);
-        self.succeeded(request.group());
+        self.write_dead_letters(now);
+        self.record_success(request.group());
         if busy.is_empty() {
             return;
         }
-        self.place.health.retries.add(1);
+        self.context.health.retries.add(1);
         // The destination is throttling, not failing.
-        let random = self.draw();
-        let named = after.filter(|after| !after.is_zero());
-        let wait = named.unwrap_or_else(|| self.delivery.backoff(request.attempts, random));
-        let busy = self.separate_failing(&request, &verdicts, busy, now + wait);
-        let busy = self.set_aside(&request, busy, now + wait);
+        let random = self.next_random();
+        let requested = after.filter(|after| !after.is_zero());
+        let wait = requested.unwrap_or_else(|| self.options.backoff(request.attempts, random));
+        let busy = self.separate_failing(&request, &results, busy, now + wait);
+        let busy = self.extract_suspects(&request, busy, now + wait);
         if !busy.is_empty() {
-            self.resume = now + wait;
-            self.later(request.of_parts(busy));
+            self.resume_at = now + wait;
+            self.requeue(request.with_parts(busy));
         }
     }
 
-    fn settle_all(&mut self, request: &Request, stored: bool) {
+    fn ack_request(&mut self, request: &Request, stored: bool) {
         for part in &request.parts {
-            self.settle(&part.load, part.from, part.to, stored);
+            self.ack(&part.batch, part.from, part.to, stored);
         }
         failpoint::point("deliver-settled");
     }
 
     /// Acknowledges frames as delivered (`stored`) or dead-lettered.
-    fn settle(&mut self, load: &Arc<InFlightBatch>, from: u32, to: u32, stored: bool) {
-        let settled = load.settle(from, to);
-        let counters = self.place.counters;
-        let events = settled.frames;
-        let moving = counters.moving();
-        if settled.spooled.is_some() {
+    fn ack(&mut self, batch: &Arc<InFlightBatch>, from: u32, to: u32, stored: bool) {
+        let acked = batch.ack(from, to);
+        let counters = self.context.counters;
+        let events = acked.frames;
+        let moving = counters.update_guard();
+        if acked.spooled.is_some() {
             counters.spooled.sub(events)
         } else {
             counters.in_flight.sub(events)
@@ -750,18 +750,18 @@ impl<'a> DeliveryQueue<'a> {
             counters.dead_lettered.add(events)
         }
         drop(moving);
-        self.reporter.count(if stored { events } else { 0 });
-        self.released.extend(settled.delegated);
-        if let (Some(spooled), Some(spool)) = (settled.spooled, &mut self.spool) {
-            spool.settle_events(events);
+        self.outage_log.record_delivered(if stored { events } else { 0 });
+        self.acked_delegations.extend(acked.delegated);
+        if let (Some(spooled), Some(spool)) = (acked.spooled, &mut self.spool) {
+            spool.count_acked(events);
             if !spooled.is_done {
-                spool.settle_parts(spooled.entry, &[(spooled.from, spooled.to)]);
-            } else if let Err(error) = spool.settle(spooled.entry) {
-                self.disk_failed(&error);
+                spool.ack_partial(spooled.entry, &[(spooled.from, spooled.to)]);
+            } else if let Err(error) = spool.ack(spooled.entry) {
+                self.handle_disk_error(&error);
             }
         }
-        while self.unsettled.front().is_some_and(|(_, load)| load.left() == 0) {
-            self.unsettled.pop_front();
+        while self.unacked.front().is_some_and(|(_, batch)| batch.remaining() == 0) {
+            self.unacked.pop_front();
         }
     }
 }

@@ -7,19 +7,19 @@
 
 use std::collections::HashSet;
 
-use crate::event::field::{KNOWN, OWN};
+use crate::event::field::{KNOWN, RECORD_PREFIX};
 use crate::event::{Field, NO_TIME, RowFlags, Value};
 
 use super::Event;
 
 /// The value of a built-in field: as set by a stage or the source, else from a re-read mcpp export.
 pub fn known<'a>(event: &Event<'a>, field: Field) -> Value<'a> {
-    let made = event.batch.made_value(event.index, field);
-    let Some(table) = field.known() else { return made };
-    if made != Value::Missing || table.json.is_empty() || !event.row().flags.has(RowFlags::EXTRACTED) {
-        return made;
+    let computed = event.batch.assigned_value(event.index, field);
+    let Some(definition) = field.known() else { return computed };
+    if computed != Value::Missing || definition.json.is_empty() || !event.row().flags.has(RowFlags::EXTRACTED) {
+        return computed;
     }
-    let own = event.batch.own_value(event.row(), table.json.as_bytes());
+    let own = event.batch.own_value(event.row(), definition.json.as_bytes());
     if field != Field::TOOL_DURATION {
         return own;
     }
@@ -34,17 +34,17 @@ pub fn known<'a>(event: &Event<'a>, field: Field) -> Value<'a> {
 }
 
 /// Visits all fields that are not built in: user-defined fields set by stages, and the record's own fields.
-pub fn others<'a>(event: &Event<'a>, mut take: impl FnMut(&str, Value<'a>)) {
+pub fn for_each_custom<'a>(event: &Event<'a>, mut visit: impl FnMut(&str, Value<'a>)) {
     let (batch, row) = (event.batch, event.row());
-    let mut made = Vec::new();
+    let mut stage_fields = Vec::new();
     for (field, _) in batch.columns() {
-        let value = batch.made_value(event.index, *field);
-        if field.known().is_none() && !is_nothing(value) {
-            take(field.name(), value);
-            made.push(field.name());
+        let value = batch.assigned_value(event.index, *field);
+        if field.known().is_none() && !is_absent(value) {
+            visit(field.name(), value);
+            stage_fields.push(field.name());
         }
     }
-    let pairs = batch.rest(row);
+    let pairs = batch.record_fields(row);
     if pairs.is_empty() {
         return;
     }
@@ -58,21 +58,21 @@ pub fn others<'a>(event: &Event<'a>, mut take: impl FnMut(&str, Value<'a>)) {
     let last: Vec<bool> = names.iter().rev().map(|name| seen.insert(name)).collect();
     for (at, (name, pair)) in names.iter().zip(pairs).enumerate() {
         let value = batch.cell_value(pair.value);
-        let ours = || {
+        let is_built_in = || {
             KNOWN.iter().any(|table| table.json == name && known(event, Field::named(table.name)) == value)
         };
-        if !last[names.len() - 1 - at] || is_nothing(value) || exported && ours() {
+        if !last[names.len() - 1 - at] || is_absent(value) || exported && is_built_in() {
             continue;
         }
-        match made.contains(&name.as_str()) {
-            true => take(&format!("{OWN}{name}"), value),
-            false => take(name, value),
+        match stage_fields.contains(&name.as_str()) {
+            true => visit(&format!("{RECORD_PREFIX}{name}"), value),
+            false => visit(name, value),
         }
     }
 }
 
 /// Whether a value is missing, null or not finite.
-fn is_nothing(value: Value<'_>) -> bool {
+fn is_absent(value: Value<'_>) -> bool {
     match value {
         Value::Missing | Value::Time(NO_TIME) | Value::Json(b"null" | b"") => true,
         Value::Float(number) => !number.is_finite(),

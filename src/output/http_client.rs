@@ -39,16 +39,16 @@ pub use settings::{AuthSettings, ConnectionSettings, TlsSettings};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HttpVersion {
     /// HTTP/1.1.
-    One,
+    Http1,
     /// HTTP/2 only, even without TLS, as gRPC requires.
-    Two,
+    Http2,
 }
 
 /// Read limit for responses whose full body is not needed.
-pub const SHORT: usize = 64 << 10;
+pub const SHORT_RESPONSE_LIMIT: usize = 64 << 10;
 
 /// Maximum length of response text quoted in a dead letter's reason.
-const QUOTED: usize = 1000;
+const MAX_QUOTED_CHARS: usize = 1000;
 
 /// A client for one sink.
 #[derive(Debug)]
@@ -68,7 +68,7 @@ pub struct HttpResponse {
     /// The body, possibly truncated.
     pub body: Bytes,
     /// Whether the body exceeded the read limit.
-    pub is_cut: bool,
+    pub is_truncated: bool,
     /// Secrets of the request, which the response may echo.
     pub secrets: Arc<ResponseSecrets>,
 }
@@ -76,28 +76,28 @@ pub struct HttpResponse {
 impl HttpClient {
     /// Builds a client; `settings` provides the locations for diagnostics. Reads the referenced files but does not
     /// connect.
-    pub fn read(
+    pub fn from_settings(
         connection: &ConnectionSettings<'_>,
-        given: &Settings<'_>,
+        settings: &Settings<'_>,
         diags: &mut Diags,
     ) -> Option<HttpClient> {
-        HttpClient::read_as(HttpVersion::One, connection, given, diags)
+        HttpClient::with_version(HttpVersion::Http1, connection, settings, diags)
     }
 
     /// Like [`HttpClient::from_settings`], for a specific HTTP version.
-    pub fn read_as(
+    pub fn with_version(
         version: HttpVersion,
         connection: &ConnectionSettings<'_>,
-        given: &Settings<'_>,
+        settings: &Settings<'_>,
         diags: &mut Diags,
     ) -> Option<HttpClient> {
         let credentials = match connection.auth {
-            Some(auth) => auth.read(given, diags).map(Some),
+            Some(auth) => auth.to_header(settings, diags).map(Some),
             None => Some(None),
         };
-        let tls = tls::read(connection.tls, version, given, diags);
+        let tls = tls::client_config(connection.tls, version, settings, diags);
         let proxy = match connection.proxy {
-            Some(url) => endpoint::read_proxy(url, given, diags).map(Some),
+            Some(url) => endpoint::read_proxy(url, settings, diags).map(Some),
             None => Some(None),
         };
         let (credentials, tls, proxy) = (credentials?, tls?, proxy?);
@@ -107,9 +107,9 @@ impl HttpClient {
             .tcp_keepalive(Duration::from_secs(30))
             .tls_backend_preconfigured(tls);
         builder = match version {
-            HttpVersion::One => builder.http1_only(),
+            HttpVersion::Http1 => builder.http1_only(),
             // Keep-alive pings detect dead connections.
-            HttpVersion::Two => {
+            HttpVersion::Http2 => {
                 builder.http2_prior_knowledge().http2_keep_alive_interval(Duration::from_secs(30))
             }
         };
@@ -129,14 +129,14 @@ impl HttpClient {
             }
             Err(error) => {
                 let why = error_chain(&error.without_url());
-                diags.error(given.range(), format!("cannot create the HTTP client: {why}"), "these settings", None);
+                diags.error(settings.range(), format!("cannot create the HTTP client: {why}"), "these settings", None);
                 None
             }
         }
     }
 
     /// Uses the endpoint's credentials unless others are configured, and masks its secrets in responses.
-    pub fn adopt(&mut self, endpoint: &EndpointAddress) {
+    pub fn use_endpoint(&mut self, endpoint: &EndpointAddress) {
         if self.credentials.is_none() {
             self.credentials.clone_from(&endpoint.credentials);
         }
@@ -153,21 +153,21 @@ impl HttpClient {
     }
 
     /// Masks the secrets of `headers: {NAME: TEXT}` in responses.
-    pub fn hide_header(&mut self, name: &str, text: &str, given: &Settings<'_>) {
-        Arc::make_mut(&mut self.secrets).add_header(name, text, given);
+    pub fn mask_header(&mut self, name: &str, text: &str, settings: &Settings<'_>) {
+        Arc::make_mut(&mut self.secrets).add_header(name, text, settings);
     }
 
     /// Formats a URL for messages. Also masks short secrets in its path.
-    pub fn shown(&self, url: &Url) -> String {
-        let text = http_defaults::shown(url);
+    pub fn display_url(&self, url: &Url) -> String {
+        let text = http_defaults::display_url(url);
         let path = path_start(&text);
         format!("{}{}", &text[..path], self.secrets.mask(&text[path..]))
     }
 
     /// Masks variable values in the path and query of the `url` setting. The host is not masked, nor is the path if the
     /// whole URL is one variable.
-    pub fn hide_path(&mut self, url: &str, given: &Settings<'_>) {
-        Arc::make_mut(&mut self.secrets).add_expanded(url, path_start(url), given, &["url"]);
+    pub fn mask_path(&mut self, url: &str, settings: &Settings<'_>) {
+        Arc::make_mut(&mut self.secrets).add_expanded(url, path_start(url), settings, &["url"]);
     }
 
     /// Starts a request with the credentials attached.
@@ -181,57 +181,57 @@ impl HttpClient {
 
     /// Sends a request and reads up to `limit` bytes of the response, regardless of its status. `target` is the address
     /// shown in messages.
-    pub async fn exchange(
+    pub async fn send(
         &self,
         request: RequestBuilder,
-        to: &str,
-        most: usize,
+        target: &str,
+        limit: usize,
     ) -> Result<HttpResponse, RequestError> {
-        let mut response = request.send().await.map_err(|error| response::unanswered(error, to))?;
+        let mut response = request.send().await.map_err(|error| response::transport_error(error, target))?;
         let (status, headers) = (response.status(), response.headers().clone());
         let mut body: Vec<u8> = Vec::new();
-        let mut is_cut = false;
-        while let Some(piece) = response.chunk().await.map_err(|error| response::unanswered(error, to))? {
-            if body.len() + piece.len() > most {
-                body.extend_from_slice(&piece[..most - body.len()]);
-                is_cut = true;
+        let mut is_truncated = false;
+        while let Some(data) = response.chunk().await.map_err(|error| response::transport_error(error, target))? {
+            if body.len() + data.len() > limit {
+                body.extend_from_slice(&data[..limit - body.len()]);
+                is_truncated = true;
                 break;
             }
-            body.extend_from_slice(&piece);
+            body.extend_from_slice(&data);
         }
-        Ok(HttpResponse { status, headers, body: Bytes::from(body), is_cut, secrets: self.secrets.clone() })
+        Ok(HttpResponse { status, headers, body: Bytes::from(body), is_truncated, secrets: self.secrets.clone() })
     }
 
     /// Like [`HttpClient::send`], but also returns the trailers.
-    pub async fn call(
+    pub async fn send_with_trailers(
         &self,
         request: RequestBuilder,
-        to: &str,
-        most: usize,
+        target: &str,
+        limit: usize,
     ) -> Result<(HttpResponse, HeaderMap), RequestError> {
-        let response = request.send().await.map_err(|error| response::unanswered(error, to))?;
+        let response = request.send().await.map_err(|error| response::transport_error(error, target))?;
         let (head, mut frames) = hyper::Response::<reqwest::Body>::from(response).into_parts();
-        let (mut body, mut trailers, mut is_cut) = (Vec::new(), HeaderMap::new(), false);
+        let (mut body, mut trailers, mut is_truncated) = (Vec::new(), HeaderMap::new(), false);
         while let Some(frame) = frames.frame().await {
-            match frame.map_err(|error| response::unanswered(error, to))?.into_data() {
-                Ok(piece) => {
-                    let room = most.saturating_sub(body.len()).min(piece.len());
-                    body.extend_from_slice(&piece[..room]);
-                    is_cut |= room < piece.len();
+            match frame.map_err(|error| response::transport_error(error, target))?.into_data() {
+                Ok(data) => {
+                    let length = limit.saturating_sub(body.len()).min(data.len());
+                    body.extend_from_slice(&data[..length]);
+                    is_truncated |= length < data.len();
                 }
                 Err(frame) => trailers.extend(frame.into_trailers().unwrap_or_default()),
             }
         }
         let secrets = self.secrets.clone();
         let body = Bytes::from(body);
-        Ok((HttpResponse { status: head.status, headers: head.headers, body, is_cut, secrets }, trailers))
+        Ok((HttpResponse { status: head.status, headers: head.headers, body, is_truncated, secrets }, trailers))
     }
 }
 
 impl HttpResponse {
     /// Converts a non-success status into an error. `target` is the address shown in messages.
-    pub fn check(&self, to: &str) -> Result<(), RequestError> {
-        response::check(self, to)
+    pub fn check(&self, target: &str) -> Result<(), RequestError> {
+        response::check(self, target)
     }
 
     /// The delay requested by `Retry-After`.
@@ -241,21 +241,21 @@ impl HttpResponse {
 
     /// Like [`HttpResponse::check`], but the error for status 415 names the setting to change: `compression` or
     /// `format`.
-    pub fn check_form(&self, to: &str, compression: Compression, format: &str) -> Result<(), RequestError> {
-        response::check(self, to)
-            .map_err(|trouble| response::name_setting(self, trouble, compression, format))
+    pub fn check_with_format_hint(&self, target: &str, compression: Compression, format: &str) -> Result<(), RequestError> {
+        response::check(self, target)
+            .map_err(|error| response::add_format_hint(self, error, compression, format))
     }
 
     /// The start of the body for messages: one line, with secrets masked.
-    pub fn said(&self) -> String {
+    pub fn body_excerpt(&self) -> String {
         // Mask first: a truncated secret would not be recognised.
-        let text = String::from_utf8_lossy(&self.body[..self.body.len().min(SHORT)]);
-        http_defaults::said(self.secrets.mask(&text).as_bytes())
+        let text = String::from_utf8_lossy(&self.body[..self.body.len().min(SHORT_RESPONSE_LIMIT)]);
+        http_defaults::body_excerpt(self.secrets.mask(&text).as_bytes())
     }
 
     /// Formats text from the response for messages: one line, limited in length, with secrets masked.
     pub fn quote(&self, text: &str) -> String {
-        let line: String = self.secrets.mask(text).chars().take(QUOTED).map(blank).collect();
+        let line: String = self.secrets.mask(text).chars().take(MAX_QUOTED_CHARS).map(control_to_space).collect();
         line.trim().to_owned()
     }
 }
@@ -267,7 +267,7 @@ fn path_start(url: &str) -> usize {
 }
 
 /// Control characters could break the line or affect a terminal.
-fn blank(c: char) -> char {
+fn control_to_space(c: char) -> char {
     if c.is_control() { ' ' } else { c }
 }
 

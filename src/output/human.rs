@@ -47,7 +47,7 @@ mod label {
 }
 
 /// Size of a draft header: level, label kind, and the lengths of label and template.
-const HEAD: usize = 6;
+const HEADER_SIZE: usize = 6;
 
 /// Encodes events as drafts.
 #[derive(Debug, Default)]
@@ -68,7 +68,7 @@ impl Human {
             (None, "") => (label::NONE, ""),
             (None, name) => (label::FILE, name),
         };
-        let (name, template) = (label_of(name), label_of(origin.template.as_deref().unwrap_or("")));
+        let (name, template) = (sanitize_label(name), sanitize_label(origin.template.as_deref().unwrap_or("")));
         out.push(row.level.map_or(0, |level| level as u8));
         out.push(kind);
         out.extend_from_slice(&(name.len() as u16).to_le_bytes());
@@ -76,30 +76,30 @@ impl Human {
         out.extend_from_slice(name.as_bytes());
         out.extend_from_slice(template.as_bytes());
 
-        let tool = ToolSummary::of(event);
+        let tool = ToolSummary::from_event(event);
         let mut scratch = Vec::new();
-        let error = tool.as_ref().and_then(|tool| tool.error_in(batch, row, &mut scratch));
+        let error = tool.as_ref().and_then(|tool| tool.error_message(batch, row, &mut scratch));
         let message = match error {
             Some(error) => error,
             None => batch.text.plain(row.message, &mut scratch),
         };
         let message = clean(message, self.terminal);
         let message = message.trim_end_matches(['\n', ' ']);
-        let said = match &tool {
+        let text = match &tool {
             Some(tool) => {
                 tool.write(out);
-                tool.what_is_left(message)
+                tool.strip_redundant_prefix(message)
             }
             None => message,
         };
-        self.write_marked(said, out);
-        if !is_whole(batch, row) {
-            self.write_own(batch, row, message, out);
+        self.write_highlighted(text, out);
+        if !message_is_whole_record(batch, row) {
+            self.write_record_fields(batch, row, message, out);
         }
     }
 
     /// Appends text with its matches highlighted.
-    fn write_marked(&self, text: &str, out: &mut Vec<u8>) {
+    fn write_highlighted(&self, text: &str, out: &mut Vec<u8>) {
         if self.highlight.is_empty() {
             out.extend_from_slice(text.as_bytes());
             return;
@@ -122,11 +122,11 @@ impl Human {
     }
 
     /// Appends the record's fields as ` key=value`, except those that already appear in the message.
-    fn write_own(&self, batch: &Batch, row: &Row, message: &str, out: &mut Vec<u8>) {
+    fn write_record_fields(&self, batch: &Batch, row: &Row, message: &str, out: &mut Vec<u8>) {
         let mut text = Vec::new();
         let mut scratch = Vec::new();
-        for pair in batch.rest(row) {
-            if pair.value == Cell::Missing || is_said(batch, row, pair) {
+        for pair in batch.record_fields(row) {
+            if pair.value == Cell::Missing || is_from_message(batch, row, pair) {
                 continue;
             }
             text.clear();
@@ -140,7 +140,7 @@ impl Human {
                     || text.iter().any(|b| b.is_ascii_whitespace() || *b == b'"' || *b == b'='));
             let key = clean(batch.text.plain(pair.key, &mut scratch), self.terminal);
             let value = clean(&text, self.terminal);
-            if says(message, &key, &value) {
+            if contains_pair(message, &key, &value) {
                 continue;
             }
             out.extend_from_slice(b" ");
@@ -152,53 +152,53 @@ impl Human {
                 // Quote and escape the value, so that a newline in it does not break the line.
                 out.extend_from_slice(format!("{value:?}").as_bytes());
             } else {
-                self.write_marked(&value, out);
+                self.write_highlighted(&value, out);
             }
         }
     }
 }
 
 /// Limits the key occurrences that are checked, because text and value may both be long and repetitive.
-const OFTEN: usize = 100;
+const MAX_KEY_MATCHES: usize = 100;
 
 /// Whether `text` contains `key=value` or `key="value"`.
-fn says(text: &str, key: &str, value: &str) -> bool {
-    let is_part = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-' | '.' | '/');
-    let ends = |rest: &str| !rest.starts_with(is_part);
+fn contains_pair(text: &str, key: &str, value: &str) -> bool {
+    let is_word_char = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-' | '.' | '/');
+    let ends = |rest: &str| !rest.starts_with(is_word_char);
     // A pair that is longer than the text cannot occur in it.
     if key.is_empty() || key.len() + value.len() >= text.len() {
         return false;
     }
     let quoted = format!("{value:?}");
-    memmem::find_iter(text.as_bytes(), key.as_bytes()).take(OFTEN).any(|at| {
+    memmem::find_iter(text.as_bytes(), key.as_bytes()).take(MAX_KEY_MATCHES).any(|at| {
         let Some(rest) = text[at + key.len()..].strip_prefix('=') else { return false };
         let bare = !value.is_empty() && rest.strip_prefix(value).is_some_and(ends);
-        !text[..at].ends_with(is_part) && (bare || rest.starts_with(&quoted))
+        !text[..at].ends_with(is_word_char) && (bare || rest.starts_with(&quoted))
     })
 }
 
 /// Sanitises a name to one line whose length fits the draft header.
-fn label_of(name: &str) -> Cow<'_, str> {
-    const LONGEST: usize = 1_024;
-    if name.len() <= LONGEST && name.bytes().all(|b| (32..127).contains(&b)) {
+fn sanitize_label(name: &str) -> Cow<'_, str> {
+    const MAX_LEN: usize = 1_024;
+    if name.len() <= MAX_LEN && name.bytes().all(|b| (32..127).contains(&b)) {
         return Cow::Borrowed(name);
     }
-    let start: String = name.chars().take(LONGEST / 8).collect();
+    let start: String = name.chars().take(MAX_LEN / 8).collect();
     Cow::Owned(clean(start.as_bytes(), true).replace('\n', "␤"))
 }
 
 /// Whether a field was extracted from the message: the log format supplied its name, and the message contains its
 /// value.
-fn is_said(batch: &Batch, row: &Row, pair: &RecordField) -> bool {
-    let holds = |whole: Span, part: Span| {
+fn is_from_message(batch: &Batch, row: &Row, pair: &RecordField) -> bool {
+    let contains = |whole: Span, part: Span| {
         let (start, end) = (whole.start(), whole.start() + whole.len());
         whole.is_side() == part.is_side() && start <= part.start() && part.start() + part.len() <= end
     };
-    if holds(row.raw, pair.key) {
+    if contains(row.raw, pair.key) {
         return false;
     }
     match pair.value {
-        Cell::Text(value) => holds(row.message, value),
+        Cell::Text(value) => contains(row.message, value),
         Cell::Int(number) => {
             let words = batch.text.stored(row.message).split(|byte| !byte.is_ascii_digit());
             let number = number.to_string();
@@ -214,8 +214,8 @@ fn is_document(batch: &Batch, row: &Row) -> bool {
 }
 
 /// Whether the message is the whole record and so already contains the record's fields.
-fn is_whole(batch: &Batch, row: &Row) -> bool {
-    row.rest_len == 0
+fn message_is_whole_record(batch: &Batch, row: &Row) -> bool {
+    row.fields_len == 0
         || row.message.len() >= row.raw.len()
         || is_document(batch, row)
         || batch.text.stored(row.raw).trim_ascii() == batch.text.stored(row.message).trim_ascii()
@@ -231,12 +231,12 @@ struct ToolSummary<'a> {
 }
 
 /// Record keys that may contain an error message.
-const ERRORS: [&[u8]; 6] =
+const ERROR_KEYS: [&[u8]; 6] =
     [b"error", b"error.message", b"err", b"error_message", b"errorMessage", b"exception"];
 
 impl<'a> ToolSummary<'a> {
     /// Returns `None` if the event has no tool call, error or duration.
-    fn of(event: &Event<'a>) -> Option<ToolSummary<'a>> {
+    fn from_event(event: &Event<'a>) -> Option<ToolSummary<'a>> {
         if event.batch.columns().is_empty() {
             return None;
         }
@@ -246,12 +246,12 @@ impl<'a> ToolSummary<'a> {
             _ => None,
         };
         let call = value(Field::TOOL_CALL) == Value::Bool(true);
-        let went = match value(Field::TOOL_ERROR) {
+        let outcome = match value(Field::TOOL_ERROR) {
             // Another line may have counted the error; still show the call's outcome here.
             Value::Missing if call || duration.is_some() => value(Field::TOOL_END),
             error => error,
         };
-        let error = Some(went).filter(|went| !matches!(went, Value::Missing | Value::Text(b"ok")));
+        let error = Some(outcome).filter(|outcome| !matches!(outcome, Value::Missing | Value::Text(b"ok")));
         if error.is_none() && duration.is_none() && !call {
             return None;
         }
@@ -261,11 +261,11 @@ impl<'a> ToolSummary<'a> {
     }
 
     /// Extracts the error message if the message is a JSON document.
-    fn error_in<'b>(&self, batch: &'b Batch, row: &Row, scratch: &'b mut Vec<u8>) -> Option<&'b [u8]> {
+    fn error_message<'b>(&self, batch: &'b Batch, row: &Row, scratch: &'b mut Vec<u8>) -> Option<&'b [u8]> {
         if self.error.is_none() || !is_document(batch, row) {
             return None;
         }
-        let texts = ERRORS.iter().map(|key| batch.own_value(row, key));
+        let texts = ERROR_KEYS.iter().map(|key| batch.own_value(row, key));
         match texts.into_iter().find(|value| matches!(value, Value::Text(_) | Value::Escaped(_)))? {
             Value::Escaped(text) => {
                 unescape_into(text, scratch);
@@ -308,7 +308,7 @@ impl<'a> ToolSummary<'a> {
     }
 
     /// Strips the leading words that only repeat the symbol, tool name and duration.
-    fn what_is_left<'m>(&self, message: &'m str) -> &'m str {
+    fn strip_redundant_prefix<'m>(&self, message: &'m str) -> &'m str {
         if self.name.is_empty() || memmem::find(message.as_bytes(), self.name.as_bytes()).is_none() {
             return message;
         }
@@ -316,14 +316,14 @@ impl<'a> ToolSummary<'a> {
         while let Some(word) = rest.split_ascii_whitespace().next() {
             let bare = word.trim_matches(|c: char| "'\"`[]():,.".contains(c));
             let is_name = |text: &str| text == self.name;
-            let says = |text: &str| {
+            let is_filler = |text: &str| {
                 let text = text.to_ascii_lowercase();
-                SAID.contains(&&*text) || self.duration.is_some() && TIMED.contains(&&*text)
+                FILLER_WORDS.contains(&&*text) || self.duration.is_some() && DURATION_WORDS.contains(&&*text)
             };
             let is_time = |text: &str| self.duration.is_some() && is_duration(text);
             let known = match bare.split_once('=') {
                 Some((name, time)) => is_name(name) && is_time(time),
-                None => is_name(bare) || is_time(bare) || says(bare),
+                None => is_name(bare) || is_time(bare) || is_filler(bare),
             };
             // A second occurrence of the name starts the actual message.
             if !known || named && is_name(bare) {
@@ -340,7 +340,7 @@ impl<'a> ToolSummary<'a> {
 }
 
 /// Words around a tool name that add nothing to the symbol, name and duration.
-const SAID: [&str; 17] = [
+const FILLER_WORDS: [&str; 17] = [
     "",
     "-",
     ">",
@@ -361,7 +361,7 @@ const SAID: [&str; 17] = [
 ];
 
 /// Words that precede a duration.
-const TIMED: [&str; 3] = ["after", "in", "took"];
+const DURATION_WORDS: [&str; 3] = ["after", "in", "took"];
 
 fn is_duration(text: &str) -> bool {
     let unit = text.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
@@ -398,15 +398,15 @@ struct Draft<'a> {
 }
 
 impl<'a> Draft<'a> {
-    fn read(draft: &'a [u8]) -> Option<Draft<'a>> {
-        let (head, rest) = draft.split_at_checked(HEAD)?;
-        let name_length = usize::from(u16::from_le_bytes([head[2], head[3]]));
-        let template_length = usize::from(u16::from_le_bytes([head[4], head[5]]));
+    fn decode(draft: &'a [u8]) -> Option<Draft<'a>> {
+        let (header, rest) = draft.split_at_checked(HEADER_SIZE)?;
+        let name_length = usize::from(u16::from_le_bytes([header[2], header[3]]));
+        let template_length = usize::from(u16::from_le_bytes([header[4], header[5]]));
         let (name, rest) = rest.split_at_checked(name_length)?;
         let (template, text) = rest.split_at_checked(template_length)?;
         Some(Draft {
-            level: Level::ALL.into_iter().find(|level| *level as u8 == head[0]),
-            kind: head[1],
+            level: Level::ALL.into_iter().find(|level| *level as u8 == header[0]),
+            kind: header[1],
             // If a name is truncated mid-character, omit the label but still show the event.
             name: std::str::from_utf8(name).unwrap_or(""),
             template: std::str::from_utf8(template).unwrap_or(""),

@@ -19,16 +19,16 @@ pub enum LineFormat {
 
 impl LineFormat {
     /// Parses the `format` setting: `json`, `raw`, or a template with fields in braces. Reports errors to `diags`.
-    pub fn read(text: &str, given: &Settings<'_>, others: &str, diags: &mut Diags) -> Option<LineFormat> {
+    pub fn parse(text: &str, settings: &Settings<'_>, other_formats: &str, diags: &mut Diags) -> Option<LineFormat> {
         match text {
             "json" => Some(LineFormat::Json),
             "raw" => Some(LineFormat::Raw),
             _ if !text.contains(['{', '}']) => {
                 let help = format!(
-                    "write {others}json, raw, or a template such as \"{{timestamp}} {{level}} {{message}}\""
+                    "write {other_formats}json, raw, or a template such as \"{{timestamp}} {{level}} {{message}}\""
                 );
                 diags.error(
-                    given.range_at(&["format"]),
+                    settings.range_at(&["format"]),
                     format!("unknown format '{text}'"),
                     "this",
                     Some(help),
@@ -38,7 +38,7 @@ impl LineFormat {
             _ => match Template::parse(text) {
                 Ok(template) => Some(LineFormat::Template(template)),
                 Err((bytes, error)) => {
-                    diags.error(given.range_in(&["format"], bytes), error, "in this template", None);
+                    diags.error(settings.range_in(&["format"], bytes), error, "in this template", None);
                     None
                 }
             },
@@ -46,9 +46,9 @@ impl LineFormat {
     }
 
     /// Reports fields of a template that no event has.
-    pub fn check(&self, input: &Schema, given: &Settings<'_>, diags: &mut Diags) {
+    pub fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) {
         if let LineFormat::Template(template) = self {
-            template.check(input, given, "format", diags);
+            template.check(input, settings, "format", diags);
         }
     }
 
@@ -78,7 +78,7 @@ impl LineFormat {
 
 /// Whether the event is synthetic and has no raw line.
 pub(crate) fn has_no_line(event: &Event<'_>) -> bool {
-    event.row().flags.has(RowFlags::MADE) && event.row().raw.is_empty()
+    event.row().flags.has(RowFlags::EMITTED) && event.row().raw.is_empty()
 }
 
 fn end_line(out: &mut Vec<u8>) {

@@ -14,7 +14,7 @@ use super::SendError;
 /// A sink that receives metrics.
 pub trait MetricSink: Send + Sync {
     /// The listen address, if any. Two sinks of a pipeline cannot share one.
-    fn listens(&self) -> Option<SocketAddr> {
+    fn listen_address(&self) -> Option<SocketAddr> {
         None
     }
 
@@ -22,7 +22,7 @@ pub trait MetricSink: Send + Sync {
     fn open(&self) -> Result<(), SendError>;
 
     /// Publishes the latest checkpointed metrics. Called about once a second if they changed; must not block.
-    fn show(&self, metrics: Arc<MetricsSnapshot>);
+    fn publish(&self, metrics: Arc<MetricsSnapshot>);
 
     /// Finishes pending work and frees resources. Called at shutdown, after the final metrics were published.
     fn close(&self) -> BoxFuture<'_, Result<(), SendError>>;

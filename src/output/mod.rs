@@ -44,9 +44,9 @@ pub enum AnySink {
     /// Encodes events and writes them to a local destination.
     Sink(Box<dyn Sink>),
     /// Encodes events and sends them over a network.
-    Remote(Box<dyn network_sink::NetworkSink>),
+    Network(Box<dyn network_sink::NetworkSink>),
     /// Aggregates the events of this run and prints the result at the end.
-    Fold(Box<dyn DynSummarySink>),
+    Summary(Box<dyn DynSummarySink>),
     /// Receives the metrics of a `metrics` stage.
     Metrics(Box<dyn metric_sink::MetricSink>),
 }
@@ -56,8 +56,8 @@ impl AnySink {
     pub fn wants(&self) -> EventInterest {
         match self {
             AnySink::Sink(sink) => sink.wants(),
-            AnySink::Remote(remote) => remote.wants(),
-            AnySink::Fold(fold) => fold.wants(),
+            AnySink::Network(sink) => sink.wants(),
+            AnySink::Summary(sink) => sink.wants(),
             AnySink::Metrics(_) => EventInterest::Everything,
         }
     }
@@ -90,7 +90,7 @@ impl<'a> Event<'a> {
 
     /// The event's id.
     pub fn id(&self) -> EventId {
-        EventId::of(self.batch, self.row())
+        EventId::from_row(self.batch, self.row())
     }
 }
 
@@ -100,7 +100,7 @@ pub struct Frame {
     /// End offset, exclusive.
     pub end: u32,
     /// Length of the sink-specific header before the body (index, key, headers).
-    pub head: u32,
+    pub header_len: u32,
     /// Index into [`Chunk::groups`]. All frames of a request have the same group (index, topic, URL).
     pub group: u32,
     /// The event's timestamp, else its engine time. Used for ordering and index names.
@@ -138,12 +138,12 @@ impl Chunk {
     }
 
     /// Ends the frame whose header (`header_len` bytes) and body were just appended to `bytes`.
-    pub fn end_frame_with(&mut self, event: &Event<'_>, id: Option<EventId>, head: usize, group: u32) {
+    pub fn end_frame_with(&mut self, event: &Event<'_>, id: Option<EventId>, header_len: usize, group: u32) {
         let row = event.row();
         let (own, engine) = (row.timestamp, row.engine_time);
         self.frames.push(Frame {
             end: self.bytes.len() as u32,
-            head: head as u32,
+            header_len: header_len as u32,
             group,
             time: if own == NO_TIME { engine } else { own },
             order: if engine == NO_TIME { own } else { engine },
@@ -169,15 +169,15 @@ impl Chunk {
     }
 
     /// The header of a frame.
-    pub fn head(&self, frame: usize) -> &[u8] {
+    pub fn header(&self, frame: usize) -> &[u8] {
         let start = self.start(frame);
-        &self.bytes[start..start + self.frames[frame].head as usize]
+        &self.bytes[start..start + self.frames[frame].header_len as usize]
     }
 
     /// The body of a frame.
     pub fn body(&self, frame: usize) -> &[u8] {
-        let own = &self.frames[frame];
-        &self.bytes[self.start(frame) + own.head as usize..own.end as usize]
+        let metadata = &self.frames[frame];
+        &self.bytes[self.start(frame) + metadata.header_len as usize..metadata.end as usize]
     }
 
     /// Clears the chunk, keeping its allocations.
@@ -214,7 +214,7 @@ pub struct Rejection {
 
 impl Rejection {
     /// Creates a rejection without a status.
-    pub fn because(reason: impl Into<String>) -> Rejection {
+    pub fn from_reason(reason: impl Into<String>) -> Rejection {
         Rejection { status: None, reason: reason.into() }
     }
 }
@@ -242,7 +242,7 @@ pub enum SendError {
     },
     /// The listen address is in use or not local.
     #[error("cannot listen on {address}")]
-    Deaf {
+    Listen {
         /// Address and port.
         address: std::net::SocketAddr,
         /// The underlying error.
@@ -271,11 +271,11 @@ pub struct ChunkOrigin {
     /// Number of the partition in this run.
     pub partition: usize,
     /// The partition's watermark: later events are not older than this, unless a clock goes backwards.
-    pub frontier: Nanos,
+    pub watermark: Nanos,
     /// Sequence number of the first record that is still buffered because it may continue; [`u64::MAX`] if there is
     /// none. Records read after it may arrive before it. `None` means that there is no bound on its delay, so frames
     /// keep their arrival order.
-    pub held: Option<u64>,
+    pub first_buffered: Option<u64>,
     /// The batch's share of the budget. A sink that buffers frames after `send` returns keeps a clone for as long as
     /// the frames, which applies backpressure to the source.
     pub lease: Option<Arc<dyn Lease>>,
@@ -329,7 +329,7 @@ pub trait Sink: Send + Sync {
     }
 
     /// The files that the sink writes, if their names are known.
-    fn writes(&self) -> Vec<PathBuf> {
+    fn output_paths(&self) -> Vec<PathBuf> {
         Vec::new()
     }
 
@@ -340,12 +340,12 @@ pub trait Sink: Send + Sync {
 
     /// Whether the sink also receives empty chunks, because a merge needs their watermarks. Such a sink first gets an
     /// empty chunk with the watermark [`NO_TIME`] for every partition known at startup.
-    fn wants_frontiers(&self) -> bool {
+    fn wants_watermarks(&self) -> bool {
         false
     }
 
     /// When to call [`Sink::tick`] if no chunk arrives first.
-    fn due(&self) -> Option<Instant> {
+    fn next_tick(&self) -> Option<Instant> {
         None
     }
 
@@ -407,7 +407,7 @@ pub trait DynSummarySink: Send + Sync {
     fn finish(&self, total: &AnyTotal) -> Result<(), SendError>;
 }
 
-const OWN: &str = "the lane passes each summary sink its own state";
+const STATE_TYPE_INVARIANT: &str = "the lane passes each summary sink its own state";
 
 impl<F: SummarySink> DynSummarySink for F {
     fn wants(&self) -> EventInterest {
@@ -423,15 +423,15 @@ impl<F: SummarySink> DynSummarySink for F {
         Box::new(F::Total::default())
     }
     fn absorb(&self, scratch: &mut AnyTotal, batch: &Batch) {
-        SummarySink::absorb(self, scratch.downcast_mut().expect(OWN), batch);
+        SummarySink::absorb(self, scratch.downcast_mut().expect(STATE_TYPE_INVARIANT), batch);
     }
     fn commit(&self, total: &mut AnyTotal, scratch: &mut AnyTotal) {
-        SummarySink::commit(self, total.downcast_mut().expect(OWN), scratch.downcast_mut().expect(OWN));
+        SummarySink::commit(self, total.downcast_mut().expect(STATE_TYPE_INVARIANT), scratch.downcast_mut().expect(STATE_TYPE_INVARIANT));
     }
     fn merge(&self, into: &mut AnyTotal, from: AnyTotal) {
-        SummarySink::merge(self, into.downcast_mut().expect(OWN), *from.downcast().expect(OWN));
+        SummarySink::merge(self, into.downcast_mut().expect(STATE_TYPE_INVARIANT), *from.downcast().expect(STATE_TYPE_INVARIANT));
     }
     fn finish(&self, total: &AnyTotal) -> Result<(), SendError> {
-        SummarySink::finish(self, total.downcast_ref().expect(OWN))
+        SummarySink::finish(self, total.downcast_ref().expect(STATE_TYPE_INVARIANT))
     }
 }

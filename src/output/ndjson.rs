@@ -53,11 +53,11 @@ const RESERVED: [&str; 15] = [
 ];
 
 /// Columns with a fixed position, in order.
-const FIRST: [Field; 5] =
+const LEADING_COLUMNS: [Field; 5] =
     [Field::TOOL_NAME, Field::TOOL_CALL, Field::TOOL_ERROR, Field::TOOL_DURATION, Field::EVENT_KIND];
 
 /// Records with more fields are deduplicated with a hash set.
-const FEW: usize = 32;
+const MAX_LINEAR_FIELDS: usize = 32;
 
 thread_local! {
     static ENCODER: RefCell<Encoder> = RefCell::default();
@@ -77,7 +77,7 @@ struct Encoder {
 }
 
 /// The keys written so far, which record keys may collide with.
-struct OwnKeys {
+struct WrittenKeys {
     /// Bit set over [`RESERVED`].
     reserved: u32,
     /// Bit set over the batch's columns. Columns from the 64th on share the last bit.
@@ -90,7 +90,7 @@ impl Encoder {
     fn encode(&mut self, event: &Event<'_>, id: Option<EventId>, out: &mut Vec<u8>) {
         let (batch, row) = (event.batch, event.row());
         let start = out.len();
-        let mut written = OwnKeys { reserved: bit("message"), columns: 0, lossy: false };
+        let mut written = WrittenKeys { reserved: bit("message"), columns: 0, lossy: false };
         // Every member starts with a comma; the first comma is replaced by the opening brace.
         let time = if row.timestamp == NO_TIME { row.engine_time } else { row.timestamp };
         if time != NO_TIME {
@@ -116,9 +116,9 @@ impl Encoder {
             out.push(b'"');
             written.reserved |= bit("stream");
         }
-        self.columns(event, &mut written, out);
-        if row.rest_len > 0 {
-            self.own_fields(event, &mut written, id.is_some(), out);
+        self.write_columns(event, &mut written, out);
+        if row.fields_len > 0 {
+            self.write_record_fields(event, &mut written, id.is_some(), out);
         }
         if written.lossy {
             raw_base64(batch, row, out);
@@ -133,17 +133,17 @@ impl Encoder {
     }
 
     /// Writes the columns: those with a fixed position, then the logger, then the rest in creation order.
-    fn columns(&mut self, event: &Event<'_>, written: &mut OwnKeys, out: &mut Vec<u8>) {
+    fn write_columns(&mut self, event: &Event<'_>, written: &mut WrittenKeys, out: &mut Vec<u8>) {
         let (batch, row) = (event.batch, event.index as u32);
         let columns = batch.columns();
         if !columns.is_empty() {
-            for field in FIRST {
+            for field in LEADING_COLUMNS {
                 if let Some(at) = columns.iter().position(|(f, _)| *f == field) {
-                    self.column(batch, row, at, written, out);
+                    self.write_column(batch, row, at, written, out);
                 }
             }
         }
-        if event.row().flags.has(RowFlags::CUT) {
+        if event.row().flags.has(RowFlags::TRUNCATED) {
             out.extend_from_slice(b",\"cut\":true");
             written.reserved |= bit("cut");
         }
@@ -151,27 +151,27 @@ impl Encoder {
             return;
         }
         if let Some(at) = columns.iter().position(|(f, _)| *f == Field::LOGGER) {
-            self.column(batch, row, at, written, out);
+            self.write_column(batch, row, at, written, out);
         }
         for (at, (field, _)) in columns.iter().enumerate() {
-            let elsewhere = FIRST.contains(field)
+            let already_written = LEADING_COLUMNS.contains(field)
                 || matches!(*field, Field::LOGGER | Field::DEPLOYMENT | Field::TEMPLATE | Field::CONTAINER);
-            if !elsewhere {
-                self.column(batch, row, at, written, out);
+            if !already_written {
+                self.write_column(batch, row, at, written, out);
             }
         }
     }
 
-    fn column(&mut self, batch: &Batch, row: u32, at: usize, written: &mut OwnKeys, out: &mut Vec<u8>) {
+    fn write_column(&mut self, batch: &Batch, row: u32, at: usize, written: &mut WrittenKeys, out: &mut Vec<u8>) {
         let (field, column) = &batch.columns()[at];
-        let name = self.names.entry(*field).or_insert_with(|| rendered(*field));
+        let name = self.names.entry(*field).or_insert_with(|| render_key(*field));
         if name.is_empty() {
             return;
         }
         let wrote = match column {
             Column::All(constant) => self::constant(constant, name, out),
             Column::Sparse(cells) => match cells.binary_search_by_key(&row, |(r, _)| *r) {
-                Ok(at) => member(batch, cells[at].1, &mut self.time, &mut written.lossy, out, |out, _| {
+                Ok(at) => write_member(batch, cells[at].1, &mut self.time, &mut written.lossy, out, |out, _| {
                     out.extend_from_slice(name);
                 }),
                 Err(_) => false,
@@ -179,18 +179,18 @@ impl Encoder {
         };
         if wrote {
             written.columns |= 1 << at.min(63);
-            if FIRST.contains(field) {
+            if LEADING_COLUMNS.contains(field) {
                 written.reserved |= bit(field.known().map_or("", |known| known.json));
             }
         }
     }
 
-    fn own_fields(&mut self, event: &Event<'_>, written: &mut OwnKeys, with_id: bool, out: &mut Vec<u8>) {
+    fn write_record_fields(&mut self, event: &Event<'_>, written: &mut WrittenKeys, with_id: bool, out: &mut Vec<u8>) {
         let (batch, row) = (event.batch, event.row());
-        let pairs = batch.rest(row);
+        let pairs = batch.record_fields(row);
         let extracted = row.flags.has(RowFlags::EXTRACTED);
-        let own = KeyCollisions { event, written, extracted, with_id, names: &self.names };
-        let awkward = pairs.len() > FEW
+        let collisions = KeyCollisions { event, written, extracted, with_id, names: &self.names };
+        let needs_slow_path = pairs.len() > MAX_LINEAR_FIELDS
             || pairs.iter().any(|pair| {
                 let key = batch.text.stored(pair.key);
                 key.starts_with(b"record.")
@@ -198,31 +198,31 @@ impl Encoder {
                     || !key.is_ascii() && std::str::from_utf8(key).is_err()
             });
         let mut lossy = false;
-        if awkward {
+        if needs_slow_path {
             let keys = UnescapedKeys::new(batch, pairs);
             for (at, pair) in pairs.iter().enumerate() {
-                if keys.last(at) && !own.repeats(pair) {
-                    let prefix = keys.collides(at, &own);
-                    member(batch, pair.value, &mut self.time, &mut lossy, out, |out, lossy| {
-                        *lossy |= own_key(batch, pair.key, prefix, out);
+                if keys.is_last(at) && !collisions.repeats_tool_name(pair) {
+                    let prefix = keys.collides(at, &collisions);
+                    write_member(batch, pair.value, &mut self.time, &mut lossy, out, |out, lossy| {
+                        *lossy |= write_record_key(batch, pair.key, prefix, out);
                     });
                 }
             }
         } else {
-            let mut marks = [0u32; FEW];
-            for (mark, pair) in marks.iter_mut().zip(pairs) {
-                *mark = fingerprint(batch.text.stored(pair.key));
+            let mut fingerprints = [0u32; MAX_LINEAR_FIELDS];
+            for (slot, pair) in fingerprints.iter_mut().zip(pairs) {
+                *slot = fingerprint(batch.text.stored(pair.key));
             }
             for (at, pair) in pairs.iter().enumerate() {
                 let key = batch.text.stored(pair.key);
-                let again = (at + 1..pairs.len())
-                    .any(|later| marks[later] == marks[at] && batch.text.stored(pairs[later].key) == key);
-                if again || own.repeats(pair) {
+                let is_overridden = (at + 1..pairs.len())
+                    .any(|later| fingerprints[later] == fingerprints[at] && batch.text.stored(pairs[later].key) == key);
+                if is_overridden || collisions.repeats_tool_name(pair) {
                     continue;
                 }
-                let prefix = own.collides(key);
-                member(batch, pair.value, &mut self.time, &mut lossy, out, |out, lossy| {
-                    *lossy |= own_key(batch, pair.key, prefix, out);
+                let prefix = collisions.collides(key);
+                write_member(batch, pair.value, &mut self.time, &mut lossy, out, |out, lossy| {
+                    *lossy |= write_record_key(batch, pair.key, prefix, out);
                 });
             }
         }
@@ -239,7 +239,7 @@ fn bit(name: &str) -> u32 {
     RESERVED.iter().position(|reserved| *reserved == name).map_or(0, |at| 1 << at)
 }
 
-fn rendered(field: Field) -> Box<[u8]> {
+fn render_key(field: Field) -> Box<[u8]> {
     let name = field.known().map_or_else(|| field.name(), |known| known.json);
     if name.is_empty() {
         return Box::default();
@@ -255,7 +255,7 @@ fn rendered(field: Field) -> Box<[u8]> {
 }
 
 /// Writes `,"KEY":`. Returns whether the key was invalid UTF-8.
-fn own_key(batch: &Batch, key: Span, prefix: bool, out: &mut Vec<u8>) -> bool {
+fn write_record_key(batch: &Batch, key: Span, prefix: bool, out: &mut Vec<u8>) -> bool {
     out.extend_from_slice(b",\"");
     if prefix {
         out.extend_from_slice(b"record.");
@@ -279,7 +279,7 @@ pub fn text(batch: &Batch, span: Span, out: &mut Vec<u8>) -> bool {
 
 /// Appends an object member; `key` writes `,"KEY":`. Writes nothing and returns `false` if the value is missing or
 /// null.
-fn member(
+fn write_member(
     batch: &Batch,
     cell: Cell,
     time: &mut TimeWriter,
@@ -370,14 +370,14 @@ pub fn milliseconds(ns: Nanos, out: &mut Vec<u8>) {
     }
     let ns = ns.unsigned_abs();
     write!(out, "{}", ns / 1_000_000).expect("writing to a Vec cannot fail");
-    let mut part = ns % 1_000_000;
-    if part == 0 {
+    let mut fraction = ns % 1_000_000;
+    if fraction == 0 {
         return;
     }
     let mut digits = *b".000000";
     for digit in digits[1..].iter_mut().rev() {
-        *digit = b'0' + (part % 10) as u8;
-        part /= 10;
+        *digit = b'0' + (fraction % 10) as u8;
+        fraction /= 10;
     }
     let end = digits.iter().rposition(|&d| d != b'0').map_or(0, |at| at + 1);
     out.extend_from_slice(&digits[..end]);

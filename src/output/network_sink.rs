@@ -26,7 +26,7 @@ pub trait NetworkSink: Send + Sync {
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags);
 
     /// Whether the sink sends this event. Other events are dropped and counted as filtered. CPU only; runs in the lane.
-    fn takes(&self, _event: &Event<'_>) -> bool {
+    fn accepts(&self, _event: &Event<'_>) -> bool {
         true
     }
 
@@ -35,7 +35,7 @@ pub trait NetworkSink: Send + Sync {
 
     /// Called when a batch's chunk is complete. The second argument is the lowest key that was read but may still
     /// arrive later, for sinks that number their output. CPU only; runs in the lane.
-    fn seal(&self, _chunk: &mut super::Chunk, _owed: Option<EventKey>) {}
+    fn seal(&self, _chunk: &mut super::Chunk, _first_pending: Option<EventKey>) {}
 
     /// Default batching and retry options.
     fn delivery(&self) -> DeliveryOptions;
@@ -45,7 +45,7 @@ pub trait NetworkSink: Send + Sync {
     fn open(&self) -> Result<(), SendError>;
 
     /// Builds a request body. Called once per set of frames; retries reuse the body.
-    fn finish(&self, request: &Request) -> Result<BoundedBody, String>;
+    fn build_body(&self, request: &Request) -> Result<BoundedBody, String>;
 
     /// Sends a request once and interprets the response. The caller applies the timeout.
     fn send<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<SinkResponse, RequestError>>;
@@ -60,8 +60,8 @@ pub trait NetworkSink: Send + Sync {
     }
 
     /// Renders a frame as JSON for a dead letter. Override this if the body is not the event's JSON.
-    fn letter<'a>(&self, piece: &RequestFrame<'a>) -> Cow<'a, [u8]> {
-        Cow::Borrowed(piece.body)
+    fn dead_letter_body<'a>(&self, frame: &RequestFrame<'a>) -> Cow<'a, [u8]> {
+        Cow::Borrowed(frame.body)
     }
 
     /// Which events the sink needs.
@@ -76,18 +76,18 @@ pub trait NetworkSink: Send + Sync {
     }
 
     /// The group's name in messages, such as an index or a tenant. Never a URL or a header, which may contain secrets.
-    fn group_name(&self, _group: &str, _piece: &RequestFrame<'_>) -> Option<String> {
+    fn group_name(&self, _group: &str, _frame: &RequestFrame<'_>) -> Option<String> {
         None
     }
 
     /// Whether a single event can make a request fail without the response identifying it.
-    fn may_fail_at_one_event(&self) -> bool {
+    fn may_have_poison_events(&self) -> bool {
         true
     }
 
     /// Key of the events within a request group that fail together, such as the documents of one index. They are
     /// retried separately from the rest of the request.
-    fn retry_group<'a>(&self, _piece: &RequestFrame<'a>) -> &'a [u8] {
+    fn retry_group<'a>(&self, _frame: &RequestFrame<'a>) -> &'a [u8] {
         b""
     }
 }
@@ -101,7 +101,7 @@ pub enum SinkResponse {
     /// give a reason.
     Each {
         /// The result of each frame.
-        verdicts: Vec<FrameResult>,
+        results: Vec<FrameResult>,
         /// The requested delay before busy frames are retried.
         after: Option<Duration>,
     },
@@ -162,7 +162,7 @@ impl RequestError {
 /// Consecutive frames of one in-flight batch.
 #[derive(Clone, Debug)]
 pub(crate) struct FrameRange {
-    pub(crate) load: Arc<InFlightBatch>,
+    pub(crate) batch: Arc<InFlightBatch>,
     pub(crate) from: u32,
     pub(crate) to: u32,
 }
@@ -175,7 +175,7 @@ impl FrameRange {
 
 impl AsRef<[u8]> for FrameRange {
     fn as_ref(&self) -> &[u8] {
-        self.load.bytes(self.from, self.to)
+        self.batch.bytes(self.from, self.to)
     }
 }
 
@@ -188,13 +188,13 @@ pub struct Request {
     size: usize,
     body: BoundedBody,
     pub(crate) attempts: u32,
-    pub(crate) first_tried: Option<crate::event::Nanos>,
+    pub(crate) first_attempt_at: Option<crate::event::Nanos>,
     /// Start of the latest attempt.
-    pub(crate) sent: Option<std::time::Instant>,
+    pub(crate) sent_at: Option<std::time::Instant>,
     /// The queue's success count at the first attempt.
     pub(crate) successes_before: Option<u64>,
     /// This single-event request failed, and the next request was sent first to find out whether the event is at fault.
-    pub(crate) is_passed_over: bool,
+    pub(crate) is_deferred: bool,
     /// Set if the request's only event failed while others were stored.
     pub(crate) suspicion: Option<super::delivery::SuspectState>,
 }
@@ -205,7 +205,7 @@ pub struct RequestFrame<'a> {
     /// Time, key, id.
     pub frame: &'a Frame,
     /// The sink-specific header written by [`NetworkSink::encode`].
-    pub head: &'a [u8],
+    pub header: &'a [u8],
     /// The encoded event.
     pub body: &'a [u8],
 }
@@ -213,7 +213,7 @@ pub struct RequestFrame<'a> {
 impl Request {
     pub(crate) fn new(group: String, parts: Vec<FrameRange>) -> Request {
         let len = parts.iter().map(FrameRange::len).sum();
-        let size = parts.iter().map(|part| part.load.size(part.from, part.to)).sum();
+        let size = parts.iter().map(|part| part.batch.size(part.from, part.to)).sum();
         Request {
             group,
             parts,
@@ -221,19 +221,19 @@ impl Request {
             size,
             body: BoundedBody::default(),
             attempts: 0,
-            first_tried: None,
-            sent: None,
+            first_attempt_at: None,
+            sent_at: None,
             successes_before: None,
-            is_passed_over: false,
+            is_deferred: false,
             suspicion: None,
         }
     }
 
     /// Creates a request from all frames of a chunk, for tests and dead letter replays.
-    pub fn of(chunk: super::Chunk) -> Request {
+    pub fn from_chunk(chunk: super::Chunk) -> Request {
         let group = chunk.groups.first().cloned().unwrap_or_default();
         let to = chunk.frames.len() as u32;
-        Request::new(group, vec![FrameRange { load: InFlightBatch::loose(chunk), from: 0, to }])
+        Request::new(group, vec![FrameRange { batch: InFlightBatch::untracked(chunk), from: 0, to }])
     }
 
     /// The group of its frames: [`Chunk::groups`](super::Chunk::groups).
@@ -257,12 +257,12 @@ impl Request {
     }
 
     /// Iterates over the frames in order.
-    pub fn pieces(&self) -> impl Iterator<Item = RequestFrame<'_>> {
-        self.parts.iter().flat_map(|part| (part.from..part.to).map(|at| part.load.piece(at)))
+    pub fn iter_frames(&self) -> impl Iterator<Item = RequestFrame<'_>> {
+        self.parts.iter().flat_map(|part| (part.from..part.to).map(|at| part.batch.frame(at)))
     }
 
     /// The concatenated headers and bodies, shared with their chunks without copying.
-    pub fn frames(&self) -> BoundedBody {
+    pub fn frame_bytes(&self) -> BoundedBody {
         self.parts.iter().cloned().map(Bytes::from_owner).collect()
     }
 
@@ -279,19 +279,19 @@ impl Request {
     /// Hash of the event ids; stable across retries.
     pub fn id(&self) -> u128 {
         let mut bytes = Vec::with_capacity(self.len * 16);
-        for piece in self.pieces() {
-            match piece.frame.id {
+        for item in self.iter_frames() {
+            match item.frame.id {
                 Some(EventId(id)) => bytes.extend_from_slice(&id.to_le_bytes()),
-                None => bytes.extend_from_slice(&xxhash_rust::xxh3::xxh3_128(piece.body).to_le_bytes()),
+                None => bytes.extend_from_slice(&xxhash_rust::xxh3::xxh3_128(item.body).to_le_bytes()),
             }
         }
         xxhash_rust::xxh3::xxh3_128(&bytes)
     }
 
     /// Builds the body unless it already exists.
-    pub fn prepare(&mut self, remote: &dyn NetworkSink) -> Result<(), String> {
+    pub fn prepare(&mut self, sink: &dyn NetworkSink) -> Result<(), String> {
         if self.body.is_empty() {
-            self.body = remote.finish(self)?;
+            self.body = sink.build_body(self)?;
         }
         Ok(())
     }
@@ -299,27 +299,27 @@ impl Request {
     /// Splits the request into two halves.
     pub(crate) fn halves(mut self) -> [Request; 2] {
         let (mut left, mut right) = (Vec::new(), Vec::new());
-        let mut room = self.len / 2;
+        let mut remaining = self.len / 2;
         for part in std::mem::take(&mut self.parts) {
-            let taken = part.len().min(room);
-            room -= taken;
+            let taken = part.len().min(remaining);
+            remaining -= taken;
             let middle = part.from + taken as u32;
             if middle > part.from {
-                left.push(FrameRange { load: part.load.clone(), from: part.from, to: middle });
+                left.push(FrameRange { batch: part.batch.clone(), from: part.from, to: middle });
             }
             if part.to > middle {
                 right.push(FrameRange { from: middle, ..part });
             }
         }
-        [left, right].map(|parts| self.of_parts(parts))
+        [left, right].map(|parts| self.with_parts(parts))
     }
 
     /// Creates a request from a subset of the frames, keeping the retry history.
-    pub(crate) fn of_parts(&self, parts: Vec<FrameRange>) -> Request {
+    pub(crate) fn with_parts(&self, parts: Vec<FrameRange>) -> Request {
         Request {
             attempts: self.attempts,
-            first_tried: self.first_tried,
-            sent: self.sent,
+            first_attempt_at: self.first_attempt_at,
+            sent_at: self.sent_at,
             successes_before: self.successes_before,
             ..Request::new(self.group.clone(), parts)
         }

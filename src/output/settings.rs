@@ -5,11 +5,11 @@ use serde::de::DeserializeOwned;
 use crate::config::{Diags, Settings};
 
 /// Deserialises the settings and reports errors to `diags`.
-pub fn read<T: DeserializeOwned>(given: &Settings<'_>, diags: &mut Diags) -> Option<T> {
-    match given.decode() {
+pub fn read<T: DeserializeOwned>(raw: &Settings<'_>, diags: &mut Diags) -> Option<T> {
+    match raw.decode() {
         Ok(settings) => Some(settings),
         Err(error) => {
-            diags.error(given.range(), error, "these settings", None);
+            diags.error(raw.range(), error, "these settings", None);
             None
         }
     }
@@ -17,7 +17,7 @@ pub fn read<T: DeserializeOwned>(given: &Settings<'_>, diags: &mut Diags) -> Opt
 
 /// Runs a future that needs neither I/O nor timers.
 #[cfg(test)]
-pub fn wait<T>(future: impl Future<Output = T>) -> T {
+pub fn block_on<T>(future: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     runtime.block_on(future)
 }

@@ -40,55 +40,55 @@ enum TemplatePart {
 impl Template {
     /// Parses a template. An error is a byte range and a message. Variable values are treated as literal text.
     pub fn parse(text: &str) -> Result<Template, (Range<usize>, String)> {
-        let given = SettingValues::of(text);
+        let variables = SettingValues::lookup(text);
         let mut parts = Vec::new();
-        let mut plain = String::new();
+        let mut literal = String::new();
         // Start of the current literal, and the next byte to read.
         let (mut start, mut at) = (0, 0);
-        while let Some(brace) = given.find(text, at, &['{', '}']) {
-            plain.push_str(&text[at..brace]);
-            let sign = char::from(text.as_bytes()[brace]);
-            if given.find(text, brace + 1, &[sign]) == Some(brace + 1) {
-                plain.push(sign);
+        while let Some(brace) = variables.find(text, at, &['{', '}']) {
+            literal.push_str(&text[at..brace]);
+            let brace_char = char::from(text.as_bytes()[brace]);
+            if variables.find(text, brace + 1, &[brace_char]) == Some(brace + 1) {
+                literal.push(brace_char);
                 at = brace + 2;
                 continue;
             }
-            if sign == '}' {
+            if brace_char == '}' {
                 return Err((
                     brace..brace + 1,
                     "unmatched closing brace; write '}}' for a literal brace".to_owned(),
                 ));
             }
-            let Some(end) = given.find(text, brace, &['}']) else {
+            let Some(end) = variables.find(text, brace, &['}']) else {
                 return Err((brace..text.len(), "a brace is not closed; write '{{' for a literal brace".to_owned()));
             };
             let name = text[brace + 1..end].trim();
             if name.is_empty() {
                 return Err((brace..end + 1, "the name of a field is missing".to_owned()));
             }
-            if !plain.is_empty() {
-                given.hide(text, start..brace, parts.len(), &plain);
-                parts.push(TemplatePart::Text(std::mem::take(&mut plain)));
+            if !literal.is_empty() {
+                variables.register_piece(text, start..brace, parts.len(), &literal);
+                parts.push(TemplatePart::Text(std::mem::take(&mut literal)));
             }
             parts.push(TemplatePart::Field(Field::named(name), brace + 1..end));
             at = end + 1;
             start = at;
         }
-        plain.push_str(&text[at..]);
-        if !plain.is_empty() {
-            given.hide(text, start..text.len(), parts.len(), &plain);
-            parts.push(TemplatePart::Text(plain));
+        literal.push_str(&text[at..]);
+        if !literal.is_empty() {
+            variables.register_piece(text, start..text.len(), parts.len(), &literal);
+            parts.push(TemplatePart::Text(literal));
         }
         Ok(Template { parts })
     }
 
     /// Reports fields that no event has. `key` is the setting that contains the template.
-    pub fn check(&self, input: &Schema, given: &Settings<'_>, key: &str, diags: &mut Diags) {
-        self.check_at(input, given, &[key], diags);
+    pub fn check(&self, input: &Schema, settings: &Settings<'_>, key: &str, diags: &mut Diags) {
+        self.check_at(input, settings, &[key], diags);
     }
 
     /// Like [`Template::check`], for a nested setting at `path`.
-    pub fn check_at(&self, input: &Schema, given: &Settings<'_>, path: &[&str], diags: &mut Diags) {
+    pub fn check_at(&self, input: &Schema, settings: &Settings<'_>, path: &[&str], diags: &mut Diags) {
         for part in &self.parts {
             let TemplatePart::Field(field, bytes) = part else { continue };
             if *field == Field::ID || input.get(*field).is_some() {
@@ -97,7 +97,7 @@ impl Template {
             let name = field.name();
             if let Some(stage) = input.removed_by(name) {
                 let message = format!("no event has a field `{name}` here: `{stage}` has removed it");
-                diags.warning(given.range_in(path, bytes.clone()), message, "always empty", None);
+                diags.warning(settings.range_in(path, bytes.clone()), message, "always empty", None);
                 continue;
             }
             let names = input.names();
@@ -106,7 +106,7 @@ impl Template {
                 Some(known) => Some(format!("`{name}` is set by `{}`", known.from)),
                 None => near.map(|near| format!("did you mean `{near}`?")),
             };
-            let range = given.range_in(path, bytes.clone());
+            let range = settings.range_in(path, bytes.clone());
             if !input.open {
                 diags.error(range, format!("no event has a field `{name}` here"), "unknown field", help);
             } else if near.is_some_and(|near| near != name) {
@@ -207,9 +207,9 @@ mod tests {
 
     #[test]
     fn placeholders_expand_to_field_values() {
-        let mut sample = TestBatch::of("demo", "");
-        sample.say(Level::Warn, "slow").timestamp = TIME;
-        sample.own("user", "7");
+        let mut sample = TestBatch::for_deployment("demo", "");
+        sample.log(Level::Warn, "slow").timestamp = TIME;
+        sample.text_field("user", "7");
         sample.tool("read_file", false, None, Some(1_500_000));
         let event = Event { batch: &sample.batch, index: 0 };
         for (template, line) in [
@@ -225,8 +225,8 @@ mod tests {
 
     #[test]
     fn values_of_variables_are_literal_text() {
-        let mut sample = TestBatch::of("demo", "");
-        sample.say(Level::Warn, "slow");
+        let mut sample = TestBatch::for_deployment("demo", "");
+        sample.log(Level::Warn, "slow");
         let event = Event { batch: &sample.batch, index: 0 };
         let mut diags = Diags::default();
         for (setting, value, line) in [
@@ -240,7 +240,7 @@ mod tests {
             let mut secrets = crate::config::expand::Secrets::default();
             let folder = std::path::Path::new(".");
             crate::config::expand::expand(&mut node, folder, &variables, &mut secrets, &mut diags);
-            let settings: serde_json::Value = Settings { node: &node, folder }.decode().unwrap();
+            let settings: serde_json::Value = Settings { node: &node, dir: folder }.decode().unwrap();
             let text = settings["a"].as_str().unwrap();
             let mut out = Vec::new();
             Template::parse(text).unwrap().write(&event, &mut out);
@@ -259,7 +259,7 @@ mod tests {
     fn unknown_fields_are_reported_with_a_suggestion() {
         let node =
             crate::config::document::Node { value: crate::config::document::NodeValue::Null, range: 0..1 };
-        let given = Settings { node: &node, folder: std::path::Path::new(".") };
+        let given = Settings { node: &node, dir: std::path::Path::new(".") };
         let mut schema = Schema::default();
         schema.set_known(Field::MESSAGE, Presence::Always, "source");
         let template = Template::parse("{mesage} {id}").unwrap();
@@ -270,6 +270,6 @@ mod tests {
         schema.open = true;
         let mut diags = Diags::default();
         template.check(&schema, &given, "format", &mut diags);
-        assert!(!diags.failed());
+        assert!(!diags.has_errors());
     }
 }

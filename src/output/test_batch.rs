@@ -17,7 +17,7 @@ pub const TIME: Nanos = 1_769_532_450_124_550_668;
 
 impl TestBatch {
     /// Creates a batch from a deployment's container.
-    pub fn of(deployment: &str, template: &str) -> TestBatch {
+    pub fn for_deployment(deployment: &str, template: &str) -> TestBatch {
         TestBatch::from(Origin {
             deployment: Some(deployment.to_owned()).filter(|name| !name.is_empty()),
             template: Some(template.to_owned()).filter(|name| !name.is_empty()),
@@ -49,9 +49,9 @@ impl TestBatch {
             engine_time: TIME,
             timestamp: NO_TIME,
             key: EventKey { seq, index: 0 },
-            place: seq,
+            position: seq,
             records: 1,
-            rest_at: self.batch.pairs.len() as u32,
+            fields_start: self.batch.pairs.len() as u32,
             flags: RowFlags::PARSED,
             stream: OutputStream::Stdout,
             ..Row::default()
@@ -60,7 +60,7 @@ impl TestBatch {
     }
 
     /// Adds an event with a level and message.
-    pub fn say(&mut self, level: Level, message: &str) -> &mut Row {
+    pub fn log(&mut self, level: Level, message: &str) -> &mut Row {
         let row = self.row(message.as_bytes());
         row.level = Some(level);
         row
@@ -69,17 +69,17 @@ impl TestBatch {
     /// Adds a record field to the last row.
     pub fn pair(&mut self, key: Span, value: Cell) {
         self.batch.pairs.push(RecordField { key, value });
-        self.batch.rows.last_mut().unwrap().rest_len += 1;
+        self.batch.rows.last_mut().unwrap().fields_len += 1;
     }
 
     /// Adds a text record field to the last row.
-    pub fn own(&mut self, key: &str, value: &str) {
+    pub fn text_field(&mut self, key: &str, value: &str) {
         let (key, value) = (self.span(key), self.span(value));
         self.pair(key, Cell::Text(value));
     }
 
     /// Adds a JSON record field to the last row.
-    pub fn own_json(&mut self, key: &str, value: &str) {
+    pub fn json_field(&mut self, key: &str, value: &str) {
         let (key, value) = (self.span(key), self.span(value));
         self.pair(key, Cell::Json(value));
     }

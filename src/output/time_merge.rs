@@ -39,24 +39,24 @@ use reorder_buffer::ReorderBuffer;
 
 /// With more partitions, frames are sorted through a temporary file, because each merged partition keeps a batch in
 /// memory and a file or connection open.
-const MANY: usize = 512;
+const MAX_MERGED_PARTITIONS: usize = 512;
 
 /// New frames stop waiting for the backlog after this long without input. Longer than any source needs to report that
 /// it has caught up.
-const SILENT: Duration = Duration::from_secs(6);
+const BACKLOG_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Why the merge cannot emit frames.
 #[derive(Debug)]
-pub enum Blocked {
+pub enum MergeError {
     /// A temporary file cannot be created, written or read.
-    Temporary(io::Error),
+    TempFile(io::Error),
     /// The consumer of the frames failed.
-    Taker(io::Error),
+    Consumer(io::Error),
 }
 
-impl std::convert::From<io::Error> for Blocked {
-    fn from(cause: io::Error) -> Blocked {
-        Blocked::Temporary(cause)
+impl std::convert::From<io::Error> for MergeError {
+    fn from(cause: io::Error) -> MergeError {
+        MergeError::TempFile(cause)
     }
 }
 
@@ -65,26 +65,26 @@ impl std::convert::From<io::Error> for Blocked {
 pub struct TimeMerge {
     /// If false, frames are emitted in arrival order.
     in_order: bool,
-    parts: FxHashMap<usize, MergePartition>,
+    partitions: FxHashMap<usize, MergePartition>,
     /// The first buffered frame of each partition that has one.
     heads: BinaryHeap<Reverse<(Nanos, usize)>>,
     /// Watermarks of the active partitions without buffered frames, which the merge must wait for.
     awaited: BTreeSet<(Nanos, usize)>,
     window: Option<ReorderWindow>,
     /// The partition count above which the external sort is used, and its tail limit.
-    many: Option<(usize, Option<usize>)>,
+    sort_fallback: Option<(usize, Option<usize>)>,
     /// The external sort, once in use.
-    runs: Option<ExternalSort>,
+    sorter: Option<ExternalSort>,
 }
 
 /// Limits how long new frames wait.
 #[derive(Debug)]
 struct ReorderWindow {
-    longest: Duration,
+    max_delay: Duration,
     /// Frames at or after this time are new.
     new_from: Nanos,
     /// `new_from` on the monotonic clock.
-    began: Instant,
+    started_at: Instant,
     /// The earliest deadline of a buffered frame.
     due: Option<Instant>,
     /// Whether the merge has stopped waiting for the backlog.
@@ -94,17 +94,17 @@ struct ReorderWindow {
 impl ReorderWindow {
     /// The deadline of a new frame, or `None` for a backlog frame. Counts from the frame's time, but at the latest from
     /// its arrival, because the container engine's clock may be skewed.
-    fn due(&self, order: Nanos, came: Instant) -> Option<Instant> {
+    fn deadline(&self, order: Nanos, arrived_at: Instant) -> Option<Instant> {
         if order < self.new_from {
             return None;
         }
-        let happened = Duration::from_nanos(order.abs_diff(self.new_from));
-        Some((self.began + happened).min(came) + self.longest)
+        let since_start = Duration::from_nanos(order.abs_diff(self.new_from));
+        Some((self.started_at + since_start).min(arrived_at) + self.max_delay)
     }
 
     /// Ensures that the next poll is no later than this frame's deadline.
-    fn expect(&mut self, order: Nanos, came: Instant) {
-        let due = self.due(order, came);
+    fn schedule(&mut self, order: Nanos, arrived_at: Instant) {
+        let due = self.deadline(order, arrived_at);
         self.due = [self.due, due].into_iter().flatten().min();
     }
 }
@@ -112,9 +112,9 @@ impl ReorderWindow {
 #[derive(Debug, Default)]
 struct MergePartition {
     /// Frames that wait for an earlier record of this partition.
-    early: ReorderBuffer,
+    reorder: ReorderBuffer,
     waiting: VecDeque<ChunkRemainder>,
-    frontier: Nanos,
+    watermark: Nanos,
     ended: bool,
     idle: bool,
     /// Whether the whole backlog has arrived.
@@ -122,7 +122,7 @@ struct MergePartition {
     /// Sequence number of the last backlog record, if the source reports it.
     backlog: Option<u64>,
     /// When the last chunk arrived.
-    heard: Option<Instant>,
+    last_chunk_at: Option<Instant>,
 }
 
 /// The frames of a chunk that are not emitted yet.
@@ -131,7 +131,7 @@ struct ChunkRemainder {
     bytes: Vec<u8>,
     frames: Vec<Frame>,
     next: usize,
-    came: Instant,
+    arrived_at: Instant,
     /// Dropped with the last frame.
     _lease: Option<Arc<dyn Lease>>,
 }
@@ -154,11 +154,11 @@ impl MergePartition {
 
     /// Whether no more frames from before `new_from` can arrive.
     fn has_caught_up(&self, new_from: Nanos) -> bool {
-        self.ended || self.caught_up || (self.backlog.is_none() && self.frontier >= new_from)
+        self.ended || self.caught_up || (self.backlog.is_none() && self.watermark >= new_from)
     }
 
     /// Marks the frame as new if it follows the backlog.
-    fn judge(&self, frame: Frame, new_from: Nanos) -> Frame {
+    fn mark_if_new(&self, frame: Frame, new_from: Nanos) -> Frame {
         if !self.backlog.map_or(frame.order >= new_from, |last| frame.key.seq > last) {
             return frame;
         }
@@ -175,12 +175,12 @@ impl TimeMerge {
     }
 
     /// Limits the wait of frames at or after `new_from` to `max_delay`.
-    pub fn with_window(self, longest: Duration, new_from: Nanos) -> TimeMerge {
+    pub fn with_window(self, max_delay: Duration, new_from: Nanos) -> TimeMerge {
         TimeMerge {
             window: Some(ReorderWindow {
-                longest,
+                max_delay,
                 new_from,
-                began: Instant::now(),
+                started_at: Instant::now(),
                 due: None,
                 is_open: false,
             }),
@@ -190,25 +190,25 @@ impl TimeMerge {
 
     /// Enables sorting through a temporary file if there are too many partitions. With `last`, only that many frames
     /// from the end are needed.
-    pub fn with_runs(self, last: Option<usize>) -> TimeMerge {
-        TimeMerge { many: Some((MANY, last)), ..self }
+    pub fn with_external_sort(self, last: Option<usize>) -> TimeMerge {
+        TimeMerge { sort_fallback: Some((MAX_MERGED_PARTITIONS, last)), ..self }
     }
 
     /// The directory for temporary files, if the external sort is in use.
-    pub fn folder(&self) -> Option<&Path> {
-        self.runs.as_ref().map(ExternalSort::folder)
+    pub fn temp_dir(&self) -> Option<&Path> {
+        self.sorter.as_ref().map(ExternalSort::temp_dir)
     }
 
     /// When to call [`TimeMerge::flush_expired`] if no chunk arrives first.
-    pub fn due(&self) -> Option<Instant> {
+    pub fn next_deadline(&self) -> Option<Instant> {
         let window = self.window.as_ref()?;
-        if window.is_open || self.parts.is_empty() {
+        if window.is_open || self.partitions.is_empty() {
             return window.due;
         }
-        let missing = self.parts.values().filter(|part| !part.has_caught_up(window.new_from));
-        match missing.filter_map(|part| part.heard).max() {
-            Some(heard) => window.due.max(Some(heard + SILENT)),
-            None => window.due.into_iter().chain([window.began + SILENT]).min(),
+        let missing = self.partitions.values().filter(|part| !part.has_caught_up(window.new_from));
+        match missing.filter_map(|part| part.last_chunk_at).max() {
+            Some(last_chunk_at) => window.due.max(Some(last_chunk_at + BACKLOG_TIMEOUT)),
+            None => window.due.into_iter().chain([window.started_at + BACKLOG_TIMEOUT]).min(),
         }
     }
 
@@ -218,54 +218,54 @@ impl TimeMerge {
     }
 
     /// Emits every frame whose deadline has passed at `now`, and all frames ordered before it.
-    pub fn look(&mut self, now: Instant, mut each: impl FnMut(&Frame, &[u8])) {
-        if self.due().is_none_or(|due| due > now) {
+    pub fn flush_expired(&mut self, now: Instant, mut emit: impl FnMut(&Frame, &[u8])) {
+        if self.next_deadline().is_none_or(|due| due > now) {
             return;
         }
         let Some(window) = &mut self.window else { return };
         // Stop waiting for the rest of the backlog, and flush the frames that waited for it.
         let mut until = (!std::mem::replace(&mut window.is_open, true)).then_some(window.new_from);
-        let is_over = |order, came| window.due(order, came).is_some_and(|due| due <= now);
-        let mut over = Vec::new();
-        for (number, part) in &self.parts {
-            let early = part.early.waiting().filter(|(order, came)| is_over(*order, *came));
+        let is_expired = |order, arrived_at| window.deadline(order, arrived_at).is_some_and(|due| due <= now);
+        let mut expired = Vec::new();
+        for (number, part) in &self.partitions {
+            let early = part.reorder.waiting().filter(|(order, arrived_at)| is_expired(*order, *arrived_at));
             if let Some((order, _)) = early.max() {
                 until = until.max(Some(order));
-                over.push(*number);
+                expired.push(*number);
             }
         }
         // Expired frames also stop waiting for earlier records of their own partition.
-        for number in over {
-            self.line_up(number, u64::MAX, now, None);
+        for number in expired {
+            self.enqueue_ready(number, u64::MAX, now, None);
         }
         let Some(window) = &mut self.window else { return };
         window.due = None;
-        for (order, came) in self.parts.values().flat_map(|part| part.early.waiting()) {
-            window.expect(order, came);
+        for (order, arrived_at) in self.partitions.values().flat_map(|part| part.reorder.waiting()) {
+            window.schedule(order, arrived_at);
         }
-        for segment in self.parts.values().flat_map(|part| &part.waiting) {
+        for segment in self.partitions.values().flat_map(|part| &part.waiting) {
             let left = &segment.frames[segment.next..];
-            let waits = |frame: &Frame| window.due(frame.order, segment.came).is_some_and(|due| due > now);
+            let waits = |frame: &Frame| window.deadline(frame.order, segment.arrived_at).is_some_and(|due| due > now);
             let done = left.partition_point(|frame| !waits(frame));
             let last = left[..done].last().filter(|last| last.order >= window.new_from);
             until = until.max(last.map(|last| last.order));
             if let Some(next) = left.get(done) {
-                window.expect(next.order, segment.came);
+                window.schedule(next.order, segment.arrived_at);
             }
         }
-        self.advance(until, &mut each);
+        self.advance(until, &mut emit);
     }
 
     /// Whether the backlog is complete: no more of it can arrive, and none of it is buffered.
     pub fn has_caught_up(&self) -> bool {
         let new_from = self.new_from();
         let done = |part: &MergePartition| {
-            part.has_caught_up(new_from) && part.early.waiting().all(|(order, _)| order >= new_from)
+            part.has_caught_up(new_from) && part.reorder.waiting().all(|(order, _)| order >= new_from)
         };
-        let waits = self.heads.peek().is_some_and(|Reverse((order, _))| *order < new_from);
+        let has_backlog = self.heads.peek().is_some_and(|Reverse((order, _))| *order < new_from);
         let is_open = self.window.as_ref().is_some_and(|window| window.is_open);
-        let is_over = is_open || !waits && self.parts.values().all(done);
-        self.runs.is_none() && !self.parts.is_empty() && is_over
+        let is_over = is_open || !has_backlog && self.partitions.values().all(done);
+        self.sorter.is_none() && !self.partitions.is_empty() && is_over
     }
 
     /// Adds a chunk and emits every frame that is ready. After an error, the call can be retried.
@@ -273,140 +273,140 @@ impl TimeMerge {
         &mut self,
         from: &ChunkOrigin,
         chunk: &Chunk,
-        mut each: impl FnMut(&Frame, &[u8]),
-    ) -> Result<(), Blocked> {
+        mut emit: impl FnMut(&Frame, &[u8]),
+    ) -> Result<(), MergeError> {
         if self.in_order && !chunk.frames.is_empty() {
             // All initial partitions are registered before the first frame arrives.
-            if let Some((_, last)) = self.many.take().filter(|(many, _)| self.parts.len() > *many) {
-                self.runs = Some(ExternalSort::new(SortLimits::default(), last));
+            if let Some((_, last)) = self.sort_fallback.take().filter(|(threshold, _)| self.partitions.len() > *threshold) {
+                self.sorter = Some(ExternalSort::new(SortLimits::default(), last));
             }
         }
-        if let Some(runs) = &mut self.runs {
-            runs.make_room()?;
+        if let Some(sorter) = &mut self.sorter {
+            sorter.spill_if_full()?;
         }
-        self.take(from, chunk, &mut each);
+        self.push_chunk(from, chunk, &mut emit);
         Ok(())
     }
 
-    fn take(&mut self, from: &ChunkOrigin, chunk: &Chunk, each: &mut impl FnMut(&Frame, &[u8])) {
+    fn push_chunk(&mut self, from: &ChunkOrigin, chunk: &Chunk, emit: &mut impl FnMut(&Frame, &[u8])) {
         let (number, new_from, now) = (from.partition, self.new_from(), Instant::now());
         let part = self
-            .parts
+            .partitions
             .entry(number)
-            .or_insert_with(|| MergePartition { frontier: NO_TIME, ..MergePartition::default() });
+            .or_insert_with(|| MergePartition { watermark: NO_TIME, ..MergePartition::default() });
         if part.is_awaited() {
-            self.awaited.remove(&(part.frontier, number));
+            self.awaited.remove(&(part.watermark, number));
         }
         part.idle = from.caught_up;
         part.ended |= from.ended;
         part.caught_up |= from.caught_up || from.backlog.is_some_and(|backlog| backlog.sent);
         part.backlog = from.backlog.map(|backlog| backlog.last);
-        part.heard = Some(now);
+        part.last_chunk_at = Some(now);
         if !self.in_order {
             for (at, frame) in chunk.frames.iter().enumerate() {
-                each(&part.judge(*frame, new_from), chunk.body(at));
+                emit(&part.mark_if_new(*frame, new_from), chunk.body(at));
             }
-            part.frontier = part.frontier.max(from.frontier);
+            part.watermark = part.watermark.max(from.watermark);
             return;
         }
-        part.early.add(chunk, from.held.is_some(), now);
-        let held = from.held.filter(|_| !from.ended).unwrap_or(u64::MAX);
-        self.line_up(number, held, now, from.lease.clone());
-        let Some(part) = self.parts.get_mut(&number) else { return };
+        part.reorder.add(chunk, from.first_buffered.is_some(), now);
+        let first_buffered = from.first_buffered.filter(|_| !from.ended).unwrap_or(u64::MAX);
+        self.enqueue_ready(number, first_buffered, now, from.lease.clone());
+        let Some(part) = self.partitions.get_mut(&number) else { return };
         if let Some(window) = &mut self.window {
-            part.early.waiting().for_each(|(order, came)| window.expect(order, came));
+            part.reorder.waiting().for_each(|(order, arrived_at)| window.schedule(order, arrived_at));
             if part.caught_up {
                 // The backlog is complete. For new frames, wait for this partition like for any other.
                 part.idle = false;
-                part.frontier = part.frontier.max(new_from);
+                part.watermark = part.watermark.max(new_from);
             }
         }
-        part.frontier = part.frontier.max(from.frontier);
+        part.watermark = part.watermark.max(from.watermark);
         if part.is_awaited() {
-            self.awaited.insert((part.frontier, number));
+            self.awaited.insert((part.watermark, number));
         }
-        self.advance(None, each);
+        self.advance(None, emit);
     }
 
     /// Moves frames that need not wait for the record `first_buffered` from the partition's reorder buffer into the
     /// merge.
-    fn line_up(&mut self, number: usize, held: u64, now: Instant, lease: Option<Arc<dyn Lease>>) {
+    fn enqueue_ready(&mut self, number: usize, first_buffered: u64, now: Instant, lease: Option<Arc<dyn Lease>>) {
         let new_from = self.new_from();
-        let Some(part) = self.parts.get_mut(&number) else { return };
-        let mut chunk = part.early.take(held);
+        let Some(part) = self.partitions.get_mut(&number) else { return };
+        let mut chunk = part.reorder.take_ready(first_buffered);
         if chunk.frames.is_empty() {
             return;
         }
         if part.is_awaited() {
-            self.awaited.remove(&(part.frontier, number));
+            self.awaited.remove(&(part.watermark, number));
         }
         for frame in &mut chunk.frames {
-            *frame = part.judge(Frame { order: frame.order.max(part.frontier), ..*frame }, new_from);
-            part.frontier = frame.order;
+            *frame = part.mark_if_new(Frame { order: frame.order.max(part.watermark), ..*frame }, new_from);
+            part.watermark = frame.order;
             if let Some(window) = &mut self.window {
-                window.expect(frame.order, now);
+                window.schedule(frame.order, now);
             }
         }
-        if let Some(runs) = &mut self.runs {
-            runs.add(number, &chunk);
+        if let Some(sorter) = &mut self.sorter {
+            sorter.add(number, &chunk);
             return;
         }
         if part.waiting.is_empty() {
             self.heads.push(Reverse((chunk.frames[0].order, number)));
         }
         let Chunk { bytes, frames, .. } = chunk;
-        part.waiting.push_back(ChunkRemainder { bytes, frames, next: 0, came: now, _lease: lease });
+        part.waiting.push_back(ChunkRemainder { bytes, frames, next: 0, arrived_at: now, _lease: lease });
     }
 
     /// Emits all remaining frames at the end of the input.
-    pub fn finish(&mut self, mut each: impl FnMut(&Frame, &[u8]) -> io::Result<()>) -> Result<(), Blocked> {
-        let mut numbers: Vec<usize> = self.parts.keys().copied().collect();
+    pub fn finish(&mut self, mut emit: impl FnMut(&Frame, &[u8]) -> io::Result<()>) -> Result<(), MergeError> {
+        let mut numbers: Vec<usize> = self.partitions.keys().copied().collect();
         numbers.sort_unstable();
         for number in numbers {
-            if let Some(runs) = &mut self.runs {
-                runs.make_room()?;
+            if let Some(sorter) = &mut self.sorter {
+                sorter.spill_if_full()?;
             }
-            self.line_up(number, u64::MAX, Instant::now(), None);
+            self.enqueue_ready(number, u64::MAX, Instant::now(), None);
         }
-        if let Some(runs) = &mut self.runs {
-            return runs.finish(|frame, body| each(frame, body).map_err(Blocked::Taker));
+        if let Some(sorter) = &mut self.sorter {
+            return sorter.finish(|frame, body| emit(frame, body).map_err(MergeError::Consumer));
         }
-        let mut taken = Ok(());
+        let mut result = Ok(());
         self.advance(Some(Nanos::MAX), &mut |frame: &Frame, body: &[u8]| {
-            if taken.is_ok() {
-                taken = each(frame, body);
+            if result.is_ok() {
+                result = emit(frame, body);
             }
         });
-        taken.map_err(Blocked::Taker)
+        result.map_err(MergeError::Consumer)
     }
 
     /// Emits the frames that are ready. Frames up to `until` are emitted without waiting for other partitions.
-    fn advance(&mut self, until: Option<Nanos>, each: &mut impl FnMut(&Frame, &[u8])) {
-        let hurried = |order| until.is_some_and(|until| order <= until);
+    fn advance(&mut self, until: Option<Nanos>, emit: &mut impl FnMut(&Frame, &[u8])) {
+        let is_forced = |order| until.is_some_and(|until| order <= until);
         while let Some(&Reverse((order, number))) = self.heads.peek() {
-            let awaited = self.awaited.first().copied().filter(|_| !hurried(order));
+            let awaited = self.awaited.first().copied().filter(|_| !is_forced(order));
             if awaited.is_some_and(|awaited| awaited <= (order, number)) {
                 return;
             }
             self.heads.pop();
             let next = self.heads.peek().map(|Reverse(head)| *head);
             let limit = [awaited, next].into_iter().flatten().min();
-            let Some(part) = self.parts.get_mut(&number) else { continue };
+            let Some(part) = self.partitions.get_mut(&number) else { continue };
             // Emit this partition's frames until another partition is next.
             while let Some(head) = part.head() {
-                if limit.is_some_and(|limit| (head, number) >= limit) || (hurried(order) && !hurried(head)) {
+                if limit.is_some_and(|limit| (head, number) >= limit) || (is_forced(order) && !is_forced(head)) {
                     self.heads.push(Reverse((head, number)));
                     break;
                 }
                 let Some(segment) = part.waiting.front_mut() else { break };
-                each(&segment.frames[segment.next], segment.body());
+                emit(&segment.frames[segment.next], segment.body());
                 segment.next += 1;
                 if segment.next == segment.frames.len() {
                     part.waiting.pop_front();
                 }
             }
             if part.is_awaited() {
-                self.awaited.insert((part.frontier, number));
+                self.awaited.insert((part.watermark, number));
             }
         }
     }

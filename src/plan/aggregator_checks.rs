@@ -10,15 +10,15 @@ use crate::output::AnySink;
 use crate::stages::Stage;
 
 /// Checks that an aggregator is in a sink's own stages and is the only one there.
-pub(super) fn check_place(
+pub(super) fn check_placement(
     kind: &str,
     entry: &Component,
-    for_all: bool,
+    in_shared_stages: bool,
     other: Option<&str>,
     diags: &mut Diags,
 ) {
     let (message, help) = match other {
-        _ if for_all => {
+        _ if in_shared_stages => {
             let help = "move it to the `stages:` of the sink that receives its output";
             (format!("`{kind}` leaves no events for the other sinks"), help)
         }
@@ -28,11 +28,11 @@ pub(super) fn check_place(
         }
         None => return,
     };
-    diags.error(entry.place.clone(), message, "not allowed here", Some(help.into()));
+    diags.error(entry.location.clone(), message, "not allowed here", Some(help.into()));
 }
 
 /// Resolves `late: { to: NAME }`: for each sink, returns the sink whose late events it receives. Reports invalid names.
-pub(super) fn late_of(entries: &[Component], diags: &mut Diags) -> Vec<Option<usize>> {
+pub(super) fn resolve_late_routes(entries: &[Component], diags: &mut Diags) -> Vec<Option<usize>> {
     let mut all = vec![None; entries.len()];
     let stages = entries.iter().enumerate().flat_map(|(at, entry)| entry.stages.iter().map(move |s| (at, s)));
     for (at, stage) in stages {
@@ -67,18 +67,18 @@ pub(super) fn late_of(entries: &[Component], diags: &mut Diags) -> Vec<Option<us
 /// Reports an error and returns `true` if the sink cannot receive late events.
 pub(super) fn check_late(
     entry: &Component,
-    fold: Option<&PlannedStage>,
+    aggregator: Option<&PlannedStage>,
     sink: &AnySink,
     diags: &mut Diags,
 ) -> bool {
-    let kind = match (fold, sink) {
-        (Some(fold), _) => fold.kind,
-        (None, AnySink::Metrics(_) | AnySink::Fold(_)) => crate::sinks::KINDS[entry.kind].name,
-        (None, AnySink::Sink(_) | AnySink::Remote(_)) => return false,
+    let kind = match (aggregator, sink) {
+        (Some(aggregator), _) => aggregator.kind,
+        (None, AnySink::Metrics(_) | AnySink::Summary(_)) => crate::sinks::KINDS[entry.kind].name,
+        (None, AnySink::Sink(_) | AnySink::Network(_)) => return false,
     };
     let message = format!("`{}` receives late events, which `{kind}` cannot count", entry.name);
     let help = Some("send them to a sink that stores events, such as `file`".into());
-    diags.error(entry.place.clone(), message, "cannot receive late events", help);
+    diags.error(entry.location.clone(), message, "cannot receive late events", help);
     true
 }
 
@@ -86,41 +86,41 @@ pub(super) fn check_late(
 /// check. Mismatches are not reported if the pipeline is `incomplete` due to earlier errors.
 pub(super) fn check(
     entry: &Component,
-    fold: Option<&PlannedStage>,
-    behind: &[PlannedStage],
+    aggregator: Option<&PlannedStage>,
+    downstream: &[PlannedStage],
     sink: &AnySink,
-    unsure: bool,
+    incomplete: bool,
     diags: &mut Diags,
 ) -> bool {
     let kind = crate::sinks::KINDS[entry.kind].name;
     let makes_metrics = |planned: &PlannedStage| match &planned.stage {
-        Stage::Fold(fold) => fold.makes_metrics(),
+        Stage::Aggregator(aggregator) => aggregator.emits_metrics(),
         Stage::Map(_) | Stage::Scan(_) => false,
     };
-    let (message, help) = match (fold, sink) {
+    let (message, help) = match (aggregator, sink) {
         (None, AnySink::Metrics(_)) => (
             format!("`{kind}` expects metrics but receives events"),
             "add `stages: [ { metrics: tools } ]` to this sink",
         ),
-        (Some(fold), AnySink::Metrics(_)) if !makes_metrics(fold) => (
-            format!("`{kind}` expects metrics, but `{}` emits events", fold.kind),
+        (Some(aggregator), AnySink::Metrics(_)) if !makes_metrics(aggregator) => (
+            format!("`{kind}` expects metrics, but `{}` emits events", aggregator.kind),
             "use the stage `metrics` instead, or another kind of sink",
         ),
-        (Some(fold), AnySink::Metrics(_)) => match behind.first() {
+        (Some(aggregator), AnySink::Metrics(_)) => match downstream.first() {
             None => return true,
-            Some(behind) => (
-                format!("`{}` processes events, but `{kind}` receives metrics from `{}`", behind.kind, fold.kind),
+            Some(next) => (
+                format!("`{}` processes events, but `{kind}` receives metrics from `{}`", next.kind, aggregator.kind),
                 "put it before that stage",
             ),
         },
-        (Some(fold), AnySink::Fold(_)) => (
-            format!("`{kind}` counts input events, but `{}` consumes them all", fold.kind),
+        (Some(aggregator), AnySink::Summary(_)) => (
+            format!("`{kind}` counts input events, but `{}` consumes them all", aggregator.kind),
             "remove the stage",
         ),
         (_, _) => return false,
     };
-    if !unsure {
-        diags.error(entry.place.clone(), message, "incompatible input", Some(help.into()));
+    if !incomplete {
+        diags.error(entry.location.clone(), message, "incompatible input", Some(help.into()));
     }
     true
 }
@@ -135,20 +135,20 @@ pub(super) fn check_addresses(
     let mut taken: Vec<(SocketAddr, String)> = api.map(|api| (api, "`api`".to_owned())).into_iter().collect();
     for branch in branches {
         let AnySink::Metrics(sink) = &branch.sink else { continue };
-        let Some(address) = sink.listens() else { continue };
-        if let Some((_, other)) = taken.iter().find(|(other, _)| meet(*other, address))
+        let Some(address) = sink.listen_address() else { continue };
+        if let Some((_, other)) = taken.iter().find(|(other, _)| conflicts(*other, address))
             && let Some(entry) = entries.iter().find(|entry| entry.name == branch.name)
         {
-            let place = entry.settings().range_at(&["listen"]);
+            let location = entry.settings().range_at(&["listen"]);
             let help = Some("give each its own address".into());
-            diags.error(place, format!("{other} listens on {address} too"), "already in use", help);
+            diags.error(location, format!("{other} listens on {address} too"), "already in use", help);
         }
         taken.push((address, format!("sink `{}`", branch.name)));
     }
 }
 
 /// Whether two listen addresses conflict.
-fn meet(a: SocketAddr, b: SocketAddr) -> bool {
+fn conflicts(a: SocketAddr, b: SocketAddr) -> bool {
     let any = a.ip().is_unspecified() || b.ip().is_unspecified();
     a.port() == b.port() && a.port() != 0 && (a.ip() == b.ip() || any)
 }

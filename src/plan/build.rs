@@ -31,13 +31,13 @@ use crate::output::delivery::{DeliverySettings, SpoolChoice};
 use crate::stages::{self, Stage};
 
 /// Maximum size of a pipeline file; real ones have a few hundred lines.
-const LARGEST: u64 = 4 << 20;
+const MAX_FILE_SIZE: u64 = 4 << 20;
 
 /// Smallest `memory:`; a batch and an unfinished record must fit.
-const LEAST_MEMORY: u64 = 1 << 20;
+const MIN_MEMORY: u64 = 1 << 20;
 
 /// Minimum spool size: a batch must fit in one segment, the unit of dropping, which is a sixteenth of the spool.
-const LEAST_SPOOL: u64 = 4 << 20;
+const MIN_SPOOL_SIZE: u64 = 4 << 20;
 
 /// A pipeline file's text.
 #[derive(Clone, Debug)]
@@ -125,15 +125,15 @@ fn read_file(path: &Path) -> Result<PipelineText, LoadError> {
     let failed = |cause| LoadError::Unreadable { path: path.display().to_string(), cause };
     let mut bytes = Vec::new();
     if path.as_os_str() == "-" {
-        std::io::stdin().lock().take(LARGEST + 1).read_to_end(&mut bytes).map_err(failed)?;
+        std::io::stdin().lock().take(MAX_FILE_SIZE + 1).read_to_end(&mut bytes).map_err(failed)?;
     } else {
         std::fs::File::open(path)
             .map_err(failed)?
-            .take(LARGEST + 1)
+            .take(MAX_FILE_SIZE + 1)
             .read_to_end(&mut bytes)
             .map_err(failed)?;
     }
-    if bytes.len() as u64 > LARGEST {
+    if bytes.len() as u64 > MAX_FILE_SIZE {
         return Err(failed(std::io::Error::other("it is larger than 4MiB, the limit for a pipeline file")));
     }
     let text = String::from_utf8(bytes)
@@ -149,7 +149,7 @@ pub fn kinds() -> pipeline_file::ComponentKinds {
         sources: crate::sources::KINDS.iter().map(|k| kind(k.name, k.summary, k.schema)).collect(),
         stages: stages::KINDS.iter().map(|k| kind(k.name, k.summary, k.schema)).collect(),
         sinks: crate::sinks::KINDS.iter().map(|k| kind(k.name, k.summary, k.schema)).collect(),
-        beside_sinks: vec![
+        sink_options: vec![
             kind("delivery", "request settings of a network sink", || {
                 schemars::schema_for!(DeliverySettings)
             }),
@@ -192,38 +192,38 @@ impl Plan {
     pub fn from_flags(
         name: &str,
         pipeline: &Value,
-        typed: FlagSources,
+        flags: FlagSources,
         options: &CheckOptions<'_>,
     ) -> CheckedPipeline {
-        let root = typed.to_tree(pipeline);
-        let found =
-            PipelineFacts { files: typed.into_files(), secrets: Secrets::default(), diags: Diags::default() };
-        found.build(Some(root), Path::new(""), name.to_owned(), options)
+        let root = flags.to_tree(pipeline);
+        let context =
+            BuildContext { files: flags.into_files(), secrets: Secrets::default(), diags: Diags::default() };
+        context.build(Some(root), Path::new(""), name.to_owned(), options)
     }
 
     /// Builds a plan from a document.
     pub fn build(document: &PipelineText, options: &CheckOptions<'_>) -> CheckedPipeline {
-        let mut found = PipelineFacts::default();
-        found.files.add(&document.name, &document.folder, document.text.clone());
-        let mut root = document::parse(&document.text, 0, &mut found.diags);
+        let mut context = BuildContext::default();
+        context.files.add(&document.name, &document.folder, document.text.clone());
+        let mut root = document::parse(&document.text, 0, &mut context.diags);
         if let Some(root) = &mut root {
-            expand(root, &document.folder, options.variables, &mut found.secrets, &mut found.diags);
+            expand(root, &document.folder, options.variables, &mut context.secrets, &mut context.diags);
         }
         let stem = Path::new(&document.name).file_stem();
         let stem = stem.map_or("pipeline".into(), |stem| as_name(&stem.to_string_lossy()));
-        found.build(root, &document.folder, stem, options)
+        context.build(root, &document.folder, stem, options)
     }
 }
 
 /// The source files, secrets and diagnostics that accompany a pipeline's tree.
 #[derive(Default)]
-struct PipelineFacts {
+struct BuildContext {
     files: SourceFiles,
     secrets: Secrets,
     diags: Diags,
 }
 
-impl PipelineFacts {
+impl BuildContext {
     /// Builds a plan from a tree. `stem` is the default pipeline name.
     fn build(
         self,
@@ -232,24 +232,24 @@ impl PipelineFacts {
         stem: String,
         options: &CheckOptions<'_>,
     ) -> CheckedPipeline {
-        let PipelineFacts { files, secrets, mut diags } = self;
+        let BuildContext { files, secrets, mut diags } = self;
         let kinds = kinds();
         let mut shape = PipelineFile::default();
         if let Some(root) = root {
             let walker = Validator { files: &files, secrets: &secrets };
-            shape = pipeline_file::PipelineReader { walker, kinds: &kinds }.read(root, folder, &mut diags);
+            shape = pipeline_file::PipelineReader { validator: walker, kinds: &kinds }.read(root, folder, &mut diags);
             examples::add(&shape, &kinds, &mut diags);
         }
-        let mut assembly = PlanBuilder { diags: &mut diags, hurt: shape.incomplete, inputs: Vec::new() };
-        let mut plan = assembly.assemble(&shape, stem);
+        let mut builder = PlanBuilder { diags: &mut diags, incomplete: shape.incomplete, inputs: Vec::new() };
+        let mut plan = builder.assemble(&shape, stem);
         let mut explain = PlanExplanation::default();
         let pushdown = match options.pushdown {
-            true => pushdown::decide(&mut plan, &assembly.inputs),
+            true => pushdown::decide(&mut plan, &builder.inputs),
             false => pushdown::PushdownPlan::default(),
         };
-        explain.fill(&plan, &assembly.inputs, pushdown, &secrets);
+        explain.fill(&plan, &builder.inputs, pushdown, &secrets);
         let report = Report::new(files, diags, secrets);
-        CheckedPipeline { plan: (!report.failed()).then_some(plan), report, explain }
+        CheckedPipeline { plan: (!report.has_errors()).then_some(plan), report, explain }
     }
 }
 
@@ -262,7 +262,7 @@ pub(super) struct StageInputs {
 struct PlanBuilder<'a> {
     diags: &'a mut Diags,
     /// Set if a component failed to build; later components then assume that any field may exist.
-    hurt: bool,
+    incomplete: bool,
     /// Schemas of the shared stages, then of each branch.
     inputs: Vec<StageInputs>,
 }
@@ -271,15 +271,15 @@ impl PlanBuilder<'_> {
     fn assemble(&mut self, shape: &PipelineFile, stem: String) -> Plan {
         let (sources, schema) = self.sources(&shape.sources);
         let (stages, schema) = self.stages("main", &shape.stages, schema);
-        let late_of = aggregator_checks::late_of(&shape.sinks, self.diags);
+        let late_of = aggregator_checks::resolve_late_routes(&shape.sinks, self.diags);
         // Build late-event sinks last, because they need the schema of the originating branch.
         let mut order: Vec<usize> = (0..shape.sinks.len()).collect();
         order.sort_by_key(|at| late_of[*at].is_some());
         let mut built: Vec<(usize, Branch, StageInputs)> = Vec::new();
         for at in order {
             let entry = &shape.sinks[at];
-            let of = late_of[at].and_then(|of| built.iter().find(|(at, ..)| *at == of));
-            let schema = of.map_or(&schema, |(_, of, inputs)| &inputs.schemas[of.stages.len()]).clone();
+            let upstream = late_of[at].and_then(|upstream| built.iter().find(|(at, ..)| *at == upstream));
+            let schema = upstream.map_or(&schema, |(_, of, inputs)| &inputs.schemas[of.stages.len()]).clone();
             let Some(mut branch) = self.branch(entry, schema, late_of[at].is_some()) else { continue };
             branch.late_of = late_of[at].map(|of| shape.sinks[of].name.clone());
             built.extend(self.inputs.pop().map(|inputs| (at, branch, inputs)));
@@ -291,7 +291,7 @@ impl PlanBuilder<'_> {
             self.inputs.push(inputs);
         }
         let name = shape.run.name.clone().unwrap_or(stem);
-        let run = self.run(shape);
+        let run = self.run_settings(shape);
         aggregator_checks::check_addresses(&shape.sinks, &branches, run.api, self.diags);
         file_conflicts::check(&shape.sinks, &sources, &branches, self.diags);
         Plan { name, sources, stages, branches, run }
@@ -300,47 +300,47 @@ impl PlanBuilder<'_> {
     /// Builds a sink with its own stages and pushes their schemas onto `inputs`.
     fn branch(&mut self, entry: &Component, input: Schema, gets_late: bool) -> Option<Branch> {
         let (mut stages, schema) = self.stages(&entry.name, &entry.stages, input);
-        let folds = stages.iter().position(|planned| matches!(planned.stage, Stage::Fold(_)));
-        let behind = folds.map(|at| stages.split_off(at + 1)).unwrap_or_default();
-        let fold = if folds.is_some() { stages.pop() } else { None };
+        let aggregator_index = stages.iter().position(|planned| matches!(planned.stage, Stage::Aggregator(_)));
+        let downstream = aggregator_index.map(|at| stages.split_off(at + 1)).unwrap_or_default();
+        let aggregator = if aggregator_index.is_some() { stages.pop() } else { None };
         let kind = &crate::sinks::KINDS[entry.kind];
-        let Some(sink) = self.built(entry, kind.build) else {
+        let Some(sink) = self.build_component(entry, kind.build) else {
             self.inputs.pop();
             return None;
         };
         match &sink {
-            _ if gets_late && aggregator_checks::check_late(entry, fold.as_ref(), &sink, self.diags) => {}
-            _ if aggregator_checks::check(entry, fold.as_ref(), &behind, &sink, self.hurt, self.diags) => {}
+            _ if gets_late && aggregator_checks::check_late(entry, aggregator.as_ref(), &sink, self.diags) => {}
+            _ if aggregator_checks::check(entry, aggregator.as_ref(), &downstream, &sink, self.incomplete, self.diags) => {}
             AnySink::Sink(sink) => sink.check(&schema, &entry.settings(), self.diags),
-            AnySink::Remote(remote) => remote.check(&schema, &entry.settings(), self.diags),
-            AnySink::Fold(fold) => fold.check(&schema, &entry.settings(), self.diags),
+            AnySink::Network(remote) => remote.check(&schema, &entry.settings(), self.diags),
+            AnySink::Summary(summary) => summary.check(&schema, &entry.settings(), self.diags),
             AnySink::Metrics(_) => {}
         }
         let (delivery, spool) = self.delivery(entry, &sink);
         let (name, kind) = (entry.name.clone(), kind.name);
-        Some(Branch { name, kind, stages, fold, behind, late_of: None, delivery, spool, sink })
+        Some(Branch { name, kind, stages, aggregator, downstream, late_of: None, delivery, spool, sink })
     }
 
     /// Parses a sink's `delivery:` and `spool:` settings. Local sinks support neither.
     fn delivery(&mut self, entry: &Component, sink: &AnySink) -> (DeliverySettings, Option<SpoolChoice>) {
         let mut read = (DeliverySettings::default(), None);
-        for (key, range, value) in &entry.beside {
-            if !matches!(sink, AnySink::Remote(_)) {
+        for (key, range, value) in &entry.sink_options {
+            if !matches!(sink, AnySink::Network(_)) {
                 let kind = crate::sinks::KINDS[entry.kind].name;
                 let message = format!("`{kind}` is a local sink and does not support `{key}`");
                 self.diags.error(range.clone(), message, "only for network sinks", None);
                 continue;
             }
-            let known = match key.as_str() {
+            let parsed = match key.as_str() {
                 "delivery" => serde_json::from_value(value.clone()).map(|given| read.0 = given),
                 _ => serde_json::from_value(value.clone()).map(|given| read.1 = Some(given)),
             };
-            if let Err(error) = known {
+            if let Err(error) = parsed {
                 self.diags.error(range.clone(), error.to_string(), "these settings", None);
             }
         }
         let range = |key: &str| {
-            let found = entry.beside.iter().find(|(name, ..)| name == key);
+            let found = entry.sink_options.iter().find(|(name, ..)| name == key);
             found.map(|(_, range, _)| range.clone()).unwrap_or_default()
         };
         if read.0.timeout.is_some_and(|timeout| timeout.0.is_zero()) {
@@ -348,7 +348,7 @@ impl PlanBuilder<'_> {
             self.diags.error(range("delivery"), "the timeout must be greater than zero", "`timeout` is 0", help);
         }
         if let Some(SpoolChoice::Settings(spool)) = &read.1
-            && spool.max_size.0 < LEAST_SPOOL
+            && spool.max_size.0 < MIN_SPOOL_SIZE
         {
             let message = format!("{} is too small for a spool", spool.max_size);
             self.diags.error(range("spool"), message, "too small", Some("use at least 4MiB".into()));
@@ -356,20 +356,20 @@ impl PlanBuilder<'_> {
         read
     }
 
-    fn run(&mut self, shape: &PipelineFile) -> RunSettings {
+    fn run_settings(&mut self, shape: &PipelineFile) -> RunSettings {
         let (given, default) = (&shape.run, RunSettings::default());
         if let Some(memory) = given.memory
-            && memory.0 < LEAST_MEMORY
+            && memory.0 < MIN_MEMORY
         {
             let help = Some("use at least 1MiB".into());
-            self.diags.error(shape.place_of("memory"), format!("{memory} is too little memory"), "too small", help);
+            self.diags.error(shape.location_of("memory"), format!("{memory} is too little memory"), "too small", help);
         }
         let api = given.api.as_ref().and_then(|api| {
             let parsed = units::parse_listen(&api.listen);
             if parsed.is_none() {
                 let help = Some("use an address and a port, such as 127.0.0.1:9600".into());
                 let message = format!("`{}` is not a valid listen address", api.listen);
-                self.diags.error(shape.place_of("api"), message, "invalid address", help);
+                self.diags.error(shape.location_of("api"), message, "invalid address", help);
             }
             parsed
         });
@@ -384,19 +384,19 @@ impl PlanBuilder<'_> {
     }
 
     /// Builds a component if its settings are valid.
-    fn built<T>(
+    fn build_component<T>(
         &mut self,
         entry: &Component,
         build: fn(&crate::config::Settings<'_>, &mut Diags) -> Option<T>,
     ) -> Option<T> {
-        let built = match entry.good {
+        let built = match entry.valid {
             true => build(&entry.settings(), self.diags),
             false => None,
         };
         if built.is_none() {
-            self.hurt = true;
-            if entry.good && !self.diags.failed() {
-                self.diags.error(entry.place.clone(), "cannot build this component", "these settings", None);
+            self.incomplete = true;
+            if entry.valid && !self.diags.has_errors() {
+                self.diags.error(entry.location.clone(), "cannot build this component", "these settings", None);
             }
         }
         built
@@ -407,13 +407,13 @@ impl PlanBuilder<'_> {
         let mut schema: Option<Schema> = None;
         for entry in entries {
             let kind = &crate::sources::KINDS[entry.kind];
-            let Some(source) = self.built(entry, kind.build) else { continue };
+            let Some(source) = self.build_component(entry, kind.build) else { continue };
             let mut own = source.schema();
             if own.get(Field::CONTAINER).is_some() {
                 own.set_labels(kind.name);
             }
             schema = Some(match schema {
-                Some(all) => either(&all, &own),
+                Some(all) => union_schema(&all, &own),
                 None => own,
             });
             if kind.name == "stdin" && sources.iter().any(|other: &PlannedSource| other.kind == "stdin") {
@@ -428,8 +428,8 @@ impl PlanBuilder<'_> {
             sources.push(PlannedSource { name: entry.name.clone(), kind: kind.name, source });
         }
         let mut schema = schema.unwrap_or_default();
-        if self.hurt {
-            assume_anything(&mut schema);
+        if self.incomplete {
+            allow_any_field(&mut schema);
         }
         (sources, schema)
     }
@@ -440,13 +440,13 @@ impl PlanBuilder<'_> {
         let mut schema = input;
         for entry in entries {
             let kind = &stages::KINDS[entry.kind];
-            let Some(stage) = self.built(entry, kind.build) else {
-                assume_anything(&mut schema);
+            let Some(stage) = self.build_component(entry, kind.build) else {
+                allow_any_field(&mut schema);
                 continue;
             };
-            if matches!(stage, Stage::Fold(_)) {
-                let other = stages.iter().find(|planned| matches!(planned.stage, Stage::Fold(_)));
-                aggregator_checks::check_place(
+            if matches!(stage, Stage::Aggregator(_)) {
+                let other = stages.iter().find(|planned| matches!(planned.stage, Stage::Aggregator(_)));
+                aggregator_checks::check_placement(
                     kind.name,
                     entry,
                     path == "main",
@@ -454,13 +454,13 @@ impl PlanBuilder<'_> {
                     self.diags,
                 );
             }
-            let behind = stage.check(&schema, &entry.settings(), self.diags);
+            let output = stage.check(&schema, &entry.settings(), self.diags);
             let ordinal = stages.iter().filter(|stage| stage.kind == kind.name).count();
             let hash = xxhash_rust::xxh3::xxh3_64(entry.settings.to_json().to_string().as_bytes());
             let key = format!("{path}/{}/{ordinal}/{hash:016x}", kind.name);
-            schema = behind.clone();
-            schemas.push(behind.clone());
-            stages.push(PlannedStage { kind: kind.name, key, stage, schema: behind });
+            schema = output.clone();
+            schemas.push(output.clone());
+            stages.push(PlannedStage { kind: kind.name, key, stage, schema: output });
         }
         self.inputs.push(StageInputs { schemas });
         (stages, schema)
@@ -470,12 +470,12 @@ impl PlanBuilder<'_> {
 /// Converts a file stem to a pipeline name, which must be usable as a directory name.
 fn as_name(stem: &str) -> String {
     let name: String =
-        stem.chars().map(|c| if pipeline_file::fits_name(c) { c } else { '_' }).take(64).collect();
+        stem.chars().map(|c| if pipeline_file::is_name_char(c) { c } else { '_' }).take(64).collect();
     if name.trim_matches('.').is_empty() { "pipeline".to_owned() } else { name }
 }
 
 /// Allows any field after a component that failed to build, to avoid follow-up errors.
-fn assume_anything(schema: &mut Schema) {
+fn allow_any_field(schema: &mut Schema) {
     schema.open = true;
     schema.set_labels("?");
     for known in KNOWN {
@@ -487,10 +487,10 @@ fn assume_anything(schema: &mut Schema) {
 }
 
 /// Returns the schema of events that come from either of two sources.
-fn either(a: &Schema, b: &Schema) -> Schema {
+fn union_schema(a: &Schema, b: &Schema) -> Schema {
     let mut both = Schema::default();
     both.open = a.open || b.open;
-    both.take_labels(if a.has_labels() { a } else { b });
+    both.copy_labels(if a.has_labels() { a } else { b });
     for field in a.iter() {
         let (ty, presence) = match b.get(field.field) {
             Some(other) if other.ty == field.ty && other.presence == field.presence => {

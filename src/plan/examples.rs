@@ -40,7 +40,7 @@ pub(super) fn add(shape: &PipelineFile, kinds: &ComponentKinds, diags: &mut Diag
     let sources = shape.sources.iter().map(|entry| (entry, &kinds.sources));
     let sinks = shape.sinks.iter().map(|entry| (entry, &kinds.sinks));
     for (entry, kinds) in stages.chain(sources).chain(sinks) {
-        if !entry.good {
+        if !entry.valid {
             add_to(entry, &kinds[entry.kind], diags);
         }
     }
@@ -51,7 +51,7 @@ fn add_to(entry: &Component, kind: &ComponentKind, diags: &mut Diags) {
     let is_open = |help: &Option<String>| help.as_ref().is_none_or(|help| help.starts_with("expected one of: "));
     let finding = diags.findings.iter_mut().find(|finding| {
         let is_open = finding.severity == Severity::Error && is_open(&finding.help);
-        is_open && holds(&entry.settings.range, &finding.range)
+        is_open && contains(&entry.settings.range, &finding.range)
     });
     if let Some(finding) = finding
         && let Some(example) = nearest(entry, kind, &finding.range)
@@ -63,38 +63,38 @@ fn add_to(entry: &Component, kind: &ComponentKind, diags: &mut Diags) {
 
 /// Returns the example for the innermost setting around `location`. An outer setting's example must contain the inner
 /// keys.
-fn nearest(entry: &Component, kind: &ComponentKind, place: &Range<usize>) -> Option<String> {
+fn nearest(entry: &Component, kind: &ComponentKind, location: &Range<usize>) -> Option<String> {
     let mut path = vec![kind.name];
-    keys_to(&entry.settings, place, &mut path);
+    keys_to(&entry.settings, location, &mut path);
     // Within a kind, only nested settings need an example.
-    let shows = |at: usize, example: &String| at == 0 || example.contains(['{', '[']);
+    let is_useful = |at: usize, example: &String| at == 0 || example.contains(['{', '[']);
     let found = path
         .iter()
         .enumerate()
         .rev()
-        .find_map(|(at, key)| Some((at, example(kind, key).filter(|example| shows(at, example))?)));
+        .find_map(|(at, key)| Some((at, example(kind, key).filter(|example| is_useful(at, example))?)));
     let (at, example) = found?;
     path[at + 1..].iter().all(|key| example.contains(&format!("{key}:"))).then_some(example)
 }
 
 /// Collects the keys whose values contain `location`, outermost first.
-fn keys_to<'a>(node: &'a Node, place: &Range<usize>, path: &mut Vec<&'a str>) {
+fn keys_to<'a>(node: &'a Node, location: &Range<usize>, path: &mut Vec<&'a str>) {
     match &node.value {
         NodeValue::Map(entries) => {
-            if let Some((key, _, value)) = entries.iter().find(|(_, _, value)| holds(&value.range, place)) {
+            if let Some((key, _, value)) = entries.iter().find(|(_, _, value)| contains(&value.range, location)) {
                 path.push(key);
-                keys_to(value, place, path);
+                keys_to(value, location, path);
             }
         }
         NodeValue::List(items) => {
-            if let Some(item) = items.iter().find(|item| holds(&item.range, place)) {
-                keys_to(item, place, path);
+            if let Some(item) = items.iter().find(|item| contains(&item.range, location)) {
+                keys_to(item, location, path);
             }
         }
         _ => {}
     }
 }
 
-fn holds(outer: &Range<usize>, inner: &Range<usize>) -> bool {
+fn contains(outer: &Range<usize>, inner: &Range<usize>) -> bool {
     outer.start <= inner.start && inner.end <= outer.end
 }

@@ -17,7 +17,7 @@ pub struct PlanExplanation {
     sources: Vec<(String, &'static str)>,
     main: StagePath,
     branches: Vec<(String, &'static str, StagePath)>,
-    needles: Option<(String, String)>,
+    prefilter: Option<(String, String)>,
     reasons: Vec<String>,
 }
 
@@ -40,22 +40,22 @@ impl PlanExplanation {
     ) {
         self.name.clone_from(&plan.name);
         self.sources = plan.sources.iter().map(|source| (source.name.clone(), source.kind)).collect();
-        let way = |stages: Vec<&super::PlannedStage>, inputs: Option<&StageInputs>| StagePath {
+        let to_path = |stages: Vec<&super::PlannedStage>, inputs: Option<&StageInputs>| StagePath {
             late_of: None,
             stages: stages.iter().map(|stage| stage.kind).collect(),
             schemas: inputs.map(|inputs| inputs.schemas.clone()).unwrap_or_default(),
         };
-        self.main = way(plan.stages.iter().collect(), inputs.first());
+        self.main = to_path(plan.stages.iter().collect(), inputs.first());
         self.branches = plan
             .branches
             .iter()
             .enumerate()
             .map(|(at, branch)| {
-                let way = way(branch.way().chain(&branch.behind).collect(), inputs.get(at + 1));
-                (branch.name.clone(), branch.kind, StagePath { late_of: branch.late_of.clone(), ..way })
+                let path = to_path(branch.input_stages().chain(&branch.downstream).collect(), inputs.get(at + 1));
+                (branch.name.clone(), branch.kind, StagePath { late_of: branch.late_of.clone(), ..path })
             })
             .collect();
-        self.needles = pushdown.guarded.map(|(at, needles)| {
+        self.prefilter = pushdown.prefilter.map(|(at, needles)| {
             (format!("stage {} ({})", at + 1, plan.stages[at].kind), secrets.mask(&needles.to_string()))
         });
         self.reasons = pushdown.reasons.iter().map(|reason| secrets.mask(reason)).collect();
@@ -75,12 +75,12 @@ impl PlanExplanation {
         }
         write_schema(&mut out, "  ", self.main.schemas.first());
         write_stages(&mut out, "  ", &self.main);
-        for (name, kind, way) in &self.branches {
-            let gets = way.late_of.as_ref().map(|of| format!(", which gets the late events of {of}"));
+        for (name, kind, path) in &self.branches {
+            let gets = path.late_of.as_ref().map(|of| format!(", which gets the late events of {of}"));
             let _ = writeln!(out, "  sink {name}: {kind}{}", gets.unwrap_or_default());
-            write_stages(&mut out, "    ", way);
+            write_stages(&mut out, "    ", path);
         }
-        match &self.needles {
+        match &self.prefilter {
             Some((stage, needles)) => {
                 let _ = writeln!(out, "  searched before parsing, by {stage}: {needles}");
             }
@@ -94,18 +94,18 @@ impl PlanExplanation {
 
     /// Renders the explanation as JSON.
     pub fn to_json(&self) -> Value {
-        let way = |way: &StagePath| -> Vec<Value> {
-            way.stages
+        let stages_to_json = |stages_to_json: &StagePath| -> Vec<Value> {
+            stages_to_json.stages
                 .iter()
                 .enumerate()
-                .map(|(at, kind)| json!({ "kind": kind, "schema": way.schemas.get(at + 1).map(schema_to_json) }))
+                .map(|(at, kind)| json!({ "kind": kind, "schema": stages_to_json.schemas.get(at + 1).map(schema_to_json) }))
                 .collect()
         };
         let sinks: Vec<Value> = self
             .branches
             .iter()
             .map(|(name, kind, own)| {
-                let mut sink = json!({ "name": name, "kind": kind, "stages": way(own) });
+                let mut sink = json!({ "name": name, "kind": kind, "stages": stages_to_json(own) });
                 if let Some(of) = &own.late_of {
                     sink["late_of"] = json!(of);
                 }
@@ -118,18 +118,18 @@ impl PlanExplanation {
             "name": self.name,
             "sources": sources,
             "schema": self.main.schemas.first().map(schema_to_json),
-            "stages": way(&self.main),
+            "stages": stages_to_json(&self.main),
             "sinks": sinks,
-            "searched": self.needles.as_ref().map(|(stage, needles)| json!({ "by": stage, "needles": needles })),
+            "searched": self.prefilter.as_ref().map(|(stage, needles)| json!({ "by": stage, "needles": needles })),
             "not_searched": self.reasons,
         })
     }
 }
 
-fn write_stages(out: &mut String, indent: &str, way: &StagePath) {
-    for (at, kind) in way.stages.iter().enumerate() {
+fn write_stages(out: &mut String, indent: &str, path: &StagePath) {
+    for (at, kind) in path.stages.iter().enumerate() {
         let _ = writeln!(out, "{indent}stage {}: {kind}", at + 1);
-        let (before, after) = (way.schemas.get(at), way.schemas.get(at + 1));
+        let (before, after) = (path.schemas.get(at), path.schemas.get(at + 1));
         if before.zip(after).is_none_or(|(before, after)| is_same(before, after)) {
             let _ = writeln!(out, "{indent}  the same fields");
         } else {
@@ -140,7 +140,7 @@ fn write_stages(out: &mut String, indent: &str, way: &StagePath) {
 
 /// Whether two schemas are equal for display purposes.
 fn is_same(before: &Schema, after: &Schema) -> bool {
-    (before.open, before.sifted) == (after.open, after.sifted) && before.iter().eq(after.iter())
+    (before.open, before.filtered) == (after.open, after.filtered) && before.iter().eq(after.iter())
 }
 
 fn write_schema(out: &mut String, indent: &str, schema: Option<&Schema>) {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::{Branch, Plan, PlannedSource};
 use crate::config::Diags;
-use crate::config::canonical_path::location;
+use crate::config::canonical_path::resolve_path;
 use crate::config::pipeline_file::Component;
 use crate::output::{AnySink, Sink};
 
@@ -20,38 +20,38 @@ pub(super) fn check(
     for branch in branches {
         let AnySink::Sink(sink) = &branch.sink else { continue };
         let Some(entry) = entries.iter().find(|entry| entry.name == branch.name) else { continue };
-        let files = files_of(sink.as_ref());
-        let place = entry.settings().range_at(&["path"]);
-        let reads = |path: &PathBuf| sources.iter().find_map(|planned| planned.source.reads(path));
+        let files = output_files(sink.as_ref());
+        let range = entry.settings().range_at(&["path"]);
+        let reads = |path: &PathBuf| sources.iter().find_map(|planned| planned.source.matching_pattern(path));
         if let Some(pattern) = files.iter().find_map(reads) {
             let message = format!("this output file is also read as input by `{pattern}`");
             let help = "write to another file, or exclude this one from the source";
-            diags.error(place.clone(), message, "also an input", Some(help.into()));
+            diags.error(range.clone(), message, "also an input", Some(help.into()));
         }
-        let files: Vec<PathBuf> = files.iter().map(|path| location(path)).collect();
+        let files: Vec<PathBuf> = files.iter().map(|path| resolve_path(path)).collect();
         if let Some((_, other)) = written.iter().find(|(path, _)| files.contains(path)) {
             let help = Some("give each its own file".into());
-            diags.error(place, format!("sink `{other}` writes to this file too"), "already in use", help);
+            diags.error(range, format!("sink `{other}` writes to this file too"), "already in use", help);
         }
         written.extend(files.into_iter().map(|path| (path, branch.name.as_str())));
     }
 }
 
 /// Returns the regular files that a sink writes.
-fn files_of(sink: &dyn Sink) -> Vec<PathBuf> {
-    let mut files = sink.writes();
+fn output_files(sink: &dyn Sink) -> Vec<PathBuf> {
+    let mut files = sink.output_paths();
     files.retain(|path| may_be_file(path));
     files
 }
 
 /// Returns an error message if two sinks of these pipelines write to the same file.
-pub fn written_twice(plans: &[Plan]) -> Option<String> {
+pub fn find_output_conflict(plans: &[Plan]) -> Option<String> {
     let mut taken: HashMap<PathBuf, (&str, &str)> = HashMap::new();
     for plan in plans {
         for branch in &plan.branches {
             let AnySink::Sink(sink) = &branch.sink else { continue };
-            for path in files_of(sink.as_ref()) {
-                let Some((pipeline, other)) = taken.insert(location(&path), (&plan.name, &branch.name))
+            for path in output_files(sink.as_ref()) {
+                let Some((pipeline, other)) = taken.insert(resolve_path(&path), (&plan.name, &branch.name))
                 else {
                     continue;
                 };
@@ -69,5 +69,5 @@ pub fn written_twice(plans: &[Plan]) -> Option<String> {
 
 /// Whether a path is, or may become, a regular file. Devices and pipes can have several writers.
 fn may_be_file(path: &Path) -> bool {
-    path.metadata().map_or(true, |there| there.is_file())
+    path.metadata().map_or(true, |metadata| metadata.is_file())
 }

@@ -19,7 +19,7 @@ use crate::stages::Stage;
 use crate::stages::aggregator::DynAggregator;
 
 pub use build::{CheckOptions, CheckedPipeline, LoadError, PipelineText};
-pub use file_conflicts::written_twice;
+pub use file_conflicts::find_output_conflict;
 
 /// A pipeline that has passed every check.
 pub struct Plan {
@@ -66,9 +66,9 @@ pub struct Branch {
     /// The branch's stages up to the aggregator, if any.
     pub stages: Vec<PlannedStage>,
     /// The aggregator that consumes the events; the sink then receives its output.
-    pub fold: Option<PlannedStage>,
+    pub aggregator: Option<PlannedStage>,
     /// Stages after the aggregator, which process its emitted events.
-    pub behind: Vec<PlannedStage>,
+    pub downstream: Vec<PlannedStage>,
     /// If set, this branch receives only the late events of the named sink, and nothing from the sources.
     pub late_of: Option<String>,
     /// Request settings of a network sink.
@@ -81,14 +81,14 @@ pub struct Branch {
 
 impl Branch {
     /// Iterates in order over the stages that see source events, including the aggregator.
-    pub fn way(&self) -> impl Iterator<Item = &PlannedStage> {
-        self.stages.iter().chain(&self.fold)
+    pub fn input_stages(&self) -> impl Iterator<Item = &PlannedStage> {
+        self.stages.iter().chain(&self.aggregator)
     }
 
     /// Returns the branch's aggregator, if any.
-    pub fn fold(&self) -> Option<&dyn DynAggregator> {
-        match &self.fold.as_ref()?.stage {
-            Stage::Fold(fold) => Some(fold.as_ref()),
+    pub fn aggregator(&self) -> Option<&dyn DynAggregator> {
+        match &self.aggregator.as_ref()?.stage {
+            Stage::Aggregator(aggregator) => Some(aggregator.as_ref()),
             Stage::Map(_) | Stage::Scan(_) => None,
         }
     }

@@ -16,7 +16,7 @@ use crate::stages::prefilter::{PushdownHint, RequiredLiterals};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PushdownPlan {
     /// The zero-based index of the prefiltering stage, and its literals.
-    pub guarded: Option<(usize, RequiredLiterals)>,
+    pub prefilter: Option<(usize, RequiredLiterals)>,
     /// Why other conditions are not pushed down.
     pub reasons: Vec<String>,
 }
@@ -27,27 +27,27 @@ pub(super) fn decide(plan: &mut Plan, inputs: &[StageInputs]) -> PushdownPlan {
     let Some((main, branches)) = inputs.split_first() else { return decision };
     for at in 0..plan.stages.len() {
         let mut path = PushdownPath::default();
-        let needles = match path.pass(plan.stages[at + 1..].iter(), &main.schemas[at + 1..]) {
-            PushdownStep::Found(needles) => Some(needles),
+        let literals = match path.walk(plan.stages[at + 1..].iter(), &main.schemas[at + 1..]) {
+            PushdownStep::Found(literals) => Some(literals),
             PushdownStep::Blocked => None,
             PushdownStep::Through => in_every_branch(plan, branches, &path),
         };
-        let (needles, reasons) = match needles {
-            Some(needles) => (needles, path.reasons),
+        let (literals, reasons) = match literals {
+            Some(literals) => (literals, path.reasons),
             None => (RequiredLiterals::default(), path.reasons_with(plan, branches)),
         };
-        if needles.is_empty() {
+        if literals.is_empty() {
             if decision.reasons.is_empty() {
                 decision.reasons = reasons;
             }
             continue;
         }
-        if plan.stages[at].stage.guard(&needles) {
-            return PushdownPlan { guarded: Some((at, needles)), reasons };
+        if plan.stages[at].stage.push_down(&literals) {
+            return PushdownPlan { prefilter: Some((at, literals)), reasons };
         }
         // Report only the first stage that could not use the literals.
         if decision.reasons.is_empty() {
-            decision.reasons.push(format!("{}: does not search for {needles}", plan.stages[at].kind));
+            decision.reasons.push(format!("{}: does not search for {literals}", plan.stages[at].kind));
         }
     }
     if decision.reasons.is_empty() && !plan.stages.is_empty() {
@@ -60,13 +60,13 @@ pub(super) fn decide(plan: &mut Plan, inputs: &[StageInputs]) -> PushdownPlan {
 fn in_every_branch(plan: &Plan, inputs: &[StageInputs], path: &PushdownPath) -> Option<RequiredLiterals> {
     let mut all = RequiredLiterals::default();
     // Late events have passed another branch's stages.
-    let ways = plan.branches.iter().zip(inputs).filter(|(branch, _)| branch.late_of.is_none());
-    for (branch, input) in ways {
+    let branches = plan.branches.iter().zip(inputs).filter(|(branch, _)| branch.late_of.is_none());
+    for (branch, input) in branches {
         let mut own = path.clone();
-        match own.pass(branch.way(), &input.schemas) {
-            PushdownStep::Found(needles) => all.or(&needles),
+        match own.walk(branch.input_stages(), &input.schemas) {
+            PushdownStep::Found(literals) => all.or(&literals),
             PushdownStep::Through
-                if branch.fold.is_none()
+                if branch.aggregator.is_none()
                     && branch.sink.wants() == EventInterest::ToolEvents
                     && !own.passed.is_empty() =>
             {
@@ -93,27 +93,27 @@ struct PushdownPath {
     /// Records containing one of these literals may be modified along the path.
     passed: RequiredLiterals,
     /// The same literals by stage kind, for conditions on the fields that the stage adds.
-    made: HashMap<&'static str, RequiredLiterals>,
+    by_stage: HashMap<&'static str, RequiredLiterals>,
     reasons: Vec<String>,
 }
 
 impl PushdownPath {
-    fn pass<'a>(
+    fn walk<'a>(
         &mut self,
         stages: impl Iterator<Item = &'a PlannedStage>,
         schemas: &[Schema],
     ) -> PushdownStep {
         for (stage, input) in stages.zip(schemas) {
-            let made = &self.made;
-            match stage.stage.pushdown_hint(input, &|kind| made.get(kind).cloned()) {
+            let by_stage = &self.by_stage;
+            match stage.stage.pushdown_hint(input, &|kind| by_stage.get(kind).cloned()) {
                 PushdownHint::Adds => {}
-                PushdownHint::Passes(needles) => {
-                    self.passed.or(&needles);
-                    self.made.insert(stage.kind, needles);
+                PushdownHint::Passes(literals) => {
+                    self.passed.or(&literals);
+                    self.by_stage.insert(stage.kind, literals);
                 }
-                PushdownHint::Drops(Ok(mut needles)) => {
-                    needles.or(&self.passed);
-                    return PushdownStep::Found(needles);
+                PushdownHint::Drops(Ok(mut literals)) => {
+                    literals.or(&self.passed);
+                    return PushdownStep::Found(literals);
                 }
                 PushdownHint::Drops(Err(reason)) => self.reasons.push(format!("{}: {reason}", stage.kind)),
                 PushdownHint::Opaque(reason) => {
@@ -128,10 +128,10 @@ impl PushdownPath {
     /// Returns this path's reasons followed by those of the branches.
     fn reasons_with(mut self, plan: &Plan, inputs: &[StageInputs]) -> Vec<String> {
         let before = self.reasons.len();
-        let ways = plan.branches.iter().zip(inputs).filter(|(branch, _)| branch.late_of.is_none());
-        for (branch, input) in ways {
+        let branches = plan.branches.iter().zip(inputs).filter(|(branch, _)| branch.late_of.is_none());
+        for (branch, input) in branches {
             let mut own = PushdownPath { reasons: Vec::new(), ..self.clone() };
-            let step = own.pass(branch.way(), &input.schemas);
+            let step = own.walk(branch.input_stages(), &input.schemas);
             self.reasons.extend(own.reasons.into_iter().map(|reason| format!("{}: {reason}", branch.name)));
             if matches!(step, PushdownStep::Through)
                 && branch.sink.wants() == EventInterest::Everything

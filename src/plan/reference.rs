@@ -18,14 +18,14 @@ pub fn json_schema() -> Value {
         "items": { "oneOf": stages },
     });
     let mut own = Map::from_iter([("stages".to_owned(), list.clone())]);
-    for key in &kinds.beside_sinks {
-        own.insert(key.name.to_owned(), beside(key, &mut definitions));
+    for key in &kinds.sink_options {
+        own.insert(key.name.to_owned(), common_sink_setting(key, &mut definitions));
     }
     let sources = entries("source", &kinds.sources, &Map::new(), &mut definitions);
     let sinks = entries("sink", &kinds.sinks, &own, &mut definitions);
     let run = schemars::schema_for!(RunOptions).to_value();
     let mut properties = run["properties"].as_object().cloned().unwrap_or_default();
-    lift(&run, "run", &mut properties, &mut definitions);
+    hoist_definitions(&run, "run", &mut properties, &mut definitions);
     let named = |description: &str, entries: Vec<Value>| {
         json!({
             "description": description,
@@ -51,13 +51,13 @@ pub fn json_schema() -> Value {
 }
 
 /// Registers the schema of a setting common to sinks, such as `spool`, and returns a reference to it.
-fn beside(key: &ComponentKind, definitions: &mut Map<String, Value>) -> Value {
+fn common_sink_setting(key: &ComponentKind, definitions: &mut Map<String, Value>) -> Value {
     let schema = (key.schema)().to_value();
     let mut own = schema.as_object().cloned().unwrap_or_default();
     own.remove("$schema");
     own.remove("title");
     let name = format!("beside.{}", key.name);
-    lift(&schema, &name, &mut own, definitions);
+    hoist_definitions(&schema, &name, &mut own, definitions);
     own.remove("$defs");
     definitions.insert(name.clone(), Value::Object(own));
     json!({ "$ref": format!("#/$defs/{name}") })
@@ -65,9 +65,9 @@ fn beside(key: &ComponentKind, definitions: &mut Map<String, Value>) -> Value {
 
 /// One schema for each kind: an object with the kind's key.
 fn entries(
-    what: &str,
+    category: &str,
     kinds: &[ComponentKind],
-    beside: &Map<String, Value>,
+    common: &Map<String, Value>,
     definitions: &mut Map<String, Value>,
 ) -> Vec<Value> {
     let mut entries = Vec::new();
@@ -76,11 +76,11 @@ fn entries(
         let mut own = schema.as_object().cloned().unwrap_or_default();
         own.remove("$schema");
         own.remove("title");
-        let name = format!("{what}.{}", kind.name);
-        lift(&schema, &name, &mut own, definitions);
+        let name = format!("{category}.{}", kind.name);
+        hoist_definitions(&schema, &name, &mut own, definitions);
         own.remove("$defs");
         definitions.insert(name.clone(), Value::Object(own));
-        let mut properties = beside.clone();
+        let mut properties = common.clone();
         properties.insert(kind.name.to_owned(), json!({ "$ref": format!("#/$defs/{name}") }));
         entries.push(json!({
             "description": kind.summary,
@@ -94,20 +94,20 @@ fn entries(
 }
 
 /// Moves a subschema's definitions to the root, prefixing their names to avoid collisions.
-fn lift(schema: &Value, prefix: &str, part: &mut Map<String, Value>, definitions: &mut Map<String, Value>) {
+fn hoist_definitions(schema: &Value, prefix: &str, part: &mut Map<String, Value>, definitions: &mut Map<String, Value>) {
     let own = schema["$defs"].as_object().cloned().unwrap_or_default();
     let mut whole = Value::Object(std::mem::take(part));
-    point_at(&mut whole, prefix);
+    prefix_refs(&mut whole, prefix);
     if let Value::Object(members) = whole {
         *part = members;
     }
     for (name, mut definition) in own {
-        point_at(&mut definition, prefix);
+        prefix_refs(&mut definition, prefix);
         definitions.insert(format!("{prefix}.{name}"), definition);
     }
 }
 
-fn point_at(value: &mut Value, prefix: &str) {
+fn prefix_refs(value: &mut Value, prefix: &str) {
     match value {
         Value::Object(members) => {
             for (key, value) in members.iter_mut() {
@@ -117,11 +117,11 @@ fn point_at(value: &mut Value, prefix: &str) {
                             *target = format!("#/$defs/{prefix}.{name}");
                         }
                     }
-                    other => point_at(other, prefix),
+                    other => prefix_refs(other, prefix),
                 }
             }
         }
-        Value::Array(items) => items.iter_mut().for_each(|item| point_at(item, prefix)),
+        Value::Array(items) => items.iter_mut().for_each(|item| prefix_refs(item, prefix)),
         _ => {}
     }
 }
@@ -135,22 +135,22 @@ pub fn reference() -> String {
     let run = schemars::schema_for!(RunOptions).to_value();
     write_settings(&mut out, &run, &run);
     let lists = [("Source", &kinds.sources), ("Stage", &kinds.stages), ("Sink", &kinds.sinks)];
-    for (what, list) in lists {
-        let _ = writeln!(out, "## {what}s\n");
+    for (category, list) in lists {
+        let _ = writeln!(out, "## {category}s\n");
         out.push_str("| kind | what it does |\n| --- | --- |\n");
         for kind in list {
-            let anchor = format!("{}-{}", what.to_lowercase(), kind.name);
+            let anchor = format!("{}-{}", category.to_lowercase(), kind.name);
             let _ = writeln!(out, "| [`{}`](#{anchor}) | {} |", kind.name, cell(kind.summary));
         }
         out.push('\n');
         for kind in list {
-            write_kind(&mut out, what, kind);
+            write_kind(&mut out, category, kind);
         }
     }
     out.push_str("### Beside a sink's kind\n\n`stages:` lists stages that apply only to this sink.\n\n");
-    for key in &kinds.beside_sinks {
+    for key in &kinds.sink_options {
         let schema = (key.schema)().to_value();
-        let text = schema["description"].as_str().map_or_else(|| sentence(key.summary), one_line);
+        let text = schema["description"].as_str().map_or_else(|| capitalize(key.summary), one_line);
         let _ = writeln!(out, "#### `{}`\n\n{text}\n", key.name);
         write_settings(&mut out, &schema, &schema);
     }
@@ -160,15 +160,15 @@ pub fn reference() -> String {
     out
 }
 
-fn write_kind(out: &mut String, what: &str, kind: &ComponentKind) {
-    let _ = writeln!(out, "### {what} `{}`\n", kind.name);
+fn write_kind(out: &mut String, category: &str, kind: &ComponentKind) {
+    let _ = writeln!(out, "### {category} `{}`\n", kind.name);
     let schema = (kind.schema)().to_value();
     match schema["description"].as_str() {
         Some(text) => {
             let _ = writeln!(out, "{}\n", text.trim());
         }
         None => {
-            let _ = writeln!(out, "{}.\n", sentence(kind.summary));
+            let _ = writeln!(out, "{}.\n", capitalize(kind.summary));
         }
     }
     write_settings(out, &schema, &schema);
@@ -213,7 +213,7 @@ fn write_settings(out: &mut String, schema: &Value, root: &Value) {
             && !default.is_null()
             && !text.contains("efault")
         {
-            text = format!("{text} Default: `{}`.", bare(default));
+            text = format!("{text} Default: `{}`.", unquoted(default));
         }
         let _ = writeln!(out, "| `{name}` | {} | {} |", cell(&describe(property, root)), cell(text.trim()));
     }
@@ -268,7 +268,7 @@ fn describe(schema: &Value, root: &Value) -> String {
     }
     if let Some(words) = schema["enum"].as_array() {
         let words: Vec<String> =
-            words.iter().filter(|w| !w.is_null()).map(|w| format!("`{}`", bare(w))).collect();
+            words.iter().filter(|w| !w.is_null()).map(|w| format!("`{}`", unquoted(w))).collect();
         return words.join(", ");
     }
     let alternatives = alternatives(schema);
@@ -303,14 +303,14 @@ fn describe(schema: &Value, root: &Value) -> String {
     if names.is_empty() { "any".to_owned() } else { names.join(", ") }
 }
 
-fn bare(value: &Value) -> String {
+fn unquoted(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
         other => other.to_string(),
     }
 }
 
-fn sentence(text: &str) -> String {
+fn capitalize(text: &str) -> String {
     let mut letters = text.chars();
     letters.next().map_or(String::new(), |first| first.to_uppercase().chain(letters).collect())
 }

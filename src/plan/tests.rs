@@ -9,7 +9,7 @@ fn build(text: &str) -> CheckedPipeline {
     Plan::from_text("test.yaml", text, &CheckOptions { variables: &variables, pushdown: true })
 }
 
-fn good(text: &str) -> CheckedPipeline {
+fn build_valid(text: &str) -> CheckedPipeline {
     let checked = build(text);
     assert!(checked.plan.is_some(), "{text}\n{}", checked.report.to_text(ReportStyle::default()));
     checked
@@ -33,7 +33,7 @@ sinks:
   out: { blackhole: {} }
   other: { stages: [ { filter: level == FATAL } ], blackhole: {} }
 ";
-    let plan = good(text).plan.unwrap();
+    let plan = build_valid(text).plan.unwrap();
     assert_eq!(plan.name, "demo");
     assert_eq!(
         plan.run,
@@ -58,7 +58,7 @@ sinks:
 
 #[test]
 fn state_key_changes_only_with_the_settings() {
-    let key = |text: &str| good(text).plan.unwrap().stages[0].key.clone();
+    let key = |text: &str| build_valid(text).plan.unwrap().stages[0].key.clone();
     let first = key(&with_stages("[ { filter: message contains 'abc' } ]"));
     assert_eq!(
         first,
@@ -70,7 +70,7 @@ fn state_key_changes_only_with_the_settings() {
 #[test]
 fn name_defaults_to_the_file_stem() {
     let text = with_stages("[]");
-    assert_eq!(good(&text).plan.unwrap().name, "test");
+    assert_eq!(build_valid(&text).plan.unwrap().name, "test");
     let document = |name: &str| PipelineText { name: name.into(), folder: "".into(), text: text.clone() };
     for (file, name) in [("/etc/my pipe.yaml", "my_pipe"), ("..", "pipeline"), ("-", "-")] {
         let plan = Plan::build(&document(file), &CheckOptions::default()).plan.unwrap();
@@ -100,8 +100,8 @@ fn pipelines_cannot_share_an_output_file() {
         let document = PipelineText { name: name.into(), folder: dir.path().to_owned(), text };
         Plan::build(&document, &CheckOptions::default()).plan.unwrap()
     };
-    assert_eq!(written_twice(&[("a.yaml", "out.log"), ("c.yaml", "c.log")].map(plan)), None);
-    let said = written_twice(&[("a.yaml", "out.log"), ("b.yaml", "./out.log")].map(plan)).unwrap();
+    assert_eq!(find_output_conflict(&[("a.yaml", "out.log"), ("c.yaml", "c.log")].map(plan)), None);
+    let said = find_output_conflict(&[("a.yaml", "out.log"), ("b.yaml", "./out.log")].map(plan)).unwrap();
     assert!(
         said.starts_with("sink `kept` of pipeline `b` and sink `kept` of pipeline `a` write to"),
         "{said}"
@@ -139,13 +139,13 @@ fn pushdown_applies_only_if_output_is_unchanged() {
         ("{ parse: auto }, { filter: not message contains 'abc' }", None),
         ("{ parse: auto }", None),
     ] {
-        let checked = good(&with_stages(&format!("[ {stages} ]")));
+        let checked = build_valid(&with_stages(&format!("[ {stages} ]")));
         let plan = checked.explain.to_json();
         assert_eq!(plan["searched"]["needles"].as_str(), searched, "{stages}: {plan:#}");
         assert!(searched.is_some() || !plan["not_searched"].as_array().unwrap().is_empty(), "{stages}");
     }
     // The literals of `extract` are searched in addition to the filter's.
-    let checked = good(&with_stages(&format!(
+    let checked = build_valid(&with_stages(&format!(
         "[ {tools}, {{ filter: message contains 'abc' or exists(tool.name) }} ]"
     )));
     let needles = checked.explain.to_json()["searched"]["needles"].as_str().unwrap_or("").to_owned();
@@ -159,17 +159,17 @@ fn pushdown_combines_the_filters_of_all_sinks() {
   a: {{ stages: [ {{ filter: message contains 'alpha' }} ], blackhole: {{}} }}
   b: {{ stages: [ {{ filter: message contains 'beta' }} ], blackhole: {{}} }}\n"
     );
-    let plan = good(&text).explain.to_json();
+    let plan = build_valid(&text).explain.to_json();
     assert_eq!(plan["searched"]["needles"], "\"alpha\", \"beta\"");
     let all = format!("{text}  c: {{ blackhole: {{}} }}\n");
-    let plan = good(&all).explain.to_json();
+    let plan = build_valid(&all).explain.to_json();
     assert_eq!(plan["searched"], serde_json::Value::Null);
     assert!(plan["not_searched"].to_string().contains("c: the sink takes every event"), "{plan:#}");
 }
 
 #[test]
 fn explanations_mask_variable_values() {
-    let checked = good(&with_stages("[ { parse: auto }, { filter: \"message contains '${NEEDLE}'\" } ]"));
+    let checked = build_valid(&with_stages("[ { parse: auto }, { filter: \"message contains '${NEEDLE}'\" } ]"));
     let text = checked.explain.to_text();
     assert!(text.contains("searched before parsing, by stage 1 (parse): \"${NEEDLE}\""), "{text}");
     assert!(!text.contains("secretword"));
@@ -243,7 +243,7 @@ fn conditions_that_drop_more_than_intended_cause_a_warning() {
         ("{ filter: labels.team == 'x' }, { keep: [labels.team] }, { filter: labels.team == 'x' }", vec![]),
         ("{ parse: auto }, { filter: \"labels.team == 'core-platform'\" }", vec![]),
     ] {
-        let checked = good(&with_stages(&format!("[ {stages} ]")));
+        let checked = build_valid(&with_stages(&format!("[ {stages} ]")));
         let said: Vec<&str> = checked.report.findings.iter().map(|found| found.message.as_str()).collect();
         assert_eq!(said.len(), warnings.len(), "{stages}: {said:?}");
         assert!(said.iter().zip(&warnings).all(|(said, part)| said.contains(part)), "{stages}: {said:?}");

@@ -43,9 +43,9 @@ pub struct TlsFiles {
 
 impl TlsFiles {
     /// Uses whichever of `ca.pem`, `cert.pem` and `key.pem` exist in a directory.
-    pub fn in_folder(folder: &Path) -> TlsFiles {
-        let there = |name: &str| Some(folder.join(name)).filter(|path| path.exists());
-        TlsFiles { ca: there("ca.pem"), client: there("cert.pem").zip(there("key.pem")) }
+    pub fn from_dir(dir: &Path) -> TlsFiles {
+        let existing = |name: &str| Some(dir.join(name)).filter(|path| path.exists());
+        TlsFiles { ca: existing("ca.pem"), client: existing("cert.pem").zip(existing("key.pem")) }
     }
 }
 
@@ -90,12 +90,12 @@ fn to_tls(text: &str, rest: &str, files: TlsFiles) -> Result<Address, String> {
 
 fn host_and_port(text: &str, rest: &str, default: u16) -> Result<(String, u16), String> {
     let rest = rest.strip_suffix('/').unwrap_or(rest);
-    let wrong = |what: &str| format!("'{text}' is not a container engine address: {what}");
+    let invalid = |what: &str| format!("'{text}' is not a container engine address: {what}");
     if rest.contains('/') {
-        return Err(wrong("it has a path after the port"));
+        return Err(invalid("it has a path after the port"));
     }
     let (host, port) = if let Some(inside) = rest.strip_prefix('[') {
-        let (host, port) = inside.split_once(']').ok_or_else(|| wrong("`]` is missing"))?;
+        let (host, port) = inside.split_once(']').ok_or_else(|| invalid("`]` is missing"))?;
         (host, port.strip_prefix(':'))
     } else {
         match rest.split_once(':') {
@@ -105,12 +105,12 @@ fn host_and_port(text: &str, rest: &str, default: u16) -> Result<(String, u16), 
     };
     let port = match port {
         None => default,
-        Some(port) => port.parse().map_err(|_| wrong("the port must be a number up to 65535"))?,
+        Some(port) => port.parse().map_err(|_| invalid("the port must be a number up to 65535"))?,
     };
     // `tcp://:2375` means localhost.
     let host = if host.is_empty() { "localhost" } else { host };
     if host.contains(|c: char| c.is_whitespace() || c.is_control()) {
-        return Err(wrong("it contains whitespace"));
+        return Err(invalid("it contains whitespace"));
     }
     Ok((host.to_owned(), port))
 }

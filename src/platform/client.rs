@@ -23,19 +23,19 @@ use super::api_types::{ApiError, SystemInfo, VersionInfo};
 use connect::Dialer;
 pub(super) use connect::tls_config;
 pub use error::ClientError;
-pub(crate) use error::to_reason;
+pub(crate) use error::describe_io_error;
 
 /// Oldest supported API version.
-const OLDEST: ApiVersion = ApiVersion { major: 1, minor: 24 };
+const MIN_API_VERSION: ApiVersion = ApiVersion { major: 1, minor: 24 };
 
 /// Newest API version with known response formats.
-const NEWEST: ApiVersion = ApiVersion { major: 1, minor: 47 };
+const MAX_API_VERSION: ApiVersion = ApiVersion { major: 1, minor: 47 };
 
 /// Size limit for `/version` and `/info` responses.
-const SMALL: usize = 1 << 20;
+const MAX_INFO_BYTES: usize = 1 << 20;
 
 /// Size limit for an error body.
-const COMPLAINT: usize = 16 << 10;
+const MAX_ERROR_BYTES: usize = 16 << 10;
 
 /// Client timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,23 +43,23 @@ pub struct Timeouts {
     /// Connect timeout, including the TLS handshake.
     pub connect: Duration,
     /// Maximum wait for the start of a response and between two reads.
-    pub silence: Duration,
+    pub read: Duration,
 }
 
 impl Default for Timeouts {
     fn default() -> Self {
         // A busy engine takes seconds to list thousands of containers, and tens of seconds with layer sizes.
-        Timeouts { connect: Duration::from_secs(5), silence: Duration::from_secs(60) }
+        Timeouts { connect: Duration::from_secs(5), read: Duration::from_secs(60) }
     }
 }
 
 /// Whether the read timeout applies to a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SilencePolicy {
+pub enum ReadTimeout {
     /// An ordinary response: fails after [`Timeouts::read`] without data.
-    Answer,
+    Enabled,
     /// A followed response (`follow=1`, `/events`): may idle indefinitely, even before its headers.
-    Endless,
+    Disabled,
 }
 
 /// A version of the engine's API.
@@ -117,7 +117,7 @@ impl fmt::Display for EngineProduct {
 #[derive(Clone)]
 pub struct Client {
     inner: Arc<ClientState>,
-    patience: Timeouts,
+    timeouts: Timeouts,
 }
 
 struct ClientState {
@@ -135,31 +135,31 @@ impl fmt::Debug for Client {
 
 impl Client {
     /// Connects and negotiates the API version. Like all requests, this needs a tokio runtime.
-    pub async fn connect(address: &Address, patience: Timeouts) -> Result<Client, ClientError> {
+    pub async fn connect(address: &Address, timeouts: Timeouts) -> Result<Client, ClientError> {
         let dialer = Dialer::new(address)?;
-        let answer = ask(&dialer, patience, "/version", SilencePolicy::Answer).await?.checked().await?;
-        let (asked, host) = (answer.body.asked.clone(), answer.body.host.clone());
-        let said: VersionInfo = decode(&answer.read_all(SMALL).await?, &host, &asked)?;
-        let no_engine = |why: &str| ClientError::Garbage { host, asked, why: why.to_owned() };
-        let api = said.api_version.as_deref().and_then(ApiVersion::parse);
-        let Some(api) = api else { return Err(no_engine("the API version is missing")) };
-        let least = said.min_api_version.as_deref().and_then(ApiVersion::parse).unwrap_or(OLDEST);
-        let Some(api) = agree(api, least) else {
-            return Err(ClientError::Version { host: address.to_string(), theirs: api, oldest: OLDEST });
+        let response = request(&dialer, timeouts, "/version", ReadTimeout::Enabled).await?.error_for_status().await?;
+        let (asked, host) = (response.body.asked.clone(), response.body.host.clone());
+        let info: VersionInfo = decode(&response.read_all(MAX_INFO_BYTES).await?, &host, &asked)?;
+        let invalid = |why: &str| ClientError::InvalidResponse { host, asked, why: why.to_owned() };
+        let api = info.api_version.as_deref().and_then(ApiVersion::parse);
+        let Some(api) = api else { return Err(invalid("the API version is missing")) };
+        let min_api = info.min_api_version.as_deref().and_then(ApiVersion::parse).unwrap_or(MIN_API_VERSION);
+        let Some(api) = negotiate_version(api, min_api) else {
+            return Err(ClientError::Version { host: address.to_string(), theirs: api, oldest: MIN_API_VERSION });
         };
-        let podman = said.components.iter().filter_map(|c| c.name.as_deref()).any(|n| n.contains("Podman"));
+        let podman = info.components.iter().filter_map(|c| c.name.as_deref()).any(|n| n.contains("Podman"));
         let inner = ClientState {
             dialer,
             product: if podman { EngineProduct::Podman } else { EngineProduct::Docker },
-            version: said.version.unwrap_or_default(),
+            version: info.version.unwrap_or_default(),
             api,
         };
-        Ok(Client { inner: Arc::new(inner), patience })
+        Ok(Client { inner: Arc::new(inner), timeouts })
     }
 
     /// Returns the client with different timeouts.
-    pub fn with_patience(self, patience: Timeouts) -> Client {
-        Client { patience, ..self }
+    pub fn with_timeouts(self, timeouts: Timeouts) -> Client {
+        Client { timeouts, ..self }
     }
 
     /// The engine's address.
@@ -184,64 +184,64 @@ impl Client {
 
     /// Requests a path without the version prefix, such as `/containers/ID/logs?stdout=1`. The response may have any
     /// status; see [`Response::error_for_status`].
-    pub async fn get(&self, path: &str, wait: SilencePolicy) -> Result<Response, ClientError> {
+    pub async fn get(&self, path: &str, wait: ReadTimeout) -> Result<Response, ClientError> {
         let path = format!("/v{}{path}", self.inner.api);
-        ask(&self.inner.dialer, self.patience, &path, wait).await
+        request(&self.inner.dialer, self.timeouts, &path, wait).await
     }
 
     /// Requests a path and decodes a JSON response of at most `limit` bytes.
     pub async fn get_json<T: DeserializeOwned>(&self, path: &str, limit: usize) -> Result<T, ClientError> {
-        let answer = self.get(path, SilencePolicy::Answer).await?.checked().await?;
-        let (asked, host) = (answer.body.asked.clone(), answer.body.host.clone());
-        decode(&answer.read_all(limit).await?, &host, &asked)
+        let response = self.get(path, ReadTimeout::Enabled).await?.error_for_status().await?;
+        let (asked, host) = (response.body.asked.clone(), response.body.host.clone());
+        decode(&response.read_all(limit).await?, &host, &asked)
     }
 
     /// Fetches information about the engine's host.
     pub async fn info(&self) -> Result<SystemInfo, ClientError> {
-        self.get_json("/info", SMALL).await
+        self.get_json("/info", MAX_INFO_BYTES).await
     }
 }
 
 /// The newest version that both sides support, if any. If the engine has dropped all known versions, uses its oldest:
 /// the fields mcpp reads have been stable across versions.
-fn agree(theirs: ApiVersion, least: ApiVersion) -> Option<ApiVersion> {
-    (theirs >= OLDEST).then(|| theirs.min(NEWEST).max(least))
+fn negotiate_version(theirs: ApiVersion, their_min: ApiVersion) -> Option<ApiVersion> {
+    (theirs >= MIN_API_VERSION).then(|| theirs.min(MAX_API_VERSION).max(their_min))
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8], host: &str, asked: &str) -> Result<T, ClientError> {
-    let garbage = |cause: serde_json::Error| ClientError::Garbage {
+    let invalid = |cause: serde_json::Error| ClientError::InvalidResponse {
         host: host.to_owned(),
         asked: asked.to_owned(),
         why: cause.to_string(),
     };
     if let Err(first) = std::str::from_utf8(bytes) {
         tracing::debug!(asked, at = first.valid_up_to(), "container engine response contains invalid UTF-8");
-        return serde_json::from_str(&String::from_utf8_lossy(bytes)).map_err(garbage);
+        return serde_json::from_str(&String::from_utf8_lossy(bytes)).map_err(invalid);
     }
-    serde_json::from_slice(bytes).map_err(garbage)
+    serde_json::from_slice(bytes).map_err(invalid)
 }
 
-async fn ask(
+async fn request(
     dialer: &Dialer,
-    patience: Timeouts,
+    timeouts: Timeouts,
     path: &str,
-    wait: SilencePolicy,
+    wait: ReadTimeout,
 ) -> Result<Response, ClientError> {
     let (host, asked) = (dialer.address().to_string(), path.to_owned());
     if path.bytes().any(|byte| !byte.is_ascii_graphic()) {
-        return Err(ClientError::Garbage { host, asked, why: "the request path contains invalid characters".to_owned() });
+        return Err(ClientError::InvalidResponse { host, asked, why: "the request path contains invalid characters".to_owned() });
     }
-    let connection = dialer.dial(patience.connect).await?;
-    let silence = (wait == SilencePolicy::Answer).then_some(patience.silence);
-    let Some(answer) = limited(silence, response::ask(connection, path)).await else {
-        return Err(ClientError::Silent { host, asked, after: patience.silence });
+    let connection = dialer.dial(timeouts.connect).await?;
+    let read_timeout = (wait == ReadTimeout::Enabled).then_some(timeouts.read);
+    let Some(result) = with_timeout(read_timeout, response::get(connection, path)).await else {
+        return Err(ClientError::Timeout { host, asked, after: timeouts.read });
     };
-    let (status, stream) = answer.map_err(|cause| ClientError::from_http(&host, path, cause))?;
-    Ok(Response { status, body: ResponseBody { stream, silence, host, asked } })
+    let (status, stream) = result.map_err(|cause| ClientError::from_http(&host, path, cause))?;
+    Ok(Response { status, body: ResponseBody { stream, read_timeout, host, asked } })
 }
 
 /// Waits for at most `limit`, if there is one.
-async fn limited<T>(limit: Option<Duration>, future: impl Future<Output = T>) -> Option<T> {
+async fn with_timeout<T>(limit: Option<Duration>, future: impl Future<Output = T>) -> Option<T> {
     match limit {
         Some(limit) => tokio::time::timeout(limit, future).await.ok(),
         None => Some(future.await),
@@ -258,14 +258,14 @@ pub struct Response {
 
 impl Response {
     /// Turns a non-2xx response into the matching error, with the engine's message.
-    pub async fn checked(self) -> Result<Response, ClientError> {
+    pub async fn error_for_status(self) -> Result<Response, ClientError> {
         if (200..300).contains(&self.status) {
             return Ok(self);
         }
         let (status, host, asked) = (self.status, self.body.host.clone(), self.body.asked.clone());
-        let text = self.read_start(COMPLAINT).await;
-        let complaint: ApiError = serde_json::from_slice(&text).unwrap_or_default();
-        let message = complaint.message.unwrap_or_else(|| String::from_utf8_lossy(&text).trim().to_owned());
+        let text = self.read_start(MAX_ERROR_BYTES).await;
+        let api_error: ApiError = serde_json::from_slice(&text).unwrap_or_default();
+        let message = api_error.message.unwrap_or_else(|| String::from_utf8_lossy(&text).trim().to_owned());
         Err(ClientError::from_status(host, asked, status, message))
     }
 
@@ -293,7 +293,7 @@ impl Response {
 /// A streamed response body. Dropping it closes the connection.
 pub struct ResponseBody {
     stream: response::BodyStream,
-    silence: Option<Duration>,
+    read_timeout: Option<Duration>,
     host: String,
     asked: String,
 }
@@ -301,35 +301,35 @@ pub struct ResponseBody {
 impl ResponseBody {
     /// Waits for data and appends it to `out`. Returns `false` at the end of the body. Cancel safe.
     pub async fn read(&mut self, out: &mut Vec<u8>) -> Result<bool, ClientError> {
-        match limited(self.silence, self.stream.read(out)).await {
+        match with_timeout(self.read_timeout, self.stream.read(out)).await {
             Some(more) => more.map_err(|cause| ClientError::from_http(&self.host, &self.asked, cause)),
             None => {
                 let (host, asked) = (self.host.clone(), self.asked.clone());
-                Err(ClientError::Silent { host, asked, after: self.silence.unwrap_or_default() })
+                Err(ClientError::Timeout { host, asked, after: self.read_timeout.unwrap_or_default() })
             }
         }
     }
 
     /// Whether recent throughput is high enough that polling is cheaper than a wakeup per chunk.
-    pub fn is_flood(&self) -> bool {
-        self.stream.is_flood
+    pub fn is_high_volume(&self) -> bool {
+        self.stream.is_high_volume
     }
 
     /// Appends data to `out` until `time` has passed or `out` holds `limit` bytes. Returns `false` at the end of the
     /// body. Not cancel safe: cancelling makes the body unreadable.
-    pub async fn gather(
+    pub async fn read_coalesced(
         &mut self,
         out: &mut Vec<u8>,
         limit: usize,
         time: Duration,
     ) -> Result<bool, ClientError> {
-        let more = self.stream.gather(out, limit, time).await;
+        let more = self.stream.read_coalesced(out, limit, time).await;
         more.map_err(|cause| ClientError::from_http(&self.host, &self.asked, cause))
     }
 }
 
 /// Percent-encodes all but unreserved characters, for a path segment or query value.
-pub fn to_url(text: &str) -> String {
+pub fn percent_encode(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for byte in text.bytes() {
         if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b'~') {

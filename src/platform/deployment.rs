@@ -10,17 +10,17 @@ use std::net::IpAddr;
 use crate::event::{Nanos, Origin, SECOND, template_of, time};
 
 use super::api_types::{ContainerDetails, ContainerSummary, PortSummary};
-use super::client::{Client, ClientError, to_url};
+use super::client::{Client, ClientError, percent_encode};
 use super::events::ContainerEvent;
 
 /// Size limit for the container list. Ten thousand fully labelled containers use a tenth of it.
-const LIST: usize = 256 << 20;
+const MAX_LIST_BYTES: usize = 256 << 20;
 
 /// Size limit for an inspect response.
-const ONE: usize = 8 << 20;
+const MAX_INSPECT_BYTES: usize = 8 << 20;
 
 /// Allowlist for [`Details::variables`].
-const TELLING: [&str; 10] = [
+const ALLOWED_VARIABLES: [&str; 10] = [
     "COLUMNS",
     "GOLANG_VERSION",
     "JAVA_HOME",
@@ -116,7 +116,7 @@ pub struct Details {
 impl Details {
     /// The midpoint between the previous run and the latest one, if the container was restarted. The engine timestamps
     /// a run's first lines before its start time and its last lines after its finish time.
-    pub fn last_turn(&self) -> Option<Nanos> {
+    pub fn last_run_boundary(&self) -> Option<Nanos> {
         let (ended, began) = (self.finished?, self.started?);
         (0 < ended && ended < began).then_some(ended + (began - ended) / 2)
     }
@@ -148,7 +148,7 @@ pub enum ContainerState {
 
 impl ContainerState {
     /// Whether the container has running processes or is about to restart.
-    pub fn runs(&self) -> bool {
+    pub fn is_active(&self) -> bool {
         !matches!(
             self,
             ContainerState::Created
@@ -242,20 +242,20 @@ impl HealthCheck {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Port {
     /// Port inside the container.
-    pub inside: u16,
+    pub container_port: u16,
     /// `tcp` or `udp`.
     pub protocol: String,
     /// Host address and port, if published.
-    pub outside: Option<(String, u16)>,
+    pub published: Option<(String, u16)>,
 }
 
 impl Port {
-    fn from_listed(port: &PortSummary) -> Option<Port> {
+    fn from_summary(port: &PortSummary) -> Option<Port> {
         let number = |n: Option<i64>| n.and_then(|n| u16::try_from(n).ok()).filter(|n| *n > 0);
         Some(Port {
-            inside: number(port.private_port)?,
+            container_port: number(port.private_port)?,
             protocol: port.protocol.clone().unwrap_or_else(|| "tcp".to_owned()),
-            outside: number(port.public_port).map(|n| (port.address.clone().unwrap_or_default(), n)),
+            published: number(port.public_port).map(|n| (port.address.clone().unwrap_or_default(), n)),
         })
     }
 }
@@ -278,7 +278,7 @@ impl Deployment {
     }
 
     /// The engine's state name, or `failed` for a failed container.
-    pub fn state_word(&self) -> &str {
+    pub fn state_name(&self) -> &str {
         if self.has_failed() { "failed" } else { self.state.as_str() }
     }
 
@@ -300,50 +300,50 @@ impl Deployment {
     }
 
     /// Converts a list entry. Returns `None` without an id, since all further requests need it.
-    fn from_listed(listed: ContainerSummary) -> Option<Deployment> {
-        let id = listed.id?;
-        let status = listed.status;
-        let networks = listed.network_settings.networks;
+    fn from_summary(summary: ContainerSummary) -> Option<Deployment> {
+        let id = summary.id?;
+        let status = summary.status;
+        let networks = summary.network_settings.networks;
         let mut deployment = Deployment {
             // Legacy links give a container additional names, such as `/other/alias`.
-            name: own_name(&listed.names, &id),
-            image: listed.image,
-            state: ContainerState::parse(listed.state.as_deref().unwrap_or_default()),
+            name: primary_name(&summary.names, &id),
+            image: summary.image,
+            state: ContainerState::parse(summary.state.as_deref().unwrap_or_default()),
             health: status.as_deref().and_then(HealthCheck::from_status),
-            exit_code: status.as_deref().and_then(exit_code_in),
+            exit_code: status.as_deref().and_then(parse_exit_code),
             status,
-            created: listed.created.and_then(|seconds| seconds.checked_mul(SECOND)),
-            ports: listed.ports.iter().filter_map(Port::from_listed).collect(),
+            created: summary.created.and_then(|seconds| seconds.checked_mul(SECOND)),
+            ports: summary.ports.iter().filter_map(Port::from_summary).collect(),
             addresses: networks
                 .iter()
-                .filter_map(|(_, place)| place.address.as_ref()?.parse().ok())
+                .filter_map(|(_, network)| network.address.as_ref()?.parse().ok())
                 .collect(),
-            written: listed.size_rw.and_then(|bytes| u64::try_from(bytes).ok()),
+            written: summary.size_rw.and_then(|bytes| u64::try_from(bytes).ok()),
             id,
             ..Deployment::default()
         };
-        deployment.set_labels(listed.labels);
+        deployment.set_labels(summary.labels);
         Some(deployment)
     }
 
     /// Builds a deployment from the name, image and labels in a container event.
-    pub fn from_happening(happening: &ContainerEvent) -> Deployment {
+    pub fn from_event(event: &ContainerEvent) -> Deployment {
         let mut deployment = Deployment {
-            name: own_name(happening.name.as_slice(), &happening.id),
-            image: happening.get("image").map(str::to_owned),
-            id: happening.id.clone(),
+            name: primary_name(event.name.as_slice(), &event.id),
+            image: event.get("image").map(str::to_owned),
+            id: event.id.clone(),
             ..Deployment::default()
         };
         // The attributes mix labels with the event's own fields.
-        let told = |key: &str| matches!(key, "name" | "image" | "exitCode" | "containerExitCode" | "signal");
-        let labels = happening.attributes.iter().filter(|(key, _)| !told(key)).cloned();
+        let is_event_field = |key: &str| matches!(key, "name" | "image" | "exitCode" | "containerExitCode" | "signal");
+        let labels = event.attributes.iter().filter(|(key, _)| !is_event_field(key)).cloned();
         deployment.set_labels(labels.collect());
         deployment
     }
 
     /// Applies a rename reported by the engine.
     pub fn rename(&mut self, name: &str) {
-        self.name = own_name(&[name.to_owned()], &self.id);
+        self.name = primary_name(&[name.to_owned()], &self.id);
         // The template may be derived from the name.
         let labels = std::mem::take(&mut self.labels);
         self.set_labels(labels);
@@ -351,72 +351,72 @@ impl Deployment {
 
     fn set_labels(&mut self, labels: Vec<(String, String)>) {
         self.labels = labels;
-        let known = |keys: &[&str]| {
+        let first_label = |keys: &[&str]| {
             let value = keys.iter().find_map(|key| self.label(key));
             value.filter(|value| !value.is_empty()).map(str::to_owned)
         };
-        let template = known(&[TEMPLATE]).or_else(|| template_of(&self.name).map(str::to_owned));
-        let project = known(&["com.docker.compose.project", "io.podman.compose.project"]);
-        let service = known(&["com.docker.compose.service", "io.podman.compose.service"]);
+        let template = first_label(&[TEMPLATE]).or_else(|| template_of(&self.name).map(str::to_owned));
+        let project = first_label(&["com.docker.compose.project", "io.podman.compose.project"]);
+        let service = first_label(&["com.docker.compose.service", "io.podman.compose.service"]);
         (self.template, self.project, self.service) = (template, project, service);
     }
 
     /// Merges an inspect response; missing fields keep their values.
-    fn take(&mut self, seen: ContainerDetails) {
-        if let Some(name) = &seen.name {
-            self.name = own_name(std::slice::from_ref(name), &self.id);
+    fn merge_details(&mut self, inspected: ContainerDetails) {
+        if let Some(name) = &inspected.name {
+            self.name = primary_name(std::slice::from_ref(name), &self.id);
         }
-        if let Some(state) = &seen.state.status {
+        if let Some(state) = &inspected.state.status {
             self.state = ContainerState::parse(state);
         }
         let listed = std::mem::take(&mut self.labels);
-        self.set_labels(if seen.config.labels.is_empty() { listed } else { seen.config.labels });
-        self.image = seen.config.image.or_else(|| self.image.take());
-        self.exit_code = seen.state.exit_code.or(self.exit_code);
-        self.created = seen.created.as_deref().and_then(read_time).or(self.created);
-        let written = seen.size_rw.and_then(|bytes| u64::try_from(bytes).ok());
+        self.set_labels(if inspected.config.labels.is_empty() { listed } else { inspected.config.labels });
+        self.image = inspected.config.image.or_else(|| self.image.take());
+        self.exit_code = inspected.state.exit_code.or(self.exit_code);
+        self.created = inspected.created.as_deref().and_then(parse_time).or(self.created);
+        let written = inspected.size_rw.and_then(|bytes| u64::try_from(bytes).ok());
         self.written = written.or(self.written);
-        if let Some(word) = &seen.state.health.status {
+        if let Some(word) = &inspected.state.health.status {
             self.health = HealthCheck::parse(word);
         }
-        let host = seen.host_config;
+        let host = inspected.host_config;
         let positive = |n: Option<i64>| n.and_then(|n| u64::try_from(n).ok()).filter(|n| *n > 0);
         let quota = || {
             let period = positive(host.cpu_period).unwrap_or(100_000);
             Some((u128::from(positive(host.cpu_quota)?) * 1_000_000_000 / u128::from(period)) as u64)
         };
-        let set = || host.cpuset_cpus.as_deref().and_then(cpus_in).map(|n| n * 1_000_000_000);
-        let transport = seen.config.env.iter().find_map(|line| line.strip_prefix("MCP_TRANSPORT="));
-        let variables = seen.config.env.iter().filter_map(|line| line.split_once('='));
-        let variables = variables.filter(|(name, _)| TELLING.contains(name));
+        let set = || host.cpuset_cpus.as_deref().and_then(count_cpus).map(|n| n * 1_000_000_000);
+        let transport = inspected.config.env.iter().find_map(|line| line.strip_prefix("MCP_TRANSPORT="));
+        let variables = inspected.config.env.iter().filter_map(|line| line.split_once('='));
+        let variables = variables.filter(|(name, _)| ALLOWED_VARIABLES.contains(name));
         self.details = Some(Box::new(Details {
-            restarts: seen.restart_count.and_then(|n| u64::try_from(n).ok()),
-            out_of_memory: seen.state.oom_killed.unwrap_or(false),
-            error: seen.state.error,
-            started: seen.state.started_at.as_deref().and_then(read_time),
-            finished: seen.state.finished_at.as_deref().and_then(read_time),
-            tty: seen.config.tty.unwrap_or(false),
-            open_stdin: seen.config.open_stdin.unwrap_or(false),
+            restarts: inspected.restart_count.and_then(|n| u64::try_from(n).ok()),
+            out_of_memory: inspected.state.oom_killed.unwrap_or(false),
+            error: inspected.state.error,
+            started: inspected.state.started_at.as_deref().and_then(parse_time),
+            finished: inspected.state.finished_at.as_deref().and_then(parse_time),
+            tty: inspected.config.tty.unwrap_or(false),
+            open_stdin: inspected.config.open_stdin.unwrap_or(false),
             auto_remove: host.auto_remove.unwrap_or(false),
             log_driver: host.log_config.driver,
             log_rotates_at: host
                 .log_config
                 .options
                 .iter()
-                .find_map(|(key, size)| if key == "max-size" { size_in(size) } else { None }),
+                .find_map(|(key, size)| if key == "max-size" { parse_size(size) } else { None }),
             // Podman does not report its log file in `LogPath`.
-            log_path: seen.log_path.or(host.log_config.path),
+            log_path: inspected.log_path.or(host.log_config.path),
             memory_limit: positive(host.memory),
             nano_cpus: positive(host.nano_cpus).or_else(quota).or_else(set),
             transport: transport.map(str::to_owned),
-            networks: seen.network_settings.networks.into_iter().map(|(name, _)| name).collect(),
+            networks: inspected.network_settings.networks.into_iter().map(|(name, _)| name).collect(),
             variables: variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
-            checks: seen.state.health.log.into_iter().filter_map(|run| run.output).collect(),
+            checks: inspected.state.health.log.into_iter().filter_map(|run| run.output).collect(),
         }));
     }
 }
 
-fn own_name(names: &[String], id: &str) -> String {
+fn primary_name(names: &[String], id: &str) -> String {
     let plain = |name: &String| {
         let name = name.strip_prefix('/').unwrap_or(name);
         (!name.is_empty() && !name.contains('/')).then(|| name.to_owned())
@@ -425,13 +425,13 @@ fn own_name(names: &[String], id: &str) -> String {
 }
 
 /// Parses a status such as `Exited (137) 5 minutes ago`. A restarting container has an exit code too.
-fn exit_code_in(status: &str) -> Option<i64> {
+fn parse_exit_code(status: &str) -> Option<i64> {
     let rest = status.strip_prefix("Exited (").or_else(|| status.strip_prefix("Restarting ("))?;
     rest.split_once(')')?.0.parse().ok()
 }
 
 /// Parses an API timestamp; year 1 means unset.
-fn read_time(text: &str) -> Option<Nanos> {
+fn parse_time(text: &str) -> Option<Nanos> {
     if text.starts_with("0001-") {
         return None;
     }
@@ -439,7 +439,7 @@ fn read_time(text: &str) -> Option<Nanos> {
 }
 
 /// Parses a Docker size: `1048576`, `10m`, `1.5g`, `20MB`.
-fn size_in(text: &str) -> Option<u64> {
+fn parse_size(text: &str) -> Option<u64> {
     let text = text.trim().to_ascii_lowercase();
     let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let power = match text[digits.len()..].chars().next() {
@@ -457,7 +457,7 @@ fn size_in(text: &str) -> Option<u64> {
 }
 
 /// Counts the CPUs in a cpuset such as `0-3,7`.
-fn cpus_in(set: &str) -> Option<u64> {
+fn count_cpus(set: &str) -> Option<u64> {
     let mut count = 0u64;
     for part in set.split(',') {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
@@ -478,25 +478,25 @@ impl Client {
             }
         }
         let path = if sizes { "/containers/json?all=1&size=1" } else { "/containers/json?all=1" };
-        let All(listed) = self.get_json(path, LIST).await?;
-        Ok(listed.into_iter().filter_map(Deployment::from_listed).collect())
+        let All(listed) = self.get_json(path, MAX_LIST_BYTES).await?;
+        Ok(listed.into_iter().filter_map(Deployment::from_summary).collect())
     }
 
     /// Inspects a container by id or name. A removed container yields [`ClientError::NotFound`].
     pub async fn inspect(&self, id: &str) -> Result<Deployment, ClientError> {
-        let seen: ContainerDetails = self.get_json(&format!("/containers/{}/json", to_url(id)), ONE).await?;
-        let id = seen.id.clone().unwrap_or_else(|| id.to_owned());
+        let inspected: ContainerDetails = self.get_json(&format!("/containers/{}/json", percent_encode(id)), MAX_INSPECT_BYTES).await?;
+        let id = inspected.id.clone().unwrap_or_else(|| id.to_owned());
         let mut deployment = Deployment { id, ..Deployment::default() };
-        deployment.take(seen);
+        deployment.merge_details(inspected);
         Ok(deployment)
     }
 
     /// Fills in the details of a listed container. `size` includes the writable layer size, which is slow.
     pub async fn inspect_into(&self, deployment: &mut Deployment, size: bool) -> Result<(), ClientError> {
         let size = if size { "?size=1" } else { "" };
-        let path = format!("/containers/{}/json{size}", to_url(&deployment.id));
-        let seen = self.get_json(&path, ONE).await?;
-        deployment.take(seen);
+        let path = format!("/containers/{}/json{size}", percent_encode(&deployment.id));
+        let inspected = self.get_json(&path, MAX_INSPECT_BYTES).await?;
+        deployment.merge_details(inspected);
         Ok(())
     }
 }

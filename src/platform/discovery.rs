@@ -14,7 +14,7 @@ use super::client::{Client, ClientError, EngineProduct, Timeouts};
 use super::docker_context;
 
 /// Timeouts for probing a candidate; short because a user is waiting.
-const PATIENCE: Timeouts = Timeouts { connect: Duration::from_secs(2), silence: Duration::from_secs(5) };
+const PROBE_TIMEOUTS: Timeouts = Timeouts { connect: Duration::from_secs(2), read: Duration::from_secs(5) };
 
 /// The user's choice of container engine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,7 +36,7 @@ pub struct Environment {
 
 impl Environment {
     /// The environment of this process.
-    pub fn here() -> Environment {
+    pub fn current() -> Environment {
         let variables = std::env::vars_os()
             .filter_map(|(key, value)| Some((key.into_string().ok()?, value.into_string().ok()?)));
         let user = std::fs::metadata("/proc/self").ok().map(|meta| meta.uid());
@@ -48,15 +48,15 @@ impl Environment {
     }
 
     /// Docker's config directory.
-    fn docker_folder(&self) -> Option<PathBuf> {
-        let told = self.get("DOCKER_CONFIG").map(PathBuf::from);
-        told.or_else(|| self.get("HOME").map(|home| Path::new(home).join(".docker")))
+    fn docker_config_dir(&self) -> Option<PathBuf> {
+        let configured = self.get("DOCKER_CONFIG").map(PathBuf::from);
+        configured.or_else(|| self.get("HOME").map(|home| Path::new(home).join(".docker")))
     }
 
     /// The user's runtime directory, which holds rootless sockets.
-    fn runtime_folder(&self) -> Option<PathBuf> {
-        let told = self.get("XDG_RUNTIME_DIR").map(PathBuf::from);
-        told.or_else(|| {
+    fn runtime_dir(&self) -> Option<PathBuf> {
+        let configured = self.get("XDG_RUNTIME_DIR").map(PathBuf::from);
+        configured.or_else(|| {
             self.user.filter(|user| *user != 0).map(|user| PathBuf::from(format!("/run/user/{user}")))
         })
     }
@@ -64,8 +64,8 @@ impl Environment {
     /// The certificates for TCP, if TLS is enabled.
     fn tls(&self) -> Option<TlsFiles> {
         self.get("DOCKER_TLS_VERIFY")?;
-        let folder = self.get("DOCKER_CERT_PATH").map(PathBuf::from).or_else(|| self.docker_folder());
-        Some(folder.map(|folder| TlsFiles::in_folder(&folder)).unwrap_or_default())
+        let folder = self.get("DOCKER_CERT_PATH").map(PathBuf::from).or_else(|| self.docker_config_dir());
+        Some(folder.map(|folder| TlsFiles::from_dir(&folder)).unwrap_or_default())
     }
 }
 
@@ -81,7 +81,7 @@ pub enum ChosenBy {
     /// Docker's current context.
     CurrentContext(String),
     /// No explicit choice: the default socket paths.
-    Usual,
+    DefaultSockets,
 }
 
 impl fmt::Display for ChosenBy {
@@ -91,7 +91,7 @@ impl fmt::Display for ChosenBy {
             ChosenBy::DockerHost => f.write_str("DOCKER_HOST"),
             ChosenBy::DockerContext(name) => write!(f, "DOCKER_CONTEXT={name}"),
             ChosenBy::CurrentContext(name) => write!(f, "Docker's current context '{name}'"),
-            ChosenBy::Usual => f.write_str("the default sockets"),
+            ChosenBy::DefaultSockets => f.write_str("the default sockets"),
         }
     }
 }
@@ -100,7 +100,7 @@ impl fmt::Display for ChosenBy {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FailedCandidate {
     /// The address, or the original text if it is invalid.
-    pub place: String,
+    pub address: String,
     /// User-facing reason.
     pub why: String,
     /// Suggested fix.
@@ -119,10 +119,10 @@ pub struct NotFound {
 impl fmt::Display for NotFound {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.by {
-            ChosenBy::Usual => f.write_str("cannot reach a container engine")?,
+            ChosenBy::DefaultSockets => f.write_str("cannot reach a container engine")?,
             by => write!(f, "cannot reach the container engine set by {by}")?,
         }
-        for FailedCandidate { place, why, .. } in &self.tried {
+        for FailedCandidate { address: place, why, .. } in &self.tried {
             write!(f, "\n  {place}: {why}")?;
         }
         let mut advice: Vec<&str> = Vec::new();
@@ -139,77 +139,77 @@ impl fmt::Display for NotFound {
 }
 
 /// The addresses to try, in order of preference, and where they came from.
-pub fn places(
-    wanted: &EngineChoice,
-    around: &Environment,
+pub fn candidates(
+    choice: &EngineChoice,
+    env: &Environment,
 ) -> (ChosenBy, Vec<Result<Address, FailedCandidate>>) {
     let one = |by: ChosenBy, text: &str, read: Result<Address, String>| {
-        let read = read.map_err(|why| FailedCandidate { place: text.to_owned(), why, advice: None });
+        let read = read.map_err(|why| FailedCandidate { address: text.to_owned(), why, advice: None });
         (by, vec![read])
     };
     for (by, text) in
-        [(ChosenBy::Host, wanted.host.as_deref()), (ChosenBy::DockerHost, around.get("DOCKER_HOST"))]
+        [(ChosenBy::Host, choice.host.as_deref()), (ChosenBy::DockerHost, env.get("DOCKER_HOST"))]
     {
         if let Some(text) = text {
-            return one(by, text, Address::parse(text, around.tls()));
+            return one(by, text, Address::parse(text, env.tls()));
         }
     }
-    if let Some(folder) = around.docker_folder() {
+    if let Some(folder) = env.docker_config_dir() {
         // The `default` context is the same as no context.
-        let told = around.get("DOCKER_CONTEXT");
-        if let Some(name) = told.filter(|name| *name != "default") {
+        let context = env.get("DOCKER_CONTEXT");
+        if let Some(name) = context.filter(|name| *name != "default") {
             return one(
                 ChosenBy::DockerContext(name.to_owned()),
                 name,
                 docker_context::address(&folder, name),
             );
         }
-        if let Some(name) = docker_context::current(&folder).filter(|_| told.is_none()) {
+        if let Some(name) = docker_context::current(&folder).filter(|_| context.is_none()) {
             let read = docker_context::address(&folder, &name);
             return one(ChosenBy::CurrentContext(name.clone()), &name, read);
         }
     }
-    let runtime = around.runtime_folder();
+    let runtime = env.runtime_dir();
     let mut paths = vec![PathBuf::from("/var/run/docker.sock")];
     paths.extend(runtime.iter().map(|folder| folder.join("docker.sock")));
     paths.push(PathBuf::from("/run/podman/podman.sock"));
     paths.extend(runtime.iter().map(|folder| folder.join("podman/podman.sock")));
-    (ChosenBy::Usual, paths.into_iter().map(|path| Ok(Address::Unix(path))).collect())
+    (ChosenBy::DefaultSockets, paths.into_iter().map(|path| Ok(Address::Unix(path))).collect())
 }
 
 /// Connects to the first container engine that responds. Needs a tokio runtime.
-pub async fn find(wanted: &EngineChoice, around: &Environment) -> Result<Client, NotFound> {
-    let (by, places) = places(wanted, around);
+pub async fn find(choice: &EngineChoice, env: &Environment) -> Result<Client, NotFound> {
+    let (by, addresses) = candidates(choice, env);
     let mut tried = Vec::new();
-    for place in places {
-        let address = match place {
+    for candidate in addresses {
+        let address = match candidate {
             Ok(address) => address,
-            Err(not) => {
-                tried.push(not);
+            Err(failed) => {
+                tried.push(failed);
                 continue;
             }
         };
-        match Client::connect(&address, PATIENCE).await {
+        match Client::connect(&address, PROBE_TIMEOUTS).await {
             Ok(client) => {
                 let product = client.product();
-                match wanted.product {
+                match choice.product {
                     Some(other) if other != product => tried.push(FailedCandidate {
-                        place: address.to_string(),
+                        address: address.to_string(),
                         why: format!("found {product}, expected {other}"),
                         advice: None,
                     }),
-                    _ => return Ok(client.with_patience(Timeouts::default())),
+                    _ => return Ok(client.with_timeouts(Timeouts::default())),
                 }
             }
-            Err(error) => tried.push(explain(&address, &error)),
+            Err(error) => tried.push(describe_failure(&address, &error)),
         }
     }
     Err(NotFound { by, tried })
 }
 
-fn explain(address: &Address, error: &ClientError) -> FailedCandidate {
+fn describe_failure(address: &Address, error: &ClientError) -> FailedCandidate {
     let tried = |why: String, advice: Option<&str>| FailedCandidate {
-        place: address.to_string(),
+        address: address.to_string(),
         why,
         advice: advice.map(str::to_owned),
     };
@@ -224,7 +224,7 @@ fn explain(address: &Address, error: &ClientError) -> FailedCandidate {
     };
     match error {
         ClientError::Unreachable { cause, .. } => {
-            let why = super::client::to_reason(cause);
+            let why = super::client::describe_io_error(cause);
             let advice = match cause.kind() {
                 std::io::ErrorKind::PermissionDenied if podman => {
                     "systemctl --user start podman.socket (the user's own Podman), or run mcpp as root"
@@ -234,13 +234,13 @@ fn explain(address: &Address, error: &ClientError) -> FailedCandidate {
             };
             tried(why, Some(advice))
         }
-        ClientError::Silent { after, .. } => {
+        ClientError::Timeout { after, .. } => {
             tried(format!("connected, but no response within {} s", after.as_secs()), Some(start))
         }
-        ClientError::Garbage { why, .. } => {
+        ClientError::InvalidResponse { why, .. } => {
             tried(format!("not a container engine: {why}"), None)
         }
-        ClientError::Cut { .. } => tried("connection closed unexpectedly".to_owned(), Some(start)),
+        ClientError::Disconnected { .. } => tried("connection closed unexpectedly".to_owned(), Some(start)),
         ClientError::Certificates { why, .. } => tried(why.clone(), None),
         ClientError::Version { theirs, oldest, .. } => {
             tried(format!("supports API {theirs}, but mcpp needs {oldest} or later"), None)

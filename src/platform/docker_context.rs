@@ -7,18 +7,18 @@ use serde_json::Value;
 
 use super::address::{Address, TlsFiles};
 
-const LARGEST: u64 = 1 << 20;
+const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// The context selected by `docker context use`, unless it is the default.
-pub fn current(folder: &Path) -> Option<String> {
-    let config = read_json(&folder.join("config.json")).ok()?;
+pub fn current(config_dir: &Path) -> Option<String> {
+    let config = read_json(&config_dir.join("config.json")).ok()?;
     let name = config.get("currentContext")?.as_str()?;
     (!name.is_empty() && name != "default").then(|| name.to_owned())
 }
 
 /// The address of a context. The error is a user-facing message.
-pub fn address(folder: &Path, name: &str) -> Result<Address, String> {
-    let contexts = folder.join("contexts");
+pub fn address(config_dir: &Path, name: &str) -> Result<Address, String> {
+    let contexts = config_dir.join("contexts");
     let all = contexts.join("meta");
     let entries = std::fs::read_dir(&all)
         .map_err(|cause| format!("there is no context '{name}': {}: {cause}", all.display()))?;
@@ -40,17 +40,17 @@ pub fn address(folder: &Path, name: &str) -> Result<Address, String> {
             ));
         }
         let certificates = contexts.join("tls").join(entry.file_name()).join("docker");
-        let tls = certificates.is_dir().then(|| TlsFiles::in_folder(&certificates));
+        let tls = certificates.is_dir().then(|| TlsFiles::from_dir(&certificates));
         return Address::parse(host, tls).map_err(|why| format!("the context '{name}': {why}"));
     }
     names.sort();
-    let there = if names.is_empty() { String::new() } else { format!("; available: {}", names.join(", ")) };
-    Err(format!("there is no context '{name}'{there}"))
+    let available = if names.is_empty() { String::new() } else { format!("; available: {}", names.join(", ")) };
+    Err(format!("there is no context '{name}'{available}"))
 }
 
 fn read_json(path: &Path) -> std::io::Result<Value> {
     let mut text = String::new();
-    std::fs::File::open(path)?.take(LARGEST).read_to_string(&mut text)?;
+    std::fs::File::open(path)?.take(MAX_FILE_BYTES).read_to_string(&mut text)?;
     Ok(serde_json::from_str(&text)?)
 }
 

@@ -6,9 +6,9 @@
 use crate::event::Nanos;
 
 use super::api_types::EventLine;
-use super::client::{Client, ClientError, Response, ResponseBody, SilencePolicy, to_url};
+use super::client::{Client, ClientError, Response, ResponseBody, ReadTimeout, percent_encode};
 
-const LONGEST: usize = 1 << 20;
+const MAX_LINE_BYTES: usize = 1 << 20;
 
 /// A container lifecycle event.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -119,7 +119,7 @@ pub struct ContainerEvents {
     body: ResponseBody,
     pending: Vec<u8>,
     /// Bytes of `pending` already searched for a newline.
-    looked: usize,
+    scanned: usize,
     /// The current line exceeds [`MAX_LINE_BYTES`] and is being skipped.
     skipping: bool,
 }
@@ -128,26 +128,26 @@ impl ContainerEvents {
     /// The next event, or `None` when the engine ends the stream. Cancel safe.
     pub async fn next(&mut self) -> Result<Option<ContainerEvent>, ClientError> {
         loop {
-            if let Some(end) = memchr::memchr(b'\n', &self.pending[self.looked..]) {
-                let end = self.looked + end;
+            if let Some(end) = memchr::memchr(b'\n', &self.pending[self.scanned..]) {
+                let end = self.scanned + end;
                 let line: Vec<u8> = self.pending.drain(..=end).collect();
-                self.looked = 0;
+                self.scanned = 0;
                 if std::mem::take(&mut self.skipping) || line.trim_ascii().is_empty() {
                     continue;
                 }
-                if let Some(happening) = ContainerEvent::from_line(&line) {
-                    return Ok(Some(happening));
+                if let Some(event) = ContainerEvent::from_line(&line) {
+                    return Ok(Some(event));
                 }
                 continue;
             }
-            self.looked = self.pending.len();
-            if self.pending.len() > LONGEST {
+            self.scanned = self.pending.len();
+            if self.pending.len() > MAX_LINE_BYTES {
                 self.pending.clear();
-                (self.looked, self.skipping) = (0, true);
+                (self.scanned, self.skipping) = (0, true);
             }
             if !self.body.read(&mut self.pending).await? {
                 let line = std::mem::take(&mut self.pending);
-                self.looked = 0;
+                self.scanned = 0;
                 return Ok((!self.skipping).then(|| ContainerEvent::from_line(&line)).flatten());
             }
         }
@@ -162,15 +162,15 @@ impl Client {
         since: Option<Nanos>,
         until: Option<Nanos>,
     ) -> Result<ContainerEvents, ClientError> {
-        let mut path = format!("/events?filters={}", to_url(r#"{"type":["container"]}"#));
+        let mut path = format!("/events?filters={}", percent_encode(r#"{"type":["container"]}"#));
         for (key, time) in [("since", since), ("until", until)] {
             if let Some(time) = time {
                 path += &format!("&{key}={}", to_seconds(time));
             }
         }
-        let wait = if until.is_some() { SilencePolicy::Answer } else { SilencePolicy::Endless };
-        let Response { body, .. } = self.get(&path, wait).await?.checked().await?;
-        Ok(ContainerEvents { body, pending: Vec::new(), looked: 0, skipping: false })
+        let wait = if until.is_some() { ReadTimeout::Enabled } else { ReadTimeout::Disabled };
+        let Response { body, .. } = self.get(&path, wait).await?.error_for_status().await?;
+        Ok(ContainerEvents { body, pending: Vec::new(), scanned: 0, skipping: false })
     }
 }
 

@@ -98,8 +98,8 @@ pub struct UsageSample {
 
 impl UsageSample {
     /// Relates `usage` to the deployment's limits, or to the capacity of `machine` if it has none.
-    pub fn of(deployment: &Deployment, usage: &Usage, machine: Machine, time: Nanos) -> UsageSample {
-        let cpus = allowance(deployment, usage, machine);
+    pub fn new(deployment: &Deployment, usage: &Usage, machine: Machine, time: Nanos) -> UsageSample {
+        let cpus = cpu_limit(deployment, usage, machine);
         let cpu = usage.cpu_percent.zip(cpus).map(|(percent, cpus)| percent / cpus);
         let limit = memory_limit(deployment, Some(usage), machine);
         let memory = usage.memory.zip(limit).map(|(used, limit)| used as f64 / limit as f64 * 100.0);
@@ -117,7 +117,7 @@ pub struct Machine {
 }
 
 /// Number of CPUs a deployment may use.
-pub fn allowance(deployment: &Deployment, usage: &Usage, machine: Machine) -> Option<f64> {
+pub fn cpu_limit(deployment: &Deployment, usage: &Usage, machine: Machine) -> Option<f64> {
     let own = deployment.details.as_ref().and_then(|details| details.nano_cpus);
     let own = own.map(|nano| nano as f64 / 1e9);
     own.or_else(|| usage.cpus.or(machine.cpus).map(f64::from)).filter(|cpus| *cpus > 0.0)
@@ -144,9 +144,9 @@ pub struct RecentEvents {
 
 impl RecentEvents {
     /// Adds an event. Events must be added in time order.
-    pub fn add(&mut self, happening: &ContainerEvent) {
-        let Some(time) = happening.time else { return };
-        match happening.action {
+    pub fn add(&mut self, event: &ContainerEvent) {
+        let Some(time) = event.time else { return };
+        match event.action {
             ContainerAction::Die => self.ended = true,
             ContainerAction::Start if std::mem::take(&mut self.ended) => self.restarts.push(time),
             ContainerAction::OutOfMemory => self.out_of_memory = Some(time),
@@ -166,13 +166,13 @@ pub struct ToolCalls {
 
 /// The inputs of a health evaluation.
 #[derive(Clone, Copy, Debug)]
-pub struct HealthSigns<'a> {
+pub struct HealthInputs<'a> {
     /// The deployment, with details if available.
     pub deployment: &'a Deployment,
     /// Usage samples, oldest first; may be empty.
     pub samples: &'a [UsageSample],
     /// Events within the restart window; `None` if unavailable.
-    pub lately: Option<&'a RecentEvents>,
+    pub recent: Option<&'a RecentEvents>,
     /// Tool calls; `None` if the log was not read.
     pub tools: Option<ToolCalls>,
     /// Now, in ns since the epoch.
@@ -188,16 +188,16 @@ impl HealthFindings {
 }
 
 /// Evaluates a deployment's health.
-pub fn judge(signs: &HealthSigns<'_>, limits: &Thresholds) -> Health {
-    let deployment = signs.deployment;
+pub fn evaluate(inputs: &HealthInputs<'_>, limits: &Thresholds) -> Health {
+    let deployment = inputs.deployment;
     let mut found = HealthFindings(Vec::new());
-    judge_state(deployment, &mut found);
+    check_state(deployment, &mut found);
     if is_alive(&deployment.state) {
-        judge_check(deployment, &mut found);
-        judge_usage(signs, limits, &mut found);
-        judge_tools(signs, limits, &mut found);
+        check_health_status(deployment, &mut found);
+        check_usage(inputs, limits, &mut found);
+        check_tool_calls(inputs, limits, &mut found);
     }
-    judge_past(signs, limits, &mut found);
+    check_history(inputs, limits, &mut found);
     let level = found.0.iter().map(|(level, _)| *level).max().unwrap_or(HealthLevel::Unknown);
     let reasons = found.0.into_iter().filter(|(own, reason)| *own == level && !reason.is_empty());
     Health { level, reasons: reasons.map(|(_, reason)| reason).collect() }
@@ -207,14 +207,14 @@ fn is_alive(state: &ContainerState) -> bool {
     matches!(state, ContainerState::Running | ContainerState::Restarting)
 }
 
-fn judge_state(deployment: &Deployment, found: &mut HealthFindings) {
+fn check_state(deployment: &Deployment, found: &mut HealthFindings) {
     match &deployment.state {
         ContainerState::Running => found.add(HealthLevel::Healthy, ""),
         // The severity depends on the restart count, which is checked separately.
         ContainerState::Restarting => found.add(
             HealthLevel::Warning,
             match deployment.exit_code {
-                Some(code) if code != 0 => format!("ended with {} and is restarting", exit(code)),
+                Some(code) if code != 0 => format!("ended with {} and is restarting", describe_exit(code)),
                 _ => "is restarting".to_owned(),
             },
         ),
@@ -223,7 +223,7 @@ fn judge_state(deployment: &Deployment, found: &mut HealthFindings) {
         }
         ContainerState::Exited => match deployment.exit_code {
             Some(0) => found.add(HealthLevel::Unknown, "ended without an error"),
-            Some(code) => found.add(HealthLevel::Critical, format!("ended with {}", exit(code))),
+            Some(code) => found.add(HealthLevel::Critical, format!("ended with {}", describe_exit(code))),
             None => found.add(HealthLevel::Unknown, "ended; exit code unknown"),
         },
         ContainerState::Created => {
@@ -240,7 +240,7 @@ fn judge_state(deployment: &Deployment, found: &mut HealthFindings) {
 }
 
 /// Formats an exit code, with the corresponding signal.
-fn exit(code: i64) -> String {
+fn describe_exit(code: i64) -> String {
     let signal = match code {
         129 => " (SIGHUP)",
         130 => " (SIGINT)",
@@ -256,15 +256,15 @@ fn exit(code: i64) -> String {
     format!("exit code {code}{signal}")
 }
 
-fn judge_check(deployment: &Deployment, found: &mut HealthFindings) {
+fn check_health_status(deployment: &Deployment, found: &mut HealthFindings) {
     match &deployment.health {
         Some(HealthCheck::Unhealthy) => {
             let last = deployment.details.as_ref().and_then(|details| details.checks.last());
-            let said = last.and_then(|text| text.lines().map(str::trim).find(|line| !line.is_empty()));
+            let output = last.and_then(|text| text.lines().map(str::trim).find(|line| !line.is_empty()));
             found.add(
                 HealthLevel::Critical,
-                match said {
-                    Some(said) => format!("its health check fails: {said}"),
+                match output {
+                    Some(output) => format!("its health check fails: {output}"),
                     None => "its health check fails".to_owned(),
                 },
             );
@@ -274,10 +274,10 @@ fn judge_check(deployment: &Deployment, found: &mut HealthFindings) {
     }
 }
 
-fn judge_usage(signs: &HealthSigns<'_>, limits: &Thresholds, found: &mut HealthFindings) {
-    let since = signs.now.saturating_sub(limits.sustained);
+fn check_usage(inputs: &HealthInputs<'_>, limits: &Thresholds, found: &mut HealthFindings) {
+    let since = inputs.now.saturating_sub(limits.sustained);
     // Samples arrive irregularly, so they need not cover the whole window.
-    let recent: Vec<&UsageSample> = signs.samples.iter().filter(|sample| sample.time >= since).collect();
+    let recent: Vec<&UsageSample> = inputs.samples.iter().filter(|sample| sample.time >= since).collect();
     let Some(last) = recent.last() else { return };
     let over = |read: fn(&UsageSample) -> Option<f64>, limit: f64| {
         recent.iter().all(|sample| read(sample).is_some_and(|value| value > limit))
@@ -290,8 +290,8 @@ fn judge_usage(signs: &HealthSigns<'_>, limits: &Thresholds, found: &mut HealthF
     }
 }
 
-fn judge_tools(signs: &HealthSigns<'_>, limits: &Thresholds, found: &mut HealthFindings) {
-    let Some(ToolCalls { calls, errors }) = signs.tools.filter(|tools| tools.calls > 0) else { return };
+fn check_tool_calls(inputs: &HealthInputs<'_>, limits: &Thresholds, found: &mut HealthFindings) {
+    let Some(ToolCalls { calls, errors }) = inputs.tools.filter(|tools| tools.calls > 0) else { return };
     if errors as f64 * 100.0 > limits.tool_errors * calls as f64 {
         let minutes = limits.tool_window as f64 / (60 * SECOND) as f64;
         let text = format!("{errors} of {calls} tool calls failed in the last {minutes:.0} minutes");
@@ -299,17 +299,17 @@ fn judge_tools(signs: &HealthSigns<'_>, limits: &Thresholds, found: &mut HealthF
     }
 }
 
-fn judge_past(signs: &HealthSigns<'_>, limits: &Thresholds, found: &mut HealthFindings) {
-    let deployment = signs.deployment;
-    let since = signs.now.saturating_sub(limits.restart_window);
+fn check_history(inputs: &HealthInputs<'_>, limits: &Thresholds, found: &mut HealthFindings) {
+    let deployment = inputs.deployment;
+    let since = inputs.now.saturating_sub(limits.restart_window);
     let minutes = limits.restart_window / (60 * SECOND);
     let details = deployment.details.as_deref();
-    let lately = signs.lately;
-    let ran_out = lately.and_then(|lately| lately.out_of_memory).is_some_and(|time| time >= since);
-    if details.is_some_and(|details| details.out_of_memory) || ran_out {
+    let recent = inputs.recent;
+    let oom_killed = recent.and_then(|lately| lately.out_of_memory).is_some_and(|time| time >= since);
+    if details.is_some_and(|details| details.out_of_memory) || oom_killed {
         found.add(HealthLevel::Critical, "ran out of memory");
     }
-    let restarts = restarts_since(signs, since);
+    let restarts = restarts_since(inputs, since);
     if restarts == 0 || !is_alive(&deployment.state) {
         return;
     }
@@ -319,12 +319,12 @@ fn judge_past(signs: &HealthSigns<'_>, limits: &Thresholds, found: &mut HealthFi
 }
 
 /// Number of known restarts since `since`.
-pub fn restarts_since(signs: &HealthSigns<'_>, since: Nanos) -> u32 {
-    let told = signs.lately.map_or(0, |lately| lately.restarts.iter().filter(|time| **time >= since).count());
-    let details = signs.deployment.details.as_deref();
+pub fn restarts_since(inputs: &HealthInputs<'_>, since: Nanos) -> u32 {
+    let from_events = inputs.recent.map_or(0, |lately| lately.restarts.iter().filter(|time| **time >= since).count());
+    let details = inputs.deployment.details.as_deref();
     let counted = details.and_then(|details| {
         let count = details.restarts?;
-        if signs.deployment.created.is_some_and(|created| created >= since) {
+        if inputs.deployment.created.is_some_and(|created| created >= since) {
             // The container was created within the window, so all its restarts count.
             return Some(count);
         }
@@ -332,9 +332,9 @@ pub fn restarts_since(signs: &HealthSigns<'_>, since: Nanos) -> u32 {
     });
     let counted = counted.and_then(|count| u32::try_from(count).ok()).unwrap_or(0);
     // Even without events, the start and finish times reveal the last restart.
-    let is_last = |details: &Details| details.last_turn().is_some() && details.finished >= Some(since);
+    let is_last = |details: &Details| details.last_run_boundary().is_some() && details.finished >= Some(since);
     let last = u32::from(details.is_some_and(is_last));
-    u32::try_from(told).unwrap_or(u32::MAX).max(counted).max(last)
+    u32::try_from(from_events).unwrap_or(u32::MAX).max(counted).max(last)
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use crate::config::http_defaults;
 
 use super::address::TlsFiles;
-use super::client::{tls_config, to_reason};
+use super::client::{tls_config, describe_io_error};
 use super::lenient;
 
 use sse::EventParser;
@@ -36,10 +36,10 @@ const LARGEST: usize = 4 << 20;
 const PAGES: usize = 100;
 
 /// Short, because servers are nearby and there may be other addresses to try.
-const CONNECT: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Timeout for closing an MCP session.
-const FAREWELL: Duration = Duration::from_millis(500);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Header with the server-assigned session id.
 const SESSION: HeaderName = HeaderName::from_static("mcp-session-id");
@@ -48,11 +48,11 @@ const SESSION: HeaderName = HeaderName::from_static("mcp-session-id");
 const VERSION: HeaderName = HeaderName::from_static("mcp-protocol-version");
 
 /// JSON-RPC error code.
-const NO_METHOD: i64 = -32601;
+const METHOD_NOT_FOUND: i64 = -32601;
 
 /// A server's tools and identity.
 #[derive(Debug)]
-pub struct ServerOffer {
+pub struct ToolListing {
     /// Tools, in the server's order.
     pub tools: Vec<ToolInfo>,
     /// Server name and version, if reported.
@@ -83,7 +83,7 @@ pub struct ToolInfo {
     /// Its description.
     pub description: Option<String>,
     /// All other non-null members, verbatim, such as `inputSchema`.
-    pub more: BTreeMap<String, Box<RawValue>>,
+    pub extra: BTreeMap<String, Box<RawValue>>,
 }
 
 impl ToolInfo {
@@ -92,7 +92,7 @@ impl ToolInfo {
         let mut text = |key: &str| serde_json::from_str(members.remove(key)?.get()).ok();
         let (name, description) = (text("name")?, text("description"));
         members.retain(|_, value| value.get() != "null");
-        Some(ToolInfo { name, description, more: members })
+        Some(ToolInfo { name, description, extra: members })
     }
 
     /// Argument names in the server's order, and whether each is required.
@@ -105,13 +105,13 @@ impl ToolInfo {
             #[serde(deserialize_with = "lenient::texts")]
             required: Vec<String>,
         }
-        let schema = self.more.get("inputSchema").and_then(|schema| serde_json::from_str(schema.get()).ok());
+        let schema = self.extra.get("inputSchema").and_then(|schema| serde_json::from_str(schema.get()).ok());
         let Schema { properties, required } = schema.unwrap_or_default();
-        let with_need = |(name, _): (String, IgnoredAny)| {
-            let must = required.contains(&name);
-            (name, must)
+        let with_required = |(name, _): (String, IgnoredAny)| {
+            let is_required = required.contains(&name);
+            (name, is_required)
         };
-        properties.into_iter().map(with_need).collect()
+        properties.into_iter().map(with_required).collect()
     }
 }
 
@@ -123,13 +123,13 @@ pub enum McpError {
     Unreachable(String),
     /// The deadline passed.
     #[error("timed out")]
-    Silent,
+    Timeout,
     /// The responses exceed the size limit.
     #[error("returned more than {} MiB", LARGEST >> 20)]
     TooLarge,
     /// The list exceeds the page limit.
     #[error("returned more than {PAGES} pages of tools")]
-    Endless,
+    TooManyPages,
     /// A non-2xx status. Redirects are not followed.
     #[error("returned {status}{}", behind(said))]
     Status {
@@ -140,7 +140,7 @@ pub enum McpError {
     },
     /// A JSON-RPC error.
     #[error("returned an error: {message}")]
-    Refused {
+    Rpc {
         /// JSON-RPC's code.
         code: i64,
         /// The server's message.
@@ -148,11 +148,11 @@ pub enum McpError {
     },
     /// Not an MCP server, or a broken one.
     #[error("returned an invalid MCP response: {0}")]
-    Garbage(String),
+    InvalidResponse(String),
 }
 
-fn behind(said: &str) -> String {
-    if said.is_empty() { String::new() } else { format!(": {said}") }
+fn behind(detail: &str) -> String {
+    if detail.is_empty() { String::new() } else { format!(": {detail}") }
 }
 
 impl McpError {
@@ -169,20 +169,20 @@ pub fn client() -> Result<Client, McpError> {
     let built = http_defaults::client()
         .no_proxy()
         .http1_only()
-        .connect_timeout(CONNECT)
+        .connect_timeout(CONNECT_TIMEOUT)
         // Servers close idle connections within seconds, and a connection serves only one MCP session.
         .pool_idle_timeout(Duration::from_secs(1))
         .tls_backend_preconfigured(tls)
         .build();
-    built.map_err(broken)
+    built.map_err(connection_error)
 }
 
 /// Lists a server's tools, timing out at `deadline`.
-pub async fn ask(client: &Client, url: &Url, until: Instant) -> Result<ServerOffer, McpError> {
-    let mut session = McpSession { client, url, headers: HeaderMap::new(), room: LARGEST, asked: 0 };
-    let listed = timeout_at(until, session.list()).await;
+pub async fn list_tools(client: &Client, url: &Url, deadline: Instant) -> Result<ToolListing, McpError> {
+    let mut session = McpSession { client, url, headers: HeaderMap::new(), remaining_bytes: LARGEST, last_request_id: 0 };
+    let listed = timeout_at(deadline, session.list()).await;
     session.close().await;
-    listed.unwrap_or(Err(McpError::Silent))
+    listed.unwrap_or(Err(McpError::Timeout))
 }
 
 /// A sequence of requests to one server.
@@ -192,8 +192,8 @@ struct McpSession<'a> {
     /// Sent with every request: the session id and the protocol version.
     headers: HeaderMap,
     /// Remaining response size budget.
-    room: usize,
-    asked: u32,
+    remaining_bytes: usize,
+    last_request_id: u32,
 }
 
 /// The response members of a JSON-RPC message.
@@ -213,7 +213,7 @@ struct RpcError {
 }
 
 impl RpcResponse {
-    fn is_answer(&self) -> bool {
+    fn is_response(&self) -> bool {
         self.result.is_some() || self.error.is_some()
     }
 }
@@ -234,14 +234,14 @@ struct ToolsPage {
 }
 
 impl McpSession<'_> {
-    async fn list(&mut self) -> Result<ServerOffer, McpError> {
+    async fn list(&mut self) -> Result<ToolListing, McpError> {
         let begun = Instant::now();
-        let us = json!({ "name": "mcpp", "version": env!("CARGO_PKG_VERSION") });
-        let hello = json!({ "protocolVersion": PROTOCOL, "capabilities": {}, "clientInfo": us });
+        let client_info = json!({ "name": "mcpp", "version": env!("CARGO_PKG_VERSION") });
+        let hello = json!({ "protocolVersion": PROTOCOL, "capabilities": {}, "clientInfo": client_info });
         let InitializeResult { protocol_version: protocol, server_info: server } =
             self.call("initialize", hello).await?;
         let version =
-            HeaderValue::from_str(&protocol).map_err(|_| garbage("invalid protocol version"))?;
+            HeaderValue::from_str(&protocol).map_err(|_| invalid_response("invalid protocol version"))?;
         self.headers.insert(VERSION, version);
         self.send(&json!({ "jsonrpc": "2.0", "method": "notifications/initialized" })).await?;
         let mut tools = Vec::new();
@@ -250,30 +250,30 @@ impl McpSession<'_> {
             let page: ToolsPage = match self.call("tools/list", params).await {
                 Ok(page) => page,
                 // The server does not support tools.
-                Err(McpError::Refused { code: NO_METHOD, .. }) => ToolsPage { tools: Vec::new(), next: None },
+                Err(McpError::Rpc { code: METHOD_NOT_FOUND, .. }) => ToolsPage { tools: Vec::new(), next: None },
                 Err(error) => return Err(error),
             };
             tools.extend(page.tools.into_iter().filter_map(ToolInfo::from_members));
             let Some(next) = page.next else {
-                return Ok(ServerOffer { tools, server, protocol, took: begun.elapsed() });
+                return Ok(ToolListing { tools, server, protocol, took: begun.elapsed() });
             };
             params = json!({ "cursor": next });
         }
-        Err(McpError::Endless)
+        Err(McpError::TooManyPages)
     }
 
     /// Calls a method and reads its result.
     async fn call<T: DeserializeOwned>(&mut self, method: &str, params: Value) -> Result<T, McpError> {
-        self.asked += 1;
-        let request = json!({ "jsonrpc": "2.0", "id": self.asked, "method": method, "params": params });
+        self.last_request_id += 1;
+        let request = json!({ "jsonrpc": "2.0", "id": self.last_request_id, "method": method, "params": params });
         let response = self.send(&request).await?;
         let RpcResponse { result, error } = self.read(response).await?;
         if let Some(RpcError { code, message }) = error {
-            let message = http_defaults::said(message.unwrap_or_default().as_bytes());
-            return Err(McpError::Refused { code: code.unwrap_or_default(), message });
+            let message = http_defaults::body_excerpt(message.unwrap_or_default().as_bytes());
+            return Err(McpError::Rpc { code: code.unwrap_or_default(), message });
         }
         let result = result.as_deref().map_or("null", RawValue::get);
-        serde_json::from_str(result).map_err(|why| garbage(format!("{method}: {why}")))
+        serde_json::from_str(result).map_err(|why| invalid_response(format!("{method}: {why}")))
     }
 
     /// Sends a message; a non-2xx status is an error.
@@ -285,7 +285,7 @@ impl McpSession<'_> {
             .header(ACCEPT, "application/json, text/event-stream")
             .header(CONTENT_TYPE, "application/json")
             .body(message.to_string());
-        let response = request.send().await.map_err(broken)?;
+        let response = request.send().await.map_err(connection_error)?;
         if let Some(session) = response.headers().get(SESSION) {
             self.headers.insert(SESSION, session.clone());
         }
@@ -295,9 +295,9 @@ impl McpSession<'_> {
         }
         // Most servers explain the rejection in a JSON-RPC error.
         let body = self.read_all(response).await.unwrap_or_default();
-        let complaint =
+        let rpc_message =
             serde_json::from_slice::<RpcResponse>(&body).ok().and_then(|message| message.error?.message);
-        let said = http_defaults::said(complaint.as_deref().map_or(&body, str::as_bytes));
+        let said = http_defaults::body_excerpt(rpc_message.as_deref().map_or(&body, str::as_bytes));
         let said = if status.canonical_reason() == Some(said.as_str()) { String::new() } else { said };
         Err(McpError::Status { status, said })
     }
@@ -308,33 +308,33 @@ impl McpSession<'_> {
         if !kind.to_ascii_lowercase().starts_with(b"text/event-stream") {
             let body = self.read_all(response).await?;
             let message = serde_json::from_slice::<RpcResponse>(&body);
-            let message = message.map_err(garbage)?;
-            let nothing = || garbage("neither a result nor an error");
-            return Some(message).filter(RpcResponse::is_answer).ok_or_else(nothing);
+            let message = message.map_err(invalid_response)?;
+            let nothing = || invalid_response("neither a result nor an error");
+            return Some(message).filter(RpcResponse::is_response).ok_or_else(nothing);
         }
         let mut events = EventParser::default();
-        while let Some(piece) = response.chunk().await.map_err(broken)? {
-            self.take(piece.len())?;
+        while let Some(piece) = response.chunk().await.map_err(connection_error)? {
+            self.consume_budget(piece.len())?;
             let mut messages =
-                events.add(&piece).into_iter().filter_map(|data| serde_json::from_slice(&data).ok());
-            if let Some(answer) = messages.find(RpcResponse::is_answer) {
+                events.push(&piece).into_iter().filter_map(|data| serde_json::from_slice(&data).ok());
+            if let Some(answer) = messages.find(RpcResponse::is_response) {
                 return Ok(answer);
             }
         }
-        Err(garbage("the event stream ended without a response"))
+        Err(invalid_response("the event stream ended without a response"))
     }
 
     async fn read_all(&mut self, mut response: Response) -> Result<Vec<u8>, McpError> {
         let mut all = Vec::new();
-        while let Some(piece) = response.chunk().await.map_err(broken)? {
-            self.take(piece.len())?;
+        while let Some(piece) = response.chunk().await.map_err(connection_error)? {
+            self.consume_budget(piece.len())?;
             all.extend_from_slice(&piece);
         }
         Ok(all)
     }
 
-    fn take(&mut self, bytes: usize) -> Result<(), McpError> {
-        self.room = self.room.checked_sub(bytes).ok_or(McpError::TooLarge)?;
+    fn consume_budget(&mut self, bytes: usize) -> Result<(), McpError> {
+        self.remaining_bytes = self.remaining_bytes.checked_sub(bytes).ok_or(McpError::TooLarge)?;
         Ok(())
     }
 
@@ -342,20 +342,20 @@ impl McpSession<'_> {
     async fn close(self) {
         if self.headers.contains_key(SESSION) {
             let request = self.client.delete(self.url.clone()).headers(self.headers);
-            drop(timeout(FAREWELL, request.send()).await);
+            drop(timeout(CLOSE_TIMEOUT, request.send()).await);
         }
     }
 }
 
 /// Truncates the reason, which may quote server output of any length.
-fn garbage(why: impl std::fmt::Display) -> McpError {
-    McpError::Garbage(http_defaults::said(why.to_string().as_bytes()))
+fn invalid_response(why: impl std::fmt::Display) -> McpError {
+    McpError::InvalidResponse(http_defaults::body_excerpt(why.to_string().as_bytes()))
 }
 
-fn broken(error: reqwest::Error) -> McpError {
-    let cause = http_defaults::innermost(&error);
+fn connection_error(error: reqwest::Error) -> McpError {
+    let cause = http_defaults::root_cause(&error);
     McpError::Unreachable(match cause.downcast_ref::<io::Error>() {
-        Some(cause) => to_reason(cause),
+        Some(cause) => describe_io_error(cause),
         None => cause.to_string(),
     })
 }
@@ -377,8 +377,8 @@ mod tests {
         ));
         let read = read.unwrap();
         assert_eq!((read.name.as_str(), read.description.as_deref()), ("nA", Some("d")));
-        assert_eq!(read.more.len(), 1);
-        assert_eq!(read.more["inputSchema"].get(), schema);
+        assert_eq!(read.extra.len(), 1);
+        assert_eq!(read.extra["inputSchema"].get(), schema);
         assert_eq!(read.arguments(), [("z".to_owned(), true), ("a".to_owned(), false)]);
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::client::{Client, SilencePolicy, to_url};
+use super::client::{Client, ReadTimeout, percent_encode};
 use super::deployment::Deployment;
 
 /// Log lines to scan.
@@ -12,7 +12,7 @@ const LINES: usize = 50;
 const BYTES: usize = 64 * 1024;
 
 /// Strings specific to MCP servers: names of the protocol, its methods and its libraries.
-const MARKS: &[&str] = &[
+const MARKERS: &[&str] = &[
     "Model Context Protocol",
     "FastMCP",
     "mcp.server",
@@ -27,22 +27,22 @@ const MARKS: &[&str] = &[
 ];
 
 /// Whether the name or the image has `mcp` as a word.
-pub fn of_name(deployment: &Deployment) -> bool {
+pub fn matches_name(deployment: &Deployment) -> bool {
     let has =
         |text: &str| text.split(|c: char| !c.is_ascii_alphanumeric()).any(|w| w.eq_ignore_ascii_case("mcp"));
     has(&deployment.name) || deployment.image.as_deref().is_some_and(has)
 }
 
 /// Whether the container's last log lines contain an MCP marker. `false` if they cannot be read within `timeout`.
-pub async fn of_lines(client: &Client, id: &str, patience: Duration) -> bool {
-    let path = format!("/containers/{}/logs?stdout=1&stderr=1&tail={LINES}", to_url(id));
+pub async fn matches_log(client: &Client, id: &str, timeout: Duration) -> bool {
+    let path = format!("/containers/{}/logs?stdout=1&stderr=1&tail={LINES}", percent_encode(id));
     let read = async {
-        let answer = client.get(&path, SilencePolicy::Answer).await.ok()?.checked().await.ok()?;
-        Some(answer.read_start(BYTES).await)
+        let response = client.get(&path, ReadTimeout::Enabled).await.ok()?.error_for_status().await.ok()?;
+        Some(response.read_start(BYTES).await)
     };
-    let text = tokio::time::timeout(patience, read).await.ok().flatten().unwrap_or_default();
+    let text = tokio::time::timeout(timeout, read).await.ok().flatten().unwrap_or_default();
     let text = String::from_utf8_lossy(&text);
-    MARKS.iter().any(|mark| text.contains(mark))
+    MARKERS.iter().any(|mark| text.contains(mark))
 }
 
 #[cfg(test)]
@@ -52,7 +52,7 @@ mod tests {
     #[test]
     fn mcp_is_a_word_in_the_name_or_image() {
         let of = |name: &str, image: &str| {
-            of_name(&Deployment { name: name.into(), image: Some(image.into()), ..Deployment::default() })
+            matches_name(&Deployment { name: name.into(), image: Some(image.into()), ..Deployment::default() })
         };
         assert!(
             of("my-mcp-server", "x") && of("x", "ghcr.io/a/mcp:1") && of("x", "mcp/git") && of("MCP", "x")

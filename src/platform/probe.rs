@@ -18,16 +18,16 @@ use crate::config::http_defaults::without_secrets;
 use super::address::Address;
 use super::client::Client;
 use super::deployment::{ContainerState, Deployment};
-use super::mcp::{self, McpError, ServerOffer};
+use super::mcp::{self, McpError, ToolListing};
 
 /// Label that sets a deployment's endpoint; see [`Prober::list_tools`] for the syntax.
 pub const LABEL: &str = "mcpp.url";
 
 /// Paths to try if none is configured.
-const PATHS: [&str; 2] = ["/mcp", "/mcp/"];
+const DEFAULT_PATHS: [&str; 2] = ["/mcp", "/mcp/"];
 
 /// Maximum ports probed per deployment.
-const PORTS: usize = 16;
+const MAX_PORTS: usize = 16;
 
 /// Probes the deployments of one container engine.
 #[derive(Clone, Debug)]
@@ -36,8 +36,8 @@ pub struct Prober {
     /// The container engine's host.
     host: String,
     /// Whether that host is this machine.
-    is_here: bool,
-    patience: Duration,
+    is_local: bool,
+    timeout: Duration,
 }
 
 /// The result of a successful probe.
@@ -72,10 +72,10 @@ pub enum ProbeError {
     #[error(
         "invalid endpoint in --url or the label {LABEL}: use http://HOST:PORT/PATH, :PORT/PATH or /PATH"
     )]
-    NoPlace,
+    InvalidEndpoint,
     /// No address returned a valid MCP response.
     #[error("{}", .0.iter().map(FailedAddress::to_string).collect::<Vec<_>>().join("; "))]
-    Tried(Vec<FailedAddress>),
+    AllFailed(Vec<FailedAddress>),
 }
 
 /// The endpoints to probe for one deployment.
@@ -89,75 +89,75 @@ struct ProbeTargets {
 
 impl Prober {
     /// Creates a prober. `timeout` applies to each deployment.
-    pub fn new(engine: &Client, patience: Duration) -> Result<Prober, McpError> {
-        Prober::at(engine.address(), patience)
+    pub fn new(engine: &Client, timeout: Duration) -> Result<Prober, McpError> {
+        Prober::from_address(engine.address(), timeout)
     }
 
-    fn at(engine: &Address, patience: Duration) -> Result<Prober, McpError> {
-        let (host, is_here) = match engine {
+    fn from_address(engine: &Address, timeout: Duration) -> Result<Prober, McpError> {
+        let (host, is_local) = match engine {
             Address::Unix(_) => ("127.0.0.1", true),
             Address::Tcp { host, .. } | Address::Tls { host, .. } => {
                 let is_own = host.parse::<IpAddr>().map_or(host == "localhost", |ip| ip.is_loopback());
                 (host.as_str(), is_own)
             }
         };
-        Ok(Prober { http: mcp::client()?, host: host.to_owned(), is_here, patience })
+        Ok(Prober { http: mcp::client()?, host: host.to_owned(), is_local, timeout })
     }
 
     /// Lists a deployment's tools and returns the URL that responded. `endpoint` overrides the label [`LABEL`]. Both
     /// take a full URL, or `:PORT`, `:PORT/PATH` or `/PATH` on the container.
-    pub async fn ask(
+    pub async fn list_tools(
         &self,
         deployment: &Deployment,
-        told: Option<&str>,
-    ) -> Result<(String, ServerOffer), ProbeError> {
+        endpoint: Option<&str>,
+    ) -> Result<(String, ToolListing), ProbeError> {
         if deployment.state != ContainerState::Running {
-            return Err(ProbeError::NotRunning(deployment.state_word().to_owned()));
+            return Err(ProbeError::NotRunning(deployment.state_name().to_owned()));
         }
-        let until = Instant::now() + self.patience;
-        let places = self.places(deployment, told.or_else(|| deployment.label(LABEL)))?;
-        let mut asked: FuturesUnordered<_> =
-            places.ports.iter().map(|addresses| self.ask_port(addresses, &places.paths, until)).collect();
+        let until = Instant::now() + self.timeout;
+        let targets = self.targets(deployment, endpoint.or_else(|| deployment.label(LABEL)))?;
+        let mut probes: FuturesUnordered<_> =
+            targets.ports.iter().map(|addresses| self.probe_port(addresses, &targets.paths, until)).collect();
         let mut tried = Vec::new();
-        while let Some(answer) = asked.next().await {
-            match answer {
+        while let Some(result) = probes.next().await {
+            match result {
                 Ok(found) => return Ok(found),
                 Err(failed) => tried.extend(failed),
             }
         }
-        if tried.is_empty() { Err(ProbeError::NoPort) } else { Err(ProbeError::Tried(tried)) }
+        if tried.is_empty() { Err(ProbeError::NoPort) } else { Err(ProbeError::AllFailed(tried)) }
     }
 
     /// Measures `mcp_deployment_tools` and `mcp_deployment_probe_seconds`. `None` if the deployment is not running or
     /// has no port.
     pub async fn measure(&self, deployment: &Deployment) -> Option<Result<Probe, ProbeError>> {
-        match self.ask(deployment, None).await {
+        match self.list_tools(deployment, None).await {
             Ok((_, offer)) => Some(Ok(Probe { tools: offer.tools.len(), took: offer.took })),
             Err(ProbeError::NotRunning(_) | ProbeError::NoPort) => None,
             Err(error) => Some(Err(error)),
         }
     }
 
-    async fn ask_port(
+    async fn probe_port(
         &self,
         addresses: &[String],
         paths: &[String],
         until: Instant,
-    ) -> Result<(String, ServerOffer), Vec<FailedAddress>> {
+    ) -> Result<(String, ToolListing), Vec<FailedAddress>> {
         let mut tried = Vec::new();
         'addresses: for address in addresses {
             for path in paths {
-                let place = format!("{address}{path}");
-                let Ok(url) = Url::parse(&place) else { continue };
+                let endpoint = format!("{address}{path}");
+                let Ok(url) = Url::parse(&endpoint) else { continue };
                 let shown = without_secrets(&url).to_string();
-                let error = match mcp::ask(&self.http, &url, until).await {
+                let error = match mcp::list_tools(&self.http, &url, until).await {
                     Ok(offer) => return Ok((shown, offer)),
                     Err(error) => error,
                 };
-                let (is_away, is_wrong_path) =
+                let (is_unreachable, is_wrong_path) =
                     (matches!(error, McpError::Unreachable(_)), error.is_wrong_path());
                 tried.push(FailedAddress { url: shown, error });
-                if is_away {
+                if is_unreachable {
                     continue 'addresses;
                 }
                 if !is_wrong_path {
@@ -170,28 +170,28 @@ impl Prober {
         Err(tried)
     }
 
-    fn places(&self, deployment: &Deployment, told: Option<&str>) -> Result<ProbeTargets, ProbeError> {
-        let told = told.unwrap_or_default().trim();
-        if told.contains("://") {
-            let url = Url::parse(told).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
-            let url = url.filter(Url::has_host).ok_or(ProbeError::NoPlace)?;
+    fn targets(&self, deployment: &Deployment, endpoint: Option<&str>) -> Result<ProbeTargets, ProbeError> {
+        let endpoint = endpoint.unwrap_or_default().trim();
+        if endpoint.contains("://") {
+            let url = Url::parse(endpoint).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+            let url = url.filter(Url::has_host).ok_or(ProbeError::InvalidEndpoint)?;
             return Ok(ProbeTargets { ports: vec![vec![url.into()]], paths: vec![String::new()] });
         }
-        let (port, path) = match told.strip_prefix(':') {
+        let (port, path) = match endpoint.strip_prefix(':') {
             Some(rest) => {
                 let (port, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-                (Some(port.parse::<u16>().map_err(|_| ProbeError::NoPlace)?), path)
+                (Some(port.parse::<u16>().map_err(|_| ProbeError::InvalidEndpoint)?), path)
             }
-            None => (None, told),
+            None => (None, endpoint),
         };
         if !path.is_empty() && !path.starts_with('/') {
-            return Err(ProbeError::NoPlace);
+            return Err(ProbeError::InvalidEndpoint);
         }
-        let paths = if path.is_empty() { PATHS.map(str::to_owned).to_vec() } else { vec![path.to_owned()] };
+        let paths = if path.is_empty() { DEFAULT_PATHS.map(str::to_owned).to_vec() } else { vec![path.to_owned()] };
         let mut ports: Vec<u16> = Vec::new();
         for open in deployment.ports.iter().filter(|open| open.protocol == "tcp") {
-            if port.is_none() && !ports.contains(&open.inside) && ports.len() < PORTS {
-                ports.push(open.inside);
+            if port.is_none() && !ports.contains(&open.container_port) && ports.len() < MAX_PORTS {
+                ports.push(open.container_port);
             }
         }
         ports.extend(port);
@@ -203,17 +203,17 @@ impl Prober {
 
     /// Candidate addresses for a container port.
     fn addresses(&self, deployment: &Deployment, port: u16) -> Vec<String> {
-        let open = deployment.ports.iter().filter(|open| open.inside == port && open.protocol == "tcp");
+        let open = deployment.ports.iter().filter(|open| open.container_port == port && open.protocol == "tcp");
         let published = open.filter_map(|open| {
-            let (address, port) = open.outside.as_ref()?;
+            let (address, port) = open.published.as_ref()?;
             let host = match address.parse::<IpAddr>() {
-                Ok(ip) if ip.is_loopback() && !self.is_here => return None,
+                Ok(ip) if ip.is_loopback() && !self.is_local => return None,
                 Ok(ip) if !ip.is_unspecified() => ip.to_string(),
                 _ => self.host.clone(),
             };
             Some((host, *port))
         });
-        let own = deployment.addresses.iter().filter(|_| self.is_here).map(|ip| (ip.to_string(), port));
+        let own = deployment.addresses.iter().filter(|_| self.is_local).map(|ip| (ip.to_string(), port));
         let mut all = Vec::new();
         for (host, port) in published.chain(own) {
             let host = if host.contains(':') { format!("[{host}]") } else { host };
@@ -234,9 +234,9 @@ mod tests {
 
     fn deployment() -> Deployment {
         let port = |inside, outside: Option<(&str, u16)>, protocol: &str| Port {
-            inside,
+            container_port: inside,
             protocol: protocol.to_owned(),
-            outside: outside.map(|(address, port)| (address.to_owned(), port)),
+            published: outside.map(|(address, port)| (address.to_owned(), port)),
         };
         let ports = vec![
             port(8000, Some(("0.0.0.0", 7071)), "tcp"),
@@ -248,9 +248,9 @@ mod tests {
         Deployment { ports, addresses: vec!["172.17.0.2".parse().unwrap()], ..Deployment::default() }
     }
 
-    fn places(engine: &str, told: Option<&str>) -> Result<(Vec<String>, String), ProbeError> {
+    fn targets(engine: &str, endpoint: Option<&str>) -> Result<(Vec<String>, String), ProbeError> {
         let engine = Address::parse(engine, None).unwrap();
-        let places = Prober::at(&engine, Duration::ZERO).unwrap().places(&deployment(), told)?;
+        let places = Prober::from_address(&engine, Duration::ZERO).unwrap().targets(&deployment(), endpoint)?;
         let ports = places.ports.iter().map(|addresses| addresses.join(" ").replace("http://", ""));
         Ok((ports.collect(), places.paths.join(" ")))
     }
@@ -259,18 +259,18 @@ mod tests {
     fn published_address_is_tried_before_container_ip() {
         let usual = "/mcp /mcp/".to_owned();
         let here = ["127.0.0.1:7071 172.17.0.2:8000", "127.0.0.1:9001 172.17.0.2:9000", "172.17.0.2:9090"];
-        assert_eq!(places("/run/x.sock", None), Ok((here.map(str::to_owned).to_vec(), usual.clone())));
+        assert_eq!(targets("/run/x.sock", None), Ok((here.map(str::to_owned).to_vec(), usual.clone())));
         // Addresses local to a remote engine's host are unreachable.
         let away = ["engine:7071", "", ""].map(str::to_owned).to_vec();
-        assert_eq!(places("tcp://engine:2375", None), Ok((away, usual.clone())));
-        let six = places("tcp://[fd00::1]", None).unwrap().0;
+        assert_eq!(targets("tcp://engine:2375", None), Ok((away, usual.clone())));
+        let six = targets("tcp://[fd00::1]", None).unwrap().0;
         assert_eq!(six[0], "[fd00::1]:7071");
     }
 
     #[test]
     fn explicit_endpoint_overrides_discovery() {
         let told =
-            |text: &str| places("/run/x.sock", Some(text)).map(|(ports, paths)| (ports.join(","), paths));
+            |text: &str| targets("/run/x.sock", Some(text)).map(|(ports, paths)| (ports.join(","), paths));
         let is = |ports: &str, paths: &str| Ok((ports.to_owned(), paths.to_owned()));
         assert_eq!(told("https://a.b/c?d=1"), is("https://a.b/c?d=1", ""));
         assert_eq!(told(":8000"), is("127.0.0.1:7071 172.17.0.2:8000", "/mcp /mcp/"));
@@ -278,7 +278,7 @@ mod tests {
         let all = "127.0.0.1:7071 172.17.0.2:8000,127.0.0.1:9001 172.17.0.2:9000,172.17.0.2:9090";
         assert_eq!(told("/x/"), is(all, "/x/"));
         for wrong in ["ftp://a/b", "http://", ":x", ":99999/mcp", "mcp", ":80x"] {
-            assert_eq!(told(wrong), Err(ProbeError::NoPlace), "{wrong}");
+            assert_eq!(told(wrong), Err(ProbeError::InvalidEndpoint), "{wrong}");
         }
     }
 }

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use bollard::models::{ContainerCpuStats, ContainerMemoryStats, ContainerStatsResponse};
 
-use super::client::{Client, ClientError, to_url};
+use super::client::{Client, ClientError, percent_encode};
 
 /// Size limit for a stats response, which lists all networks and block devices of a container.
-const LARGEST: usize = 4 << 20;
+const MAX_STATS_BYTES: usize = 4 << 20;
 
 /// Delay between two samples if the engine returns only one per request.
-const BETWEEN: Duration = Duration::from_secs(1);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A snapshot of a container's resource usage.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -40,14 +40,14 @@ pub struct Usage {
 
 impl Usage {
     /// Computes usage from a sample and the previous one, which the engine usually includes.
-    fn of(now: &ContainerStatsResponse, before: Option<&ContainerCpuStats>) -> Usage {
+    fn from_stats(now: &ContainerStatsResponse, before: Option<&ContainerCpuStats>) -> Usage {
         let memory = now.memory_stats.as_ref();
         let networks = now.networks.as_ref();
-        let over_all = |read: fn(&bollard::models::ContainerNetworkStats) -> Option<u64>| {
+        let network_total = |read: fn(&bollard::models::ContainerNetworkStats) -> Option<u64>| {
             networks.map(|all| all.values().filter_map(read).fold(0, u64::saturating_add))
         };
         let blocks = now.blkio_stats.as_ref().and_then(|all| all.io_service_bytes_recursive.as_ref());
-        let moved = |direction: &str| {
+        let disk_total = |direction: &str| {
             blocks.map(|all| {
                 let those = all
                     .iter()
@@ -60,10 +60,10 @@ impl Usage {
             cpus: now.cpu_stats.as_ref().and_then(online_cpus),
             memory: memory.and_then(used_memory),
             memory_limit: memory.and_then(|memory| memory.limit).filter(|limit| *limit > 0),
-            received: over_all(|one| one.rx_bytes),
-            sent: over_all(|one| one.tx_bytes),
-            disk_read: moved("read"),
-            disk_write: moved("write"),
+            received: network_total(|one| one.rx_bytes),
+            sent: network_total(|one| one.tx_bytes),
+            disk_read: disk_total("read"),
+            disk_write: disk_total("write"),
             processes: now.pids_stats.as_ref().and_then(|pids| pids.current),
         }
     }
@@ -104,18 +104,18 @@ fn used_memory(stats: &ContainerMemoryStats) -> Option<u64> {
 impl Client {
     /// A running container's current usage. Takes a second or two, because CPU usage needs two samples.
     pub async fn usage(&self, id: &str) -> Result<Usage, ClientError> {
-        let path = format!("/containers/{}/stats?stream=false", to_url(id));
-        let first: ContainerStatsResponse = self.get_json(&path, LARGEST).await?;
+        let path = format!("/containers/{}/stats?stream=false", percent_encode(id));
+        let first: ContainerStatsResponse = self.get_json(&path, MAX_STATS_BYTES).await?;
         let has_before = |stats: &ContainerStatsResponse| {
             stats.precpu_stats.as_ref().and_then(|cpu| cpu.system_cpu_usage).is_some_and(|time| time > 0)
         };
         if has_before(&first) {
-            return Ok(Usage::of(&first, first.precpu_stats.as_ref()));
+            return Ok(Usage::from_stats(&first, first.precpu_stats.as_ref()));
         }
         // Podman returns a single sample, so take a second one to get a rate.
-        tokio::time::sleep(BETWEEN).await;
-        let second: ContainerStatsResponse = self.get_json(&path, LARGEST).await?;
-        Ok(Usage::of(&second, first.cpu_stats.as_ref()))
+        tokio::time::sleep(SAMPLE_INTERVAL).await;
+        let second: ContainerStatsResponse = self.get_json(&path, MAX_STATS_BYTES).await?;
+        Ok(Usage::from_stats(&second, first.cpu_stats.as_ref()))
     }
 }
 
@@ -134,7 +134,7 @@ mod tests {
             "cpu_stats":{"cpu_usage":{"total_usage":3940097027,"percpu_usage":[1,2]},"system_cpu_usage":27292520000000,"online_cpus":2},
             "precpu_stats":{"cpu_usage":{"total_usage":3438160445},"system_cpu_usage":27290510000000}}"#,
         );
-        let usage = Usage::of(&stats, stats.precpu_stats.as_ref());
+        let usage = Usage::from_stats(&stats, stats.precpu_stats.as_ref());
         let percent = usage.cpu_percent.unwrap();
         assert!((percent - 49.943_938).abs() < 0.001, "{percent}");
         assert_eq!(usage.cpus, Some(2));
@@ -143,10 +143,10 @@ mod tests {
             r#"{"cpu_stats":{"cpu_usage":{"total_usage":2,"percpu_usage":[1,1,1,1]},"system_cpu_usage":8}}"#,
         );
         let before = sample(r#"{"cpu_stats":{"cpu_usage":{"total_usage":0},"system_cpu_usage":0}}"#);
-        assert_eq!(Usage::of(&listed, before.cpu_stats.as_ref()).cpu_percent, Some(100.0));
+        assert_eq!(Usage::from_stats(&listed, before.cpu_stats.as_ref()).cpu_percent, Some(100.0));
         // A counter that decreases, as after a restart, yields zero usage.
-        assert_eq!(Usage::of(&before, listed.cpu_stats.as_ref()).cpu_percent, Some(0.0));
-        assert_eq!(Usage::of(&listed, None).cpu_percent, None);
+        assert_eq!(Usage::from_stats(&before, listed.cpu_stats.as_ref()).cpu_percent, Some(0.0));
+        assert_eq!(Usage::from_stats(&listed, None).cpu_percent, None);
     }
 
     #[test]
@@ -159,10 +159,10 @@ mod tests {
         ] {
             let stats =
                 sample(&format!(r#"{{"memory_stats":{{"usage":1000,"limit":0,"stats":{{{stats}}}}}}}"#));
-            let usage = Usage::of(&stats, None);
+            let usage = Usage::from_stats(&stats, None);
             assert_eq!((usage.memory, usage.memory_limit), (Some(used), None));
         }
-        assert_eq!(Usage::of(&sample("{}"), None), Usage::default());
+        assert_eq!(Usage::from_stats(&sample("{}"), None), Usage::default());
     }
 
     #[test]
@@ -172,7 +172,7 @@ mod tests {
             "blkio_stats":{"io_service_bytes_recursive":[{"major":8,"minor":0,"op":"Read","value":5},{"op":"write","value":6},
             {"op":"Total","value":11},{"op":"read","value":1}]}}"#,
         );
-        let usage = Usage::of(&stats, None);
+        let usage = Usage::from_stats(&stats, None);
         assert_eq!((usage.received, usage.sent), (Some(11), Some(22)));
         assert_eq!((usage.disk_read, usage.disk_write, usage.processes), (Some(6), Some(6), Some(3)));
     }

@@ -30,7 +30,7 @@ pub struct Selection {
     /// Names, name globs, ids or templates to exclude.
     pub exclude: Vec<String>,
     /// Accept globs without a match, since matching containers may appear later.
-    pub later: bool,
+    pub allow_unmatched_globs: bool,
 }
 
 /// A required label.
@@ -56,7 +56,7 @@ impl LabelFilter {
         }
     }
 
-    fn fits(&self, deployment: &Deployment) -> bool {
+    fn matches(&self, deployment: &Deployment) -> bool {
         let found = deployment.label(&self.key);
         found.is_some_and(|found| self.value.as_deref().is_none_or(|value| value == found))
     }
@@ -77,7 +77,7 @@ enum Target {
     Id(String),
     Template(String),
     /// Unresolved: matches a name, template or id.
-    Word(String),
+    Unresolved(String),
 }
 
 impl fmt::Display for Target {
@@ -88,14 +88,14 @@ impl fmt::Display for Target {
             Target::Id(start) => write!(f, "id:{start}"),
             Target::Template(template) => write!(f, "template:{template}"),
             Target::Glob(pattern) => write!(f, "{pattern}"),
-            Target::Word(word) => f.write_str(word),
+            Target::Unresolved(word) => f.write_str(word),
         }
     }
 }
 
 impl Target {
     /// Parses a qualified target: `name:github`, `id:3f4e5d`, `template:github`.
-    fn told(text: &str) -> Option<Target> {
+    fn parse_qualified(text: &str) -> Option<Target> {
         let (kind, word) = text.split_once(':').filter(|(_, word)| !word.is_empty())?;
         match kind {
             "name" => Some(Target::Name(word.to_owned())),
@@ -105,13 +105,13 @@ impl Target {
         }
     }
 
-    fn fits(&self, deployment: &Deployment) -> bool {
+    fn matches(&self, deployment: &Deployment) -> bool {
         match self {
             Target::Name(name) => deployment.name == *name,
             Target::Glob(pattern) => pattern.matches(&deployment.name),
             Target::Id(start) => deployment.id.starts_with(start.as_str()),
             Target::Template(template) => deployment.template.as_ref() == Some(template),
-            Target::Word(word) => {
+            Target::Unresolved(word) => {
                 deployment.name == *word
                     || deployment.template.as_ref() == Some(word)
                     || word.len() >= 12 && is_hex(word) && deployment.id.starts_with(word.as_str())
@@ -120,9 +120,9 @@ impl Target {
     }
 
     /// Parses a target without checking it against existing containers.
-    fn loosely(text: &str) -> Target {
+    fn parse(text: &str) -> Target {
         let glob = || to_glob(text).map(Target::Glob);
-        Target::told(text).or_else(glob).unwrap_or_else(|| Target::Word(text.to_owned()))
+        Target::parse_qualified(text).or_else(glob).unwrap_or_else(|| Target::Unresolved(text.to_owned()))
     }
 }
 
@@ -154,19 +154,19 @@ impl ResolvedSelection {
     }
 
     /// Whether a deployment is selected. Also valid for deployments that appear later.
-    pub fn fits(&self, deployment: &Deployment) -> bool {
-        if self_container::is_own(&deployment.id) || self.exclude.iter().any(|target| target.fits(deployment))
+    pub fn matches(&self, deployment: &Deployment) -> bool {
+        if self_container::is_own(&deployment.id) || self.exclude.iter().any(|target| target.matches(deployment))
         {
             return false;
         }
         let narrowed = !self.labels.is_empty() || !self.projects.is_empty();
         let chosen = if self.all || !self.targets.is_empty() {
-            self.all && is_mcp(deployment) || self.targets.iter().any(|target| target.fits(deployment))
+            self.all && is_mcp(deployment) || self.targets.iter().any(|target| target.matches(deployment))
         } else {
             narrowed
         };
         chosen
-            && self.labels.iter().all(|label| label.fits(deployment))
+            && self.labels.iter().all(|label| label.matches(deployment))
             && (self.projects.is_empty()
                 || deployment.project.as_ref().is_some_and(|project| self.projects.contains(project)))
     }
@@ -176,14 +176,14 @@ impl ResolvedSelection {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnmatchedTarget {
     /// No deployment matches.
-    Nothing {
+    NotFound {
         /// The target as given.
         target: String,
         /// A similar name and its state, such as `2 running`.
-        near: Option<(String, String)>,
+        suggestion: Option<(String, String)>,
     },
     /// A prefix of more than one id.
-    Several {
+    Ambiguous {
         /// The target as given.
         target: String,
         /// Names of matching deployments.
@@ -194,14 +194,14 @@ pub enum UnmatchedTarget {
 impl fmt::Display for UnmatchedTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            UnmatchedTarget::Nothing { target, near } => {
+            UnmatchedTarget::NotFound { target, suggestion: near } => {
                 write!(f, "no deployment '{target}'")?;
                 match near {
-                    Some((near, doing)) => write!(f, "; did you mean '{near}' ({doing})?"),
+                    Some((near, state)) => write!(f, "; did you mean '{near}' ({state})?"),
                     None => f.write_str("; `mcpp list` shows the available deployments"),
                 }
             }
-            UnmatchedTarget::Several { target, names } => {
+            UnmatchedTarget::Ambiguous { target, names } => {
                 write!(f, "'{target}' is a prefix of {} ids: {}", names.len(), names.join(", "))
             }
         }
@@ -220,8 +220,8 @@ impl Selection {
         for text in &self.targets {
             match look_up(text, all) {
                 Ok(target) => targets.push(target),
-                Err(UnmatchedTarget::Nothing { .. })
-                    if self.later
+                Err(UnmatchedTarget::NotFound { .. })
+                    if self.allow_unmatched_globs
                         && let Some(pattern) = to_glob(text) =>
                 {
                     targets.push(Target::Glob(pattern));
@@ -232,24 +232,24 @@ impl Selection {
         if !misses.is_empty() {
             return Err(misses);
         }
-        Ok(ResolvedSelection { targets, ..self.to_choice() })
+        Ok(ResolvedSelection { targets, ..self.to_matcher() })
     }
 
     /// Parses targets without requiring a match. A bare target is a name, a template, or at least twelve digits of an
     /// id.
-    pub fn to_choice(&self) -> ResolvedSelection {
+    pub fn to_matcher(&self) -> ResolvedSelection {
         ResolvedSelection {
             all: self.all,
-            targets: self.targets.iter().map(|text| Target::loosely(text)).collect(),
+            targets: self.targets.iter().map(|text| Target::parse(text)).collect(),
             labels: self.labels.clone(),
             projects: self.projects.clone(),
-            exclude: self.exclude.iter().map(|text| Target::loosely(text)).collect(),
+            exclude: self.exclude.iter().map(|text| Target::parse(text)).collect(),
         }
     }
 }
 
 fn look_up(text: &str, all: &[Deployment]) -> Result<Target, UnmatchedTarget> {
-    if let Some(target) = Target::told(text).filter(|target| all.iter().any(|one| target.fits(one))) {
+    if let Some(target) = Target::parse_qualified(text).filter(|target| all.iter().any(|one| target.matches(one))) {
         return Ok(target);
     }
     if all.iter().any(|deployment| deployment.name == text) {
@@ -266,17 +266,17 @@ fn look_up(text: &str, all: &[Deployment]) -> Result<Target, UnmatchedTarget> {
     }
     let lower = text.to_ascii_lowercase();
     if is_hex(&lower) {
-        let fitting: Vec<&Deployment> = all.iter().filter(|d| d.id.starts_with(&lower)).collect();
-        match fitting.as_slice() {
+        let matching: Vec<&Deployment> = all.iter().filter(|d| d.id.starts_with(&lower)).collect();
+        match matching.as_slice() {
             [] => {}
             [one] => return Ok(Target::Id(one.id.clone())),
             several => {
                 let names = several.iter().take(5).map(|d| d.name.clone()).collect();
-                return Err(UnmatchedTarget::Several { target: text.to_owned(), names });
+                return Err(UnmatchedTarget::Ambiguous { target: text.to_owned(), names });
             }
         }
     }
-    let mut shown = all.iter().filter(|deployment| is_shown_as(deployment, text));
+    let mut shown = all.iter().filter(|deployment| matches_short_name(deployment, text));
     if let (Some(one), None) = (shown.next(), shown.next()) {
         return Ok(Target::Name(one.name.clone()));
     }
@@ -284,13 +284,13 @@ fn look_up(text: &str, all: &[Deployment]) -> Result<Target, UnmatchedTarget> {
         let template = d.template.as_deref();
         template.into_iter().chain([d.name.as_str()])
     });
-    let near = suggest::near_miss(text, names).map(|near| (near.to_owned(), doing(near, all)));
-    Err(UnmatchedTarget::Nothing { target: text.to_owned(), near })
+    let near = suggest::near_miss(text, names).map(|near| (near.to_owned(), describe_state(near, all)));
+    Err(UnmatchedTarget::NotFound { target: text.to_owned(), suggestion: near })
 }
 
 /// Whether `text` is the abbreviated name that prefixes a deployment's log lines: its template or the start of its
 /// name, followed by the end of its name.
-fn is_shown_as(deployment: &Deployment, text: &str) -> bool {
+fn matches_short_name(deployment: &Deployment, text: &str) -> bool {
     let template = deployment.template.as_deref().unwrap_or_default();
     match text.split_once('…') {
         Some((start, end)) => {
@@ -304,9 +304,9 @@ fn is_shown_as(deployment: &Deployment, text: &str) -> bool {
 }
 
 /// Summarises the state of a name's or template's deployments: `running`, `2 running`, `2 of 3 running`.
-fn doing(word: &str, all: &[Deployment]) -> String {
+fn describe_state(word: &str, all: &[Deployment]) -> String {
     if let Some(one) = all.iter().find(|deployment| deployment.name == word) {
-        return one.state_word().to_owned();
+        return one.state_name().to_owned();
     }
     let those = all.iter().filter(|deployment| deployment.template.as_deref() == Some(word));
     let (total, running) = those.fold((0, 0), |(total, running), deployment| {

@@ -12,10 +12,10 @@ struct SelfContainer {
 }
 
 impl SelfContainer {
-    fn here() -> SelfContainer {
+    fn detect() -> SelfContainer {
         let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
         let inside = ["/.dockerenv", "/run/.containerenv"].iter().any(|path| Path::new(path).exists());
-        SelfContainer::from(
+        SelfContainer::parse(
             &read("/proc/self/mountinfo"),
             &read("/proc/self/cgroup"),
             &read("/etc/hostname"),
@@ -23,7 +23,7 @@ impl SelfContainer {
         )
     }
 
-    fn from(mounts: &str, cgroup: &str, hostname: &str, inside: bool) -> SelfContainer {
+    fn parse(mounts: &str, cgroup: &str, hostname: &str, inside: bool) -> SelfContainer {
         // The container engine mounts the hostname file from `…/containers/ID/hostname`.
         let mounts = mounts.lines().filter(|line| line.contains("/hostname "));
         let mut words = mounts.chain(cgroup.lines()).flat_map(|line| line.split(['/', ' ', '-', '.']));
@@ -33,7 +33,7 @@ impl SelfContainer {
         SelfContainer { id, hostname: is_id.then(|| hostname.to_owned()) }
     }
 
-    fn is(&self, id: &str) -> bool {
+    fn matches(&self, id: &str) -> bool {
         match &self.id {
             Some(own) => own == id,
             None => self.hostname.as_deref().is_some_and(|start| id.starts_with(start)),
@@ -48,7 +48,7 @@ fn is_full_id(text: &str) -> bool {
 /// Whether a full id belongs to this process's container.
 pub fn is_own(id: &str) -> bool {
     static OWN: OnceLock<SelfContainer> = OnceLock::new();
-    OWN.get_or_init(SelfContainer::here).is(id)
+    OWN.get_or_init(SelfContainer::detect).matches(id)
 }
 
 #[cfg(test)]
@@ -65,25 +65,25 @@ mod tests {
         let group = format!("0::/system.slice/docker-{id}.scope\n");
         let other = "0123456789ab".to_owned() + &"d".repeat(52);
         for own in [
-            SelfContainer::from(&mounts, "0::/\n", "x\n", true),
-            SelfContainer::from("", &group, "x\n", true),
-            SelfContainer::from("", &format!("0::/docker/{id}\n"), "", true),
+            SelfContainer::parse(&mounts, "0::/\n", "x\n", true),
+            SelfContainer::parse("", &group, "x\n", true),
+            SelfContainer::parse("", &format!("0::/docker/{id}\n"), "", true),
         ] {
-            assert!(own.is(&id) && !own.is(&other), "{own:?}");
+            assert!(own.matches(&id) && !own.matches(&other), "{own:?}");
         }
-        let by_name = SelfContainer::from("", "0::/\n", "0123456789ab\n", true);
-        assert!(by_name.is(&id) && !by_name.is(&"d".repeat(64)));
+        let by_name = SelfContainer::parse("", "0::/\n", "0123456789ab\n", true);
+        assert!(by_name.matches(&id) && !by_name.matches(&"d".repeat(64)));
     }
 
     #[test]
     fn no_own_container_on_the_host() {
-        let own = SelfContainer::from(
+        let own = SelfContainer::parse(
             "22 1 8:1 / / rw - ext4 /dev/sda rw\n",
             "0::/user.slice\n",
             "0123456789ab\n",
             false,
         );
         assert_eq!(own, SelfContainer::default());
-        assert!(!own.is(&"0".repeat(64)));
+        assert!(!own.matches(&"0".repeat(64)));
     }
 }

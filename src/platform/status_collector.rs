@@ -16,22 +16,22 @@ use crate::event::{Nanos, SECOND, time};
 use super::client::{Client, ClientError, Timeouts};
 use super::deployment::{ContainerState, Deployment};
 use super::health::{
-    Health, HealthSigns, Machine, RecentEvents, Thresholds, ToolCalls, UsageSample, judge, restarts_since,
+    Health, HealthInputs, Machine, RecentEvents, Thresholds, ToolCalls, UsageSample, evaluate, restarts_since,
 };
 use super::probe::{Probe, ProbeError, Prober};
 use super::resource_usage::Usage;
 
 /// Containers queried concurrently. Most of the time is spent waiting for a second sample.
-const AT_ONCE: usize = 256;
+const MAX_CONCURRENCY: usize = 256;
 
 /// Timeout for reading past events. The stream stays open if the local clock is ahead of the engine's.
-const EVENTS: Duration = Duration::from_secs(3);
+const EVENTS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Limits how long one container can delay the collection.
-pub const PATIENCE: Timeouts = Timeouts { connect: Duration::from_secs(5), silence: Duration::from_secs(10) };
+pub const TIMEOUTS: Timeouts = Timeouts { connect: Duration::from_secs(5), read: Duration::from_secs(10) };
 
 /// Clock offsets below this are ignored.
-const SAME_CLOCK: Nanos = 2 * SECOND;
+const CLOCK_TOLERANCE: Nanos = 2 * SECOND;
 
 /// The collected status of a deployment.
 #[derive(Clone, Debug)]
@@ -47,7 +47,7 @@ pub struct DeploymentStatus {
     /// Tool probe result, if probing is enabled and it has a port.
     pub probe: Option<Result<Probe, ProbeError>>,
     /// Restarts in the window of [`Thresholds`].
-    pub restarts_lately: u32,
+    pub recent_restarts: u32,
     /// Collection time by the engine's clock, in ns since the epoch.
     pub at: Nanos,
 }
@@ -65,7 +65,7 @@ pub struct StatusCollector {
     limits: Thresholds,
     machine: Machine,
     /// The engine's clock minus the local clock, in ns.
-    clock: Nanos,
+    clock_offset: Nanos,
     history: HashMap<String, Vec<UsageSample>>,
     prober: Option<Prober>,
 }
@@ -73,7 +73,7 @@ pub struct StatusCollector {
 impl StatusCollector {
     /// Fetches the host's capacity and clock from the container engine.
     pub async fn start(client: &Client, limits: Thresholds) -> StatusCollector {
-        let client = client.clone().with_patience(PATIENCE);
+        let client = client.clone().with_timeouts(TIMEOUTS);
         let info = client.info().await.unwrap_or_else(|cause| {
             tracing::warn!(%cause, "cannot get host information from the container engine");
             super::SystemInfo::default()
@@ -84,8 +84,8 @@ impl StatusCollector {
             cpus: info.cpus.and_then(|count| u32::try_from(count).ok()).filter(|count| *count > 0),
             memory: info.memory.and_then(|bytes| u64::try_from(bytes).ok()).filter(|bytes| *bytes > 0),
         };
-        let clock = if clock.abs() < SAME_CLOCK { 0 } else { clock };
-        StatusCollector { client, limits, machine, clock, history: HashMap::new(), prober: None }
+        let clock = if clock.abs() < CLOCK_TOLERANCE { 0 } else { clock };
+        StatusCollector { client, limits, machine, clock_offset: clock, history: HashMap::new(), prober: None }
     }
 
     /// Enables probing deployments for their tools.
@@ -100,53 +100,53 @@ impl StatusCollector {
 
     /// Collects the status of the listed deployments; `sizes` includes writable layer sizes. `tools` resolves to tool
     /// calls by container id, where a missing id means no calls.
-    pub async fn look(
+    pub async fn collect(
         &mut self,
         listed: Vec<Deployment>,
         sizes: bool,
         tools: impl Future<Output = Option<HashMap<String, ToolCalls>>>,
     ) -> Vec<DeploymentStatus> {
-        let now = unix_now().saturating_add(self.clock);
+        let now = unix_now().saturating_add(self.clock_offset);
         let since = now.saturating_sub(self.limits.restart_window);
-        let (lately, looked, tools) = tokio::join!(
-            lately(&self.client, since, now),
-            look_at(&self.client, self.prober.as_ref(), listed, sizes),
+        let (recent, collected, tools) = tokio::join!(
+            fetch_recent_events(&self.client, since, now),
+            inspect_all(&self.client, self.prober.as_ref(), listed, sizes),
             tools
         );
-        let at = unix_now().saturating_add(self.clock);
+        let at = unix_now().saturating_add(self.clock_offset);
         let mut history = HashMap::new();
-        let mut seen = Vec::with_capacity(looked.len());
-        for CollectedStatus { deployment, usage, probe, .. } in looked {
+        let mut statuses = Vec::with_capacity(collected.len());
+        for CollectedStatus { deployment, usage, probe, .. } in collected {
             let mut samples = self.history.remove(&deployment.id).unwrap_or_default();
             samples.retain(|sample| sample.time >= at.saturating_sub(self.limits.sustained));
-            let sample = usage.as_ref().map(|usage| UsageSample::of(&deployment, usage, self.machine, at));
+            let sample = usage.as_ref().map(|usage| UsageSample::new(&deployment, usage, self.machine, at));
             samples.extend(sample);
-            let nothing = RecentEvents::default();
-            let own = lately.as_ref().map(|all| all.get(&deployment.id).unwrap_or(&nothing));
+            let no_events = RecentEvents::default();
+            let own = recent.as_ref().map(|all| all.get(&deployment.id).unwrap_or(&no_events));
             let tools = tools.as_ref().map(|all| all.get(&deployment.id).copied().unwrap_or_default());
-            let signs =
-                HealthSigns { deployment: &deployment, samples: &samples, lately: own, tools, now: at };
-            let health = judge(&signs, &self.limits);
-            let restarts_lately = restarts_since(&signs, since);
+            let inputs =
+                HealthInputs { deployment: &deployment, samples: &samples, recent: own, tools, now: at };
+            let health = evaluate(&inputs, &self.limits);
+            let recent_restarts = restarts_since(&inputs, since);
             history.insert(deployment.id.clone(), samples);
-            seen.push(DeploymentStatus { deployment, usage, sample, health, probe, restarts_lately, at });
+            statuses.push(DeploymentStatus { deployment, usage, sample, health, probe, recent_restarts, at });
         }
         self.history = history;
-        seen
+        statuses
     }
 }
 
 /// Events per container between two times; `None` if the request fails.
-async fn lately(client: &Client, since: Nanos, now: Nanos) -> Option<HashMap<String, RecentEvents>> {
+async fn fetch_recent_events(client: &Client, since: Nanos, now: Nanos) -> Option<HashMap<String, RecentEvents>> {
     let mut all: HashMap<String, RecentEvents> = HashMap::new();
     let read = async {
         let mut events = client.events(Some(since), Some(now)).await?;
-        while let Some(happening) = events.next().await? {
-            all.entry(happening.id.clone()).or_default().add(&happening);
+        while let Some(event) = events.next().await? {
+            all.entry(event.id.clone()).or_default().add(&event);
         }
         Ok::<_, ClientError>(())
     };
-    match tokio::time::timeout(EVENTS, read).await {
+    match tokio::time::timeout(EVENTS_TIMEOUT, read).await {
         Ok(Err(cause)) => {
             tracing::warn!(%cause, "cannot get recent events from the container engine");
             None
@@ -158,42 +158,42 @@ async fn lately(client: &Client, since: Nanos, now: Nanos) -> Option<HashMap<Str
 /// The data collected for one container.
 struct CollectedStatus {
     /// Index in the input list.
-    place: usize,
+    index: usize,
     deployment: Deployment,
     usage: Option<Usage>,
     probe: Option<Result<Probe, ProbeError>>,
 }
 
 /// Fetches details and usage concurrently, preserving list order.
-async fn look_at(
+async fn inspect_all(
     client: &Client,
     prober: Option<&Prober>,
     listed: Vec<Deployment>,
     sizes: bool,
 ) -> Vec<CollectedStatus> {
-    let limit = Arc::new(Semaphore::new(AT_ONCE));
+    let limit = Arc::new(Semaphore::new(MAX_CONCURRENCY));
     let mut tasks = JoinSet::new();
-    for (place, mut deployment) in listed.into_iter().enumerate() {
+    for (index, mut deployment) in listed.into_iter().enumerate() {
         let (client, limit, prober) = (client.clone(), limit.clone(), prober.cloned());
         tasks.spawn(async move {
-            let _turn = limit.acquire().await.expect("the semaphore is never closed");
+            let _permit = limit.acquire().await.expect("the semaphore is never closed");
             match client.inspect_into(&mut deployment, sizes).await {
                 Ok(()) => {}
                 Err(ClientError::NotFound { .. }) => return None,
                 Err(cause) => tracing::warn!(deployment = deployment.name, %cause, "cannot inspect the container"),
             }
             if !matches!(deployment.state, ContainerState::Running | ContainerState::Paused) {
-                return Some(CollectedStatus { place, deployment, usage: None, probe: None });
+                return Some(CollectedStatus { index, deployment, usage: None, probe: None });
             }
             let probe = async { prober.as_ref()?.measure(&deployment).await };
             let (usage, probe) = tokio::join!(client.usage(&deployment.id), probe);
             let usage = usage.inspect_err(|cause| {
                 tracing::info!(deployment = deployment.name, %cause, "cannot get resource usage");
             });
-            Some(CollectedStatus { place, usage: usage.ok(), probe, deployment })
+            Some(CollectedStatus { index, usage: usage.ok(), probe, deployment })
         });
     }
-    let mut looked: Vec<CollectedStatus> = tasks.join_all().await.into_iter().flatten().collect();
-    looked.sort_by_key(|looked| looked.place);
-    looked
+    let mut collected: Vec<CollectedStatus> = tasks.join_all().await.into_iter().flatten().collect();
+    collected.sort_by_key(|looked| looked.index);
+    collected
 }

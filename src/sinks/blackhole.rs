@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn discarded_events_are_counted() {
         let sink = Blackhole::new(BlackholeSettings::default());
-        let mut sample = TestBatch::of("demo", "");
+        let mut sample = TestBatch::for_deployment("demo", "");
         sample.row(b"four");
         let row = sample.row(b"seventy");
         row.stream = OutputStream::Stderr;
@@ -126,14 +126,14 @@ mod tests {
         }
         let from = ChunkOrigin {
             partition: 0,
-            frontier: 0,
-            held: None,
+            watermark: 0,
+            first_buffered: None,
             lease: None,
             ended: false,
             caught_up: false,
             backlog: None,
         };
-        assert_eq!(settings::wait(sink.send(&from, &chunk)).unwrap(), ChunkResult::AllStored);
+        assert_eq!(settings::block_on(sink.send(&from, &chunk)).unwrap(), ChunkResult::AllStored);
         let expected = Sums { events: 2, message_bytes: 11, with_time: 1, stdout: 1, stderr: 1 };
         assert_eq!(sink.sums(), expected);
         assert!(chunk.frames.is_empty() && chunk.bytes.is_empty());

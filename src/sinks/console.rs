@@ -21,7 +21,7 @@ use crate::event::{BoxFuture, NO_TIME, Schema};
 
 use crate::output::human::{DisplayZone, Human, Printer, clean_bytes};
 use crate::output::line_format::{LineFormat, has_no_line};
-use crate::output::time_merge::{Blocked, FrameRole, LastFrames, TimeMerge};
+use crate::output::time_merge::{MergeError, FrameRole, LastFrames, TimeMerge};
 use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, Event, Frame, SendError, Sink, SinkKind};
 
 mod settings;
@@ -48,7 +48,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let settings: ConsoleSettings = crate::output::settings::read(given, diags)?;
     let format = match settings.format.as_str() {
         "human" => Some(ConsoleFormat::Human),
-        other => LineFormat::read(other, given, "human, ", diags).map(ConsoleFormat::Line),
+        other => LineFormat::parse(other, given, "human, ", diags).map(ConsoleFormat::Line),
     };
     let mut highlight = Vec::new();
     for (at, pattern) in settings.highlight.iter().enumerate() {
@@ -66,11 +66,11 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     if highlight.len() < settings.highlight.len() {
         return None;
     }
-    Some(AnySink::Sink(Box::new(Console::new(&settings, format?, highlight, given.folder))))
+    Some(AnySink::Sink(Box::new(Console::new(&settings, format?, highlight, given.dir))))
 }
 
 /// Buffered bytes that trigger a write while the merge is drained on close.
-const WRITTEN: usize = 256 << 10;
+const FLUSH_THRESHOLD: usize = 256 << 10;
 
 /// Whether the output is a terminal, and where its width comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,14 +114,14 @@ impl Console {
         settings: &ConsoleSettings,
         format: ConsoleFormat,
         highlight: Vec<Regex>,
-        folder: &Path,
+        base_dir: &Path,
     ) -> Console {
         let stream = settings.stream;
-        let path = settings.path.as_ref().map(|path| folder.join(path));
+        let path = settings.path.as_ref().map(|path| base_dir.join(path));
         let terminal = path.is_none() && stream.is_terminal();
         let colour = settings.color.is_on(terminal, |name| std::env::var(name).ok());
         let screen = if terminal { ScreenState::Live(stream) } else { ScreenState::None };
-        let mut console = Console::with(settings, format, highlight, screen, colour, stream.writer());
+        let mut console = Console::with_writer(settings, format, highlight, screen, colour, stream.writer());
         match &path {
             Some(path) => console.destination = path.display().to_string(),
             None => console.lock().reader = stream.reader(),
@@ -130,7 +130,7 @@ impl Console {
         console
     }
 
-    fn with(
+    fn with_writer(
         settings: &ConsoleSettings,
         format: ConsoleFormat,
         highlight: Vec<Regex>,
@@ -142,7 +142,7 @@ impl Console {
         let mut merge = TimeMerge::new(settings.order == OutputOrder::Time);
         merge = match settings.window {
             Some(window) => merge.with_window(window.0, unix_now()),
-            None => merge.with_runs(settings.tail),
+            None => merge.with_external_sort(settings.tail),
         };
         Console {
             format,
@@ -158,7 +158,7 @@ impl Console {
             path: None,
             state: Mutex::new(ConsoleState {
                 out,
-                reader: StreamReader::Nobody,
+                reader: StreamReader::File,
                 merge,
                 tail: settings.tail.map(LastFrames::new),
                 printer: Printer::new(zone, colour).with_full_times(settings.timestamps),
@@ -181,13 +181,13 @@ impl Console {
     }
 
     /// Converts a merge failure into a send error. `temp_dir` holds the merge's temporary files.
-    fn stuck(&self, folder: Option<PathBuf>, stuck: Blocked) -> SendError {
+    fn merge_error(&self, temp_dir: Option<PathBuf>, stuck: MergeError) -> SendError {
         match stuck {
-            Blocked::Taker(cause) => self.error(cause),
-            Blocked::Temporary(cause) => {
-                let folder = folder.unwrap_or_default();
+            MergeError::Consumer(cause) => self.error(cause),
+            MergeError::TempFile(cause) => {
+                let temp_dir = temp_dir.unwrap_or_default();
                 let destination =
-                    format!("a temporary file in {} (TMPDIR selects another directory)", folder.display());
+                    format!("a temporary file in {} (TMPDIR selects another directory)", temp_dir.display());
                 SendError::Unreachable { destination, cause }
             }
         }
@@ -203,51 +203,51 @@ impl Console {
 }
 
 impl ConsoleState {
-    fn folder(&self) -> Option<PathBuf> {
-        self.merge.folder().map(Path::to_owned)
+    fn temp_dir(&self) -> Option<PathBuf> {
+        self.merge.temp_dir().map(Path::to_owned)
     }
 
     /// Adds a chunk to the merge and renders the frames that are ready.
-    fn show(
+    fn add_chunk(
         &mut self,
         human: bool,
         width: Option<usize>,
         from: &ChunkOrigin,
         chunk: &Chunk,
-    ) -> Result<(), Blocked> {
+    ) -> Result<(), MergeError> {
         if human {
             for at in 0..chunk.frames.len() {
-                self.printer.announce(chunk.body(at));
+                self.printer.register_name(chunk.body(at));
             }
         }
         let ConsoleState { merge, tail, printer, unwritten, .. } = self;
-        merge.add(from, chunk, |frame, body| put(tail, printer, human, width, frame, body, unwritten))?;
-        self.end_tail_in_time(human, width);
+        merge.add(from, chunk, |frame, body| render_or_buffer(tail, printer, human, width, frame, body, unwritten))?;
+        self.flush_tail_if_caught_up(human, width);
         Ok(())
     }
 
     /// Renders the frames whose merge window has expired.
-    fn look(&mut self, human: bool, width: Option<usize>) {
+    fn poll(&mut self, human: bool, width: Option<usize>) {
         let ConsoleState { merge, tail, printer, unwritten, .. } = self;
-        merge.look(Instant::now(), |frame, body| put(tail, printer, human, width, frame, body, unwritten));
-        self.end_tail_in_time(human, width);
+        merge.flush_expired(Instant::now(), |frame, body| render_or_buffer(tail, printer, human, width, frame, body, unwritten));
+        self.flush_tail_if_caught_up(human, width);
     }
 
     /// Renders the tail once the backlog has been read.
-    fn end_tail_in_time(&mut self, human: bool, width: Option<usize>) {
+    fn flush_tail_if_caught_up(&mut self, human: bool, width: Option<usize>) {
         if self.tail.is_some() && self.merge.has_caught_up() {
-            end_tail(&mut self.tail, &mut self.printer, human, width, &mut self.unwritten);
+            flush_tail(&mut self.tail, &mut self.printer, human, width, &mut self.unwritten);
         }
     }
 
-    fn finish(&mut self, human: bool, width: Option<usize>) -> Result<(), Blocked> {
+    fn finish(&mut self, human: bool, width: Option<usize>) -> Result<(), MergeError> {
         let ConsoleState { merge, tail, printer, unwritten, out, reader } = self;
         merge.finish(|frame, body| {
-            put(tail, printer, human, width, frame, body, unwritten);
-            if unwritten.len() < WRITTEN { Ok(()) } else { write(out.as_mut(), *reader, unwritten) }
+            render_or_buffer(tail, printer, human, width, frame, body, unwritten);
+            if unwritten.len() < FLUSH_THRESHOLD { Ok(()) } else { write(out.as_mut(), *reader, unwritten) }
         })?;
-        end_tail(tail, printer, human, width, unwritten);
-        self.write().map_err(Blocked::Taker)
+        flush_tail(tail, printer, human, width, unwritten);
+        self.write().map_err(MergeError::Consumer)
     }
 
     fn write(&mut self) -> io::Result<()> {
@@ -257,7 +257,7 @@ impl ConsoleState {
 
 /// Writes `unwritten`, leaving in it the bytes that could not be written.
 fn write(out: &mut dyn Write, reader: StreamReader, unwritten: &mut Vec<u8>) -> io::Result<()> {
-    let _alone = if unwritten.is_empty() { None } else { reader.make_room() };
+    let _terminal_guard = if unwritten.is_empty() { None } else { reader.clear_progress() };
     let mut done = 0;
     let result = loop {
         if done == unwritten.len() {
@@ -279,7 +279,7 @@ fn write(out: &mut dyn Write, reader: StreamReader, unwritten: &mut Vec<u8>) -> 
 }
 
 /// Renders a frame, or buffers it while the tail of the backlog is being collected.
-fn put(
+fn render_or_buffer(
     tail: &mut Option<LastFrames>,
     printer: &mut Printer,
     human: bool,
@@ -288,8 +288,8 @@ fn put(
     body: &[u8],
     out: &mut Vec<u8>,
 ) {
-    if FrameRole::of(frame.group) == FrameRole::New {
-        end_tail(tail, printer, human, width, out);
+    if FrameRole::from_group(frame.group) == FrameRole::New {
+        flush_tail(tail, printer, human, width, out);
     }
     match tail {
         Some(tail) => tail.push(frame, body),
@@ -297,7 +297,7 @@ fn put(
     }
 }
 
-fn end_tail(
+fn flush_tail(
     tail: &mut Option<LastFrames>,
     printer: &mut Printer,
     human: bool,
@@ -387,7 +387,7 @@ impl Sink for Console {
         Ok(())
     }
 
-    fn writes(&self) -> Vec<PathBuf> {
+    fn output_paths(&self) -> Vec<PathBuf> {
         self.path.clone().into_iter().collect()
     }
 
@@ -401,8 +401,8 @@ impl Sink for Console {
             // Unwritten output means this is a retry: the chunk is already merged and only the write failed.
             if state.unwritten.is_empty() {
                 let shown =
-                    state.show(matches!(self.format, ConsoleFormat::Human), self.width(), from, chunk);
-                shown.map_err(|stuck| self.stuck(state.folder(), stuck))?;
+                    state.add_chunk(matches!(self.format, ConsoleFormat::Human), self.width(), from, chunk);
+                shown.map_err(|stuck| self.merge_error(state.temp_dir(), stuck))?;
             }
             if !state.unwritten.is_empty() {
                 state.write().map_err(|cause| self.error(cause))?;
@@ -415,22 +415,22 @@ impl Sink for Console {
         Box::pin(async move {
             let mut state = self.lock();
             let finished = state.finish(matches!(self.format, ConsoleFormat::Human), self.width());
-            finished.map_err(|stuck| self.stuck(state.folder(), stuck))
+            finished.map_err(|stuck| self.merge_error(state.temp_dir(), stuck))
         })
     }
 
-    fn wants_frontiers(&self) -> bool {
+    fn wants_watermarks(&self) -> bool {
         self.merges
     }
 
-    fn due(&self) -> Option<Instant> {
-        self.lock().merge.due()
+    fn next_tick(&self) -> Option<Instant> {
+        self.lock().merge.next_deadline()
     }
 
     fn tick(&self) -> BoxFuture<'_, Result<(), SendError>> {
         Box::pin(async move {
             let mut state = self.lock();
-            state.look(matches!(self.format, ConsoleFormat::Human), self.width());
+            state.poll(matches!(self.format, ConsoleFormat::Human), self.width());
             state.write().map_err(|cause| self.error(cause))
         })
     }

@@ -40,11 +40,11 @@ use rotated_files::RotatedFiles;
 
 /// Maximum ids to skip that are saved individually. With more, the startup state is saved again, so the next run
 /// rescans the file from there.
-const AGAIN: usize = 10_000;
+const MAX_SAVED_SKIP_IDS: usize = 10_000;
 
 /// A skip set larger than [`MAX_SAVED_SKIP_IDS`] is dropped after this many bytes without a match: its input cannot be
 /// replayed.
-const FORGET: u64 = 256 << 20;
+const SKIP_EXPIRY_BYTES: u64 = 256 << 20;
 
 /// Registry entry for this sink.
 pub const KIND: SinkKind = SinkKind {
@@ -114,7 +114,7 @@ impl FileSettings {
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let settings: FileSettings = settings::read(given, diags)?;
-    let line = LineFormat::read(&settings.format, given, "", diags);
+    let line = LineFormat::parse(&settings.format, given, "", diags);
     if settings.path.is_empty() || settings.path.ends_with('/') {
         diags.error(given.range_at(&["path"]), "the path must name a file", "this is a directory", None);
         return None;
@@ -140,13 +140,13 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         diags.error(given.range_at(&["rotate", "interval"]), "the rotation interval is too short", "under a second", help);
         return None;
     }
-    Some(AnySink::Sink(Box::new(FileSink::new(settings, line?, given.folder))))
+    Some(AnySink::Sink(Box::new(FileSink::new(settings, line?, given.dir))))
 }
 
 /// Finds the first placeholder that other sinks would expand: `{deployment}`, `%Y`. Text substituted from variables is
 /// literal.
 fn placeholder(path: &str) -> Option<Range<usize>> {
-    let given = SettingValues::of_dated(path);
+    let given = SettingValues::lookup_dated(path);
     let field = || given.find(path, 0, &['{']).and_then(|at| Some(at..given.find(path, at, &['}'])? + 1));
     let is_date = |at: usize| path[at + 1..].starts_with(|c: char| c.is_ascii_alphabetic());
     let is_own = |at: usize| given.find(path, at, &['%']) == Some(at);
@@ -182,16 +182,16 @@ struct OpenOutput {
     /// Bytes written since the last skipped event.
     since_skip: u64,
     /// The saved state that this run started from.
-    begun: Option<Value>,
-    packing: Option<JoinHandle<()>>,
+    initial_state: Option<Value>,
+    compressor: Option<JoinHandle<()>>,
     /// Written since the last sync.
     dirty: bool,
 }
 
 impl FileSink {
     /// Creates the sink without opening the file. A relative path is resolved against `base_dir`.
-    pub fn new(settings: FileSettings, line: LineFormat, folder: &Path) -> FileSink {
-        let path = folder.join(&settings.path);
+    pub fn new(settings: FileSettings, line: LineFormat, base_dir: &Path) -> FileSink {
+        let path = base_dir.join(&settings.path);
         let by_id = settings.id && line == LineFormat::Json;
         let mode = settings.mode.as_ref().and_then(|mode| mode.to_bits().ok());
         FileSink { settings, line, path, mode, by_id, state: Mutex::new(None) }
@@ -210,11 +210,11 @@ impl FileSink {
     }
 
     fn open_file(&self, saved: Option<&Value>) -> io::Result<OpenOutput> {
-        if let Some(folder) = self.path.parent().filter(|folder| !folder.as_os_str().is_empty()) {
-            fs::create_dir_all(folder)?;
+        if let Some(dir) = self.path.parent().filter(|dir| !dir.as_os_str().is_empty()) {
+            fs::create_dir_all(dir)?;
         }
-        let begun = saved;
-        let saved = begun
+        let initial_state = saved;
+        let saved = initial_state
             .and_then(|saved| Some((saved.get("generation")?.as_u64()?, saved.get("length")?.as_u64()?)));
         let generations = RotatedFiles::list(&self.path)?;
         let (file, regular) = open(&self.path, self.mode)?;
@@ -226,14 +226,14 @@ impl FileSink {
         let mut length = if regular { file.metadata()?.len() } else { 0 };
         let mut skip = HashSet::new();
         if regular {
-            let whole = rotated_files::end_of_lines(&file, length)?;
+            let lines_end = rotated_files::end_of_lines(&file, length)?;
             match saved {
                 // Bytes after the last newline are a write torn by a kill; the event will be replayed.
-                Some(_) if whole < length => {
-                    file.set_len(whole)?;
-                    length = whole;
+                Some(_) if lines_end < length => {
+                    file.set_len(lines_end)?;
+                    length = lines_end;
                 }
-                None if whole < length => {
+                None if lines_end < length => {
                     (&*file).write_all(b"\n")?;
                     length += 1;
                 }
@@ -243,12 +243,12 @@ impl FileSink {
                 generations.read_ids(old, from, &mut skip)?;
                 let from = if generation == old && from <= length { from } else { 0 };
                 rotated_files::read_ids(&self.path, from, &mut skip)?;
-                let again = begun.and_then(|begun| begun.get("again")?.as_array());
-                let ids = again.into_iter().flatten().filter_map(Value::as_str);
+                let saved_ids = initial_state.and_then(|begun| begun.get("again")?.as_array());
+                let ids = saved_ids.into_iter().flatten().filter_map(Value::as_str);
                 skip.extend(ids.filter_map(|id| u128::from_str_radix(id, 16).ok()));
             }
             if self.settings.rotate.gzip {
-                generations.pack_all();
+                generations.compress_all();
             }
         }
         Ok(OpenOutput {
@@ -259,8 +259,8 @@ impl FileSink {
             generation,
             skip,
             since_skip: 0,
-            begun: begun.cloned(),
-            packing: None,
+            initial_state: initial_state.cloned(),
+            compressor: None,
             dirty: true,
         })
     }
@@ -273,8 +273,8 @@ impl FileSink {
     /// Writes a chunk, rotating and skipping duplicates as needed. Returns the number of frames completed and any
     /// error.
     fn write(&self, current: &mut OpenOutput, chunk: &Chunk) -> (usize, io::Result<()>) {
-        if !self.is_in_place(current)
-            && let Err(error) = self.begin_anew(current)
+        if !self.is_still_at_path(current)
+            && let Err(error) = self.reopen(current)
         {
             return (0, Err(error));
         }
@@ -295,7 +295,7 @@ impl FileSink {
             let full =
                 current.length + (end - run.start) as u64 > limit && current.length + run.len() as u64 > 0;
             if skipped || full {
-                if let Err(error) = put(current, &chunk.bytes[run.clone()]) {
+                if let Err(error) = append_or_roll_back(current, &chunk.bytes[run.clone()]) {
                     return (first, Err(error));
                 }
                 first = at;
@@ -318,21 +318,21 @@ impl FileSink {
                 run.end = end;
             }
         }
-        match put(current, &chunk.bytes[run]) {
+        match append_or_roll_back(current, &chunk.bytes[run]) {
             Ok(()) => (chunk.frames.len(), Ok(())),
             Err(error) => (first, Err(error)),
         }
     }
 
     /// Whether the path still refers to the open file.
-    fn is_in_place(&self, current: &OpenOutput) -> bool {
-        let of = |found: io::Result<fs::Metadata>| found.map(|found| (found.dev(), found.ino()));
+    fn is_still_at_path(&self, current: &OpenOutput) -> bool {
+        let identity = |found: io::Result<fs::Metadata>| found.map(|found| (found.dev(), found.ino()));
         !current.regular
-            || matches!((of(fs::metadata(&self.path)), of(current.file.metadata())), (Ok(a), Ok(b)) if a == b)
+            || matches!((identity(fs::metadata(&self.path)), identity(current.file.metadata())), (Ok(a), Ok(b)) if a == b)
     }
 
     /// Opens a new file after the current one was moved or deleted externally.
-    fn begin_anew(&self, current: &mut OpenOutput) -> io::Result<()> {
+    fn reopen(&self, current: &mut OpenOutput) -> io::Result<()> {
         current.file.sync_data()?;
         let (file, regular) = open(&self.path, self.mode)?;
         tracing::warn!(path = %self.path.display(), "the file was moved or deleted; starting a new one");
@@ -346,9 +346,9 @@ impl FileSink {
         if !current.regular {
             return Ok(());
         }
-        if let Some(packing) = current.packing.take() {
+        if let Some(compressor) = current.compressor.take() {
             // Compress one file at a time, so that slow compression applies backpressure.
-            drop(packing.join());
+            drop(compressor.join());
         }
         current.file.sync_data()?;
         let old = rotated_files::path_of(&self.path, current.generation);
@@ -364,14 +364,14 @@ impl FileSink {
         (current.file, current.regular) = (file, regular);
         current.generation += 1;
         current.length = 0;
-        if let Some(folder) = old.parent().filter(|folder| !folder.as_os_str().is_empty()) {
-            File::open(folder)?.sync_all()?;
+        if let Some(dir) = old.parent().filter(|dir| !dir.as_os_str().is_empty()) {
+            File::open(dir)?.sync_all()?;
         }
         if self.settings.rotate.gzip {
-            let packed = old.clone();
-            let packing = std::thread::Builder::new().spawn(move || rotated_files::pack(&packed));
+            let rotated = old.clone();
+            let compressor = std::thread::Builder::new().spawn(move || rotated_files::compress(&rotated));
             // If no thread can be spawned, compress inline.
-            current.packing = packing.map_err(|_| rotated_files::pack(&old)).ok();
+            current.compressor = compressor.map_err(|_| rotated_files::compress(&old)).ok();
         }
         if let Some(keep) = self.settings.rotate.keep {
             RotatedFiles::list(&self.path)?.remove_below(current.generation.saturating_sub(u64::from(keep)));
@@ -381,7 +381,7 @@ impl FileSink {
 }
 
 /// Appends all of the bytes, or none of them.
-fn put(current: &mut OpenOutput, bytes: &[u8]) -> io::Result<()> {
+fn append_or_roll_back(current: &mut OpenOutput, bytes: &[u8]) -> io::Result<()> {
     if bytes.is_empty() {
         return Ok(());
     }
@@ -398,7 +398,7 @@ fn put(current: &mut OpenOutput, bytes: &[u8]) -> io::Result<()> {
             current.dirty = true;
             if !current.skip.is_empty() {
                 current.since_skip += bytes.len() as u64;
-                if current.since_skip > FORGET && current.skip.len() > AGAIN {
+                if current.since_skip > SKIP_EXPIRY_BYTES && current.skip.len() > MAX_SAVED_SKIP_IDS {
                     current.skip = HashSet::new();
                 }
             }
@@ -432,7 +432,7 @@ impl Sink for FileSink {
         Ok(())
     }
 
-    fn writes(&self) -> Vec<PathBuf> {
+    fn output_paths(&self) -> Vec<PathBuf> {
         let mut all = vec![self.path.clone()];
         if self.settings.rotate.size.is_some() || self.settings.rotate.interval.is_some() {
             all.push(rotated_files::path_of(&self.path, 1));
@@ -456,9 +456,9 @@ impl Sink for FileSink {
                 Ok(()) => Ok(ChunkResult::AllStored),
                 Err(error) if done == 0 => Err(self.error(error)),
                 Err(_) => {
-                    let mut verdicts = vec![FrameResult::Stored; done];
-                    verdicts.resize(chunk.frames.len(), FrameResult::Busy);
-                    Ok(ChunkResult::Each(verdicts))
+                    let mut results = vec![FrameResult::Stored; done];
+                    results.resize(chunk.frames.len(), FrameResult::Busy);
+                    Ok(ChunkResult::Each(results))
                 }
             }
         })
@@ -466,9 +466,9 @@ impl Sink for FileSink {
 
     fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {
         Box::pin(async move {
-            let packing = self.lock().as_mut().and_then(|current| current.packing.take());
-            if let Some(packing) = packing {
-                drop(packing.join());
+            let compressor = self.lock().as_mut().and_then(|current| current.compressor.take());
+            if let Some(compressor) = compressor {
+                drop(compressor.join());
             }
             self.sync()
         })
@@ -480,10 +480,10 @@ impl Sink for FileSink {
         let mut state = json!({ "generation": current.generation, "length": current.length });
         match current.skip.len() {
             0 => {}
-            1..=AGAIN => {
+            1..=MAX_SAVED_SKIP_IDS => {
                 state["again"] = current.skip.iter().map(|id| Value::from(format!("{id:032x}"))).collect()
             }
-            _ => return current.begun.clone(),
+            _ => return current.initial_state.clone(),
         }
         Some(state)
     }

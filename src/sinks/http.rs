@@ -21,7 +21,7 @@ use crate::event::{BoxFuture, Field, Schema};
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::{
     AuthSettings, BoundedBody, Compression, ConnectionSettings, EndpointAddress, HttpClient, HttpResponse,
-    SHORT, TlsSettings, endpoint,
+    SHORT_RESPONSE_LIMIT, TlsSettings, endpoint,
 };
 use crate::output::network_sink::{NetworkSink, Request, RequestError, SinkResponse};
 use crate::output::template::Template;
@@ -111,7 +111,7 @@ pub enum BodyFormat {
 struct Header {
     name: HeaderName,
     /// The name as spelled in the pipeline file.
-    written: String,
+    configured_name: String,
     value: UrlTemplate,
     /// The value, if it references no fields.
     constant: Option<HeaderValue>,
@@ -131,8 +131,8 @@ pub struct HttpSink {
     fields: Vec<Field>,
     unanswered: UnansweredKeys,
     /// The URL as shown in messages.
-    shown: String,
-    wire: HttpClient,
+    display_url: String,
+    client: HttpClient,
 }
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
@@ -148,21 +148,21 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         auth: settings.auth.as_ref(),
         connect_timeout: settings.connect_timeout.0,
     };
-    let wire = HttpClient::read(&connection, given, diags);
+    let client = HttpClient::from_settings(&connection, given, diags);
     if diags.findings[before..].iter().any(|f| f.severity == crate::config::diagnostic::Severity::Error) {
         return None;
     }
-    let (template, endpoint, mut wire) = (template?, endpoint?, wire?);
-    wire.adopt(&endpoint);
-    wire.hide_path(&settings.url, given);
+    let (template, endpoint, mut client) = (template?, endpoint?, client?);
+    client.use_endpoint(&endpoint);
+    client.mask_path(&settings.url, given);
     for (name, value) in &settings.headers {
-        wire.hide_header(name, value, given);
+        client.mask_header(name, value, given);
     }
     let pattern = UrlTemplate::new(template);
     let url = pattern.as_constant().is_some().then_some(endpoint.url.clone());
     // If the path depends on the event, messages show only the host.
-    let shown = match &url {
-        Some(url) => wire.shown(url),
+    let display_url = match &url {
+        Some(url) => client.display_url(url),
         None => endpoint.url.origin().ascii_serialization(),
     };
     let mut fields = Vec::new();
@@ -173,17 +173,17 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         HttpMethod::Put => Verb::PUT,
         HttpMethod::Patch => Verb::PATCH,
     };
-    Some(AnySink::Remote(Box::new(HttpSink {
+    Some(AnySink::Network(Box::new(HttpSink {
         method,
         format: settings.format,
         compression: settings.compression,
-        shown,
+        display_url,
         url,
         pattern,
         headers,
         fields,
         unanswered: UnansweredKeys::default(),
-        wire,
+        client,
     })))
 }
 
@@ -206,11 +206,11 @@ fn read_url(
 ) -> Option<EndpointAddress> {
     let range = given.range_at(&["url"]);
     if let Some(constant) = template.as_constant() {
-        return EndpointAddress::read(constant, range, diags);
+        return EndpointAddress::parse(constant, range, diags);
     }
     let host = text.find("://").map_or(0, |at| at + 3);
     let path = text[host..].find('/').map_or(text.len(), |at| host + at);
-    let (before, behind) = text.split_at(path);
+    let (before, after) = text.split_at(path);
     if before.contains(['{', '}', '@']) {
         let message = "a URL template can have fields only after the host and cannot contain credentials";
         let help = Some("use auth: for user and password".to_owned());
@@ -220,7 +220,7 @@ fn read_url(
     // Build a sample URL with every field substituted. Literal braces are rare enough to ignore.
     let mut sample = before.to_owned();
     let mut inside = false;
-    for letter in behind.chars() {
+    for letter in after.chars() {
         match letter {
             '{' => inside = true,
             '}' => {
@@ -231,18 +231,18 @@ fn read_url(
             _ => {}
         }
     }
-    EndpointAddress::read(&sample, range, diags)
+    EndpointAddress::parse(&sample, range, diags)
 }
 
 fn read_header(name: &str, value: &str, given: &Settings<'_>, diags: &mut Diags) -> Option<Header> {
     let path = ["headers", name];
-    let mut wrong = |message: &str| diags.error(given.range_at(&path), message, "here", None);
-    let Ok(known) = HeaderName::from_bytes(name.as_bytes()) else {
-        wrong(&format!("`{name}` is not a valid header name"));
+    let mut report = |message: &str| diags.error(given.range_at(&path), message, "here", None);
+    let Ok(header_name) = HeaderName::from_bytes(name.as_bytes()) else {
+        report(&format!("`{name}` is not a valid header name"));
         return None;
     };
     if matches!(
-        known.as_str(),
+        header_name.as_str(),
         "content-length"
             | "content-encoding"
             | "transfer-encoding"
@@ -250,7 +250,7 @@ fn read_header(name: &str, value: &str, given: &Settings<'_>, diags: &mut Diags)
             | "host"
             | "idempotency-key"
     ) {
-        wrong(&format!("`{name}` is set by mcpp itself"));
+        report(&format!("`{name}` is set by mcpp itself"));
         return None;
     }
     let template = read_template(value, given, &path, diags)?;
@@ -266,11 +266,11 @@ fn read_header(name: &str, value: &str, given: &Settings<'_>, diags: &mut Diags)
         }
         None => None,
     };
-    Some(Header { name: known, written: name.to_owned(), value: UrlTemplate::new(template), constant })
+    Some(Header { name: header_name, configured_name: name.to_owned(), value: UrlTemplate::new(template), constant })
 }
 
 /// Appends a value to a header, replacing control characters with spaces.
-fn header_text(value: &[u8], out: &mut Vec<u8>) {
+fn escape_header_value(value: &[u8], out: &mut Vec<u8>) {
     out.extend(value.iter().map(|&byte| if byte < b' ' || byte == 0x7f { b' ' } else { byte }));
 }
 
@@ -281,7 +281,7 @@ struct UnansweredKeys(Mutex<VecDeque<u128>>);
 impl UnansweredKeys {
     /// Maximum keys remembered. The limit evicts keys of requests that are never retried because their events were
     /// regrouped.
-    const MOST: usize = 4096;
+    const MAX_KEYS: usize = 4096;
 
     /// Records an attempt; returns whether it is a retry.
     fn begin(&self, key: u128) -> bool {
@@ -289,7 +289,7 @@ impl UnansweredKeys {
         let is_repeated = keys.contains(&key);
         if !is_repeated {
             keys.push_back(key);
-            if keys.len() > Self::MOST {
+            if keys.len() > Self::MAX_KEYS {
                 keys.pop_front();
             }
         }
@@ -304,34 +304,34 @@ impl UnansweredKeys {
 
 impl HttpSink {
     /// Builds a request's URL and headers.
-    fn head(&self, request: &Request) -> Result<(Url, HeaderMap), RequestError> {
-        let refused = |what: &str| RequestError::Refused {
+    fn url_and_headers(&self, request: &Request) -> Result<(Url, HeaderMap), RequestError> {
+        let rejected = |what: &str| RequestError::Refused {
             status: None,
             reason: format!("cannot build a request for this event: {what}"),
         };
-        let mut values = TargetValues::of(request);
+        let mut values = TargetValues::from_request(request);
         let url = match &self.url {
             Some(url) => url.clone(),
             None => {
-                let text = values.fill(&self.pattern, endpoint::escape_into)?;
+                let text = values.render(&self.pattern, endpoint::escape_into)?;
                 Url::parse(&String::from_utf8_lossy(&text))
-                    .map_err(|why| refused(&format!("invalid URL: {why}")))?
+                    .map_err(|why| rejected(&format!("invalid URL: {why}")))?
             }
         };
         let mut headers = HeaderMap::new();
         let kind =
             if self.format == BodyFormat::Ndjson { "application/x-ndjson" } else { "application/json" };
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
-        if let Some(packed) = self.compression.name() {
-            headers.insert(CONTENT_ENCODING, HeaderValue::from_static(packed));
+        if let Some(encoding) = self.compression.name() {
+            headers.insert(CONTENT_ENCODING, HeaderValue::from_static(encoding));
         }
         for header in &self.headers {
             let value = match &header.constant {
                 Some(value) => value.clone(),
                 None => {
-                    let text = values.fill(&header.value, header_text)?;
+                    let text = values.render(&header.value, escape_header_value)?;
                     let mut value = HeaderValue::from_bytes(text.trim_ascii())
-                        .map_err(|_| refused(&format!("invalid value for header {}", header.name)))?;
+                        .map_err(|_| rejected(&format!("invalid value for header {}", header.name)))?;
                     value.set_sensitive(true);
                     value
                 }
@@ -342,28 +342,28 @@ impl HttpSink {
     }
 
     async fn send_once(&self, request: &Request) -> Result<SinkResponse, RequestError> {
-        let (url, headers) = self.head(request)?;
+        let (url, headers) = self.url_and_headers(request)?;
         let key = request.id();
         let is_repeated = self.unanswered.begin(key);
         let request = self
-            .wire
+            .client
             .request(self.method.clone(), url)
             .headers(headers)
             .header("Idempotency-Key", format!("{key:032x}"))
             .body(request.body().clone());
-        let reply = self.wire.exchange(request, &self.shown, SHORT).await?;
+        let reply = self.client.send(request, &self.display_url, SHORT_RESPONSE_LIMIT).await?;
         let result = match in_progress(&reply, is_repeated) {
             true => {
-                let (to, status, said) = (&self.shown, reply.status, reply.said());
+                let (to, status, excerpt) = (&self.display_url, reply.status, reply.body_excerpt());
                 let reason = format!(
                     "{to} answered {status}: it is still working on an earlier attempt of this request, which is sent again with the \
-                     same Idempotency-Key{}{said}",
-                    if said.is_empty() { "" } else { ": " }
+                     same Idempotency-Key{}{excerpt}",
+                    if excerpt.is_empty() { "" } else { ": " }
                 );
                 // A zero delay prevents splitting, which would change the idempotency key.
                 Err(RequestError::Later { reason, after: reply.retry_after().or(Some(Duration::ZERO)) })
             }
-            false => reply.check_form(&self.shown, self.compression, "format"),
+            false => reply.check_with_format_hint(&self.display_url, self.compression, "format"),
         };
         if !matches!(result, Err(RequestError::Later { .. } | RequestError::Failed { .. })) {
             self.unanswered.end(key);
@@ -375,14 +375,14 @@ impl HttpSink {
 /// Whether the response means that an earlier attempt of this request is still being processed, per section 2.6 of the
 /// draft "The Idempotency-Key HTTP Header Field". After a restart, only the response text reveals the earlier attempt.
 fn in_progress(reply: &HttpResponse, is_repeated: bool) -> bool {
-    reply.status.as_u16() == 409 && (is_repeated || reply.said().to_ascii_lowercase().contains("idempoten"))
+    reply.status.as_u16() == 409 && (is_repeated || reply.body_excerpt().to_ascii_lowercase().contains("idempoten"))
 }
 
 impl NetworkSink for HttpSink {
     fn check(&self, input: &Schema, given: &Settings<'_>, diags: &mut Diags) {
         self.pattern.template.check_at(input, given, &["url"], diags);
         for header in &self.headers {
-            header.value.template.check_at(input, given, &["headers", &header.written], diags);
+            header.value.template.check_at(input, given, &["headers", &header.configured_name], diags);
         }
     }
 
@@ -418,12 +418,12 @@ impl NetworkSink for HttpSink {
         Ok(())
     }
 
-    fn finish(&self, request: &Request) -> Result<BoundedBody, String> {
+    fn build_body(&self, request: &Request) -> Result<BoundedBody, String> {
         let body = match self.format {
-            BodyFormat::Ndjson => request.frames(),
+            BodyFormat::Ndjson => request.frame_bytes(),
             BodyFormat::JsonArray => {
                 let mut body = Vec::with_capacity(request.size() + 2);
-                for piece in request.pieces() {
+                for piece in request.iter_frames() {
                     body.push(if body.is_empty() { b'[' } else { b',' });
                     body.extend_from_slice(piece.body.trim_ascii_end());
                 }
@@ -432,9 +432,9 @@ impl NetworkSink for HttpSink {
             }
             // Occurs only with `delivery: {events: N}`; the error halves the request until it holds one event.
             BodyFormat::Event if request.len() > 1 => return Err("a request can hold only one event".to_owned()),
-            BodyFormat::Event => request.frames().whole().trim_ascii_end().to_vec().into(),
+            BodyFormat::Event => request.frame_bytes().to_bytes().trim_ascii_end().to_vec().into(),
         };
-        self.compression.pack(body)
+        self.compression.compress(body)
     }
 
     fn send<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<SinkResponse, RequestError>> {
@@ -445,21 +445,21 @@ impl NetworkSink for HttpSink {
         Box::pin(async {
             let url = match &self.url {
                 Some(url) => url.clone(),
-                None => Url::parse(&self.shown).map_err(|error| RequestError::unreachable(&error))?,
+                None => Url::parse(&self.display_url).map_err(|error| RequestError::unreachable(&error))?,
             };
-            let mut request = self.wire.request(Verb::HEAD, url);
+            let mut request = self.client.request(Verb::HEAD, url);
             for header in &self.headers {
                 if let Some(value) = &header.constant {
                     request = request.header(&header.name, value);
                 }
             }
-            let reply = self.wire.exchange(request, &self.shown, SHORT).await?;
+            let reply = self.client.send(request, &self.display_url, SHORT_RESPONSE_LIMIT).await?;
             // Ingest-only servers may not support HEAD; a response is enough to show that they are reachable.
             match reply.status.as_u16() {
-                401 | 403 | 407 | 300..=399 | 500.. => reply.check(&self.shown)?,
+                401 | 403 | 407 | 300..=399 | 500.. => reply.check(&self.display_url)?,
                 _ => {}
             }
-            Ok(format!("{} answers {} to HEAD", self.shown, reply.status))
+            Ok(format!("{} answers {} to HEAD", self.display_url, reply.status))
         })
     }
 }

@@ -44,16 +44,16 @@ use producer::{MessageResult, ProducerSession};
 use record_header::SequenceSource;
 
 /// Size of librdkafka's queue, large enough for any request.
-const QUEUE: u64 = 64 << 20;
+const QUEUE_BYTES: u64 = 64 << 20;
 
 /// Default uncompressed batch size, the same as librdkafka's.
-const BATCH: usize = 1_000_000;
+const DEFAULT_BATCH_BYTES: usize = 1_000_000;
 
 /// Lower limit when shrinking batches: the Java producer's default, which every topic should accept.
-const LEAST_BATCH: usize = 16 << 10;
+const MIN_BATCH_BYTES: usize = 16 << 10;
 
 /// Timeout for the connection check.
-const PROBE: Duration = Duration::from_secs(10);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Registry entry for this sink.
 pub const KIND: SinkKind = SinkKind {
@@ -157,10 +157,10 @@ pub struct KafkaSink {
     transactional: bool,
     address: String,
     /// Identifies this sink by machine and location in the pipeline file; hashed into `mcpp-origin`.
-    place: u128,
+    sink_id: u128,
     session: Mutex<Option<Arc<ProducerSession>>>,
     /// Current limit on the uncompressed batch size.
-    batch: AtomicUsize,
+    batch_bytes: AtomicUsize,
 }
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
@@ -188,18 +188,18 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         return None;
     }
     let config = configure(&settings, given, diags)?;
-    let batch = config.get("batch.size").and_then(|size| size.parse().ok()).unwrap_or(BATCH);
+    let batch = config.get("batch.size").and_then(|size| size.parse().ok()).unwrap_or(DEFAULT_BATCH_BYTES);
     let id = format!("kafka1\0{}\0{}", machine_id(), given.range().start);
-    Some(AnySink::Remote(Box::new(KafkaSink {
+    Some(AnySink::Network(Box::new(KafkaSink {
         topic: topic?,
         key: key?,
         headers: headers?,
         config,
         transactional: settings.transactional_id.is_some(),
         address: settings.brokers.join(","),
-        place: xxh3_128(id.as_bytes()),
+        sink_id: xxh3_128(id.as_bytes()),
         session: Mutex::default(),
-        batch: AtomicUsize::new(batch),
+        batch_bytes: AtomicUsize::new(batch),
     })))
 }
 
@@ -213,7 +213,7 @@ fn configure(settings: &KafkaSettings, given: &Settings<'_>, diags: &mut Diags) 
         librdkafka: &settings.librdkafka,
     };
     let mut config = ClientConfig::new();
-    for (key, value) in cluster.options(|path| given.folder.join(path).display().to_string()) {
+    for (key, value) in cluster.options(|path| given.dir.join(path).display().to_string()) {
         config.set(key, value);
     }
     let compression = match settings.compression {
@@ -231,16 +231,16 @@ fn configure(settings: &KafkaSettings, given: &Settings<'_>, diags: &mut Diags) 
     config.set("partitioner", partitioner);
     config.set("enable.idempotence", "true").set("acks", "all");
     config.set("message.max.bytes", settings.largest.0.to_string());
-    config.set("queue.buffering.max.kbytes", (QUEUE >> 10).to_string());
+    config.set("queue.buffering.max.kbytes", (QUEUE_BYTES >> 10).to_string());
     config.set("linger.ms", "5");
     match &settings.transactional_id {
         Some(id) => config.set("transactional.id", id).set("transaction.timeout.ms", "60000"),
         // No timeout: a message that timed out and was resent could be duplicated or reordered.
         None => config.set("message.timeout.ms", "0"),
     };
-    for (key, value) in cluster.own_options() {
-        let taken = ClientConfig::new().set(&key, &value).create_native_config().map(drop);
-        let reason = match taken {
+    for (key, value) in cluster.overrides() {
+        let validated = ClientConfig::new().set(&key, &value).create_native_config().map(drop);
+        let reason = match validated {
             Ok(())
                 if matches!(
                     key.as_str(),
@@ -262,8 +262,8 @@ fn configure(settings: &KafkaSettings, given: &Settings<'_>, diags: &mut Diags) 
             }
             Err(error) => error.to_string(),
         };
-        let place = given.range_at(&["librdkafka", &key]);
-        diags.error(place, format!("`{key}` cannot be set: {reason}"), "this option", None);
+        let range = given.range_at(&["librdkafka", &key]);
+        diags.error(range, format!("`{key}` cannot be set: {reason}"), "this option", None);
         return None;
     }
     Some(config)
@@ -276,43 +276,43 @@ impl KafkaSink {
         if let Some(session) = &*session {
             return Ok(session.clone());
         }
-        let made = self.begin().map_err(|error| RequestError::Denied { reason: error.to_string() })?;
-        *session = Some(made.clone());
-        Ok(made)
+        let created = self.new_session().map_err(|error| RequestError::Denied { reason: error.to_string() })?;
+        *session = Some(created.clone());
+        Ok(created)
     }
 
-    fn begin(&self) -> Result<Arc<ProducerSession>, KafkaError> {
+    fn new_session(&self) -> Result<Arc<ProducerSession>, KafkaError> {
         let mut config = self.config.clone();
-        config.set("batch.size", self.batch.load(Ordering::Relaxed).to_string());
+        config.set("batch.size", self.batch_bytes.load(Ordering::Relaxed).to_string());
         ProducerSession::new(&config).map(Arc::new)
     }
 
     /// Replaces a producer session that has failed or whose batches are too large. It must have no messages in flight.
-    fn replace(&self, over: Arc<ProducerSession>) {
+    fn replace_session(&self, old: Arc<ProducerSession>) {
         let mut session = self.session.lock().unwrap_or_else(|e| e.into_inner());
-        if session.as_ref().is_some_and(|session| Arc::ptr_eq(session, &over)) {
+        if session.as_ref().is_some_and(|session| Arc::ptr_eq(session, &old)) {
             // If none can be opened, the next request tries again.
-            *session = self.begin().ok();
+            *session = self.new_session().ok();
             if let Some(next) = session.as_ref().filter(|_| !self.transactional) {
-                next.inherit(&over);
+                next.inherit(&old);
             }
         }
         drop(session);
         // Dropping blocks until librdkafka's threads exit.
-        tokio::task::spawn_blocking(move || drop(over));
+        tokio::task::spawn_blocking(move || drop(old));
     }
 
     /// Reduces the batch size if a broker rejected batches as too large. Returns whether it changed.
-    fn shrink(&self, request: &Request, fates: &[MessageResult]) -> bool {
-        let is_refused = |fate: &MessageResult| matches!(fate, MessageResult::InBatch { is_size: true, .. });
-        let refused = request.pieces().zip(fates).filter(|(_, fate)| is_refused(fate));
-        let sizes: Vec<usize> = refused.map(|(piece, _)| piece.head.len() + piece.body.len()).collect();
-        let now = self.batch.load(Ordering::Relaxed);
-        let next = (sizes.iter().sum::<usize>().min(now) / 2).max(LEAST_BATCH);
-        if sizes.len() < 2 || next >= now {
+    fn shrink_batches(&self, request: &Request, results: &[MessageResult]) -> bool {
+        let is_too_large = |result: &MessageResult| matches!(result, MessageResult::BatchRejected { too_large: true, .. });
+        let rejected = request.iter_frames().zip(results).filter(|(_, result)| is_too_large(result));
+        let sizes: Vec<usize> = rejected.map(|(piece, _)| piece.header.len() + piece.body.len()).collect();
+        let current = self.batch_bytes.load(Ordering::Relaxed);
+        let next = (sizes.iter().sum::<usize>().min(current) / 2).max(MIN_BATCH_BYTES);
+        if sizes.len() < 2 || next >= current {
             return false;
         }
-        self.batch.store(next, Ordering::Relaxed);
+        self.batch_bytes.store(next, Ordering::Relaxed);
         tracing::info!(
             sink = "kafka",
             bytes = next,
@@ -322,57 +322,57 @@ impl KafkaSink {
     }
 
     /// Combines per-message results into the response for a request.
-    fn answer(
+    fn combine_results(
         session: &ProducerSession,
         request: &Request,
-        fates: &[MessageResult],
+        results: &[MessageResult],
     ) -> Result<SinkResponse, RequestError> {
-        let ids: Vec<EventId> = request.pieces().map(|piece| id_of(&piece)).collect();
-        session.note_order(&ids, fates);
-        if fates.iter().all(|fate| *fate == MessageResult::Stored) {
+        let ids: Vec<EventId> = request.iter_frames().map(|piece| message_id(&piece)).collect();
+        session.track_overtaken(&ids, results);
+        if results.iter().all(|result| *result == MessageResult::Stored) {
             return Ok(SinkResponse::AllStored);
         }
-        let good = fates.iter().any(|fate| {
-            matches!(fate, MessageResult::Stored | MessageResult::Refused(_) | MessageResult::InBatch { .. })
+        let any_final = results.iter().any(|result| {
+            matches!(result, MessageResult::Stored | MessageResult::Rejected(_) | MessageResult::BatchRejected { .. })
         });
-        let denied = fates.iter().find_map(|fate| match fate {
+        let denied = results.iter().find_map(|result| match result {
             MessageResult::Denied(reason) => Some(RequestError::Denied { reason: reason.clone() }),
             _ => None,
         });
-        let busy = fates.iter().find_map(|fate| match fate {
-            MessageResult::Busy(reason) | MessageResult::Over(reason) => {
+        let busy = results.iter().find_map(|result| match result {
+            MessageResult::Busy(reason) | MessageResult::Fatal(reason) => {
                 Some(RequestError::Later { reason: reason.clone(), after: None })
             }
             _ => None,
         });
-        let mut in_batches = fates.iter().filter_map(|fate| match fate {
-            MessageResult::InBatch { refusal, .. } => Some(refusal),
+        let mut in_batches = results.iter().filter_map(|result| match result {
+            MessageResult::BatchRejected { rejection: refusal, .. } => Some(refusal),
             _ => None,
         });
         // A single rejected message was alone in its batch. With several, splitting the request finds the bad one.
         let several = in_batches
             .next()
             .and(in_batches.next())
-            .map(|refusal| RequestError::Refused { status: refusal.status, reason: refusal.reason.clone() });
-        let trouble = denied.or(several).or(busy.filter(|_| !good));
-        if let Some(trouble) = trouble {
-            let stored = ids.iter().zip(fates).filter(|(_, fate)| **fate == MessageResult::Stored);
-            session.remember(stored.map(|(id, _)| *id));
-            return Err(trouble);
+            .map(|rejection| RequestError::Refused { status: rejection.status, reason: rejection.reason.clone() });
+        let error = denied.or(several).or(busy.filter(|_| !any_final));
+        if let Some(error) = error {
+            let stored = ids.iter().zip(results).filter(|(_, result)| **result == MessageResult::Stored);
+            session.remember_stored(stored.map(|(id, _)| *id));
+            return Err(error);
         }
-        Ok(SinkResponse::Each { verdicts: fates.iter().map(MessageResult::verdict).collect(), after: None })
+        Ok(SinkResponse::Each { results: results.iter().map(MessageResult::to_frame_result).collect(), after: None })
     }
 }
 
 /// The id that tracks a message until its request completes.
-fn id_of(piece: &RequestFrame<'_>) -> EventId {
+fn message_id(piece: &RequestFrame<'_>) -> EventId {
     piece.frame.id.unwrap_or_else(|| EventId(xxh3_128(piece.body)))
 }
 
 /// Converts a frame to a librdkafka record, without its sequence number if later ones are already stored. Returns
 /// `None` if the frame header is corrupt.
 fn record<'p>(piece: &RequestFrame<'p>, is_overtaken: bool) -> Option<FutureRecord<'p, [u8], [u8]>> {
-    let head = record_header::read(piece.head)?;
+    let head = record_header::read(piece.header)?;
     let mut headers = OwnedHeaders::new_with_capacity(head.headers.len() + 4);
     let text = |key, value: &str| (key, value.to_owned());
     let id = piece.frame.id.map(|id| text("mcpp-id", &id.to_string()));
@@ -404,7 +404,7 @@ fn record<'p>(piece: &RequestFrame<'p>, is_overtaken: bool) -> Option<FutureReco
 
 impl NetworkSink for KafkaSink {
     /// librdkafka reports a result for each record.
-    fn may_fail_at_one_event(&self) -> bool {
+    fn may_have_poison_events(&self) -> bool {
         false
     }
 
@@ -418,15 +418,15 @@ impl NetworkSink for KafkaSink {
     fn encode(&self, event: Event<'_>, chunk: &mut Chunk) {
         let start = chunk.bytes.len();
         let batch = event.batch;
-        let mut origin = self.place.to_le_bytes().to_vec();
+        let mut origin = self.sink_id.to_le_bytes().to_vec();
         origin.extend_from_slice(batch.partition.key.as_bytes());
         let numbering = SequenceSource { origin: xxh3_128(&origin), epoch: batch.epoch };
         let mut head = record_header::HeaderWriter::new(numbering, &mut chunk.bytes);
         head.topic(|out| self.topic.1.write(&event, out));
-        head.piece(|out| self.key.1.write(&event, out));
+        head.field(|out| self.key.1.write(&event, out));
         for (name, (_, value)) in &self.headers {
-            head.piece(|out| out.extend_from_slice(name.as_bytes()));
-            head.piece(|out| value.write(&event, out));
+            head.field(|out| out.extend_from_slice(name.as_bytes()));
+            head.field(|out| value.write(&event, out));
         }
         let length = chunk.bytes.len() - start;
         ndjson::encode(&event, None, &mut chunk.bytes);
@@ -436,10 +436,10 @@ impl NetworkSink for KafkaSink {
         chunk.end_frame_with(&event, Some(event.id()), length, group);
     }
 
-    fn seal(&self, chunk: &mut Chunk, owed: Option<EventKey>) {
+    fn seal(&self, chunk: &mut Chunk, first_pending: Option<EventKey>) {
         let heads: Vec<_> =
             (0..chunk.frames.len()).map(|at| (chunk.frames[at].key, chunk.start(at))).collect();
-        record_header::tell_only_rising(&heads, owed, &mut chunk.bytes);
+        record_header::clear_unordered_sequences(&heads, first_pending, &mut chunk.bytes);
     }
 
     fn delivery(&self) -> DeliveryOptions {
@@ -448,21 +448,21 @@ impl NetworkSink for KafkaSink {
     }
 
     fn open(&self) -> Result<(), SendError> {
-        self.session().map(drop).map_err(|trouble| SendError::Refused {
+        self.session().map(drop).map_err(|error| SendError::Refused {
             destination: self.address.clone(),
-            reason: trouble.to_string(),
+            reason: error.to_string(),
         })
     }
 
-    fn finish(&self, _request: &Request) -> Result<BoundedBody, String> {
+    fn build_body(&self, _request: &Request) -> Result<BoundedBody, String> {
         Ok(BoundedBody::default())
     }
 
     fn send<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<SinkResponse, RequestError>> {
         Box::pin(async move {
             let session = self.session()?;
-            let ids = request.pieces().map(|piece| id_of(&piece));
-            let records = request.pieces().map(|piece| record(&piece, session.is_overtaken(id_of(&piece))));
+            let ids = request.iter_frames().map(|piece| message_id(&piece));
+            let records = request.iter_frames().map(|piece| record(&piece, session.is_overtaken(message_id(&piece))));
             let Some(records) = records.collect::<Option<Vec<_>>>() else {
                 return Err(RequestError::Refused {
                     status: None,
@@ -470,46 +470,46 @@ impl NetworkSink for KafkaSink {
                 });
             };
             let records = ids.zip(records);
-            let mut is_over = false;
-            let answer = if self.transactional {
+            let mut needs_new_session = false;
+            let response = if self.transactional {
                 transaction::send(&session, records).await
             } else {
-                let fates = session.send(records).await;
+                let results = session.send(records).await;
                 // Keep a producer that other requests still use; the next rejection shrinks the batches.
-                let is_ours = Arc::strong_count(&session) <= 2;
-                is_over = is_ours && fates.as_ref().is_ok_and(|fates| self.shrink(request, fates));
-                fates.and_then(|fates| KafkaSink::answer(&session, request, &fates))
+                let is_exclusive = Arc::strong_count(&session) <= 2;
+                needs_new_session = is_exclusive && results.as_ref().is_ok_and(|fates| self.shrink_batches(request, fates));
+                results.and_then(|results| KafkaSink::combine_results(&session, request, &results))
             };
-            if let Some(reason) = session.fatal() {
+            if let Some(reason) = session.fatal_error() {
                 tracing::warn!(sink = "kafka", "restarting the producer: {reason}");
-                is_over = true;
+                needs_new_session = true;
             }
-            if is_over {
-                self.replace(session);
+            if needs_new_session {
+                self.replace_session(session);
             }
-            answer
+            response
         })
     }
 
     fn probe(&self) -> BoxFuture<'_, Result<String, RequestError>> {
         Box::pin(async move {
             let session = self.session()?;
-            let asked = session.clone();
-            let asked = tokio::task::spawn_blocking(move || {
-                let client = asked.producer.client();
-                let found = client.fetch_metadata(None, PROBE);
-                found.map(|found| {
-                    (found.brokers().len(), found.topics().len(), client.fetch_cluster_id(PROBE))
+            let shared = session.clone();
+            let task = tokio::task::spawn_blocking(move || {
+                let client = shared.producer.client();
+                let metadata = client.fetch_metadata(None, PROBE_TIMEOUT);
+                metadata.map(|found| {
+                    (found.brokers().len(), found.topics().len(), client.fetch_cluster_id(PROBE_TIMEOUT))
                 })
             });
-            match asked.await {
+            match task.await {
                 Ok(Ok((brokers, topics, cluster))) => {
                     let cluster = cluster.map(|id| format!(" {id}")).unwrap_or_default();
                     Ok(format!("Kafka cluster{cluster}, {brokers} brokers, {topics} topics"))
                 }
                 Ok(Err(error)) => Err(session
-                    .voice
-                    .trouble()
+                    .callbacks
+                    .outage_error()
                     .unwrap_or(RequestError::Later { reason: error.to_string(), after: None })),
                 Err(error) => Err(RequestError::unreachable(&error)),
             }

@@ -40,16 +40,16 @@ pub const KIND: SinkKind = SinkKind {
 };
 
 /// Maximum concurrent connections; further ones wait in the listen backlog.
-const CONNECTIONS: usize = 64;
+const MAX_CONNECTIONS: usize = 64;
 
 /// Idle timeout for a connection. Scrapers poll at least once a minute, or reconnect.
-const SILENCE: Duration = Duration::from_secs(90);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Time allowed for in-flight responses at shutdown.
-const FAREWELL: Duration = Duration::from_secs(2);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Delay after a failed `accept`.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Exposes the metrics of its stages for scraping: `stages: [ { metrics: tools } ]`. The format is negotiated: text,
 /// OpenMetrics with exemplars, or protobuf with native histograms. Only checkpointed values are exposed, so counters
@@ -100,12 +100,12 @@ struct ScrapePage {
 }
 
 impl MetricSink for Prometheus {
-    fn listens(&self) -> Option<SocketAddr> {
+    fn listen_address(&self) -> Option<SocketAddr> {
         Some(self.listen)
     }
 
     fn open(&self) -> Result<(), SendError> {
-        let failed = |cause| SendError::Deaf { address: self.listen, cause };
+        let failed = |cause| SendError::Listen { address: self.listen, cause };
         let listener = std::net::TcpListener::bind(self.listen).map_err(failed)?;
         listener.set_nonblocking(true).map_err(failed)?;
         let listener = TcpListener::from_std(listener).map_err(failed)?;
@@ -116,7 +116,7 @@ impl MetricSink for Prometheus {
         Ok(())
     }
 
-    fn show(&self, metrics: Arc<MetricsSnapshot>) {
+    fn publish(&self, metrics: Arc<MetricsSnapshot>) {
         *self.page.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(metrics);
     }
 
@@ -135,62 +135,62 @@ impl MetricSink for Prometheus {
 
 /// Serves until stopped, then lets in-flight responses finish.
 async fn serve(listener: TcpListener, page: Arc<ScrapePage>, mut stopped: watch::Receiver<bool>) {
-    let room = Arc::new(Semaphore::new(CONNECTIONS));
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let mut connections = JoinSet::new();
     loop {
         let accepted = tokio::select! {
             biased;
-            () = stop(&mut stopped) => break,
+            () = wait_for_stop(&mut stopped) => break,
             Some(_) = connections.join_next(), if !connections.is_empty() => continue,
-            accepted = accept(&listener, &room) => accepted,
+            accepted = accept(&listener, &permits) => accepted,
         };
         match accepted {
-            Ok((stream, place)) => {
+            Ok((stream, permit)) => {
                 let (page, stopped) = (page.clone(), stopped.clone());
                 connections.spawn(async move {
                     connection(stream, page, stopped).await;
-                    drop(place);
+                    drop(permit);
                 });
             }
             Err(error) => {
                 tracing::warn!("cannot accept a connection: {error}");
-                tokio::time::sleep(ACCEPT_AGAIN).await;
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
         }
     }
     drop(listener);
     let finish = async { while connections.join_next().await.is_some() {} };
     // A client that reads too slowly gets a truncated response.
-    drop(tokio::time::timeout(FAREWELL, finish).await);
+    drop(tokio::time::timeout(SHUTDOWN_TIMEOUT, finish).await);
 }
 
-async fn stop(stopped: &mut watch::Receiver<bool>) {
+async fn wait_for_stop(stopped: &mut watch::Receiver<bool>) {
     // A dropped sender also means stop.
     let _ = stopped.wait_for(|stop| *stop).await;
 }
 
 async fn accept(
     listener: &TcpListener,
-    room: &Arc<Semaphore>,
+    permits: &Arc<Semaphore>,
 ) -> std::io::Result<(TcpStream, tokio::sync::OwnedSemaphorePermit)> {
-    let place = room.clone().acquire_owned().await.map_err(std::io::Error::other)?;
+    let permit = permits.clone().acquire_owned().await.map_err(std::io::Error::other)?;
     let (stream, _) = listener.accept().await?;
-    Ok((stream, place))
+    Ok((stream, permit))
 }
 
 async fn connection(stream: TcpStream, page: Arc<ScrapePage>, mut stopped: watch::Receiver<bool>) {
     let service = service_fn(move |request: Request<Incoming>| {
-        let answer = page.answer(request.method(), request.uri().path(), request.headers());
-        async move { Ok::<_, Infallible>(answer) }
+        let response = page.respond(request.method(), request.uri().path(), request.headers());
+        async move { Ok::<_, Infallible>(response) }
     });
     let serving = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(SILENCE)
+        .header_read_timeout(IDLE_TIMEOUT)
         .serve_connection(TokioIo::new(stream), service);
     let mut serving = std::pin::pin!(serving);
     let ended = tokio::select! {
         ended = &mut serving => ended,
-        () = stop(&mut stopped) => {
+        () = wait_for_stop(&mut stopped) => {
             serving.as_mut().graceful_shutdown();
             serving.await
         }
@@ -201,47 +201,47 @@ async fn connection(stream: TcpStream, page: Arc<ScrapePage>, mut stopped: watch
 }
 
 impl ScrapePage {
-    fn answer(&self, method: &Method, path: &str, headers: &HeaderMap) -> Response<Full<Bytes>> {
+    fn respond(&self, method: &Method, path: &str, headers: &HeaderMap) -> Response<Full<Bytes>> {
         if path != self.path {
-            return say(StatusCode::NOT_FOUND, format!("the metrics are at {}\n", self.path));
+            return text_response(StatusCode::NOT_FOUND, format!("the metrics are at {}\n", self.path));
         }
         if method != Method::GET && method != Method::HEAD {
-            let mut answer = say(StatusCode::METHOD_NOT_ALLOWED, "use GET to read the metrics\n".to_owned());
-            answer.headers_mut().insert(ALLOW, "GET, HEAD".parse().expect("a constant"));
-            return answer;
+            let mut response = text_response(StatusCode::METHOD_NOT_ALLOWED, "use GET to read the metrics\n".to_owned());
+            response.headers_mut().insert(ALLOW, "GET, HEAD".parse().expect("a constant"));
+            return response;
         }
         let last = self.last.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let Some(last) = last else {
-            return say(StatusCode::SERVICE_UNAVAILABLE, "there are no metrics yet\n".to_owned());
+            return text_response(StatusCode::SERVICE_UNAVAILABLE, "there are no metrics yet\n".to_owned());
         };
         let all = |name: HeaderName| {
             let values: Vec<&str> = headers.get_all(name).iter().filter_map(|v| v.to_str().ok()).collect();
             values.join(",")
         };
-        let format = ExpositionFormat::accepted(&all(ACCEPT));
+        let format = ExpositionFormat::negotiate(&all(ACCEPT));
         let body = format.encode(&last);
-        let answer = Response::builder()
+        let response = Response::builder()
             .header(CONTENT_TYPE, format.content_type())
             .header(VARY, "accept, accept-encoding");
-        let (packing, packed) = match takes_gzip(&all(ACCEPT_ENCODING)) {
-            true => ("gzip", Compression::Gzip.pack(body).map(|packed| packed.whole())),
+        let (encoding, packed) = match accepts_gzip(&all(ACCEPT_ENCODING)) {
+            true => ("gzip", Compression::Gzip.compress(body).map(|packed| packed.to_bytes())),
             false => ("identity", Ok(body.into())),
         };
-        let answer = match packed {
-            Ok(body) => answer.header(CONTENT_ENCODING, packing).body(body.into()),
-            Err(reason) => return say(StatusCode::INTERNAL_SERVER_ERROR, reason),
+        let response = match packed {
+            Ok(body) => response.header(CONTENT_ENCODING, encoding).body(body.into()),
+            Err(reason) => return text_response(StatusCode::INTERNAL_SERVER_ERROR, reason),
         };
-        answer.expect("constant headers are valid")
+        response.expect("constant headers are valid")
     }
 }
 
-fn say(status: StatusCode, text: String) -> Response<Full<Bytes>> {
-    let mut answer = Response::new(Full::from(text));
-    *answer.status_mut() = status;
-    answer
+fn text_response(status: StatusCode, text: String) -> Response<Full<Bytes>> {
+    let mut response = Response::new(Full::from(text));
+    *response.status_mut() = status;
+    response
 }
 
-fn takes_gzip(accepted: &str) -> bool {
+fn accepts_gzip(accepted: &str) -> bool {
     accepted.split(',').any(|one| {
         let (name, rest) = one.split_once(';').unwrap_or((one, ""));
         let refused = rest.trim().strip_prefix("q=").is_some_and(|q| q.parse() == Ok(0.0));
@@ -258,7 +258,7 @@ mod tests {
         for (accepted, takes) in
             [("gzip", true), ("br, gzip;q=0.5", true), ("", false), ("gzip;q=0", false), ("identity", false)]
         {
-            assert_eq!(takes_gzip(accepted), takes, "{accepted}");
+            assert_eq!(accepts_gzip(accepted), takes, "{accepted}");
         }
     }
 
@@ -266,7 +266,7 @@ mod tests {
     fn metrics_are_unavailable_before_the_first_snapshot() {
         let page = ScrapePage { path: "/metrics".to_owned(), last: Mutex::default() };
         let ask =
-            |method: Method, path: &str| page.answer(&method, path, &HeaderMap::new()).status().as_u16();
+            |method: Method, path: &str| page.respond(&method, path, &HeaderMap::new()).status().as_u16();
         assert_eq!(ask(Method::GET, "/metrics"), 503);
         *page.last.lock().unwrap() = Some(Arc::default());
         assert_eq!(

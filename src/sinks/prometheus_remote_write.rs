@@ -24,11 +24,11 @@ use tokio::time::{Instant, MissedTickBehavior};
 use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Nanos};
-use crate::metrics::{MetricLabel, MetricsSnapshot, is_label, remote_write};
+use crate::metrics::{MetricLabel, MetricsSnapshot, is_label_name, remote_write};
 
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::{
-    AuthSettings, ConnectionSettings, EndpointAddress, HttpClient, SHORT, TlsSettings,
+    AuthSettings, ConnectionSettings, EndpointAddress, HttpClient, SHORT_RESPONSE_LIMIT, TlsSettings,
 };
 use crate::output::metric_sink::MetricSink;
 use crate::output::network_sink::RequestError;
@@ -46,13 +46,13 @@ pub const KIND: SinkKind = SinkKind {
 const PATH: &str = "/api/v1/write";
 
 /// Size limit for queued, compressed samples.
-const MOST: usize = 16 << 20;
+const MAX_PENDING_BYTES: usize = 16 << 20;
 
 /// Caps the write interval at a year, so that the timer cannot overflow.
-const LONGEST: Duration = Duration::from_secs(365 * 24 * 3_600);
+const MAX_INTERVAL: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 /// Time allowed for sending the final samples at shutdown.
-const FAREWELL: Duration = Duration::from_secs(5);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Sends the metrics of its stages (`stages: [ { metrics: tools } ]`) to a Prometheus remote write receiver: Prometheus
 /// with `--web.enable-remote-write-receiver`, Mimir, Thanos or VictoriaMetrics. While the server is unavailable, up to
@@ -97,30 +97,30 @@ fn connect_timeout() -> Interval {
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let settings: RemoteWriteSettings = settings::read(given, diags)?;
-    let endpoint = EndpointAddress::read(&settings.url, given.range_at(&["url"]), diags);
+    let endpoint = EndpointAddress::parse(&settings.url, given.range_at(&["url"]), diags);
     let connection = ConnectionSettings {
         tls: &settings.tls,
         proxy: settings.proxy.as_deref(),
         auth: settings.auth.as_ref(),
         connect_timeout: settings.connect_timeout.0,
     };
-    let wire = HttpClient::read(&connection, given, diags);
-    let mut good = true;
-    for name in settings.labels.keys().filter(|name| !is_label(name)) {
+    let client = HttpClient::from_settings(&connection, given, diags);
+    let mut valid = true;
+    for name in settings.labels.keys().filter(|name| !is_label_name(name)) {
         let help = Some("use letters, digits and _; do not start with a digit or __".into());
         diags.error(given.range_at(&["labels", name]), format!("`{name}` is not a valid label name"), "here", help);
-        good = false;
+        valid = false;
     }
     if settings.every.0 < Duration::from_secs(1) {
         let help = Some("use 1s or more: metrics change once a second".into());
         diags.error(given.range_at(&["every"]), "the write interval is too short".to_owned(), "this", help);
-        good = false;
+        valid = false;
     }
-    let (mut endpoint, mut wire) = (endpoint?, wire?);
-    if !good {
+    let (mut endpoint, mut client) = (endpoint?, client?);
+    if !valid {
         return None;
     }
-    wire.adopt(&endpoint);
+    client.use_endpoint(&endpoint);
     if endpoint.url.path() == "/" {
         endpoint.url.set_path(PATH);
     }
@@ -128,9 +128,9 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let mut labels = BTreeMap::from([("instance".to_owned(), host), ("job".to_owned(), "mcpp".to_owned())]);
     labels.extend(settings.labels);
     let writer = SampleWriter {
-        shown: endpoint.shown(),
+        display_url: endpoint.display_url(),
         url: endpoint.url,
-        wire,
+        client,
         every: settings.every.0,
         labels: labels.iter().map(|(name, value)| MetricLabel::new(name, value)).collect(),
         last: Mutex::default(),
@@ -146,8 +146,8 @@ struct RemoteWrite {
 struct SampleWriter {
     url: Url,
     /// The URL as shown in messages.
-    shown: String,
-    wire: HttpClient,
+    display_url: String,
+    client: HttpClient,
     every: Duration,
     labels: Vec<MetricLabel>,
     /// The newest metrics.
@@ -166,11 +166,11 @@ struct PendingSamples {
     /// Consecutive failures.
     failures: u32,
     /// Earliest time of the next attempt.
-    again: Option<Instant>,
+    retry_at: Option<Instant>,
     /// Messages dropped because the queue was full.
     dropped: u64,
     /// Number of rejected messages, and the last reason.
-    refused: (u64, String),
+    rejected: (u64, String),
 }
 
 impl MetricSink for RemoteWrite {
@@ -181,7 +181,7 @@ impl MetricSink for RemoteWrite {
         Ok(())
     }
 
-    fn show(&self, metrics: Arc<MetricsSnapshot>) {
+    fn publish(&self, metrics: Arc<MetricsSnapshot>) {
         *self.writer.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(metrics);
     }
 
@@ -201,14 +201,14 @@ impl MetricSink for RemoteWrite {
 impl SampleWriter {
     async fn run(self: Arc<Self>, mut stopped: watch::Receiver<bool>) {
         // Delay the first tick, so that a short run writes only its final counts.
-        let every = self.every.min(LONGEST);
+        let every = self.every.min(MAX_INTERVAL);
         let mut ticks = tokio::time::interval_at(Instant::now() + every, every);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut waiting = PendingSamples::default();
         loop {
-            let again = waiting.again;
+            let retry_at = waiting.retry_at;
             let retry = async {
-                match again {
+                match retry_at {
                     Some(at) => tokio::time::sleep_until(at).await,
                     None => std::future::pending().await,
                 }
@@ -216,10 +216,10 @@ impl SampleWriter {
             tokio::select! {
                 // A dropped sender also means stop.
                 _ = stopped.wait_for(|stop| *stop) => break,
-                _ = ticks.tick() => self.take(&mut waiting),
+                _ = ticks.tick() => self.enqueue_latest(&mut waiting),
                 () = retry => {}
             }
-            if waiting.again.is_none_or(|at| at <= Instant::now()) {
+            if waiting.retry_at.is_none_or(|at| at <= Instant::now()) {
                 tokio::select! {
                     _ = stopped.wait_for(|stop| *stop) => break,
                     () = self.send(&mut waiting) => {}
@@ -227,34 +227,34 @@ impl SampleWriter {
             }
         }
         let known = waiting.newest.clone();
-        self.take(&mut waiting);
+        self.enqueue_latest(&mut waiting);
         waiting.newest = known;
-        self.write(&mut waiting, Arc::default());
+        self.enqueue(&mut waiting, Arc::default());
         waiting.failures = 0;
-        if tokio::time::timeout(FAREWELL, self.send(&mut waiting)).await.is_err()
+        if tokio::time::timeout(SHUTDOWN_TIMEOUT, self.send(&mut waiting)).await.is_err()
             || !waiting.messages.is_empty()
         {
-            tracing::warn!("the last metrics did not reach {}", self.shown);
+            tracing::warn!("the last metrics did not reach {}", self.display_url);
         }
     }
 
     /// Queues samples for the latest snapshot.
-    fn take(&self, waiting: &mut PendingSamples) {
+    fn enqueue_latest(&self, waiting: &mut PendingSamples) {
         let last = self.last.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if let Some(last) = last {
-            self.write(waiting, last);
+            self.enqueue(waiting, last);
         }
     }
 
     /// Queues samples for a snapshot, and stale markers for series that have disappeared from it.
-    fn write(&self, waiting: &mut PendingSamples, metrics: Arc<MetricsSnapshot>) {
+    fn enqueue(&self, waiting: &mut PendingSamples, metrics: Arc<MetricsSnapshot>) {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let now = Nanos::try_from(now.as_nanos()).unwrap_or(Nanos::MAX);
         // A series accepts at most one sample per millisecond.
         waiting.time = now.max(waiting.time.saturating_add(1_000_000));
         for message in remote_write::encode(&metrics, &waiting.newest, waiting.time, &self.labels) {
             match snap::raw::Encoder::new().compress_vec(&message) {
-                Ok(packed) => waiting.push(packed.into()),
+                Ok(compressed) => waiting.push(compressed.into()),
                 Err(error) => tracing::error!("cannot compress metrics: {error}"),
             }
         }
@@ -267,34 +267,34 @@ impl SampleWriter {
             match self.post(message.clone()).await {
                 Ok(()) => {
                     if std::mem::take(&mut waiting.failures) > 0 {
-                        tracing::info!("{} accepts metrics again", self.shown);
+                        tracing::info!("{} accepts metrics again", self.display_url);
                     }
                 }
-                Err(RequestError::Later { reason, after }) => return self.wait(waiting, &reason, after),
-                Err(RequestError::Failed { reason, .. }) => return self.wait(waiting, &reason, None),
+                Err(RequestError::Later { reason, after }) => return self.schedule_retry(waiting, &reason, after),
+                Err(RequestError::Failed { reason, .. }) => return self.schedule_retry(waiting, &reason, None),
                 Err(
                     RequestError::Refused { reason, .. }
                     | RequestError::TooLarge { reason }
                     | RequestError::Denied { reason },
-                ) => waiting.refuse(reason),
+                ) => waiting.record_rejection(reason),
             }
-            waiting.again = None;
+            waiting.retry_at = None;
             waiting.pop();
         }
     }
 
     async fn post(&self, message: Bytes) -> Result<(), RequestError> {
         let request = self
-            .wire
+            .client
             .request(Method::POST, self.url.clone())
             .header(CONTENT_TYPE, "application/x-protobuf")
             .header(CONTENT_ENCODING, "snappy")
             .header("x-prometheus-remote-write-version", "0.1.0")
             .timeout(DeliveryOptions::default().timeout)
             .body(message);
-        let reply = self.wire.exchange(request, &self.shown, SHORT).await?;
+        let reply = self.client.send(request, &self.display_url, SHORT_RESPONSE_LIMIT).await?;
         let status = reply.status;
-        reply.check(&self.shown).map_err(|trouble| match trouble {
+        reply.check(&self.display_url).map_err(|error| match error {
             // Other sinks retry 408 and 425; remote write must not.
             RequestError::Later { reason, .. }
                 if status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS =>
@@ -305,13 +305,13 @@ impl SampleWriter {
         })
     }
 
-    fn wait(&self, waiting: &mut PendingSamples, reason: &str, after: Option<Duration>) {
+    fn schedule_retry(&self, waiting: &mut PendingSamples, reason: &str, after: Option<Duration>) {
         if waiting.failures == 0 {
             tracing::warn!("cannot send metrics, retrying: {reason}");
         }
         waiting.failures = waiting.failures.saturating_add(1);
-        let drawn = DeliveryOptions::default().backoff(waiting.failures, RandomState::new().hash_one(0));
-        waiting.again = Some(Instant::now() + after.filter(|after| !after.is_zero()).unwrap_or(drawn));
+        let backoff = DeliveryOptions::default().backoff(waiting.failures, RandomState::new().hash_one(0));
+        waiting.retry_at = Some(Instant::now() + after.filter(|after| !after.is_zero()).unwrap_or(backoff));
     }
 }
 
@@ -319,7 +319,7 @@ impl PendingSamples {
     fn push(&mut self, message: Bytes) {
         self.bytes += message.len();
         self.messages.push_back(message);
-        while self.bytes > MOST && self.messages.len() > 1 {
+        while self.bytes > MAX_PENDING_BYTES && self.messages.len() > 1 {
             self.pop();
             self.dropped += 1;
             if self.dropped.is_power_of_two() {
@@ -329,11 +329,11 @@ impl PendingSamples {
     }
 
     /// Counts a rejected message. A repeated reason is logged at exponentially growing intervals.
-    fn refuse(&mut self, reason: String) {
-        self.refused.0 += 1;
-        if self.refused.0.is_power_of_two() || self.refused.1 != reason {
-            tracing::warn!(requests = self.refused.0, "dropping rejected metrics: {reason}");
-            self.refused.1 = reason;
+    fn record_rejection(&mut self, reason: String) {
+        self.rejected.0 += 1;
+        if self.rejected.0.is_power_of_two() || self.rejected.1 != reason {
+            tracing::warn!(requests = self.rejected.0, "dropping rejected metrics: {reason}");
+            self.rejected.1 = reason;
         }
     }
 
@@ -350,11 +350,11 @@ mod tests {
     fn full_queue_drops_the_oldest_messages() {
         let mut waiting = PendingSamples::default();
         for number in 0..5u8 {
-            waiting.push(vec![number; MOST / 3].into());
+            waiting.push(vec![number; MAX_PENDING_BYTES / 3].into());
         }
         let left: Vec<u8> = waiting.messages.iter().map(|message| message[0]).collect();
         assert_eq!((left, waiting.dropped), (vec![2, 3, 4], 2));
-        waiting.push(vec![9; 2 * MOST].into());
-        assert_eq!((waiting.messages.len(), waiting.bytes), (1, 2 * MOST));
+        waiting.push(vec![9; 2 * MAX_PENDING_BYTES].into());
+        assert_eq!((waiting.messages.len(), waiting.bytes), (1, 2 * MAX_PENDING_BYTES));
     }
 }

@@ -25,7 +25,7 @@ pub const KIND: SinkKind = SinkKind {
     name: "summary",
     summary: "prints a table of tools and levels at the end",
     schema: || schemars::schema_for!(SummarySettings),
-    build: |given, diags| Some(AnySink::Fold(Box::new(Summary::new(settings::read(given, diags)?)))),
+    build: |given, diags| Some(AnySink::Summary(Box::new(Summary::new(settings::read(given, diags)?)))),
 };
 
 /// When the run ends, prints calls, errors and durations per tool, and event counts per level. Requires
@@ -67,16 +67,16 @@ pub enum SummaryFormat {
 }
 
 /// Maximum deployments, and maximum tools across all deployments, that get their own row.
-pub const MOST: usize = 1_000;
+pub const MAX_ROWS: usize = 1_000;
 
 /// Name of the overflow row.
 const OTHERS: &str = "(others)";
 
 /// Log2 of the number of slots in the per-batch tool name cache.
-const KNOWN: u32 = 6;
+const NAME_CACHE_BITS: u32 = 6;
 
 /// Tool names are truncated to this length.
-const LONGEST: usize = 256;
+const MAX_TOOL_NAME_BYTES: usize = 256;
 
 /// The `summary` sink.
 #[derive(Clone, Copy, Debug)]
@@ -108,7 +108,7 @@ struct DeploymentCounts {
     /// Its logs distinguish success from failure.
     shows_outcome: bool,
     /// `shows_outcome` was reported by `extract`; for exports it is inferred.
-    is_told: bool,
+    coverage_reported: bool,
 }
 
 /// One tool of a deployment.
@@ -129,8 +129,8 @@ impl ToolCounts {
 
 impl SummaryCounts {
     /// Returns a deployment's index, inserting it if necessary.
-    fn deployment(&mut self, name: &str, template: &str, is_file: bool) -> usize {
-        let full = self.deployments.len() >= MOST;
+    fn deployment_index(&mut self, name: &str, template: &str, is_file: bool) -> usize {
+        let full = self.deployments.len() >= MAX_ROWS;
         let at = match self.index.get(name) {
             Some(at) => *at,
             None if full && let Some(at) = self.index.get(OTHERS) => *at,
@@ -151,18 +151,18 @@ impl SummaryCounts {
     }
 
     /// Returns the deployment index for one of a batch's origins.
-    fn place(&mut self, batch: &Batch, origin: usize) -> usize {
+    fn deployment_for_origin(&mut self, batch: &Batch, origin: usize) -> usize {
         let origin = &batch.origins[origin].origin;
         let template = origin.template.as_deref().unwrap_or("");
         match &origin.deployment {
-            Some(name) => self.deployment(name, template, false),
-            None => self.deployment(&batch.partition.name, template, true),
+            Some(name) => self.deployment_index(name, template, false),
+            None => self.deployment_index(&batch.partition.name, template, true),
         }
     }
 
     /// Returns a tool's index within a deployment, inserting it if necessary.
-    fn tool(&mut self, deployment: usize, name: &[u8]) -> usize {
-        let full = self.tools >= MOST;
+    fn tool_index(&mut self, deployment: usize, name: &[u8]) -> usize {
+        let full = self.tools >= MAX_ROWS;
         let deployment = &mut self.deployments[deployment];
         match deployment.index.get(name) {
             Some(at) => *at,
@@ -178,22 +178,22 @@ impl SummaryCounts {
     }
 
     /// Adds the counts of `from` and resets them. Its keys stay, so that the next batch does not allocate.
-    fn take(&mut self, from: &mut SummaryCounts) {
+    fn drain_from(&mut self, from: &mut SummaryCounts) {
         for theirs in from.deployments.iter_mut().filter(|theirs| theirs.seen) {
             theirs.seen = false;
-            let place = self.deployment(&theirs.name, &theirs.template, theirs.is_file);
-            let mine = &mut self.deployments[place];
+            let index = self.deployment_index(&theirs.name, &theirs.template, theirs.is_file);
+            let mine = &mut self.deployments[index];
             mine.shows_outcome |= std::mem::take(&mut theirs.shows_outcome);
-            mine.is_told |= std::mem::take(&mut theirs.is_told);
+            mine.coverage_reported |= std::mem::take(&mut theirs.coverage_reported);
             for (mine, theirs) in mine.levels.iter_mut().zip(&mut theirs.levels) {
                 *mine += std::mem::take(theirs);
             }
             for tool in theirs.tools.iter_mut().filter(|tool| !tool.is_empty()) {
-                let at = self.tool(place, &tool.name);
-                let mine = &mut self.deployments[place].tools[at];
+                let at = self.tool_index(index, &tool.name);
+                let mine = &mut self.deployments[index].tools[at];
                 mine.calls += std::mem::take(&mut tool.calls);
                 mine.errors += std::mem::take(&mut tool.errors);
-                mine.durations.take(&mut tool.durations);
+                mine.durations.merge(&mut tool.durations);
             }
         }
     }
@@ -206,7 +206,7 @@ impl Summary {
     }
 
     /// Renders the summary in the configured format.
-    pub fn text(&self, total: &SummaryCounts, colour: bool) -> String {
+    pub fn render(&self, total: &SummaryCounts, colour: bool) -> String {
         match self.settings.format {
             SummaryFormat::Table => table::as_table(total, &self.settings, colour),
             SummaryFormat::Json => table::as_json(total, &self.settings),
@@ -214,17 +214,17 @@ impl Summary {
     }
 
     fn absorb_levels(&self, counts: &mut SummaryCounts, batch: &Batch) {
-        let mut places = vec![None; batch.origins.len()];
-        for row in batch.rows.iter().filter(|row| row.alive() && !row.flags.has(RowFlags::MADE)) {
+        let mut indices = vec![None; batch.origins.len()];
+        for row in batch.rows.iter().filter(|row| row.alive() && !row.flags.has(RowFlags::EMITTED)) {
             let origin = usize::from(row.origin);
-            let place = *places[origin].get_or_insert_with(|| counts.place(batch, origin));
-            counts.deployments[place].levels[row.level.map_or(0, |level| level as usize)] += 1;
+            let index = *indices[origin].get_or_insert_with(|| counts.deployment_for_origin(batch, origin));
+            counts.deployments[index].levels[row.level.map_or(0, |level| level as usize)] += 1;
         }
     }
 }
 
 /// Calls `f` for every row that is not dropped and has a value in the field's column.
-fn each(batch: &Batch, field: Field, mut f: impl FnMut(u32, &Row, Cell)) {
+fn for_each_cell(batch: &Batch, field: Field, mut f: impl FnMut(u32, &Row, Cell)) {
     let Some((_, Column::Sparse(cells))) = batch.columns().iter().find(|(name, _)| *name == field) else {
         return;
     };
@@ -264,37 +264,37 @@ impl SummarySink for Summary {
     fn absorb(&self, scratch: &mut SummaryCounts, batch: &Batch) {
         if self.settings.levels {
             self.absorb_levels(scratch, batch);
-        } else if !batch.rows.is_empty() || batch.tally.read > 0 {
+        } else if !batch.rows.is_empty() || batch.counts.read > 0 {
             // List deployments without tool calls too.
             for origin in 0..batch.origins.len() {
-                scratch.place(batch, origin);
+                scratch.deployment_for_origin(batch, origin);
             }
         }
         if !self.settings.tools {
             return;
         }
         for calls in &batch.calls {
-            let place = scratch.place(batch, usize::from(calls.origin));
-            let deployment = &mut scratch.deployments[place];
+            let index = scratch.deployment_for_origin(batch, usize::from(calls.origin));
+            let deployment = &mut scratch.deployments[index];
             deployment.shows_outcome |= calls.shows[1];
-            deployment.is_told = true;
+            deployment.coverage_reported = true;
         }
         let mut plain = Vec::new();
-        let mut places = vec![None; batch.origins.len()];
+        let mut indices = vec![None; batch.origins.len()];
         // Stages write each name once per batch, so its span serves as the cache key.
-        let mut known = [(0, Span::EMPTY, (0, 0)); 1 << KNOWN];
+        let mut cache = [(0, Span::EMPTY, (0, 0)); 1 << NAME_CACHE_BITS];
         let mut find = |counts: &mut SummaryCounts, names: &mut Cursor<'_>, number: u32, row: &Row| {
             let span = match names.at(number) {
                 Cell::Text(span) => span,
                 _ => Span::EMPTY,
             };
-            let known = &mut known[span.place(KNOWN)];
-            if (known.0, known.1) == (row.origin, span) && !span.is_empty() {
-                return known.2;
+            let slot = &mut cache[span.cache_slot(NAME_CACHE_BITS)];
+            if (slot.0, slot.1) == (row.origin, span) && !span.is_empty() {
+                return slot.2;
             }
             let origin = usize::from(row.origin);
-            let place = *places[origin].get_or_insert_with(|| counts.place(batch, origin));
-            let name = match batch.value_by(names, number as usize, Field::TOOL_NAME) {
+            let index = *indices[origin].get_or_insert_with(|| counts.deployment_for_origin(batch, origin));
+            let name = match batch.value_with_cursor(names, number as usize, Field::TOOL_NAME) {
                 Value::Text(name) => name,
                 name => {
                     plain.clear();
@@ -302,49 +302,49 @@ impl SummarySink for Summary {
                     &plain
                 }
             };
-            let found = (place, counts.tool(place, &name[..name.len().min(LONGEST)]));
-            *known = (row.origin, span, found);
+            let found = (index, counts.tool_index(index, &name[..name.len().min(MAX_TOOL_NAME_BYTES)]));
+            *slot = (row.origin, span, found);
             found
         };
         let names = batch.cursor(Field::TOOL_NAME);
         let mut rows = names;
-        each(batch, Field::TOOL_CALL, |number, row, cell| {
+        for_each_cell(batch, Field::TOOL_CALL, |number, row, cell| {
             if cell == Cell::Bool(true) {
-                let (place, tool) = find(scratch, &mut rows, number, row);
-                scratch.deployments[place].tools[tool].calls += 1;
+                let (index, tool) = find(scratch, &mut rows, number, row);
+                scratch.deployments[index].tools[tool].calls += 1;
             }
         });
         let mut rows = names;
-        each(batch, Field::TOOL_ERROR, |number, row, _| {
-            let (place, tool) = find(scratch, &mut rows, number, row);
-            scratch.deployments[place].tools[tool].errors += 1;
+        for_each_cell(batch, Field::TOOL_ERROR, |number, row, _| {
+            let (index, tool) = find(scratch, &mut rows, number, row);
+            scratch.deployments[index].tools[tool].errors += 1;
         });
         let mut rows = names;
         let mut calls = batch.cursor(Field::TOOL_CALL);
-        each(batch, Field::TOOL_DURATION, |number, row, cell| {
+        for_each_cell(batch, Field::TOOL_DURATION, |number, row, cell| {
             let Cell::Duration(ns) = cell else { return };
-            let (place, tool) = find(scratch, &mut rows, number, row);
-            let deployment = &mut scratch.deployments[place];
+            let (index, tool) = find(scratch, &mut rows, number, row);
+            let deployment = &mut scratch.deployments[index];
             deployment.tools[tool].durations.add(ns.max(0) as u64);
             // An event that closes a call.
-            deployment.shows_outcome |= !deployment.is_told && calls.at(number) == Cell::Bool(true);
+            deployment.shows_outcome |= !deployment.coverage_reported && calls.at(number) == Cell::Bool(true);
         });
     }
 
     fn commit(&self, total: &mut SummaryCounts, scratch: &mut SummaryCounts) {
-        total.take(scratch);
+        total.drain_from(scratch);
     }
 
     fn merge(&self, into: &mut SummaryCounts, mut from: SummaryCounts) {
-        into.take(&mut from);
+        into.drain_from(&mut from);
     }
 
     fn finish(&self, total: &SummaryCounts) -> Result<(), SendError> {
         let output = self.settings.output;
         let colour = ColorChoice::Auto.is_on(output.is_terminal(), |name| std::env::var(name).ok());
-        let text = self.text(total, colour);
+        let text = self.render(total, colour);
         let destination = output.name().to_owned();
-        let _alone = output.reader().make_room();
+        let _terminal_guard = output.reader().clear_progress();
         let written = io::Write::write_all(&mut output.writer(), text.as_bytes());
         written.map_err(|cause| match cause.kind() {
             io::ErrorKind::BrokenPipe => SendError::Closed { destination },

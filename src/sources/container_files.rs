@@ -19,7 +19,7 @@ use crate::config::units::Size;
 use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Schema};
 use crate::input::file_reader::{self, FilePosition, FileTarget, PathsProvider, container_seed};
-use crate::input::path_patterns::{PathPatterns, longest, read_longest};
+use crate::input::path_patterns::{PathPatterns, longest, validate_line_limit};
 use crate::input::{RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, text_schema};
 
 /// Entry in the list of source kinds.
@@ -65,8 +65,8 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
             return None;
         }
     };
-    let longest = read_longest(given, diags, settings.longest_line);
-    let paths = PathPatterns::read(given, diags, ("paths", &settings.paths), ("exclude", &settings.exclude));
+    let longest = validate_line_limit(given, diags, settings.longest_line);
+    let paths = PathPatterns::from_settings(given, diags, ("paths", &settings.paths), ("exclude", &settings.exclude));
     let mut names = Vec::new();
     for (at, text) in settings.names.iter().enumerate() {
         match Pattern::new(text) {
@@ -80,7 +80,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
     if names.len() < settings.names.len() {
         return None;
     }
-    Some(Box::new(ContainerFiles { paths: paths?, names, labels: settings.labels, longest: longest? }))
+    Some(Box::new(ContainerFiles { paths: paths?, names, labels: settings.labels, max_line_bytes: longest? }))
 }
 
 /// The `container_files` source.
@@ -89,7 +89,7 @@ pub struct ContainerFiles {
     paths: PathPatterns,
     names: Vec<Pattern>,
     labels: BTreeMap<String, String>,
-    longest: usize,
+    max_line_bytes: usize,
 }
 
 impl Source for ContainerFiles {
@@ -101,25 +101,25 @@ impl Source for ContainerFiles {
         true
     }
 
-    fn reads(&self, path: &Path) -> Option<&str> {
-        self.paths.reading(path)
+    fn matching_pattern(&self, path: &Path) -> Option<&str> {
+        self.paths.matching_pattern(path)
     }
 
     fn run(
         self: Box<Self>,
-        emit: SourceSender,
+        sender: SourceSender,
         mode: RunMode,
         shutdown: Shutdown,
     ) -> BoxFuture<'static, Result<(), SourceError>> {
-        let what = self.paths.shown();
+        let patterns = self.paths.describe();
         // The patterns cover several container engines, so one match is enough.
         if !mode.once && self.paths.missing().len() == self.paths.count() {
-            tracing::warn!("no file matches {what}; waiting for it to appear");
+            tracing::warn!("no file matches {patterns}; waiting for it to appear");
         }
-        let longest = self.longest;
+        let longest = self.max_line_bytes;
         Box::pin(async move {
             let handle = Handle::current();
-            let task = move || file_reader::run(self, &what, longest, &emit, mode, shutdown, &handle);
+            let task = move || file_reader::run(self, &patterns, longest, &sender, mode, shutdown, &handle);
             match tokio::task::spawn_blocking(task).await {
                 Ok(result) => result,
                 Err(error) => std::panic::resume_unwind(error.into_panic()),
@@ -130,35 +130,35 @@ impl Source for ContainerFiles {
 
 impl PathsProvider for ContainerFiles {
     fn paths(&mut self) -> Vec<PathBuf> {
-        self.paths.now()
+        self.paths.list()
     }
 
-    fn wants(&self, path: &Path) -> bool {
-        self.paths.wants(path)
+    fn matches_path(&self, path: &Path) -> bool {
+        self.paths.matches_path(path)
     }
 
     fn describe(&mut self, path: &Path, _backlog: Vec<PathBuf>) -> Option<FileTarget> {
-        let known = metadata::of(path);
-        if metadata::is_own(&known.key) {
+        let info = metadata::from_path(path);
+        if metadata::is_own(&info.key) {
             return None;
         }
-        let name = known.origin.deployment.clone().unwrap_or_default();
+        let name = info.origin.deployment.clone().unwrap_or_default();
         let wanted = self.names.is_empty() || self.names.iter().any(|pattern| pattern.matches(&name));
         let labelled = self.labels.iter().all(|(key, value)| {
-            known.origin.labels.iter().any(|(k, v)| k == key && (value.is_empty() || v == value))
+            info.origin.labels.iter().any(|(k, v)| k == key && (value.is_empty() || v == value))
         });
         (wanted && labelled).then(|| FileTarget {
             path: path.to_owned(),
             name,
-            container_seed: Some(container_seed(&known.key)),
-            key: known.key,
-            origin: known.origin,
+            container_seed: Some(container_seed(&info.key)),
+            key: info.key,
+            origin: info.origin,
             backlog: None,
-            ends_when_gone: true,
-            tracked: false,
+            ends_on_removal: true,
+            tracks_streams: false,
             since: None,
-            held: None,
-            lives: None,
+            preopened: None,
+            runs: None,
             rotates_at: None,
             gaps: None,
         })

@@ -16,7 +16,7 @@ use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Origin, Schema};
 use crate::input::decode::template_of;
 use crate::input::file_reader::{self, FilePosition, FileTarget, PathsProvider};
-use crate::input::path_patterns::{PathPatterns, longest, read_longest};
+use crate::input::path_patterns::{PathPatterns, longest, validate_line_limit};
 use crate::input::{RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, text_schema};
 use crate::telemetry::read_counters::READ;
 
@@ -63,13 +63,13 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
             return None;
         }
     };
-    let longest = read_longest(given, diags, settings.longest_line);
-    let paths = PathPatterns::read(given, diags, ("paths", &settings.paths), ("exclude", &settings.exclude));
+    let longest = validate_line_limit(given, diags, settings.longest_line);
+    let paths = PathPatterns::from_settings(given, diags, ("paths", &settings.paths), ("exclude", &settings.exclude));
     Some(Box::new(FileSource {
         paths: paths?,
         follow: settings.follow,
         deployment: settings.deployment,
-        longest: longest?,
+        max_line_bytes: longest?,
     }))
 }
 
@@ -79,7 +79,7 @@ pub struct FileSource {
     paths: PathPatterns,
     follow: bool,
     deployment: Option<String>,
-    longest: usize,
+    max_line_bytes: usize,
 }
 
 impl Source for FileSource {
@@ -91,23 +91,23 @@ impl Source for FileSource {
         true
     }
 
-    fn reads(&self, path: &Path) -> Option<&str> {
-        self.paths.reading(path)
+    fn matching_pattern(&self, path: &Path) -> Option<&str> {
+        self.paths.matching_pattern(path)
     }
 
     fn run(
         self: Box<Self>,
-        emit: SourceSender,
+        sender: SourceSender,
         mut mode: RunMode,
         shutdown: Shutdown,
     ) -> BoxFuture<'static, Result<(), SourceError>> {
         mode.once |= !self.follow;
         let missing = self.paths.missing();
         // A missing file with a saved position may continue in a rotated file.
-        if mode.once && missing.len() == self.paths.count() && emit.unclaimed().is_empty() {
-            let nothing = missing.iter().map(|name| no_file(name)).collect::<Vec<_>>().join("; ");
-            emit.ready();
-            return Box::pin(async { Err(SourceError::Nothing(nothing)) });
+        if mode.once && missing.len() == self.paths.count() && sender.unclaimed().is_empty() {
+            let message = missing.iter().map(|name| describe_missing(name)).collect::<Vec<_>>().join("; ");
+            sender.ready();
+            return Box::pin(async { Err(SourceError::Nothing(message)) });
         }
         if mode.once {
             READ.failed.add(missing.len() as u64);
@@ -115,17 +115,17 @@ impl Source for FileSource {
         for name in missing {
             tracing::warn!(
                 "{}{}",
-                no_file(name),
+                describe_missing(name),
                 if mode.once { "" } else { "; waiting for it to appear" }
             );
         }
-        let what = self.paths.shown();
-        let longest = self.longest;
+        let patterns = self.paths.describe();
+        let longest = self.max_line_bytes;
         let finder = GlobPaths { paths: self.paths, deployment: self.deployment };
         Box::pin(async move {
             let handle = Handle::current();
             let task =
-                move || file_reader::run(Box::new(finder), &what, longest, &emit, mode, shutdown, &handle);
+                move || file_reader::run(Box::new(finder), &patterns, longest, &sender, mode, shutdown, &handle);
             match tokio::task::spawn_blocking(task).await {
                 Ok(result) => result,
                 Err(error) => std::panic::resume_unwind(error.into_panic()),
@@ -135,7 +135,7 @@ impl Source for FileSource {
 }
 
 /// Why there is nothing to read at a path.
-fn no_file(name: &str) -> String {
+fn describe_missing(name: &str) -> String {
     let path = Path::new(name);
     if !path.exists() && name.contains(['*', '?', '[']) {
         format!("no file matches {name}")
@@ -155,11 +155,11 @@ struct GlobPaths {
 
 impl PathsProvider for GlobPaths {
     fn paths(&mut self) -> Vec<PathBuf> {
-        self.paths.now()
+        self.paths.list()
     }
 
-    fn wants(&self, path: &Path) -> bool {
-        self.paths.wants(path)
+    fn matches_path(&self, path: &Path) -> bool {
+        self.paths.matches_path(path)
     }
 
     fn describe(&mut self, path: &Path, backlog: Vec<PathBuf>) -> Option<FileTarget> {
@@ -179,11 +179,11 @@ impl PathsProvider for GlobPaths {
             origin,
             container_seed: None,
             backlog: Some(backlog),
-            ends_when_gone: false,
-            tracked: false,
+            ends_on_removal: false,
+            tracks_streams: false,
             since: None,
-            held: None,
-            lives: None,
+            preopened: None,
+            runs: None,
             rotates_at: None,
             gaps: None,
         })

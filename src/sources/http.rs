@@ -26,8 +26,8 @@ use crate::config::{Diags, Settings};
 use crate::event::unix_now;
 use crate::event::{BoxFuture, FlushReason, Identity, Origin, PartitionId, Schema, SharedOrigin};
 use crate::input::decode::template_of;
-use crate::input::path_patterns::{longest, read_longest};
-use crate::input::sender::BATCH;
+use crate::input::path_patterns::{longest, validate_line_limit};
+use crate::input::sender::MAX_BATCH_BYTES;
 use crate::input::{
     PartitionSender, PartitionStart, RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender,
     text_schema,
@@ -134,7 +134,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
             return None;
         }
     };
-    let longest = read_longest(given, diags, settings.longest_line);
+    let longest = validate_line_limit(given, diags, settings.longest_line);
     let listen = units::parse_listen(&settings.listen);
     if listen.is_none() {
         let help = Some("write an address and a port, such as 127.0.0.1:8686".to_owned());
@@ -156,16 +156,16 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
         return None;
     }
     let tls = match &settings.tls {
-        Some(tls) => Some(tls::read(tls, given, diags)?),
+        Some(tls) => Some(tls::load(tls, given, diags)?),
         None => None,
     };
-    Some(Box::new(Http { listen: listen?, longest: longest?, max_body, tls, settings }))
+    Some(Box::new(Http { listen: listen?, max_line_bytes: longest?, max_body, tls, settings }))
 }
 
 /// The `http` source.
 struct Http {
     listen: SocketAddr,
-    longest: usize,
+    max_line_bytes: usize,
     max_body: usize,
     tls: Option<tokio_rustls::TlsAcceptor>,
     settings: HttpSettings,
@@ -176,7 +176,7 @@ impl Source for Http {
         text_schema("http")
     }
 
-    fn answers(&self) -> bool {
+    fn acknowledges(&self) -> bool {
         true
     }
 
@@ -186,7 +186,7 @@ impl Source for Http {
 
     fn run(
         self: Box<Self>,
-        emit: SourceSender,
+        sender: SourceSender,
         mode: RunMode,
         shutdown: Shutdown,
     ) -> BoxFuture<'static, Result<(), SourceError>> {
@@ -198,9 +198,9 @@ impl Source for Http {
             let failed = |cause| SourceError::Read { name: self.settings.listen.clone(), cause };
             let listener = tokio::net::TcpListener::bind(self.listen).await.map_err(failed)?;
             tracing::info!("listening on {}", listener.local_addr().map_err(failed)?);
-            emit.ready();
+            sender.ready();
             let tls = self.tls.clone();
-            let server = Arc::new(ServerState::new(*self, emit));
+            let server = Arc::new(ServerState::new(*self, sender));
             server::run(listener, tls, server, shutdown).await;
             Ok(())
         })
@@ -210,15 +210,15 @@ impl Source for Http {
 /// State shared by all connections.
 struct ServerState {
     settings: HttpSettings,
-    longest: usize,
+    max_line_bytes: usize,
     max_body: usize,
     /// Permits for concurrent requests.
     requests: Arc<Semaphore>,
     /// Budget for buffered bodies, one permit per KiB.
-    held: Arc<Semaphore>,
+    body_budget: Arc<Semaphore>,
     rate: Option<RateLimit>,
-    emit: SourceSender,
-    outlets: [Mutex<Option<PartitionSender>>; PARTITIONS],
+    sender: SourceSender,
+    partitions: [Mutex<Option<PartitionSender>>; PARTITIONS],
     random: RandomState,
 }
 
@@ -226,69 +226,69 @@ struct ServerState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RequestResult {
     /// Every event was acknowledged.
-    Safe,
+    Acked,
     /// The request timed out or a branch gave up; some events may have been delivered.
-    Unsure,
+    Unconfirmed,
     /// The pipeline has ended.
-    Gone,
+    PipelineClosed,
 }
 
 impl ServerState {
-    fn new(source: Http, emit: SourceSender) -> ServerState {
-        let Http { longest, max_body, settings, .. } = source;
+    fn new(source: Http, sender: SourceSender) -> ServerState {
+        let Http { max_line_bytes: longest, max_body, settings, .. } = source;
         ServerState {
             requests: Arc::new(Semaphore::new(settings.max_requests.max(1))),
-            held: Arc::new(Semaphore::new((4 * max_body).div_ceil(1024))),
+            body_budget: Arc::new(Semaphore::new((4 * max_body).div_ceil(1024))),
             rate: settings.rate.map(|per_second| RateLimit::new(per_second, Instant::now())),
-            longest,
+            max_line_bytes: longest,
             max_body,
-            emit,
-            outlets: Default::default(),
+            sender,
+            partitions: Default::default(),
             random: RandomState::new(),
             settings,
         }
     }
 
     /// Sends a request's lines to the lanes and waits until every branch has acknowledged them.
-    async fn take(&self, from: IpAddr, key: Option<&[u8]>, lines: &[u8]) -> RequestResult {
+    async fn send_and_wait(&self, from: IpAddr, key: Option<&[u8]>, lines: &[u8]) -> RequestResult {
         let deadline = tokio::time::Instant::now() + self.settings.timeout.0;
-        let (ask, told) = AckNotifier::new();
-        let handed = tokio::time::timeout_at(deadline, self.hand_over(from, key, lines, ask)).await;
-        match handed {
+        let (notifier, acked) = AckNotifier::new();
+        let sent = tokio::time::timeout_at(deadline, self.send_lines(from, key, lines, notifier)).await;
+        match sent {
             Ok(true) => {}
-            Ok(false) => return RequestResult::Gone,
-            Err(_) => return RequestResult::Unsure,
+            Ok(false) => return RequestResult::PipelineClosed,
+            Err(_) => return RequestResult::Unconfirmed,
         }
-        match tokio::time::timeout_at(deadline, told).await {
-            Ok(Ok(true)) => RequestResult::Safe,
-            _ => RequestResult::Unsure,
+        match tokio::time::timeout_at(deadline, acked).await {
+            Ok(Ok(true)) => RequestResult::Acked,
+            _ => RequestResult::Unconfirmed,
         }
     }
 
     /// Sends lines in batch-sized pieces. Returns `false` if the pipeline has closed. If cancelled, the last record
     /// sent is still flushed.
-    async fn hand_over(&self, from: IpAddr, key: Option<&[u8]>, lines: &[u8], ask: AckNotifier) -> bool {
+    async fn send_lines(&self, from: IpAddr, key: Option<&[u8]>, lines: &[u8], notifier: AckNotifier) -> bool {
         let slot = (xxh3_64(from.to_string().as_bytes()) as usize) % PARTITIONS;
-        let mut held = self.outlets[slot].lock().await;
-        let outlet = held.get_or_insert_with(|| self.open(slot));
+        let mut guard = self.partitions[slot].lock().await;
+        let sender = guard.get_or_insert_with(|| self.open(slot));
         let seed = self.seed(key);
         let read_at = unix_now();
-        let mut begun = PendingRequest { outlet, ends: false };
+        let mut pending = PendingRequest { sender, flush_on_drop: false };
         let (mut at, mut index) = (0, 0u64);
         while at < lines.len() {
-            let piece = &lines[at..at + piece_of(&lines[at..], begun.outlet.batch_size().max(BATCH / 8))];
-            let mut room = begun.outlet.room(piece.len()).await;
-            room.memory.clear();
-            room.memory.extend_from_slice(piece);
+            let piece = &lines[at..at + next_piece_len(&lines[at..], pending.sender.batch_size().max(MAX_BATCH_BYTES / 8))];
+            let mut permit = pending.sender.acquire(piece.len()).await;
+            permit.buffer.clear();
+            permit.buffer.extend_from_slice(piece);
             at += piece.len();
-            let end = (at == lines.len()).then_some(FlushReason::Text);
-            begun.ends = end.is_none();
-            if !begun.outlet.send_asking(room, seed, index, read_at, end, ask.part()) {
+            let end = (at == lines.len()).then_some(FlushReason::EndOfText);
+            pending.flush_on_drop = end.is_none();
+            if !pending.sender.send_with_ack(permit, seed, index, read_at, end, notifier.fork()) {
                 return false;
             }
             index += memchr::memchr_iter(b'\n', piece).count() as u64;
         }
-        ask.settled();
+        notifier.ack();
         true
     }
 
@@ -315,33 +315,33 @@ impl ServerState {
             identity: Identity::Stream,
             origin: SharedOrigin::new(origin),
         };
-        let decoder = Arc::new(RequestDecoder::new(self.longest));
-        self.emit.open(partition, PartitionStart { decoder, saved: None, seq: 0, start: Value::Null })
+        let decoder = Arc::new(RequestDecoder::new(self.max_line_bytes));
+        self.sender.open(partition, PartitionStart { decoder, saved: None, seq: 0, start: Value::Null })
     }
 }
 
 /// Flushes a partly sent request when it is cancelled.
 struct PendingRequest<'a> {
-    outlet: &'a mut PartitionSender,
-    ends: bool,
+    sender: &'a mut PartitionSender,
+    flush_on_drop: bool,
 }
 
 impl Drop for PendingRequest<'_> {
     fn drop(&mut self) {
-        if self.ends {
-            self.outlet.send_marker(unix_now(), Value::Null, FlushReason::Text);
+        if self.flush_on_drop {
+            self.sender.send_marker(unix_now(), Value::Null, FlushReason::EndOfText);
         }
     }
 }
 
 /// Length of the leading complete lines that fit in `limit` bytes, or of the first line if that is longer.
-fn piece_of(lines: &[u8], most: usize) -> usize {
-    if lines.len() <= most {
+fn next_piece_len(lines: &[u8], limit: usize) -> usize {
+    if lines.len() <= limit {
         return lines.len();
     }
-    match memchr::memrchr(b'\n', &lines[..most]) {
+    match memchr::memrchr(b'\n', &lines[..limit]) {
         Some(end) => end + 1,
-        None => memchr::memchr(b'\n', &lines[most..]).map_or(lines.len(), |end| most + end + 1),
+        None => memchr::memchr(b'\n', &lines[limit..]).map_or(lines.len(), |end| limit + end + 1),
     }
 }
 

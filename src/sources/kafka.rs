@@ -20,7 +20,7 @@ use crate::config::units::Size;
 use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Origin, Schema, SharedOrigin};
 use crate::input::decode::template_of;
-use crate::input::path_patterns::{longest, read_longest};
+use crate::input::path_patterns::{longest, validate_line_limit};
 use crate::input::{RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, text_schema};
 
 mod consumer;
@@ -31,7 +31,7 @@ use consumer::GroupMember;
 use context::ConsumerCallbacks;
 
 /// Timeout for each attempt to fetch the cluster id.
-const ANSWER: Duration = Duration::from_secs(5);
+const CLUSTER_ID_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Entry in the list of source kinds.
 pub const KIND: SourceKind = SourceKind {
@@ -78,7 +78,7 @@ fn client_id() -> String {
 }
 
 /// librdkafka options that users may not override.
-const OURS: [&str; 6] = [
+const RESERVED_OPTIONS: [&str; 6] = [
     "enable.auto.commit",
     "auto.commit.enable",
     "enable.auto.offset.store",
@@ -95,7 +95,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
             return None;
         }
     };
-    let longest = read_longest(given, diags, settings.longest_record)?;
+    let longest = validate_line_limit(given, diags, settings.longest_record)?;
     for (key, list) in [("brokers", &settings.brokers), ("topics", &settings.topics)] {
         if list.is_empty() || list.iter().any(|name| name.trim().is_empty()) {
             diags.error(given.range_at(&[key]), format!("{key}: a name is missing"), "no name", None);
@@ -107,7 +107,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
         return None;
     }
     let config = configure(&settings, given, diags)?;
-    Some(Box::new(Kafka { settings, config, longest }))
+    Some(Box::new(Kafka { settings, config, max_record_bytes: longest }))
 }
 
 fn configure(settings: &KafkaSettings, given: &Settings<'_>, diags: &mut Diags) -> Option<ClientConfig> {
@@ -119,7 +119,7 @@ fn configure(settings: &KafkaSettings, given: &Settings<'_>, diags: &mut Diags) 
         librdkafka: &settings.librdkafka,
     };
     let mut config = ClientConfig::new();
-    for (key, value) in cluster.options(|path| given.folder.join(path).display().to_string()) {
+    for (key, value) in cluster.options(|path| given.dir.join(path).display().to_string()) {
         config.set(key, value);
     }
     config.set("group.id", &settings.group);
@@ -134,10 +134,10 @@ fn configure(settings: &KafkaSettings, given: &Settings<'_>, diags: &mut Diags) 
     config.set("topic.metadata.refresh.interval.ms", "30000");
     // Limit prefetching, which is outside the memory budget.
     config.set("queued.max.messages.kbytes", "8192").set("fetch.queue.backoff.ms", "20");
-    for (key, value) in cluster.own_options() {
-        let taken = ClientConfig::new().set(&key, &value).create_native_config().map(drop);
-        let reason = match taken {
-            Ok(()) if OURS.contains(&key.as_str()) => "changing it could lose events".to_owned(),
+    for (key, value) in cluster.overrides() {
+        let checked = ClientConfig::new().set(&key, &value).create_native_config().map(drop);
+        let reason = match checked {
+            Ok(()) if RESERVED_OPTIONS.contains(&key.as_str()) => "changing it could lose events".to_owned(),
             Ok(()) => {
                 config.set(key, value);
                 continue;
@@ -147,8 +147,8 @@ fn configure(settings: &KafkaSettings, given: &Settings<'_>, diags: &mut Diags) 
             }
             Err(error) => error.to_string(),
         };
-        let place = given.range_at(&["librdkafka", &key]);
-        diags.error(place, format!("`{key}` cannot be set: {reason}"), "this option", None);
+        let location = given.range_at(&["librdkafka", &key]);
+        diags.error(location, format!("`{key}` cannot be set: {reason}"), "this option", None);
         return None;
     }
     Some(config)
@@ -158,7 +158,7 @@ fn configure(settings: &KafkaSettings, given: &Settings<'_>, diags: &mut Diags) 
 pub struct Kafka {
     settings: KafkaSettings,
     config: ClientConfig,
-    longest: usize,
+    max_record_bytes: usize,
 }
 
 impl Source for Kafka {
@@ -172,12 +172,12 @@ impl Source for Kafka {
 
     fn run(
         self: Box<Self>,
-        emit: SourceSender,
+        sender: SourceSender,
         mode: RunMode,
         shutdown: Shutdown,
     ) -> BoxFuture<'static, Result<(), SourceError>> {
         Box::pin(async move {
-            match tokio::task::spawn_blocking(move || self.read(emit, mode, shutdown)).await {
+            match tokio::task::spawn_blocking(move || self.read(sender, mode, shutdown)).await {
                 Ok(result) => result,
                 Err(error) => std::panic::resume_unwind(error.into_panic()),
             }
@@ -186,30 +186,30 @@ impl Source for Kafka {
 }
 
 impl Kafka {
-    fn read(self, emit: SourceSender, mode: RunMode, shutdown: Shutdown) -> Result<(), SourceError> {
-        let nothing = |error: KafkaError| SourceError::Nothing(format!("kafka: {error}"));
+    fn read(self, sender: SourceSender, mode: RunMode, shutdown: Shutdown) -> Result<(), SourceError> {
+        let to_error = |error: KafkaError| SourceError::Nothing(format!("kafka: {error}"));
         let mut config = self.config;
         if mode.once {
             // Only statistics reveal that a partition ends with a transaction marker rather than a record.
             config.set("statistics.interval.ms", "250");
         }
         let consumer: BaseConsumer<ConsumerCallbacks> =
-            config.create_with_context(ConsumerCallbacks::default()).map_err(nothing)?;
-        let mut told = false;
+            config.create_with_context(ConsumerCallbacks::default()).map_err(to_error)?;
+        let mut warned = false;
         let cluster = loop {
             if *shutdown.borrow() {
                 return Ok(());
             }
-            if let Some(cluster) = consumer.client().fetch_cluster_id(ANSWER) {
+            if let Some(cluster) = consumer.client().fetch_cluster_id(CLUSTER_ID_TIMEOUT) {
                 break cluster;
             }
-            if !std::mem::replace(&mut told, true) {
-                let why = consumer.context().trouble().unwrap_or_else(|| "no response".to_owned());
+            if !std::mem::replace(&mut warned, true) {
+                let why = consumer.context().take_broker_error().unwrap_or_else(|| "no response".to_owned());
                 tracing::warn!(source = "kafka", "cannot reach {}: {why}", self.settings.brokers.join(","));
             }
         };
         let topics: Vec<&str> = self.settings.topics.iter().map(String::as_str).collect();
-        consumer.subscribe(&topics).map_err(nothing)?;
+        consumer.subscribe(&topics).map_err(to_error)?;
         let deployment = self.settings.deployment;
         let origin = Origin {
             template: deployment.as_deref().and_then(template_of).map(str::to_owned),
@@ -218,15 +218,15 @@ impl Kafka {
         };
         let member = GroupMember {
             consumer,
-            emit,
+            sender,
             mode,
             shutdown,
             cluster,
             origin: SharedOrigin::new(origin),
-            longest: self.longest,
-            reading: HashMap::new(),
+            max_record_bytes: self.max_record_bytes,
+            assigned: HashMap::new(),
             change: None,
-            told: HashMap::new(),
+            warned_at: HashMap::new(),
             committed_at: Instant::now(),
             joined: false,
             began: Instant::now(),

@@ -22,9 +22,9 @@ use crate::config::{Diags, Settings};
 use crate::event::unix_now;
 use crate::event::{BoxFuture, FlushReason, Identity, Origin, PartitionId, Schema, SharedOrigin};
 use crate::input::decode::{ContentIds, reserve, sniff, template_of};
-use crate::input::file_reader::text_of;
+use crate::input::file_reader::decode_stream;
 use crate::input::idle_timer::IdleTimer;
-use crate::input::path_patterns::{longest, read_longest};
+use crate::input::path_patterns::{longest, validate_line_limit};
 use crate::input::{
     PartitionSender, PartitionStart, RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender,
     text_schema,
@@ -56,16 +56,16 @@ pub struct StdinSettings {
 }
 
 /// Bytes read at a time.
-const PIECE: usize = 64 * 1024;
+const READ_BYTES: usize = 64 * 1024;
 
 /// Number of reads that may be queued.
-const PIECES: usize = 4;
+const READ_AHEAD: usize = 4;
 
 /// How long to collect the first lines for format detection.
-const FIRST: Duration = Duration::from_millis(100);
+const SNIFF_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// How often to check for shutdown while waiting for capacity or input.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
     let settings: StdinSettings = match given.decode() {
@@ -75,8 +75,8 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
             return None;
         }
     };
-    let longest = read_longest(given, diags, settings.longest_line)?;
-    Some(Box::new(Stdin { id: settings.id, deployment: settings.deployment, longest }))
+    let longest = validate_line_limit(given, diags, settings.longest_line)?;
+    Some(Box::new(Stdin { id: settings.id, deployment: settings.deployment, max_line_bytes: longest }))
 }
 
 /// The `stdin` source.
@@ -84,7 +84,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
 pub struct Stdin {
     id: Option<String>,
     deployment: Option<String>,
-    longest: usize,
+    max_line_bytes: usize,
 }
 
 impl Source for Stdin {
@@ -98,13 +98,13 @@ impl Source for Stdin {
 
     fn run(
         self: Box<Self>,
-        emit: SourceSender,
+        sender: SourceSender,
         mode: RunMode,
         shutdown: Shutdown,
     ) -> BoxFuture<'static, Result<(), SourceError>> {
         Box::pin(async move {
             let handle = Handle::current();
-            let task = move || self.read(std::io::stdin(), emit, mode.live, &shutdown, &handle);
+            let task = move || self.read(std::io::stdin(), sender, mode.live, &shutdown, &handle);
             match tokio::task::spawn_blocking(task).await {
                 Ok(result) => result,
                 Err(error) => std::panic::resume_unwind(error.into_panic()),
@@ -116,15 +116,15 @@ impl Source for Stdin {
 type StdinPiece = std::io::Result<Vec<u8>>;
 
 /// Reads ahead on a detached thread, because a read cannot be interrupted. The thread ends with the process.
-fn pieces(input: impl Read + Send + 'static) -> std::io::Result<Receiver<StdinPiece>> {
-    let (sender, receiver): (SyncSender<StdinPiece>, _) = sync_channel(PIECES);
+fn spawn_reader(input: impl Read + Send + 'static) -> std::io::Result<Receiver<StdinPiece>> {
+    let (sender, receiver): (SyncSender<StdinPiece>, _) = sync_channel(READ_AHEAD);
     let body = move || {
-        let mut input = match text_of(input) {
+        let mut input = match decode_stream(input) {
             Ok(input) => input,
             Err(error) => return drop(sender.send(Err(error))),
         };
         loop {
-            let mut piece = vec![0; PIECE];
+            let mut piece = vec![0; READ_BYTES];
             let got = match input.read(&mut piece) {
                 Ok(n) => {
                     piece.truncate(n);
@@ -146,7 +146,7 @@ fn pieces(input: impl Read + Send + 'static) -> std::io::Result<Receiver<StdinPi
 /// Input that was read but not yet sent.
 struct StdinBuffer {
     pieces: Receiver<StdinPiece>,
-    held: Vec<u8>,
+    pending: Vec<u8>,
     /// Bytes sent or skipped.
     offset: u64,
     skipping: bool,
@@ -156,12 +156,12 @@ struct StdinBuffer {
 
 impl StdinBuffer {
     /// Waits for input. Returns `false` on timeout.
-    fn wait(&mut self, patience: Duration) -> bool {
-        match self.pieces.recv_timeout(patience) {
-            Ok(piece) => match piece.and_then(|piece| reserve(&mut self.held, piece.len()).map(|()| piece)) {
+    fn wait(&mut self, timeout: Duration) -> bool {
+        match self.pieces.recv_timeout(timeout) {
+            Ok(piece) => match piece.and_then(|piece| reserve(&mut self.pending, piece.len()).map(|()| piece)) {
                 Ok(piece) => {
                     self.ended = piece.is_empty();
-                    self.take(piece);
+                    self.push(piece);
                 }
                 Err(cause) => {
                     self.ended = true;
@@ -174,7 +174,7 @@ impl StdinBuffer {
         true
     }
 
-    fn take(&mut self, piece: Vec<u8>) {
+    fn push(&mut self, piece: Vec<u8>) {
         let mut new = piece.as_slice();
         if self.skipping {
             let end = memchr(b'\n', new).map(|at| at + 1);
@@ -184,15 +184,15 @@ impl StdinBuffer {
             self.offset += skipped as u64;
             new = &new[skipped..];
         }
-        self.held.extend_from_slice(new);
+        self.pending.extend_from_slice(new);
     }
 
     /// Bytes ready to send: complete lines, the start of an oversized line, or everything at EOF.
-    fn ready(&self, longest: usize) -> usize {
-        match memrchr(b'\n', &self.held) {
+    fn ready(&self, max_line_bytes: usize) -> usize {
+        match memrchr(b'\n', &self.pending) {
             Some(at) => at + 1,
-            None if self.held.len() > longest => longest + 1,
-            None if self.ended => self.held.len(),
+            None if self.pending.len() > max_line_bytes => max_line_bytes + 1,
+            None if self.ended => self.pending.len(),
             None => 0,
         }
     }
@@ -202,88 +202,88 @@ impl Stdin {
     fn read(
         self,
         input: impl Read + Send + 'static,
-        emit: SourceSender,
+        sender: SourceSender,
         live: bool,
         shutdown: &Shutdown,
         handle: &Handle,
     ) -> Result<(), SourceError> {
         let failed = |cause| SourceError::Read { name: "standard input".to_owned(), cause };
-        let pieces = pieces(input).map_err(failed)?;
+        let pieces = spawn_reader(input).map_err(failed)?;
         let mut input =
-            StdinBuffer { pieces, held: Vec::new(), offset: 0, skipping: false, ended: false, failed: None };
+            StdinBuffer { pieces, pending: Vec::new(), offset: 0, skipping: false, ended: false, failed: None };
         // Delaying readiness is harmless: a time-ordered merge has to wait for the first line anyway.
-        while !input.ended && input.ready(self.longest) == 0 && !*shutdown.borrow() {
-            input.wait(LOOK);
+        while !input.ended && input.ready(self.max_line_bytes) == 0 && !*shutdown.borrow() {
+            input.wait(POLL_INTERVAL);
         }
         let first = Instant::now();
-        while !input.ended && input.held.len() < PIECE && first.elapsed() < FIRST {
-            input.wait(FIRST.saturating_sub(first.elapsed()));
+        while !input.ended && input.pending.len() < READ_BYTES && first.elapsed() < SNIFF_TIMEOUT {
+            input.wait(SNIFF_TIMEOUT.saturating_sub(first.elapsed()));
         }
-        if input.held.is_empty() {
+        if input.pending.is_empty() {
             return input.failed.map_or(Ok(()), |cause| Err(failed(cause)));
         }
         let seed = self.seed();
-        let mut outlet = self.open(&emit, &input.held);
-        emit.ready();
-        let mut quiet = IdleTimer::new(live);
+        let mut partition = self.open(&sender, &input.pending);
+        sender.ready();
+        let mut idle = IdleTimer::new(live);
         while !*shutdown.borrow() {
-            let ready = input.ready(self.longest);
+            let ready = input.ready(self.max_line_bytes);
             if ready > 0 {
-                if !self.hand_over(&mut input, &mut outlet, ready, seed, shutdown, handle) {
+                if !self.send_batch(&mut input, &mut partition, ready, seed, shutdown, handle) {
                     return Ok(());
                 }
-                quiet.heard();
+                idle.reset();
             } else if input.ended {
                 break;
             }
             let now = Instant::now();
-            if let Some(end) = quiet.say(now) {
-                outlet.send_marker(unix_now(), position(&input), end);
+            if let Some(end) = idle.poll(now) {
+                partition.send_marker(unix_now(), position(&input), end);
             }
-            if !input.ended && input.ready(self.longest) == 0 {
-                let due = quiet.due().map_or(LOOK, |due| due.saturating_duration_since(now));
-                input.wait(due.min(LOOK));
+            if !input.ended && input.ready(self.max_line_bytes) == 0 {
+                let due = idle.due().map_or(POLL_INTERVAL, |due| due.saturating_duration_since(now));
+                input.wait(due.min(POLL_INTERVAL));
             }
         }
         if input.ended {
-            outlet.send_marker(unix_now(), position(&input), FlushReason::Input);
+            partition.send_marker(unix_now(), position(&input), FlushReason::EndOfInput);
         }
         input.failed.map_or(Ok(()), |cause| Err(failed(cause)))
     }
 
-    fn hand_over(
+    fn send_batch(
         &self,
         input: &mut StdinBuffer,
-        outlet: &mut PartitionSender,
+        sender: &mut PartitionSender,
         ready: usize,
         seed: u128,
         shutdown: &Shutdown,
         handle: &Handle,
     ) -> bool {
-        let room = loop {
-            if let Some(room) = outlet.try_room(ready) {
-                break room;
+        let permit = loop {
+            if let Some(permit) = sender.try_acquire(ready) {
+                break permit;
             }
-            let wait = outlet.room(ready);
-            if let Ok(room) = handle.block_on(async { tokio::time::timeout(LOOK, wait).await }) {
-                break room;
+            let wait = sender.acquire(ready);
+            if let Ok(permit) = handle.block_on(async { tokio::time::timeout(POLL_INTERVAL, wait).await }) {
+                break permit;
             }
             if *shutdown.borrow() {
                 return false;
             }
         };
-        let mut room = room;
-        room.memory.clear();
-        room.memory.extend_from_slice(&input.held[..ready]);
+        let mut permit = permit;
+        permit.buffer.clear();
+        permit.buffer.extend_from_slice(&input.pending[..ready]);
         let offset = input.offset;
-        input.held.drain(..ready);
+        input.pending.drain(..ready);
         input.offset += ready as u64;
-        if room.memory.last() != Some(&b'\n') && !input.ended {
+        if permit.buffer.last() != Some(&b'\n') && !input.ended {
             input.skipping = true;
-            let rest = std::mem::take(&mut input.held);
-            input.take(rest);
+            let rest = std::mem::take(&mut input.pending);
+            input.push(rest);
         }
-        outlet.send(room, seed, offset, unix_now(), position(input), None)
+        sender.send(permit, seed, offset, unix_now(), position(input), None)
     }
 
     fn seed(&self) -> u128 {
@@ -297,7 +297,7 @@ impl Stdin {
         }
     }
 
-    fn open(&self, emit: &SourceSender, head: &[u8]) -> PartitionSender {
+    fn open(&self, sender: &SourceSender, head: &[u8]) -> PartitionSender {
         let origin = Origin {
             template: self.deployment.as_deref().and_then(template_of).map(str::to_owned),
             deployment: self.deployment.clone(),
@@ -309,9 +309,9 @@ impl Stdin {
             identity: Identity::Stream,
             origin: SharedOrigin::new(origin),
         };
-        let decoder = sniff(head).decoder(self.longest);
+        let decoder = sniff(head).decoder(self.max_line_bytes);
         let decoder = if self.id.is_some() { ContentIds::wrap(decoder) } else { decoder };
-        emit.open(partition, PartitionStart { decoder, saved: None, seq: 0, start: Value::Null })
+        sender.open(partition, PartitionStart { decoder, saved: None, seq: 0, start: Value::Null })
     }
 }
 

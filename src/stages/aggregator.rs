@@ -27,15 +27,15 @@ pub struct AggregationProblems {
     /// Events that arrived after their window closed.
     pub late: u64,
     /// Events counted in the overflow group because of the group limit.
-    pub over: u64,
+    pub overflowed: u64,
     /// Values that are not a valid number or time.
-    pub refused: u64,
+    pub rejected: u64,
 }
 
 /// A stage that counts events.
 pub trait Aggregator: Send + Sync {
     /// The contribution of one batch, or of a partition since its last resume point. Bounded in size.
-    type Part: Send + Default + 'static;
+    type Delta: Send + Default + 'static;
     /// Everything counted, including inactive series that are still exposed. Bounded in size.
     type Total: Send + 'static;
 
@@ -43,41 +43,41 @@ pub trait Aggregator: Send + Sync {
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema;
 
     /// Whether it can feed a metrics sink.
-    fn makes_metrics(&self) -> bool {
+    fn emits_metrics(&self) -> bool {
         false
     }
 
     /// Describes the predicates that can be pushed down before parsing. `input` is the schema before this stage.
-    fn pushdown_hint(&self, _input: &Schema, _made_by: StageLiterals<'_>) -> PushdownHint {
+    fn pushdown_hint(&self, _input: &Schema, _stage_literals: StageLiterals<'_>) -> PushdownHint {
         UNKNOWN
     }
 
     /// Adds a batch to a delta. Must change nothing else, so that a panic cannot leave a batch half counted. Called
     /// after every read or state change, even if no events remain.
-    fn absorb(&self, part: &mut Self::Part, batch: &Batch);
+    fn absorb(&self, delta: &mut Self::Delta, batch: &Batch);
 
     /// Merges `from` into `into` and empties it. `from` may keep data that it needs for the next batch.
-    fn merge(&self, into: &mut Self::Part, from: &mut Self::Part);
+    fn merge(&self, into: &mut Self::Delta, from: &mut Self::Delta);
 
     /// Whether a delta is large enough to be added immediately instead of at the next one-second interval.
-    fn is_large(&self, _part: &Self::Part) -> bool {
+    fn is_large(&self, _delta: &Self::Delta) -> bool {
         false
     }
 
     /// Restores the compatible parts of the saved total, or returns an empty total.
-    fn start(&self, saved: Option<&Value>) -> Self::Total;
+    fn restore(&self, saved: Option<&Value>) -> Self::Total;
 
     /// Commits a delta to the total.
-    fn add(&self, total: &mut Self::Total, part: Self::Part);
+    fn add(&self, total: &mut Self::Total, delta: Self::Delta);
 
     /// Removes entries that have expired at `now` and returns whether there were any. Called about once a second.
-    fn tidy(&self, _total: &mut Self::Total, _now: Nanos) -> bool {
+    fn expire(&self, _total: &mut Self::Total, _now: Nanos) -> bool {
         false
     }
 
     /// Removes and returns the events that are due. Called about once a second if the sink accepts events. The engine
     /// stores them until delivery and passes each to the sink once.
-    fn take_due(&self, total: &mut Self::Total, clock: &Watermark<'_>) -> Vec<EmittedEvent>;
+    fn take_due(&self, total: &mut Self::Total, watermark: &Watermark<'_>) -> Vec<EmittedEvent>;
 
     /// Removes and returns the late events to forward unchanged. The engine stores them until delivery. Called before
     /// every [`Aggregator::save`].
@@ -86,7 +86,7 @@ pub trait Aggregator: Send + Sync {
     }
 
     /// Returns the counts of late, overflowed and rejected events.
-    fn troubles(&self, _total: &Self::Total) -> AggregationProblems {
+    fn problems(&self, _total: &Self::Total) -> AggregationProblems {
         AggregationProblems::default()
     }
 
@@ -107,81 +107,81 @@ pub trait DynAggregator: Send + Sync {
     /// See [`Aggregator::check`].
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema;
     /// See [`Aggregator::emits_metrics`].
-    fn makes_metrics(&self) -> bool;
+    fn emits_metrics(&self) -> bool;
     /// See [`Aggregator::pushdown_hint`].
-    fn pushdown_hint(&self, input: &Schema, made_by: StageLiterals<'_>) -> PushdownHint;
+    fn pushdown_hint(&self, input: &Schema, stage_literals: StageLiterals<'_>) -> PushdownHint;
     /// Creates an empty delta.
-    fn part(&self) -> AnyAggregate;
+    fn new_delta(&self) -> AnyAggregate;
     /// See [`Aggregator::absorb`].
-    fn absorb(&self, part: &mut AnyAggregate, batch: &Batch);
+    fn absorb(&self, delta: &mut AnyAggregate, batch: &Batch);
     /// See [`Aggregator::merge`].
     fn merge(&self, into: &mut AnyAggregate, from: &mut AnyAggregate);
     /// See [`Aggregator::is_large`].
-    fn is_large(&self, part: &AnyAggregate) -> bool;
+    fn is_large(&self, delta: &AnyAggregate) -> bool;
     /// See [`Aggregator::restore`].
-    fn start(&self, saved: Option<&Value>) -> AnyAggregate;
+    fn restore(&self, saved: Option<&Value>) -> AnyAggregate;
     /// See [`Aggregator::add`].
-    fn add(&self, total: &mut AnyAggregate, part: AnyAggregate);
+    fn add(&self, total: &mut AnyAggregate, delta: AnyAggregate);
     /// See [`Aggregator::expire`].
-    fn tidy(&self, total: &mut AnyAggregate, now: Nanos) -> bool;
+    fn expire(&self, total: &mut AnyAggregate, now: Nanos) -> bool;
     /// See [`Aggregator::take_due`].
-    fn take_due(&self, total: &mut AnyAggregate, clock: &Watermark<'_>) -> Vec<EmittedEvent>;
+    fn take_due(&self, total: &mut AnyAggregate, watermark: &Watermark<'_>) -> Vec<EmittedEvent>;
     /// See [`Aggregator::take_late`].
     fn take_late(&self, total: &mut AnyAggregate) -> Vec<LateEvent>;
     /// See [`Aggregator::problems`].
-    fn troubles(&self, total: &AnyAggregate) -> AggregationProblems;
+    fn problems(&self, total: &AnyAggregate) -> AggregationProblems;
     /// See [`Aggregator::save`].
     fn save(&self, total: &AnyAggregate) -> Value;
     /// See [`Aggregator::snapshot`].
     fn snapshot(&self, total: &AnyAggregate) -> MetricsSnapshot;
 }
 
-const OWN: &str = "the engine passes each aggregator its own state";
+const OWN_STATE: &str = "the engine passes each aggregator its own state";
 
 impl<F: Aggregator> DynAggregator for F {
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
         Aggregator::check(self, input, settings, diags)
     }
-    fn makes_metrics(&self) -> bool {
-        Aggregator::makes_metrics(self)
+    fn emits_metrics(&self) -> bool {
+        Aggregator::emits_metrics(self)
     }
-    fn pushdown_hint(&self, input: &Schema, made_by: StageLiterals<'_>) -> PushdownHint {
-        Aggregator::pushdown_hint(self, input, made_by)
+    fn pushdown_hint(&self, input: &Schema, stage_literals: StageLiterals<'_>) -> PushdownHint {
+        Aggregator::pushdown_hint(self, input, stage_literals)
     }
-    fn part(&self) -> AnyAggregate {
-        Box::new(F::Part::default())
+    fn new_delta(&self) -> AnyAggregate {
+        Box::new(F::Delta::default())
     }
-    fn absorb(&self, part: &mut AnyAggregate, batch: &Batch) {
-        Aggregator::absorb(self, part.downcast_mut().expect(OWN), batch);
+    fn absorb(&self, delta: &mut AnyAggregate, batch: &Batch) {
+        Aggregator::absorb(self, delta.downcast_mut().expect(OWN_STATE), batch);
     }
     fn merge(&self, into: &mut AnyAggregate, from: &mut AnyAggregate) {
-        Aggregator::merge(self, into.downcast_mut().expect(OWN), from.downcast_mut().expect(OWN));
+        Aggregator::merge(self, into.downcast_mut().expect(OWN_STATE), from.downcast_mut().expect(OWN_STATE));
     }
-    fn is_large(&self, part: &AnyAggregate) -> bool {
-        Aggregator::is_large(self, part.downcast_ref().expect(OWN))
+    fn is_large(&self, delta: &AnyAggregate) -> bool {
+        Aggregator::is_large(self, delta.downcast_ref().expect(OWN_STATE))
     }
-    fn start(&self, saved: Option<&Value>) -> AnyAggregate {
-        Box::new(Aggregator::start(self, saved))
+    fn restore(&self, saved: Option<&Value>) -> AnyAggregate {
+        Box::new(Aggregator::restore(self, saved))
     }
-    fn add(&self, total: &mut AnyAggregate, part: AnyAggregate) {
-        Aggregator::add(self, total.downcast_mut().expect(OWN), *part.downcast().expect(OWN));
+    fn add(&self, total: &mut AnyAggregate, delta: AnyAggregate) {
+        Aggregator::add(self, total.downcast_mut().expect(OWN_STATE), *delta.downcast().expect(OWN_STATE));
     }
-    fn tidy(&self, total: &mut AnyAggregate, now: Nanos) -> bool {
-        Aggregator::tidy(self, total.downcast_mut().expect(OWN), now)
+    fn expire(&self, total: &mut AnyAggregate, now: Nanos) -> bool {
+        Aggregator::expire(self, total.downcast_mut().expect(OWN_STATE), now)
     }
-    fn take_due(&self, total: &mut AnyAggregate, clock: &Watermark<'_>) -> Vec<EmittedEvent> {
-        Aggregator::take_due(self, total.downcast_mut().expect(OWN), clock)
+    fn take_due(&self, total: &mut AnyAggregate, watermark: &Watermark<'_>) -> Vec<EmittedEvent> {
+        Aggregator::take_due(self, total.downcast_mut().expect(OWN_STATE), watermark)
     }
     fn take_late(&self, total: &mut AnyAggregate) -> Vec<LateEvent> {
-        Aggregator::take_late(self, total.downcast_mut().expect(OWN))
+        Aggregator::take_late(self, total.downcast_mut().expect(OWN_STATE))
     }
-    fn troubles(&self, total: &AnyAggregate) -> AggregationProblems {
-        Aggregator::troubles(self, total.downcast_ref().expect(OWN))
+    fn problems(&self, total: &AnyAggregate) -> AggregationProblems {
+        Aggregator::problems(self, total.downcast_ref().expect(OWN_STATE))
     }
     fn save(&self, total: &AnyAggregate) -> Value {
-        Aggregator::save(self, total.downcast_ref().expect(OWN))
+        Aggregator::save(self, total.downcast_ref().expect(OWN_STATE))
     }
     fn snapshot(&self, total: &AnyAggregate) -> MetricsSnapshot {
-        Aggregator::snapshot(self, total.downcast_ref().expect(OWN))
+        Aggregator::snapshot(self, total.downcast_ref().expect(OWN_STATE))
     }
 }

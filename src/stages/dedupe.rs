@@ -53,23 +53,23 @@ fn default_keys() -> usize {
 }
 
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
-    let read: DedupeSettings = field_refs::read(settings, diags)?;
-    if read.by.as_slice().is_empty() {
+    let config: DedupeSettings = field_refs::decode_settings(settings, diags)?;
+    if config.by.as_slice().is_empty() {
         let help = "omit `by` to compare level and message".to_owned();
         diags.error(settings.range_at(&["by"]), "no fields to compare", "no field", Some(help));
         return None;
     }
-    let fields = read.by.as_slice().iter().map(|name| Field::named(name)).collect();
-    let time = i64::try_from(read.within.0.as_nanos()).unwrap_or(i64::MAX).max(1);
-    let reach = Retention { time, records: read.records.max(1) };
-    Some(Stage::Scan(Box::new(Dedupe { names: read.by, fields, reach, keys: read.max_keys.max(1) })))
+    let fields = config.by.as_slice().iter().map(|name| Field::named(name)).collect();
+    let time = i64::try_from(config.within.0.as_nanos()).unwrap_or(i64::MAX).max(1);
+    let retention = Retention { time, records: config.records.max(1) };
+    Some(Stage::Scan(Box::new(Dedupe { names: config.by, fields, retention, max_keys: config.max_keys.max(1) })))
 }
 
 struct Dedupe {
     names: FieldNames,
     fields: Vec<Field>,
-    reach: Retention,
-    keys: usize,
+    retention: Retention,
+    max_keys: usize,
 }
 
 impl Scan for Dedupe {
@@ -77,14 +77,14 @@ impl Scan for Dedupe {
 
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
         field_refs::check_fields(&self.names, &["by"], input, settings, diags);
-        input.to_sifted()
+        input.to_filtered()
     }
 
-    fn start(&self) -> KeyedState {
+    fn new_state(&self) -> KeyedState {
         KeyedState::default()
     }
 
-    fn apply(&self, memory: &mut KeyedState, batch: &mut Batch, _now: Nanos) {
+    fn apply(&self, state: &mut KeyedState, batch: &mut Batch, _now: Nanos) {
         let mut hasher = KeyHasher::new(&self.fields);
         let mut evicted = 0;
         for row in 0..batch.rows.len() {
@@ -92,18 +92,18 @@ impl Scan for Dedupe {
                 continue;
             }
             let Some(key) = hasher.hash(batch, row) else { continue };
-            let now = EventInstant::of(batch, &batch.rows[row]);
-            let holds = |then, now| self.reach.holds(then, now);
-            let entry = memory.touch(key, now, holds, self.keys, &mut evicted);
+            let now = EventInstant::from_row(batch, &batch.rows[row]);
+            let is_live = |then, now| self.retention.covers(then, now);
+            let entry = state.touch(key, now, is_live, self.max_keys, &mut evicted);
             entry.count += 1;
             if entry.count > 1 {
                 batch.drop_row(row, DropReason::Duplicate);
             }
         }
-        batch.tally.evicted += evicted;
+        batch.counts.evicted += evicted;
     }
 
-    fn release(&self, _memory: &mut KeyedState, _batch: &mut Batch, _now: Nanos, _end: FlushReason) {}
+    fn flush(&self, _state: &mut KeyedState, _batch: &mut Batch, _now: Nanos, _reason: FlushReason) {}
 }
 
 #[cfg(test)]
@@ -137,7 +137,7 @@ mod tests {
             let mut batch = at(lines, 1);
             apply(&stage, &mut batch);
             assert_eq!(alive(&batch), expected, "{lines:?}");
-            assert_eq!(batch.tally.dropped[3] as usize, lines.len() - expected.len());
+            assert_eq!(batch.counts.dropped[3] as usize, lines.len() - expected.len());
         }
     }
 
@@ -145,12 +145,12 @@ mod tests {
     fn restored_state_keeps_dropping_duplicates() {
         let stage = stage("dedupe", json!({"within": "60s", "by": "message"})).unwrap();
         let Stage::Scan(scan) = &stage else { panic!("a Scan") };
-        let mut memory = start(&stage);
-        apply_with(&stage, &mut memory, &mut at(&[(0, "a"), (1, "b")], 1));
-        let saved = memory.unwrap().save();
-        let mut memory: Option<Box<dyn DynStageState>> = Some(scan.restore(&saved).unwrap());
+        let mut state = start(&stage);
+        apply_with(&stage, &mut state, &mut at(&[(0, "a"), (1, "b")], 1));
+        let saved = state.unwrap().save();
+        let mut state: Option<Box<dyn DynStageState>> = Some(scan.restore(&saved).unwrap());
         let mut later = at(&[(10, "b"), (11, "c"), (70, "a")], 3);
-        apply_with(&stage, &mut memory, &mut later);
+        apply_with(&stage, &mut state, &mut later);
         assert_eq!(alive(&later), ["c", "a"]);
     }
 

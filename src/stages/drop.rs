@@ -4,7 +4,7 @@
 //! * Fields that event ids are derived from cannot be removed, so this stage never changes an id.
 
 use crate::config::{Diags, Settings};
-use crate::event::field::OWN;
+use crate::event::field::RECORD_PREFIX;
 use crate::event::{Batch, Cell, Field, NO_TIME, Origin, Schema, SharedOrigin};
 
 use super::field_refs::{self, FieldNames};
@@ -24,9 +24,9 @@ pub const KIND: StageKind = StageKind {
 pub struct DropSettings(FieldNames);
 
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
-    let DropSettings(names) = field_refs::read(settings, diags)?;
+    let DropSettings(names) = field_refs::decode_settings(settings, diags)?;
     for (at, name) in names.as_slice().iter().enumerate() {
-        if let Some(reason) = why_it_stays(name) {
+        if let Some(reason) = protection_reason(name) {
             let range = names.range(settings, &[], at);
             diags.error(range, format!("`{name}` cannot be dropped: {reason}"), "protected field", None);
         }
@@ -36,7 +36,7 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
 }
 
 /// Returns the reason why a field cannot be removed or renamed, if any.
-pub(super) fn why_it_stays(name: &str) -> Option<&'static str> {
+pub(super) fn protection_reason(name: &str) -> Option<&'static str> {
     match name {
         "message" => Some("every event has a message"),
         "stream" | "engine_time" | "id" => Some("event ids depend on it"),
@@ -70,12 +70,12 @@ impl Map for Drop {
             }
             for (field, name) in &self.fields {
                 // `parse` has moved a record field such as `target` to the logger.
-                let is_logger = field.read_as() == Some(Field::LOGGER)
+                let is_logger = field.alias_target() == Some(Field::LOGGER)
                     && record_fields::find(batch, row, name).is_none()
-                    && batch.writes(&batch.rows[row], name.strip_prefix(OWN).unwrap_or(name));
+                    && batch.has_raw_key(&batch.rows[row], name.strip_prefix(RECORD_PREFIX).unwrap_or(name));
                 if is_logger {
                     batch.set(row, Field::LOGGER, Cell::Missing);
-                } else if batch.rows[row].rest_len > 0 {
+                } else if batch.rows[row].fields_len > 0 {
                     record_fields::remove(batch, row, name);
                 }
             }
@@ -162,7 +162,7 @@ mod tests {
             batch.set(row, Field::LOGGER, Cell::Text(logger));
         }
         // The first row is as `parse` leaves it; the third has both a logger and a `target`.
-        batch.rows[0].rest_len = 0;
+        batch.rows[0].fields_len = 0;
         apply(&stage("drop", json!("target")).unwrap(), &mut batch);
         assert_eq!([0, 1, 2].map(|row| show(&batch, row, "logger")), ["-", "app", "app"]);
         assert_eq!(show_own(&batch, 2), "");

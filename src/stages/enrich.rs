@@ -64,10 +64,10 @@ fn yes() -> bool {
 }
 
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
-    let read: EnrichSettings = field_refs::read(settings, diags)?;
+    let config: EnrichSettings = field_refs::decode_settings(settings, diags)?;
     let mut constants = Vec::new();
     let mut names = OriginNames::default();
-    for (name, json) in &read.fields {
+    for (name, json) in &config.fields {
         match name.as_str() {
             "deployment" => names.deployment = text_of(json),
             "template" => names.template = text_of(json),
@@ -81,15 +81,15 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
             },
         }
     }
-    if read.host {
+    if config.host {
         let host = hostname::get().unwrap_or_default().to_string_lossy().into_owned();
         constants.push((Field::HOST, Constant::Text(host.into())));
     }
-    let table = match &read.lookup {
+    let table = match &config.lookup {
         Some(lookup) => Some(LookupTable::read(lookup, settings, diags)?),
         None => None,
     };
-    Some(Stage::Map(Box::new(Enrich { read, constants, names, table })))
+    Some(Stage::Map(Box::new(Enrich { config, constants, names, table })))
 }
 
 fn text_of(json: &Json) -> Option<String> {
@@ -133,7 +133,7 @@ struct OriginNames {
 }
 
 struct Enrich {
-    read: EnrichSettings,
+    config: EnrichSettings,
     constants: Vec<(Field, Constant)>,
     names: OriginNames,
     table: Option<LookupTable>,
@@ -149,9 +149,9 @@ impl Map for Enrich {
             output.set(*field, type_of(constant), Presence::Always, "enrich");
         }
         for (field, wanted, set) in [
-            (Field::DEPLOYMENT, self.read.deployment, &self.names.deployment),
-            (Field::TEMPLATE, self.read.template, &self.names.template),
-            (Field::CONTAINER, self.read.container, &self.names.container),
+            (Field::DEPLOYMENT, self.config.deployment, &self.names.deployment),
+            (Field::TEMPLATE, self.config.template, &self.names.template),
+            (Field::CONTAINER, self.config.container, &self.names.container),
         ] {
             if set.is_some() {
                 output.set_known(field, Presence::Always, "enrich");
@@ -159,7 +159,7 @@ impl Map for Enrich {
                 output.remove(field, KIND.name);
             }
         }
-        for (field, wanted) in [(Field::IMAGE, self.read.image), (Field::LABELS, self.read.labels)] {
+        for (field, wanted) in [(Field::IMAGE, self.config.image), (Field::LABELS, self.config.labels)] {
             if wanted {
                 output.set_known(field, Presence::Maybe, "enrich");
             }
@@ -167,7 +167,7 @@ impl Map for Enrich {
         output
     }
 
-    fn pushdown_hint(&self, _input: &Schema, _made_by: StageLiterals<'_>) -> PushdownHint {
+    fn pushdown_hint(&self, _input: &Schema, _stage_literals: StageLiterals<'_>) -> PushdownHint {
         PushdownHint::Adds
     }
 
@@ -176,13 +176,13 @@ impl Map for Enrich {
         if let Some(table) = &self.table {
             table.apply(batch);
         }
-        if self.read.image {
-            set_of_origin(batch, Field::IMAGE, |origin| {
+        if self.config.image {
+            set_from_origin(batch, Field::IMAGE, |origin| {
                 origin.image.as_deref().map(|image| Constant::Text(image.into()))
             });
         }
-        if self.read.labels {
-            set_of_origin(batch, Field::LABELS, |origin| {
+        if self.config.labels {
+            set_from_origin(batch, Field::LABELS, |origin| {
                 (!origin.labels.is_empty()).then(|| Constant::Json(labels_json(origin).into()))
             });
         }
@@ -191,9 +191,9 @@ impl Map for Enrich {
         }
         change_origins(batch, |origin| {
             for (value, wanted, set) in [
-                (&mut origin.deployment, self.read.deployment, &self.names.deployment),
-                (&mut origin.template, self.read.template, &self.names.template),
-                (&mut origin.container, self.read.container, &self.names.container),
+                (&mut origin.deployment, self.config.deployment, &self.names.deployment),
+                (&mut origin.template, self.config.template, &self.names.template),
+                (&mut origin.container, self.config.container, &self.names.container),
             ] {
                 if set.is_some() {
                     value.clone_from(set);
@@ -206,16 +206,16 @@ impl Map for Enrich {
 }
 
 /// Sets a field that depends only on the origin. A batch with one origin gets a constant column.
-fn set_of_origin(batch: &mut Batch, field: Field, make: impl Fn(&Origin) -> Option<Constant>) {
-    let made: Vec<Option<Constant>> = batch.origins.iter().map(|shared| make(&shared.origin)).collect();
-    if let [only] = made.as_slice() {
+fn set_from_origin(batch: &mut Batch, field: Field, make: impl Fn(&Origin) -> Option<Constant>) {
+    let constants: Vec<Option<Constant>> = batch.origins.iter().map(|shared| make(&shared.origin)).collect();
+    if let [only] = constants.as_slice() {
         if let Some(constant) = only {
             batch.set_column(field, Column::All(constant.clone()));
         }
         return;
     }
     let cells: Vec<Cell> =
-        made.iter().map(|made| made.as_ref().map_or(Cell::Missing, |c| cell(batch, c))).collect();
+        constants.iter().map(|made| made.as_ref().map_or(Cell::Missing, |c| cell(batch, c))).collect();
     for row in 0..batch.rows.len() {
         let cell = cells[usize::from(batch.rows[row].origin)];
         if cell != Cell::Missing {

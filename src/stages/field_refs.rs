@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 
 use crate::config::suggest::near_miss;
 use crate::config::{Diags, Settings};
-use crate::event::field::{KNOWN, KnownField, OWN};
+use crate::event::field::{KNOWN, KnownField, RECORD_PREFIX};
 use crate::event::{Field, Schema};
 
 /// One name or several.
@@ -47,7 +47,7 @@ impl FieldNames {
 }
 
 /// Deserializes the settings, reporting a failure to `diags`.
-pub fn read<T: DeserializeOwned>(settings: &Settings<'_>, diags: &mut Diags) -> Option<T> {
+pub fn decode_settings<T: DeserializeOwned>(settings: &Settings<'_>, diags: &mut Diags) -> Option<T> {
     match settings.decode() {
         Ok(read) => Some(read),
         Err(reason) => {
@@ -58,16 +58,16 @@ pub fn read<T: DeserializeOwned>(settings: &Settings<'_>, diags: &mut Diags) -> 
 }
 
 /// Characters that occur in conditions but not in field names.
-const CONDITION: [char; 9] = ['<', '>', '=', '!', '(', ')', '*', ',', '`'];
+const CONDITION_CHARS: [char; 9] = ['<', '>', '=', '!', '(', ')', '*', ',', '`'];
 
 /// Reports a field that no event has at this point, or that is probably misspelled.
 pub fn check_field(name: &str, range: Range<usize>, input: &Schema, diags: &mut Diags) {
     if exists(name, input) {
         return;
     }
-    if name.contains(CONDITION) {
+    if name.contains(CONDITION_CHARS) {
         let help = match name.trim_matches('`') {
-            plain if !plain.contains(CONDITION) => {
+            plain if !plain.contains(CONDITION_CHARS) => {
                 format!("write `{plain}`: names need no backticks here")
             }
             _ => "name one field; conditions go into a `filter` before this stage".to_owned(),
@@ -76,7 +76,7 @@ pub fn check_field(name: &str, range: Range<usize>, input: &Schema, diags: &mut 
         return diags.error(range, message, "not a name", Some(help));
     }
     if input.open {
-        if let Some((message, help)) = doubt(name, input) {
+        if let Some((message, help)) = unknown_field_warning(name, input) {
             diags.warning(range, message, "possibly missing from all events", Some(help));
         }
         return;
@@ -96,7 +96,7 @@ pub fn check_field(name: &str, range: Range<usize>, input: &Schema, diags: &mut 
 }
 
 /// Returns a warning and a hint if a name that could only be a record field is probably wrong.
-pub(crate) fn doubt(name: &str, input: &Schema) -> Option<(String, String)> {
+pub(crate) fn unknown_field_warning(name: &str, input: &Schema) -> Option<(String, String)> {
     if exists(name, input) {
         return None;
     }
@@ -104,7 +104,7 @@ pub(crate) fn doubt(name: &str, input: &Schema) -> Option<(String, String)> {
         let message = format!("no event has a field `{name}` here: `{stage}` has removed it");
         return Some((message, format!("put this before `{stage}`")));
     }
-    if name.starts_with(OWN) {
+    if name.starts_with(RECORD_PREFIX) {
         return None;
     }
     if let Some(known) = Field::named(name).known() {
@@ -116,7 +116,7 @@ pub(crate) fn doubt(name: &str, input: &Schema) -> Option<(String, String)> {
     let names = input.names();
     let near = near.or_else(|| near_miss(name, names.iter().map(String::as_str)).map(str::to_owned))?;
     let help = format!(
-        "did you mean `{near}`? `{name}` only matches a field of the record itself: write `{OWN}{name}` if you mean that"
+        "did you mean `{near}`? `{name}` only matches a field of the record itself: write `{RECORD_PREFIX}{name}` if you mean that"
     );
     Some((format!("no field `{name}`"), help))
 }

@@ -18,7 +18,7 @@ use crate::config::diagnostic::regex_error;
 use crate::config::document::NodeValue;
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, DropReason, Field, Level, Schema, Value, escape};
-use crate::stages::expr::required_literals::of_pattern;
+use crate::stages::expr::required_literals::pattern_literals;
 use context::ContextFilter;
 
 /// `filter`
@@ -132,22 +132,22 @@ impl Filter {
 
     /// Whether a row passes the filter.
     pub fn keeps(&self, batch: &Batch, row: usize, scratch: &mut FilterScratch) -> bool {
-        self.wants(batch, row, scratch)
+        self.matches(batch, row, scratch)
             || self.also.as_ref().is_some_and(|also| also.eval(batch, row, &mut scratch.expr))
     }
 
-    fn wants(&self, batch: &Batch, row: usize, scratch: &mut FilterScratch) -> bool {
+    fn matches(&self, batch: &Batch, row: usize, scratch: &mut FilterScratch) -> bool {
         if let Some(condition) = &self.condition
             && !condition.eval(batch, row, &mut scratch.expr)
         {
             return false;
         }
         if let Some(pattern) = &self.matching
-            && !pattern.hits(batch, row, &mut scratch.text)
+            && !pattern.is_match(batch, row, &mut scratch.text)
         {
             return false;
         }
-        self.exclude.as_ref().is_none_or(|pattern| !pattern.hits(batch, row, &mut scratch.text))
+        self.exclude.as_ref().is_none_or(|pattern| !pattern.is_match(batch, row, &mut scratch.text))
     }
 }
 
@@ -177,7 +177,7 @@ impl FilterPattern {
     }
 
     /// Whether it matches the level or the message of a row.
-    pub fn hits(&self, batch: &Batch, row: usize, scratch: &mut Vec<u8>) -> bool {
+    pub fn is_match(&self, batch: &Batch, row: usize, scratch: &mut Vec<u8>) -> bool {
         if let Some(level) = batch.rows[row].level {
             if self.levels[level as usize - 1] {
                 return true;
@@ -201,12 +201,12 @@ impl FilterPattern {
     }
 
     /// The literals or levels that a matching record must have.
-    pub fn needles(&self) -> Result<RequiredLiterals, String> {
-        let mut needles = of_pattern(self.regex.as_str())?;
-        needles.or(&RequiredLiterals::levels(
+    pub fn required_literals(&self) -> Result<RequiredLiterals, String> {
+        let mut literals = pattern_literals(self.regex.as_str())?;
+        literals.or(&RequiredLiterals::levels(
             Level::ALL.into_iter().filter(|level| self.levels[*level as usize - 1]),
         ));
-        Ok(needles)
+        Ok(literals)
     }
 }
 
@@ -237,7 +237,7 @@ impl Map for Filter {
         if let Some(also) = &self.also {
             report(also.check(input), settings, ALSO, diags);
         }
-        let mut output = input.to_sifted();
+        let mut output = input.to_filtered();
         if let (Some(condition), None) = (&self.condition, &self.also) {
             condition.required().into_iter().for_each(|field| output.require(field));
         }
@@ -253,16 +253,16 @@ impl Map for Filter {
         }
     }
 
-    fn pushdown_hint(&self, input: &Schema, made_by: StageLiterals<'_>) -> PushdownHint {
+    fn pushdown_hint(&self, input: &Schema, stage_literals: StageLiterals<'_>) -> PushdownHint {
         if self.also.is_some() {
             return PushdownHint::Drops(Err("`also` keeps additional events".into()));
         }
-        let condition = self.condition.as_ref().map(|condition| condition.literals(input, made_by));
-        let pattern = self.matching.as_ref().map(FilterPattern::needles);
+        let condition = self.condition.as_ref().map(|condition| condition.literals(input, stage_literals));
+        let pattern = self.matching.as_ref().map(FilterPattern::required_literals);
         PushdownHint::Drops(match (condition, pattern) {
             (None, None) => Err("an exclusion alone needs no literal".into()),
             (Some(one), None) | (None, Some(one)) => one,
-            (Some(Ok(a)), Some(Ok(b))) => Ok(if a.worth() > b.worth() { a } else { b }),
+            (Some(Ok(a)), Some(Ok(b))) => Ok(if a.selectivity() > b.selectivity() { a } else { b }),
             (Some(Ok(one)), _) | (_, Some(Ok(one))) => Ok(one),
             (Some(Err(a)), Some(Err(b))) => Err(format!("{a}; {b}")),
         })
@@ -282,7 +282,7 @@ mod tests {
     fn kept(settings: &str) -> Vec<usize> {
         let mut diags = Diags::default();
         let node = document::parse(settings, 0, &mut diags).unwrap();
-        let settings = Settings { node: &node, folder: Path::new(".") };
+        let settings = Settings { node: &node, dir: Path::new(".") };
         let filter = Filter::from_settings(&settings, &mut diags).unwrap_or_else(|| panic!("{diags:?}"));
         let partition = PartitionId {
             key: "s/p".into(),
@@ -308,7 +308,7 @@ mod tests {
             }
         }
         filter.apply(&mut batch);
-        assert_eq!(batch.alive().count() as u64 + batch.tally.dropped[0], 4);
+        assert_eq!(batch.alive().count() as u64 + batch.counts.dropped[0], 4);
         batch.alive().collect()
     }
 
@@ -341,7 +341,7 @@ mod tests {
             (".*", None),
         ] {
             let found =
-                FilterPattern::new(pattern).unwrap().needles().ok().map(|needles| needles.to_string());
+                FilterPattern::new(pattern).unwrap().required_literals().ok().map(|needles| needles.to_string());
             assert_eq!(found.as_deref(), needles, "{pattern}");
         }
     }

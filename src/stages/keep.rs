@@ -25,10 +25,10 @@ pub const KIND: StageKind = StageKind {
 pub struct KeepSettings(FieldNames);
 
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
-    let KeepSettings(names) = field_refs::read(settings, diags)?;
+    let KeepSettings(names) = field_refs::decode_settings(settings, diags)?;
     let named = names.as_slice().iter().map(|name| Field::named(name));
     // An alias such as `severity` also keeps the field that it is parsed into.
-    let fields = named.flat_map(|field| std::iter::once(field).chain(field.read_as())).collect();
+    let fields = named.flat_map(|field| std::iter::once(field).chain(field.alias_target())).collect();
     Some(Stage::Map(Box::new(Keep { names, fields })))
 }
 
@@ -50,9 +50,9 @@ impl Map for Keep {
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
         field_refs::check_fields(&self.names, &[], input, settings, diags);
         let mut output = Schema::default();
-        (output.sifted, output.parsed) = (input.sifted, input.parsed);
+        (output.filtered, output.parsed) = (input.filtered, input.parsed);
         if self.keeps(Field::LABELS) {
-            output.take_labels(input);
+            output.copy_labels(input);
         }
         input.required().iter().filter(|field| self.keeps(**field)).for_each(|field| output.require(*field));
         for field in input.iter().filter(|f| self.keeps(f.field)) {
@@ -101,31 +101,31 @@ impl Map for Keep {
             }
         });
         for row in 0..batch.rows.len() {
-            if batch.rows[row].rest_len > 0 && batch.rows[row].alive() {
-                self.keep_own(batch, row);
+            if batch.rows[row].fields_len > 0 && batch.rows[row].alive() {
+                self.retain_record_fields(batch, row);
             }
         }
     }
 }
 
 impl Keep {
-    fn keep_own(&self, batch: &mut Batch, row: usize) {
+    fn retain_record_fields(&self, batch: &mut Batch, row: usize) {
         let names = self.names.as_slice();
         let mut inside = Vec::new();
         for name in names.iter().filter(|name| name.contains('.')) {
             match record_fields::find(batch, row, name) {
-                Some(RecordFieldRef::Inside(_, value)) => {
+                Some(RecordFieldRef::Nested(_, value)) => {
                     inside.push((batch.text.push(name.as_bytes()), value))
                 }
                 // The record has the field under its exported name.
-                Some(RecordFieldRef::Pair(pair)) if !record_fields::is_called(batch, pair, name) => {
+                Some(RecordFieldRef::Pair(pair)) if !record_fields::has_key(batch, pair, name) => {
                     inside.push((batch.pairs[pair].key, batch.pairs[pair].value));
                 }
                 _ => {}
             }
         }
         record_fields::retain(batch, row, |batch, pair| {
-            names.iter().any(|name| record_fields::is_called(batch, pair, name))
+            names.iter().any(|name| record_fields::has_key(batch, pair, name))
         });
         for (key, value) in inside {
             record_fields::push(batch, row, RecordField { key, value });

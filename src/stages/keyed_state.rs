@@ -27,7 +27,7 @@ pub struct EventInstant {
 
 impl EventInstant {
     /// Returns the instant of a row.
-    pub fn of(batch: &Batch, row: &Row) -> EventInstant {
+    pub fn from_row(batch: &Batch, row: &Row) -> EventInstant {
         let known = |time: Nanos| time != NO_TIME && time != batch.read_at;
         let time = [row.engine_time, row.timestamp].into_iter().find(|time| known(*time));
         EventInstant { time: time.unwrap_or(NO_TIME), seq: row.key.seq }
@@ -45,7 +45,7 @@ pub struct Retention {
 
 impl Retention {
     /// Whether `now` is within the lifetime of `then`, in either direction, since lines may be out of order.
-    pub fn holds(&self, then: EventInstant, now: EventInstant) -> bool {
+    pub fn covers(&self, then: EventInstant, now: EventInstant) -> bool {
         if then.time != NO_TIME && now.time != NO_TIME {
             return now.time.saturating_sub(then.time).saturating_abs() < self.time;
         }
@@ -125,7 +125,7 @@ pub struct KeyState {
     /// Number of events in the interval.
     pub count: u64,
     /// Sequence number of the last record with this key.
-    used: u64,
+    last_used: u64,
 }
 
 /// The state of all keys of one partition.
@@ -140,36 +140,36 @@ impl KeyedState {
         &mut self,
         key: u128,
         now: EventInstant,
-        holds: impl Fn(EventInstant, EventInstant) -> bool,
+        is_live: impl Fn(EventInstant, EventInstant) -> bool,
         limit: usize,
         evicted: &mut u64,
     ) -> &mut KeyState {
         if self.0.len() >= limit && !self.0.contains_key(&key) {
-            self.make_room(now, &holds, limit, evicted);
+            self.evict(now, &is_live, limit, evicted);
         }
-        let fresh = KeyState { since: now, count: 0, used: now.seq };
+        let fresh = KeyState { since: now, count: 0, last_used: now.seq };
         let entry = self.0.entry(key).or_insert(fresh);
-        if !holds(entry.since, now) {
+        if !is_live(entry.since, now) {
             *entry = fresh;
         }
-        entry.used = now.seq;
+        entry.last_used = now.seq;
         entry
     }
 
     /// Removes expired entries. If that is not enough, evicts the least recently used eighth, which amortizes the cost
     /// of a flood of new keys.
-    fn make_room(
+    fn evict(
         &mut self,
         now: EventInstant,
-        holds: &impl Fn(EventInstant, EventInstant) -> bool,
+        is_live: &impl Fn(EventInstant, EventInstant) -> bool,
         limit: usize,
         evicted: &mut u64,
     ) {
-        self.0.retain(|_, entry| holds(entry.since, now));
+        self.0.retain(|_, entry| is_live(entry.since, now));
         if self.0.len() < limit {
             return;
         }
-        let mut by_use: Vec<(u64, u128)> = self.0.iter().map(|(key, entry)| (entry.used, *key)).collect();
+        let mut by_use: Vec<(u64, u128)> = self.0.iter().map(|(key, entry)| (entry.last_used, *key)).collect();
         by_use.sort_unstable();
         let surplus = self.0.len() - limit + 1;
         for (_, key) in by_use.into_iter().take(surplus.max(limit / 8)) {
@@ -180,7 +180,7 @@ impl KeyedState {
 }
 
 impl StageState for KeyedState {
-    fn owed(&self) -> Vec<EventKey> {
+    fn pending_keys(&self) -> Vec<EventKey> {
         Vec::new()
     }
 
@@ -188,7 +188,7 @@ impl StageState for KeyedState {
         let entries: Vec<Json> = self
             .0
             .iter()
-            .map(|(key, e)| json!([format!("{key:032x}"), e.since.time, e.since.seq, e.count, e.used]))
+            .map(|(key, e)| json!([format!("{key:032x}"), e.since.time, e.since.seq, e.count, e.last_used]))
             .collect();
         json!({"version": VERSION, "entries": entries})
     }
@@ -203,7 +203,7 @@ impl StageState for KeyedState {
             .map(|entry| {
                 let key = u128::from_str_radix(entry[0].as_str()?, 16).ok()?;
                 let since = EventInstant { time: entry[1].as_i64()?, seq: entry[2].as_u64()? };
-                Some((key, KeyState { since, count: entry[3].as_u64()?, used: entry[4].as_u64()? }))
+                Some((key, KeyState { since, count: entry[3].as_u64()?, last_used: entry[4].as_u64()? }))
             })
             .collect::<Option<_>>()
             .map(KeyedState)
@@ -252,7 +252,7 @@ mod tests {
         let mut evicted = 0;
         for seq in 1..=100u64 {
             let now = EventInstant { time: NO_TIME, seq };
-            entries.touch(u128::from(seq), now, |a, b| reach.holds(a, b), 4, &mut evicted);
+            entries.touch(u128::from(seq), now, |a, b| reach.covers(a, b), 4, &mut evicted);
             assert!(entries.0.len() <= 4);
         }
         assert_eq!(evicted, 0);

@@ -3,7 +3,7 @@
 //! * A label belongs to the container, so it is removed from all of the container's rows at once.
 //! * If `enrich` has set `labels`, that column is updated too.
 
-use crate::event::field::LABEL;
+use crate::event::field::LABEL_PREFIX;
 use crate::event::{Batch, Cell, Column, Constant, Field, Value};
 
 use super::{drop, record_fields};
@@ -49,11 +49,11 @@ fn copy(batch: &mut Batch, row: usize, field: Field) -> Cell {
 
 /// Removes one label, for the field `labels.NAME`.
 pub fn remove(batch: &mut Batch, field: Field) {
-    let Some(name) = field.name().strip_prefix(LABEL) else { return };
+    let Some(name) = field.name().strip_prefix(LABEL_PREFIX) else { return };
     drop::change_origins(batch, |origin| origin.labels.retain(|(label, _)| label != name));
     let without = |object: &[u8]| {
         let mut rest = Vec::new();
-        record_fields::without(object, name.as_bytes(), &mut rest).then_some(rest)
+        record_fields::write_without(object, name.as_bytes(), &mut rest).then_some(rest)
     };
     match column(batch) {
         Some(Column::All(Constant::Json(labels))) => {

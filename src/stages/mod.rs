@@ -70,7 +70,7 @@ pub enum Stage {
     /// Keeps state per partition.
     Scan(Box<dyn DynScan>),
     /// Counts and consumes events.
-    Fold(Box<dyn aggregator::DynAggregator>),
+    Aggregator(Box<dyn aggregator::DynAggregator>),
 }
 
 impl Stage {
@@ -79,24 +79,24 @@ impl Stage {
         match self {
             Stage::Map(stage) => stage.check(input, settings, diags),
             Stage::Scan(stage) => stage.check(input, settings, diags),
-            Stage::Fold(stage) => stage.check(input, settings, diags),
+            Stage::Aggregator(stage) => stage.check(input, settings, diags),
         }
     }
 
     /// Describes the predicates that can be pushed down before parsing. `input` is the schema before this stage.
-    pub fn pushdown_hint(&self, input: &Schema, made_by: StageLiterals<'_>) -> PushdownHint {
+    pub fn pushdown_hint(&self, input: &Schema, stage_literals: StageLiterals<'_>) -> PushdownHint {
         match self {
-            Stage::Map(stage) => stage.pushdown_hint(input, made_by),
+            Stage::Map(stage) => stage.pushdown_hint(input, stage_literals),
             Stage::Scan(stage) => stage.pushdown_hint(input),
-            Stage::Fold(stage) => stage.pushdown_hint(input, made_by),
+            Stage::Aggregator(stage) => stage.pushdown_hint(input, stage_literals),
         }
     }
 
     /// See [`Scan::push_down`].
-    pub fn guard(&mut self, needles: &RequiredLiterals) -> bool {
+    pub fn push_down(&mut self, literals: &RequiredLiterals) -> bool {
         match self {
-            Stage::Map(_) | Stage::Fold(_) => false,
-            Stage::Scan(stage) => stage.guard(needles),
+            Stage::Map(_) | Stage::Aggregator(_) => false,
+            Stage::Scan(stage) => stage.push_down(literals),
         }
     }
 }
@@ -110,12 +110,12 @@ pub trait Map: Send + Sync {
     fn apply(&self, batch: &mut Batch);
 
     /// Whether the stage masks secrets. If so, it is also applied to dead letters that contain a raw record.
-    fn hides(&self) -> bool {
+    fn redacts(&self) -> bool {
         false
     }
 
     /// Describes the predicates that can be pushed down before parsing. `input` is the schema before this stage.
-    fn pushdown_hint(&self, _input: &Schema, _made_by: StageLiterals<'_>) -> PushdownHint {
+    fn pushdown_hint(&self, _input: &Schema, _stage_literals: StageLiterals<'_>) -> PushdownHint {
         UNKNOWN
     }
 }
@@ -132,18 +132,18 @@ pub trait Scan: Send + Sync {
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema;
 
     /// Creates an empty state.
-    fn start(&self) -> Self::State;
+    fn new_state(&self) -> Self::State;
 
     /// Transforms a batch. It may pass, drop (with a reason), enrich, join, buffer or emit events.
     ///
     /// Results may depend only on the records and their container engine times, never on `now` or on batch boundaries.
-    fn apply(&self, memory: &mut Self::State, batch: &mut Batch, now: Nanos);
+    fn apply(&self, state: &mut Self::State, batch: &mut Batch, now: Nanos);
 
     /// Appends the buffered events that are due to `batch`, which contains any events flushed by earlier stages.
     ///
     /// The lane journals every flush that emits events (the preceding record, `now` and `reason`) and repeats it during
     /// a replay. The same events are emitted again without help from the stage.
-    fn release(&self, memory: &mut Self::State, batch: &mut Batch, now: Nanos, end: FlushReason);
+    fn flush(&self, state: &mut Self::State, batch: &mut Batch, now: Nanos, reason: FlushReason);
 
     /// Describes the predicates that can be pushed down before parsing. `input` is the schema before this stage.
     fn pushdown_hint(&self, _input: &Schema) -> PushdownHint {
@@ -152,7 +152,7 @@ pub trait Scan: Send + Sync {
 
     /// Offers a prefilter: later stages need only records with one of these literals, so the parsing stage may drop the
     /// others unparsed, counted as filtered. Returns whether the stage uses it.
-    fn guard(&mut self, _needles: &RequiredLiterals) -> bool {
+    fn push_down(&mut self, _literals: &RequiredLiterals) -> bool {
         false
     }
 
@@ -165,17 +165,17 @@ pub trait DynScan: Send + Sync {
     /// See [`Scan::check`].
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema;
     /// See [`Scan::new_state`].
-    fn start(&self) -> Box<dyn DynStageState>;
+    fn new_state(&self) -> Box<dyn DynStageState>;
     /// See [`StageState::restore`].
     fn restore(&self, saved: &Value) -> Result<Box<dyn DynStageState>, String>;
     /// See [`Scan::apply`].
-    fn apply(&self, memory: &mut dyn DynStageState, batch: &mut Batch, now: Nanos);
+    fn apply(&self, state: &mut dyn DynStageState, batch: &mut Batch, now: Nanos);
     /// See [`Scan::flush`].
-    fn release(&self, memory: &mut dyn DynStageState, batch: &mut Batch, now: Nanos, end: FlushReason);
+    fn flush(&self, state: &mut dyn DynStageState, batch: &mut Batch, now: Nanos, reason: FlushReason);
     /// See [`Scan::pushdown_hint`].
     fn pushdown_hint(&self, input: &Schema) -> PushdownHint;
     /// See [`Scan::push_down`].
-    fn guard(&mut self, needles: &RequiredLiterals) -> bool;
+    fn push_down(&mut self, literals: &RequiredLiterals) -> bool;
     /// See [`Scan::search`].
     fn search(&self, batch: &mut Batch);
 }
@@ -184,23 +184,23 @@ impl<S: Scan> DynScan for S {
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
         Scan::check(self, input, settings, diags)
     }
-    fn start(&self) -> Box<dyn DynStageState> {
-        Box::new(Scan::start(self))
+    fn new_state(&self) -> Box<dyn DynStageState> {
+        Box::new(Scan::new_state(self))
     }
     fn restore(&self, saved: &Value) -> Result<Box<dyn DynStageState>, String> {
         Ok(Box::new(<S::State as StageState>::restore(saved)?))
     }
-    fn apply(&self, memory: &mut dyn DynStageState, batch: &mut Batch, now: Nanos) {
-        Scan::apply(self, stage_state::own(memory), batch, now);
+    fn apply(&self, state: &mut dyn DynStageState, batch: &mut Batch, now: Nanos) {
+        Scan::apply(self, stage_state::downcast_state(state), batch, now);
     }
-    fn release(&self, memory: &mut dyn DynStageState, batch: &mut Batch, now: Nanos, end: FlushReason) {
-        Scan::release(self, stage_state::own(memory), batch, now, end);
+    fn flush(&self, state: &mut dyn DynStageState, batch: &mut Batch, now: Nanos, reason: FlushReason) {
+        Scan::flush(self, stage_state::downcast_state(state), batch, now, reason);
     }
     fn pushdown_hint(&self, input: &Schema) -> PushdownHint {
         Scan::pushdown_hint(self, input)
     }
-    fn guard(&mut self, needles: &RequiredLiterals) -> bool {
-        Scan::guard(self, needles)
+    fn push_down(&mut self, literals: &RequiredLiterals) -> bool {
+        Scan::push_down(self, literals)
     }
     fn search(&self, batch: &mut Batch) {
         Scan::search(self, batch);

@@ -12,7 +12,7 @@ use std::fmt;
 use crate::event::Level;
 
 /// Minimum literal length. Shorter literals occur in nearly every batch.
-const SHORTEST: usize = 3;
+const MIN_LITERAL_LEN: usize = 3;
 
 /// A record is relevant only if it contains one of the texts or has one of the levels.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -30,7 +30,7 @@ impl RequiredLiterals {
         let piece = text.split(|b| !safe(b)).max_by_key(|piece| piece.len())?;
         // Leading and trailing spaces may be line breaks in the raw text.
         let piece = piece.trim_ascii();
-        if piece.len() < SHORTEST {
+        if piece.len() < MIN_LITERAL_LEN {
             return None;
         }
         let piece = std::str::from_utf8(piece).ok()?;
@@ -59,7 +59,7 @@ impl RequiredLiterals {
     }
 
     /// Estimates how rare the literals are. If two sets are both required, the one with the higher score is searched.
-    pub fn worth(&self) -> usize {
+    pub fn selectivity(&self) -> usize {
         // A level has many spellings; any text is better.
         if !self.levels.is_empty() {
             return 0;

@@ -4,7 +4,7 @@
 //! * If a key is repeated, the last one wins, as in other JSON parsers.
 //! * Removing a member from an object leaves valid JSON.
 
-use crate::event::field::OWN;
+use crate::event::field::RECORD_PREFIX;
 use crate::event::json::{self, JsonMember};
 use crate::event::{Batch, Cell, RecordField, Span, Value};
 
@@ -14,18 +14,18 @@ pub enum RecordFieldRef {
     /// A top-level field: its index in [`Batch::pairs`].
     Pair(usize),
     /// A nested field: the index of the enclosing pair, and the value.
-    Inside(usize, Cell),
+    Nested(usize, Cell),
 }
 
 /// The index range of a row's pairs.
 pub fn range(batch: &Batch, row: usize) -> std::ops::Range<usize> {
     let row = &batch.rows[row];
-    let start = row.rest_at as usize;
-    start..start + usize::from(row.rest_len)
+    let start = row.fields_start as usize;
+    start..start + usize::from(row.fields_len)
 }
 
 /// Whether a pair's key is `name`.
-pub fn is_called(batch: &Batch, pair: usize, name: &str) -> bool {
+pub fn has_key(batch: &Batch, pair: usize, name: &str) -> bool {
     let key = batch.pairs[pair].key;
     if !key.is_escaped() {
         return batch.text.stored(key) == name.as_bytes();
@@ -35,22 +35,22 @@ pub fn is_called(batch: &Batch, pair: usize, name: &str) -> bool {
 
 /// Finds a row's field by name. `record.NAME`, which exports use if `NAME` is built in, also matches `NAME`.
 pub fn find(batch: &Batch, row: usize, name: &str) -> Option<RecordFieldRef> {
-    find_exact(batch, row, name).or_else(|| find_exact(batch, row, name.strip_prefix(OWN)?))
+    find_exact(batch, row, name).or_else(|| find_exact(batch, row, name.strip_prefix(RECORD_PREFIX)?))
 }
 
 fn find_exact(batch: &Batch, row: usize, name: &str) -> Option<RecordFieldRef> {
     for pair in range(batch, row).rev() {
-        if is_called(batch, pair, name) {
+        if has_key(batch, pair, name) {
             return Some(RecordFieldRef::Pair(pair));
         }
     }
     for (dot, _) in name.match_indices('.') {
         for pair in range(batch, row).rev() {
             let Cell::Json(object) = batch.pairs[pair].value else { continue };
-            if is_called(batch, pair, &name[..dot])
-                && let Some(cell) = inside(batch, object, &name.as_bytes()[dot + 1..])
+            if has_key(batch, pair, &name[..dot])
+                && let Some(cell) = find_nested(batch, object, &name.as_bytes()[dot + 1..])
             {
-                return Some(RecordFieldRef::Inside(pair, cell));
+                return Some(RecordFieldRef::Nested(pair, cell));
             }
         }
     }
@@ -58,7 +58,7 @@ fn find_exact(batch: &Batch, row: usize, name: &str) -> Option<RecordFieldRef> {
 }
 
 /// Looks up a dotted path in a JSON object.
-fn inside(batch: &Batch, object: Span, path: &[u8]) -> Option<Cell> {
+fn find_nested(batch: &Batch, object: Span, path: &[u8]) -> Option<Cell> {
     let text = batch.text.stored(object);
     let (mut exact, mut deeper) = (None, None);
     json::members(text, |m| {
@@ -66,7 +66,7 @@ fn inside(batch: &Batch, object: Span, path: &[u8]) -> Option<Cell> {
         if key == path {
             exact = Some(m);
         } else if m.kind == json::JsonType::Object && leads_into(path, key) {
-            let found = inside(batch, object.slice(m.value.0, m.value.1), &path[key.len() + 1..]);
+            let found = find_nested(batch, object.slice(m.value.0, m.value.1), &path[key.len() + 1..]);
             deeper = found.or(deeper);
         }
     });
@@ -104,39 +104,39 @@ pub fn retain(batch: &mut Batch, row: usize, mut keep: impl FnMut(&Batch, usize)
         }
     }
     let row = &mut batch.rows[row];
-    row.rest_len = (end - row.rest_at as usize) as u16;
+    row.fields_len = (end - row.fields_start as usize) as u16;
 }
 
 /// Appends a pair to a row. Returns `false` if the row is full.
 pub fn push(batch: &mut Batch, row: usize, pair: RecordField) -> bool {
     let old = range(batch, row);
-    if batch.rows[row].rest_len == u16::MAX {
+    if batch.rows[row].fields_len == u16::MAX {
         return false;
     }
     if old.end != batch.pairs.len() {
-        batch.rows[row].rest_at = batch.pairs.len() as u32;
+        batch.rows[row].fields_start = batch.pairs.len() as u32;
         batch.pairs.extend_from_within(old);
     }
     batch.pairs.push(pair);
-    batch.rows[row].rest_len += 1;
+    batch.rows[row].fields_len += 1;
     true
 }
 
 /// Removes every occurrence of a field from a row, top-level or nested.
 pub fn remove(batch: &mut Batch, row: usize, name: &str) {
-    let name = match name.strip_prefix(OWN) {
+    let name = match name.strip_prefix(RECORD_PREFIX) {
         Some(own) if find_exact(batch, row, name).is_none() => own,
         _ => name,
     };
-    retain(batch, row, |batch, pair| !is_called(batch, pair, name));
+    retain(batch, row, |batch, pair| !has_key(batch, pair, name));
     for (dot, _) in name.match_indices('.') {
         for pair in range(batch, row) {
             let Cell::Json(object) = batch.pairs[pair].value else { continue };
-            if !is_called(batch, pair, &name[..dot]) {
+            if !has_key(batch, pair, &name[..dot]) {
                 continue;
             }
             let mut rest = Vec::new();
-            if without(batch.text.stored(object), &name.as_bytes()[dot + 1..], &mut rest) {
+            if write_without(batch.text.stored(object), &name.as_bytes()[dot + 1..], &mut rest) {
                 batch.pairs[pair].value = Cell::Json(batch.text.push(&rest));
             }
         }
@@ -144,7 +144,7 @@ pub fn remove(batch: &mut Batch, row: usize, name: &str) {
 }
 
 /// Writes an object without the member at `path`. Returns `false` if there is no such member.
-pub fn without(object: &[u8], path: &[u8], out: &mut Vec<u8>) -> bool {
+pub fn write_without(object: &[u8], path: &[u8], out: &mut Vec<u8>) -> bool {
     let (mut removed, mut first) = (false, true);
     out.push(b'{');
     json::members(object, |m| {
@@ -163,7 +163,7 @@ pub fn without(object: &[u8], path: &[u8], out: &mut Vec<u8>) -> bool {
         let value = &object[m.value.0..m.value.1];
         let mark = out.len();
         if m.kind == json::JsonType::Object && leads_into(path, key) {
-            if without(value, &path[key.len() + 1..], out) {
+            if write_without(value, &path[key.len() + 1..], out) {
                 removed = true;
                 return;
             }
@@ -189,9 +189,9 @@ mod tests {
         ];
         for (object, path, expected) in cases {
             let mut out = Vec::new();
-            assert!(without(object.as_bytes(), path.as_bytes(), &mut out), "{object}");
+            assert!(write_without(object.as_bytes(), path.as_bytes(), &mut out), "{object}");
             assert_eq!(String::from_utf8(out).unwrap(), expected, "{object} without {path}");
         }
-        assert!(!without(br#"{"a":{"c":1}}"#, b"a.b", &mut Vec::new()));
+        assert!(!write_without(br#"{"a":{"c":1}}"#, b"a.b", &mut Vec::new()));
     }
 }

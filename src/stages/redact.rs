@@ -49,9 +49,9 @@ pub struct RedactSettings {
 }
 
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
-    let read: RedactSettings = field_refs::read(settings, diags)?;
+    let config: RedactSettings = field_refs::decode_settings(settings, diags)?;
     let mut patterns = Vec::new();
-    for (at, pattern) in read.patterns.iter().enumerate() {
+    for (at, pattern) in config.patterns.iter().enumerate() {
         match regex::bytes::Regex::new(pattern) {
             Ok(regex) if regex.is_match(b"") => {
                 let range = settings.range_at(&["patterns", &at.to_string()]);
@@ -67,16 +67,16 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
             }
         }
     }
-    for (at, name) in read.names.iter().enumerate() {
-        if secret_names::plain(name).len() < 2 {
+    for (at, name) in config.names.iter().enumerate() {
+        if secret_names::normalize(name).len() < 2 {
             let range = settings.range_at(&["names", &at.to_string()]);
             diags.error(range, format!("`{name}` is not a valid secret name"), "too short", None);
         }
     }
-    if diags.failed() {
+    if diags.has_errors() {
         return None;
     }
-    Some(Stage::Map(Box::new(Redact { rules: SecretPatterns::new(read.email, patterns, &read.names) })))
+    Some(Stage::Map(Box::new(Redact { rules: SecretPatterns::new(config.email, patterns, &config.names) })))
 }
 
 struct Redact {
@@ -88,12 +88,12 @@ impl Map for Redact {
         input.clone()
     }
 
-    fn hides(&self) -> bool {
+    fn redacts(&self) -> bool {
         true
     }
 
     fn apply(&self, batch: &mut Batch) {
-        let mut work = Redactor {
+        let mut redactor = Redactor {
             rules: &self.rules,
             layers: UnescapedLayers::default(),
             found: Vec::new(),
@@ -108,10 +108,10 @@ impl Map for Redact {
                 next += 1;
             }
             if batch.rows[row].alive() {
-                work.row(batch, row, &mut cells[first..next]);
+                redactor.redact_row(batch, row, &mut cells[first..next]);
             }
         }
-        batch.tally.redacted += work.masked;
+        batch.counts.redacted += redactor.masked;
     }
 }
 
@@ -148,11 +148,11 @@ struct Redactor<'a> {
 }
 
 impl Redactor<'_> {
-    fn row(&mut self, batch: &mut Batch, row: usize, cells: &mut [ColumnCell]) {
+    fn redact_row(&mut self, batch: &mut Batch, row: usize, cells: &mut [ColumnCell]) {
         self.secrets.clear();
         let r = batch.rows[row];
-        let first = r.rest_at as usize;
-        let pairs = first..first + usize::from(r.rest_len);
+        let first = r.fields_start as usize;
+        let pairs = first..first + usize::from(r.fields_len);
         let suspicious = self.search(batch, r.raw);
         if !self.covered(r.raw, r.message) {
             self.search(batch, r.message);
@@ -165,10 +165,10 @@ impl Redactor<'_> {
                 self.search(batch, key);
             }
             let cell = batch.pairs[pair].value;
-            batch.pairs[pair].value = self.value(batch, r.raw, cell, secret);
+            batch.pairs[pair].value = self.redact_value(batch, r.raw, cell, secret);
         }
         for cell in cells.iter_mut() {
-            let new = self.value(batch, r.raw, cell.cell, cell.secret);
+            let new = self.redact_value(batch, r.raw, cell.cell, cell.secret);
             if new != cell.cell {
                 cell.cell = new;
                 batch.set(row, cell.field, new);
@@ -177,12 +177,12 @@ impl Redactor<'_> {
         if self.secrets.is_empty() {
             return;
         }
-        self.look_elsewhere(batch, row, cells);
+        self.mask_copies(batch, row, cells);
         for pair in pairs {
-            batch.pairs[pair].value = valid(batch, batch.pairs[pair].value);
+            batch.pairs[pair].value = text_if_invalid_json(batch, batch.pairs[pair].value);
         }
         for cell in cells {
-            let new = valid(batch, cell.cell);
+            let new = text_if_invalid_json(batch, cell.cell);
             if new != cell.cell {
                 batch.set(row, cell.field, new);
             }
@@ -227,7 +227,7 @@ impl Redactor<'_> {
     }
 
     /// Redacts a field's value and returns the new cell. With `secret`, the whole value is masked.
-    fn value(&mut self, batch: &mut Batch, raw: Span, cell: Cell, secret: bool) -> Cell {
+    fn redact_value(&mut self, batch: &mut Batch, raw: Span, cell: Cell, secret: bool) -> Cell {
         match cell {
             Cell::Text(span) if secret => {
                 self.found.clear();
@@ -257,27 +257,27 @@ impl Redactor<'_> {
     }
 
     /// Masks copies of the found secrets in derived texts and in line-wrapped records.
-    fn look_elsewhere(&mut self, batch: &mut Batch, row: usize, cells: &[ColumnCell]) {
+    fn mask_copies(&mut self, batch: &mut Batch, row: usize, cells: &[ColumnCell]) {
         let secrets = std::mem::take(&mut self.secrets);
         let r = batch.rows[row];
-        self.copies(batch, r.raw, &secrets, false);
+        self.mask_copies_in(batch, r.raw, &secrets, false);
         if !inside(r.raw, r.message) {
-            self.copies(batch, r.message, &secrets, false);
+            self.mask_copies_in(batch, r.message, &secrets, false);
         }
-        let own = batch.rest(&r).iter().map(|pair| pair.value);
+        let own = batch.record_fields(&r).iter().map(|pair| pair.value);
         let values: Vec<Cell> = own.chain(cells.iter().map(|cell| cell.cell)).collect();
         for value in values {
             if let Cell::Text(span) | Cell::Json(span) = value
                 && !inside(r.raw, span)
             {
-                self.copies(batch, span, &secrets, true);
+                self.mask_copies_in(batch, span, &secrets, true);
             }
         }
     }
 
-    fn copies(&mut self, batch: &mut Batch, span: Span, secrets: &[Vec<u8>], whole: bool) {
+    fn mask_copies_in(&mut self, batch: &mut Batch, span: Span, secrets: &[Vec<u8>], whole: bool) {
         self.found.clear();
-        mask::copies(
+        mask::find_copies(
             batch.text.stored(span),
             span.is_escaped(),
             secrets,
@@ -297,10 +297,10 @@ fn inside(raw: Span, span: Span) -> bool {
 }
 
 /// Turns JSON that masking made invalid into text, which encoders escape.
-fn valid(batch: &Batch, cell: Cell) -> Cell {
+fn text_if_invalid_json(batch: &Batch, cell: Cell) -> Cell {
     let Cell::Json(span) = cell else { return cell };
     let text = batch.text.stored(span);
-    match json::value(text, 0, json::DEPTH) {
+    match json::value(text, 0, json::MAX_DEPTH) {
         Some((end, _)) if end == text.len() => cell,
         _ => Cell::Text(span),
     }

@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 
 use crate::config::{Diags, Settings};
 use crate::event::batch::is_core;
-use crate::event::field::OWN;
+use crate::event::field::RECORD_PREFIX;
 use crate::event::{
     Batch, Cell, Column, Constant, Field, FieldType, Level, NO_TIME, Presence, RecordField, Schema, Span,
     Value, time,
 };
 
-use super::drop::{clear, why_it_stays};
+use super::drop::{clear, protection_reason};
 use super::record_fields::{self, RecordFieldRef};
 use super::{Map, Stage, StageKind, field_refs, labels};
 
@@ -31,16 +31,16 @@ pub const KIND: StageKind = StageKind {
 pub struct RenameSettings(BTreeMap<String, String>);
 
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
-    let RenameSettings(names) = field_refs::read(settings, diags)?;
+    let RenameSettings(names) = field_refs::decode_settings(settings, diags)?;
     let mut renames: Vec<Rename> = Vec::new();
     for (old, new) in names {
-        if let Some(reason) = why_it_stays(&old) {
+        if let Some(reason) = protection_reason(&old) {
             let range = settings.key_at(&[&old]);
             diags.error(range, format!("`{old}` cannot be renamed: {reason}"), "protected field", None);
             continue;
         }
         let range = settings.range_at(&[&old]);
-        if let Some(reason) = why_nothing_becomes(&new) {
+        if let Some(reason) = invalid_target_reason(&new) {
             diags.error(range, format!("cannot rename a field to `{new}`: {reason}"), "invalid target", None);
             continue;
         }
@@ -53,7 +53,7 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     Some(Stage::Map(Box::new(Renames(renames))))
 }
 
-fn why_nothing_becomes(name: &str) -> Option<&'static str> {
+fn invalid_target_reason(name: &str) -> Option<&'static str> {
     match name {
         "" => Some("the name is empty"),
         "stream" | "engine_time" | "id" | "raw" => Some("the source sets it"),
@@ -108,35 +108,35 @@ impl Map for Renames {
     }
 
     fn apply(&self, batch: &mut Batch) {
-        let made: Vec<Vec<(u32, Cell)>> = self.0.iter().map(|r| take_made(batch, r.from)).collect();
-        let into_pairs: Vec<Option<Span>> = self.0.iter().map(|r| own_key(batch, r)).collect();
-        let mut places: Vec<Option<RecordFieldRef>> = Vec::new();
+        let assigned: Vec<Vec<(u32, Cell)>> = self.0.iter().map(|r| take_assigned(batch, r.from)).collect();
+        let into_pairs: Vec<Option<Span>> = self.0.iter().map(|r| prepare_target(batch, r)).collect();
+        let mut locations: Vec<Option<RecordFieldRef>> = Vec::new();
         let mut values: Vec<(usize, Cell)> = Vec::new();
         for row in 0..batch.rows.len() {
             if !batch.rows[row].alive() {
                 continue;
             }
-            places.clear();
+            locations.clear();
             values.clear();
             for (at, rename) in self.0.iter().enumerate() {
-                match made[at].binary_search_by_key(&(row as u32), |(row, _)| *row) {
+                match assigned[at].binary_search_by_key(&(row as u32), |(row, _)| *row) {
                     Ok(found) => {
-                        values.push((at, made[at][found].1));
-                        places.push(None);
+                        values.push((at, assigned[at][found].1));
+                        locations.push(None);
                     }
                     Err(_) => {
-                        let place = record_fields::find(batch, row, &rename.old);
-                        if place.is_none() {
-                            values.extend(read_as(batch, row, rename).map(|cell| (at, cell)));
+                        let location = record_fields::find(batch, row, &rename.old);
+                        if location.is_none() {
+                            values.extend(aliased_value(batch, row, rename).map(|cell| (at, cell)));
                         }
-                        places.push(place);
+                        locations.push(location);
                     }
                 }
             }
-            if values.is_empty() && places.iter().all(Option::is_none) {
+            if values.is_empty() && locations.iter().all(Option::is_none) {
                 continue;
             }
-            self.take_own(batch, row, &places, &into_pairs, &mut values);
+            self.rename_record_fields(batch, row, &locations, &into_pairs, &mut values);
             for &(at, value) in &values {
                 self.put(batch, row, &self.0[at], value);
             }
@@ -147,40 +147,40 @@ impl Map for Renames {
 impl Renames {
     /// Renames a row's record fields in place if they remain record fields, and moves the other renamed ones to
     /// `values`.
-    fn take_own(
+    fn rename_record_fields(
         &self,
         batch: &mut Batch,
         row: usize,
-        places: &[Option<RecordFieldRef>],
+        locations: &[Option<RecordFieldRef>],
         into_pairs: &[Option<Span>],
         values: &mut Vec<(usize, Cell)>,
     ) {
         let pairs = record_fields::range(batch, row);
         let mut end = pairs.start;
         for pair in pairs {
-            let mut kept = batch.pairs[pair];
-            if let Some(at) = places.iter().position(|place| *place == Some(RecordFieldRef::Pair(pair))) {
+            let mut field = batch.pairs[pair];
+            if let Some(at) = locations.iter().position(|location| *location == Some(RecordFieldRef::Pair(pair))) {
                 match into_pairs[at] {
-                    Some(key) => kept.key = key,
+                    Some(key) => field.key = key,
                     None => {
-                        values.push((at, kept.value));
+                        values.push((at, field.value));
                         continue;
                     }
                 }
             } else if self.0.iter().enumerate().any(|(at, rename)| {
-                let moves = places[at].is_some() || values.iter().any(|(with, _)| *with == at);
+                let moves = locations[at].is_some() || values.iter().any(|(with, _)| *with == at);
                 moves
-                    && (record_fields::is_called(batch, pair, &rename.old)
-                        || record_fields::is_called(batch, pair, &rename.new))
+                    && (record_fields::has_key(batch, pair, &rename.old)
+                        || record_fields::has_key(batch, pair, &rename.new))
             }) {
                 continue;
             }
-            batch.pairs[end] = kept;
+            batch.pairs[end] = field;
             end += 1;
         }
-        batch.rows[row].rest_len = (end - batch.rows[row].rest_at as usize) as u16;
-        for (at, place) in places.iter().enumerate() {
-            if let Some(RecordFieldRef::Inside(_, value)) = place {
+        batch.rows[row].fields_len = (end - batch.rows[row].fields_start as usize) as u16;
+        for (at, location) in locations.iter().enumerate() {
+            if let Some(RecordFieldRef::Nested(_, value)) = location {
                 record_fields::remove(batch, row, &self.0[at].old);
                 values.push((at, *value));
             }
@@ -227,7 +227,7 @@ impl Renames {
             },
         };
         if !fits {
-            batch.tally.type_misses += 1;
+            batch.counts.type_misses += 1;
             let key = batch.text.push(rename.old.as_bytes());
             record_fields::push(batch, row, RecordField { key, value });
         }
@@ -236,10 +236,10 @@ impl Renames {
 
 /// If `parse` moved the record field with the old name to a built-in field, returns a copy of that value. The built-in
 /// field is kept.
-fn read_as(batch: &Batch, row: usize, rename: &Rename) -> Option<Cell> {
-    let field = rename.from.read_as().filter(|field| *field != rename.to)?;
+fn aliased_value(batch: &Batch, row: usize, rename: &Rename) -> Option<Cell> {
+    let field = rename.from.alias_target().filter(|field| *field != rename.to)?;
     let r = &batch.rows[row];
-    if !batch.writes(r, rename.old.strip_prefix(OWN).unwrap_or(&rename.old)) {
+    if !batch.has_raw_key(r, rename.old.strip_prefix(RECORD_PREFIX).unwrap_or(&rename.old)) {
         return None;
     }
     match field {
@@ -257,7 +257,7 @@ fn read_as(batch: &Batch, row: usize, rename: &Rename) -> Option<Cell> {
 
 /// Returns the new key if a renamed record field remains one. A constant column with the new name is converted to
 /// per-row values.
-fn own_key(batch: &mut Batch, rename: &Rename) -> Option<Span> {
+fn prepare_target(batch: &mut Batch, rename: &Rename) -> Option<Span> {
     if let Some((_, Column::All(constant))) = batch.columns().iter().find(|(field, _)| *field == rename.to) {
         let constant = constant.clone();
         let cells = spread(batch, &constant);
@@ -271,14 +271,14 @@ fn own_key(batch: &mut Batch, rename: &Rename) -> Option<Span> {
 }
 
 /// Removes and returns the values that the source or stages set for a field, in row order.
-fn take_made(batch: &mut Batch, field: Field) -> Vec<(u32, Cell)> {
-    let of_origin = matches!(field, Field::DEPLOYMENT | Field::TEMPLATE | Field::CONTAINER);
+fn take_assigned(batch: &mut Batch, field: Field) -> Vec<(u32, Cell)> {
+    let is_origin_field = matches!(field, Field::DEPLOYMENT | Field::TEMPLATE | Field::CONTAINER);
     if field.is_label() && !batch.columns().iter().any(|(name, _)| *name == field) {
         let cells = labels::cells(batch, field);
         labels::remove(batch, field);
         return cells;
     }
-    if !is_core(field) && !of_origin {
+    if !is_core(field) && !is_origin_field {
         return match batch.remove_column(field) {
             None => Vec::new(),
             Some(Column::Sparse(cells)) => cells.into_iter().filter(|(_, c)| *c != Cell::Missing).collect(),
@@ -292,7 +292,7 @@ fn take_made(batch: &mut Batch, field: Field) -> Vec<(u32, Cell)> {
         let cell = match field {
             Field::LEVEL => r.level.map_or(Cell::Missing, Cell::Level),
             Field::TIMESTAMP if r.timestamp != NO_TIME => Cell::Time(r.timestamp),
-            _ if of_origin => *names[usize::from(r.origin)].get_or_insert_with(|| {
+            _ if is_origin_field => *names[usize::from(r.origin)].get_or_insert_with(|| {
                 let Value::Text(name) = batch.value(row, field) else { return Cell::Missing };
                 let name = name.to_vec();
                 Cell::Text(batch.text.push(&name))
@@ -374,7 +374,7 @@ mod tests {
         let expected = ["real", "INFO", "WARN", "1737996450000000000", "x", "-", "1", "-"];
         assert_eq!(shown[..8], expected);
         assert_eq!(shown[8], "mcp-demo-0127-164730-abcdef12");
-        assert_eq!(batch.tally.type_misses, 1, "a number is no logger");
+        assert_eq!(batch.counts.type_misses, 1, "a number is no logger");
     }
 
     #[test]
@@ -383,7 +383,7 @@ mod tests {
         for row in 0..2 {
             batch.rows[row].flags.set(crate::event::RowFlags::PARSED);
             batch.rows[row].level = Some(Level::Warn);
-            batch.rows[row].rest_len = 0;
+            batch.rows[row].fields_len = 0;
             let logger = batch.text.push(b"app");
             batch.set(row, Field::LOGGER, Cell::Text(logger));
         }

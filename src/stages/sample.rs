@@ -40,14 +40,14 @@ fn yes() -> bool {
 }
 
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
-    let read: SampleSettings = field_refs::read(settings, diags)?;
-    if !(0.0..=1.0).contains(&read.rate) {
+    let config: SampleSettings = field_refs::decode_settings(settings, diags)?;
+    if !(0.0..=1.0).contains(&config.rate) {
         let help = Some("write 0.1 for every tenth event".to_owned());
         diags.error(settings.range_at(&["rate"]), "`rate` must be between 0 and 1", "out of range", help);
         return None;
     }
-    let by = read.by.map(|name| (Field::named(&name), name));
-    Some(Stage::Map(Box::new(Sample { rate: read.rate, by, keep_errors: read.keep_errors })))
+    let by = config.by.map(|name| (Field::named(&name), name));
+    Some(Stage::Map(Box::new(Sample { rate: config.rate, by, keep_errors: config.keep_errors })))
 }
 
 struct Sample {
@@ -61,7 +61,7 @@ impl Map for Sample {
         if let Some((_, name)) = &self.by {
             field_refs::check_field(name, settings.range_at(&["by"]), input, diags);
         }
-        input.to_sifted()
+        input.to_filtered()
     }
 
     fn apply(&self, batch: &mut Batch) {
@@ -75,7 +75,7 @@ impl Map for Sample {
                 keyed_state::write_value(batch.value(row, *field), &mut scratch);
             }
             if scratch.is_empty() {
-                scratch.extend_from_slice(&EventId::of(batch, &batch.rows[row]).0.to_le_bytes());
+                scratch.extend_from_slice(&EventId::from_row(batch, &batch.rows[row]).0.to_le_bytes());
             }
             if !passes(xxh3_64(&scratch), self.rate) {
                 batch.drop_row(row, DropReason::Sampled);

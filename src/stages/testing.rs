@@ -46,9 +46,9 @@ pub fn batch<S: AsRef<[u8]>>(lines: &[S]) -> Batch {
             engine_time: NO_TIME,
             timestamp: NO_TIME,
             key: EventKey { seq: at as u64 + 1, index: 0 },
-            place: at as u64 + 1,
+            position: at as u64 + 1,
             records: 1,
-            rest_at: batch.pairs.len() as u32,
+            fields_start: batch.pairs.len() as u32,
             ..Row::default()
         });
     }
@@ -61,7 +61,7 @@ pub fn json_batch(lines: &[&str]) -> Batch {
     for at in 0..batch.rows.len() {
         let raw = batch.rows[at].raw;
         let text = batch.text.stored(raw).to_vec();
-        batch.rows[at].rest_at = batch.pairs.len() as u32;
+        batch.rows[at].fields_start = batch.pairs.len() as u32;
         let mut pairs = Vec::new();
         let mut row = batch.rows[at];
         json::members(&text, |m| {
@@ -86,7 +86,7 @@ pub fn json_batch(lines: &[&str]) -> Batch {
                 }),
             }
         });
-        row.rest_len = pairs.len() as u16;
+        row.fields_len = pairs.len() as u16;
         batch.pairs.extend(pairs);
         batch.rows[at] = row;
     }
@@ -122,7 +122,7 @@ pub fn show_value(value: Value<'_>) -> String {
 pub fn show_own(batch: &Batch, row: usize) -> String {
     let mut scratch = Vec::new();
     let shown: Vec<String> = batch
-        .rest(&batch.rows[row])
+        .record_fields(&batch.rows[row])
         .iter()
         .map(|pair| {
             let key = String::from_utf8_lossy(batch.text.plain(pair.key, &mut scratch)).into_owned();
@@ -159,11 +159,11 @@ pub fn stage(kind: &str, settings: serde_json::Value) -> Result<Stage, Vec<Strin
 pub fn stage_in(
     kind: &str,
     settings: serde_json::Value,
-    folder: &std::path::Path,
+    directory: &std::path::Path,
     input: &Schema,
 ) -> Result<(Stage, Schema), Vec<String>> {
     let node = node(&settings);
-    let settings = Settings { node: &node, folder };
+    let settings = Settings { node: &node, dir: directory };
     let kind = super::KINDS.iter().find(|k| k.name == kind).expect("a kind");
     let mut diags = Diags::default();
     let built = (kind.build)(&settings, &mut diags);
@@ -171,7 +171,7 @@ pub fn stage_in(
         let schema = stage.check(input, &settings, &mut diags);
         (stage, schema)
     });
-    if diags.failed() || checked.is_none() {
+    if diags.has_errors() || checked.is_none() {
         return Err(diags.findings.into_iter().map(|f| f.message).collect());
     }
     Ok(checked.expect("checked above"))
@@ -189,24 +189,24 @@ pub fn open_schema() -> Schema {
 
 /// Runs a stage over a batch, starting with an empty state if it needs one.
 pub fn apply(stage: &Stage, batch: &mut Batch) {
-    let mut memory = start(stage);
-    apply_with(stage, &mut memory, batch);
+    let mut state = start(stage);
+    apply_with(stage, &mut state, batch);
 }
 
 /// An empty state, for [`apply_with`].
 pub fn start(stage: &Stage) -> Option<Box<dyn DynStageState>> {
     match stage {
-        Stage::Map(_) | Stage::Fold(_) => None,
-        Stage::Scan(scan) => Some(scan.start()),
+        Stage::Map(_) | Stage::Aggregator(_) => None,
+        Stage::Scan(scan) => Some(scan.new_state()),
     }
 }
 
 /// Runs a stage over a batch with a state.
-pub fn apply_with(stage: &Stage, memory: &mut Option<Box<dyn DynStageState>>, batch: &mut Batch) {
+pub fn apply_with(stage: &Stage, state: &mut Option<Box<dyn DynStageState>>, batch: &mut Batch) {
     match stage {
         Stage::Map(map) => map.apply(batch),
-        Stage::Scan(scan) => scan.apply(memory.as_mut().expect("a stage state").as_mut(), batch, 0),
-        Stage::Fold(_) => unreachable!("an aggregator does not modify batches"),
+        Stage::Scan(scan) => scan.apply(state.as_mut().expect("a stage state").as_mut(), batch, 0),
+        Stage::Aggregator(_) => unreachable!("an aggregator does not modify batches"),
     }
 }
 

@@ -54,21 +54,21 @@ fn default_keys() -> usize {
 }
 
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
-    let read: ThrottleSettings = field_refs::read(settings, diags)?;
-    let names = read.key.unwrap_or(FieldNames::Many(Vec::new()));
+    let config: ThrottleSettings = field_refs::decode_settings(settings, diags)?;
+    let names = config.key.unwrap_or(FieldNames::Many(Vec::new()));
     let fields = names.as_slice().iter().map(|name| Field::named(name)).collect();
-    let time = i64::try_from(read.per.0.as_nanos()).unwrap_or(i64::MAX).max(1);
-    let reach = Retention { time, records: read.records.max(1) };
-    let limit = read.limit.max(1);
-    Some(Stage::Scan(Box::new(Throttle { names, fields, limit, reach, keys: read.max_keys.max(1) })))
+    let time = i64::try_from(config.per.0.as_nanos()).unwrap_or(i64::MAX).max(1);
+    let retention = Retention { time, records: config.records.max(1) };
+    let limit = config.limit.max(1);
+    Some(Stage::Scan(Box::new(Throttle { names, fields, limit, retention, max_keys: config.max_keys.max(1) })))
 }
 
 struct Throttle {
     names: FieldNames,
     fields: Vec<Field>,
     limit: u64,
-    reach: Retention,
-    keys: usize,
+    retention: Retention,
+    max_keys: usize,
 }
 
 impl Scan for Throttle {
@@ -76,14 +76,14 @@ impl Scan for Throttle {
 
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
         field_refs::check_fields(&self.names, &["key"], input, settings, diags);
-        input.to_sifted()
+        input.to_filtered()
     }
 
-    fn start(&self) -> KeyedState {
+    fn new_state(&self) -> KeyedState {
         KeyedState::default()
     }
 
-    fn apply(&self, memory: &mut KeyedState, batch: &mut Batch, _now: Nanos) {
+    fn apply(&self, state: &mut KeyedState, batch: &mut Batch, _now: Nanos) {
         let mut hasher = KeyHasher::new(&self.fields);
         let mut evicted = 0;
         for row in 0..batch.rows.len() {
@@ -91,18 +91,18 @@ impl Scan for Throttle {
                 continue;
             }
             let Some(key) = hasher.hash(batch, row) else { continue };
-            let now = EventInstant::of(batch, &batch.rows[row]);
-            let holds = |then, now| self.reach.holds(then, now);
-            let entry = memory.touch(key, now, holds, self.keys, &mut evicted);
+            let now = EventInstant::from_row(batch, &batch.rows[row]);
+            let is_live = |then, now| self.retention.covers(then, now);
+            let entry = state.touch(key, now, is_live, self.max_keys, &mut evicted);
             entry.count += 1;
             if entry.count > self.limit {
                 batch.drop_row(row, DropReason::Throttled);
             }
         }
-        batch.tally.evicted += evicted;
+        batch.counts.evicted += evicted;
     }
 
-    fn release(&self, _memory: &mut KeyedState, _batch: &mut Batch, _now: Nanos, _end: FlushReason) {}
+    fn flush(&self, _state: &mut KeyedState, _batch: &mut Batch, _now: Nanos, _reason: FlushReason) {}
 }
 
 #[cfg(test)]
@@ -114,7 +114,7 @@ mod tests {
     /// Each line has a container engine time in seconds; a negative one means none.
     fn run(settings: serde_json::Value, lines: &[(i64, &str)], cuts: usize) -> (Vec<String>, u64) {
         let stage = stage("throttle", settings).unwrap();
-        let mut memory = start(&stage);
+        let mut state = start(&stage);
         let (mut passed, mut dropped) = (Vec::new(), 0);
         for (part, chunk) in lines.chunks(cuts).enumerate() {
             let texts: Vec<String> = chunk.iter().map(|(_, k)| format!(r#"{{"k":"{k}"}}"#)).collect();
@@ -126,12 +126,12 @@ mod tests {
                 batch.rows[at].engine_time = if *t < 0 { batch.read_at } else { t * SECOND };
                 batch.rows[at].timestamp = NO_TIME;
             }
-            apply_with(&stage, &mut memory, &mut batch);
+            apply_with(&stage, &mut state, &mut batch);
             for row in batch.alive() {
                 let (t, k) = chunk[row];
                 passed.push(format!("{t}{k}"));
             }
-            dropped += batch.tally.dropped[crate::event::DropReason::Throttled as usize];
+            dropped += batch.counts.dropped[crate::event::DropReason::Throttled as usize];
         }
         (passed, dropped)
     }
@@ -167,11 +167,11 @@ mod tests {
         let lines: Vec<String> = (0..1_000).map(|k| format!(r#"{{"k":{k}}}"#)).collect();
         let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
         let mut batch = json_batch(&lines);
-        let mut memory = start(&stage);
-        apply_with(&stage, &mut memory, &mut batch);
+        let mut state = start(&stage);
+        apply_with(&stage, &mut state, &mut batch);
         assert_eq!(batch.alive().count(), 1_000);
-        assert!(batch.tally.evicted >= 900);
-        let saved = memory.unwrap().save();
+        assert!(batch.counts.evicted >= 900);
+        let saved = state.unwrap().save();
         assert!(saved["entries"].as_array().unwrap().len() <= 16);
     }
 }

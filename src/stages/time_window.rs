@@ -17,7 +17,7 @@ use crate::event::{
     Batch, DropReason, EventKey, Field, FlushReason, NO_TIME, Nanos, Presence, Row, Schema, StageState,
 };
 
-use super::filter::owned_event::{OwnedEvent, WaitingEvents, put_in_front, take_out};
+use super::filter::owned_event::{OwnedEvent, BufferedEvents, prepend, remove_rows};
 use super::prefilter::PushdownHint;
 use super::{Scan, Stage, StageKind, field_refs};
 
@@ -41,14 +41,14 @@ pub struct PeriodSettings {
 }
 
 /// Maximum number of events buffered before the first timestamp.
-const MOST: usize = 200;
+const MAX_BUFFERED: usize = 200;
 
 /// Format version of the saved state.
 const VERSION: u64 = 1;
 
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
-    let read: PeriodSettings = field_refs::read(settings, diags)?;
-    if read.since.is_none() && read.until.is_none() {
+    let config: PeriodSettings = field_refs::decode_settings(settings, diags)?;
+    if config.since.is_none() && config.until.is_none() {
         let help = Some("write since: or until:".to_owned());
         diags.error(settings.range(), "this period has neither a start nor an end", "keeps every event", help);
         return None;
@@ -62,7 +62,7 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
         }
         time
     };
-    let (since, until) = (time("since", read.since, Nanos::MIN), time("until", read.until, Nanos::MAX));
+    let (since, until) = (time("since", config.since, Nanos::MIN), time("until", config.until, Nanos::MAX));
     let (since, until) = (since?, until?);
     if since > until {
         let message = "this period ends before it begins";
@@ -83,18 +83,18 @@ struct PartitionClock {
     /// The last event time seen.
     last: Option<Nanos>,
     /// Events that precede the first timestamp.
-    waiting: WaitingEvents,
+    buffered: BufferedEvents,
     /// No timestamp arrived before the buffer was flushed, so events without one pass.
     timeless: bool,
 }
 
 impl StageState for PartitionClock {
-    fn owed(&self) -> Vec<EventKey> {
-        self.waiting.iter().map(|kept| kept.key).collect()
+    fn pending_keys(&self) -> Vec<EventKey> {
+        self.buffered.iter().map(|event| event.key).collect()
     }
 
     fn save(&self) -> Value {
-        let waiting: Vec<&OwnedEvent> = self.waiting.iter().map(|kept| &**kept).collect();
+        let waiting: Vec<&OwnedEvent> = self.buffered.iter().map(|event| &**event).collect();
         json!({ "version": VERSION, "last": self.last, "timeless": self.timeless, "waiting": waiting })
     }
 
@@ -104,12 +104,12 @@ impl StageState for PartitionClock {
         }
         let waiting: Vec<OwnedEvent> =
             serde_json::from_value(saved["waiting"].clone()).map_err(|e| format!("period: {e}"))?;
-        if !waiting.iter().all(OwnedEvent::is_sound) {
+        if !waiting.iter().all(OwnedEvent::is_valid) {
             return Err("period: saved state is corrupt".to_owned());
         }
         Ok(PartitionClock {
             last: saved["last"].as_i64(),
-            waiting: waiting.into_iter().map(Arc::new).collect(),
+            buffered: waiting.into_iter().map(Arc::new).collect(),
             timeless: saved["timeless"] == true,
         })
     }
@@ -124,50 +124,50 @@ impl Scan for Period {
     type State = PartitionClock;
 
     fn check(&self, input: &Schema, _settings: &Settings<'_>, _diags: &mut Diags) -> Schema {
-        input.to_sifted()
+        input.to_filtered()
     }
 
-    fn start(&self) -> PartitionClock {
+    fn new_state(&self) -> PartitionClock {
         PartitionClock::default()
     }
 
-    fn apply(&self, memory: &mut PartitionClock, batch: &mut Batch, _now: Nanos) {
+    fn apply(&self, state: &mut PartitionClock, batch: &mut Batch, _now: Nanos) {
         // Events buffered from earlier batches precede all rows of this one.
-        let mut back: Vec<Arc<OwnedEvent>> = Vec::new();
+        let mut flushed: Vec<Arc<OwnedEvent>> = Vec::new();
         let mut pending: VecDeque<usize> = VecDeque::new();
         for row in 0..batch.rows.len() {
             let time = time_of(&batch.rows[row]);
-            if memory.last.is_none() && time.is_some_and(|time| !self.holds(time)) {
-                batch.tally.dropped[DropReason::Filtered as usize] += memory.waiting.len() as u64;
-                memory.waiting.clear();
+            if state.last.is_none() && time.is_some_and(|time| !self.contains(time)) {
+                batch.counts.dropped[DropReason::Filtered as usize] += state.buffered.len() as u64;
+                state.buffered.clear();
                 pending.drain(..).for_each(|row| batch.drop_row(row, DropReason::Filtered));
             }
-            batch.tally.in_period += u64::from(time.is_some_and(|time| self.holds(time)));
-            memory.last = time.or(memory.last);
-            match memory.last {
-                Some(time) if !self.holds(time) => batch.drop_row(row, DropReason::Filtered),
-                None if !memory.timeless && batch.rows[row].alive() => {
+            batch.counts.in_period += u64::from(time.is_some_and(|time| self.contains(time)));
+            state.last = time.or(state.last);
+            match state.last {
+                Some(time) if !self.contains(time) => batch.drop_row(row, DropReason::Filtered),
+                None if !state.timeless && batch.rows[row].alive() => {
                     pending.push_back(row);
-                    memory.timeless = memory.waiting.len() + pending.len() > MOST;
+                    state.timeless = state.buffered.len() + pending.len() > MAX_BUFFERED;
                 }
                 _ => {}
             }
-            if memory.last.is_some() || memory.timeless {
-                back.extend(memory.waiting.drain(..));
+            if state.last.is_some() || state.timeless {
+                flushed.extend(state.buffered.drain(..));
                 pending.clear();
             }
         }
         if !pending.is_empty() {
-            memory.waiting.extend(take_out(batch, &pending));
+            state.buffered.extend(remove_rows(batch, &pending));
         }
-        put_in_front(&back, batch);
+        prepend(&flushed, batch);
     }
 
-    fn release(&self, memory: &mut PartitionClock, batch: &mut Batch, _now: Nanos, _end: FlushReason) {
-        if !memory.waiting.is_empty() {
-            memory.timeless = true;
-            let back: Vec<Arc<OwnedEvent>> = memory.waiting.drain(..).collect();
-            put_in_front(&back, batch);
+    fn flush(&self, state: &mut PartitionClock, batch: &mut Batch, _now: Nanos, _reason: FlushReason) {
+        if !state.buffered.is_empty() {
+            state.timeless = true;
+            let flushed: Vec<Arc<OwnedEvent>> = state.buffered.drain(..).collect();
+            prepend(&flushed, batch);
         }
     }
 
@@ -181,7 +181,7 @@ impl Scan for Period {
 }
 
 impl Period {
-    fn holds(&self, time: Nanos) -> bool {
+    fn contains(&self, time: Nanos) -> bool {
         (self.since..=self.until).contains(&time)
     }
 }
@@ -199,7 +199,7 @@ mod tests {
     fn run(settings: Value, lines: &[&str], cuts: &[usize]) -> Vec<String> {
         let stage = testing::stage("period", settings).unwrap();
         let Stage::Scan(scan) = &stage else { panic!("not a Scan") };
-        let mut memory: Box<dyn DynStageState> = scan.start();
+        let mut state: Box<dyn DynStageState> = scan.new_state();
         let (mut shown, mut dropped, mut at) = (Vec::new(), 0, 0);
         let mut cuts: Vec<usize> =
             cuts.iter().map(|cut| cut % (lines.len() + 1)).chain([lines.len()]).collect();
@@ -212,16 +212,16 @@ mod tests {
                 batch.rows[row].timestamp = seconds.map_or(NO_TIME, |s| s * crate::event::SECOND);
             }
             at = cut;
-            scan.apply(&mut *memory, &mut batch, 0);
+            scan.apply(&mut *state, &mut batch, 0);
             assert!(batch.rows.windows(2).all(|pair| pair[0].key < pair[1].key));
             shown.extend(alive(&batch));
-            dropped += batch.tally.dropped[0];
-            memory = scan.restore(&memory.save()).unwrap();
+            dropped += batch.counts.dropped[0];
+            state = scan.restore(&state.save()).unwrap();
         }
         let mut batch = testing::batch::<&str>(&[]);
-        scan.release(&mut *memory, &mut batch, 0, FlushReason::Input);
+        scan.flush(&mut *state, &mut batch, 0, FlushReason::EndOfInput);
         shown.extend(alive(&batch));
-        assert_eq!(memory.owed(), []);
+        assert_eq!(state.pending_keys(), []);
         assert_eq!(shown.len() as u64 + dropped, lines.len() as u64);
         shown
     }
@@ -238,7 +238,7 @@ mod tests {
             assert_eq!(run(settings.clone(), &lines, &[]), kept, "{settings}");
         }
         assert_eq!(run(json!({"since": "1970-01-02"}), &["- a", "- b"], &[1]), ["- a", "- b"]);
-        let many = ["-"; MOST + 5];
+        let many = ["-"; MAX_BUFFERED + 5];
         assert_eq!(run(json!({"since": "1970-01-02"}), &many, &[]).len(), many.len());
     }
 

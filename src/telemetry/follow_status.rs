@@ -11,7 +11,7 @@ use std::time::Instant;
 use super::Counter;
 
 /// Capacity of the notice queue.
-const WAITING: usize = 256;
+const MAX_NOTICES: usize = 256;
 
 /// A change that is reported to the user while following.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,7 +61,7 @@ pub struct FollowStatus {
 
 #[derive(Debug)]
 struct FollowState {
-    notes: VecDeque<FollowNotice>,
+    notices: VecDeque<FollowNotice>,
     last: Option<(String, Instant)>,
 }
 
@@ -70,14 +70,14 @@ pub static FOLLOW: FollowStatus = FollowStatus {
     deployments: Counter::new(),
     reader_changes: Counter::new(),
     reconnects: Counter::new(),
-    state: Mutex::new(FollowState { notes: VecDeque::new(), last: None }),
+    state: Mutex::new(FollowState { notices: VecDeque::new(), last: None }),
 };
 
 /// The state of the terminal. Writers must hold its lock.
 #[derive(Debug)]
 pub struct Terminal {
     /// Whether a status line is shown. It has no newline, is redrawn in place, and is cleared before other output.
-    pub line: bool,
+    pub has_status_line: bool,
     /// Whether regular output has been written.
     pub used: bool,
     /// Whether the status line is a progress bar, which no other status line may replace.
@@ -87,7 +87,7 @@ pub struct Terminal {
 }
 
 static TERMINAL: Mutex<Terminal> =
-    Mutex::new(Terminal { line: false, used: false, bar: false, written: None });
+    Mutex::new(Terminal { has_status_line: false, used: false, bar: false, written: None });
 
 /// Locks the terminal without clearing the status line.
 pub fn lock_terminal() -> MutexGuard<'static, Terminal> {
@@ -95,7 +95,7 @@ pub fn lock_terminal() -> MutexGuard<'static, Terminal> {
 }
 
 /// Locks the terminal for regular output and clears the status line.
-pub fn take_terminal() -> MutexGuard<'static, Terminal> {
+pub fn lock_terminal_for_output() -> MutexGuard<'static, Terminal> {
     let mut terminal = clear_status_line();
     terminal.used = true;
     terminal.written = Some(Instant::now());
@@ -105,7 +105,7 @@ pub fn take_terminal() -> MutexGuard<'static, Terminal> {
 /// Locks the terminal for messages of mcpp itself: clears the status line, which may be drawn again below them.
 pub fn clear_status_line() -> MutexGuard<'static, Terminal> {
     let mut terminal = lock_terminal();
-    if std::mem::take(&mut terminal.line) {
+    if std::mem::take(&mut terminal.has_status_line) {
         eprint!("\r\x1b[K");
     }
     terminal
@@ -117,21 +117,21 @@ impl FollowStatus {
     }
 
     /// Queues a notice.
-    pub fn note(&self, note: FollowNotice) {
-        let notes = &mut self.lock().notes;
-        if notes.len() == WAITING {
+    pub fn push_notice(&self, note: FollowNotice) {
+        let notes = &mut self.lock().notices;
+        if notes.len() == MAX_NOTICES {
             notes.pop_front();
         }
         notes.push_back(note);
     }
 
     /// Removes and returns the pending notices, oldest first.
-    pub fn take_notes(&self) -> Vec<FollowNotice> {
-        self.lock().notes.drain(..).collect()
+    pub fn take_notices(&self) -> Vec<FollowNotice> {
+        self.lock().notices.drain(..).collect()
     }
 
     /// Records that lines of a deployment were just read.
-    pub fn read(&self, name: &str) {
+    pub fn record_read(&self, name: &str) {
         let last = &mut self.lock().last;
         match last {
             Some((known, at)) => {

@@ -22,7 +22,7 @@ pub struct SinkHealth {
     pub spool_lost: Counter,
     /// Events dropped by a full spool, as configured.
     pub spool_dropped: Counter,
-    trouble: Mutex<Option<Failing>>,
+    failure: Mutex<Option<Failing>>,
 }
 
 /// An ongoing sink failure.
@@ -36,9 +36,9 @@ pub struct Failing {
 
 impl SinkHealth {
     /// Records a failure. Returns `true` if the sink was healthy before.
-    pub fn fails(&self, reason: &str) -> bool {
-        let mut trouble = self.trouble.lock().unwrap_or_else(|e| e.into_inner());
-        match &mut *trouble {
+    pub fn record_failure(&self, reason: &str) -> bool {
+        let mut failure = self.failure.lock().unwrap_or_else(|e| e.into_inner());
+        match &mut *failure {
             Some(failing) => {
                 if failing.reason != reason {
                     reason.clone_into(&mut failing.reason);
@@ -46,20 +46,20 @@ impl SinkHealth {
                 false
             }
             None => {
-                *trouble = Some(Failing { since: Instant::now(), reason: reason.to_owned() });
+                *failure = Some(Failing { since: Instant::now(), reason: reason.to_owned() });
                 true
             }
         }
     }
 
     /// Records a success. Returns the length of the outage, if the sink was failing.
-    pub fn works(&self) -> Option<Duration> {
-        let mut trouble = self.trouble.lock().unwrap_or_else(|e| e.into_inner());
-        trouble.take().map(|failing| failing.since.elapsed())
+    pub fn record_success(&self) -> Option<Duration> {
+        let mut failure = self.failure.lock().unwrap_or_else(|e| e.into_inner());
+        failure.take().map(|failing| failing.since.elapsed())
     }
 
     /// Returns the ongoing failure, if any.
     pub fn failing(&self) -> Option<Failing> {
-        self.trouble.lock().unwrap_or_else(|e| e.into_inner()).clone()
+        self.failure.lock().unwrap_or_else(|e| e.into_inner()).clone()
     }
 }

@@ -27,7 +27,7 @@ pub struct Progress {
     /// Lines kept as text because they violate the source's framing.
     pub misframed: Counter,
     /// Records truncated at the size limit.
-    pub cut: Counter,
+    pub truncated: Counter,
     /// Cells left empty because the value has the wrong type.
     pub type_misses: Counter,
     /// Timestamps replaced by the container engine's time because they differ from it by over a day.
@@ -78,11 +78,11 @@ pub struct BranchCounters {
     /// Events that arrived after their window closed; also counted as absorbed.
     pub late: Counter,
     /// Events counted in the overflow group.
-    pub over: Counter,
+    pub overflow: Counter,
     /// Values that an aggregator could not use.
     pub refused: Counter,
     /// Read-locked while events move between counters, write-locked for a snapshot.
-    moving: RwLock<()>,
+    update_lock: RwLock<()>,
 }
 
 /// The counters of a branch, read together.
@@ -127,13 +127,13 @@ impl BranchSnapshot {
 
 impl BranchCounters {
     /// Returns a guard that blocks snapshots while events move between counters.
-    pub fn moving(&self) -> RwLockReadGuard<'_, ()> {
-        self.moving.read().unwrap_or_else(PoisonError::into_inner)
+    pub fn update_guard(&self) -> RwLockReadGuard<'_, ()> {
+        self.update_lock.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// All counters at one batch boundary.
     pub fn snapshot(&self) -> BranchSnapshot {
-        let _still = self.moving.write().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.update_lock.write().unwrap_or_else(PoisonError::into_inner);
         BranchSnapshot {
             read: self.read.get(),
             made: self.made.get(),
@@ -149,7 +149,7 @@ impl BranchCounters {
             held: self.held.get(),
             left_behind: self.left_behind.get(),
             late: self.late.get(),
-            over: self.over.get(),
+            over: self.overflow.get(),
             refused: self.refused.get(),
         }
     }

@@ -24,7 +24,7 @@ pub struct ReadCounters {
     /// Bytes that are known to be lost in gaps.
     pub gap_bytes: Counter,
     /// Lines truncated by the reader at the maximum record size.
-    pub cut: Counter,
+    pub truncated_lines: Counter,
     /// Bytes of such lines that were skipped.
     pub skipped: Counter,
 }
@@ -40,6 +40,6 @@ pub static READ: ReadCounters = ReadCounters {
     truncations: Counter::new(),
     gaps: Counter::new(),
     gap_bytes: Counter::new(),
-    cut: Counter::new(),
+    truncated_lines: Counter::new(),
     skipped: Counter::new(),
 };

@@ -20,7 +20,7 @@ pub struct ReceiveCounters {
     /// Requests answered 400, 408 or 415.
     pub unreadable: Counter,
     /// Requests answered with 503 because not all their events were acknowledged.
-    pub unsure: Counter,
+    pub unacknowledged: Counter,
 }
 
 /// The counters of this process.
@@ -32,5 +32,5 @@ pub static RECEIVE: ReceiveCounters = ReceiveCounters {
     too_large: Counter::new(),
     unauthorized: Counter::new(),
     unreadable: Counter::new(),
-    unsure: Counter::new(),
+    unacknowledged: Counter::new(),
 };

@@ -29,14 +29,14 @@ pub fn read(path: &Path) -> Vec<Value> {
 pub fn bytes(path: &Path) -> Vec<u8> {
     let mut all = Vec::new();
     for file in rotations(path) {
-        let mut packed = Vec::new();
+        let mut raw = Vec::new();
         // The file may just have been compressed, and so renamed.
         let Ok(mut opened) = std::fs::File::open(&file) else { continue };
-        opened.read_to_end(&mut packed).unwrap();
+        opened.read_to_end(&mut raw).unwrap();
         if file.extension().is_some_and(|extension| extension == "gz") {
-            flate2::read::MultiGzDecoder::new(packed.as_slice()).read_to_end(&mut all).unwrap();
+            flate2::read::MultiGzDecoder::new(raw.as_slice()).read_to_end(&mut all).unwrap();
         } else {
-            all.extend_from_slice(&packed);
+            all.extend_from_slice(&raw);
         }
     }
     all.extend(std::fs::read(path).unwrap_or_default());
@@ -74,7 +74,7 @@ pub fn id(event: &Value) -> &str {
 
 /// Asserts that all ids are unique.
 #[track_caller]
-pub fn no_id_twice(events: &[Value]) {
+pub fn assert_unique_ids(events: &[Value]) {
     let mut seen = HashSet::new();
     for event in events {
         assert!(seen.insert(id(event)), "written twice: {event}");
@@ -90,7 +90,7 @@ pub fn numbers(writer: &str, text: &str) -> Vec<u64> {
 
 /// Asserts that the messages contain each of a writer's numbers below `end`, once and in order.
 #[track_caller]
-pub fn holds_all(events: &[Value], writer: &str, end: u64) {
+pub fn assert_all_numbers(events: &[Value], writer: &str, end: u64) {
     let mut next = 0;
     for event in events {
         for number in numbers(writer, message(event)) {

@@ -17,7 +17,7 @@ use rdkafka::message::{Headers, Message};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::{Offset, TopicPartitionList};
 
-use crate::harness::{PATIENCE, export, services, wait_until};
+use crate::harness::{WAIT_TIMEOUT, export, services, wait_until};
 
 /// Address of the broker started by `tests/services/up`.
 pub fn shared() -> String {
@@ -29,14 +29,14 @@ fn script() -> PathBuf {
 }
 
 /// A record read by a plain consumer.
-pub struct Stored {
+pub struct ConsumedRecord {
     /// Its headers.
     pub headers: BTreeMap<String, String>,
     /// Its value.
     pub value: Vec<u8>,
 }
 
-impl Stored {
+impl ConsumedRecord {
     /// Its value as JSON.
     pub fn json(&self) -> serde_json::Value {
         serde_json::from_slice(&self.value).unwrap()
@@ -68,12 +68,12 @@ pub fn create(broker: &str, topic: &str, partitions: i32) {
         ClientConfig::new().set("bootstrap.servers", broker).create().unwrap();
     let topic = NewTopic::new(topic, partitions, TopicReplication::Fixed(1));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let made = runtime.block_on(admin.create_topics([&topic], &AdminOptions::new())).unwrap();
-    made.into_iter().for_each(|one| drop(one.unwrap()));
+    let results = runtime.block_on(admin.create_topics([&topic], &AdminOptions::new())).unwrap();
+    results.into_iter().for_each(|one| drop(one.unwrap()));
 }
 
 /// Reads a topic from the start until `records` records have arrived, then briefly waits for extra ones.
-pub fn read(broker: &str, topic: &str, records: usize) -> Vec<Stored> {
+pub fn read(broker: &str, topic: &str, records: usize) -> Vec<ConsumedRecord> {
     collect(broker, topic, |found| found.len() >= records)
 }
 
@@ -82,19 +82,19 @@ pub fn read_until(
     broker: &str,
     topic: &str,
     mut enough: impl FnMut(&std::collections::HashSet<String>) -> bool,
-) -> Vec<Stored> {
+) -> Vec<ConsumedRecord> {
     let mut seen = std::collections::HashSet::new();
-    let mut looked = 0;
+    let mut checked = 0;
     collect(broker, topic, |found| {
-        for record in &found[looked..] {
+        for record in &found[checked..] {
             seen.insert(export::message(&record.json()).to_owned());
         }
-        looked = found.len();
+        checked = found.len();
         enough(&seen)
     })
 }
 
-fn collect(broker: &str, topic: &str, mut enough: impl FnMut(&[Stored]) -> bool) -> Vec<Stored> {
+fn collect(broker: &str, topic: &str, mut enough: impl FnMut(&[ConsumedRecord]) -> bool) -> Vec<ConsumedRecord> {
     let consumer: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", broker)
         .set("group.id", "a-plain-reader")
@@ -107,7 +107,7 @@ fn collect(broker: &str, topic: &str, mut enough: impl FnMut(&[Stored]) -> bool)
         let found = consumer.fetch_metadata(Some(topic), Duration::from_secs(5));
         match found.ok().and_then(|found| found.topics().first().map(|t| t.partitions().len())) {
             Some(partitions) if partitions > 0 => break partitions,
-            _ => assert!(since.elapsed() < PATIENCE, "there is no topic {topic}"),
+            _ => assert!(since.elapsed() < WAIT_TIMEOUT, "there is no topic {topic}"),
         }
         std::thread::sleep(Duration::from_millis(100));
     };
@@ -123,7 +123,7 @@ fn collect(broker: &str, topic: &str, mut enough: impl FnMut(&[Stored]) -> bool)
         if let Some(Ok(message)) = consumer.poll(Duration::from_millis(100)) {
             let headers = message.headers().into_iter().flat_map(|headers| headers.iter());
             let text = |bytes: Option<&[u8]>| String::from_utf8(bytes.unwrap_or_default().to_vec()).unwrap();
-            found.push(Stored {
+            found.push(ConsumedRecord {
                 headers: headers.map(|header| (header.key.to_owned(), text(header.value))).collect(),
                 value: message.payload().unwrap_or_default().to_vec(),
             });
@@ -134,7 +134,7 @@ fn collect(broker: &str, topic: &str, mut enough: impl FnMut(&[Stored]) -> bool)
             // Unexpected extra records have had time to arrive.
             Some(at) if at.elapsed() > Duration::from_millis(700) => return found,
             _ => {
-                assert!(since.elapsed() < PATIENCE, "timed out after {} records of {topic}", found.len())
+                assert!(since.elapsed() < WAIT_TIMEOUT, "timed out after {} records of {topic}", found.len())
             }
         }
     }
@@ -176,32 +176,32 @@ pub struct Broker {
     home: PathBuf,
     port: u16,
     /// The port that clients connect to.
-    known: u16,
+    advertised_port: u16,
 }
 
 impl Broker {
     /// Starts a broker with its data in `home` and waits until it is ready.
     pub fn start(home: &Path) -> Broker {
-        let port = free();
-        Broker::at(home, port, port)
+        let port = free_port();
+        Broker::start_on(home, port, port)
     }
 
     /// Starts a broker with a proxy in front that can drop responses.
-    pub fn behind(home: &Path) -> (Broker, Way) {
-        let port = free();
-        let way = Way::to(port);
-        (Broker::at(home, port, way.port), way)
+    pub fn start_with_proxy(home: &Path) -> (Broker, LossyProxy) {
+        let port = free_port();
+        let proxy = LossyProxy::start(port);
+        (Broker::start_on(home, port, proxy.port), proxy)
     }
 
-    fn at(home: &Path, port: u16, known: u16) -> Broker {
-        let broker = Broker { child: spawn(home, port, known), home: home.to_owned(), port, known };
+    fn start_on(home: &Path, port: u16, advertised_port: u16) -> Broker {
+        let broker = Broker { child: spawn(home, port, advertised_port), home: home.to_owned(), port, advertised_port };
         broker.wait();
         broker
     }
 
     /// The advertised address.
     pub fn address(&self) -> String {
-        format!("127.0.0.1:{}", self.known)
+        format!("127.0.0.1:{}", self.advertised_port)
     }
 
     /// `kill -9`.
@@ -212,7 +212,7 @@ impl Broker {
 
     /// Restarts the broker with its existing data.
     pub fn restart(&mut self) {
-        self.child = spawn(&self.home, self.port, self.known);
+        self.child = spawn(&self.home, self.port, self.advertised_port);
         self.wait();
     }
 
@@ -232,55 +232,55 @@ impl Drop for Broker {
     }
 }
 
-fn free() -> u16 {
+fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
-fn spawn(home: &Path, port: u16, known: u16) -> Child {
+fn spawn(home: &Path, port: u16, advertised_port: u16) -> Child {
     let log = std::fs::File::options().create(true).append(true).open(home.join("said")).unwrap();
     let mut command = Command::new(script());
-    command.arg("run").arg(home).args([port, known].map(|port| port.to_string())).stdin(Stdio::null());
+    command.arg("run").arg(home).args([port, advertised_port].map(|port| port.to_string())).stdin(Stdio::null());
     command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap()
 }
 
 /// A TCP proxy to a broker that always forwards requests but can drop responses.
-pub struct Way {
+pub struct LossyProxy {
     port: u16,
     connections: Arc<AtomicUsize>,
     /// Responses are dropped on connections numbered below this.
-    deaf: Arc<AtomicUsize>,
+    drop_below: Arc<AtomicUsize>,
 }
 
-impl Way {
-    fn to(broker: u16) -> Way {
+impl LossyProxy {
+    fn start(broker: u16) -> LossyProxy {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let way = Way {
+        let proxy = LossyProxy {
             port: listener.local_addr().unwrap().port(),
             connections: Arc::default(),
-            deaf: Arc::default(),
+            drop_below: Arc::default(),
         };
-        let (connections, deaf) = (way.connections.clone(), way.deaf.clone());
+        let (connections, drop_below) = (proxy.connections.clone(), proxy.drop_below.clone());
         std::thread::spawn(move || {
             for client in listener.incoming().map_while(Result::ok) {
                 // Close the connection if the broker is down.
                 let Ok(server) = TcpStream::connect(("127.0.0.1", broker)) else { continue };
-                let (number, deaf) = (connections.fetch_add(1, Ordering::SeqCst), deaf.clone());
-                let (asks, asked) = (client.try_clone().unwrap(), server.try_clone().unwrap());
-                std::thread::spawn(move || carry(asks, asked, || false));
-                std::thread::spawn(move || carry(server, client, || number < deaf.load(Ordering::SeqCst)));
+                let (number, drop_below) = (connections.fetch_add(1, Ordering::SeqCst), drop_below.clone());
+                let (from_client, to_server) = (client.try_clone().unwrap(), server.try_clone().unwrap());
+                std::thread::spawn(move || forward(from_client, to_server, || false));
+                std::thread::spawn(move || forward(server, client, || number < drop_below.load(Ordering::SeqCst)));
             }
         });
-        way
+        proxy
     }
 
     /// Drops all further responses on existing connections. New connections work normally.
-    pub fn loses_answers(&self) {
-        self.deaf.store(self.connections.load(Ordering::SeqCst), Ordering::SeqCst);
+    pub fn drop_responses(&self) {
+        self.drop_below.store(self.connections.load(Ordering::SeqCst), Ordering::SeqCst);
     }
 }
 
 /// Forwards bytes until either end closes.
-fn carry(mut from: TcpStream, mut to: TcpStream, is_lost: impl Fn() -> bool) {
+fn forward(mut from: TcpStream, mut to: TcpStream, is_lost: impl Fn() -> bool) {
     let mut piece = vec![0; 64 << 10];
     while let Ok(count @ 1..) = from.read(&mut piece) {
         if !is_lost() && to.write_all(&piece[..count]).is_err() {

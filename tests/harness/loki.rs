@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use prost::Message as _;
 use serde_json::Value;
 
-use super::web::{Heard, Say, Web};
+use super::web::{RecordedRequest, HttpReply, MockServer};
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct PushRequest {
@@ -68,24 +68,24 @@ impl EntryAdapter {
 
 /// The streams of a request.
 #[track_caller]
-pub fn streams(heard: &Heard) -> Vec<StreamAdapter> {
-    assert_eq!((heard.method.as_str(), heard.path.as_str()), ("POST", "/loki/api/v1/push"));
-    match heard.header("content-type") {
+pub fn streams(request: &RecordedRequest) -> Vec<StreamAdapter> {
+    assert_eq!((request.method.as_str(), request.path.as_str()), ("POST", "/loki/api/v1/push"));
+    match request.header("content-type") {
         Some("application/x-protobuf") => {
-            assert_eq!(heard.header("content-encoding"), None);
-            let plain = snap::raw::Decoder::new().decompress_vec(&heard.body).unwrap();
+            assert_eq!(request.header("content-encoding"), None);
+            let plain = snap::raw::Decoder::new().decompress_vec(&request.body).unwrap();
             PushRequest::decode(&plain[..]).unwrap().streams
         }
         Some("application/json") => {
-            let body: Value = serde_json::from_slice(&heard.body).unwrap();
-            body["streams"].as_array().unwrap().iter().map(of_json).collect()
+            let body: Value = serde_json::from_slice(&request.body).unwrap();
+            body["streams"].as_array().unwrap().iter().map(stream_from_json).collect()
         }
         other => panic!("Loki does not read {other:?}"),
     }
 }
 
 /// Converts a stream from the JSON format.
-fn of_json(stream: &Value) -> StreamAdapter {
+fn stream_from_json(stream: &Value) -> StreamAdapter {
     let pairs = |object: &Value| -> Vec<LabelPairAdapter> {
         let members = object.as_object().unwrap().iter();
         members
@@ -137,7 +137,7 @@ pub struct Rules {
 
 impl Rules {
     /// The defaults of a version. Loki 2.9 rejects structured metadata and has no limits for it.
-    pub fn of(version: Version) -> Rules {
+    pub fn defaults(version: Version) -> Rules {
         let (metadata, entries, size) = match version {
             Version::V2_9 => (false, 0, 0),
             _ => (true, 128, 64 << 10),
@@ -146,7 +146,7 @@ impl Rules {
     }
 
     /// The error message if the entry is rejected.
-    fn refuse(&self, labels: &str, entry: &EntryAdapter) -> Option<String> {
+    fn rejection(&self, labels: &str, entry: &EntryAdapter) -> Option<String> {
         let size: usize = entry.metadata.iter().map(|pair| pair.name.len() + pair.value.len()).sum();
         let (count, line) = (entry.metadata.len(), entry.line.len());
         let (setting, large) = match self.version {
@@ -188,7 +188,7 @@ impl Rules {
 
 /// A running mock Loki.
 pub struct Loki {
-    pub web: Web,
+    pub web: MockServer,
     stored: Arc<Mutex<Vec<(String, EntryAdapter)>>>,
 }
 
@@ -196,21 +196,21 @@ impl Loki {
     pub fn start(rules: Rules) -> Loki {
         let stored = Arc::new(Mutex::new(Vec::new()));
         let storage = stored.clone();
-        let web = Web::start(move |heard| match heard.path.as_str() {
+        let web = MockServer::start(move |heard| match heard.path.as_str() {
             "/config" if rules.config => {
                 // Loki omits settings that are false.
                 let metadata = if rules.metadata { "  allow_structured_metadata: true\n" } else { "" };
                 let text = format!(
                     "target: all\nlimits_config:\n  max_line_size: 256KB\n{metadata}frontend_worker:\n  a: true\n"
                 );
-                Say::Answer(
+                HttpReply::Full(
                     200,
                     vec![("Content-Type", "text/plain; charset=utf-8".to_owned())],
                     text.into_bytes(),
                 )
             }
             "/loki/api/v1/push" => push(&rules, &streams(heard), &storage),
-            _ => Say::Answer(404, vec![], b"404 page not found\n".to_vec()),
+            _ => HttpReply::Full(404, vec![], b"404 page not found\n".to_vec()),
         });
         Loki { web, stored }
     }
@@ -222,9 +222,9 @@ impl Loki {
 }
 
 /// Stores the valid entries of a request and reports the invalid ones.
-fn push(rules: &Rules, streams: &[StreamAdapter], stored: &Mutex<Vec<(String, EntryAdapter)>>) -> Say {
+fn push(rules: &Rules, streams: &[StreamAdapter], stored: &Mutex<Vec<(String, EntryAdapter)>>) -> HttpReply {
     if streams.is_empty() && rules.version >= Version::V3_4 {
-        return Say::Answer(
+        return HttpReply::Full(
             422,
             vec![],
             b"error at least one valid stream is required for ingestion\n".to_vec(),
@@ -233,7 +233,7 @@ fn push(rules: &Rules, streams: &[StreamAdapter], stored: &Mutex<Vec<(String, En
     let mut errors: BTreeMap<String, usize> = BTreeMap::new();
     for stream in streams {
         for entry in &stream.entries {
-            match rules.refuse(&stream.labels, entry) {
+            match rules.rejection(&stream.labels, entry) {
                 Some(error) => *errors.entry(error).or_default() += 1,
                 None => stored.lock().unwrap().push((stream.labels.clone(), entry.clone())),
             }
@@ -245,7 +245,7 @@ fn push(rules: &Rules, streams: &[StreamAdapter], stored: &Mutex<Vec<(String, En
         .map(|(error, count)| if is_single { error.clone() } else { format!("{count} errors like: {error}") })
         .collect();
     match text.is_empty() {
-        true => Say::status(204),
-        false => Say::Answer(400, vec![], format!("{}\n", text.join("; ")).into_bytes()),
+        true => HttpReply::status(204),
+        false => HttpReply::Full(400, vec![], format!("{}\n", text.join("; ")).into_bytes()),
     }
 }

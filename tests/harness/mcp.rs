@@ -2,26 +2,26 @@
 
 use serde_json::{Value, json};
 
-use super::web::{Heard, Say};
+use super::web::{RecordedRequest, HttpReply};
 
 /// Handles a request as a server that offers `tools`.
-pub fn answer(heard: &Heard, tools: &Value) -> Say {
-    let request = request(heard);
+pub fn handle_request(http: &RecordedRequest, tools: &Value) -> HttpReply {
+    let request = request(http);
     let result = match request["method"].as_str() {
-        Some("initialize") => hello(request["params"]["protocolVersion"].as_str().unwrap()),
+        Some("initialize") => initialize_result(request["params"]["protocolVersion"].as_str().unwrap()),
         Some("tools/list") => json!({ "tools": tools }),
-        _ => return Say::status(202),
+        _ => return HttpReply::status(202),
     };
-    Say::json(200, &respond(&request, result))
+    HttpReply::json(200, &respond(&request, result))
 }
 
 /// The JSON-RPC message of a request; null if there is none.
-pub fn request(heard: &Heard) -> Value {
-    serde_json::from_slice(&heard.body).unwrap_or_default()
+pub fn request(http: &RecordedRequest) -> Value {
+    serde_json::from_slice(&http.body).unwrap_or_default()
 }
 
 /// The result of `initialize`.
-pub fn hello(version: &str) -> Value {
+pub fn initialize_result(version: &str) -> Value {
     json!({ "protocolVersion": version, "capabilities": { "tools": {} },
         "serverInfo": { "name": "scripted", "version": "1.2" } })
 }

@@ -26,32 +26,32 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 /// Timeout of all waits; long enough that only a hang reaches it.
-pub const PATIENCE: Duration = Duration::from_secs(90);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Fails the test if the binary was built without failpoints.
-pub fn needs_faults() {
+pub fn require_failpoints() {
     if !cfg!(feature = "faults") {
         panic!("built without failpoints: run `cargo test --features faults`");
     }
 }
 
 /// Polls until `poll` returns a value.
-pub fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+pub fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     let since = Instant::now();
     loop {
-        let looked = Instant::now();
-        if let Some(found) = look() {
+        let poll_start = Instant::now();
+        if let Some(found) = poll() {
             return found;
         }
-        assert!(since.elapsed() < PATIENCE, "timed out waiting for {what}");
+        assert!(since.elapsed() < WAIT_TIMEOUT, "timed out waiting for {what}");
         // Back off after a slow poll, to leave the CPU to the process under test.
-        std::thread::sleep((3 * looked.elapsed()).max(Duration::from_millis(5)));
+        std::thread::sleep((3 * poll_start.elapsed()).max(Duration::from_millis(5)));
     }
 }
 
 /// Polls until `condition` is true.
-pub fn wait_until(what: &str, mut look: impl FnMut() -> bool) {
-    wait_for(what, || look().then_some(()));
+pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
+    wait_for(what, || condition().then_some(()));
 }
 
 /// A builder for an mcpp command.
@@ -88,14 +88,14 @@ impl Mcpp {
     }
 
     /// Sets the working directory.
-    pub fn at(mut self, folder: &Path) -> Mcpp {
-        self.command.current_dir(folder);
+    pub fn current_dir(mut self, dir: &Path) -> Mcpp {
+        self.command.current_dir(dir);
         self
     }
 
     /// Aborts the process on the `count`-th hit of a failpoint.
-    pub fn fault(self, point: &str, count: u32) -> Mcpp {
-        needs_faults();
+    pub fn failpoint(self, point: &str, count: u32) -> Mcpp {
+        require_failpoints();
         self.env("MCPP_FAULT", &format!("{point}:{count}"))
     }
 
@@ -106,28 +106,28 @@ impl Mcpp {
     }
 
     /// Starts the process. Standard input is closed after the given contents.
-    pub fn start(mut self) -> Life {
+    pub fn start(mut self) -> Process {
         let bytes = self.stdin.take();
-        let mut life = self.start_open(bytes.is_some());
+        let mut process = self.start_open(bytes.is_some());
         if let Some(bytes) = bytes {
-            let mut input = life.child.stdin.take().unwrap();
+            let mut input = process.child.stdin.take().unwrap();
             // Ignore write errors: if the process exits early, the test checks its output.
-            life.feeder = Some(std::thread::spawn(move || drop(input.write_all(&bytes))));
+            process.feeder = Some(std::thread::spawn(move || drop(input.write_all(&bytes))));
         }
-        life
+        process
     }
 
     /// Starts the process, leaving standard input open for [`Process::write_stdin`].
-    pub fn start_open(mut self, piped: bool) -> Life {
+    pub fn start_open(mut self, piped: bool) -> Process {
         let stdin = if piped { Stdio::piped() } else { Stdio::null() };
         let mut child =
             self.command.stdin(stdin).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let (stdout, stderr) = (child.stdout.take().unwrap(), child.stderr.take().unwrap());
-        let shown = Arc::new(Mutex::new(Vec::new()));
-        let so_far = shown.clone();
-        Life {
-            shown,
-            stdout: Some(std::thread::spawn(move || read_on(stdout, &so_far))),
+        let captured = Arc::new(Mutex::new(Vec::new()));
+        let so_far = captured.clone();
+        Process {
+            captured,
+            stdout: Some(std::thread::spawn(move || capture(stdout, &so_far))),
             stderr: Some(std::thread::spawn(move || read_all(stderr))),
             feeder: None,
             child,
@@ -135,7 +135,7 @@ impl Mcpp {
     }
 
     /// Runs the process to completion.
-    pub fn done(self) -> Done {
+    pub fn output(self) -> ProcessOutput {
         self.start().wait()
     }
 }
@@ -147,44 +147,44 @@ fn read_all(mut from: impl Read) -> Vec<u8> {
 }
 
 /// Reads to EOF, appending to `captured` as data arrives.
-fn read_on(mut from: impl Read, shown: &Mutex<Vec<u8>>) {
+fn capture(mut from: impl Read, captured: &Mutex<Vec<u8>>) {
     let mut piece = vec![0; 64 << 10];
     loop {
         match from.read(&mut piece).unwrap() {
             0 => return,
-            count => shown.lock().unwrap().extend_from_slice(&piece[..count]),
+            count => captured.lock().unwrap().extend_from_slice(&piece[..count]),
         }
     }
 }
 
 /// A running process; killed when dropped.
-pub struct Life {
+pub struct Process {
     child: Child,
-    shown: Arc<Mutex<Vec<u8>>>,
+    captured: Arc<Mutex<Vec<u8>>>,
     stdout: Option<JoinHandle<()>>,
     stderr: Option<JoinHandle<Vec<u8>>>,
     feeder: Option<JoinHandle<()>>,
 }
 
-impl Life {
+impl Process {
     /// The process id.
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
     /// Writes to standard input and leaves it open.
-    pub fn feed(&mut self, bytes: &[u8]) {
+    pub fn write_stdin(&mut self, bytes: &[u8]) {
         self.child.stdin.as_mut().expect("stdin is piped").write_all(bytes).unwrap();
     }
 
     /// Closes standard input.
-    pub fn end_input(&mut self) {
+    pub fn close_stdin(&mut self) {
         self.child.stdin.take();
     }
 
     /// Standard output captured so far.
-    pub fn shown(&self) -> String {
-        String::from_utf8_lossy(&self.shown.lock().unwrap()).into_owned()
+    pub fn stdout_so_far(&self) -> String {
+        String::from_utf8_lossy(&self.captured.lock().unwrap()).into_owned()
     }
 
     /// Whether the process has not exited yet.
@@ -193,7 +193,7 @@ impl Life {
     }
 
     /// `kill -9`.
-    pub fn kill(mut self) -> Done {
+    pub fn kill(mut self) -> ProcessOutput {
         self.child.kill().unwrap();
         self.wait()
     }
@@ -214,7 +214,7 @@ impl Life {
     }
 
     /// Sends SIGTERM once a handler is installed, and waits for the exit.
-    pub fn stop(self) -> Done {
+    pub fn stop(self) -> ProcessOutput {
         let since = Instant::now();
         while !self.catches(15) && since.elapsed() < Duration::from_secs(10) {
             std::thread::sleep(Duration::from_millis(5));
@@ -232,20 +232,20 @@ impl Life {
     }
 
     /// Peak resident memory so far, in KiB; `None` after exit.
-    pub fn peak(&self) -> Option<u64> {
+    pub fn peak_rss_kib(&self) -> Option<u64> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).ok()?;
         let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
         line.trim().strip_suffix("kB")?.trim().parse().ok()
     }
 
     /// Waits for the process to exit.
-    pub fn wait(mut self) -> Done {
+    pub fn wait(mut self) -> ProcessOutput {
         let since = Instant::now();
         let status = loop {
             if let Some(status) = self.child.try_wait().unwrap() {
                 break status;
             }
-            if since.elapsed() > PATIENCE {
+            if since.elapsed() > WAIT_TIMEOUT {
                 self.child.kill().unwrap();
                 let error = self.stderr.take().map(|thread| thread.join().unwrap()).unwrap_or_default();
                 panic!("mcpp did not exit; stderr: {}", String::from_utf8_lossy(&error));
@@ -253,16 +253,16 @@ impl Life {
             std::thread::sleep(Duration::from_millis(2));
         };
         self.stdout.take().unwrap().join().unwrap();
-        let stdout = std::mem::take(&mut *self.shown.lock().unwrap());
+        let stdout = std::mem::take(&mut *self.captured.lock().unwrap());
         let stderr = self.stderr.take().unwrap().join().unwrap();
         if let Some(feeder) = self.feeder.take() {
             feeder.join().unwrap();
         }
-        Done { status, stdout, stderr: String::from_utf8_lossy(&stderr).into_owned() }
+        ProcessOutput { status, stdout, stderr: String::from_utf8_lossy(&stderr).into_owned() }
     }
 }
 
-impl Drop for Life {
+impl Drop for Process {
     fn drop(&mut self) {
         drop(self.child.kill());
         drop(self.child.wait());
@@ -270,7 +270,7 @@ impl Drop for Life {
 }
 
 /// Exit status and output of a finished process.
-pub struct Done {
+pub struct ProcessOutput {
     /// Exit code or signal.
     pub status: ExitStatus,
     /// Standard output.
@@ -279,10 +279,10 @@ pub struct Done {
     pub stderr: String,
 }
 
-impl Done {
+impl ProcessOutput {
     /// Asserts the exit code.
     #[track_caller]
-    pub fn exits(self, code: i32) -> Done {
+    pub fn assert_code(self, code: i32) -> ProcessOutput {
         assert_eq!(
             self.status.code(),
             Some(code),
@@ -296,21 +296,21 @@ impl Done {
 
     /// Asserts that the process aborted at a failpoint.
     #[track_caller]
-    pub fn ends_at_a_point(&self, point: &str) {
+    pub fn assert_aborted_at(&self, point: &str) {
         let aborted = self.status.signal() == Some(6);
         assert!(aborted, "expected an abort at {point}, got {}\nstderr: {}", self.status, self.stderr);
     }
 
     /// Asserts that standard error contains `part`.
     #[track_caller]
-    pub fn says(self, part: &str) -> Done {
+    pub fn assert_stderr_contains(self, part: &str) -> ProcessOutput {
         assert!(self.stderr.contains(part), "{part:?} not found in stderr:\n{}", self.stderr);
         self
     }
 
     /// Asserts that standard error is empty.
     #[track_caller]
-    pub fn quietly(self) -> Done {
+    pub fn assert_no_stderr(self) -> ProcessOutput {
         assert_eq!(self.stderr, "");
         self
     }
@@ -341,9 +341,9 @@ impl Done {
 }
 
 /// Runs a shell command on a pseudo-terminal, with `$MCPP` set to the binary. Standard output captures the terminal.
-pub fn on_a_terminal(line: &str, folder: &Path) -> Life {
+pub fn spawn_in_pty(line: &str, dir: &Path) -> Process {
     let mut command = Command::new("script");
-    command.args(["-qefc", line, "/dev/null"]).current_dir(folder);
+    command.args(["-qefc", line, "/dev/null"]).current_dir(dir);
     command
         .env("MCPP", env!("CARGO_BIN_EXE_mcpp"))
         .env("TZ", "UTC")
@@ -353,21 +353,21 @@ pub fn on_a_terminal(line: &str, folder: &Path) -> Life {
 }
 
 /// A temporary directory, kept for inspection if the test fails and `MCPP_TEST_KEEP` is set.
-pub struct Folder(Option<tempfile::TempDir>);
+pub struct TestDir(Option<tempfile::TempDir>);
 
 /// Creates a temporary directory.
-pub fn folder() -> Folder {
-    Folder(Some(tempfile::tempdir().unwrap()))
+pub fn test_dir() -> TestDir {
+    TestDir(Some(tempfile::tempdir().unwrap()))
 }
 
-impl Folder {
+impl TestDir {
     /// Path of the directory.
     pub fn path(&self) -> &Path {
         self.0.as_ref().unwrap().path()
     }
 }
 
-impl Drop for Folder {
+impl Drop for TestDir {
     fn drop(&mut self) {
         if std::thread::panicking() && std::env::var_os("MCPP_TEST_KEEP").is_some() {
             println!("kept: {}", self.0.take().unwrap().keep().display());
@@ -377,8 +377,8 @@ impl Drop for Folder {
 
 /// The dead letters of a sink in a data directory.
 #[track_caller]
-pub fn letters(data: &Path, sink: &str) -> Vec<Value> {
-    mcpp(["dlq", "show", sink, "--data-dir"]).args([data]).done().exits(0).json()
+pub fn read_dead_letters(data: &Path, sink: &str) -> Vec<Value> {
+    mcpp(["dlq", "show", sink, "--data-dir"]).args([data]).output().assert_code(0).json()
 }
 
 /// Number of events in the only spool of a data directory.
@@ -388,13 +388,13 @@ pub fn spooled(data: &Path) -> u64 {
     if !data.exists() {
         return 0;
     }
-    let said = mcpp(["spool", "inspect", "--json", "--data-dir"]).args([data]).done().exits(0);
-    said.json_document()[0]["events"].as_u64().unwrap_or(0)
+    let output = mcpp(["spool", "inspect", "--json", "--data-dir"]).args([data]).output().assert_code(0);
+    output.json_document()[0]["events"].as_u64().unwrap_or(0)
 }
 
 /// Writes a file and returns its path.
-pub fn put(folder: &Path, name: &str, bytes: impl AsRef<[u8]>) -> String {
-    let path = folder.join(name);
+pub fn write_file(dir: &Path, name: &str, bytes: impl AsRef<[u8]>) -> String {
+    let path = dir.join(name);
     std::fs::create_dir_all(path.parent().unwrap()).unwrap();
     std::fs::write(&path, bytes).unwrap();
     path.to_str().unwrap().to_owned()

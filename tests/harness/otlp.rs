@@ -17,7 +17,7 @@ use opentelemetry_proto::tonic::common::v1::any_value::Value as Any;
 use opentelemetry_proto::tonic::logs::v1::LogRecord;
 use prost::Message as _;
 
-use super::web::Heard;
+use super::web::RecordedRequest;
 
 /// A log record with its resource and scope.
 #[derive(Clone, Debug)]
@@ -72,17 +72,17 @@ pub fn records(request: &ExportLogsServiceRequest) -> Vec<Record> {
 
 /// Decodes an HTTP request and asserts that it is `POST /v1/logs`.
 #[track_caller]
-pub fn of_http(heard: &Heard) -> Vec<Record> {
-    assert_eq!((heard.method.as_str(), heard.path.as_str()), ("POST", "/v1/logs"));
-    read_http(heard)
+pub fn http_records(request: &RecordedRequest) -> Vec<Record> {
+    assert_eq!((request.method.as_str(), request.path.as_str()), ("POST", "/v1/logs"));
+    read_http(request)
 }
 
 /// Decodes an HTTP request to any path.
 #[track_caller]
-pub fn read_http(heard: &Heard) -> Vec<Record> {
-    records(&match heard.header("content-type") {
-        Some("application/x-protobuf") => ExportLogsServiceRequest::decode(&heard.body[..]).unwrap(),
-        Some("application/json") => serde_json::from_slice(&heard.body).unwrap(),
+pub fn read_http(request: &RecordedRequest) -> Vec<Record> {
+    records(&match request.header("content-type") {
+        Some("application/x-protobuf") => ExportLogsServiceRequest::decode(&request.body[..]).unwrap(),
+        Some("application/json") => serde_json::from_slice(&request.body).unwrap(),
         other => panic!("unsupported content type {other:?}"),
     })
 }
@@ -107,23 +107,23 @@ pub struct Call {
 
 /// A scripted gRPC response.
 #[derive(Clone, Debug)]
-pub enum Say {
+pub enum GrpcResponse {
     /// This message, followed by status OK.
     Message(ExportLogsServiceResponse),
     /// A trailers-only response: status code, message and extra headers.
     Status(u16, &'static str, Vec<(&'static str, String)>),
     /// A message without the status trailer.
-    Cut,
+    NoTrailers,
     /// A plain HTTP status.
     Http(u16),
     /// No response.
-    Silence,
+    Hang,
 }
 
-impl Say {
+impl GrpcResponse {
     /// A successful response.
-    pub fn ok() -> Say {
-        Say::Message(ExportLogsServiceResponse::default())
+    pub fn ok() -> GrpcResponse {
+        GrpcResponse::Message(ExportLogsServiceResponse::default())
     }
 }
 
@@ -146,38 +146,38 @@ struct Status {
 }
 
 /// RESOURCE_EXHAUSTED, with `RetryInfo` of one second.
-pub fn slowly() -> Say {
+pub fn throttled() -> GrpcResponse {
     let detail =
         Detail { type_url: "type.googleapis.com/google.rpc.RetryInfo".to_owned(), value: vec![10, 2, 8, 1] };
     let status = Status { code: 8, details: vec![detail] }.encode_to_vec();
     let details = base64::engine::general_purpose::STANDARD_NO_PAD.encode(status);
-    Say::Status(8, "slowly", vec![("grpc-status-details-bin", details)])
+    GrpcResponse::Status(8, "slowly", vec![("grpc-status-details-bin", details)])
 }
 
-type Answer = dyn Fn(usize, &Call) -> Say + Send + Sync;
+type Handler = dyn Fn(usize, &Call) -> GrpcResponse + Send + Sync;
 
 /// A running mock gRPC server.
-pub struct Grpc {
+pub struct GrpcServer {
     address: SocketAddr,
     tls: bool,
     calls: Arc<Mutex<Vec<Call>>>,
     _runtime: tokio::runtime::Runtime,
 }
 
-impl Grpc {
+impl GrpcServer {
     /// Starts a server, with TLS if configured. `handler` receives each call and its number, counted from 1.
     pub fn start(
         tls: Option<rustls::ServerConfig>,
-        answer: impl Fn(usize, &Call) -> Say + Send + Sync + 'static,
-    ) -> Grpc {
+        handler: impl Fn(usize, &Call) -> GrpcResponse + Send + Sync + 'static,
+    ) -> GrpcServer {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         listener.set_nonblocking(true).unwrap();
         let calls = Arc::new(Mutex::new(Vec::new()));
-        let (heard, is_tls) = (calls.clone(), tls.is_some());
-        let answer: Arc<Answer> = Arc::new(answer);
+        let (recorded, is_tls) = (calls.clone(), tls.is_some());
+        let handler: Arc<Handler> = Arc::new(handler);
         let acceptor = tls.map(|mut config| {
             config.alpn_protocols = vec![b"h2".to_vec()];
             tokio_rustls::TlsAcceptor::from(Arc::new(config))
@@ -185,20 +185,20 @@ impl Grpc {
         runtime.spawn(async move {
             let listener = tokio::net::TcpListener::from_std(listener).unwrap();
             while let Ok((stream, _)) = listener.accept().await {
-                let (answer, heard, acceptor) = (answer.clone(), heard.clone(), acceptor.clone());
+                let (handler, recorded, acceptor) = (handler.clone(), recorded.clone(), acceptor.clone());
                 tokio::spawn(async move {
                     match acceptor {
                         Some(acceptor) => {
                             if let Ok(stream) = acceptor.accept(stream).await {
-                                serve(stream, answer, heard).await;
+                                serve(stream, handler, recorded).await;
                             }
                         }
-                        None => serve(stream, answer, heard).await,
+                        None => serve(stream, handler, recorded).await,
                     }
                 });
             }
         });
-        Grpc { address, tls: is_tls, calls, _runtime: runtime }
+        GrpcServer { address, tls: is_tls, calls, _runtime: runtime }
     }
 
     /// `http://127.0.0.1:PORT`.
@@ -214,11 +214,11 @@ impl Grpc {
 
 async fn serve(
     stream: impl tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin + 'static,
-    answer: Arc<Answer>,
+    handler: Arc<Handler>,
     calls: Arc<Mutex<Vec<Call>>>,
 ) {
     let service = hyper::service::service_fn(move |request: hyper::Request<Incoming>| {
-        let (answer, calls) = (answer.clone(), calls.clone());
+        let (handler, calls) = (handler.clone(), calls.clone());
         async move {
             let call = read(request).await;
             let number = {
@@ -226,7 +226,7 @@ async fn serve(
                 calls.push(call.clone());
                 calls.len()
             };
-            say(answer(number, &call)).await
+            respond(handler(number, &call)).await
         }
     });
     let executor = hyper_util::rt::TokioExecutor::new();
@@ -253,32 +253,32 @@ async fn read(request: hyper::Request<Incoming>) -> Call {
     Call { at: Instant::now(), headers, records: records(&request) }
 }
 
-async fn say(say: Say) -> Result<hyper::Response<BoxBody<Bytes, std::io::Error>>, std::io::Error> {
+async fn respond(say: GrpcResponse) -> Result<hyper::Response<BoxBody<Bytes, std::io::Error>>, std::io::Error> {
     let never = |never: std::convert::Infallible| match never {};
-    let mut answer = hyper::Response::builder().header("content-type", "application/grpc");
+    let mut response = hyper::Response::builder().header("content-type", "application/grpc");
     let framed = |message: &ExportLogsServiceResponse| {
         let message = message.encode_to_vec();
         Bytes::from([&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat())
     };
     let body = match say {
-        Say::Message(message) => {
+        GrpcResponse::Message(message) => {
             let trailers: HeaderMap =
                 [("grpc-status".parse().unwrap(), HeaderValue::from_static("0"))].into_iter().collect();
             Full::new(framed(&message)).with_trailers(async { Some(Ok(trailers)) }).map_err(never).boxed()
         }
-        Say::Status(code, message, more) => {
-            answer = answer.header("grpc-status", code).header("grpc-message", message);
+        GrpcResponse::Status(code, message, more) => {
+            response = response.header("grpc-status", code).header("grpc-message", message);
             for (name, value) in more {
-                answer = answer.header(name, value);
+                response = response.header(name, value);
             }
             Full::default().map_err(never).boxed()
         }
-        Say::Cut => Full::new(framed(&ExportLogsServiceResponse::default())).map_err(never).boxed(),
-        Say::Http(status) => {
-            answer = answer.status(status);
+        GrpcResponse::NoTrailers => Full::new(framed(&ExportLogsServiceResponse::default())).map_err(never).boxed(),
+        GrpcResponse::Http(status) => {
+            response = response.status(status);
             Full::new(Bytes::from_static(b"no gRPC here")).map_err(never).boxed()
         }
-        Say::Silence => std::future::pending().await,
+        GrpcResponse::Hang => std::future::pending().await,
     };
-    Ok(answer.body(body).unwrap())
+    Ok(response.body(body).unwrap())
 }

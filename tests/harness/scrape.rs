@@ -32,16 +32,16 @@ pub fn get(port: u16, path: &str) -> Option<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
     stream.set_read_timeout(Some(Duration::from_secs(10))).ok()?;
     write!(stream, "GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").ok()?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).ok()?;
-    let (head, body) = answer.split_once("\r\n\r\n")?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response).ok()?;
+    let (head, body) = response.split_once("\r\n\r\n")?;
     let length = head.to_ascii_lowercase();
     let length: usize = length.split_once("content-length: ")?.1.lines().next()?.parse().ok()?;
     (head.starts_with("HTTP/1.1 200") && body.len() == length).then(|| body.to_owned())
 }
 
 /// The sinks that violate the accounting invariant: in = out + in flight, with nothing unaccounted.
-pub fn faults(metrics: &str) -> Vec<String> {
+pub fn imbalances(metrics: &str) -> Vec<String> {
     let mut sinks: BTreeMap<&str, [f64; 3]> = BTreeMap::new();
     for line in metrics.lines().filter(|line| !line.starts_with('#')) {
         let Some((name, rest)) = line.split_once('{') else { continue };
@@ -64,13 +64,13 @@ impl Scraper {
     /// Starts scraping. The process may start later.
     pub fn start() -> Scraper {
         let (port, done) = (port(), Arc::new(AtomicBool::new(false)));
-        let ends = done.clone();
+        let stop = done.clone();
         let thread = std::thread::spawn(move || {
             let (mut scrapes, mut wrong) = (0, Vec::new());
-            while !ends.load(Ordering::Relaxed) {
+            while !stop.load(Ordering::Relaxed) {
                 if let Some(text) = get(port, "/metrics") {
                     scrapes += usize::from(text.contains("\nmcpp_pipeline_unaccounted_events{"));
-                    wrong.extend(faults(&text));
+                    wrong.extend(imbalances(&text));
                 }
                 std::thread::sleep(Duration::from_millis(5));
             }
@@ -91,7 +91,7 @@ impl Scraper {
 
     /// Stops, and asserts that there was at least one scrape and that all of them balanced.
     #[track_caller]
-    pub fn adds_up(mut self) {
+    pub fn assert_balanced(mut self) {
         self.done.store(true, Ordering::Relaxed);
         let (scrapes, wrong) = self.thread.take().unwrap().join().unwrap();
         println!("{scrapes} scrapes");

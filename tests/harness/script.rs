@@ -8,7 +8,7 @@ use mcpp::checkpoint::snapshot::SavedPartition;
 use mcpp::config::{Diags, Settings};
 use mcpp::engine::{self, RunOutcome};
 use mcpp::event::{BoxFuture, FlushReason, Identity, PartitionId, Schema};
-use mcpp::input::decode::{LONGEST, LineDecoder, PrefixLayout};
+use mcpp::input::decode::{DEFAULT_LINE_LIMIT, LineDecoder, PrefixLayout};
 use mcpp::input::{PartitionStart, RunMode, Shutdown, Source, SourceError, SourceSender};
 use mcpp::output::delivery::DeliverySettings;
 use mcpp::output::{
@@ -25,7 +25,7 @@ pub enum Step {
     /// Sends a batch.
     Bytes(Vec<u8>),
     /// Sends an idle marker with this time, in seconds.
-    Quiet(u64),
+    Idle(u64),
 }
 
 /// Splits text into batches that end after the given line indices.
@@ -66,7 +66,7 @@ impl Source for Script {
 
     fn run(
         self: Box<Self>,
-        emit: SourceSender,
+        sender: SourceSender,
         _mode: RunMode,
         _shutdown: Shutdown,
     ) -> BoxFuture<'static, Result<(), SourceError>> {
@@ -74,43 +74,43 @@ impl Source for Script {
             let mut open = Vec::new();
             for (number, steps) in self.partitions.into_iter().enumerate() {
                 let key = format!("script/{number}");
-                let saved = emit.resume(&key);
-                let (step, offset, seq) = place(saved.as_ref());
+                let saved = sender.resume(&key);
+                let (step, offset, seq) = resume_point(saved.as_ref());
                 let opened = PartitionStart {
-                    decoder: Arc::new(LineDecoder::new(PrefixLayout::default(), LONGEST)),
+                    decoder: Arc::new(LineDecoder::new(PrefixLayout::default(), DEFAULT_LINE_LIMIT)),
                     saved,
                     seq,
                     start: json!({ "step": 0, "offset": 0 }),
                 };
                 let partition =
                     PartitionId { name: key.clone(), key, identity: Identity::File, origin: Arc::default() };
-                open.push((emit.open(partition, opened), steps, step, offset));
+                open.push((sender.open(partition, opened), steps, step, offset));
             }
-            emit.ready();
+            sender.ready();
             for (mut outlet, steps, first, mut offset) in open {
                 for (at, step) in steps.iter().enumerate().skip(first) {
                     let position = |offset: u64| json!({ "step": at + 1, "offset": offset });
                     match step {
                         Step::Bytes(bytes) => {
-                            let mut room = outlet.room(bytes.len()).await;
-                            room.memory.clear();
-                            room.memory.extend_from_slice(bytes);
+                            let mut permit = outlet.acquire(bytes.len()).await;
+                            permit.buffer.clear();
+                            permit.buffer.extend_from_slice(bytes);
                             let start = offset;
                             offset += bytes.len() as u64;
-                            outlet.send(room, 7, start, 0, position(offset), None);
+                            outlet.send(permit, 7, start, 0, position(offset), None);
                         }
-                        Step::Quiet(second) => {
+                        Step::Idle(second) => {
                             outlet.send_marker(
                                 *second as i64 * 1_000_000_000,
                                 position(offset),
-                                FlushReason::Clock,
+                                FlushReason::Idle,
                             );
                         }
                     }
                 }
                 if self.ends {
                     let position = json!({ "step": steps.len(), "offset": offset });
-                    outlet.send_marker(i64::MAX, position, FlushReason::Input);
+                    outlet.send_marker(i64::MAX, position, FlushReason::EndOfInput);
                 }
             }
             Ok(())
@@ -118,7 +118,7 @@ impl Source for Script {
     }
 }
 
-fn place(saved: Option<&SavedPartition>) -> (usize, u64, u64) {
+fn resume_point(saved: Option<&SavedPartition>) -> (usize, u64, u64) {
     let Some(saved) = saved else { return (0, 0, 0) };
     let number = |key: &str| saved.position[key].as_u64().unwrap_or(0);
     (number("step") as usize, number("offset"), saved.seq)
@@ -126,7 +126,7 @@ fn place(saved: Option<&SavedPartition>) -> (usize, u64, u64) {
 
 /// How a [`RecordingSink`] responds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Answer {
+pub enum SinkMode {
     /// Everything is stored.
     Stored,
     /// The destination is unreachable.
@@ -136,39 +136,39 @@ pub enum Answer {
 }
 
 /// A sink that records the ids and messages it receives.
-pub struct Keep {
-    answer: Answer,
-    kept: Kept,
-    asked: AtomicU64,
+pub struct RecordingSink {
+    mode: SinkMode,
+    recorded: RecordedEvents,
+    calls: AtomicU64,
 }
 
 /// The ids and messages of a [`RecordingSink`], in arrival order.
-pub type Kept = Arc<Mutex<Vec<(String, String)>>>;
+pub type RecordedEvents = Arc<Mutex<Vec<(String, String)>>>;
 
 /// A branch with a recording sink.
-pub fn keep(name: &str, answer: Answer) -> (Branch, Kept) {
-    let kept = Kept::default();
-    let sink = Keep { answer, kept: kept.clone(), asked: AtomicU64::new(0) };
+pub fn recording_branch(name: &str, mode: SinkMode) -> (Branch, RecordedEvents) {
+    let recorded = RecordedEvents::default();
+    let sink = RecordingSink { mode, recorded: recorded.clone(), calls: AtomicU64::new(0) };
     let branch = Branch {
         name: name.to_owned(),
         kind: "keep",
         stages: Vec::new(),
-        fold: None,
-        behind: Vec::new(),
+        aggregator: None,
+        downstream: Vec::new(),
         late_of: None,
         delivery: DeliverySettings::default(),
         spool: None,
         sink: AnySink::Sink(Box::new(sink)),
     };
-    (branch, kept)
+    (branch, recorded)
 }
 
 /// The recorded messages, without ids.
-pub fn messages(kept: &Kept) -> Vec<String> {
-    kept.lock().unwrap().iter().map(|(_, message)| message.clone()).collect()
+pub fn messages(recorded: &RecordedEvents) -> Vec<String> {
+    recorded.lock().unwrap().iter().map(|(_, message)| message.clone()).collect()
 }
 
-impl Sink for Keep {
+impl Sink for RecordingSink {
     fn check(&self, _: &Schema, _: &Settings<'_>, _: &mut Diags) {}
 
     fn encode(&self, event: Event<'_>, chunk: &mut Chunk) {
@@ -187,27 +187,27 @@ impl Sink for Keep {
         _: &'a ChunkOrigin,
         chunk: &'a Chunk,
     ) -> BoxFuture<'a, Result<ChunkResult, SendError>> {
-        let asked = self.asked.fetch_add(1, Ordering::Relaxed);
-        let take = |at: usize| {
+        let call = self.calls.fetch_add(1, Ordering::Relaxed);
+        let store = |at: usize| {
             let id = chunk.frames[at].id.unwrap().to_string();
-            self.kept.lock().unwrap().push((id, String::from_utf8_lossy(chunk.body(at)).into_owned()));
+            self.recorded.lock().unwrap().push((id, String::from_utf8_lossy(chunk.body(at)).into_owned()));
             FrameResult::Stored
         };
-        let verdict = |at: usize| match self.answer {
-            Answer::Mixed(bad) if String::from_utf8_lossy(chunk.body(at)).contains(bad) => {
-                FrameResult::Rejected(Rejection::because("bad"))
+        let frame_result = |at: usize| match self.mode {
+            SinkMode::Mixed(bad) if String::from_utf8_lossy(chunk.body(at)).contains(bad) => {
+                FrameResult::Rejected(Rejection::from_reason("bad"))
             }
-            Answer::Mixed(_) if at % 2 == 1 && asked.is_multiple_of(2) => FrameResult::Busy,
-            _ => take(at),
+            SinkMode::Mixed(_) if at % 2 == 1 && call.is_multiple_of(2) => FrameResult::Busy,
+            _ => store(at),
         };
-        let answer = match self.answer {
-            Answer::Down => Err(SendError::Unreachable {
+        let result = match self.mode {
+            SinkMode::Down => Err(SendError::Unreachable {
                 destination: "nowhere".to_owned(),
                 cause: std::io::ErrorKind::ConnectionRefused.into(),
             }),
-            _ => Ok(ChunkResult::Each((0..chunk.frames.len()).map(verdict).collect())),
+            _ => Ok(ChunkResult::Each((0..chunk.frames.len()).map(frame_result).collect())),
         };
-        Box::pin(std::future::ready(answer))
+        Box::pin(std::future::ready(result))
     }
 
     fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {
@@ -281,7 +281,7 @@ fn run_with(plan: Plan, data_dir: Option<&Path>, stop: &watch::Sender<bool>) -> 
 
 /// The counters of the named branch.
 #[track_caller]
-pub fn counted(outcome: &RunOutcome, branch: &str) -> Arc<mcpp::telemetry::BranchCounters> {
+pub fn branch_counters(outcome: &RunOutcome, branch: &str) -> Arc<mcpp::telemetry::BranchCounters> {
     let found = outcome.branches.iter().find(|(name, _)| name == branch);
     found.unwrap_or_else(|| panic!("no branch {branch}")).1.clone()
 }

@@ -14,39 +14,39 @@ pub enum Reply {
     /// Sends these raw bytes, including headers, then closes the connection.
     Bytes(Vec<u8>),
     /// Sends these raw bytes, then hangs.
-    Silence(Vec<u8>),
+    Hang(Vec<u8>),
 }
 
 /// A running mock container engine. Its socket is removed on drop.
-pub struct Scripted {
-    folder: tempfile::TempDir,
-    asked: Arc<Mutex<Vec<String>>>,
+pub struct MockEngine {
+    dir: tempfile::TempDir,
+    requests: Arc<Mutex<Vec<String>>>,
 }
 
-impl Scripted {
+impl MockEngine {
     /// Starts a mock that passes each request path to `handler`, with one thread per connection.
-    pub fn start(answer: impl Fn(&str) -> Reply + Send + Sync + 'static) -> Scripted {
-        let folder = tempfile::tempdir().unwrap();
-        let listener = UnixListener::bind(folder.path().join("engine.sock")).unwrap();
-        let asked = Arc::new(Mutex::new(Vec::new()));
-        let (answer, heard) = (Arc::new(answer), asked.clone());
+    pub fn start(handler: impl Fn(&str) -> Reply + Send + Sync + 'static) -> MockEngine {
+        let dir = tempfile::tempdir().unwrap();
+        let listener = UnixListener::bind(dir.path().join("engine.sock")).unwrap();
+        let requests = Arc::new(Mutex::new(Vec::new()));
+        let (handler, recorded) = (Arc::new(handler), requests.clone());
         std::thread::spawn(move || {
             for stream in listener.incoming() {
                 let Ok(stream) = stream else { return };
-                let (answer, heard) = (answer.clone(), heard.clone());
-                std::thread::spawn(move || serve(stream, &*answer, &heard));
+                let (handler, recorded) = (handler.clone(), recorded.clone());
+                std::thread::spawn(move || serve(stream, &*handler, &recorded));
             }
         });
-        Scripted { folder, asked }
+        MockEngine { dir, requests }
     }
 
     /// Starts a mock that lists `containers` and serves `/version`, `/info` and `/events`. `other` sees every path
     /// first, without the API version prefix.
-    pub fn with(
+    pub fn with_containers(
         containers: Value,
         other: impl Fn(&str) -> Option<Reply> + Send + Sync + 'static,
-    ) -> Scripted {
-        Scripted::start(move |path| {
+    ) -> MockEngine {
+        MockEngine::start(move |path| {
             let path = path.strip_prefix("/v1.41").unwrap_or(path);
             if let Some(reply) = other(path) {
                 return reply;
@@ -65,12 +65,12 @@ impl Scripted {
 
     /// Its socket.
     pub fn socket(&self) -> PathBuf {
-        self.folder.path().join("engine.sock")
+        self.dir.path().join("engine.sock")
     }
 
     /// The directory that contains the socket.
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    pub fn dir(&self) -> &Path {
+        self.dir.path()
     }
 
     /// Its address.
@@ -79,8 +79,8 @@ impl Scripted {
     }
 
     /// The paths requested so far.
-    pub fn asked(&self) -> Vec<String> {
-        self.asked.lock().unwrap().clone()
+    pub fn requests(&self) -> Vec<String> {
+        self.requests.lock().unwrap().clone()
     }
 }
 
@@ -113,11 +113,11 @@ pub fn to_bytes(status: u16, body: &Value) -> Vec<u8> {
     [head.into_bytes(), body.into_bytes()].concat()
 }
 
-fn serve(mut stream: UnixStream, answer: &dyn Fn(&str) -> Reply, asked: &Mutex<Vec<String>>) {
+fn serve(mut stream: UnixStream, handler: &dyn Fn(&str) -> Reply, requests: &Mutex<Vec<String>>) {
     while let Some(path) = read_path(&mut stream) {
-        asked.lock().unwrap().push(path.clone());
+        requests.lock().unwrap().push(path.clone());
         // Ignore client disconnects.
-        match answer(&path) {
+        match handler(&path) {
             Reply::Json(status, body) => {
                 if stream.write_all(&to_bytes(status, &body)).is_err() {
                     return;
@@ -127,7 +127,7 @@ fn serve(mut stream: UnixStream, answer: &dyn Fn(&str) -> Reply, asked: &Mutex<V
                 drop(stream.write_all(&bytes));
                 return;
             }
-            Reply::Silence(bytes) => {
+            Reply::Hang(bytes) => {
                 drop(stream.write_all(&bytes));
                 // Block until the client disconnects.
                 drop(stream.read(&mut [0]));

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use serde_json::{Value, json};
 
 use super::services::{self, unique};
-use super::{PATIENCE, wait_until};
+use super::{WAIT_TIMEOUT, wait_until};
 
 /// A client for a running server.
 #[derive(Clone, Debug)]
@@ -36,7 +36,7 @@ impl Search {
     }
 
     /// Sends a request and returns the status and body.
-    pub fn ask(&self, method: &str, path: &str, body: Option<&Value>) -> (u16, Value) {
+    pub fn request(&self, method: &str, path: &str, body: Option<&Value>) -> (u16, Value) {
         let mut command = Command::new("curl");
         command.args(["-sS", "-m", "60", "-X", method, "-w", "\n%{http_code}"]);
         if let Some(body) = body {
@@ -44,16 +44,16 @@ impl Search {
         }
         let output = command.arg(format!("{}/{path}", self.url)).output().expect("curl can be started");
         let text = String::from_utf8(output.stdout).unwrap();
-        let (answer, status) = text.rsplit_once('\n').expect("curl writes the status");
-        (status.parse().unwrap(), serde_json::from_str(answer).unwrap_or_default())
+        let (response, status) = text.rsplit_once('\n').expect("curl writes the status");
+        (status.parse().unwrap(), serde_json::from_str(response).unwrap_or_default())
     }
 
     /// Creates an index with these mappings.
     #[track_caller]
     pub fn create(&self, index: &str, properties: Value) {
         let body = json!({ "mappings": { "properties": properties } });
-        let (status, said) = self.ask("PUT", index, Some(&body));
-        assert_eq!(status, 200, "{said}");
+        let (status, response) = self.request("PUT", index, Some(&body));
+        assert_eq!(status, 200, "{response}");
     }
 
     /// All documents in the matching indices: `_index`, `_id`, `_version`, `_source`.
@@ -69,25 +69,25 @@ impl Search {
 
     /// All documents, with the given `_source` filter.
     fn search(&self, pattern: &str, source: Value) -> Vec<Value> {
-        self.ask("POST", &format!("{pattern}/_refresh"), None);
+        self.request("POST", &format!("{pattern}/_refresh"), None);
         let query = json!({
             "size": 10_000, "version": true, "sort": ["_doc"], "track_total_hits": true, "_source": source,
         });
-        let (status, answer) = self.ask("POST", &format!("{pattern}/_search"), Some(&query));
+        let (status, response) = self.request("POST", &format!("{pattern}/_search"), Some(&query));
         if status == 404 {
             return Vec::new();
         }
-        assert_eq!(status, 200, "{answer}");
-        let hits = answer["hits"]["hits"].as_array().unwrap().clone();
-        assert_eq!(answer["hits"]["total"]["value"], hits.len(), "more than one page");
+        assert_eq!(status, 200, "{response}");
+        let hits = response["hits"]["hits"].as_array().unwrap().clone();
+        assert_eq!(response["hits"]["total"]["value"], hits.len(), "more than one page");
         hits
     }
 
     /// Number of documents in the matching indices.
     pub fn count(&self, pattern: &str) -> usize {
-        self.ask("POST", &format!("{pattern}/_refresh"), None);
-        let (status, answer) = self.ask("GET", &format!("{pattern}/_count"), None);
-        if status == 200 { answer["count"].as_u64().unwrap() as usize } else { 0 }
+        self.request("POST", &format!("{pattern}/_refresh"), None);
+        let (status, response) = self.request("GET", &format!("{pattern}/_count"), None);
+        if status == 200 { response["count"].as_u64().unwrap() as usize } else { 0 }
     }
 }
 
@@ -107,16 +107,16 @@ impl Search {
 
 impl Drop for Indices<'_> {
     fn drop(&mut self) {
-        self.search.ask("DELETE", &format!("_data_stream/{}*", self.name), None);
-        self.search.ask("DELETE", &format!("{}*", self.name), None);
-        self.search.ask("DELETE", &format!("_index_template/mcpp-{}*", self.name), None);
+        self.search.request("DELETE", &format!("_data_stream/{}*", self.name), None);
+        self.search.request("DELETE", &format!("{}*", self.name), None);
+        self.search.request("DELETE", &format!("_index_template/mcpp-{}*", self.name), None);
     }
 }
 
 /// A node private to one test, which can be stopped and restarted.
 pub struct Node {
     kind: &'static str,
-    folder: PathBuf,
+    dir: PathBuf,
     port: u16,
     child: Option<Child>,
 }
@@ -127,10 +127,10 @@ impl Node {
         let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let port = free.local_addr().unwrap().port();
         drop(free);
-        let folder = std::env::temp_dir().join(unique("mcpp-test-node"));
-        std::fs::create_dir_all(&folder).unwrap();
-        let mut node = Node { kind, folder, port, child: None };
-        node.go_on();
+        let dir = std::env::temp_dir().join(unique("mcpp-test-node"));
+        std::fs::create_dir_all(&dir).unwrap();
+        let mut node = Node { kind, dir, port, child: None };
+        node.restart();
         node
     }
 
@@ -148,12 +148,12 @@ impl Node {
     }
 
     /// Starts the node with its existing data.
-    pub fn go_on(&mut self) {
+    pub fn restart(&mut self) {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/services/search-node");
-        let log = std::fs::File::options().append(true).create(true).open(self.folder.join("log")).unwrap();
+        let log = std::fs::File::options().append(true).create(true).open(self.dir.join("log")).unwrap();
         let child = Command::new(script)
             .args([self.kind, &self.port.to_string()])
-            .arg(&self.folder)
+            .arg(&self.dir)
             .env("MCPP_TEST_SEARCH_LIB", services::host("MCPP_TEST_SEARCH_LIB"))
             .stdin(Stdio::null())
             .stdout(log.try_clone().unwrap())
@@ -162,9 +162,9 @@ impl Node {
             .unwrap();
         self.child = Some(child);
         let search = self.search();
-        assert!(PATIENCE.as_secs() > 60);
+        assert!(WAIT_TIMEOUT.as_secs() > 60);
         wait_until(self.kind, || {
-            search.ask("GET", "_cluster/health?wait_for_status=yellow&timeout=1s", None).0 == 200
+            search.request("GET", "_cluster/health?wait_for_status=yellow&timeout=1s", None).0 == 200
         });
     }
 }
@@ -172,6 +172,6 @@ impl Node {
 impl Drop for Node {
     fn drop(&mut self) {
         self.stop();
-        drop(std::fs::remove_dir_all(&self.folder));
+        drop(std::fs::remove_dir_all(&self.dir));
     }
 }

@@ -13,7 +13,7 @@ pub const BUSYBOX: &str = "mcpp-test/busybox";
 pub const FASTMCP: &str = "mcpp-test/fastmcp";
 
 /// Label on every test container. `docker ps --filter label=mcpp.test` lists the leftovers of killed tests.
-const MARK: &str = "mcpp.test";
+const TEST_LABEL: &str = "mcpp.test";
 
 /// A running container engine.
 #[derive(Clone, Debug)]
@@ -67,28 +67,28 @@ impl Engine {
     }
 
     /// Runs the Docker CLI without checking its exit status.
-    pub fn call<S: AsRef<std::ffi::OsStr>>(&self, args: impl IntoIterator<Item = S>) -> Output {
+    pub fn try_cli<S: AsRef<std::ffi::OsStr>>(&self, args: impl IntoIterator<Item = S>) -> Output {
         self.client(args).output().expect("docker can be started: run tests/services/up")
     }
 
     /// Runs the Docker CLI, asserts success, and returns standard output without trailing newlines.
     #[track_caller]
-    pub fn ask<S: AsRef<std::ffi::OsStr>>(&self, args: impl IntoIterator<Item = S>) -> String {
+    pub fn cli<S: AsRef<std::ffi::OsStr>>(&self, args: impl IntoIterator<Item = S>) -> String {
         let args: Vec<_> = args.into_iter().map(|arg| arg.as_ref().to_owned()).collect();
-        let output = self.call(&args);
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "docker --host {} {args:?}: {said}", self.host);
+        let output = self.try_cli(&args);
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "docker --host {} {args:?}: {stderr}", self.host);
         String::from_utf8_lossy(&output.stdout).trim_end_matches('\n').to_owned()
     }
 
     /// A builder for a container without a network; see [`ContainerBuilder::start`].
-    pub fn container(&self, name: impl Into<String>, image: &str) -> New {
+    pub fn container(&self, name: impl Into<String>, image: &str) -> ContainerBuilder {
         let mut options = Vec::new();
         if self.podman {
             // Podman's defaults exceed the limits of test machines.
             options.extend(["--ulimit=nofile=1024:1024", "--ulimit=nproc=1024:1024"].map(str::to_owned));
         }
-        New {
+        ContainerBuilder {
             engine: self.clone(),
             name: name.into(),
             image: image.to_owned(),
@@ -101,12 +101,12 @@ impl Engine {
     }
 
     /// A busybox that runs a shell script.
-    pub fn shell(&self, name: impl Into<String>, script: &str) -> New {
+    pub fn shell(&self, name: impl Into<String>, script: &str) -> ContainerBuilder {
         self.container(name, BUSYBOX).command(["sh", "-c", script])
     }
 
     /// A container named and labelled like a platform deployment.
-    pub fn deployment(&self, template: &str, image: &str) -> New {
+    pub fn deployment(&self, template: &str, image: &str) -> ContainerBuilder {
         self.container(deployment_name(template), image)
             .label("template", template)
             .label("managed-by", "mcp-template")
@@ -134,7 +134,7 @@ fn number() -> u32 {
 
 /// A builder for a test container.
 #[derive(Clone, Debug)]
-pub struct New {
+pub struct ContainerBuilder {
     engine: Engine,
     name: String,
     image: String,
@@ -145,38 +145,38 @@ pub struct New {
     command: Vec<String>,
 }
 
-impl New {
+impl ContainerBuilder {
     /// Sets a label.
-    pub fn label(mut self, key: &str, value: &str) -> New {
+    pub fn label(mut self, key: &str, value: &str) -> ContainerBuilder {
         self.labels.insert(key.to_owned(), value.to_owned());
         self
     }
 
     /// Adds an option of `docker create`, such as `--tty` or `--log-opt=max-size=1m`.
-    pub fn option(mut self, option: impl Into<String>) -> New {
+    pub fn option(mut self, option: impl Into<String>) -> ContainerBuilder {
         self.options.push(option.into());
         self
     }
 
     /// Sets an environment variable.
-    pub fn env(self, key: &str, value: &str) -> New {
+    pub fn env(self, key: &str, value: &str) -> ContainerBuilder {
         self.option(format!("--env={key}={value}"))
     }
 
     /// Sets the network: `bridge`, or `container:ID` to share another container's.
-    pub fn network(mut self, network: impl Into<String>) -> New {
+    pub fn network(mut self, network: impl Into<String>) -> ContainerBuilder {
         self.network = network.into();
         self
     }
 
     /// Copies a file in before it starts.
-    pub fn file(mut self, from: impl Into<PathBuf>, to: &str) -> New {
+    pub fn file(mut self, from: impl Into<PathBuf>, to: &str) -> ContainerBuilder {
         self.files.push((from.into(), to.to_owned()));
         self
     }
 
     /// Sets the command.
-    pub fn command<S: Into<String>>(mut self, command: impl IntoIterator<Item = S>) -> New {
+    pub fn command<S: Into<String>>(mut self, command: impl IntoIterator<Item = S>) -> ContainerBuilder {
         self.command = command.into_iter().map(Into::into).collect();
         self
     }
@@ -186,16 +186,16 @@ impl New {
     pub fn create(self) -> Container {
         let mut args = vec!["create".to_owned(), format!("--name={}", self.name)];
         args.push(format!("--network={}", self.network));
-        args.push(format!("--label={MARK}={}", std::process::id()));
+        args.push(format!("--label={TEST_LABEL}={}", std::process::id()));
         args.extend(self.labels.iter().map(|(key, value)| format!("--label={key}={value}")));
         args.extend(self.options);
         args.push(self.image);
         args.extend(self.command);
-        let id = self.engine.ask(&args);
+        let id = self.engine.cli(&args);
         let container = Container { engine: self.engine, id, name: self.name };
         for (from, to) in &self.files {
             let from = from.to_str().expect("paths of tests are UTF-8");
-            container.engine.ask(["cp", from, &format!("{}:{to}", container.id)]);
+            container.engine.cli(["cp", from, &format!("{}:{to}", container.id)]);
         }
         container
     }
@@ -204,7 +204,7 @@ impl New {
     #[track_caller]
     pub fn start(self) -> Container {
         let container = self.create();
-        container.engine.ask(["start", &container.id]);
+        container.engine.cli(["start", &container.id]);
         container
     }
 }
@@ -233,13 +233,13 @@ impl Container {
     pub fn exec<S: AsRef<str>>(&self, command: impl IntoIterator<Item = S>) -> String {
         let mut args = vec!["exec".to_owned(), self.id.clone()];
         args.extend(command.into_iter().map(|arg| arg.as_ref().to_owned()));
-        self.engine.ask(args)
+        self.engine.cli(args)
     }
 
     /// Runs `docker inspect` with a Go template such as `{{.State.Pid}}`.
     #[track_caller]
     pub fn inspect(&self, template: &str) -> String {
-        self.engine.ask(["inspect", "--type=container", "--format", template, &self.id])
+        self.engine.cli(["inspect", "--type=container", "--format", template, &self.id])
     }
 
     /// Path of the container's log file.
@@ -254,7 +254,7 @@ impl Container {
         let mut args = vec!["logs".to_owned()];
         args.extend(options.into_iter().map(|arg| arg.as_ref().to_owned()));
         args.push(self.id.clone());
-        let output = self.engine.call(args);
+        let output = self.engine.try_cli(args);
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
         (text(output.stdout), text(output.stderr))
     }
@@ -280,25 +280,25 @@ impl Container {
     /// Waits for the container to exit and returns its exit code.
     #[track_caller]
     pub fn wait(&self) -> i32 {
-        self.engine.ask(["wait", &self.id]).parse().expect("an exit code")
+        self.engine.cli(["wait", &self.id]).parse().expect("an exit code")
     }
 
     /// Starts the created or stopped container.
     #[track_caller]
     pub fn start(&self) {
-        self.engine.ask(["start", &self.id]);
+        self.engine.cli(["start", &self.id]);
     }
 
     /// Kills the container.
     #[track_caller]
     pub fn kill(&self) {
-        self.engine.ask(["kill", &self.id]);
+        self.engine.cli(["kill", &self.id]);
     }
 
     /// Restarts the container without a grace period.
     #[track_caller]
     pub fn restart(&self) {
-        self.engine.ask(["restart", "--time=0", &self.id]);
+        self.engine.cli(["restart", "--time=0", &self.id]);
     }
 
     /// Removes it, running or not.
@@ -308,6 +308,6 @@ impl Container {
 impl Drop for Container {
     fn drop(&mut self) {
         // It may already have been removed, by `--rm` or by the test.
-        self.engine.call(["rm", "--force", "--volumes", &self.id]);
+        self.engine.try_cli(["rm", "--force", "--volumes", &self.id]);
     }
 }

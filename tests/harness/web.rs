@@ -10,7 +10,7 @@ use serde_json::Value;
 
 /// A recorded request.
 #[derive(Clone, Debug)]
-pub struct Heard {
+pub struct RecordedRequest {
     /// Arrival time.
     pub at: Instant,
     /// The method, such as `POST`.
@@ -23,7 +23,7 @@ pub struct Heard {
     pub body: Vec<u8>,
 }
 
-impl Heard {
+impl RecordedRequest {
     /// The value of a header.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
@@ -37,24 +37,24 @@ impl Heard {
 
 /// A scripted response.
 #[derive(Clone, Debug)]
-pub enum Say {
+pub enum HttpReply {
     /// Status, extra headers and body.
-    Answer(u16, Vec<(&'static str, String)>, Vec<u8>),
+    Full(u16, Vec<(&'static str, String)>, Vec<u8>),
     /// Sends these raw bytes, including headers, then closes the connection.
-    Cut(Vec<u8>),
+    Raw(Vec<u8>),
     /// Sends nothing until the client disconnects.
-    Silence,
+    Hang,
 }
 
-impl Say {
+impl HttpReply {
     /// A status without a body.
-    pub fn status(status: u16) -> Say {
-        Say::Answer(status, Vec::new(), Vec::new())
+    pub fn status(status: u16) -> HttpReply {
+        HttpReply::Full(status, Vec::new(), Vec::new())
     }
 
     /// A status with a JSON body.
-    pub fn json(status: u16, body: &Value) -> Say {
-        Say::Answer(
+    pub fn json(status: u16, body: &Value) -> HttpReply {
+        HttpReply::Full(
             status,
             vec![("Content-Type", "application/json".to_owned())],
             body.to_string().into_bytes(),
@@ -62,64 +62,64 @@ impl Say {
     }
 
     /// Makes the response end in the middle of its body.
-    pub fn cut(self) -> Say {
-        let Say::Answer(status, headers, mut body) = self else { return self };
+    pub fn truncated(self) -> HttpReply {
+        let HttpReply::Full(status, headers, mut body) = self else { return self };
         body.extend_from_slice(b"    ");
         let mut bytes = to_bytes(status, &headers, &body);
         bytes.truncate(bytes.len() - 3);
-        Say::Cut(bytes)
+        HttpReply::Raw(bytes)
     }
 }
 
 /// A running mock server. Stops accepting connections on drop.
-pub struct Web {
+pub struct MockServer {
     address: std::net::SocketAddr,
-    heard: Arc<Mutex<Vec<Heard>>>,
-    ends: Arc<AtomicBool>,
+    requests: Arc<Mutex<Vec<RecordedRequest>>>,
+    stop: Arc<AtomicBool>,
     tls: bool,
 }
 
-type Answer = dyn Fn(&Heard) -> Say + Send + Sync;
+type Handler = dyn Fn(&RecordedRequest) -> HttpReply + Send + Sync;
 
-impl Web {
+impl MockServer {
     /// Starts a server that passes each request to `handler`.
-    pub fn start(answer: impl Fn(&Heard) -> Say + Send + Sync + 'static) -> Web {
-        Web::listen(None, Arc::new(answer))
+    pub fn start(handler: impl Fn(&RecordedRequest) -> HttpReply + Send + Sync + 'static) -> MockServer {
+        MockServer::listen(None, Arc::new(handler))
     }
 
     /// Like `start`, with TLS. `config` may require client certificates.
     pub fn start_tls(
         config: Arc<rustls::ServerConfig>,
-        answer: impl Fn(&Heard) -> Say + Send + Sync + 'static,
-    ) -> Web {
-        Web::listen(Some(config), Arc::new(answer))
+        handler: impl Fn(&RecordedRequest) -> HttpReply + Send + Sync + 'static,
+    ) -> MockServer {
+        MockServer::listen(Some(config), Arc::new(handler))
     }
 
-    fn listen(tls: Option<Arc<rustls::ServerConfig>>, answer: Arc<Answer>) -> Web {
+    fn listen(tls: Option<Arc<rustls::ServerConfig>>, handler: Arc<Handler>) -> MockServer {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
-        let (heard, ends) = (Arc::new(Mutex::new(Vec::new())), Arc::new(AtomicBool::new(false)));
-        let (hears, ended, is_tls) = (heard.clone(), ends.clone(), tls.is_some());
+        let (requests, stop) = (Arc::new(Mutex::new(Vec::new())), Arc::new(AtomicBool::new(false)));
+        let (recorded, stopped, is_tls) = (requests.clone(), stop.clone(), tls.is_some());
         std::thread::spawn(move || {
             for stream in listener.incoming() {
                 let Ok(stream) = stream else { return };
-                if ended.load(Ordering::SeqCst) {
+                if stopped.load(Ordering::SeqCst) {
                     return;
                 }
-                let (answer, hears, tls) = (answer.clone(), hears.clone(), tls.clone());
+                let (handler, recorded, tls) = (handler.clone(), recorded.clone(), tls.clone());
                 std::thread::spawn(move || {
                     // Ignore client disconnects.
                     let _ = match tls {
                         Some(config) => {
                             let session = rustls::ServerConnection::new(config).unwrap();
-                            serve(rustls::StreamOwned::new(session, stream), &*answer, &hears)
+                            serve(rustls::StreamOwned::new(session, stream), &*handler, &recorded)
                         }
-                        None => serve(stream, &*answer, &hears),
+                        None => serve(stream, &*handler, &recorded),
                     };
                 });
             }
         });
-        Web { address, heard, ends, tls: is_tls }
+        MockServer { address, requests, stop, tls: is_tls }
     }
 
     /// `http://127.0.0.1:PORT`.
@@ -133,14 +133,14 @@ impl Web {
     }
 
     /// The requests received so far.
-    pub fn heard(&self) -> Vec<Heard> {
-        self.heard.lock().unwrap().clone()
+    pub fn requests(&self) -> Vec<RecordedRequest> {
+        self.requests.lock().unwrap().clone()
     }
 }
 
-impl Drop for Web {
+impl Drop for MockServer {
     fn drop(&mut self) {
-        self.ends.store(true, Ordering::SeqCst);
+        self.stop.store(true, Ordering::SeqCst);
         // Connect once to wake the accept loop.
         drop(TcpStream::connect_timeout(&self.address, Duration::from_secs(1)));
     }
@@ -154,21 +154,21 @@ fn to_bytes(status: u16, headers: &[(&str, String)], body: &[u8]) -> Vec<u8> {
     [head.as_bytes(), b"\r\n", body].concat()
 }
 
-fn serve(stream: impl Read + Write, answer: &Answer, heard: &Mutex<Vec<Heard>>) -> std::io::Result<()> {
+fn serve(stream: impl Read + Write, handler: &Handler, requests: &Mutex<Vec<RecordedRequest>>) -> std::io::Result<()> {
     let mut stream = BufReader::new(stream);
     while let Some(request) = read(&mut stream)? {
-        heard.lock().unwrap().push(request.clone());
-        match answer(&request) {
-            Say::Answer(status, headers, body) => {
+        requests.lock().unwrap().push(request.clone());
+        match handler(&request) {
+            HttpReply::Full(status, headers, body) => {
                 let body = if request.method == "HEAD" { Vec::new() } else { body };
                 stream.get_mut().write_all(&to_bytes(status, &headers, &body))?;
                 stream.get_mut().flush()?;
             }
-            Say::Cut(bytes) => {
+            HttpReply::Raw(bytes) => {
                 stream.get_mut().write_all(&bytes)?;
                 return stream.get_mut().flush();
             }
-            Say::Silence => {
+            HttpReply::Hang => {
                 return stream.read(&mut [0]).map(drop);
             }
         }
@@ -177,7 +177,7 @@ fn serve(stream: impl Read + Write, answer: &Answer, heard: &Mutex<Vec<Heard>>) 
 }
 
 /// Reads the next request on a connection.
-fn read(stream: &mut BufReader<impl Read>) -> std::io::Result<Option<Heard>> {
+fn read(stream: &mut BufReader<impl Read>) -> std::io::Result<Option<RecordedRequest>> {
     let mut line = String::new();
     if stream.read_line(&mut line)? == 0 {
         return Ok(None);
@@ -191,18 +191,18 @@ fn read(stream: &mut BufReader<impl Read>) -> std::io::Result<Option<Heard>> {
         let Some((name, value)) = line.trim_end().split_once(':') else { break };
         headers.push((name.to_ascii_lowercase(), value.trim().to_owned()));
     }
-    let mut heard = Heard { at: Instant::now(), method, path, headers, body: Vec::new() };
-    let length = heard.header("content-length").map_or(0, |text| text.parse().unwrap());
-    heard.body.resize(length, 0);
-    stream.read_exact(&mut heard.body)?;
-    heard.body = match heard.header("content-encoding") {
+    let mut request = RecordedRequest { at: Instant::now(), method, path, headers, body: Vec::new() };
+    let length = request.header("content-length").map_or(0, |text| text.parse().unwrap());
+    request.body.resize(length, 0);
+    stream.read_exact(&mut request.body)?;
+    request.body = match request.header("content-encoding") {
         Some("gzip") => {
             let mut plain = Vec::new();
-            flate2::read::GzDecoder::new(&heard.body[..]).read_to_end(&mut plain)?;
+            flate2::read::GzDecoder::new(&request.body[..]).read_to_end(&mut plain)?;
             plain
         }
-        Some("zstd") => zstd::stream::decode_all(&heard.body[..])?,
-        _ => heard.body,
+        Some("zstd") => zstd::stream::decode_all(&request.body[..])?,
+        _ => request.body,
     };
-    Ok(Some(heard))
+    Ok(Some(request))
 }

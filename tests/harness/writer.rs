@@ -29,7 +29,7 @@ pub struct Log {
     in_file: u64,
     per_file: u64,
     rotated: u64,
-    keeps: u64,
+    max_rotated: u64,
     multiline: bool,
 }
 
@@ -49,14 +49,14 @@ impl Log {
             in_file: 0,
             per_file,
             rotated: 0,
-            keeps: u64::MAX,
+            max_rotated: u64::MAX,
             multiline,
         }
     }
 
     /// Keeps at most `max_rotated` rotated files and removes older ones.
-    pub fn keeping(self, keeps: u64) -> Log {
-        Log { keeps, ..self }
+    pub fn with_max_rotated(self, max_rotated: u64) -> Log {
+        Log { max_rotated, ..self }
     }
 
     /// The name of each stream and how many lines it has.
@@ -110,10 +110,10 @@ impl Log {
 
     /// Renames `PATH` to `PATH.1`, `PATH.1` to `PATH.2`, and so on.
     pub fn rotate(&mut self) {
-        if self.rotated >= self.keeps {
-            fs::remove_file(self.rotation(self.keeps)).unwrap();
+        if self.rotated >= self.max_rotated {
+            fs::remove_file(self.rotation(self.max_rotated)).unwrap();
         }
-        for number in (1..=self.rotated.min(self.keeps.saturating_sub(1))).rev() {
+        for number in (1..=self.rotated.min(self.max_rotated.saturating_sub(1))).rev() {
             fs::rename(self.rotation(number), self.rotation(number + 1)).unwrap();
         }
         fs::rename(&self.path, self.rotation(1)).unwrap();
@@ -153,17 +153,17 @@ pub struct Writer {
 pub fn grow(mut logs: Vec<Log>, lines: u64) -> Writer {
     let stop = Arc::new(AtomicBool::new(false));
     let pause = Arc::new(AtomicBool::new(false));
-    let silent = pause.clone();
+    let paused = pause.clone();
     let rotations = Arc::new(AtomicU64::new(0));
-    let (told, counted) = (stop.clone(), rotations.clone());
+    let (stopped, rotation_count) = (stop.clone(), rotations.clone());
     let thread = std::thread::spawn(move || {
-        while !told.load(Ordering::Relaxed) {
-            if !silent.load(Ordering::Relaxed) {
+        while !stopped.load(Ordering::Relaxed) {
+            if !paused.load(Ordering::Relaxed) {
                 for log in &mut logs {
                     log.write(lines);
                 }
             }
-            counted.store(logs.iter().map(|log| log.rotated).min().unwrap_or(0), Ordering::Relaxed);
+            rotation_count.store(logs.iter().map(|log| log.rotated).min().unwrap_or(0), Ordering::Relaxed);
             std::thread::sleep(Duration::from_millis(10));
         }
         logs
@@ -178,8 +178,8 @@ impl Writer {
     }
 
     /// Pauses or resumes writing.
-    pub fn pause(&self, yes: bool) {
-        self.pause.store(yes, Ordering::Relaxed);
+    pub fn pause(&self, paused: bool) {
+        self.pause.store(paused, Ordering::Relaxed);
     }
 
     /// Stops writing and returns the logs.

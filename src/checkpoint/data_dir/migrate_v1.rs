@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use serde_json::value::RawValue;
 
 use super::{
-    CHECKPOINT, CheckpointFile, DataDirError, JOURNAL, VERSION, create_folder, failed, file_name, keep, lock,
+    CHECKPOINT_FORMAT, CheckpointFile, DataDirError, JOURNAL_HEADER, VERSION, create_private_dir, io_error, file_name, back_up, lock,
     read_document, replace,
 };
 
@@ -37,7 +37,7 @@ impl Older {
         if !is_older(&old)? {
             return Ok(None);
         }
-        create_folder(home).map_err(|cause| failed(home, cause))?;
+        create_private_dir(home).map_err(|cause| io_error(home, cause))?;
         let locked = |folder: &Path| lock(&folder.join(format!("{name}.lock")));
         let locks = [locked(dir)?, locked(home)?];
         // Somebody else may have been faster.
@@ -48,8 +48,8 @@ impl Older {
 
     /// Whether no other pipeline had its state here: what does not say whose it is belongs to this one.
     pub fn was_alone(&self) -> Result<bool, DataDirError> {
-        for entry in fs::read_dir(&self.dir).map_err(|cause| failed(&self.dir, cause))? {
-            let path = entry.map_err(|cause| failed(&self.dir, cause))?.path();
+        for entry in fs::read_dir(&self.dir).map_err(|cause| io_error(&self.dir, cause))? {
+            let path = entry.map_err(|cause| io_error(&self.dir, cause))?.path();
             let file = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             let is_others = |name: &str| name != self.name;
             if file.strip_suffix(".checkpoint.v1").is_some_and(is_others)
@@ -69,23 +69,23 @@ impl Older {
         let written = |path: &Path| fs::metadata(path).and_then(|metadata| metadata.modified()).ok();
         if written(&old) > written(&new) {
             if new.exists() {
-                keep(&new, 1)?;
+                back_up(&new, 1)?;
             }
             let cuts = at(&self.home, "cuts");
             let bytes = match fs::read(at(&self.dir, "cuts")) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => JOURNAL.as_bytes().to_vec(),
-                read => read.map_err(|cause| failed(&cuts, cause))?,
+                Err(error) if error.kind() == io::ErrorKind::NotFound => JOURNAL_HEADER.as_bytes().to_vec(),
+                read => read.map_err(|cause| io_error(&cuts, cause))?,
             };
-            replace(&cuts, &bytes).map_err(|cause| failed(&cuts, cause))?;
+            replace(&cuts, &bytes).map_err(|cause| io_error(&cuts, cause))?;
             let Some(document) = read_document(&old)? else { return Ok(()) };
             write(&new, document.saved)?;
         }
-        keep(&old, 1)?;
+        back_up(&old, 1)?;
         mark(&self.dir, &self.name)?;
         for ending in ["cuts", "lock"] {
             let path = at(&self.dir, ending);
             match fs::remove_file(&path) {
-                Err(cause) if cause.kind() != io::ErrorKind::NotFound => return Err(failed(&path, cause)),
+                Err(cause) if cause.kind() != io::ErrorKind::NotFound => return Err(io_error(&path, cause)),
                 _ => {}
             }
         }
@@ -103,9 +103,9 @@ pub fn mark(dir: &Path, pipeline: &str) -> Result<(), DataDirError> {
     if read_document(&path)?.is_some_and(|document| document.version == VERSION) {
         return Ok(());
     }
-    create_folder(dir).map_err(|cause| failed(dir, cause))?;
+    create_private_dir(dir).map_err(|cause| io_error(dir, cause))?;
     let text = format!("in the folder {}", file_name(pipeline));
-    write(&path, serde_json::value::to_raw_value(&text).map_err(|cause| failed(&path, cause.into()))?)
+    write(&path, serde_json::value::to_raw_value(&text).map_err(|cause| io_error(&path, cause.into()))?)
 }
 
 fn is_older(checkpoint: &Path) -> Result<bool, DataDirError> {
@@ -113,7 +113,7 @@ fn is_older(checkpoint: &Path) -> Result<bool, DataDirError> {
 }
 
 fn write(path: &Path, saved: Box<RawValue>) -> Result<(), DataDirError> {
-    let document = CheckpointFile { format: CHECKPOINT.to_owned(), version: VERSION, saved };
-    let bytes = serde_json::to_vec(&document).map_err(|cause| failed(path, cause.into()))?;
-    replace(path, &bytes).map_err(|cause| failed(path, cause))
+    let document = CheckpointFile { format: CHECKPOINT_FORMAT.to_owned(), version: VERSION, saved };
+    let bytes = serde_json::to_vec(&document).map_err(|cause| io_error(path, cause.into()))?;
+    replace(path, &bytes).map_err(|cause| io_error(path, cause))
 }

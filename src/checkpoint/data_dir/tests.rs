@@ -1,7 +1,7 @@
 use super::*;
 use crate::checkpoint::snapshot::SavedPartition;
 
-fn cut(number: u64) -> FlushRecord {
+fn flush_record(number: u64) -> FlushRecord {
     FlushRecord { number, seq: number * 10, now: 7, end: 0 }
 }
 
@@ -19,8 +19,8 @@ fn flush_records_are_kept_until_the_saved_position_passes_them() {
     let dir = tempfile::tempdir().unwrap();
     let (mut store, first) = DataDir::open(dir.path(), "x").unwrap();
     assert_eq!(first, Checkpoint::default());
-    store.append_cuts("p", &[cut(1), cut(2)]).unwrap();
-    store.append_cuts("q", &[cut(1)]).unwrap();
+    store.append_flushes("p", &[flush_record(1), flush_record(2)]).unwrap();
+    store.append_flushes("q", &[flush_record(1)]).unwrap();
     store.write(&saved(1)).unwrap();
     drop(store);
     let (mut store, found) = DataDir::open(dir.path(), "x").unwrap();
@@ -30,8 +30,8 @@ fn flush_records_are_kept_until_the_saved_position_passes_them() {
     let mut all = saved(2);
     all.partitions.insert("q".to_owned(), SavedPartition { cut: 1, ..SavedPartition::default() });
     store.write(&all).unwrap();
-    assert_eq!(fs::read_to_string(dir.path().join("x.cuts")).unwrap(), JOURNAL);
-    store.append_cuts("p", &[cut(3)]).unwrap();
+    assert_eq!(fs::read_to_string(dir.path().join("x.cuts")).unwrap(), JOURNAL_HEADER);
+    store.append_flushes("p", &[flush_record(3)]).unwrap();
     drop(store);
     let (_, found) = DataDir::open(dir.path(), "x").unwrap();
     assert_eq!((numbers(&found, "p"), numbers(&found, "q")), (vec![3], vec![]));
@@ -41,10 +41,10 @@ fn flush_records_are_kept_until_the_saved_position_passes_them() {
 fn flush_records_of_a_partition_can_be_removed() {
     let dir = tempfile::tempdir().unwrap();
     let (mut store, _) = DataDir::open(dir.path(), "x").unwrap();
-    store.append_cuts("p", &[cut(1), cut(2)]).unwrap();
-    store.append_cuts("q", &[cut(1)]).unwrap();
-    store.forget_cuts("p").unwrap();
-    store.append_cuts("p", &[cut(1)]).unwrap();
+    store.append_flushes("p", &[flush_record(1), flush_record(2)]).unwrap();
+    store.append_flushes("q", &[flush_record(1)]).unwrap();
+    store.remove_flushes("p").unwrap();
+    store.append_flushes("p", &[flush_record(1)]).unwrap();
     drop(store);
     let (_, found) = DataDir::open(dir.path(), "x").unwrap();
     assert_eq!((numbers(&found, "p"), numbers(&found, "q")), (vec![1], vec![1]));
@@ -54,12 +54,12 @@ fn flush_records_of_a_partition_can_be_removed() {
 fn torn_journal_entry_is_truncated() {
     let dir = tempfile::tempdir().unwrap();
     let (mut store, _) = DataDir::open(dir.path(), "x").unwrap();
-    store.append_cuts("p", &[cut(1)]).unwrap();
+    store.append_flushes("p", &[flush_record(1)]).unwrap();
     store.journal.write_all(b"{\"partition\":\"p\",\"num").unwrap();
     drop(store);
     let (mut store, found) = DataDir::open(dir.path(), "x").unwrap();
     assert_eq!(numbers(&found, "p"), [1]);
-    store.append_cuts("p", &[cut(2)]).unwrap();
+    store.append_flushes("p", &[flush_record(2)]).unwrap();
     drop(store);
     assert_eq!(numbers(&DataDir::open(dir.path(), "x").unwrap().1, "p"), [1, 2]);
 }
@@ -106,7 +106,7 @@ fn inspecting_a_running_pipeline_does_not_block_it() {
     let look = File::open(dir.path().join("x.lock")).unwrap();
     look.try_lock_shared().unwrap();
     let looks = std::thread::spawn(move || {
-        std::thread::sleep(LOOK);
+        std::thread::sleep(LOCK_RETRY_DELAY);
         drop(look);
     });
     DataDir::open(dir.path(), "x").unwrap();

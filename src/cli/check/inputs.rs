@@ -27,10 +27,10 @@ use crate::sources::container_files::ContainerFilesSettings;
 use crate::sources::file::FileSettings;
 
 /// Time limit for matching patterns (`/**/*.log` may walk a whole disk) and for querying a local container engine.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Maximum number of directory entries compared with a misspelt name.
-const COMPARED: usize = 1000;
+const MAX_CANDIDATES: usize = 1000;
 
 /// Paths and patterns of a source, one of which must match a file.
 struct InputPatterns {
@@ -38,18 +38,18 @@ struct InputPatterns {
     range: Range<usize>,
     paths: Vec<PathBuf>,
     /// The paths as written, if they contain a `${VAR}`. No part of the variable's value may be printed.
-    hidden: Option<String>,
+    unexpanded: Option<String>,
 }
 
 /// Warns about sources that match no file or container. With `connect`, also queries remote container engines.
 pub(super) fn add_warnings(checked: &mut CheckedPipeline, connect: bool) {
     let Some(plan) = &checked.plan else { return };
-    let entries = entries(&checked.report);
-    let files = entries.iter().flat_map(|entry| files_of(entry, &checked.report));
+    let entries = source_components(&checked.report);
+    let files = entries.iter().flat_map(|entry| input_patterns(entry, &checked.report));
     let mut found: Vec<Finding> = files.filter_map(|files| files.to_finding()).collect();
     for planned in &plan.sources {
         let Some(entry) = entries.iter().find(|entry| entry.name == planned.name) else { continue };
-        found.extend(containers_of(planned, entry.place.clone(), connect));
+        found.extend(container_warning(planned, entry.location.clone(), connect));
     }
     let report = &mut checked.report;
     for finding in &mut found {
@@ -60,33 +60,33 @@ pub(super) fn add_warnings(checked: &mut CheckedPipeline, connect: bool) {
 }
 
 /// For each source whose paths are all inaccessible, returns its name and the first missing or unreadable directory.
-pub(in crate::cli) fn obstacles(checked: &CheckedPipeline) -> Vec<(String, String)> {
-    let entries = entries(&checked.report);
-    let files = entries.iter().flat_map(|entry| files_of(entry, &checked.report));
-    files.filter_map(|files| Some((files.source.clone(), files.obstacle()?))).collect()
+pub(in crate::cli) fn path_problems(checked: &CheckedPipeline) -> Vec<(String, String)> {
+    let entries = source_components(&checked.report);
+    let files = entries.iter().flat_map(|entry| input_patterns(entry, &checked.report));
+    files.filter_map(|files| Some((files.source.clone(), files.problem()?))).collect()
 }
 
 /// Returns the sources of a valid pipeline file, with their settings and locations.
-fn entries(report: &Report) -> Vec<Component> {
+fn source_components(report: &Report) -> Vec<Component> {
     let Some(file) = report.files.all().first() else { return Vec::new() };
     // The file's diagnostics have already been reported.
     let (mut diags, mut secrets) = (Diags::default(), Secrets::default());
     let Some(mut root) = document::parse(&file.text, file.start, &mut diags) else { return Vec::new() };
-    expand(&mut root, &file.folder, CheckOptions::default().variables, &mut secrets, &mut diags);
+    expand(&mut root, &file.dir, CheckOptions::default().variables, &mut secrets, &mut diags);
     let walker = Validator { files: &report.files, secrets: &secrets };
-    pipeline_file::PipelineReader { walker, kinds: &kinds() }.read(root, &file.folder, &mut diags).sources
+    pipeline_file::PipelineReader { validator: walker, kinds: &kinds() }.read(root, &file.dir, &mut diags).sources
 }
 
-fn files_of(entry: &Component, report: &Report) -> Vec<InputPatterns> {
+fn input_patterns(entry: &Component, report: &Report) -> Vec<InputPatterns> {
     let settings = entry.settings();
     let files = |range: Range<usize>, written: Range<usize>, paths: &[String]| {
         let full = |path: &String| {
-            let path = settings.folder.join(path);
+            let path = settings.dir.join(path);
             std::path::absolute(&path).unwrap_or(path)
         };
         let written = report.files.source(&written);
         let hidden = written.contains("${").then(|| written.trim_matches(['"', '\'']).to_owned());
-        InputPatterns { source: entry.name.clone(), range, paths: paths.iter().map(full).collect(), hidden }
+        InputPatterns { source: entry.name.clone(), range, paths: paths.iter().map(full).collect(), unexpanded: hidden }
     };
     match KINDS[entry.kind].name {
         "file" => {
@@ -98,7 +98,7 @@ fn files_of(entry: &Component, report: &Report) -> Vec<InputPatterns> {
         // The patterns cover several container engines, so one match is enough.
         "container_files" => {
             let Ok(ContainerFilesSettings { paths, .. }) = settings.decode() else { return Vec::new() };
-            vec![files(entry.place.clone(), settings.range_at(&["paths"]), &paths)]
+            vec![files(entry.location.clone(), settings.range_at(&["paths"]), &paths)]
         }
         _ => Vec::new(),
     }
@@ -106,7 +106,7 @@ fn files_of(entry: &Component, report: &Report) -> Vec<InputPatterns> {
 
 impl InputPatterns {
     fn to_finding(&self) -> Option<Finding> {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         let mut unreadable = None;
         if self.paths.iter().any(|path| matches(path, until, &mut unreadable)) {
             return None;
@@ -114,44 +114,44 @@ impl InputPatterns {
         let unreadable = || unreadable.map(|folder| self.describe(&PathProblem::Unreadable(folder)));
         Some(Finding {
             severity: Severity::Warning,
-            message: format!("no file matches {}", self.written()),
+            message: format!("no file matches {}", self.display_paths()),
             range: self.range.clone(),
-            label: self.obstacle().or_else(unreadable).unwrap_or_else(|| "no such file".to_owned()),
+            label: self.problem().or_else(unreadable).unwrap_or_else(|| "no such file".to_owned()),
             help: Some(self.help()),
         })
     }
 
     /// Formats the paths for messages.
-    fn written(&self) -> String {
-        let all = || self.paths.iter().map(|path| shown(path)).collect::<Vec<_>>().join(", ");
-        self.hidden.clone().unwrap_or_else(all)
+    fn display_paths(&self) -> String {
+        let all = || self.paths.iter().map(|path| display_path(path)).collect::<Vec<_>>().join(", ");
+        self.unexpanded.clone().unwrap_or_else(all)
     }
 
     /// Describes the directory problems, if every path has one.
-    fn obstacle(&self) -> Option<String> {
-        let all: Option<Vec<PathProblem>> = self.paths.iter().map(|path| obstacle(path)).collect();
+    fn problem(&self) -> Option<String> {
+        let all: Option<Vec<PathProblem>> = self.paths.iter().map(|path| path_problem(path)).collect();
         let all: Vec<String> = all?.iter().map(|obstacle| self.describe(obstacle)).collect();
         (!all.is_empty()).then(|| all.join("; "))
     }
 
-    fn describe(&self, obstacle: &PathProblem) -> String {
-        let folder = |path: &Path| match &self.hidden {
+    fn describe(&self, problem: &PathProblem) -> String {
+        let folder = |path: &Path| match &self.unexpanded {
             Some(written) => format!("a directory in {written}"),
-            None => format!("the directory {}", shown(path)),
+            None => format!("the directory {}", display_path(path)),
         };
-        match obstacle {
+        match problem {
             PathProblem::Missing(path) => format!("{} does not exist", folder(path)),
             PathProblem::Unreadable(path) => format!("{} cannot be read: permission denied", folder(path)),
-            PathProblem::NoFolder(path) => format!("{} is a file", folder(path)),
+            PathProblem::NotADirectory(path) => format!("{} is a file", folder(path)),
         }
     }
 
     fn help(&self) -> String {
-        if let ([path], None) = (&self.paths[..], &self.hidden) {
+        if let ([path], None) = (&self.paths[..], &self.unexpanded) {
             if path.is_dir() {
-                return format!("use `{}/*` for the files in that directory", shown(path).trim_end_matches('/'));
+                return format!("use `{}/*` for the files in that directory", display_path(path).trim_end_matches('/'));
             }
-            if let Some(near) = similar(path) {
+            if let Some(near) = similar_name(path) {
                 return format!("did you mean `{near}`?");
             }
         }
@@ -164,11 +164,11 @@ impl InputPatterns {
 enum PathProblem {
     Missing(PathBuf),
     Unreadable(PathBuf),
-    NoFolder(PathBuf),
+    NotADirectory(PathBuf),
 }
 
 /// Whether a path or pattern matches a file. A timeout counts as a match.
-fn matches(path: &Path, until: Instant, unreadable: &mut Option<PathBuf>) -> bool {
+fn matches(path: &Path, deadline: Instant, unreadable: &mut Option<PathBuf>) -> bool {
     // A name with glob characters is taken literally if that file exists.
     if path.is_file() {
         return true;
@@ -185,7 +185,7 @@ fn matches(path: &Path, until: Instant, unreadable: &mut Option<PathBuf>) -> boo
             Ok(_) => {}
             Err(error) => drop(unreadable.get_or_insert_with(|| error.path().to_owned())),
         }
-        if Instant::now() >= until {
+        if Instant::now() >= deadline {
             return true;
         }
     }
@@ -197,7 +197,7 @@ fn is_pattern(part: &Path) -> bool {
 }
 
 /// Finds the first missing or unreadable ancestor directory of a path or pattern. Stops at the first wildcard.
-fn obstacle(path: &Path) -> Option<PathProblem> {
+fn path_problem(path: &Path) -> Option<PathProblem> {
     let mut folder = PathBuf::new();
     for part in path.components() {
         let part = Path::new(part.as_os_str());
@@ -207,7 +207,7 @@ fn obstacle(path: &Path) -> Option<PathProblem> {
             return fs::read_dir(&folder).is_err_and(denied).then_some(PathProblem::Unreadable(folder));
         }
         match fs::metadata(&next) {
-            Ok(there) if next != path && !there.is_dir() => return Some(PathProblem::NoFolder(next)),
+            Ok(metadata) if next != path && !metadata.is_dir() => return Some(PathProblem::NotADirectory(next)),
             Ok(_) => {}
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 return (next != path).then_some(PathProblem::Missing(next));
@@ -220,26 +220,26 @@ fn obstacle(path: &Path) -> Option<PathProblem> {
 }
 
 /// Finds a similarly named sibling of a missing file; the name is sanitised for the terminal.
-pub(super) fn similar(path: &Path) -> Option<String> {
+pub(super) fn similar_name(path: &Path) -> Option<String> {
     let name = path.file_name()?.to_str().filter(|name| !is_pattern(Path::new(name)))?;
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let entries = fs::read_dir(folder).ok()?.flatten().take(COMPARED);
+    let entries = fs::read_dir(folder).ok()?.flatten().take(MAX_CANDIDATES);
     let names: Vec<String> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
-    suggest::near_miss(name, names.iter().map(String::as_str)).map(|near| shown(Path::new(near)))
+    suggest::near_miss(name, names.iter().map(String::as_str)).map(|near| display_path(Path::new(near)))
 }
 
 /// Sanitises a path for the terminal.
-fn shown(path: &Path) -> String {
+fn display_path(path: &Path) -> String {
     clean(path.to_string_lossy().as_bytes(), true).replace('\n', "␤")
 }
 
 /// Returns a warning if a container source matches nothing or its container engine is unreachable.
-fn containers_of(planned: &PlannedSource, range: Range<usize>, connect: bool) -> Option<Finding> {
+fn container_warning(planned: &PlannedSource, range: Range<usize>, connect: bool) -> Option<Finding> {
     let (wanted, selection) = planned.source.containers()?;
-    let around = Environment::here();
-    let (_, places) = discovery::places(wanted, &around);
-    let is_here = places.iter().all(|place| matches!(place, Ok(Address::Unix(_)) | Err(_)));
-    if !is_here && !connect {
+    let environment = Environment::current();
+    let (_, addresses) = discovery::candidates(wanted, &environment);
+    let is_local = addresses.iter().all(|place| matches!(place, Ok(Address::Unix(_)) | Err(_)));
+    if !is_local && !connect {
         return None;
     }
     let warning = |message: String, label: &str, help: Option<String>| {
@@ -252,17 +252,17 @@ fn containers_of(planned: &PlannedSource, range: Range<usize>, connect: bool) ->
         })
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
-    let asked = runtime.block_on(async {
-        let ask = async {
-            let client = discovery::find(wanted, &around).await.map_err(|error| error.to_string())?;
+    let response = runtime.block_on(async {
+        let request = async {
+            let client = discovery::find(wanted, &environment).await.map_err(|error| error.to_string())?;
             client.containers(false).await.map_err(|error| error.to_string())
         };
         match connect {
-            true => ask.await,
-            false => tokio::time::timeout(PATIENCE, ask).await.unwrap_or_else(|_| Err(String::new())),
+            true => request.await,
+            false => tokio::time::timeout(TIMEOUT, request).await.unwrap_or_else(|_| Err(String::new())),
         }
     });
-    match asked {
+    match response {
         Ok(all) => {
             let unmatched = selection.unmatched(&all)?;
             let help = "`mcpp run` waits for matching containers to appear";
@@ -295,12 +295,12 @@ mod tests {
             ("logs/*/a/b.log", None),
             ("log/a/*.log", Some(PathProblem::Missing(at("log")))),
             ("logs/a/b/x.log", Some(PathProblem::Missing(at("logs/a")))),
-            ("logs/server.log/x*", Some(PathProblem::NoFolder(at("logs/server.log")))),
+            ("logs/server.log/x*", Some(PathProblem::NotADirectory(at("logs/server.log")))),
         ] {
-            assert_eq!(obstacle(&root.join(path)), expected, "{path}");
+            assert_eq!(path_problem(&root.join(path)), expected, "{path}");
         }
-        assert_eq!(similar(&root.join("logs/sever.log")).as_deref(), Some("server.log"));
-        assert_eq!(similar(&root.join("logs/other.txt")), None);
+        assert_eq!(similar_name(&root.join("logs/sever.log")).as_deref(), Some("server.log"));
+        assert_eq!(similar_name(&root.join("logs/other.txt")), None);
     }
 
     #[test]
@@ -309,7 +309,7 @@ mod tests {
         fs::create_dir(dir.path().join("a")).unwrap();
         let pattern = dir.path().join("*");
         let mut unreadable = None;
-        assert!(!matches(&pattern, Instant::now() + PATIENCE, &mut unreadable));
+        assert!(!matches(&pattern, Instant::now() + TIMEOUT, &mut unreadable));
         assert!(matches(&pattern, Instant::now(), &mut unreadable));
     }
 }

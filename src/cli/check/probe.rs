@@ -12,35 +12,35 @@ use crate::plan::Branch;
 use crate::telemetry::error_chain;
 
 /// Timeout per sink.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The result of probing one sink.
 pub(super) struct ProbeResult {
     name: String,
     kind: &'static str,
     /// A description of the destination, or the error.
-    said: Result<String, String>,
+    result: Result<String, String>,
 }
 
 impl ProbeResult {
     pub(super) fn failed(&self) -> bool {
-        self.said.is_err()
+        self.result.is_err()
     }
 
     /// Formats the result as one line.
     pub(super) fn to_text(&self) -> String {
         let (name, kind) = (&self.name, self.kind);
-        match &self.said {
-            Ok(said) => format!("  {name} ({kind}): {said}\n"),
+        match &self.result {
+            Ok(description) => format!("  {name} ({kind}): {description}\n"),
             Err(reason) => format!("  {name} ({kind}) fails: {reason}\n"),
         }
     }
 
     pub(super) fn to_json(&self) -> Value {
-        let (said, error) = (self.said.as_ref().ok(), self.said.as_ref().err());
+        let (description, error) = (self.result.as_ref().ok(), self.result.as_ref().err());
         let mut entry = json!({ "sink": self.name, "kind": self.kind, "ok": error.is_none() });
-        if let Some(said) = said {
-            entry["said"] = json!(said);
+        if let Some(description) = description {
+            entry["said"] = json!(description);
         }
         if let Some(error) = error {
             entry["error"] = json!(error);
@@ -52,24 +52,24 @@ impl ProbeResult {
 /// Probes all network sinks concurrently. Results are in file order.
 pub(super) fn probe(branches: &[Branch]) -> std::io::Result<Vec<ProbeResult>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let asked = branches.iter().filter_map(|branch| match &branch.sink {
-        AnySink::Remote(remote) => Some(async move {
-            let said = ask(remote.as_ref()).await;
-            ProbeResult { name: branch.name.clone(), kind: branch.kind, said }
+    let probes = branches.iter().filter_map(|branch| match &branch.sink {
+        AnySink::Network(remote) => Some(async move {
+            let result = probe_sink(remote.as_ref()).await;
+            ProbeResult { name: branch.name.clone(), kind: branch.kind, result }
         }),
         _ => None,
     });
-    Ok(runtime.block_on(futures_util::future::join_all(asked)))
+    Ok(runtime.block_on(futures_util::future::join_all(probes)))
 }
 
-async fn ask(remote: &dyn NetworkSink) -> Result<String, String> {
-    remote.open().map_err(|error| error_chain(&error))?;
-    let answer = tokio::time::timeout(PATIENCE, remote.probe()).await;
-    let answer = answer.unwrap_or_else(|_| {
-        let reason = format!("no response within {PATIENCE:?}");
+async fn probe_sink(sink: &dyn NetworkSink) -> Result<String, String> {
+    sink.open().map_err(|error| error_chain(&error))?;
+    let response = tokio::time::timeout(TIMEOUT, sink.probe()).await;
+    let response = response.unwrap_or_else(|_| {
+        let reason = format!("no response within {TIMEOUT:?}");
         Err(crate::output::network_sink::RequestError::Later { reason, after: None })
     });
-    let said = answer.map_err(|trouble| trouble.to_string());
-    remote.close().await;
-    said
+    let result = response.map_err(|error| error.to_string());
+    sink.close().await;
+    result
 }

@@ -43,7 +43,7 @@ pub(in crate::cli) fn percent(value: f64) -> String {
 }
 
 /// Formats a duration with its two largest units: `3d 4h`.
-pub(in crate::cli) fn span(time: Nanos) -> String {
+pub(in crate::cli) fn duration(time: Nanos) -> String {
     let seconds = time.max(0) / SECOND;
     let (days, hours, minutes) = (seconds / 86_400, seconds / 3_600 % 24, seconds / 60 % 60);
     match (days, hours, minutes) {
@@ -65,7 +65,7 @@ pub(in crate::cli) fn level(level: HealthLevel) -> &'static str {
 }
 
 /// Returns a traffic-light icon for a deployment's resource usage.
-pub(in crate::cli) fn light(sample: UsageSample, limits: &Thresholds) -> &'static str {
+pub(in crate::cli) fn usage_icon(sample: UsageSample, limits: &Thresholds) -> &'static str {
     let over = |cpu: f64, memory: f64| {
         sample.cpu.is_some_and(|share| share > cpu) || sample.memory.is_some_and(|share| share > memory)
     };
@@ -82,10 +82,10 @@ pub(in crate::cli) fn light(sample: UsageSample, limits: &Thresholds) -> &'stati
 /// Formats ports as `HOST->CONTAINER`, published ports first, without duplicates.
 pub(in crate::cli) fn ports(ports: &[Port]) -> String {
     let mut texts: Vec<String> = Vec::new();
-    let open = ports.iter().filter_map(|port| Some((port, port.outside.as_ref()?.1)));
-    let open = open.map(|(port, outside)| format!("{outside}->{}{}", port.inside, protocol(port)));
-    let closed = ports.iter().filter(|port| port.outside.is_none());
-    for text in open.chain(closed.map(|port| format!("{}{}", port.inside, protocol(port)))) {
+    let open = ports.iter().filter_map(|port| Some((port, port.published.as_ref()?.1)));
+    let open = open.map(|(port, outside)| format!("{outside}->{}{}", port.container_port, protocol(port)));
+    let closed = ports.iter().filter(|port| port.published.is_none());
+    for text in open.chain(closed.map(|port| format!("{}{}", port.container_port, protocol(port)))) {
         // A port is listed once for IPv4 and once for IPv6.
         if !texts.contains(&text) {
             texts.push(text);
@@ -126,16 +126,16 @@ mod tests {
 
     #[test]
     fn durations_have_two_units() {
-        let text = [-5, 0, 59, 61, 3_600, 90_061].map(|seconds| span(seconds * SECOND));
+        let text = [-5, 0, 59, 61, 3_600, 90_061].map(|seconds| duration(seconds * SECOND));
         assert_eq!(text, ["0s", "0s", "59s", "1m 1s", "1h 0m", "1d 1h"]);
     }
 
     #[test]
     fn dual_stack_port_is_listed_once() {
         let port = |inside, outside: Option<(&str, u16)>, protocol: &str| Port {
-            inside,
+            container_port: inside,
             protocol: protocol.to_owned(),
-            outside: outside.map(|(address, port)| (address.to_owned(), port)),
+            published: outside.map(|(address, port)| (address.to_owned(), port)),
         };
         let all = [
             port(9, None, "udp"),

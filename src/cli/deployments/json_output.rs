@@ -9,7 +9,7 @@
 
 use crate::event::{Nanos, SECOND, time};
 use crate::platform::deployment::{ContainerState, Deployment, HealthCheck};
-use crate::platform::health::{Health, HealthLevel, HealthSigns, Machine, Thresholds, judge, memory_limit};
+use crate::platform::health::{Health, HealthLevel, HealthInputs, Machine, Thresholds, evaluate, memory_limit};
 use crate::platform::probe::{Probe, ProbeError};
 use crate::platform::status_collector::DeploymentStatus;
 use crate::platform::{Client, deployment};
@@ -35,44 +35,44 @@ fn seconds(time: Nanos) -> i64 {
     time / SECOND
 }
 
-fn when(time: Option<Nanos>) -> Option<String> {
+fn rfc3339(time: Option<Nanos>) -> Option<String> {
     time.map(time::to_rfc3339)
 }
 
 /// Builds the `status` output for one deployment.
 pub(in crate::cli) fn nested(
-    seen: &DeploymentStatus,
+    observed: &DeploymentStatus,
     machine: Machine,
     client: &Client,
-    depth: DetailLevel,
+    detail: DetailLevel,
 ) -> OutputValue {
-    let one = &seen.deployment;
+    let one = &observed.deployment;
     let details = one.details.as_deref();
-    let usage = seen.usage.as_ref();
+    let usage = observed.usage.as_ref();
     let mut status = OutputObject::default()
-        .add("health", seen.health.level.as_str())
-        .add("state", one.state_word())
-        .maybe("uptime_seconds", seen.uptime().map(seconds))
-        .list("reasons", seen.health.reasons.iter().map(String::as_str));
-    if !depth.health_only {
+        .add("health", observed.health.level.as_str())
+        .add("state", one.state_name())
+        .maybe("uptime_seconds", observed.uptime().map(seconds))
+        .list("reasons", observed.health.reasons.iter().map(String::as_str));
+    if !detail.health_only {
         status = status
             .maybe("restarts", details.and_then(|details| details.restarts))
-            .add("restarts_lately", i64::from(seen.restarts_lately))
+            .add("restarts_lately", i64::from(observed.recent_restarts))
             .maybe("exit_code", one.exit_code.filter(|_| one.state != ContainerState::Running))
             .maybe("check", one.health.as_ref().map(HealthCheck::as_str));
     }
-    if depth.detailed {
+    if detail.detailed {
         status = status
-            .maybe("created", when(one.created))
-            .maybe("started", when(details.and_then(|details| details.started)))
-            .maybe("finished", when(details.and_then(|details| details.finished)));
+            .maybe("created", rfc3339(one.created))
+            .maybe("started", rfc3339(details.and_then(|details| details.started)))
+            .maybe("finished", rfc3339(details.and_then(|details| details.finished)));
     }
     let object = OutputObject::default()
         .add("deployment_id", one.name.as_str())
         .add("template", OutputObject::default().add("name", template(one)))
         .add("status", status)
-        .maybe("probe", seen.probe.as_ref().map(probe));
-    if depth.health_only {
+        .maybe("probe", observed.probe.as_ref().map(probe));
+    if detail.health_only {
         return object.into();
     }
     let mut container = OutputObject::default()
@@ -81,7 +81,7 @@ pub(in crate::cli) fn nested(
         .maybe("memory_usage", usage.and_then(|usage| usage.memory))
         .maybe("memory_limit", memory_limit(one, usage, machine))
         .maybe("cpu_percent", usage.and_then(|usage| usage.cpu_percent));
-    if depth.detailed {
+    if detail.detailed {
         let cpus = details.and_then(|details| details.nano_cpus).map(|nano| nano as f64 / 1e9);
         let cpus = cpus.or_else(|| usage.and_then(|usage| usage.cpus).map(f64::from));
         container = container
@@ -100,8 +100,8 @@ pub(in crate::cli) fn nested(
 }
 
 /// Builds the output for a tool probe: its result or its error.
-fn probe(answer: &Result<Probe, ProbeError>) -> OutputObject {
-    match answer {
+fn probe(result: &Result<Probe, ProbeError>) -> OutputObject {
+    match result {
         Ok(Probe { tools, took }) => {
             OutputObject::default().add("tools", *tools as i64).add("duration_ms", took.as_secs_f64() * 1e3)
         }
@@ -114,9 +114,9 @@ pub(in crate::cli) fn status(
     all: &[DeploymentStatus],
     machine: Machine,
     client: &Client,
-    depth: DetailLevel,
+    detail: DetailLevel,
 ) -> OutputValue {
-    let each = all.iter().map(|seen| nested(seen, machine, client, depth)).collect();
+    let each = all.iter().map(|seen| nested(seen, machine, client, detail)).collect();
     let count = |level: HealthLevel| all.iter().filter(|seen| seen.health.level == level).count() as i64;
     let running = all.iter().filter(|seen| seen.deployment.state == ContainerState::Running).count() as i64;
     let backend = OutputObject::default().add("status", "healthy").add("deployment_count", all.len() as i64);
@@ -138,13 +138,13 @@ pub(in crate::cli) fn status(
 
 /// Evaluates health from the container list alone, without usage samples or history.
 pub(in crate::cli) fn listed_health(deployment: &Deployment) -> Health {
-    let signs = HealthSigns { deployment, samples: &[], lately: None, tools: None, now: 0 };
-    judge(&signs, &Thresholds::default())
+    let signs = HealthInputs { deployment, samples: &[], recent: None, tools: None, now: 0 };
+    evaluate(&signs, &Thresholds::default())
 }
 
 fn flat(one: &Deployment, id: &str, health: HealthLevel, client: &Client) -> OutputObject {
     let ports = humanize::ports(&one.ports);
-    let outside = one.ports.iter().find_map(|port| port.outside.as_ref().map(|(_, port)| *port));
+    let outside = one.ports.iter().find_map(|port| port.published.as_ref().map(|(_, port)| *port));
     let transport = one.details.as_ref().and_then(|details| details.transport.as_deref());
     // Platform convention: a server without ports uses the stdio transport.
     let guessed = if one.ports.is_empty() { "stdio" } else { "http" };
@@ -154,10 +154,10 @@ fn flat(one: &Deployment, id: &str, health: HealthLevel, client: &Client) -> Out
         .add("id", id)
         .add("name", one.name.as_str())
         .add("template", template(one))
-        .add("state", one.state_word())
+        .add("state", one.state_name())
         .maybe("status", one.status.as_deref())
         .add("running", one.state == ContainerState::Running)
-        .maybe("created", when_created(one))
+        .maybe("created", format_created(one))
         .maybe("since", since)
         .maybe("image", one.image.as_deref())
         .add("ports", ports)
@@ -168,7 +168,7 @@ fn flat(one: &Deployment, id: &str, health: HealthLevel, client: &Client) -> Out
 }
 
 /// Formats the creation time like the platform: `2026-11-22 12:00:01 +0000 UTC`.
-fn when_created(one: &Deployment) -> Option<String> {
+fn format_created(one: &Deployment) -> Option<String> {
     let time = chrono::DateTime::from_timestamp(one.created?.div_euclid(SECOND), 0)?;
     Some(time.format("%Y-%m-%d %H:%M:%S +0000 UTC").to_string())
 }

@@ -35,7 +35,7 @@ impl LogPipeline {
         let checked =
             Plan::from_flags(command, &pipeline, FlagSources::default(), &plan::CheckOptions::default());
         let Some(mut plan) = checked.plan else {
-            check::show(&checked.report);
+            check::print_report(&checked.report);
             return Err(USAGE);
         };
         let replaced = plan.branches.into_iter().map(|branch| {
@@ -44,18 +44,18 @@ impl LogPipeline {
         });
         plan.branches = replaced.collect();
         let (stop, _) = watch::channel(false);
-        let (ends, ended) = oneshot::channel();
+        let (sender, ended) = oneshot::channel();
         let stopped = stop.clone();
         crate::cli::in_background(move || {
             let options = EngineOptions { once, fail_fast: once, ..EngineOptions::default() };
             // The receiver may have been dropped.
-            drop(ends.send(engine::run(plan, options, &stopped)));
+            drop(sender.send(engine::run(plan, options, &stopped)));
         });
         Ok(LogPipeline { stop, ended })
     }
 
     /// Waits until the pipeline finishes or fails. Returns `None` after a panic, which has already been reported.
-    pub(in crate::cli) async fn ended(&mut self) -> Option<Result<RunOutcome, StartError>> {
+    pub(in crate::cli) async fn wait(&mut self) -> Option<Result<RunOutcome, StartError>> {
         (&mut self.ended).await.ok()
     }
 }

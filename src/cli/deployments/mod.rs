@@ -43,14 +43,14 @@ pub(super) fn has_colour(color: ColorFlag) -> bool {
 
 /// Returns the deployments matching `targets` (all MCP deployments if empty), sorted by name. The error is an exit
 /// code.
-pub(super) async fn choose(client: &Client, targets: &[String]) -> Result<Vec<Deployment>, u8> {
+pub(super) async fn select(client: &Client, targets: &[String]) -> Result<Vec<Deployment>, u8> {
     let selection = Selection { all: targets.is_empty(), targets: targets.to_vec(), ..Selection::default() };
-    Ok(choose_by(client, &selection).await?.1)
+    Ok(select_by(client, &selection).await?.1)
 }
 
 /// Selects deployments by a full selection. Also returns the resolved selection, for matching containers that appear
 /// later.
-pub(super) async fn choose_by(
+pub(super) async fn select_by(
     client: &Client,
     selection: &Selection,
 ) -> Result<(ResolvedSelection, Vec<Deployment>), u8> {
@@ -61,22 +61,22 @@ pub(super) async fn choose_by(
         }
         FAILED
     })?;
-    let chosen = pick(all.clone(), &choice);
+    let chosen = filter_selected(all.clone(), &choice);
     if chosen.is_empty() && std::io::stderr().is_terminal() {
-        eprintln!("{}", to_hint(&all));
+        eprintln!("{}", no_deployments_hint(&all));
     }
     Ok((choice, chosen))
 }
 
 /// Returns the deployments that match the selection, sorted by name.
-pub(super) fn pick(all: Vec<Deployment>, choice: &ResolvedSelection) -> Vec<Deployment> {
-    let mut chosen: Vec<Deployment> = all.into_iter().filter(|one| choice.fits(one)).collect();
+pub(super) fn filter_selected(all: Vec<Deployment>, selection: &ResolvedSelection) -> Vec<Deployment> {
+    let mut chosen: Vec<Deployment> = all.into_iter().filter(|one| selection.matches(one)).collect();
     chosen.sort_by(|a, b| a.name.cmp(&b.name));
     chosen
 }
 
 /// Returns the hint printed if there are no MCP deployments.
-fn to_hint(all: &[Deployment]) -> String {
+fn no_deployments_hint(all: &[Deployment]) -> String {
     let others: Vec<&str> =
         all.iter().filter(|one| !is_mcp(one)).take(3).map(|one| one.name.as_str()).collect();
     let Some(first) = others.first() else { return "mcpp: no containers found".to_owned() };

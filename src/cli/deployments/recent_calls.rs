@@ -23,14 +23,14 @@ use super::super::engine_flags::EngineFlags;
 use super::log_pipeline::LogPipeline;
 
 /// How long a poll waits for the logs to be read.
-const ONE_LOOK: Duration = Duration::from_secs(4);
+const READ_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Tool calls by container and second.
 #[derive(Debug, Default)]
 pub(in crate::cli) struct RecentCalls {
     window: Nanos,
     /// Per-second buckets by container id.
-    seen: Mutex<HashMap<Box<str>, BTreeMap<i64, ToolCalls>>>,
+    by_container: Mutex<HashMap<Box<str>, BTreeMap<i64, ToolCalls>>>,
 }
 
 /// The calls of one batch: container id, second and counts.
@@ -39,42 +39,42 @@ type BatchCalls = Vec<(Box<str>, i64, ToolCalls)>;
 impl RecentCalls {
     /// Creates an empty counter with a window of `window` nanoseconds.
     pub(in crate::cli) fn new(window: Nanos) -> Arc<RecentCalls> {
-        Arc::new(RecentCalls { window, seen: Mutex::default() })
+        Arc::new(RecentCalls { window, by_container: Mutex::default() })
     }
 
     /// Returns a sink that feeds this counter.
     pub(in crate::cli) fn sink(self: &Arc<RecentCalls>) -> AnySink {
-        AnySink::Fold(Box::new(CallCounterSink(self.clone())))
+        AnySink::Summary(Box::new(CallCounterSink(self.clone())))
     }
 
     /// Returns each container's calls in the current window.
-    pub(in crate::cli) fn lately(&self) -> HashMap<String, ToolCalls> {
+    pub(in crate::cli) fn in_window(&self) -> HashMap<String, ToolCalls> {
         self.since(unix_now().saturating_sub(self.window))
     }
 
     fn add(&self, found: &mut BatchCalls) {
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut by_container = self.by_container.lock().unwrap_or_else(PoisonError::into_inner);
         for (id, second, calls) in found.drain(..) {
-            let of_it = seen.entry(id).or_default();
-            let sum = of_it.entry(second).or_default();
+            let buckets = by_container.entry(id).or_default();
+            let sum = buckets.entry(second).or_default();
             sum.calls += calls.calls;
             sum.errors += calls.errors;
             // Bound the number of buckets, whatever timestamps the log contains.
-            while of_it.len() as i64 > self.window / SECOND + 1 {
-                of_it.pop_first();
+            while buckets.len() as i64 > self.window / SECOND + 1 {
+                buckets.pop_first();
             }
         }
     }
 
     /// Drops buckets before `start` and sums the rest per container.
     fn since(&self, start: Nanos) -> HashMap<String, ToolCalls> {
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut by_container = self.by_container.lock().unwrap_or_else(PoisonError::into_inner);
         let first = start.div_euclid(SECOND);
-        let mut sums = HashMap::with_capacity(seen.len());
-        for (id, of_it) in seen.iter_mut() {
-            *of_it = of_it.split_off(&first);
+        let mut sums = HashMap::with_capacity(by_container.len());
+        for (id, buckets) in by_container.iter_mut() {
+            *buckets = buckets.split_off(&first);
             let mut sum = ToolCalls::default();
-            for calls in of_it.values() {
+            for calls in buckets.values() {
                 sum.calls += calls.calls;
                 sum.errors += calls.errors;
             }
@@ -136,7 +136,7 @@ fn time_of(row: &Row) -> Nanos {
 
 /// A pipeline that counts tool calls.
 pub(in crate::cli) struct CallPipeline {
-    tally: Arc<RecentCalls>,
+    counts: Arc<RecentCalls>,
     reader: Option<LogPipeline>,
 }
 
@@ -166,21 +166,21 @@ impl CallPipeline {
         } else {
             source.insert("all".to_owned(), json!(true));
         }
-        let tally = RecentCalls::new(window);
+        let counts = RecentCalls::new(window);
         let sinks = json!({ "calls": { "blackhole": {} } });
-        let reader = LogPipeline::start("status", source, &sinks, |_, _| tally.sink(), once);
-        CallPipeline { tally, reader: reader.ok() }
+        let reader = LogPipeline::start("status", source, &sinks, |_, _| counts.sink(), once);
+        CallPipeline { counts, reader: reader.ok() }
     }
 
     /// Waits for the final counts. Returns `None` on timeout or failure.
-    pub(in crate::cli) async fn all(mut self) -> Option<HashMap<String, ToolCalls>> {
-        self.wait().await.then(|| self.tally.lately())
+    pub(in crate::cli) async fn finish(mut self) -> Option<HashMap<String, ToolCalls>> {
+        self.wait().await.then(|| self.counts.in_window())
     }
 
     /// Waits for the pipeline to finish. Returns `false` on timeout or failure.
     async fn wait(&mut self) -> bool {
         let Some(mut reader) = self.reader.take() else { return false };
-        match tokio::time::timeout(ONE_LOOK, reader.ended()).await {
+        match tokio::time::timeout(READ_TIMEOUT, reader.wait()).await {
             Ok(ended) => matches!(ended, Some(Ok(_))),
             Err(_) => {
                 tracing::info!("counting tool calls timed out: the logs are too long");
@@ -214,12 +214,12 @@ impl CallWatcher {
     }
 
     /// Returns the current counts, or `None` if the initial read failed.
-    pub(in crate::cli) async fn lately(&mut self) -> Option<HashMap<String, ToolCalls>> {
+    pub(in crate::cli) async fn in_window(&mut self) -> Option<HashMap<String, ToolCalls>> {
         if self.first.reader.is_some() && !self.first.wait().await {
             return None;
         }
-        let mut all = self.first.tally.lately();
-        for (id, calls) in self.following.tally.lately() {
+        let mut all = self.first.counts.in_window();
+        for (id, calls) in self.following.counts.in_window() {
             // Both pipelines read the same records and neither overcounts, so take the maximum.
             let known = all.entry(id).or_default();
             known.calls = known.calls.max(calls.calls);

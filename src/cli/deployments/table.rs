@@ -60,30 +60,30 @@ impl TableCell {
 }
 
 /// Columns never shrink below this width.
-const NARROWEST: usize = 12;
+const MIN_COLUMN_WIDTH: usize = 12;
 
 /// Renders a bordered table for a terminal of `width`. The `shrinkable` columns are truncated in the middle to fit, in
 /// that order. Other columns, notably numbers, stay intact: those that do not fit move to another table below, which
 /// repeats the first column.
 pub(in crate::cli) fn framed(
-    head: &[&str],
+    header: &[&str],
     rows: &[Vec<TableCell>],
-    yielding: &[usize],
+    shrinkable: &[usize],
     width: Option<usize>,
     colours: bool,
 ) -> String {
     let widest = |at: usize| {
         let cells = rows.iter().filter_map(|row| row.get(at)).map(|cell| cell.text.width());
-        cells.fold(head[at].width(), usize::max)
+        cells.fold(header[at].width(), usize::max)
     };
-    let natural: Vec<usize> = (0..head.len()).map(widest).collect();
-    let head: Vec<TableCell> = head.iter().map(|text| TableCell::new(text)).collect();
+    let natural: Vec<usize> = (0..header.len()).map(widest).collect();
+    let header: Vec<TableCell> = header.iter().map(|text| TableCell::new(text)).collect();
     let mut out = String::new();
-    for columns in side_by_side(&natural, yielding, width) {
+    for columns in split_columns(&natural, shrinkable, width) {
         let mut widths: Vec<usize> = columns.iter().map(|at| natural[*at]).collect();
         if let Some(width) = width {
-            let yielding = yielding.iter().filter_map(|at| columns.iter().position(|column| column == at));
-            shrink(&mut widths, yielding, width.saturating_sub(frame_width(columns.len())));
+            let shrinkable = shrinkable.iter().filter_map(|at| columns.iter().position(|column| column == at));
+            shrink(&mut widths, shrinkable, width.saturating_sub(frame_width(columns.len())));
         }
         let rule = |left: &str, middle: &str, right: &str| {
             let parts: Vec<String> = widths.iter().map(|width| "─".repeat(width + 2)).collect();
@@ -91,13 +91,13 @@ pub(in crate::cli) fn framed(
         };
         let line = |cells: &[TableCell]| {
             let cells = columns.iter().zip(&widths).map(|(at, width)| {
-                let text = cut(&cells[*at].text, *width);
+                let text = truncate_middle(&cells[*at].text, *width);
                 let blank = " ".repeat(width.saturating_sub(text.width()));
                 format!("│ {}{blank} ", cells[*at].colour.paint(&text, colours))
             });
             cells.collect::<String>() + "│\n"
         };
-        out += &(rule("┌", "┬", "┐") + &line(&head) + &rule("├", "┼", "┤"));
+        out += &(rule("┌", "┬", "┐") + &line(&header) + &rule("├", "┼", "┤"));
         out.extend(rows.iter().map(|row| line(row)));
         out += &rule("└", "┴", "┘");
     }
@@ -110,11 +110,11 @@ fn frame_width(columns: usize) -> usize {
 }
 
 /// Splits the columns into tables that each fit with their shrinkable columns at minimum width.
-fn side_by_side(natural: &[usize], yielding: &[usize], width: Option<usize>) -> Vec<Vec<usize>> {
-    let least = |at: usize| if yielding.contains(&at) { natural[at].min(NARROWEST) } else { natural[at] };
+fn split_columns(natural: &[usize], shrinkable: &[usize], width: Option<usize>) -> Vec<Vec<usize>> {
+    let min_width = |at: usize| if shrinkable.contains(&at) { natural[at].min(MIN_COLUMN_WIDTH) } else { natural[at] };
     let (mut tables, mut columns) = (Vec::new(), vec![0]);
     for at in 1..natural.len() {
-        let cells: usize = columns.iter().copied().chain([at]).map(least).sum();
+        let cells: usize = columns.iter().copied().chain([at]).map(min_width).sum();
         let fits = width.is_none_or(|width| cells + frame_width(columns.len() + 1) <= width);
         if fits || columns.len() == 1 {
             columns.push(at);
@@ -127,29 +127,29 @@ fn side_by_side(natural: &[usize], yielding: &[usize], width: Option<usize>) -> 
 }
 
 /// Shrinks columns until they fit or are all at minimum width.
-fn shrink(widths: &mut [usize], yielding: impl Iterator<Item = usize>, room: usize) {
-    for at in yielding {
-        let over = widths.iter().sum::<usize>().saturating_sub(room);
-        let spare = widths[at].saturating_sub(NARROWEST);
+fn shrink(widths: &mut [usize], shrinkable: impl Iterator<Item = usize>, available: usize) {
+    for at in shrinkable {
+        let over = widths.iter().sum::<usize>().saturating_sub(available);
+        let spare = widths[at].saturating_sub(MIN_COLUMN_WIDTH);
         widths[at] -= over.min(spare);
     }
     // Even a two-column table can be too wide.
-    while widths.iter().sum::<usize>() > room {
-        let Some(widest) = widths.iter_mut().max().filter(|width| **width > NARROWEST) else { return };
+    while widths.iter().sum::<usize>() > available {
+        let Some(widest) = widths.iter_mut().max().filter(|width| **width > MIN_COLUMN_WIDTH) else { return };
         *widest -= 1;
     }
 }
 
 /// Truncates text in the middle, because names usually differ at their ends.
-fn cut(text: &str, width: usize) -> String {
+fn truncate_middle(text: &str, width: usize) -> String {
     if text.width() <= width {
         return text.to_owned();
     }
     let keep = width.saturating_sub(1);
-    let take = |chars: &mut dyn Iterator<Item = char>, room: usize| {
+    let take = |chars: &mut dyn Iterator<Item = char>, max_width: usize| {
         let mut taken = String::new();
         for c in chars {
-            if taken.width() + c.to_string().width() > room {
+            if taken.width() + c.to_string().width() > max_width {
                 break;
             }
             taken.push(c);

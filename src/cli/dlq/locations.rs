@@ -5,15 +5,15 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use super::super::run::homes;
-use super::super::{BAD_FILE, check, fail, kept_in};
+use super::super::run::pipeline_dirs;
+use super::super::{BAD_FILE, check, fail, existing_data_dir};
 use crate::engine;
 use crate::output::dead_letter::files;
 use crate::plan::{CheckOptions, CheckedPipeline, Plan};
 use crate::telemetry::error_chain;
 
 #[derive(Clone, Debug, Args)]
-pub(super) struct LetterLocation {
+pub(super) struct DataDirFlag {
     /// The data directory of `mcpp run`.
     #[arg(long, value_name = "DIR")]
     pub(super) data_dir: Option<PathBuf>,
@@ -21,50 +21,50 @@ pub(super) struct LetterLocation {
 
 /// Selects the pipelines whose dead letters are used.
 #[derive(Clone, Debug, Args)]
-pub(super) struct LetterOwner {
+pub(super) struct DlqScope {
     #[command(flatten)]
-    pub(super) place: LetterLocation,
+    pub(super) place: DataDirFlag,
     /// Limit to this pipeline, given by name or file.
     #[arg(long, value_name = "NAME|FILE")]
     pub(super) pipeline: Option<String>,
 }
 
 /// A dead-letter directory.
-pub(super) struct LetterFolder {
+pub(super) struct DlqDirectory {
     /// The owning pipeline; `None` for the shared directory of older versions.
     pub(super) pipeline: Option<String>,
     pub(super) path: PathBuf,
 }
 
-impl LetterFolder {
+impl DlqDirectory {
     /// Returns a sink's display name, prefixed with the pipeline.
     pub(super) fn name(&self, sink: &str) -> String {
         self.pipeline.iter().map(|pipeline| format!("{pipeline}/")).collect::<String>() + sink
     }
 }
 
-fn directory(place: &LetterLocation) -> Result<PathBuf, u8> {
-    kept_in(place.data_dir.as_deref())
+fn resolve_data_dir(flag: &DataDirFlag) -> Result<PathBuf, u8> {
+    existing_data_dir(flag.data_dir.as_deref())
 }
 
 /// Returns the dead-letter directory of one pipeline.
-pub(super) fn folder_of(place: &LetterLocation, pipeline: String) -> Result<LetterFolder, u8> {
-    let home = engine::home(&directory(place)?, &pipeline).map_err(|error| fail(&error_chain(&error)))?;
-    Ok(LetterFolder { pipeline: Some(pipeline), path: home.join("dead-letters") })
+pub(super) fn directory_of(flag: &DataDirFlag, pipeline: String) -> Result<DlqDirectory, u8> {
+    let home = engine::pipeline_dir(&resolve_data_dir(flag)?, &pipeline).map_err(|error| fail(&error_chain(&error)))?;
+    Ok(DlqDirectory { pipeline: Some(pipeline), path: home.join("dead-letters") })
 }
 
 /// Returns the dead-letter directory of the selected pipeline, or those of all pipelines.
-pub(super) fn folders(whose: &LetterOwner) -> Result<Vec<LetterFolder>, u8> {
-    let Some(named) = &whose.pipeline else {
-        let all = homes(&directory(&whose.place)?).into_iter();
-        let all = all.map(|(pipeline, home)| LetterFolder { pipeline, path: home.join("dead-letters") });
+pub(super) fn directories(scope: &DlqScope) -> Result<Vec<DlqDirectory>, u8> {
+    let Some(named) = &scope.pipeline else {
+        let all = pipeline_dirs(&resolve_data_dir(&scope.place)?).into_iter();
+        let all = all.map(|(pipeline, home)| DlqDirectory { pipeline, path: home.join("dead-letters") });
         return Ok(all.filter(|folder| folder.path.is_dir()).collect());
     };
     let name = match Path::new(named).is_file() {
         true => load(&[named.into()])?.first().map_or_else(|| named.clone(), |plan| plan.name.clone()),
         false => named.clone(),
     };
-    let folder = folder_of(&whose.place, name)?;
+    let folder = directory_of(&scope.place, name)?;
     if !folder.path.parent().is_some_and(Path::is_dir) {
         return Err(fail(&format!(
             "no saved data for pipeline `{}`",
@@ -81,30 +81,30 @@ pub(super) fn load(files: &[PathBuf]) -> Result<Vec<Plan>, u8> {
         BAD_FILE
     })?;
     let each = |one: CheckedPipeline| {
-        check::show(&one.report);
+        check::print_report(&one.report);
         one.plan.ok_or(BAD_FILE)
     };
     checked.into_iter().map(each).collect()
 }
 
-pub(super) fn failed(path: &Path) -> impl Fn(std::io::Error) -> u8 {
+pub(super) fn report_io_error(path: &Path) -> impl Fn(std::io::Error) -> u8 {
     move |error| fail(&format!("{}: {error}", path.display()))
 }
 
 /// Warns if a sink has no dead letters, since its name may be misspelt.
-pub(super) fn tell_of_none(folders: &[LetterFolder], sink: &str) -> Result<(), u8> {
+pub(super) fn warn_if_none(directories: &[DlqDirectory], sink: &str) -> Result<(), u8> {
     let mut others = BTreeSet::new();
-    for LetterFolder { path, .. } in folders {
-        others.extend(files::sinks(path).map_err(failed(path))?);
+    for DlqDirectory { path, .. } in directories {
+        others.extend(files::sinks(path).map_err(report_io_error(path))?);
     }
     if !others.contains(sink) {
         let others: Vec<String> = others.iter().map(|other| format!("`{other}`")).collect();
-        let there = if others.is_empty() {
+        let hint = if others.is_empty() {
             "no other sink has any".to_owned()
         } else {
             format!("sinks with dead letters: {}", others.join(", "))
         };
-        eprintln!("mcpp: no dead letters for sink `{sink}`; {there}");
+        eprintln!("mcpp: no dead letters for sink `{sink}`; {hint}");
     }
     Ok(())
 }

@@ -4,8 +4,8 @@ use crate::platform::deployment::{ContainerState, Deployment};
 
 use super::evidence::Evidence;
 use super::rules::{
-    COLUMNS, DRIVER, FormatCoverage, LINE, NOTATIONS, READABLE, SERVERS, STDIO, ServerKind, SuggestedFix,
-    UNBUFFERED, UNKNOWN,
+    COLUMNS, DRIVER, FormatCoverage, LINE, FORMATS, READABLE_DRIVERS, SERVERS, STDIO_REASONS, ServerKind, SuggestedFix,
+    UNBUFFERED, UNKNOWN_SERVER_REASONS,
 };
 
 /// Signal names, in the order used by all per-signal arrays.
@@ -19,11 +19,11 @@ pub(super) enum SignalCoverage {
         /// Number of occurrences.
         count: u64,
         /// Key of the log format; `None` if the records carry the fields of mcpp's own export.
-        notation: Option<&'static str>,
+        format: Option<&'static str>,
         /// An example line in that format.
         example: Option<&'static str>,
         /// Describes the missing part, if coverage is partial.
-        partly: Option<String>,
+        caveat: Option<String>,
     },
     /// The log lacks the signal, for this reason.
     Missing(String),
@@ -41,91 +41,91 @@ pub(super) struct Diagnosis {
 }
 
 /// Applies the rules.
-pub(super) fn examine(deployment: &Deployment, seen: &Evidence) -> Diagnosis {
+pub(super) fn diagnose(deployment: &Deployment, evidence: &Evidence) -> Diagnosis {
     let details = deployment.details.as_deref();
     let variables = details.map_or(&[][..], |details| &details.variables);
     let is_set = |name: &str| variables.iter().any(|(key, value)| key == name && !value.is_empty());
-    let server = server_of(seen, is_set);
+    let server = detect_server(evidence, is_set);
 
     let driver = details.and_then(|details| details.log_driver.as_deref());
-    let driver = driver.filter(|driver| seen.is_empty() && !READABLE.contains(driver));
+    let driver = driver.filter(|driver| evidence.is_empty() && !READABLE_DRIVERS.contains(driver));
     let signals = if let Some(driver) = driver {
         [0; 3].map(|_| {
             SignalCoverage::Missing(format!("its log driver is `{driver}`, which does not support reading"))
         })
-    } else if seen.is_empty() {
+    } else if evidence.is_empty() {
         let never = deployment.state == ContainerState::Created;
         let why = if never { "it has never run" } else { "it logged nothing in this period" };
         [0; 3].map(|_| SignalCoverage::Missing(why.to_owned()))
     } else {
-        let speaks = details.and_then(|details| details.transport.as_deref()) == Some("stdio");
-        let over_stdin = seen.counts[0] == 0 && (seen.protocol || speaks);
-        let usual = server.map_or(&UNKNOWN, |server| &server.why);
-        [0, 1, 2].map(|signal| judge(signal, seen, if over_stdin { &STDIO } else { usual }))
+        let uses_stdio = details.and_then(|details| details.transport.as_deref()) == Some("stdio");
+        let over_stdin = evidence.counts[0] == 0 && (evidence.protocol || uses_stdio);
+        let usual = server.map_or(&UNKNOWN_SERVER_REASONS, |server| &server.reasons);
+        [0, 1, 2].map(|signal| signal_coverage(signal, evidence, if over_stdin { &STDIO_REASONS } else { usual }))
     };
     if driver.is_some() {
         return Diagnosis { server, signals, fixes: vec![&DRIVER] };
     }
 
     let is_done =
-        |fix: &SuggestedFix| variables.iter().any(|(key, value)| format!("{key}={value}") == fix.lines);
-    let mut fixes = choose(server.map_or(&[&LINE], |server| server.fixes), &signals, is_done);
+        |fix: &SuggestedFix| variables.iter().any(|(key, value)| format!("{key}={value}") == fix.snippet);
+    let mut fixes = select_fixes(server.map_or(&[&LINE], |server| server.fixes), &signals, is_done);
     // Python buffers its output unless it writes to a terminal.
     let prints = signals.iter().any(|signal| match signal {
-        SignalCoverage::Shown { notation, .. } => *notation == Some("document"),
+        SignalCoverage::Shown { format: notation, .. } => *notation == Some("document"),
         SignalCoverage::Missing(_) => true,
     });
-    let holds_back = server.is_some_and(ServerKind::is_python) && !details.is_some_and(|details| details.tty);
-    if prints && holds_back && !is_set("PYTHONUNBUFFERED") {
+    let buffers_output = server.is_some_and(ServerKind::is_python) && !details.is_some_and(|details| details.tty);
+    if prints && buffers_output && !is_set("PYTHONUNBUFFERED") {
         fixes.push(&UNBUFFERED);
     }
-    if seen.wrapped && !is_set("COLUMNS") {
+    if evidence.wrapped && !is_set("COLUMNS") {
         fixes.push(&COLUMNS);
     }
     Diagnosis { server, signals, fixes }
 }
 
 /// Detects the kind of server from its log, falling back to its image's environment variables.
-fn server_of(seen: &Evidence, is_set: impl Fn(&str) -> bool) -> Option<&'static ServerKind> {
-    let prints = SERVERS.iter().enumerate().find(|(at, _)| seen.servers & (1 << at) != 0);
+fn detect_server(evidence: &Evidence, is_set: impl Fn(&str) -> bool) -> Option<&'static ServerKind> {
+    let from_log = SERVERS.iter().enumerate().find(|(at, _)| evidence.servers & (1 << at) != 0);
     // Search backwards: FastMCP precedes generic Python in the list, and an image only reveals the language.
-    let made = || SERVERS.iter().rfind(|server| server.variables.iter().any(|name| is_set(name)));
-    prints.map(|(_, server)| server).or_else(made)
+    let from_image = || SERVERS.iter().rfind(|server| server.variables.iter().any(|name| is_set(name)));
+    from_log.map(|(_, server)| server).or_else(from_image)
 }
 
-fn judge(signal: usize, seen: &Evidence, why: &[&str; 3]) -> SignalCoverage {
+fn signal_coverage(signal: usize, evidence: &Evidence, reasons: &[&str; 3]) -> SignalCoverage {
     let shows: Option<&FormatCoverage> =
-        NOTATIONS.iter().find(|shows| shows.notation.rank() == seen.notations[signal]);
-    if shows.is_none() && seen.counts[signal] == 0 {
-        return SignalCoverage::Missing(why[signal].to_owned());
+        FORMATS.iter().find(|shows| shows.format.rank() == evidence.format_ranks[signal]);
+    if shows.is_none() && evidence.counts[signal] == 0 {
+        return SignalCoverage::Missing(reasons[signal].to_owned());
     }
-    let partly = match signal {
-        0 if seen.nameless > 0 => Some(format!("{} of them without the tool's name", seen.nameless)),
-        1 => shows.and_then(|shows| shows.partly).map(str::to_owned),
+    let caveat = match signal {
+        0 if evidence.nameless > 0 => Some(format!("{} of them without the tool's name", evidence.nameless)),
+        1 => shows.and_then(|shows| shows.caveat).map(str::to_owned),
         _ => None,
     };
     SignalCoverage::Shown {
-        count: seen.counts[signal],
-        notation: shows.map(|shows| shows.key),
+        count: evidence.counts[signal],
+        format: shows.map(|shows| shows.key),
         example: shows.map(|shows| shows.examples[signal]).filter(|example| !example.is_empty()),
-        partly,
+        caveat,
     }
 }
 
 /// Selects the first fixes that together cover the missing signals, skipping redundant and already applied ones.
-fn choose(
+fn select_fixes(
     all: &[&'static SuggestedFix],
     signals: &[SignalCoverage; 3],
     is_done: impl Fn(&SuggestedFix) -> bool,
 ) -> Vec<&'static SuggestedFix> {
     let mut missing =
-        [0, 1, 2].map(|at: usize| !matches!(signals[at], SignalCoverage::Shown { partly: None, .. }));
+        [0, 1, 2].map(|at: usize| !matches!(signals[at], SignalCoverage::Shown { caveat: None, .. }));
     let mut chosen = Vec::new();
     for fix in all {
-        let helps = missing.iter().zip(fix.shows).any(|(missing, shows)| *missing && shows);
+        let helps = missing.iter().zip(fix.enables).any(|(missing, shows)| *missing && shows);
         if helps && !is_done(fix) {
             chosen.push(*fix);
-            missing.iter_mut().zip(fix.shows).for_each(|(missing, shows)| *missing &= !shows);
+            missing.iter_mut().zip(fix.enables).for_each(|(missing, shows)| *missing &= !shows);
         }
     }
     chosen

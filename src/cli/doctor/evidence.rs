@@ -26,7 +26,7 @@ pub(super) struct Evidence {
     /// Calls without a tool name.
     pub(super) nameless: u64,
     /// Rank of the log format that each signal is counted from; 255 for none.
-    pub(super) notations: [u8; 3],
+    pub(super) format_ranks: [u8; 3],
     /// Bit set of the [`SERVERS`] whose markers were found.
     pub(super) servers: u16,
     /// Whether records are line-wrapped by Rich.
@@ -41,7 +41,7 @@ impl Default for Evidence {
             records: 0,
             counts: [0; 3],
             nameless: 0,
-            notations: [u8::MAX; 3],
+            format_ranks: [u8::MAX; 3],
             servers: 0,
             wrapped: false,
             protocol: false,
@@ -55,16 +55,16 @@ impl Evidence {
         self.records == 0 && self.counts == [0; 3]
     }
 
-    fn add(&mut self, more: &Evidence) {
-        self.records += more.records;
-        self.nameless += more.nameless;
+    fn merge(&mut self, other: &Evidence) {
+        self.records += other.records;
+        self.nameless += other.nameless;
         for signal in 0..3 {
-            self.counts[signal] += more.counts[signal];
-            self.notations[signal] = self.notations[signal].min(more.notations[signal]);
+            self.counts[signal] += other.counts[signal];
+            self.format_ranks[signal] = self.format_ranks[signal].min(other.format_ranks[signal]);
         }
-        self.servers |= more.servers;
-        self.wrapped |= more.wrapped;
-        self.protocol |= more.protocol;
+        self.servers |= other.servers;
+        self.wrapped |= other.wrapped;
+        self.protocol |= other.protocol;
     }
 }
 
@@ -88,21 +88,21 @@ struct EvidenceSink {
 
 impl EvidenceSink {
     fn new(found: Arc<Mutex<EvidenceByContainer>>) -> EvidenceSink {
-        let signs =
-            SERVERS.iter().enumerate().flat_map(|(at, server)| server.signs.iter().map(move |s| (at, *s)));
-        let (servers, mut texts): (Vec<usize>, Vec<&str>) = signs.unzip();
+        let markers =
+            SERVERS.iter().enumerate().flat_map(|(at, server)| server.markers.iter().map(move |s| (at, *s)));
+        let (servers, mut texts): (Vec<usize>, Vec<&str>) = markers.unzip();
         texts.extend([WRAPPED, PROTOCOL]);
         let search = AhoCorasick::new(texts).expect("a few short patterns always compile");
         EvidenceSink { search, servers, found }
     }
 
-    fn read(&self, text: &[u8], seen: &mut Evidence) {
+    fn scan(&self, text: &[u8], evidence: &mut Evidence) {
         for sign in self.search.find_iter(text) {
             let sign = sign.pattern().as_usize();
             match self.servers.get(sign) {
-                Some(server) => seen.servers |= 1 << server,
-                None if sign == self.servers.len() => seen.wrapped = true,
-                None => seen.protocol = true,
+                Some(server) => evidence.servers |= 1 << server,
+                None if sign == self.servers.len() => evidence.wrapped = true,
+                None => evidence.protocol = true,
             }
         }
     }
@@ -118,7 +118,7 @@ impl SummarySink for EvidenceSink {
         let mut all = vec![Evidence::default(); batch.origins.len()];
         for calls in &batch.calls {
             if let Some(seen) = all.get_mut(usize::from(calls.origin)) {
-                seen.add(&Evidence { notations: calls.notations, ..Evidence::default() });
+                seen.merge(&Evidence { format_ranks: calls.formats, ..Evidence::default() });
             }
         }
         let mut plain = Vec::new();
@@ -131,15 +131,15 @@ impl SummarySink for EvidenceSink {
             seen.counts[1] += u64::from(has(Field::TOOL_ERROR));
             seen.counts[2] += u64::from(has(Field::TOOL_DURATION));
             seen.nameless += u64::from(call && !has(Field::TOOL_NAME));
-            if !row.flags.has(RowFlags::MADE) {
+            if !row.flags.has(RowFlags::EMITTED) {
                 seen.records += 1;
-                self.read(batch.text.plain(row.raw, &mut plain), seen);
+                self.scan(batch.text.plain(row.raw, &mut plain), seen);
             }
         }
         for (origin, seen) in batch.origins.iter().zip(&all) {
             if *seen != Evidence::default() {
                 let key = origin.origin.container.as_deref().unwrap_or(&batch.partition.name);
-                scratch.entry(key.into()).or_default().add(seen);
+                scratch.entry(key.into()).or_default().merge(seen);
             }
         }
     }
@@ -150,7 +150,7 @@ impl SummarySink for EvidenceSink {
 
     fn merge(&self, into: &mut EvidenceByContainer, from: EvidenceByContainer) {
         for (key, seen) in from {
-            into.entry(key).or_default().add(&seen);
+            into.entry(key).or_default().merge(&seen);
         }
     }
 
@@ -172,7 +172,7 @@ pub(super) fn read(source: &Json) -> Option<EvidenceByContainer> {
         Plan::from_flags("doctor", &pipeline, FlagSources::default(), &plan::CheckOptions::default()).plan?;
     let found = Arc::new(Mutex::default());
     for branch in &mut plan.branches {
-        branch.sink = AnySink::Fold(Box::new(EvidenceSink::new(found.clone())));
+        branch.sink = AnySink::Summary(Box::new(EvidenceSink::new(found.clone())));
     }
     let (stop, _) = watch::channel(false);
     engine::run(plan, EngineOptions { once: true, fail_fast: true, ..EngineOptions::default() }, &stop)
@@ -182,7 +182,7 @@ pub(super) fn read(source: &Json) -> Option<EvidenceByContainer> {
 }
 
 /// Runs `read` on a background thread that does not delay process exit.
-pub(super) async fn read_apart(source: Json) -> Option<EvidenceByContainer> {
+pub(super) async fn read_in_background(source: Json) -> Option<EvidenceByContainer> {
     let (done, result) = oneshot::channel();
     crate::cli::in_background(move || drop(done.send(read(&source))));
     result.await.ok().flatten()

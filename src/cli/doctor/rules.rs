@@ -10,73 +10,73 @@ use crate::stages::extract::observation::CallFormat;
 #[derive(Debug)]
 pub(super) struct FormatCoverage {
     /// The log format.
-    pub(super) notation: CallFormat,
+    pub(super) format: CallFormat,
     /// Its name in JSON.
     pub(super) key: &'static str,
     /// Example lines for a call, an error and a duration; empty if the format lacks that signal.
     pub(super) examples: [&'static str; 3],
     /// Describes the errors that the format omits.
-    pub(super) partly: Option<&'static str>,
+    pub(super) caveat: Option<&'static str>,
 }
 
-const fn shows(notation: CallFormat, key: &'static str, examples: [&'static str; 3]) -> FormatCoverage {
-    FormatCoverage { notation, key, examples, partly: None }
+const fn coverage(format: CallFormat, key: &'static str, examples: [&'static str; 3]) -> FormatCoverage {
+    FormatCoverage { format, key, examples, caveat: None }
 }
 
 /// All log formats.
 #[rustfmt::skip]
-pub(super) const NOTATIONS: [FormatCoverage; CallFormat::ALL.len()] = [
-    shows(CallFormat::Rule, "rule", ["a pipeline rule"; 3]),
-    shows(CallFormat::Rpc, "json_rpc", [
+pub(super) const FORMATS: [FormatCoverage; CallFormat::ALL.len()] = [
+    coverage(CallFormat::Rule, "rule", ["a pipeline rule"; 3]),
+    coverage(CallFormat::Rpc, "json_rpc", [
         r#"{"method":"tools/call","params":{"name":"NAME"}}"#,
         r#"{"id":1,"result":{"isError":true}}"#,
         r#"{"id":1,"result":{}}"#,
     ]),
-    shows(CallFormat::Timing, "timing", [
+    coverage(CallFormat::Timing, "timing", [
         "Tool 'NAME' completed in 12.3ms",
         "Tool 'NAME' failed after 12.3ms: text",
         "Tool 'NAME' completed in 12.3ms",
     ]),
-    shows(CallFormat::Structured, "structured", [
+    coverage(CallFormat::Structured, "structured", [
         r#"{"event":"request_start","method":"tools/call"}"#,
         r#"{"event":"request_error","method":"tools/call"}"#,
         r#"{"event":"request_success","method":"tools/call","duration_ms":12.3}"#,
     ]),
-    shows(CallFormat::KeyValue, "key_value", [
+    coverage(CallFormat::KeyValue, "key_value", [
         "event=request_start method=tools/call",
         "event=request_error method=tools/call",
         "event=request_success method=tools/call duration_ms=12.3",
     ]),
-    shows(CallFormat::Document, "document", [
+    coverage(CallFormat::Document, "document", [
         "tool_call: NAME",
         "tool_error: NAME text",
         "tool_duration: NAME 12.3ms",
     ]),
-    shows(CallFormat::Library, "library", ["records of the server's library"; 3]),
-    shows(CallFormat::Record, "record", [
+    coverage(CallFormat::Library, "library", ["records of the server's library"; 3]),
+    coverage(CallFormat::Record, "record", [
         r#"{"tool":"NAME","duration_ms":12.3}"#,
         r#"{"tool":"NAME","isError":true}"#,
         r#"{"tool":"NAME","duration_ms":12.3}"#,
     ]),
-    shows(CallFormat::Gateway, "gateway", [
+    coverage(CallFormat::Gateway, "gateway", [
         "Calling tool NAME with arguments: {}",
         "",
         "Calling tool NAME took: 1.2s",
     ]),
-    shows(CallFormat::Handler, "handler", ["Handler called: call_tool NAME with {}", "", ""]),
-    shows(CallFormat::Request, "request", [
+    coverage(CallFormat::Handler, "handler", ["Handler called: call_tool NAME with {}", "", ""]),
+    coverage(CallFormat::Request, "request", [
         "Request tools/call completed in 12.3ms",
         "Request tools/call failed after 12.3ms: text",
         "Request tools/call completed in 12.3ms",
     ]),
-    shows(CallFormat::Middleware, "middleware", ["", "Error in tools/call: TYPE: text", ""]),
+    coverage(CallFormat::Middleware, "middleware", ["", "Error in tools/call: TYPE: text", ""]),
     FormatCoverage {
-        notation: CallFormat::Error,
+        format: CallFormat::Error,
         key: "error",
         examples: ["", "Error calling tool 'NAME'", ""],
-        partly: Some("wrong arguments and unknown tools may be missing"),
+        caveat: Some("wrong arguments and unknown tools may be missing"),
     },
-    shows(CallFormat::Bare, "bare", ["Processing request of type CallToolRequest", "", ""]),
+    coverage(CallFormat::Bare, "bare", ["Processing request of type CallToolRequest", "", ""]),
 ];
 
 /// A change that improves a server's logging.
@@ -85,13 +85,13 @@ pub(super) struct SuggestedFix {
     /// Its name in JSON.
     pub(super) id: &'static str,
     /// Instructions for the user.
-    pub(super) what: &'static str,
+    pub(super) description: &'static str,
     /// Where to paste the snippet.
-    pub(super) place: PasteTarget,
+    pub(super) target: PasteTarget,
     /// The snippet to paste.
-    pub(super) lines: &'static str,
+    pub(super) snippet: &'static str,
     /// The signals that the fix enables. Calls include their tool names.
-    pub(super) shows: [bool; 3],
+    pub(super) enables: [bool; 3],
 }
 
 /// The destination of a snippet.
@@ -119,7 +119,7 @@ impl PasteTarget {
     }
 
     /// Returns the phrase used in text output.
-    pub(super) fn as_words(self) -> &'static str {
+    pub(super) fn as_phrase(self) -> &'static str {
         match self {
             PasteTarget::Environment => "in its environment",
             PasteTarget::Code => "in its code",
@@ -131,21 +131,21 @@ impl PasteTarget {
 
 const DETAILED_TIMING: SuggestedFix = SuggestedFix {
     id: "fastmcp_detailed_timing",
-    what: "add this middleware (FastMCP 2, 3 and 4) before the server starts (without code changes, \
+    description: "add this middleware (FastMCP 2, 3 and 4) before the server starts (without code changes, \
            FASTMCP_LOG_LEVEL=DEBUG shows calls, but no durations)",
-    place: PasteTarget::Code,
-    lines: "\
+    target: PasteTarget::Code,
+    snippet: "\
 from fastmcp.server.middleware.timing import DetailedTimingMiddleware
 mcp.add_middleware(DetailedTimingMiddleware())",
-    shows: [true; 3],
+    enables: [true; 3],
 };
 
 const PYTHON_LINE: SuggestedFix = SuggestedFix {
     id: "python_line",
-    what: "log one line per call: add @logged below each @mcp.tool() (servers built with the package \
+    description: "log one line per call: add @logged below each @mcp.tool() (servers built with the package \
            fastmcp can use DetailedTimingMiddleware instead)",
-    place: PasteTarget::Code,
-    lines: r#"import functools, inspect, json, sys, time
+    target: PasteTarget::Code,
+    snippet: r#"import functools, inspect, json, sys, time
 
 def logged(tool):
     @functools.wraps(tool)
@@ -160,14 +160,14 @@ def logged(tool):
             line = {"tool": tool.__name__, "duration_ms": (time.perf_counter() - start) * 1000, "isError": failed}
             print(json.dumps(line), file=sys.stderr, flush=True)
     return call"#,
-    shows: [true; 3],
+    enables: [true; 3],
 };
 
 const NODE_LINE: SuggestedFix = SuggestedFix {
     id: "node_line",
-    what: "log one line per call: register each handler as logged(NAME, HANDLER)",
-    place: PasteTarget::Code,
-    lines: "\
+    description: "log one line per call: register each handler as logged(NAME, HANDLER)",
+    target: PasteTarget::Code,
+    snippet: "\
 const logged = (tool, handler) => async (...args) => {
   const start = performance.now();
   let isError = true;
@@ -179,15 +179,15 @@ const logged = (tool, handler) => async (...args) => {
     console.error(JSON.stringify({ tool, duration_ms: performance.now() - start, isError }));
   }
 };",
-    shows: [true; 3],
+    enables: [true; 3],
 };
 
 const GO_MIDDLEWARE: SuggestedFix = SuggestedFix {
     id: "go_middleware",
-    what: "add this middleware for the official SDK (mcp-go has an option instead: \
+    description: "add this middleware for the official SDK (mcp-go has an option instead: \
            server.NewMCPServer(NAME, VERSION, server.WithLogger(slog.Default())))",
-    place: PasteTarget::Code,
-    lines: r#"server.AddReceivingMiddleware(func(next mcp.MethodHandler) mcp.MethodHandler {
+    target: PasteTarget::Code,
+    snippet: r#"server.AddReceivingMiddleware(func(next mcp.MethodHandler) mcp.MethodHandler {
 	return func(ctx context.Context, method string, req mcp.Request) (mcp.Result, error) {
 		start := time.Now()
 		result, err := next(ctx, method, req)
@@ -199,64 +199,64 @@ const GO_MIDDLEWARE: SuggestedFix = SuggestedFix {
 		return result, err
 	}
 })"#,
-    shows: [true; 3],
+    enables: [true; 3],
 };
 
 const RUST_DEBUG: SuggestedFix = SuggestedFix {
     id: "rmcp_debug",
-    what: "enable rmcp request logging, if the server's tracing subscriber reads RUST_LOG",
-    place: PasteTarget::Environment,
-    lines: "RUST_LOG=info,rmcp=debug",
-    shows: [true, true, false],
+    description: "enable rmcp request logging, if the server's tracing subscriber reads RUST_LOG",
+    target: PasteTarget::Environment,
+    snippet: "RUST_LOG=info,rmcp=debug",
+    enables: [true, true, false],
 };
 
 const JAVA_DEBUG: SuggestedFix = SuggestedFix {
     id: "java_debug",
-    what: "enable SDK request logging; without Spring Boot, set the level of the logger io.modelcontextprotocol",
-    place: PasteTarget::Environment,
-    lines: "LOGGING_LEVEL_IO_MODELCONTEXTPROTOCOL=DEBUG",
-    shows: [true, false, false],
+    description: "enable SDK request logging; without Spring Boot, set the level of the logger io.modelcontextprotocol",
+    target: PasteTarget::Environment,
+    snippet: "LOGGING_LEVEL_IO_MODELCONTEXTPROTOCOL=DEBUG",
+    enables: [true, false, false],
 };
 
 /// The generic fix for any server.
 pub(super) const LINE: SuggestedFix = SuggestedFix {
     id: "line",
-    what: "print a line like this to stderr for each call; if the server logs calls in its own format, \
+    description: "print a line like this to stderr for each call; if the server logs calls in its own format, \
            add an `extract` rule for it",
-    place: PasteTarget::Output,
-    lines: r#"{"tool":"NAME","duration_ms":12.3,"isError":false}"#,
-    shows: [true; 3],
+    target: PasteTarget::Output,
+    snippet: r#"{"tool":"NAME","duration_ms":12.3,"isError":false}"#,
+    enables: [true; 3],
 };
 
 /// For Python servers without a terminal.
 pub(super) const UNBUFFERED: SuggestedFix = SuggestedFix {
     id: "python_unbuffered",
-    what: "disable print() buffering: buffered lines are lost if the server is killed",
-    place: PasteTarget::Environment,
-    lines: "PYTHONUNBUFFERED=1",
-    shows: [false; 3],
+    description: "disable print() buffering: buffered lines are lost if the server is killed",
+    target: PasteTarget::Environment,
+    snippet: "PYTHONUNBUFFERED=1",
+    enables: [false; 3],
 };
 
 /// For Rich's output.
 pub(super) const COLUMNS: SuggestedFix = SuggestedFix {
     id: "columns",
-    what: "avoid wrapping at 80 columns: mcpp joins wrapped lines, but `docker logs` and grep do not",
-    place: PasteTarget::Environment,
-    lines: "COLUMNS=200",
-    shows: [false; 3],
+    description: "avoid wrapping at 80 columns: mcpp joins wrapped lines, but `docker logs` and grep do not",
+    target: PasteTarget::Environment,
+    snippet: "COLUMNS=200",
+    enables: [false; 3],
 };
 
 /// For log drivers that store nothing on the container host.
 pub(super) const DRIVER: SuggestedFix = SuggestedFix {
     id: "log_driver",
-    what: "recreate the container with a log driver that supports reading",
-    place: PasteTarget::Run,
-    lines: "--log-driver json-file --log-opt max-size=10m --log-opt max-file=3",
-    shows: [true; 3],
+    description: "recreate the container with a log driver that supports reading",
+    target: PasteTarget::Run,
+    snippet: "--log-driver json-file --log-opt max-size=10m --log-opt max-file=3",
+    enables: [true; 3],
 };
 
 /// Log drivers that support reading through the container engine.
-pub(super) const READABLE: [&str; 4] = ["json-file", "local", "journald", "k8s-file"];
+pub(super) const READABLE_DRIVERS: [&str; 4] = ["json-file", "local", "journald", "k8s-file"];
 
 /// A kind of server.
 #[derive(Debug)]
@@ -264,11 +264,11 @@ pub(super) struct ServerKind {
     /// Display name, also used in JSON.
     pub(super) name: &'static str,
     /// Strings that only this kind of server logs.
-    pub(super) signs: &'static [&'static str],
+    pub(super) markers: &'static [&'static str],
     /// Environment variables set by its usual images.
     pub(super) variables: &'static [&'static str],
     /// Reasons why its log lacks calls, errors and durations.
-    pub(super) why: [&'static str; 3],
+    pub(super) reasons: [&'static str; 3],
     /// Available fixes, easiest first.
     pub(super) fixes: &'static [&'static SuggestedFix],
 }
@@ -286,7 +286,7 @@ const PYTHON: &[&str] = &["PYTHON_VERSION"];
 pub(super) const SERVERS: &[ServerKind] = &[
     ServerKind {
         name: "FastMCP",
-        signs: &[
+        markers: &[
             "https://gofastmcp.com",
             "fastmcp.server",
             "site-packages/fastmcp/",
@@ -294,7 +294,7 @@ pub(super) const SERVERS: &[ServerKind] = &[
             "Error calling tool '",
         ],
         variables: PYTHON,
-        why: [
+        reasons: [
             "FastMCP logs successful calls only at DEBUG",
             "FastMCP logs some failures by default, but none were found",
             "FastMCP measures calls only with a middleware",
@@ -303,7 +303,7 @@ pub(super) const SERVERS: &[ServerKind] = &[
     },
     ServerKind {
         name: "Python",
-        signs: &[
+        markers: &[
             "mcp.server.",
             "Processing request of type ",
             "Uvicorn running on",
@@ -311,7 +311,7 @@ pub(super) const SERVERS: &[ServerKind] = &[
             "Traceback (most recent call",
         ],
         variables: PYTHON,
-        why: [
+        reasons: [
             "Python's MCP libraries do not log successful calls at the default level",
             "Python's MCP libraries log only some failures, and none were found",
             "Python's MCP libraries do not measure calls",
@@ -320,9 +320,9 @@ pub(super) const SERVERS: &[ServerKind] = &[
     },
     ServerKind {
         name: "Node",
-        signs: &["[FastMCP ", "[mcp-proxy]", "\nNode.js v", "node:internal/", "/node_modules/"],
+        markers: &["[FastMCP ", "[mcp-proxy]", "\nNode.js v", "node:internal/", "/node_modules/"],
         variables: &["NODE_VERSION"],
-        why: [
+        reasons: [
             "Node's MCP libraries do not log calls",
             "Node's MCP libraries do not log calls, even failed ones",
             "Node's MCP libraries do not measure calls",
@@ -331,9 +331,9 @@ pub(super) const SERVERS: &[ServerKind] = &[
     },
     ServerKind {
         name: "Rust",
-        signs: &["rmcp::", "RUST_BACKTRACE"],
+        markers: &["rmcp::", "RUST_BACKTRACE"],
         variables: &["RUST_LOG", "RUST_VERSION"],
-        why: [
+        reasons: [
             "rmcp logs requests at debug only",
             "rmcp identifies failed requests at debug only",
             "rmcp does not measure calls",
@@ -342,7 +342,7 @@ pub(super) const SERVERS: &[ServerKind] = &[
     },
     ServerKind {
         name: "Java",
-        signs: &[
+        markers: &[
             "io.modelcontextprotocol",
             "org.springframework",
             ":: Spring Boot ::",
@@ -350,7 +350,7 @@ pub(super) const SERVERS: &[ServerKind] = &[
             "\n\tat ",
         ],
         variables: &["JAVA_VERSION", "JAVA_HOME"],
-        why: [
+        reasons: [
             "the Java SDK logs requests at DEBUG only",
             "the Java SDK logs no responses, and therefore no failures",
             "the Java SDK does not measure calls",
@@ -359,9 +359,9 @@ pub(super) const SERVERS: &[ServerKind] = &[
     },
     ServerKind {
         name: "Go",
-        signs: &["msg=mcp.request", "mark3labs/mcp-go", "modelcontextprotocol/go-sdk", "\ngoroutine "],
+        markers: &["msg=mcp.request", "mark3labs/mcp-go", "modelcontextprotocol/go-sdk", "\ngoroutine "],
         variables: &["GOLANG_VERSION"],
-        why: [
+        reasons: [
             "Go's MCP libraries do not log calls by default",
             "Go's MCP libraries do not log failures by default",
             "Go's MCP libraries do not measure calls by default",
@@ -371,14 +371,14 @@ pub(super) const SERVERS: &[ServerKind] = &[
 ];
 
 /// Reasons for missing signals of an unrecognised server.
-pub(super) const UNKNOWN: [&str; 3] = [
+pub(super) const UNKNOWN_SERVER_REASONS: [&str; 3] = [
     "none of its lines reports a call; requests such as `POST /mcp` are not necessarily calls",
     "none of its lines reports a call's outcome",
     "none of its lines reports a call's duration",
 ];
 
 /// Reasons for missing signals of a server that uses the stdio transport.
-pub(super) const STDIO: [&str; 3] = [
+pub(super) const STDIO_REASONS: [&str; 3] = [
     "it uses the stdio transport: requests, which name the tools, are not logged",
     "it uses the stdio transport: responses do not name the tool",
     "it uses the stdio transport: request times are not logged",

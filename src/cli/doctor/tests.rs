@@ -2,9 +2,9 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value as Json, json};
 
-use super::diagnosis::examine;
+use super::diagnosis::diagnose;
 use super::evidence::{EvidenceByContainer, read};
-use super::rules::{FormatCoverage, LINE, NOTATIONS, SERVERS, SuggestedFix};
+use super::rules::{FormatCoverage, LINE, FORMATS, SERVERS, SuggestedFix};
 use super::*;
 use crate::platform::deployment::{ContainerState, Details};
 use crate::stages::extract::observation::CallFormat;
@@ -18,13 +18,13 @@ fn read_files(paths: &[PathBuf]) -> EvidenceByContainer {
 }
 
 /// Returns the evidence found in one file.
-fn of(found: &EvidenceByContainer, path: &Path) -> Evidence {
+fn evidence_for(found: &EvidenceByContainer, path: &Path) -> Evidence {
     let path = path.to_string_lossy();
     found.iter().find(|(name, _)| path.ends_with(&***name)).map(|(_, seen)| *seen).unwrap_or_default()
 }
 
 /// Returns a case's expected count of a signal, with and without tool names. Unknown counts as zero.
-fn stated(case: &Json, signal: &str) -> u64 {
+fn expected_count(case: &Json, signal: &str) -> u64 {
     let sum = |value: &Json| match value {
         Json::Object(tools) => tools.values().filter_map(Json::as_u64).sum(),
         other => other.as_u64().unwrap_or(0),
@@ -35,7 +35,7 @@ fn stated(case: &Json, signal: &str) -> u64 {
 #[test]
 fn every_log_format_has_a_coverage_entry() {
     for notation in CallFormat::ALL {
-        assert!(NOTATIONS.iter().any(|shows| shows.notation == notation), "{notation:?}");
+        assert!(FORMATS.iter().any(|shows| shows.format == notation), "{notation:?}");
     }
 }
 
@@ -44,14 +44,14 @@ fn example_lines_produce_their_signal() {
     // Skip examples that are not log lines, and responses, whose duration is derived from timestamps.
     let is_line = |shows: &FormatCoverage, signal: usize| {
         !matches!(
-            (shows.notation, signal),
+            (shows.format, signal),
             (CallFormat::Rule | CallFormat::Library, _) | (CallFormat::Rpc, 2)
         ) && !shows.examples[signal].is_empty()
     };
     let folder = tempfile::tempdir().unwrap();
     let path =
         |shows: &FormatCoverage, signal: usize| folder.path().join(format!("{}-{signal}.log", shows.key));
-    let quoted: Vec<(&FormatCoverage, usize)> = NOTATIONS
+    let quoted: Vec<(&FormatCoverage, usize)> = FORMATS
         .iter()
         .flat_map(|shows| [0, 1, 2].map(|signal| (shows, signal)))
         .filter(|(shows, signal)| is_line(shows, *signal))
@@ -66,8 +66,8 @@ fn example_lines_produce_their_signal() {
     }
     let found = read_files(&quoted.iter().map(|(shows, signal)| path(shows, *signal)).collect::<Vec<_>>());
     for (shows, signal) in quoted {
-        let diagnosis = examine(&Deployment::default(), &of(&found, &path(shows, signal)));
-        let SignalCoverage::Shown { count, notation, example, .. } = &diagnosis.signals[signal] else {
+        let diagnosis = diagnose(&Deployment::default(), &evidence_for(&found, &path(shows, signal)));
+        let SignalCoverage::Shown { count, format: notation, example, .. } = &diagnosis.signals[signal] else {
             panic!("{}, {}: {:?}", shows.key, SIGNALS[signal], diagnosis.signals)
         };
         assert_eq!((*notation, *example), (Some(shows.key), Some(shows.examples[signal])));
@@ -83,10 +83,10 @@ fn missing_signals_in_samples_have_a_reason_and_a_fix() {
     let found = read_files(&cases.iter().map(path).collect::<Vec<_>>());
     let (mut wrong, mut counts) = (Vec::new(), [0; 2]);
     for case in &cases {
-        let diagnosis = examine(&Deployment::default(), &of(&found, &path(case)));
+        let diagnosis = diagnose(&Deployment::default(), &evidence_for(&found, &path(case)));
         for (at, (name, signal)) in SIGNALS.iter().zip(&diagnosis.signals).enumerate() {
-            let stated = stated(case, name);
-            let fixed = diagnosis.fixes.iter().any(|fix| fix.shows[at]);
+            let stated = expected_count(case, name);
+            let fixed = diagnosis.fixes.iter().any(|fix| fix.enables[at]);
             let good = match signal {
                 SignalCoverage::Shown { .. } => stated > 0 || stated_elsewhere(case),
                 // A custom log format needs a rule, which the fix mentions.
@@ -106,7 +106,7 @@ fn missing_signals_in_samples_have_a_reason_and_a_fix() {
 
 /// Whether the log supports a signal that happened not to occur.
 fn stated_elsewhere(case: &Json) -> bool {
-    stated(case, "calls") > 0
+    expected_count(case, "calls") > 0
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn snippets_enable_the_promised_signals() {
 2026/12/17 10:36:33 INFO tool call tool=broken duration_s=9.1598e-05 isError=true"
                 .to_owned(),
         ),
-        ("line", LINE.lines.to_owned()),
+        ("line", LINE.snippet.to_owned()),
     ];
     let folder = tempfile::tempdir().unwrap();
     let path = |at: usize| folder.path().join(format!("{at}.log"));
@@ -149,9 +149,9 @@ fn snippets_enable_the_promised_signals() {
     for fix in &all {
         let mut proven = 0;
         for (at, _) in proofs.iter().enumerate().filter(|(_, (id, _))| *id == fix.id) {
-            let diagnosis = examine(&Deployment::default(), &of(&found, &path(at)));
-            for (signal, promised) in diagnosis.signals.iter().zip(fix.shows) {
-                let shown = matches!(signal, SignalCoverage::Shown { partly: None, count: 1.., .. });
+            let diagnosis = diagnose(&Deployment::default(), &evidence_for(&found, &path(at)));
+            for (signal, promised) in diagnosis.signals.iter().zip(fix.enables) {
+                let shown = matches!(signal, SignalCoverage::Shown { caveat: None, count: 1.., .. });
                 // The single-line output contains no failure.
                 let shown = shown || fix.id == "line" && matches!(signal, SignalCoverage::Shown { .. });
                 assert!(shown || !promised, "{}: {:?}", fix.id, diagnosis.signals);
@@ -200,7 +200,7 @@ fn container_details_complement_the_log() {
         (with_driver("syslog"), printed, "none of its lines", &["line"]),
     ];
     for (details, seen, expected, fixes) in cases {
-        let found = examine(&deployment(details), &seen);
+        let found = diagnose(&deployment(details), &seen);
         let SignalCoverage::Missing(why) = &found.signals[0] else { panic!("{found:?}") };
         assert!(why.contains(expected), "{expected}: {why}");
         assert_eq!(found.fixes.iter().map(|fix| fix.id).collect::<Vec<_>>(), fixes, "{expected}");
@@ -213,12 +213,12 @@ fn report_renders_as_text_and_json() {
     let seen = Evidence {
         records: 40,
         counts: [0, 3, 0],
-        notations: [255, CallFormat::Error.rank(), 255],
+        format_ranks: [255, CallFormat::Error.rank(), 255],
         servers: 1,
         ..Evidence::default()
     };
     let deployment = deployment(with_variables(&[("PYTHONUNBUFFERED", "1")]));
-    let report = DoctorReport { deployment, since: 0, seen };
+    let report = DoctorReport { deployment, since: 0, evidence: seen };
     assert_eq!(
         report.to_text(false),
         "\
@@ -232,7 +232,7 @@ FASTMCP_LOG_LEVEL=DEBUG shows calls, but no durations)
       mcp.add_middleware(DetailedTimingMiddleware())
 "
     );
-    let json: Json = serde_json::from_str(&to_node(&[report]).to_json()).unwrap();
+    let json: Json = serde_json::from_str(&to_output(&[report]).to_json()).unwrap();
     let one = &json["deployments"][0];
     assert_eq!(one["server"], "fastmcp");
     assert_eq!(one["errors"]["notation"], "error");

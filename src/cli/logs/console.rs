@@ -33,7 +33,7 @@ pub enum ColorFlag {
 
 impl LogsArgs {
     /// Builds the console sink's settings.
-    pub(super) fn to_sink(&self, around: LogsEnvironment) -> Value {
+    pub(super) fn to_sink(&self, env: LogsEnvironment) -> Value {
         let format = match self.format {
             LogFormat::Auto | LogFormat::Plain => "human",
             LogFormat::Json => "json",
@@ -51,7 +51,7 @@ impl LogsArgs {
         if self.follow {
             console["window"] = json!(self.reorder);
         }
-        if let Some(last) = self.last(around) {
+        if let Some(last) = self.tail_limit(env) {
             console["tail"] = json!(last);
         }
         if let Some(path) = &self.output {

@@ -19,7 +19,7 @@ use super::fail;
 pub(super) const SINK: &str = "fail_on";
 
 /// How often the match count is polled while following.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Builds the settings of the counting sink.
 pub(super) fn to_sink(expression: &str) -> Value {
@@ -27,9 +27,9 @@ pub(super) fn to_sink(expression: &str) -> Value {
 }
 
 /// Whether the expression caused any diagnostic. Prints an error if so, because a check that cannot fail is useless.
-pub(super) fn is_doubtful(report: &Report) -> bool {
+pub(super) fn has_findings(report: &Report) -> bool {
     let is_own =
-        |finding: &Finding| report.files.of(finding.range.start).is_some_and(|file| file.name == "--fail-on");
+        |finding: &Finding| report.files.file_at(finding.range.start).is_some_and(|file| file.name == "--fail-on");
     let found = report.findings.iter().any(is_own);
     if found {
         fail("--fail-on: the expression may never match, so the check would always pass; correct it first");
@@ -38,15 +38,15 @@ pub(super) fn is_doubtful(report: &Report) -> bool {
 }
 
 /// Whether any record matched.
-pub(super) fn has_found(branches: &[(String, Arc<BranchCounters>)]) -> bool {
+pub(super) fn has_matched(branches: &[(String, Arc<BranchCounters>)]) -> bool {
     branches.iter().any(|(name, counters)| name == SINK && counters.delivered.get() > 0)
 }
 
 /// Stops the run at the first match.
-pub(super) fn stop_when_found(progress: Arc<Progress>, stop: watch::Sender<bool>) {
+pub(super) fn stop_on_match(progress: Arc<Progress>, stop: watch::Sender<bool>) {
     crate::cli::in_background(move || {
-        while !has_found(progress.branches.get().map_or(&[], |branches| branches)) {
-            std::thread::sleep(LOOK);
+        while !has_matched(progress.branches.get().map_or(&[], |branches| branches)) {
+            std::thread::sleep(POLL_INTERVAL);
         }
         stop.send_replace(true);
     });

@@ -19,19 +19,19 @@ pub(super) const LINES: &str = "not event.kind == \"tool_call\"";
 impl LogsArgs {
     /// Whether to hide emitted tool call events. They are kept if a flag refers to tools, and in exports, which may be
     /// counted later.
-    pub(super) fn wants_lines(&self, around: LogsEnvironment) -> bool {
-        let asks = |expression: &Option<String>| {
+    pub(super) fn hides_call_events(&self, env: LogsEnvironment) -> bool {
+        let mentions_tools = |expression: &Option<String>| {
             expression.as_ref().is_some_and(|text| text.contains("tool.") || text.contains("event.kind"))
         };
-        let exports = self.to.is_some() || self.format == LogFormat::Json && self.last(around).is_none();
-        !(exports || self.tools || self.tool.is_some() || asks(&self.where_) || asks(&self.fail_on))
+        let exports = self.to.is_some() || self.format == LogFormat::Json && self.tail_limit(env).is_none();
+        !(exports || self.tools || self.tool.is_some() || mentions_tools(&self.where_) || mentions_tools(&self.fail_on))
     }
 
     /// Translates `--since` and `--until` to `period` settings. Fails if either is invalid or the range is empty.
-    pub(super) fn to_period(&self, around: LogsEnvironment) -> Result<Option<Value>, String> {
+    pub(super) fn to_period(&self, env: LogsEnvironment) -> Result<Option<Value>, String> {
         let read = |text: &Option<String>| match text {
             Some(text) => {
-                units::parse_when(text, around.now, self.utc).map(|when| Some((when, text.clone())))
+                units::parse_time_bound(text, env.now, self.utc).map(|when| Some((when, text.clone())))
             }
             None => Ok(None),
         };
@@ -41,7 +41,7 @@ impl LogsArgs {
         {
             return Err(format!("--since {since} is not before --until {until}: the range is empty"));
         }
-        if let Some((to, until)) = until.as_ref().filter(|(to, _)| self.follow && *to <= around.now) {
+        if let Some((to, until)) = until.as_ref().filter(|(to, _)| self.follow && *to <= env.now) {
             let to = time::to_rfc3339(*to);
             return Err(format!(
                 "--until {until} is in the past ({to}): there is nothing to follow; remove --follow"
@@ -57,11 +57,11 @@ impl LogsArgs {
     }
 
     /// Translates the remaining flags to `filter` settings and records their text in `flags`.
-    pub(super) fn to_filter(&self, typed: &mut FlagSources) -> Result<Option<Value>, String> {
+    pub(super) fn to_filter(&self, flags: &mut FlagSources) -> Result<Option<Value>, String> {
         let mut filter = Map::new();
         let conditions = self.conditions()?;
         if !conditions.is_empty() {
-            filter.insert("where".to_owned(), json!(typed.add_all(&conditions)));
+            filter.insert("where".to_owned(), json!(flags.add_conditions(&conditions)));
         }
         for (key, regex) in [("match", &self.filter), ("exclude", &self.exclude)] {
             if let Some(regex) = regex {
@@ -106,7 +106,7 @@ impl LogsArgs {
     }
 
     /// Records the flag values that appear verbatim in the pipeline.
-    pub(super) fn add_typed(&self, typed: &mut FlagSources) {
+    pub(super) fn add_flag_sources(&self, flags: &mut FlagSources) {
         let single = [
             ("--filter", &self.filter),
             ("--grep", &self.grep),
@@ -118,20 +118,20 @@ impl LogsArgs {
         ];
         for (flag, text) in single {
             if let Some(text) = text {
-                typed.add(flag, text);
+                flags.add(flag, text);
             }
         }
         if let Some(path) = &self.output {
-            typed.add("--output", &path.to_string_lossy());
+            flags.add("--output", &path.to_string_lossy());
         }
-        self.file.iter().for_each(|path| typed.add("--file", path));
+        self.file.iter().for_each(|path| flags.add("--file", path));
         // Either may hold a password.
         if let Some(url) = &self.to {
-            typed.add_hidden("--to", url, "");
+            flags.add_hidden("--to", url, "");
         }
         for header in &self.header {
             if let Some((name, value)) = header.split_once(':') {
-                typed.add_hidden("--header", value.trim(), name.trim());
+                flags.add_hidden("--header", value.trim(), name.trim());
             }
         }
     }

@@ -8,14 +8,14 @@ use std::time::{Duration, Instant};
 
 use crate::cli::deployments::humanize::grouped;
 use crate::telemetry::Progress;
-use crate::telemetry::follow_status::{FOLLOW, FollowNotice, lock_terminal, take_terminal};
+use crate::telemetry::follow_status::{FOLLOW, FollowNotice, lock_terminal, lock_terminal_for_output};
 
 use super::LogsArgs;
 
 /// Idle time before the status line appears.
-const QUIET: Duration = Duration::from_secs(3);
+const IDLE_DELAY: Duration = Duration::from_secs(3);
 
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Prints status output until dropped.
 pub(super) struct FollowScreen {
@@ -25,7 +25,7 @@ pub(super) struct FollowScreen {
 
 impl LogsArgs {
     /// Returns the message shown once no deployment is left to follow.
-    pub(super) fn awaited(&self) -> &'static str {
+    pub(super) fn waiting_message(&self) -> &'static str {
         let is_id = |target: &String| target.starts_with("id:");
         if self.all || self.targets.is_empty() {
             "waiting for new deployments; press Ctrl-C to exit"
@@ -38,41 +38,41 @@ impl LogsArgs {
 }
 
 /// Starts the status thread. `sink` names the output sink; `waiting` is printed when nothing is left to read.
-pub(super) fn show(progress: Arc<Progress>, sink: &'static str, awaited: &'static str) -> FollowScreen {
+pub(super) fn start(progress: Arc<Progress>, sink: &'static str, waiting: &'static str) -> FollowScreen {
     let done = Arc::new(AtomicBool::new(false));
     let stop = done.clone();
-    let rewrites = std::io::stderr().is_terminal();
+    let is_terminal = std::io::stderr().is_terminal();
     let body = move || {
         let (mut matched, mut changed) = (0, Instant::now());
         while !stop.load(Ordering::Relaxed) {
-            std::thread::park_timeout(LOOK);
-            write_notes(Some(awaited));
+            std::thread::park_timeout(POLL_INTERVAL);
+            print_notices(Some(waiting));
             let now = count(&progress, sink);
             if now != matched {
                 (matched, changed) = (now, Instant::now());
             }
-            if rewrites && changed.elapsed() >= QUIET {
+            if is_terminal && changed.elapsed() >= IDLE_DELAY {
                 let last = FOLLOW.last_read().map(|(name, at)| (name, at.elapsed()));
-                rewrite(&line(FOLLOW.deployments.get(), progress.records.get(), matched, last));
+                redraw(&status_line(FOLLOW.deployments.get(), progress.records.get(), matched, last));
             }
         }
-        drop(take_terminal());
+        drop(lock_terminal_for_output());
         // The run is over, so omit the waiting message.
-        write_notes(None);
+        print_notices(None);
     };
     let thread = std::thread::Builder::new().name("screen".to_owned()).spawn(body);
     FollowScreen { done, thread: thread.ok() }
 }
 
 /// Prints the pending notices, one per line.
-fn write_notes(awaited: Option<&str>) {
-    let notes = FOLLOW.take_notes();
+fn print_notices(waiting: Option<&str>) {
+    let notes = FOLLOW.take_notices();
     if notes.is_empty() {
         return;
     }
-    let awaited = awaited.filter(|_| FOLLOW.deployments.get() == 0);
+    let awaited = waiting.filter(|_| FOLLOW.deployments.get() == 0);
     let last = notes.len() - 1;
-    let _alone = take_terminal();
+    let _guard = lock_terminal_for_output();
     for (at, note) in notes.iter().enumerate() {
         match awaited {
             Some(awaited) if at == last && matches!(note, FollowNotice::Removed(_)) => {
@@ -83,12 +83,12 @@ fn write_notes(awaited: Option<&str>) {
     }
 }
 
-fn rewrite(text: &str) {
+fn redraw(text: &str) {
     let columns = terminal_size::terminal_size_of(std::io::stderr()).map_or(80, |(width, _)| width.0);
     let text: String = text.chars().take(usize::from(columns).saturating_sub(1)).collect();
     let mut terminal = lock_terminal();
     eprint!("\r{text}\x1b[K");
-    terminal.line = true;
+    terminal.has_status_line = true;
 }
 
 fn count(progress: &Progress, sink: &str) -> u64 {
@@ -96,7 +96,7 @@ fn count(progress: &Progress, sink: &str) -> u64 {
     branches.filter(|(name, _)| name == sink).map(|(_, counters)| counters.delivered.get()).sum()
 }
 
-fn line(deployments: u64, read: u64, matched: u64, last: Option<(String, Duration)>) -> String {
+fn status_line(deployments: u64, read: u64, matched: u64, last: Option<(String, Duration)>) -> String {
     let s = |count: u64| if count == 1 { "" } else { "s" };
     let (ds, ls) = (s(deployments), s(read));
     let (read, matched) = (grouped(read), grouped(matched));
@@ -134,10 +134,10 @@ mod tests {
     fn status_line_shows_counts_and_last_activity() {
         let last = Some(("github".to_owned(), Duration::from_secs(12 * 60 + 5)));
         assert_eq!(
-            line(4, 1243, 0, last),
+            status_line(4, 1243, 0, last),
             "following 4 deployments · 1,243 lines read, 0 match · last line 12 m ago (github)"
         );
-        assert_eq!(line(1, 7, 1_000_000, None), "following 1 deployment · 7 lines read, 1,000,000 match");
+        assert_eq!(status_line(1, 7, 1_000_000, None), "following 1 deployment · 7 lines read, 1,000,000 match");
         assert_eq!(rounded(Duration::from_secs(7200)), "2 h");
     }
 }

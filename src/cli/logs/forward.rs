@@ -16,12 +16,12 @@ use crate::cli::signals::CaughtSignal;
 pub(super) const RETRY_FOR: &str = "30s";
 
 /// The `shutdown` timeout that applies after retries are exhausted.
-pub(super) const LAST_TRY: &str = "2s";
+pub(super) const SHUTDOWN_TIMEOUT: &str = "2s";
 
 /// Delay between Ctrl-C and the notice that events are still being delivered.
-const SOON: Duration = Duration::from_millis(300);
+const NOTICE_DELAY: Duration = Duration::from_millis(300);
 
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl LogsArgs {
     /// Builds the sink settings for `--to`. The error is a usage message.
@@ -50,7 +50,7 @@ impl LogsArgs {
 }
 
 /// Stops the run once a sink has been failing for `retry_for`.
-pub(super) fn give_up_in_time(retry_for: &str, progress: Arc<Progress>, stop: watch::Sender<bool>) {
+pub(super) fn stop_after_retry_timeout(retry_for: &str, progress: Arc<Progress>, stop: watch::Sender<bool>) {
     let Ok(Interval(limit)) = Interval::parse(retry_for) else { return };
     crate::cli::in_background(move || {
         loop {
@@ -67,21 +67,21 @@ pub(super) fn give_up_in_time(retry_for: &str, progress: Arc<Progress>, stop: wa
 
 /// Prints a notice if the run is still delivering shortly after Ctrl-C. Drop the returned guard when the run ends.
 #[must_use]
-pub(super) fn tell_of_the_rest(caught: CaughtSignal) -> Arc<()> {
-    let runs = Arc::new(());
-    let going: Weak<()> = Arc::downgrade(&runs);
+pub(super) fn announce_drain(caught: CaughtSignal) -> Arc<()> {
+    let guard = Arc::new(());
+    let running: Weak<()> = Arc::downgrade(&guard);
     // The thread exits when the guard is dropped.
     crate::cli::in_background(move || {
         while !caught.interrupted() {
-            if going.strong_count() == 0 {
+            if running.strong_count() == 0 {
                 return;
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
-        std::thread::sleep(SOON);
-        if going.strong_count() > 0 {
+        std::thread::sleep(NOTICE_DELAY);
+        if running.strong_count() > 0 {
             eprintln!("mcpp: delivering remaining events; press Ctrl-C again to exit immediately");
         }
     });
-    runs
+    guard
 }

@@ -21,11 +21,11 @@ use crate::stages::filter::{Filter, FilterScratch};
 use super::{LogsArgs, OUTPUT};
 
 /// Temporary group of context frames; [`ContextSink::assign_roles`] links them to their match.
-const NEIGHBOUR: u32 = 1;
+const CONTEXT_GROUP: u32 = 1;
 
 impl LogsArgs {
     /// Wraps the output sink so that `--tail` counts only matches.
-    pub(super) fn count_what_passes(&self, plan: &mut Plan) {
+    pub(super) fn count_only_matches(&self, plan: &mut Plan) {
         let before = self.before.or(self.context).unwrap_or(0);
         if before + self.after.or(self.context).unwrap_or(0) == 0 {
             return;
@@ -33,13 +33,13 @@ impl LogsArgs {
         // Errors were reported when the plan was built.
         let Ok(Some(settings)) = self.to_filter(&mut FlagSources::default()) else { return };
         let node = FlagSources::default().to_tree(&settings);
-        let given = Settings { node: &node, folder: Path::new("") };
+        let given = Settings { node: &node, dir: Path::new("") };
         let Some(filter) = Filter::from_settings(&given, &mut Diags::default()) else { return };
         let Some(at) = plan.branches.iter().position(|branch| branch.name == OUTPUT) else { return };
         let branch = plan.branches.remove(at);
         let sink = match branch.sink {
             AnySink::Sink(sink) => {
-                AnySink::Sink(Box::new(ContextSink { sink, filter, before, passed: Mutex::default() }))
+                AnySink::Sink(Box::new(ContextSink { sink, filter, before, last_matches: Mutex::default() }))
             }
             other => other,
         };
@@ -53,41 +53,41 @@ struct ContextSink {
     filter: Filter,
     /// Number of context records before each match.
     before: usize,
-    passed: Mutex<LastMatches>,
+    last_matches: Mutex<LastMatches>,
 }
 
 /// The number of each partition's last match. Numbers are sequential within a partition.
 type LastMatches = HashMap<usize, u32>;
 
 /// Size of each partition's range of match numbers. They are unused with more than 512 partitions.
-const NUMBERS: u32 = 1 << 20;
+const NUMBERS_PER_PARTITION: u32 = 1 << 20;
 
 impl ContextSink {
     /// Copies the chunk and sets each frame's [`FrameRole`].
-    fn number(&self, partition: usize, chunk: &Chunk) -> Chunk {
+    fn assign_roles(&self, partition: usize, chunk: &Chunk) -> Chunk {
         let mut frames = chunk.frames.clone();
-        let mut passed = self.passed.lock().unwrap_or_else(PoisonError::into_inner);
-        let first = passed.len() as u32 * NUMBERS;
-        let (last, mut skips) = (passed.entry(partition).or_insert(first), 1);
+        let mut last_matches = self.last_matches.lock().unwrap_or_else(PoisonError::into_inner);
+        let first = last_matches.len() as u32 * NUMBERS_PER_PARTITION;
+        let (last, mut skips) = (last_matches.entry(partition).or_insert(first), 1);
         // Frames of the previous chunk are before-context of the next match only if this chunk starts with fewer than
         // `before` context frames.
-        if frames.iter().take_while(|frame| frame.group == NEIGHBOUR).count() >= self.before {
+        if frames.iter().take_while(|frame| frame.group == CONTEXT_GROUP).count() >= self.before {
             skips = 2;
         }
         for frame in &mut frames {
-            let role = if frame.group == NEIGHBOUR {
+            let role = if frame.group == CONTEXT_GROUP {
                 FrameRole::After(*last)
             } else {
                 *last += std::mem::replace(&mut skips, 1);
-                FrameRole::Wanted(*last)
+                FrameRole::Match(*last)
             };
             frame.group = role.to_group();
         }
         // A match's before-context is either in this chunk or was sent as after-context of the previous match.
         let (mut next, mut left) = (None, self.before);
         for frame in frames.iter_mut().rev() {
-            match (FrameRole::of(frame.group), next) {
-                (FrameRole::Wanted(number), _) => (next, left) = (Some(number), self.before),
+            match (FrameRole::from_group(frame.group), next) {
+                (FrameRole::Match(number), _) => (next, left) = (Some(number), self.before),
                 (_, _) if left == 0 => {}
                 (FrameRole::After(_), Some(number)) => {
                     left -= 1;
@@ -114,7 +114,7 @@ impl Sink for ContextSink {
         self.sink.encode(event, chunk);
         let passes = self.filter.keeps(event.batch, event.index, &mut FilterScratch::default());
         if let Some(frame) = chunk.frames.last_mut().filter(|_| !passes) {
-            frame.group = NEIGHBOUR;
+            frame.group = CONTEXT_GROUP;
         }
     }
 
@@ -130,7 +130,7 @@ impl Sink for ContextSink {
         if chunk.frames.is_empty() {
             return self.sink.send(from, chunk);
         }
-        Box::pin(async move { self.sink.send(from, &self.number(from.partition, chunk)).await })
+        Box::pin(async move { self.sink.send(from, &self.assign_roles(from.partition, chunk)).await })
     }
 
     fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {
@@ -141,12 +141,12 @@ impl Sink for ContextSink {
         self.sink.wants()
     }
 
-    fn wants_frontiers(&self) -> bool {
-        self.sink.wants_frontiers()
+    fn wants_watermarks(&self) -> bool {
+        self.sink.wants_watermarks()
     }
 
-    fn due(&self) -> Option<Instant> {
-        self.sink.due()
+    fn next_tick(&self) -> Option<Instant> {
+        self.sink.next_tick()
     }
 
     fn tick(&self) -> BoxFuture<'_, Result<(), SendError>> {

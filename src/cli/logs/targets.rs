@@ -14,11 +14,11 @@ use crate::platform::{Client, Deployment, mcp_detection, self_container};
 use super::LogsArgs;
 
 /// Maximum number of deployments listed in a hint.
-const SHOWN: usize = 30;
+const MAX_LISTED: usize = 30;
 
 /// Maximum number of containers whose last lines are sampled for a hint, and the time limit for that.
-const LOOKED_AT: usize = 20;
-const PATIENCE: Duration = Duration::from_secs(2);
+const MAX_SAMPLED: usize = 20;
+const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How container logs are read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -51,7 +51,7 @@ impl LogsArgs {
             labels: LabelFilter::parse_all(&self.label),
             projects: self.project.clone(),
             exclude: Vec::new(),
-            later: self.follow,
+            allow_unmatched_globs: self.follow,
         }
     }
 
@@ -71,7 +71,7 @@ impl LogsArgs {
 
 /// Resolves the targets against the container engine and replaces them with their resolved form. If there is nothing to
 /// read, prints the reason and returns the exit code as `Err`.
-pub(super) fn choose(args: &mut LogsArgs) -> Result<(), u8> {
+pub(super) fn resolve(args: &mut LogsArgs) -> Result<(), u8> {
     let runtime = engine_flags::runtime()?;
     runtime.block_on(async {
         let client = args.engine.connect().await?;
@@ -85,7 +85,7 @@ pub(super) fn choose(args: &mut LogsArgs) -> Result<(), u8> {
         let choice = selection.resolve(&all).map_err(|misses| {
             for miss in misses {
                 fail(&match &miss {
-                    UnmatchedTarget::Nothing { target, .. } if Path::new(target).is_file() => {
+                    UnmatchedTarget::NotFound { target, .. } if Path::new(target).is_file() => {
                         format!("no deployment '{target}'; to read the file, use --file {target}")
                     }
                     _ => miss.to_string(),
@@ -94,7 +94,7 @@ pub(super) fn choose(args: &mut LogsArgs) -> Result<(), u8> {
             FAILED
         })?;
         args.targets = choice.to_targets();
-        let chosen: Vec<&Deployment> = all.iter().filter(|deployment| choice.fits(deployment)).collect();
+        let chosen: Vec<&Deployment> = all.iter().filter(|deployment| choice.matches(deployment)).collect();
         if args.follow
             && !args.quiet
             && !chosen.is_empty()
@@ -107,7 +107,7 @@ pub(super) fn choose(args: &mut LogsArgs) -> Result<(), u8> {
             eprintln!("mcpp: {who} exited; waiting until {it} again; press Ctrl-C to exit");
         }
         if chosen.is_empty() {
-            let then = if args.follow { format!("; {}", args.awaited()) } else { String::new() };
+            let then = if args.follow { format!("; {}", args.waiting_message()) } else { String::new() };
             eprintln!("mcpp: no container matches{then}");
             eprint!("{}", hint(&client, &all).await);
             if !args.follow {
@@ -125,19 +125,19 @@ async fn hint(client: &Client, all: &[Deployment]) -> String {
     for deployment in
         all.iter().filter(|d| d.state == ContainerState::Running && !self_container::is_own(&d.id))
     {
-        rows.push((deployment, select::is_mcp(deployment) || mcp_detection::of_name(deployment)));
+        rows.push((deployment, select::is_mcp(deployment) || mcp_detection::matches_name(deployment)));
     }
     if rows.is_empty() {
         return "no running containers\n".to_owned();
     }
-    let unsure = rows.iter_mut().filter(|(_, alike)| !alike).take(LOOKED_AT);
-    let looks = unsure.map(|(deployment, alike)| async move {
-        *alike = mcp_detection::of_lines(client, &deployment.id, PATIENCE).await;
+    let unsure = rows.iter_mut().filter(|(_, alike)| !alike).take(MAX_SAMPLED);
+    let probes = unsure.map(|(deployment, likely_mcp)| async move {
+        *likely_mcp = mcp_detection::matches_log(client, &deployment.id, SAMPLE_TIMEOUT).await;
     });
     // Probe sequentially under one shared timeout, because the user is waiting.
-    let _ = tokio::time::timeout(PATIENCE, async {
-        for look in looks {
-            look.await;
+    let _ = tokio::time::timeout(SAMPLE_TIMEOUT, async {
+        for probe in probes {
+            probe.await;
         }
     })
     .await;
@@ -148,15 +148,15 @@ fn table(rows: &[(&Deployment, bool)]) -> String {
     let mut rows = rows.to_vec();
     rows.sort_by_key(|(deployment, alike)| (!alike, deployment.name.clone()));
     let mut text = "running here (* looks like an MCP server):\n".to_owned();
-    let shown = &rows[..rows.len().min(SHOWN)];
+    let shown = &rows[..rows.len().min(MAX_LISTED)];
     let width = shown.iter().map(|(deployment, _)| deployment.name.chars().count()).max().unwrap_or(0);
     for (deployment, alike) in shown {
         let mark = if *alike { '*' } else { ' ' };
         let image = deployment.image.as_deref().unwrap_or("");
         text += &format!("  {mark} {:width$}  {image}\n", deployment.name);
     }
-    if rows.len() > SHOWN {
-        text += &format!("    and {} more\n", rows.len() - SHOWN);
+    if rows.len() > MAX_LISTED {
+        text += &format!("    and {} more\n", rows.len() - MAX_LISTED);
     }
     let mcp: Vec<&Deployment> = rows.iter().filter(|(_, alike)| *alike).map(|(d, _)| *d).collect();
     let command = if mcp.is_empty() {

@@ -80,7 +80,7 @@ fn terminal_shows_the_last_records_by_default() {
     assert_eq!(all.to_pipeline(AROUND).unwrap().0["sinks"]["output"]["console"]["tail"], Value::Null);
     let all = LogsArgs { since: None, tail: Some(TailCount::parse("all").unwrap()), ..all };
     assert_eq!(all.to_pipeline(terminal).unwrap().0["sinks"]["output"]["console"]["tail"], Value::Null);
-    assert!(!all.is_cut(terminal));
+    assert!(!all.uses_default_tail(terminal));
     assert_eq!((TailCount::parse("7"), TailCount::parse("some").is_err()), (Ok(TailCount::Last(7)), true));
 }
 

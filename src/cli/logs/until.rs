@@ -13,32 +13,32 @@ use super::{LogsArgs, LogsEnvironment};
 
 /// Idle time after which all records in the period are assumed to have arrived. Without notifications, files are polled
 /// once a second.
-const LATE: Duration = Duration::from_millis(1200);
+const GRACE_PERIOD: Duration = Duration::from_millis(1200);
 
 impl LogsArgs {
     /// Returns `--until` plus the reorder window, or `None` if the run has no end time.
-    pub(super) fn ends_at(&self, around: LogsEnvironment) -> Option<Nanos> {
+    pub(super) fn ends_at(&self, env: LogsEnvironment) -> Option<Nanos> {
         let until = self.until.as_ref().filter(|_| self.follow)?;
-        let until = units::parse_when(until, around.now, self.utc).ok()?;
+        let until = units::parse_time_bound(until, env.now, self.utc).ok()?;
         let Interval(reorder) = Interval::parse(&self.reorder).ok()?;
         Some(until.saturating_add(i64::try_from(reorder.as_nanos()).unwrap_or(i64::MAX)))
     }
 }
 
 /// Stops the run after `end`, once no more records pass the `period` stage and none are in flight.
-pub(super) fn stop_when_over(end: Nanos, progress: Arc<Progress>, stop: watch::Sender<bool>) {
+pub(super) fn stop_after(end: Nanos, progress: Arc<Progress>, stop: watch::Sender<bool>) {
     crate::cli::in_background(move || {
         loop {
-            let left = end.saturating_sub(LogsEnvironment::here().now);
+            let left = end.saturating_sub(LogsEnvironment::current().now);
             if left <= 0 {
                 break;
             }
             // Sleep in steps, because the system clock may change.
-            std::thread::sleep(Duration::from_nanos(left.unsigned_abs()).min(LATE));
+            std::thread::sleep(Duration::from_nanos(left.unsigned_abs()).min(GRACE_PERIOD));
         }
         loop {
             let before = progress.in_period.get();
-            std::thread::sleep(LATE);
+            std::thread::sleep(GRACE_PERIOD);
             let branches = progress.branches.get().map_or(&[][..], |branches| branches);
             let is_sent = branches.iter().all(|(_, counters)| counters.in_flight.get() == 0);
             if is_sent && progress.in_period.get() == before {

@@ -1,6 +1,6 @@
 //! Container metrics from the container engine. All output formats take their columns from here.
 
-use crate::metrics::catalog::{MetricInfo, known};
+use crate::metrics::catalog::{MetricInfo, lookup};
 use crate::metrics::{MetricLabel, MetricValue, MetricsSnapshot, Series};
 use crate::platform::health::{HealthLevel, Machine, memory_limit};
 use crate::platform::probe::Probe;
@@ -23,7 +23,7 @@ impl ContainerMetric {
 }
 
 const fn column(name: &str, value: fn(&DeploymentStatus, Machine) -> Option<f64>) -> ContainerMetric {
-    ContainerMetric { metric: known(name), value }
+    ContainerMetric { metric: lookup(name), value }
 }
 
 /// All container metrics, in output order.
@@ -61,8 +61,8 @@ pub(super) const COLUMNS: &[ContainerMetric] = &[
     column("mcp_deployment_probe_seconds", |seen, _| Some(probe(seen)?.took.as_secs_f64())),
 ];
 
-fn probe(seen: &DeploymentStatus) -> Option<&Probe> {
-    seen.probe.as_ref()?.as_ref().ok()
+fn probe(status: &DeploymentStatus) -> Option<&Probe> {
+    status.probe.as_ref()?.as_ref().ok()
 }
 
 /// Builds a metrics snapshot from deployment statuses.
@@ -77,7 +77,7 @@ pub(super) fn snapshot(all: &[DeploymentStatus], machine: Machine) -> MetricsSna
             }
             Some(Series { labels, value, exemplar: None })
         });
-        column.metric.with(series.collect())
+        column.metric.with_series(series.collect())
     });
     MetricsSnapshot { families: families.collect() }
 }

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::config::units;
 use crate::event::BoxFuture;
-use crate::metrics::catalog::known;
+use crate::metrics::catalog::lookup;
 use crate::metrics::{MetricValue, MetricsSnapshot, Series};
 use crate::output::metric_sink::MetricSink;
 use crate::output::{AnySink, SendError};
@@ -31,54 +31,54 @@ use super::super::{DONE, FAILED, deployments, fail};
 use super::{LogPipeline, MetricsArgs, RecentCalls, containers, sinks};
 
 /// Interval between container polls.
-const EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Timeouts after which the container engine counts as unreachable.
-const PATIENCE: Timeouts = Timeouts { connect: Duration::from_secs(5), silence: Duration::from_secs(10) };
+const TIMEOUTS: Timeouts = Timeouts { connect: Duration::from_secs(5), read: Duration::from_secs(10) };
 
 /// Parses a listen address: an IP address or host name with a port, or a port alone.
 pub(super) fn parse_address(text: &str) -> Result<SocketAddr, String> {
-    const WRITE: &str = "use an address like 0.0.0.0:8000";
+    const HINT: &str = "use an address like 0.0.0.0:8000";
     if let Some(address) = units::parse_listen(text) {
         return Ok(address);
     }
-    let is_place =
+    let has_host_and_port =
         text.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok());
-    if !is_place {
-        return Err(format!("expected a host and port; {WRITE}"));
+    if !has_host_and_port {
+        return Err(format!("expected a host and port; {HINT}"));
     }
-    let all = text.to_socket_addrs().map_err(|cause| format!("{cause}; {WRITE}"))?;
+    let all = text.to_socket_addrs().map_err(|cause| format!("{cause}; {HINT}"))?;
     let all: Vec<SocketAddr> = all.collect();
     // Prefer IPv4: clients that use the name try both families, and literal addresses are mostly IPv4.
     let first = all.iter().find(|address| address.is_ipv4()).or(all.first());
-    first.copied().ok_or_else(|| format!("this host has no address; {WRITE}"))
+    first.copied().ok_or_else(|| format!("this host has no address; {HINT}"))
 }
 
 /// Serves until a signal arrives or the pipeline fails.
 pub(super) async fn run(args: &MetricsArgs, listen: SocketAddr) -> Result<u8, u8> {
     let now = chrono::Utc::now().timestamp_nanos_opt().unwrap_or(0);
-    let since = args.begin()?.unwrap_or(now);
-    let client = args.engine.connect().await?.with_patience(PATIENCE);
+    let since = args.start_time()?.unwrap_or(now);
+    let client = args.engine.connect().await?.with_timeouts(TIMEOUTS);
     let selection = args.to_selection();
-    let (choice, _) = deployments::choose_by(&client, &selection).await?;
+    let (choice, _) = deployments::select_by(&client, &selection).await?;
     let mut source = args.to_source(choice.to_targets(), Some(since));
     source.insert("all".to_owned(), json!(selection.all));
     source.insert("labels".to_owned(), json!(args.label));
     source.insert("projects".to_owned(), json!(args.project));
-    let tally = RecentCalls::new(Thresholds::default().tool_window);
+    let recent_calls = RecentCalls::new(Thresholds::default().tool_window);
     let mut page = None;
     let replace = |_: &str, sink| match sink {
         AnySink::Metrics(sink) => {
-            let own = page.insert(Arc::new(ExporterPage { sink, listen, shown: Mutex::default() }));
+            let own = page.insert(Arc::new(ExporterPage { sink, listen, state: Mutex::default() }));
             AnySink::Metrics(Box::new(own.clone()))
         }
-        _ => tally.sink(),
+        _ => recent_calls.sink(),
     };
     let mut reader = LogPipeline::start("metrics", source, &sinks(Some(listen)), replace, false)?;
     let page = page.ok_or(FAILED)?;
     let ended = tokio::select! {
-        ended = reader.ended() => ended,
-        never = look(&client, &choice, &tally, &page) => match never {},
+        ended = reader.wait() => ended,
+        never = poll_containers(&client, &choice, &recent_calls, &page) => match never {},
     };
     match ended {
         Some(Ok(outcome)) => Err(report(&outcome).clamp(DONE, FAILED)),
@@ -88,41 +88,41 @@ pub(super) async fn run(args: &MetricsArgs, listen: SocketAddr) -> Result<u8, u8
 }
 
 /// Polls the containers forever.
-async fn look(
+async fn poll_containers(
     client: &Client,
     choice: &ResolvedSelection,
-    tally: &RecentCalls,
+    recent_calls: &RecentCalls,
     page: &ExporterPage,
 ) -> Infallible {
-    let mut survey = StatusCollector::start(client, Thresholds::default()).await;
-    let mut is_away = false;
+    let mut collector = StatusCollector::start(client, Thresholds::default()).await;
+    let mut is_unreachable = false;
     loop {
         let begun = Instant::now();
         let seen = match client.containers(false).await {
             Ok(all) => {
-                is_away = false;
-                let chosen = deployments::pick(all, choice);
-                let seen = survey.look(chosen, false, async { Some(tally.lately()) }).await;
-                Some(containers::snapshot(&seen, survey.machine()))
+                is_unreachable = false;
+                let chosen = deployments::filter_selected(all, choice);
+                let statuses = collector.collect(chosen, false, async { Some(recent_calls.in_window()) }).await;
+                Some(containers::snapshot(&statuses, collector.machine()))
             }
             Err(error) => {
-                if !std::mem::replace(&mut is_away, true) {
+                if !std::mem::replace(&mut is_unreachable, true) {
                     fail(&format!("{error}; waiting for it"));
                 }
                 None
             }
         };
-        page.change(|shown| shown.containers = Some(with_engine(seen)));
-        sleep_until(begun + EVERY).await;
+        page.update(|shown| shown.containers = Some(with_engine_up(seen)));
+        sleep_until(begun + POLL_INTERVAL).await;
     }
 }
 
 /// Adds `mcpp_engine_up` to the container metrics, which are `None` if the container engine is unreachable.
-fn with_engine(seen: Option<MetricsSnapshot>) -> MetricsSnapshot {
-    let up = MetricValue::Number(f64::from(u8::from(seen.is_some())));
+fn with_engine_up(snapshot: Option<MetricsSnapshot>) -> MetricsSnapshot {
+    let up = MetricValue::Number(f64::from(u8::from(snapshot.is_some())));
     let series = vec![Series { labels: Vec::new(), value: up, exemplar: None }];
-    let mut all = seen.unwrap_or_default();
-    all.families.insert(0, const { known("mcpp_engine_up") }.with(series));
+    let mut all = snapshot.unwrap_or_default();
+    all.families.insert(0, const { lookup("mcpp_engine_up") }.with_series(series));
     all
 }
 
@@ -130,7 +130,7 @@ fn with_engine(seen: Option<MetricsSnapshot>) -> MetricsSnapshot {
 struct ExporterPage {
     sink: Box<dyn MetricSink>,
     listen: SocketAddr,
-    shown: Mutex<ExportedState>,
+    state: Mutex<ExportedState>,
 }
 
 #[derive(Default)]
@@ -141,14 +141,14 @@ struct ExportedState {
 }
 
 impl ExporterPage {
-    fn change(&self, change: impl FnOnce(&mut ExportedState)) {
+    fn update(&self, change: impl FnOnce(&mut ExportedState)) {
         // Keep the lock while publishing, so that an older snapshot cannot replace a newer one.
-        let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
-        change(&mut shown);
-        if let Some(containers) = &shown.containers {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        change(&mut state);
+        if let Some(containers) = &state.containers {
             let mut all = containers.clone();
-            all.families.extend(shown.tools.families.iter().cloned());
-            self.sink.show(Arc::new(all));
+            all.families.extend(state.tools.families.iter().cloned());
+            self.sink.publish(Arc::new(all));
         }
     }
 }
@@ -160,8 +160,8 @@ impl MetricSink for Arc<ExporterPage> {
         Ok(())
     }
 
-    fn show(&self, metrics: Arc<MetricsSnapshot>) {
-        self.change(|shown| shown.tools = metrics);
+    fn publish(&self, metrics: Arc<MetricsSnapshot>) {
+        self.update(|shown| shown.tools = metrics);
     }
 
     fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {

@@ -10,29 +10,29 @@ use super::super::deployments::table::{TableCell, framed};
 use super::super::list::terminal_width;
 use super::containers::COLUMNS;
 use super::tools::{DeploymentToolMetrics, ToolMetrics, ToolsByDeployment};
-use super::trend_sample::{TrendSample, csv_head, now, number, to_csv, to_text};
+use super::trend_sample::{TrendSample, csv_header, now, number, to_csv, format_time};
 
 /// Placeholder for unknown values.
 const UNKNOWN: &str = "–";
 
 /// The duration quantiles to show.
-const SHARES: [(&str, f64); 3] = [("p50_ms", 0.5), ("p95_ms", 0.95), ("p99_ms", 0.99)];
+const QUANTILES: [(&str, f64); 3] = [("p50_ms", 0.5), ("p95_ms", 0.95), ("p99_ms", 0.99)];
 
 /// The container and tool metrics to render.
 pub(super) struct MetricsView<'a> {
-    pub(super) seen: &'a [DeploymentStatus],
+    pub(super) statuses: &'a [DeploymentStatus],
     pub(super) machine: Machine,
     pub(super) tools: ToolsByDeployment<'a>,
 }
 
 impl MetricsView<'_> {
-    fn of(&self, seen: &DeploymentStatus) -> Option<&DeploymentToolMetrics<'_>> {
-        self.tools.get(&seen.deployment.name)
+    fn tools_for(&self, status: &DeploymentStatus) -> Option<&DeploymentToolMetrics<'_>> {
+        self.tools.get(&status.deployment.name)
     }
 
     /// Renders one JSON object, omitting unknown values.
     pub(super) fn to_json(&self) -> String {
-        let each = self.seen.iter().map(|seen| {
+        let each = self.statuses.iter().map(|seen| {
             let one = &seen.deployment;
             let object = OutputObject::default()
                 .add("deployment", one.name.as_str())
@@ -40,7 +40,7 @@ impl MetricsView<'_> {
             let object = COLUMNS.iter().fold(object, |object, column| {
                 object.maybe(column.key(), (column.value)(seen, self.machine).map(number))
             });
-            let own = self.of(seen);
+            let own = self.tools_for(seen);
             let tools = own.iter().flat_map(|own| &own.tools).map(|(name, tool)| to_object(name, tool));
             object
                 .maybe("tool_calls", own.and_then(DeploymentToolMetrics::calls).map(number))
@@ -49,15 +49,15 @@ impl MetricsView<'_> {
                 .into()
         });
         let each = OutputValue::List(each.collect());
-        OutputValue::from(OutputObject::default().add("time", to_text(now())).add("deployments", each))
+        OutputValue::from(OutputObject::default().add("time", format_time(now())).add("deployments", each))
             .to_json()
     }
 
     /// Renders one CSV line per deployment; unknown values are empty.
     pub(super) fn to_csv(&self) -> String {
         let now = now();
-        let rows = self.seen.iter().map(|seen| TrendSample::of(now, seen, self.machine, self.of(seen)));
-        csv_head() + &rows.map(|row| to_csv(now, Some(&row))).collect::<String>()
+        let rows = self.statuses.iter().map(|seen| TrendSample::from_status(now, seen, self.machine, self.tools_for(seen)));
+        csv_header() + &rows.map(|row| to_csv(now, Some(&row))).collect::<String>()
     }
 
     /// Renders tables of deployments and tools, followed by totals.
@@ -65,41 +65,41 @@ impl MetricsView<'_> {
         let width = terminal_width();
         let (mut rows, mut tools) = (Vec::new(), Vec::new());
         let (mut calls, mut errors) = (MetricsSummary::default(), MetricsSummary::default());
-        for seen in self.seen {
-            let (one, usage, own) = (&seen.deployment, seen.usage.as_ref(), self.of(seen));
+        for status in self.statuses {
+            let (one, usage, own) = (&status.deployment, status.usage.as_ref(), self.tools_for(status));
             let restarts = one.details.as_ref().and_then(|details| details.restarts);
             let cells = [
                 Some(one.name.clone()),
                 one.template.clone(),
-                Some(humanize::level(seen.health.level).to_owned()),
-                seen.uptime().map(humanize::span),
+                Some(humanize::level(status.health.level).to_owned()),
+                status.uptime().map(humanize::duration),
                 usage.and_then(|usage| usage.cpu_percent).map(humanize::percent),
                 usage.and_then(|usage| usage.memory).map(humanize::bytes),
                 restarts.map(|count| count.to_string()),
                 calls.add(
                     own.and_then(DeploymentToolMetrics::calls),
-                    own.is_some_and(DeploymentToolMetrics::shows_calls),
+                    own.is_some_and(DeploymentToolMetrics::covers_calls),
                 ),
                 errors.add(
                     own.and_then(DeploymentToolMetrics::errors),
-                    own.is_some_and(DeploymentToolMetrics::shows_errors),
+                    own.is_some_and(DeploymentToolMetrics::covers_errors),
                 ),
             ];
             rows.push(to_row(cells));
             for (name, tool) in own.iter().flat_map(|own| &own.tools) {
                 let name = if name.is_empty() { "(not named)" } else { name };
-                let length = |share| tool.durations?.quantile(share).map(|s| duration((s * 1e9) as i64));
+                let latency = |quantile| tool.durations?.quantile(quantile).map(|s| duration((s * 1e9) as i64));
                 tools.push(to_row([
                     Some(one.name.clone()),
                     Some(name.to_owned()),
                     tool.calls.map(|count| count.to_string()),
                     tool.errors.map(|count| count.to_string()),
-                    length(0.5),
-                    length(0.95),
+                    latency(0.5),
+                    latency(0.95),
                 ]));
             }
         }
-        let head = [
+        let header = [
             "Deployment",
             "Template",
             "Status",
@@ -110,7 +110,7 @@ impl MetricsView<'_> {
             "Tool calls",
             "Errors",
         ];
-        let mut text = framed(&head, &rows, &[0, 1], width, false);
+        let mut text = framed(&header, &rows, &[0, 1], width, false);
         if !tools.is_empty() {
             text += &framed(
                 &["Deployment", "Tool", "Calls", "Errors", "p50", "p95"],
@@ -121,7 +121,7 @@ impl MetricsView<'_> {
             );
         }
         text += &format!("Tool calls: {}    Errors: {}\n", calls.to_text(), errors.to_text());
-        if calls.partly || errors.partly {
+        if calls.partial || errors.partial {
             text += "– means unknown and ≥ a lower bound: some logs do not record all tool calls; run `mcpp doctor` for details\n";
         }
         text
@@ -133,19 +133,19 @@ impl MetricsView<'_> {
 struct MetricsSummary {
     sum: f64,
     /// Whether some values are unknown, making the sum a lower bound.
-    partly: bool,
+    partial: bool,
 }
 
 impl MetricsSummary {
     /// Adds a value and returns it formatted. Unless `complete`, the value is a lower bound.
-    fn add(&mut self, value: Option<f64>, whole: bool) -> Option<String> {
+    fn add(&mut self, value: Option<f64>, complete: bool) -> Option<String> {
         self.sum += value.unwrap_or(0.0);
-        self.partly |= value.is_none() || !whole;
-        value.map(|sum| MetricsSummary { sum, partly: !whole }.to_text())
+        self.partial |= value.is_none() || !complete;
+        value.map(|sum| MetricsSummary { sum, partial: !complete }.to_text())
     }
 
     fn to_text(&self) -> String {
-        match (self.partly, self.sum) {
+        match (self.partial, self.sum) {
             (true, 0.0) => UNKNOWN.to_owned(),
             (true, sum) => format!("≥ {sum}"),
             (false, sum) => sum.to_string(),
@@ -163,7 +163,7 @@ fn to_object(name: &str, tool: &ToolMetrics<'_>) -> OutputObject {
         .maybe("calls", tool.calls.map(number))
         .maybe("errors", tool.errors.map(number))
         .maybe("durations", tool.durations.map(|durations| durations.count()));
-    SHARES.iter().fold(object, |object, (key, share)| {
+    QUANTILES.iter().fold(object, |object, (key, share)| {
         object.maybe(key, tool.durations.and_then(|all| all.quantile(*share)).map(|seconds| seconds * 1e3))
     })
 }

@@ -22,8 +22,8 @@ use crate::telemetry::read_counters::READ;
 
 use super::super::deployments::log_pipeline::LogPipeline;
 use super::super::deployments::recent_calls::{CallPipeline, RecentCalls};
-use super::super::run::{data_dir, homes, report};
-use super::super::{DONE, FAILED, fail, kept_in};
+use super::super::run::{data_dir, pipeline_dirs, report};
+use super::super::{DONE, FAILED, fail, existing_data_dir};
 use super::{MetricsArgs, sinks};
 
 /// Tool call counts for a set of deployments.
@@ -31,7 +31,7 @@ pub(super) struct CountedCalls {
     /// The output of the `metrics` stage.
     pub(super) counted: MetricsSnapshot,
     /// Recent calls by container; `None` if incomplete.
-    pub(super) lately: Option<HashMap<String, ToolCalls>>,
+    pub(super) recent: Option<HashMap<String, ToolCalls>>,
     /// Exit code; non-zero if reading the logs failed.
     pub(super) code: u8,
 }
@@ -44,53 +44,53 @@ pub(super) async fn count(
     window: Nanos,
 ) -> Result<CountedCalls, u8> {
     let dir = match &args.data_dir {
-        Some(dir) => Some(kept_in(Some(dir))?),
+        Some(dir) => Some(existing_data_dir(Some(dir))?),
         None => data_dir(None),
     };
     let running = match (since, dir) {
-        (None, Some(dir)) => SavedCounts::look(&homes(&dir), chosen),
+        (None, Some(dir)) => SavedCounts::load(&pipeline_dirs(&dir), chosen),
         _ => SavedCounts::default(),
     };
-    let (kept, unread): (Vec<_>, Vec<_>) =
-        chosen.iter().cloned().partition(|one| running.by.contains_key(&one.name));
-    let mut all = CountedCalls { counted: running.counted, lately: Some(HashMap::new()), code: DONE };
-    if !kept.is_empty() {
-        let pipelines: BTreeSet<&str> = running.by.values().map(String::as_str).collect();
+    let (covered, uncovered): (Vec<_>, Vec<_>) =
+        chosen.iter().cloned().partition(|one| running.pipeline_by_deployment.contains_key(&one.name));
+    let mut all = CountedCalls { counted: running.counted, recent: Some(HashMap::new()), code: DONE };
+    if !covered.is_empty() {
+        let pipelines: BTreeSet<&str> = running.pipeline_by_deployment.values().map(String::as_str).collect();
         eprintln!(
             "mcpp: tool calls of {} of {} deployments are counted by mcpp run ({}); --since TIME reads the logs",
-            kept.len(),
+            covered.len(),
             chosen.len(),
             pipelines.into_iter().collect::<Vec<_>>().join(", ")
         );
         // Health depends on the recent error rate, which the saved totals do not provide.
-        all.lately = CallPipeline::read(&args.engine, &kept, window).all().await;
+        all.recent = CallPipeline::read(&args.engine, &covered, window).finish().await;
     }
-    if !unread.is_empty() {
-        let read = read(args, since, &unread, window, !kept.is_empty()).await?;
-        all.counted.add(read.counted);
-        all.lately = all.lately.zip(read.lately).map(|(kept, read)| kept.into_iter().chain(read).collect());
+    if !uncovered.is_empty() {
+        let read = count_in_logs(args, since, &uncovered, window, !covered.is_empty()).await?;
+        all.counted.merge(read.counted);
+        all.recent = all.recent.zip(read.recent).map(|(kept, read)| kept.into_iter().chain(read).collect());
         all.code = read.code;
     }
     Ok(all)
 }
 
 /// Counts tool calls in the logs. `others` is set if a running pipeline covers other deployments.
-async fn read(
+async fn count_in_logs(
     args: &MetricsArgs,
     since: Option<Nanos>,
     deployments: &[Deployment],
     window: Nanos,
     others: bool,
 ) -> Result<CountedCalls, u8> {
-    let (last, tally) = (LastMetrics::default(), RecentCalls::new(window));
+    let (last, recent_calls) = (LastMetrics::default(), RecentCalls::new(window));
     let ids = deployments.iter().map(|one| format!("id:{}", one.id)).collect();
     let replace = |name: &str, _| match name {
         "metrics" => AnySink::Metrics(Box::new(last.clone())),
-        _ => tally.sink(),
+        _ => recent_calls.sink(),
     };
     let failed = READ.failed.get();
     let mut reader = LogPipeline::start("metrics", args.to_source(ids, since), &sinks(None), replace, true)?;
-    let ended = reader.ended().await;
+    let ended = reader.wait().await;
     let (all, unreadable) = (deployments.len() as u64, READ.failed.get() - failed);
     let code = match ended {
         // An unreadable log makes its counts unknown; that is not a failure.
@@ -100,18 +100,18 @@ async fn read(
         None => return Err(FAILED),
     };
     if unreadable < all {
-        let whose = if others { format!("those of the other {all}") } else { "tool calls".to_owned() };
-        eprintln!("mcpp: {whose} are counted in {}", range(since));
+        let subject = if others { format!("those of the other {all}") } else { "tool calls".to_owned() };
+        eprintln!("mcpp: {subject} are counted in {}", describe_range(since));
     }
     if unreadable > 0 {
-        eprintln!("mcpp: {}", unknown(deployments, unreadable));
+        eprintln!("mcpp: {}", unreadable_message(deployments, unreadable));
     }
     let counted = MetricsSnapshot::clone(&last.0.lock().unwrap_or_else(PoisonError::into_inner));
-    Ok(CountedCalls { counted, lately: Some(tally.lately()), code })
+    Ok(CountedCalls { counted, recent: Some(recent_calls.in_window()), code })
 }
 
 /// Builds the message for counts that are unknown because logs are unreadable.
-fn unknown(deployments: &[Deployment], unreadable: u64) -> String {
+fn unreadable_message(deployments: &[Deployment], unreadable: u64) -> String {
     match deployments {
         [one] => format!("tool calls of {} are not known: its log cannot be read", one.name),
         _ => format!(
@@ -122,7 +122,7 @@ fn unknown(deployments: &[Deployment], unreadable: u64) -> String {
 }
 
 /// Describes the range of logs that was read.
-fn range(since: Option<Nanos>) -> String {
+fn describe_range(since: Option<Nanos>) -> String {
     match since {
         Some(since) => format!("logs since {}", time::to_rfc3339(since)),
         None => "all retained logs; use --since TIME to read less".to_owned(),
@@ -134,28 +134,28 @@ fn range(since: Option<Nanos>) -> String {
 struct SavedCounts {
     counted: MetricsSnapshot,
     /// Names of the pipelines, by deployment.
-    by: BTreeMap<String, String>,
+    pipeline_by_deployment: BTreeMap<String, String>,
 }
 
 impl SavedCounts {
-    fn look(homes: &[(Option<String>, PathBuf)], deployments: &[Deployment]) -> SavedCounts {
+    fn load(homes: &[(Option<String>, PathBuf)], deployments: &[Deployment]) -> SavedCounts {
         let mut all = SavedCounts::default();
         for (name, home) in homes.iter().filter_map(|(name, home)| Some((name.as_ref()?, home))) {
             if !data_dir::is_running(home, name) {
                 continue;
             }
             let left: Vec<&Deployment> =
-                deployments.iter().filter(|one| !all.by.contains_key(&one.name)).collect();
-            let counted = saved(home, name, &left);
-            all.by.extend(names(&counted).into_iter().map(|one| (one.to_owned(), name.clone())));
-            all.counted.add(counted);
+                deployments.iter().filter(|one| !all.pipeline_by_deployment.contains_key(&one.name)).collect();
+            let counted = load_saved(home, name, &left);
+            all.pipeline_by_deployment.extend(deployment_names(&counted).into_iter().map(|one| (one.to_owned(), name.clone())));
+            all.counted.merge(counted);
         }
         all
     }
 }
 
 /// Loads a pipeline's checkpointed tool metrics for those of `deployments` that it reads.
-pub(super) fn saved(home: &Path, pipeline: &str, deployments: &[&Deployment]) -> MetricsSnapshot {
+pub(super) fn load_saved(home: &Path, pipeline: &str, deployments: &[&Deployment]) -> MetricsSnapshot {
     let saved = data_dir::peek(home, pipeline).unwrap_or_else(|error| {
         tracing::warn!("cannot read the saved counts of pipeline {pipeline}: {}", error_chain(&error));
         None
@@ -166,19 +166,19 @@ pub(super) fn saved(home: &Path, pipeline: &str, deployments: &[&Deployment]) ->
         deployments.iter().filter(|one| read.contains(&*one.id)).map(|one| &*one.name).collect();
     let mut all = MetricsSnapshot::default();
     // Two sinks may count the same deployment; use the first.
-    for fold in saved.folds.into_iter().collect::<BTreeMap<_, _>>().values() {
-        let Some(mut counted) = saved_tools(&fold.get()) else { continue };
+    for aggregator in saved.folds.into_iter().collect::<BTreeMap<_, _>>().values() {
+        let Some(mut counted) = saved_tools(&aggregator.get()) else { continue };
         for family in &mut counted.families {
             family.series.retain(|one| one.label("deployment").is_some_and(|name| left.contains(name)));
         }
-        left.retain(|name| !names(&counted).contains(name));
-        all.add(counted);
+        left.retain(|name| !deployment_names(&counted).contains(name));
+        all.merge(counted);
     }
     all
 }
 
 /// Returns the deployment names that occur in the metrics.
-fn names(metrics: &MetricsSnapshot) -> BTreeSet<&str> {
+fn deployment_names(metrics: &MetricsSnapshot) -> BTreeSet<&str> {
     let series = metrics.families.iter().flat_map(|family| &family.series);
     series.filter_map(|series| series.label("deployment")).collect()
 }
@@ -192,7 +192,7 @@ impl MetricSink for LastMetrics {
         Ok(())
     }
 
-    fn show(&self, metrics: Arc<MetricsSnapshot>) {
+    fn publish(&self, metrics: Arc<MetricsSnapshot>) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = metrics;
     }
 

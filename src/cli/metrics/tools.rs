@@ -14,7 +14,7 @@ pub(super) struct DeploymentToolMetrics<'a> {
     /// By tool name; the empty name holds calls without one.
     pub(super) tools: BTreeMap<&'a str, ToolMetrics<'a>>,
     /// Whether the log covers calls and errors, respectively.
-    shows: [bool; 2],
+    coverage: [bool; 2],
 }
 
 /// The metrics of one tool.
@@ -27,7 +27,7 @@ pub(super) struct ToolMetrics<'a> {
 
 impl<'a> ToolsByDeployment<'a> {
     /// Groups the series of a snapshot.
-    pub(super) fn of(snapshot: &'a MetricsSnapshot) -> ToolsByDeployment<'a> {
+    pub(super) fn from_snapshot(snapshot: &'a MetricsSnapshot) -> ToolsByDeployment<'a> {
         let mut all = ToolsByDeployment::default();
         for family in &snapshot.families {
             for series in &family.series {
@@ -50,7 +50,7 @@ impl<'a> ToolsByDeployment<'a> {
                         let signal = series.label("signal").unwrap_or_default();
                         let at = ["calls", "errors"].iter().position(|one| *one == signal);
                         if let Some(at) = at {
-                            own.shows[at] = *shows > 0.0;
+                            own.coverage[at] = *shows > 0.0;
                         }
                     }
                     _ => {}
@@ -69,22 +69,22 @@ impl<'a> ToolsByDeployment<'a> {
 impl DeploymentToolMetrics<'_> {
     /// Total calls of all tools, or `None` if the log does not cover calls.
     pub(super) fn calls(&self) -> Option<f64> {
-        self.shows[0].then(|| self.tools.values().filter_map(|tool| tool.calls).sum())
+        self.coverage[0].then(|| self.tools.values().filter_map(|tool| tool.calls).sum())
     }
 
     /// Total errors of all tools, or `None` if there are none and the log is not known to cover errors.
     pub(super) fn errors(&self) -> Option<f64> {
         let sum = self.tools.values().filter_map(|tool| tool.errors).sum();
-        (self.shows[1] || sum > 0.0).then_some(sum)
+        (self.coverage[1] || sum > 0.0).then_some(sum)
     }
 
     /// Whether the log covers the calls of every tool that it mentions.
-    pub(super) fn shows_calls(&self) -> bool {
-        self.shows[0] && self.tools.values().all(|tool| tool.calls.is_some())
+    pub(super) fn covers_calls(&self) -> bool {
+        self.coverage[0] && self.tools.values().all(|tool| tool.calls.is_some())
     }
 
     /// Whether the log covers all errors.
-    pub(super) fn shows_errors(&self) -> bool {
-        self.shows[1]
+    pub(super) fn covers_errors(&self) -> bool {
+        self.coverage[1]
     }
 }

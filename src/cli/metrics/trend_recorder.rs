@@ -26,7 +26,7 @@ use super::trend_sample::{TrendSample, now};
 use super::trend_store::{self, STEP};
 
 /// Delay before the first sample, so that containers are discovered and counting has started.
-const FIRST: Duration = Duration::from_secs(10);
+const INITIAL_DELAY: Duration = Duration::from_secs(10);
 
 /// Records samples until dropped.
 pub(in crate::cli) struct TrendRecorder {
@@ -41,14 +41,14 @@ pub(in crate::cli) struct RecorderState {
     /// The pipeline's name.
     pub(in crate::cli) pipeline: String,
     /// How long samples are kept.
-    pub(in crate::cli) keep: Duration,
+    pub(in crate::cli) retention: Duration,
     /// The containers that its sources follow.
     pub(in crate::cli) containers: Vec<(EngineChoice, Selection)>,
 }
 
 impl TrendRecorder {
     /// Starts the recorder thread.
-    pub(in crate::cli) fn start(what: RecorderState) -> TrendRecorder {
+    pub(in crate::cli) fn start(state: RecorderState) -> TrendRecorder {
         let (stop, stopped) = oneshot::channel::<()>();
         let work = move || {
             let Ok(runtime) = runtime() else { return };
@@ -56,7 +56,7 @@ impl TrendRecorder {
                 tokio::select! {
                     // A message and a dropped sender both mean stop.
                     _ = stopped => {}
-                    never = what.go_on() => match never {},
+                    never = state.run() => match never {},
                 }
             });
         };
@@ -75,19 +75,19 @@ impl Drop for TrendRecorder {
 }
 
 impl RecorderState {
-    async fn go_on(self) -> Infallible {
+    async fn run(self) -> Infallible {
         let mut watched: Vec<RecordedContainers> =
             self.containers.iter().map(RecordedContainers::new).collect();
-        tokio::time::sleep(FIRST).await;
+        tokio::time::sleep(INITIAL_DELAY).await;
         loop {
             let time = now().div_euclid(STEP) * STEP;
-            let (mut rows, mut answers) = (Vec::new(), false);
+            let (mut rows, mut reachable) = (Vec::new(), false);
             for one in &mut watched {
-                let found = one.look(&self, time).await;
-                answers |= found.is_some();
+                let found = one.sample(&self, time).await;
+                reachable |= found.is_some();
                 rows.extend(found.into_iter().flatten());
             }
-            if answers && let Err(cause) = trend_store::add(&self.home, time, &rows, self.keep) {
+            if reachable && let Err(cause) = trend_store::append(&self.home, time, &rows, self.retention) {
                 tracing::warn!(%cause, "cannot record container trends");
             }
             let next = (time + STEP - now()).clamp(1, STEP);
@@ -98,61 +98,61 @@ impl RecorderState {
 
 /// The selected containers of one container engine.
 struct RecordedContainers {
-    wanted: EngineChoice,
+    engine_choice: EngineChoice,
     choice: ResolvedSelection,
     engine: Option<(Client, StatusCollector)>,
     /// Per-container call totals of recent polls, oldest first. Health depends on the recent error rate.
-    past: VecDeque<HashMap<String, ToolCalls>>,
+    history: VecDeque<HashMap<String, ToolCalls>>,
 }
 
 impl RecordedContainers {
     fn new((wanted, selection): &(EngineChoice, Selection)) -> RecordedContainers {
         RecordedContainers {
-            wanted: wanted.clone(),
-            choice: selection.to_choice(),
+            engine_choice: wanted.clone(),
+            choice: selection.to_matcher(),
             engine: None,
-            past: VecDeque::new(),
+            history: VecDeque::new(),
         }
     }
 
     /// Samples the containers. Returns `None` if the container engine is unreachable, which the source already reports.
-    async fn look(&mut self, whose: &RecorderState, time: i64) -> Option<Vec<TrendSample>> {
+    async fn sample(&mut self, state: &RecorderState, time: i64) -> Option<Vec<TrendSample>> {
         let limits = Thresholds::default();
         if self.engine.is_none() {
-            let client = find(&self.wanted, &Environment::here()).await.ok()?;
-            let survey = StatusCollector::start(&client, limits).await;
-            self.engine = Some((client, survey));
+            let client = find(&self.engine_choice, &Environment::current()).await.ok()?;
+            let collector = StatusCollector::start(&client, limits).await;
+            self.engine = Some((client, collector));
         }
-        let (client, survey) = self.engine.as_mut()?;
+        let (client, collector) = self.engine.as_mut()?;
         let Ok(all) = client.containers(false).await else {
             self.engine = None;
             return None;
         };
-        let chosen = deployments::pick(all, &self.choice);
-        let counted = tool_counts::saved(&whose.home, &whose.pipeline, &chosen.iter().collect::<Vec<_>>());
-        let tools = ToolsByDeployment::of(&counted);
+        let chosen = deployments::filter_selected(all, &self.choice);
+        let counted = tool_counts::load_saved(&state.home, &state.pipeline, &chosen.iter().collect::<Vec<_>>());
+        let tools = ToolsByDeployment::from_snapshot(&counted);
         let count = |one: &Deployment| {
             let own = tools.get(&one.name)?;
             let whole = |number: Option<f64>| number.unwrap_or(0.0) as u64;
             Some((one.id.clone(), ToolCalls { calls: whole(own.calls()), errors: whole(own.errors()) }))
         };
-        self.past.push_back(chosen.iter().filter_map(count).collect());
-        while self.past.len() as i64 > limits.tool_window / (STEP * SECOND) + 1 {
-            self.past.pop_front();
+        self.history.push_back(chosen.iter().filter_map(count).collect());
+        while self.history.len() as i64 > limits.tool_window / (STEP * SECOND) + 1 {
+            self.history.pop_front();
         }
-        let lately = lately(&self.past);
-        let seen = survey.look(chosen, false, async { Some(lately) }).await;
-        let machine = survey.machine();
-        let row = |one| TrendSample::of(time, one, machine, tools.get(&one.deployment.name));
-        Some(seen.iter().map(row).collect())
+        let recent = recent_increase(&self.history);
+        let statuses = collector.collect(chosen, false, async { Some(recent) }).await;
+        let machine = collector.machine();
+        let row = |one| TrendSample::from_status(time, one, machine, tools.get(&one.deployment.name));
+        Some(statuses.iter().map(row).collect())
     }
 }
 
 /// Returns each container's increase from its oldest poll to the latest one.
-fn lately(past: &VecDeque<HashMap<String, ToolCalls>>) -> HashMap<String, ToolCalls> {
-    let last = past.back().into_iter().flatten();
+fn recent_increase(history: &VecDeque<HashMap<String, ToolCalls>>) -> HashMap<String, ToolCalls> {
+    let last = history.back().into_iter().flatten();
     let since = last.map(|(id, now)| {
-        let then = past.iter().find_map(|then| then.get(id)).copied().unwrap_or_default();
+        let then = history.iter().find_map(|then| then.get(id)).copied().unwrap_or_default();
         let calls = now.calls.saturating_sub(then.calls);
         (id.clone(), ToolCalls { calls, errors: now.errors.saturating_sub(then.errors) })
     });

@@ -28,16 +28,16 @@ fn keys() -> impl Iterator<Item = &'static str> {
 
 impl TrendSample {
     /// Builds a sample from a deployment's status and tool metrics.
-    pub(super) fn of(
+    pub(super) fn from_status(
         time: i64,
-        seen: &DeploymentStatus,
+        status: &DeploymentStatus,
         machine: Machine,
         tools: Option<&DeploymentToolMetrics<'_>>,
     ) -> TrendSample {
-        let values = COLUMNS.iter().map(|column| (column.value)(seen, machine));
+        let values = COLUMNS.iter().map(|column| (column.value)(status, machine));
         let tools =
             [tools.and_then(DeploymentToolMetrics::calls), tools.and_then(DeploymentToolMetrics::errors)];
-        let DeploymentStatus { deployment, .. } = seen;
+        let DeploymentStatus { deployment, .. } = status;
         TrendSample {
             time,
             deployment: deployment.name.clone(),
@@ -52,14 +52,14 @@ impl TrendSample {
     }
 
     /// Returns the number of known values.
-    pub(super) fn known(&self) -> usize {
+    pub(super) fn known_count(&self) -> usize {
         self.values.iter().flatten().count()
     }
 
     /// Serialises the sample, omitting unknown values.
     pub(super) fn to_object(&self) -> OutputObject {
         let object = OutputObject::default()
-            .add("time", to_text(self.time))
+            .add("time", format_time(self.time))
             .add("deployment", self.deployment.as_str())
             .maybe("template", self.template.as_deref());
         keys().zip(&self.values).fold(object, |object, (key, value)| object.maybe(key, value.map(number)))
@@ -68,7 +68,7 @@ impl TrendSample {
     /// Parses the output of [`TrendSample::to_object`].
     pub(super) fn from_json(saved: &Value) -> Option<TrendSample> {
         Some(TrendSample {
-            time: to_seconds(saved["time"].as_str()?)?,
+            time: parse_time(saved["time"].as_str()?)?,
             deployment: saved["deployment"].as_str()?.to_owned(),
             template: saved["template"].as_str().map(str::to_owned),
             values: keys().map(|key| saved[key].as_f64()).collect(),
@@ -77,7 +77,7 @@ impl TrendSample {
 }
 
 /// Returns the CSV header line.
-pub(super) fn csv_head() -> String {
+pub(super) fn csv_header() -> String {
     let keys: Vec<&str> = keys().collect();
     format!("time,deployment,template,{}\n", keys.join(","))
 }
@@ -87,7 +87,7 @@ pub(super) fn to_csv(time: i64, row: Option<&TrendSample>) -> String {
     let name = |name: Option<&str>| quoted(name.unwrap_or_default());
     let mut text = format!(
         "{},{},{}",
-        to_text(time),
+        format_time(time),
         name(row.map(|row| &*row.deployment)),
         name(row.and_then(|row| row.template.as_deref()))
     );
@@ -105,12 +105,12 @@ pub(super) fn number(value: f64) -> OutputValue {
 }
 
 /// Formats Unix seconds as RFC 3339.
-pub(super) fn to_text(seconds: i64) -> String {
+pub(super) fn format_time(seconds: i64) -> String {
     DateTime::from_timestamp(seconds, 0).unwrap_or_default().to_rfc3339_opts(SecondsFormat::Secs, true)
 }
 
 /// Parses the output of [`format_time`].
-pub(super) fn to_seconds(text: &str) -> Option<i64> {
+pub(super) fn parse_time(text: &str) -> Option<i64> {
     Some(DateTime::parse_from_rfc3339(text).ok()?.timestamp())
 }
 

@@ -13,27 +13,27 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::super::deployments::output_value::{OutputObject, OutputValue};
-use super::trend_sample::{TrendSample, to_seconds, to_text};
+use super::trend_sample::{TrendSample, parse_time, format_time};
 
 /// Sampling interval in seconds. Sample times are multiples of it.
 pub(super) const STEP: i64 = 60;
 
 /// Maximum total size of a pipeline's trend files.
-const MOST: u64 = 64 << 20;
+const MAX_BYTES: u64 = 64 << 20;
 
 const HOUR: i64 = 3600;
 
 /// Returns the path of the file for the hour containing `time`.
 fn file(home: &Path, time: i64) -> PathBuf {
     // The timestamp up to the hour, so that names sort chronologically.
-    home.join("trends").join(format!("{}.ndjson", &to_text(time)[..13]))
+    home.join("trends").join(format!("{}.ndjson", &format_time(time)[..13]))
 }
 
 /// Appends the samples of one poll and deletes files older than `retention`.
-pub(super) fn add(home: &Path, time: i64, rows: &[TrendSample], keep: Duration) -> io::Result<()> {
+pub(super) fn append(home: &Path, time: i64, rows: &[TrendSample], retention: Duration) -> io::Result<()> {
     let path = file(home, time);
-    let folder = home.join("trends");
-    fs::create_dir_all(&folder)?;
+    let dir = home.join("trends");
+    fs::create_dir_all(&dir)?;
     let mut file = File::options().read(true).append(true).create(true).open(&path)?;
     let mut text = String::new();
     if file.seek(SeekFrom::End(0))? > 0 {
@@ -45,26 +45,26 @@ pub(super) fn add(home: &Path, time: i64, rows: &[TrendSample], keep: Duration) 
         }
     }
     let objects = rows.iter().map(TrendSample::to_object);
-    let nothing = rows.is_empty().then(|| OutputObject::default().add("time", to_text(time)));
+    let nothing = rows.is_empty().then(|| OutputObject::default().add("time", format_time(time)));
     for object in objects.chain(nothing) {
         text += &OutputValue::from(object).to_json_line();
         text.push('\n');
     }
     file.write_all(text.as_bytes())?;
-    tidy(&folder, &self::file(home, time - i64::try_from(keep.as_secs()).unwrap_or(i64::MAX / 2)), MOST)
+    prune(&dir, &self::file(home, time - i64::try_from(retention.as_secs()).unwrap_or(i64::MAX / 2)), MAX_BYTES)
 }
 
 /// Deletes files that sort before `first`, then the oldest until the rest fit in `max_bytes`.
-fn tidy(folder: &Path, first: &Path, most: u64) -> io::Result<()> {
+fn prune(dir: &Path, first: &Path, max_bytes: u64) -> io::Result<()> {
     let mut files = Vec::new();
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(dir)? {
         let entry = entry?;
         files.push((entry.path(), entry.metadata()?.len()));
     }
     files.sort();
     let mut total: u64 = files.iter().map(|(_, size)| size).sum();
     for (path, size) in files {
-        if total <= most && *path >= *first {
+        if total <= max_bytes && *path >= *first {
             break;
         }
         fs::remove_file(path)?;
@@ -82,7 +82,7 @@ pub(super) fn read(home: &Path, from: i64, to: i64) -> Vec<(i64, Option<TrendSam
     for text in texts {
         for line in text.split(|b| *b == b'\n') {
             let Ok(saved) = serde_json::from_slice::<Value>(line) else { continue };
-            let time = saved["time"].as_str().and_then(to_seconds);
+            let time = saved["time"].as_str().and_then(parse_time);
             let Some(time) = time.filter(|time| (from..=to).contains(time)) else { continue };
             found.push((time, TrendSample::from_json(&saved)));
         }
@@ -97,7 +97,7 @@ mod tests {
     const WEEK: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
     fn row(time: i64, calls: u64) -> TrendSample {
-        let saved = serde_json::json!({ "time": to_text(time), "deployment": "a", "tool_calls": calls });
+        let saved = serde_json::json!({ "time": format_time(time), "deployment": "a", "tool_calls": calls });
         TrendSample::from_json(&saved).unwrap()
     }
 
@@ -106,12 +106,12 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let home = home.path();
         let start = 1_769_500_800 - 2 * STEP;
-        add(home, start, &[row(start, 1)], WEEK).unwrap();
+        append(home, start, &[row(start, 1)], WEEK).unwrap();
         let mut torn = File::options().append(true).open(file(home, start)).unwrap();
         torn.write_all(b"{\"time\":\"2026-01-27T07:59:00Z\",\"deployment\":\"a\",\"tool_ca").unwrap();
-        add(home, start + STEP, &[], WEEK).unwrap();
+        append(home, start + STEP, &[], WEEK).unwrap();
         // The next hour starts a new file.
-        add(home, start + 2 * STEP, &[row(start + 2 * STEP, 3)], WEEK).unwrap();
+        append(home, start + 2 * STEP, &[row(start + 2 * STEP, 3)], WEEK).unwrap();
         assert_eq!(fs::read_dir(home.join("trends")).unwrap().count(), 2);
         let all = [(0, Some(1)), (1, None), (2, Some(3))].map(|(minute, calls)| {
             let time = start + minute * STEP;
@@ -133,11 +133,11 @@ mod tests {
             names
         };
         for hour in 0..5 {
-            add(home, start + hour * HOUR, &[row(start, 1)], Duration::from_secs(2 * 60 * 60)).unwrap();
+            append(home, start + hour * HOUR, &[row(start, 1)], Duration::from_secs(2 * 60 * 60)).unwrap();
         }
         assert_eq!(left(), ["2026-01-27T10.ndjson", "2026-01-27T11.ndjson", "2026-01-27T12.ndjson"]);
         let size = fs::metadata(file(home, start + 4 * HOUR)).unwrap().len();
-        tidy(&home.join("trends"), Path::new(""), 2 * size).unwrap();
+        prune(&home.join("trends"), Path::new(""), 2 * size).unwrap();
         assert_eq!(left(), ["2026-01-27T11.ndjson", "2026-01-27T12.ndjson"]);
     }
 }

@@ -14,44 +14,44 @@ use super::super::deployments::humanize;
 use super::super::deployments::output_value::{OutputObject, OutputValue};
 use super::super::deployments::table::{TableCell, framed};
 use super::super::list::terminal_width;
-use super::super::run::homes;
-use super::super::{FAILED, USAGE, fail, kept_in, print};
-use super::trend_sample::{self, TrendSample, csv_head, to_csv, to_text};
+use super::super::run::pipeline_dirs;
+use super::super::{FAILED, USAGE, fail, existing_data_dir, print};
+use super::trend_sample::{self, TrendSample, csv_header, to_csv, format_time};
 use super::trend_store::{self, STEP};
 use super::{MetricsArgs, MetricsOutput};
 
 /// Maximum number of gaps listed on stderr.
-const NAMED: usize = 3;
+const MAX_LISTED_GAPS: usize = 3;
 
 /// The samples of a time range.
 struct Trends {
     /// First and last minute, in seconds since the epoch.
     range: (i64, i64),
     /// The minutes that were recorded.
-    noted: BTreeSet<i64>,
+    recorded: BTreeSet<i64>,
     /// By time and deployment.
     rows: BTreeMap<(i64, String), TrendSample>,
 }
 
 /// Prints the samples of the last `duration`.
 pub(super) fn run(args: &MetricsArgs, duration: Duration) -> Result<u8, u8> {
-    let usual = if std::io::stdout().is_terminal() { MetricsOutput::Table } else { MetricsOutput::Csv };
-    let format = args.format.unwrap_or(usual);
+    let default_format = if std::io::stdout().is_terminal() { MetricsOutput::Table } else { MetricsOutput::Csv };
+    let format = args.format.unwrap_or(default_format);
     if format == MetricsOutput::Prometheus {
         fail("--duration: the Prometheus format supports only current values; use --output csv, json or table");
         return Err(USAGE);
     }
-    let dir = kept_in(args.data_dir.as_deref())?;
+    let dir = existing_data_dir(args.data_dir.as_deref())?;
     let length = i64::try_from(duration.as_secs()).unwrap_or(i64::MAX);
     let last = trend_sample::now().div_euclid(STEP) * STEP;
     // The current minute may not be recorded yet.
     let range = (last.saturating_sub(length).saturating_add(STEP).max(0), last);
-    let mut all = Trends { range, noted: BTreeSet::new(), rows: BTreeMap::new() };
-    for (_, home) in homes(&dir) {
+    let mut all = Trends { range, recorded: BTreeSet::new(), rows: BTreeMap::new() };
+    for (_, home) in pipeline_dirs(&dir) {
         trend_store::read(&home, range.0, range.1).into_iter().for_each(|(time, row)| all.add(time, row));
     }
-    all.choose(&args.to_selection())?;
-    all.tell();
+    all.retain_selected(&args.to_selection())?;
+    all.report_gaps();
     Ok(print(&match format {
         MetricsOutput::Json => all.to_json(),
         MetricsOutput::Table => all.to_table(),
@@ -61,10 +61,10 @@ pub(super) fn run(args: &MetricsArgs, duration: Duration) -> Result<u8, u8> {
 
 impl Trends {
     fn add(&mut self, time: i64, row: Option<TrendSample>) {
-        self.noted.insert(time);
+        self.recorded.insert(time);
         let Some(row) = row else { return };
         // If two pipelines follow one deployment, prefer the fuller sample: only one may count calls.
-        let known = |row: &TrendSample| row.known();
+        let known = |row: &TrendSample| row.known_count();
         let key = (time, row.deployment.clone());
         if self.rows.get(&key).is_none_or(|other| known(other) <= known(&row)) {
             self.rows.insert(key, row);
@@ -72,45 +72,45 @@ impl Trends {
     }
 
     /// Keeps only the selected deployments.
-    fn choose(&mut self, selection: &Selection) -> Result<(), u8> {
-        let of = |row: &TrendSample| Deployment {
+    fn retain_selected(&mut self, selection: &Selection) -> Result<(), u8> {
+        let to_deployment = |row: &TrendSample| Deployment {
             name: row.deployment.clone(),
             template: row.template.clone(),
             labels: vec![("managed-by".to_owned(), "mcp-template".to_owned())],
             ..Deployment::default()
         };
-        let there: BTreeMap<&str, Deployment> =
-            self.rows.values().map(|row| (&*row.deployment, of(row))).collect();
-        let there: Vec<Deployment> = there.into_values().collect();
-        let choice = selection.resolve(&there).map_err(|misses| {
+        let by_name: BTreeMap<&str, Deployment> =
+            self.rows.values().map(|row| (&*row.deployment, to_deployment(row))).collect();
+        let candidates: Vec<Deployment> = by_name.into_values().collect();
+        let choice = selection.resolve(&candidates).map_err(|misses| {
             for miss in misses {
                 fail(&match miss {
-                    UnmatchedTarget::Nothing { target, near: Some((near, _)) } => {
+                    UnmatchedTarget::NotFound { target, suggestion: Some((near, _)) } => {
                         format!("no samples recorded for '{target}'; did you mean '{near}'?")
                     }
-                    UnmatchedTarget::Nothing { target, near: None } => {
+                    UnmatchedTarget::NotFound { target, suggestion: None } => {
                         format!("no samples recorded for '{target}'")
                     }
-                    UnmatchedTarget::Several { .. } => miss.to_string(),
+                    UnmatchedTarget::Ambiguous { .. } => miss.to_string(),
                 });
             }
             FAILED
         })?;
-        self.rows.retain(|_, row| choice.fits(&of(row)));
+        self.rows.retain(|_, row| choice.matches(&to_deployment(row)));
         Ok(())
     }
 
     /// Iterates over the requested minutes, including the last only if it is already recorded.
     fn minutes(&self) -> impl Iterator<Item = i64> {
         let (first, last) = self.range;
-        let last = if self.noted.contains(&last) { last } else { last - STEP };
+        let last = if self.recorded.contains(&last) { last } else { last - STEP };
         (first..=last).step_by(STEP.unsigned_abs() as usize)
     }
 
     /// Returns the first and last minute of each unrecorded range.
     fn gaps(&self) -> Vec<(i64, i64)> {
         let mut gaps: Vec<(i64, i64)> = Vec::new();
-        for time in self.minutes().filter(|time| !self.noted.contains(time)) {
+        for time in self.minutes().filter(|time| !self.recorded.contains(time)) {
             match gaps.last_mut().filter(|gap| gap.1 + STEP == time) {
                 Some(gap) => gap.1 = time,
                 None => gaps.push((time, time)),
@@ -120,18 +120,18 @@ impl Trends {
     }
 
     /// Prints the gaps and a hint on how samples are recorded.
-    fn tell(&self) {
+    fn report_gaps(&self) {
         let gaps = self.gaps();
         if gaps.is_empty() {
             return;
         }
         let mut named: Vec<String> = gaps
             .iter()
-            .take(NAMED)
-            .map(|(first, last)| format!("{} to {}", to_text(*first), to_text(last + STEP)))
+            .take(MAX_LISTED_GAPS)
+            .map(|(first, last)| format!("{} to {}", format_time(*first), format_time(last + STEP)))
             .collect();
-        if gaps.len() > NAMED {
-            named.push(format!("and {} more gaps", gaps.len() - NAMED));
+        if gaps.len() > MAX_LISTED_GAPS {
+            named.push(format!("and {} more gaps", gaps.len() - MAX_LISTED_GAPS));
         }
         eprintln!(
             "mcpp: no samples recorded from {}: mcpp run records them every minute while it follows containers with the \
@@ -145,9 +145,9 @@ impl Trends {
     }
 
     fn to_csv(&self) -> String {
-        let mut text = csv_head();
+        let mut text = csv_header();
         for time in self.minutes() {
-            if !self.noted.contains(&time) {
+            if !self.recorded.contains(&time) {
                 text += &to_csv(time, None);
             }
             text.extend(self.rows_of(time).map(|row| to_csv(time, Some(row))));
@@ -161,7 +161,7 @@ impl Trends {
         let rows: Vec<String> =
             self.minutes().flat_map(|time| self.rows_of(time)).map(|row| line(row.to_object())).collect();
         let gap = |(first, last): &(i64, i64)| {
-            line(OutputObject::default().add("from", to_text(*first)).add("to", to_text(last + STEP)))
+            line(OutputObject::default().add("from", format_time(*first)).add("to", format_time(last + STEP)))
         };
         let gaps: Vec<String> = self.gaps().iter().map(gap).collect();
         format!("{{\"samples\":[\n{}\n],\"not_noted\":[{}]}}\n", rows.join(",\n"), gaps.join(","))
@@ -171,40 +171,40 @@ impl Trends {
     fn to_table(&self) -> String {
         let mut all: BTreeMap<&str, Vec<&TrendSample>> = BTreeMap::new();
         self.rows.values().for_each(|row| all.entry(&row.deployment).or_default().push(row));
-        let first = self.noted.first().copied().unwrap_or_default();
+        let first = self.recorded.first().copied().unwrap_or_default();
         let rows: Vec<Vec<TableCell>> = all
             .iter()
             .map(|(name, rows)| {
-                let of = |key: &'static str| rows.iter().filter_map(move |row| row.get(key));
+                let values = |key: &'static str| rows.iter().filter_map(move |row| row.get(key));
                 let mean =
-                    |key| Some(of(key).sum::<f64>() / of(key).count() as f64).filter(|mean| mean.is_finite());
-                let most = |key| of(key).reduce(f64::max);
+                    |key| Some(values(key).sum::<f64>() / values(key).count() as f64).filter(|mean| mean.is_finite());
+                let max = |key| values(key).reduce(f64::max);
                 let bytes = |count: f64| humanize::bytes(count as u64);
                 // Counters of a deployment that appeared after the first sample started at zero.
                 let is_new = !self.rows.contains_key(&(first, (*name).to_owned()));
-                let grown = |key| grown(of(key), is_new).map(|count| count.to_string());
+                let increase = |key| counter_increase(values(key), is_new).map(|count| count.to_string());
                 let cells = [
                     Some((*name).to_owned()),
                     Some(rows.len().to_string()),
                     mean("cpu_percent").map(humanize::percent),
-                    most("cpu_percent").map(humanize::percent),
+                    max("cpu_percent").map(humanize::percent),
                     mean("memory_bytes").map(bytes),
-                    most("memory_bytes").map(bytes),
-                    grown("restarts"),
-                    grown("tool_calls"),
-                    grown("tool_errors"),
+                    max("memory_bytes").map(bytes),
+                    increase("restarts"),
+                    increase("tool_calls"),
+                    increase("tool_errors"),
                 ];
                 cells.iter().map(|cell| TableCell::new(cell.as_deref().unwrap_or("–"))).collect()
             })
             .collect();
-        let head =
+        let header =
             ["Deployment", "Minutes", "CPU", "most", "Memory", "most", "Restarts", "Tool calls", "Errors"];
-        framed(&head, &rows, &[0], terminal_width(), false)
+        framed(&header, &rows, &[0], terminal_width(), false)
     }
 }
 
 /// Returns a counter's increase across resets, or `None` if it has no values. If `is_new`, it started at zero.
-fn grown(mut values: impl Iterator<Item = f64>, is_new: bool) -> Option<f64> {
+fn counter_increase(mut values: impl Iterator<Item = f64>, is_new: bool) -> Option<f64> {
     let mut last = values.next()?;
     let mut sum = if is_new { last } else { 0.0 };
     for value in values {
@@ -221,19 +221,19 @@ mod tests {
     #[test]
     fn counter_increase_handles_resets() {
         let values = [3.0, 5.0, 1.0, 1.0, 4.0];
-        assert_eq!(grown(values.into_iter(), false), Some(6.0));
-        assert_eq!(grown(values.into_iter(), true), Some(9.0));
-        assert_eq!(grown(std::iter::empty(), true), None);
+        assert_eq!(counter_increase(values.into_iter(), false), Some(6.0));
+        assert_eq!(counter_increase(values.into_iter(), true), Some(9.0));
+        assert_eq!(counter_increase(std::iter::empty(), true), None);
     }
 
     #[test]
     fn unrecorded_minutes_are_empty_lines_except_the_current_one() {
         let minute = |number: i64| 1_769_500_800 + number * STEP;
         let row = |number, name: &str, calls: Option<u64>| {
-            let saved = serde_json::json!({ "time": to_text(minute(number)), "deployment": name, "tool_calls": calls });
+            let saved = serde_json::json!({ "time": format_time(minute(number)), "deployment": name, "tool_calls": calls });
             TrendSample::from_json(&saved)
         };
-        let mut all = Trends { range: (minute(0), minute(4)), noted: BTreeSet::new(), rows: BTreeMap::new() };
+        let mut all = Trends { range: (minute(0), minute(4)), recorded: BTreeSet::new(), rows: BTreeMap::new() };
         all.add(minute(0), None);
         all.add(minute(2), row(2, "b", None));
         all.add(minute(2), row(2, "a", Some(7)));

@@ -19,7 +19,7 @@ use crate::metrics::ExpositionFormat;
 use crate::metrics::self_metrics::{self, ObservedPipeline};
 
 /// How long a sink may fail before mcpp reports not ready.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const UNREADY_AFTER: Duration = Duration::from_secs(30);
 
 /// The currently running pipelines.
 pub type RunningPipelines = Arc<RwLock<Vec<ObservedPipeline>>>;
@@ -56,7 +56,7 @@ pub fn serve(listen: SocketAddr, running: RunningPipelines) -> io::Result<Socket
 
 async fn metrics(State(running): State<RunningPipelines>, headers: HeaderMap) -> Response {
     let accepted = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let format = ExpositionFormat::accepted(accepted);
+    let format = ExpositionFormat::negotiate(accepted);
     let all = self_metrics::snapshot(&running.read().unwrap_or_else(PoisonError::into_inner));
     ([(header::CONTENT_TYPE, format.content_type())], format.encode(&all)).into_response()
 }
@@ -71,7 +71,7 @@ async fn ready(State(running): State<RunningPipelines>) -> Response {
         for (sink, health) in one.progress.sinks.get().into_iter().flatten() {
             let Some(failing) = health.failing() else { continue };
             let lasted = failing.since.elapsed();
-            if lasted >= PATIENCE {
+            if lasted >= UNREADY_AFTER {
                 reasons.push(json!({
                     "pipeline": one.pipeline,
                     "sink": sink,

@@ -12,9 +12,9 @@ pub(super) fn warning(data_dir: &Path) -> Option<String> {
     }
     // A directory that does not exist yet will be on its nearest ancestor's device.
     let path = std::path::absolute(data_dir).ok()?;
-    let there = path.ancestors().find_map(|folder| fs::metadata(folder).ok())?;
+    let existing = path.ancestors().find_map(|folder| fs::metadata(folder).ok())?;
     let root = fs::metadata("/").ok()?;
-    (there.dev() == root.dev()).then(|| {
+    (existing.dev() == root.dev()).then(|| {
         format!(
             "the data directory {} is on this container's writable layer: positions, spool and dead letters are lost when the \
              container is replaced; mount a volume there",

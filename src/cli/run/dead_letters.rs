@@ -8,7 +8,7 @@ use crate::engine::RunOutcome;
 
 /// The location of a pipeline's dead letters.
 #[derive(Clone, Debug)]
-pub(super) struct LetterStore {
+pub(super) struct DlqLocation {
     /// The data directory.
     pub(super) data_dir: PathBuf,
     /// The pipeline's name.
@@ -16,26 +16,26 @@ pub(super) struct LetterStore {
 }
 
 /// Returns one summary line per sink that has dead letters.
-pub(super) fn lines(outcome: &RunOutcome, kept: Option<&LetterStore>) -> Vec<String> {
+pub(super) fn summary_lines(outcome: &RunOutcome, store: Option<&DlqLocation>) -> Vec<String> {
     let total = outcome.dead_letters;
     if total == 0 {
         return Vec::new();
     }
-    let Some(kept) = kept else {
+    let Some(store) = store else {
         return vec![format!("{total} events are dead letters, written to standard error")];
     };
-    let of_sinks = outcome.branches.iter().map(|(sink, counters)| (sink, counters.dead_lettered.get()));
-    of_sinks
+    let per_sink = outcome.branches.iter().map(|(sink, counters)| (sink, counters.dead_lettered.get()));
+    per_sink
         .filter(|(_, events)| *events > 0)
         .map(|(sink, events)| {
-            format!("sink {sink}: {events} events are dead letters; show them with: {}", kept.show(sink))
+            format!("sink {sink}: {events} events are dead letters; show them with: {}", store.show_command(sink))
         })
         .collect()
 }
 
-impl LetterStore {
+impl DlqLocation {
     /// Builds a shell command that shows a sink's dead letters from any working directory.
-    pub(super) fn show(&self, sink: &str) -> String {
+    pub(super) fn show_command(&self, sink: &str) -> String {
         // Names hold letters, digits, `_`, `-` and `.` only. One that begins with a dash would be read as a flag.
         let is_flag = |name: &str| name.starts_with('-');
         let between = if is_flag(&self.pipeline) { '=' } else { ' ' };
@@ -60,8 +60,8 @@ fn quoted(word: &OsStr) -> String {
         return word.to_string_lossy().into_owned();
     }
     // Control and unprintable characters are written as byte escapes.
-    let is_shown = |c: char| c.is_ascii_graphic() || c == ' ' || c.is_alphanumeric();
-    match word.to_str().filter(|text| text.chars().all(is_shown)) {
+    let is_printable = |c: char| c.is_ascii_graphic() || c == ' ' || c.is_alphanumeric();
+    match word.to_str().filter(|text| text.chars().all(is_printable)) {
         Some(text) => format!("'{}'", text.replace('\'', r"'\''")),
         None => {
             let escaped = bytes.iter().map(|b| match b {
@@ -101,11 +101,11 @@ mod tests {
 
     #[test]
     fn command_includes_data_dir_and_pipeline() {
-        let kept = LetterStore { data_dir: "/srv/a b".into(), pipeline: "web".to_owned() };
-        assert_eq!(kept.show("out"), "mcpp dlq show out --pipeline web --data-dir '/srv/a b'");
-        assert_eq!(kept.show("-x"), "mcpp dlq show --pipeline web --data-dir '/srv/a b' -- -x");
+        let kept = DlqLocation { data_dir: "/srv/a b".into(), pipeline: "web".to_owned() };
+        assert_eq!(kept.show_command("out"), "mcpp dlq show out --pipeline web --data-dir '/srv/a b'");
+        assert_eq!(kept.show_command("-x"), "mcpp dlq show --pipeline web --data-dir '/srv/a b' -- -x");
         let Some(data_dir) = super::super::data_dir(None) else { return };
-        let usual = LetterStore { data_dir, pipeline: "web".to_owned() };
-        assert_eq!(usual.show("out"), "mcpp dlq show out --pipeline web");
+        let usual = DlqLocation { data_dir, pipeline: "web".to_owned() };
+        assert_eq!(usual.show_command("out"), "mcpp dlq show out --pipeline web");
     }
 }

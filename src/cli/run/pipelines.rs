@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use crate::cli::metrics::trend_recorder::{RecorderState, TrendRecorder};
 use crate::cli::signals::RunSignal;
-use crate::cli::{DONE, FAILED, fail, progress, tell};
+use crate::cli::{DONE, FAILED, fail, progress, print_notice};
 use crate::engine::{self, EngineOptions, RunOutcome, StartError};
 use crate::input::Source;
 use crate::metrics::self_metrics::ObservedPipeline;
@@ -21,7 +21,7 @@ use crate::telemetry::error_chain;
 
 use super::api::{self, RunningPipelines};
 use super::backlog::{BacklogReport, BacklogReporter};
-use super::dead_letters::LetterStore;
+use super::dead_letters::DlqLocation;
 use super::status::RunStatus;
 use super::{RunArgs, report_with};
 
@@ -29,7 +29,7 @@ use super::{RunArgs, report_with};
 pub(super) struct PipelineStarter<'a> {
     pub(super) args: &'a RunArgs,
     pub(super) data_dir: Option<PathBuf>,
-    pub(super) happens: Sender<RunSignal>,
+    pub(super) signal_sender: Sender<RunSignal>,
     pub(super) running: RunningPipelines,
     /// Addresses on which the API already listens.
     pub(super) served: Vec<std::net::SocketAddr>,
@@ -43,11 +43,11 @@ type PipelineThread = JoinHandle<Result<RunOutcome, StartError>>;
 /// A set of running pipelines.
 pub(super) struct ActivePipelines {
     stop: watch::Sender<bool>,
-    threads: Vec<(Option<LetterStore>, PipelineThread)>,
+    threads: Vec<(Option<DlqLocation>, PipelineThread)>,
     /// Number of pipelines that have not reported their end.
-    going: usize,
+    remaining: usize,
     line: Option<progress::ProgressLine>,
-    teller: Option<BacklogReporter>,
+    backlog_reporter: Option<BacklogReporter>,
     status: Option<RunStatus>,
     recorders: Vec<TrendRecorder>,
 }
@@ -58,7 +58,7 @@ pub(super) struct PipelineResults {
     /// The exit code.
     pub(super) code: u8,
     /// Whether all pipelines started successfully.
-    pub(super) began: bool,
+    pub(super) all_started: bool,
     /// Events that became dead letters.
     dead_letters: u64,
 }
@@ -91,18 +91,18 @@ impl PipelineStarter<'_> {
         }
         // A dry run neither saves nor migrates state.
         let dir = self.data_dir.as_ref().filter(|_| !self.args.dry_run);
-        let home = |plan: &Plan| dir.map(|dir| engine::claim_home(dir, &plan.name)).transpose();
+        let home = |plan: &Plan| dir.map(|dir| engine::claim_pipeline_dir(dir, &plan.name)).transpose();
         let homes: Vec<_> =
             plans.iter().map(home).collect::<Result<_, _>>().map_err(|error| fail(&error_chain(&error)))?;
         let all = observed.iter().map(|one| one.progress.clone()).collect();
-        let (mut line, mut teller) = (None, None);
+        let (mut line, mut backlog_reporter) = (None, None);
         if self.args.once {
             line = progress::show(all);
         } else {
             let saved = |(plan, home): (&Plan, &Option<PathBuf>)| {
-                home.as_ref().is_some_and(|home| engine::has_positions(home, &plan.name))
+                home.as_ref().is_some_and(|home| engine::has_checkpoint(home, &plan.name))
             };
-            teller = Some(BacklogReport::new(&plans, all, !plans.iter().zip(&homes).any(saved)).tell());
+            backlog_reporter = Some(BacklogReport::new(&plans, all, !plans.iter().zip(&homes).any(saved)).spawn());
         }
         let recorders = match self.args.once {
             true => Vec::new(),
@@ -110,19 +110,19 @@ impl PipelineStarter<'_> {
                 plans.iter().zip(&homes).filter_map(|(plan, home)| recorder(plan, home.as_ref()?)).collect()
             }
         };
-        let kept = |one: &ObservedPipeline| {
-            dir.map(|dir| LetterStore { data_dir: dir.clone(), pipeline: one.pipeline.clone() })
+        let dlq_location = |one: &ObservedPipeline| {
+            dir.map(|dir| DlqLocation { data_dir: dir.clone(), pipeline: one.pipeline.clone() })
         };
-        let observed: Vec<_> = observed.into_iter().map(|one| (one.clone(), kept(&one))).collect();
-        let status = RunStatus::show(observed.clone(), self.args.once);
+        let observed: Vec<_> = observed.into_iter().map(|one| (one.clone(), dlq_location(&one))).collect();
+        let status = RunStatus::start(observed.clone(), self.args.once);
         let (stop, _) = watch::channel(false);
         let mut threads = Vec::new();
-        for ((plan, (observed, kept)), home) in plans.into_iter().zip(observed).zip(homes) {
-            let is_lossy = |source: &dyn Source| !source.resumes() && !source.answers();
+        for ((plan, (observed, store)), home) in plans.into_iter().zip(observed).zip(homes) {
+            let is_lossy = |source: &dyn Source| !source.resumes() && !source.acknowledges();
             let lossy = plan.sources.iter().find(|planned| is_lossy(&*planned.source));
             if let (Some(source), Some(_)) = (lossy, &self.data_dir) {
                 let name = &source.name;
-                tell(&format!("source {name} cannot be read again: in-flight events are lost if mcpp is killed"));
+                print_notice(&format!("source {name} cannot be read again: in-flight events are lost if mcpp is killed"));
             }
             let options = EngineOptions {
                 once: self.args.once,
@@ -132,7 +132,7 @@ impl PipelineStarter<'_> {
                 data_dir: home,
                 progress: observed.progress,
             };
-            let (others, stop, happens) = (stop.clone(), stop.clone(), self.happens.clone());
+            let (others, stop, sender) = (stop.clone(), stop.clone(), self.signal_sender.clone());
             let run = move || {
                 let ended = catch_unwind(AssertUnwindSafe(|| engine::run(plan, options, &stop)));
                 if !matches!(ended, Ok(Ok(_))) {
@@ -140,7 +140,7 @@ impl PipelineStarter<'_> {
                     stop.send_replace(true);
                 }
                 // The receiver lives until the process exits.
-                let _ = happens.send(RunSignal::Ended);
+                let _ = sender.send(RunSignal::Ended);
                 ended.unwrap_or_else(|panic| resume_unwind(panic))
             };
             let thread = std::thread::Builder::new().spawn(run).map_err(|cause| {
@@ -151,10 +151,10 @@ impl PipelineStarter<'_> {
                 }
                 fail(&format!("cannot spawn a thread for a pipeline: {cause}"))
             })?;
-            threads.push((kept, thread));
+            threads.push((store, thread));
         }
-        let going = threads.len();
-        Ok(ActivePipelines { stop, threads, going, line, teller, status, recorders })
+        let remaining = threads.len();
+        Ok(ActivePipelines { stop, threads, remaining, line, backlog_reporter, status, recorders })
     }
 
     /// Waits for the pipelines to finish.
@@ -174,10 +174,10 @@ impl PipelineStarter<'_> {
 fn recorder(plan: &Plan, home: &Path) -> Option<TrendRecorder> {
     let all = plan.sources.iter().filter_map(|source| source.source.containers());
     let containers: Vec<_> = all.map(|(wanted, selection)| (wanted.clone(), selection.clone())).collect();
-    let keep = plan.run.trends;
+    let retention = plan.run.trends;
     let (home, pipeline) = (home.to_owned(), plan.name.clone());
-    let is_wanted = !containers.is_empty() && !keep.is_zero();
-    is_wanted.then(|| TrendRecorder::start(RecorderState { home, pipeline, keep, containers }))
+    let is_wanted = !containers.is_empty() && !retention.is_zero();
+    is_wanted.then(|| TrendRecorder::start(RecorderState { home, pipeline, retention, containers }))
 }
 
 impl ActivePipelines {
@@ -185,36 +185,36 @@ impl ActivePipelines {
     pub(super) fn stop(&mut self) {
         self.stop.send_replace(true);
         // Backlog progress is irrelevant during shutdown.
-        self.teller = None;
+        self.backlog_reporter = None;
     }
 
     /// Records that one pipeline ended and returns whether it was the last.
     pub(super) fn one_ended(&mut self) -> bool {
-        self.going = self.going.saturating_sub(1);
-        self.going == 0
+        self.remaining = self.remaining.saturating_sub(1);
+        self.remaining == 0
     }
 
     /// Joins the pipelines and reports their outcomes.
     fn finish(self) -> PipelineResults {
-        let ended: Vec<_> = self.threads.into_iter().map(|(kept, thread)| (kept, thread.join())).collect();
-        drop((self.line, self.teller, self.status, self.recorders));
-        let mut finished = PipelineResults { code: DONE, began: true, dead_letters: 0 };
-        for (kept, ended) in ended {
+        let ended: Vec<_> = self.threads.into_iter().map(|(store, thread)| (store, thread.join())).collect();
+        drop((self.line, self.backlog_reporter, self.status, self.recorders));
+        let mut finished = PipelineResults { code: DONE, all_started: true, dead_letters: 0 };
+        for (store, ended) in ended {
             let code = match ended {
                 Ok(Ok(outcome)) => {
                     // A source that fails before reading anything (a port in use, for example) counts as a failed
                     // start.
                     let has_read = outcome.branches.iter().any(|(_, counters)| counters.read.get() > 0);
-                    finished.began &= has_read || outcome.failed.is_empty();
+                    finished.all_started &= has_read || outcome.failed.is_empty();
                     finished.dead_letters += outcome.dead_letters;
-                    let code = report_with(&outcome, kept.as_ref());
+                    let code = report_with(&outcome, store.as_ref());
                     if outcome.dead_letters_lost {
-                        tell("to keep dead letters, set a directory with --data-dir");
+                        print_notice("to keep dead letters, set a directory with --data-dir");
                     }
                     code
                 }
                 Ok(Err(error)) => {
-                    finished.began = false;
+                    finished.all_started = false;
                     fail(&error_chain(&error))
                 }
                 Err(_) => fail("a pipeline panicked"),

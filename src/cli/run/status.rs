@@ -24,25 +24,25 @@ use crate::sinks::console::{ConsoleStream, StreamReader};
 use crate::telemetry::BranchSnapshot;
 use crate::telemetry::follow_status::{FOLLOW, clear_status_line, lock_terminal};
 
-use super::dead_letters::LetterStore;
+use super::dead_letters::DlqLocation;
 
 /// How long sinks print nothing to the terminal before the status line appears.
-const QUIET: Duration = Duration::from_secs(3);
+const IDLE_DELAY: Duration = Duration::from_secs(3);
 
 /// How often the status line is drawn.
-const DRAW: Duration = Duration::from_millis(500);
+const DRAW_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Delay before the first log line; short, for a user who has just started the container.
-const FIRST: Duration = Duration::from_secs(10);
+const FIRST_LOG_DELAY: Duration = Duration::from_secs(10);
 
 /// How often counts that change are logged.
-const EVERY: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Longest time without a log line.
 const HEARTBEAT: Duration = Duration::from_secs(600);
 
 /// A running pipeline and the location of its dead letters.
-pub(super) type Pipeline = (ObservedPipeline, Option<LetterStore>);
+pub(super) type Pipeline = (ObservedPipeline, Option<DlqLocation>);
 
 /// Reports a run's status until dropped.
 pub(super) struct RunStatus {
@@ -52,18 +52,18 @@ pub(super) struct RunStatus {
 
 impl RunStatus {
     /// Starts the status thread. On a terminal, `--once` has a progress bar instead.
-    pub(super) fn show(pipelines: Vec<Pipeline>, once: bool) -> Option<RunStatus> {
+    pub(super) fn start(pipelines: Vec<Pipeline>, once: bool) -> Option<RunStatus> {
         let terminal = std::io::stderr().is_terminal();
         if terminal && once {
             return None;
         }
         // A program that standard output is piped to may write to the same terminal at any time.
-        let draws = terminal && ConsoleStream::Stdout.reader() != StreamReader::Program;
+        let draws = terminal && ConsoleStream::Stdout.reader() != StreamReader::Pipe;
         let done = Arc::new(AtomicBool::new(false));
-        let ends = done.clone();
+        let stop = done.clone();
         let thread = std::thread::Builder::new().name("status".to_owned()).spawn(move || match draws {
-            true => draw(&pipelines, &ends),
-            false => log(&pipelines, &ends),
+            true => draw(&pipelines, &stop),
+            false => log(&pipelines, &stop),
         });
         Some(RunStatus { done, thread: thread.ok() })
     }
@@ -133,12 +133,12 @@ fn events(pipelines: &[Pipeline]) -> Vec<SinkEvents> {
 }
 
 /// Warns once per sink that has dead letters. `warned` tracks the sinks already reported.
-fn warn_of_letters(pipelines: &[Pipeline], warned: &mut HashSet<(String, String)>) {
-    for (one, kept) in pipelines {
-        let Some(kept) = kept else { continue };
+fn warn_about_dead_letters(pipelines: &[Pipeline], warned: &mut HashSet<(String, String)>) {
+    for (one, store) in pipelines {
+        let Some(store) = store else { continue };
         for (sink, counters) in one.progress.branches.get().into_iter().flatten() {
             if counters.dead_lettered.get() > 0 && warned.insert((one.pipeline.clone(), sink.clone())) {
-                tracing::warn!("sink {sink} has dead letters; show them with: {}", kept.show(sink));
+                tracing::warn!("sink {sink} has dead letters; show them with: {}", store.show_command(sink));
             }
         }
     }
@@ -154,18 +154,18 @@ struct LogInterval {
 impl LogInterval {
     /// Returns the delay from `elapsed` until the next line may be due.
     fn wait(elapsed: Duration) -> Duration {
-        if elapsed < FIRST {
-            return FIRST - elapsed;
+        if elapsed < FIRST_LOG_DELAY {
+            return FIRST_LOG_DELAY - elapsed;
         }
-        let minutes = u32::try_from(elapsed.as_secs() / EVERY.as_secs()).unwrap_or(u32::MAX - 1);
-        EVERY.saturating_mul(minutes + 1).saturating_sub(elapsed)
+        let minutes = u32::try_from(elapsed.as_secs() / LOG_INTERVAL.as_secs()).unwrap_or(u32::MAX - 1);
+        LOG_INTERVAL.saturating_mul(minutes + 1).saturating_sub(elapsed)
     }
 
     /// Whether a line with these counts is to be written now.
     fn is_due(&mut self, elapsed: Duration, events: &[SinkEvents]) -> bool {
         let is_due = self.last.as_ref().is_none_or(|(written, before)| {
             // Allow for timer jitter.
-            before != events || elapsed + EVERY / 2 >= *written + HEARTBEAT
+            before != events || elapsed + LOG_INTERVAL / 2 >= *written + HEARTBEAT
         });
         if is_due {
             self.last = Some((elapsed, events.to_vec()));
@@ -185,7 +185,7 @@ fn log(pipelines: &[Pipeline], done: &AtomicBool) {
                 return;
             }
         }
-        warn_of_letters(pipelines, &mut warned);
+        warn_about_dead_letters(pipelines, &mut warned);
         let events = events(pipelines);
         // No sinks means that the run has not started, or is waiting for a reason it has already reported.
         if !events.is_empty() && pace.is_due(begun.elapsed(), &events) {
@@ -201,15 +201,15 @@ fn draw(pipelines: &[Pipeline], done: &AtomicBool) {
     let begun = Instant::now();
     let (mut records, mut changed, mut warned) = (0, None, HashSet::new());
     while !done.load(Ordering::Relaxed) {
-        std::thread::park_timeout(DRAW);
-        warn_of_letters(pipelines, &mut warned);
+        std::thread::park_timeout(DRAW_INTERVAL);
+        warn_about_dead_letters(pipelines, &mut warned);
         let now: u64 = pipelines.iter().map(|(one, _)| one.progress.records.get()).sum();
         if now != records {
             (records, changed) = (now, Some(Instant::now()));
         }
         // Only containers have a name here; a later record came from another source.
         let named =
-            FOLLOW.last_read().filter(|(_, at)| changed.is_none_or(|changed| changed < *at + DRAW * 2));
+            FOLLOW.last_read().filter(|(_, at)| changed.is_none_or(|changed| changed < *at + DRAW_INTERVAL * 2));
         let last = named.map(|(name, at)| (Some(name), at)).or(changed.map(|at| (None, at)));
         let last = last.map(|(name, at)| (name, at.elapsed()));
         let text = line(FOLLOW.deployments.get(), &events(pipelines), last);
@@ -217,11 +217,11 @@ fn draw(pipelines: &[Pipeline], done: &AtomicBool) {
         let columns = columns.filter(|columns| *columns > 0).unwrap_or(80);
         let mut terminal = lock_terminal();
         let written = terminal.written.filter(|written| *written > begun).unwrap_or(begun);
-        if terminal.bar || written.elapsed() < QUIET || done.load(Ordering::Relaxed) {
+        if terminal.bar || written.elapsed() < IDLE_DELAY || done.load(Ordering::Relaxed) {
             continue;
         }
-        eprint!("\r{}\x1b[K", fitting(&text, usize::from(columns).saturating_sub(1)));
-        terminal.line = true;
+        eprint!("\r{}\x1b[K", truncate_to_width(&text, usize::from(columns).saturating_sub(1)));
+        terminal.has_status_line = true;
     }
     if !lock_terminal().bar {
         drop(clear_status_line());
@@ -246,7 +246,7 @@ fn line(followed: u64, events: &[SinkEvents], last: Option<(Option<String>, Dura
 }
 
 /// Truncates text to a display width of `columns`.
-fn fitting(text: &str, columns: usize) -> &str {
+fn truncate_to_width(text: &str, columns: usize) -> &str {
     let mut width = 0;
     for (at, letter) in text.char_indices() {
         width += letter.width().unwrap_or(0);
@@ -336,6 +336,6 @@ mod tests {
             "following 2 containers · out: 10 in, 5 out, 5 waiting · last line 2 min ago (a␛[2J \\u202eb)"
         );
         assert_eq!(line(0, &[], None), "no line yet");
-        assert_eq!((fitting("日本語", 5), fitting("abc", 3), fitting("abc", 2)), ("日本", "abc", "ab"));
+        assert_eq!((truncate_to_width("日本語", 5), truncate_to_width("abc", 3), truncate_to_width("abc", 2)), ("日本", "abc", "ab"));
     }
 }

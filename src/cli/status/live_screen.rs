@@ -19,8 +19,8 @@ impl LiveScreen {
     }
 
     /// Whether `text` plus one more line exceeds the terminal height.
-    pub(super) fn cuts(&self, text: &str) -> bool {
-        self.terminal && height().is_some_and(|height| text.lines().count() + 1 > room(height))
+    pub(super) fn overflows(&self, text: &str) -> bool {
+        self.terminal && height().is_some_and(|height| text.lines().count() + 1 > usable_lines(height))
     }
 
     /// Draws the next frame.
@@ -51,7 +51,7 @@ fn height() -> Option<usize> {
 }
 
 /// Returns the number of usable lines; the last is reserved for the cursor.
-fn room(height: usize) -> usize {
+fn usable_lines(height: usize) -> usize {
     height.saturating_sub(1).max(2)
 }
 
@@ -60,10 +60,10 @@ fn frame(text: &str, height: Option<usize>, first: bool) -> String {
     // Hide the cursor so that it does not flicker, and disable wrapping so that lines can be counted.
     let mut out = String::from(if first { "\x1b[?25l\x1b[?7l\x1b[2J\x1b[H" } else { "\x1b[H" });
     let lines: Vec<&str> = text.lines().collect();
-    let room = height.map_or(lines.len(), room);
+    let capacity = height.map_or(lines.len(), usable_lines);
     // One line counts the omitted lines. The last lines (summary and update time) are always shown.
-    let last = if room > 3 { 2 } else { 1 };
-    let shown = if lines.len() <= room { lines.len() } else { room - 1 - last };
+    let last = if capacity > 3 { 2 } else { 1 };
+    let shown = if lines.len() <= capacity { lines.len() } else { capacity - 1 - last };
     for line in &lines[..shown] {
         out += &format!("{line}\x1b[K\n");
     }

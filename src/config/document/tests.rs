@@ -72,18 +72,18 @@ proptest::proptest! {
     fn arbitrary_input_does_not_panic(text in "[a-c:\\-{}\\[\\],'\"|>#&*! \n\t\\\\é]{0,40}") {
         let mut diags = Diags::default();
         let node = parse(&text, 7, &mut diags);
-        proptest::prop_assert!(node.is_some() || diags.failed());
+        proptest::prop_assert!(node.is_some() || diags.has_errors());
         for finding in &diags.findings {
             proptest::prop_assert!(finding.range.start >= 7 && finding.range.end <= 7 + text.len());
             proptest::prop_assert!(text.get(finding.range.start - 7..finding.range.end - 7).is_some());
         }
         if let Some(node) = node {
-            check_places(&node, &text);
+            check_locations(&node, &text);
         }
     }
 }
 
-fn check_places(node: &Node, text: &str) {
+fn check_locations(node: &Node, text: &str) {
     assert!(text.get(node.range.start - 7..node.range.end - 7).is_some(), "{node:?} in {text:?}");
     match &node.value {
         NodeValue::Text { text: decoded, offsets } => {
@@ -93,8 +93,8 @@ fn check_places(node: &Node, text: &str) {
                 assert!(text.is_char_boundary(offset - 7), "{node:?} in {text:?}");
             }
         }
-        NodeValue::List(items) => items.iter().for_each(|item| check_places(item, text)),
-        NodeValue::Map(entries) => entries.iter().for_each(|(_, _, value)| check_places(value, text)),
+        NodeValue::List(items) => items.iter().for_each(|item| check_locations(item, text)),
+        NodeValue::Map(entries) => entries.iter().for_each(|(_, _, value)| check_locations(value, text)),
         _ => {}
     }
 }

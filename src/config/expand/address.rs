@@ -28,13 +28,13 @@ pub(super) fn escape(pieces: &mut [TextPiece]) {
     let mut before = String::new();
     for at in 0..pieces.len() {
         // Only literal text delimits URL components.
-        let written = pieces[at + 1..].iter().filter(|piece| piece.variable.is_none());
-        let behind: String = written.map(|piece| piece.text.as_str()).collect();
+        let literals = pieces[at + 1..].iter().filter(|piece| piece.variable.is_none());
+        let after: String = literals.map(|piece| piece.text.as_str()).collect();
         let piece = &mut pieces[at];
         if piece.variable.is_some() {
-            let escaped = escaped(&before, &piece.text, &behind);
-            let place = piece.offsets.first().copied().unwrap_or_default();
-            piece.offsets = vec![place; escaped.len()];
+            let escaped = escaped(&before, &piece.text, &after);
+            let offset = piece.offsets.first().copied().unwrap_or_default();
+            piece.offsets = vec![offset; escaped.len()];
             piece.text = escaped;
         }
         before.push_str(&piece.text);
@@ -42,38 +42,38 @@ pub(super) fn escape(pieces: &mut [TextPiece]) {
 }
 
 /// Encodes a value for its position between `before` and `after`.
-fn escaped(before: &str, value: &str, behind: &str) -> String {
+fn escaped(before: &str, value: &str, after: &str) -> String {
     let Some((_, before)) = before.split_once("://") else {
         // Braces are invalid in URLs, and would name a field here.
         return value.replace('{', "%7B").replace('}', "%7D");
     };
     if before.contains('?') {
-        return with(value, if before.ends_with('=') { PARAMETER } else { QUERY });
+        return percent_encode(value, if before.ends_with('=') { PARAMETER } else { QUERY });
     }
     if before.contains('/') {
         // A value at the end of the path may include the query.
-        let ends = behind.is_empty() || behind.starts_with('&');
-        return with(value, if ends { QUERY } else { PATH });
+        let ends = after.is_empty() || after.starts_with('&');
+        return percent_encode(value, if ends { QUERY } else { PATH });
     }
-    let host = behind.find(['/', '?']).unwrap_or(behind.len());
-    if !behind[..host].contains('@') {
+    let host = after.find(['/', '?']).unwrap_or(after.len());
+    if !after[..host].contains('@') {
         return value.to_owned();
     }
     match value.split_once(':') {
-        Some((user, password)) if before.is_empty() && behind.starts_with('@') => {
-            format!("{}:{}", with(user, PLAIN), with(password, PLAIN))
+        Some((user, password)) if before.is_empty() && after.starts_with('@') => {
+            format!("{}:{}", percent_encode(user, PLAIN), percent_encode(password, PLAIN))
         }
-        _ => with(value, PLAIN),
+        _ => percent_encode(value, PLAIN),
     }
 }
 
 /// Encodes all bytes except letters, digits, `allowed` and existing percent-encoding.
-fn with(value: &str, signs: &[u8]) -> String {
+fn percent_encode(value: &str, allowed: &[u8]) -> String {
     let bytes = value.as_bytes();
     let mut out = String::with_capacity(value.len());
     for (at, &byte) in bytes.iter().enumerate() {
         let is_escape = || bytes.get(at + 1..at + 3).is_some_and(|two| two.iter().all(u8::is_ascii_hexdigit));
-        if byte.is_ascii_alphanumeric() || signs.contains(&byte) || (byte == b'%' && is_escape()) {
+        if byte.is_ascii_alphanumeric() || allowed.contains(&byte) || (byte == b'%' && is_escape()) {
             out.push(char::from(byte));
         } else {
             out += &format!("%{byte:02X}");

@@ -71,7 +71,7 @@ enum Output {
     Null,
 }
 
-fn walk(text: &str) -> Vec<String> {
+fn validate(text: &str) -> Vec<String> {
     let mut diags = Diags::default();
     let mut node = document::parse(text, 0, &mut diags).unwrap();
     let (mut files, mut secrets) = (SourceFiles::default(), Secrets::default());
@@ -79,7 +79,7 @@ fn walk(text: &str) -> Vec<String> {
     let variables = |name: &str| Some(if name == "N" { "7" } else { "x" }.to_owned());
     expand::expand(&mut node, Path::new("."), &variables, &mut secrets, &mut diags);
     let schema = schemars::schema_for!(Sample).to_value();
-    Validator { files: &files, secrets: &secrets }.walk(&schema, &mut node, &(0..0), &mut diags);
+    Validator { files: &files, secrets: &secrets }.validate(&schema, &mut node, &(0..0), &mut diags);
     let decoded = serde_json::from_value::<Sample>(node.to_json());
     assert_eq!(decoded.is_ok(), diags.findings.is_empty(), "{text}: {decoded:?} but {:?}", diags.findings);
     diags
@@ -102,7 +102,7 @@ fn valid_settings_pass_and_decode() {
         "path: x\ncount: ${N}\nfields:\n",
         "{path: '${N}'}",
     ] {
-        assert_eq!(walk(text), Vec::<String>::new(), "{text}");
+        assert_eq!(validate(text), Vec::<String>::new(), "{text}");
     }
 }
 
@@ -134,12 +134,12 @@ fn every_error_has_a_location_and_help() {
         ("{path: x, fields: {a: b}}", "b: expected a whole number, found text"),
         ("{path: a == 1, b == 2}", "b == 2: `,` ends an unquoted value here (quote the whole value)"),
     ] {
-        assert_eq!(walk(text), [expected.to_owned()], "{text}");
+        assert_eq!(validate(text), [expected.to_owned()], "{text}");
     }
 }
 
 #[test]
 fn all_errors_are_reported_in_one_pass() {
-    let found = walk("{folow: true, count: 300, limit: 4, mode: x, names: [1, 2], fields: {a: b}}");
+    let found = validate("{folow: true, count: 300, limit: 4, mode: x, names: [1, 2], fields: {a: b}}");
     assert_eq!(found.len(), 8, "{found:#?}");
 }

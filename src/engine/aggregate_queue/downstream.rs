@@ -22,10 +22,10 @@ use crate::telemetry::error_chain;
 use crate::telemetry::health::SinkHealth;
 
 /// In-flight byte budget of a downstream run.
-const MEMORY: usize = 8 << 20;
+const MEMORY_BUDGET: usize = 8 << 20;
 
 /// A branch's counters and sink health.
-pub(in crate::engine) type BranchShare = (Arc<BranchCounters>, Arc<SinkHealth>);
+pub(in crate::engine) type BranchTelemetry = (Arc<BranchCounters>, Arc<SinkHealth>);
 
 /// Outcomes of finished downstream runs.
 pub(in crate::engine) type Outcomes = Arc<Mutex<Vec<RunOutcome>>>;
@@ -40,14 +40,14 @@ struct DownstreamRuns {
 struct DownstreamRun {
     queue: Arc<AggregateQueue>,
     /// Taken when the run starts.
-    run: Mutex<Option<DownstreamHandle>>,
+    run: Mutex<Option<PendingRun>>,
     thread: Mutex<Option<JoinHandle<Result<RunOutcome, StartError>>>>,
 }
 
-struct DownstreamHandle {
+struct PendingRun {
     plan: Plan,
     options: EngineOptions,
-    place: DownstreamContext,
+    context: DownstreamContext,
     stop: watch::Sender<bool>,
 }
 
@@ -55,28 +55,28 @@ struct DownstreamHandle {
 pub(in crate::engine) struct DownstreamContext {
     /// Name of its own checkpoint.
     pub(in crate::engine) checkpoint: String,
-    pub(in crate::engine) share: BranchShare,
+    pub(in crate::engine) telemetry: BranchTelemetry,
     /// Signalled once the run has started.
-    pub(in crate::engine) begun: Option<mpsc::Sender<()>>,
+    pub(in crate::engine) started: Option<mpsc::Sender<()>>,
 }
 
 /// Splits off downstream runs: one after each aggregator that emits events, and one for each branch in `late`, which
 /// receives an aggregator's late events.
-pub(in crate::engine) fn divert(
+pub(in crate::engine) fn split_downstream(
     plan: &mut Plan,
-    shares: &[BranchShare],
-    mut late: Vec<(Branch, BranchShare)>,
+    shares: &[BranchTelemetry],
+    mut late: Vec<(Branch, BranchTelemetry)>,
     saved: &Checkpoint,
     options: &EngineOptions,
     stop: &watch::Sender<bool>,
 ) -> (Vec<AggregateQueues>, Outcomes) {
     let outcomes = Outcomes::default();
     let mut queues = Vec::new();
-    let keeps = options.data_dir.is_some() && plan.sources.iter().any(|source| source.source.resumes());
+    let persistent = options.data_dir.is_some() && plan.sources.iter().any(|source| source.source.resumes());
     let (name, settings) = (plan.name.clone(), plan.run.clone());
-    let follow = |kind: &'static str, schema: Schema, branch: Branch, share: BranchShare| {
-        let queue = Arc::new(AggregateQueue::new(&name, &branch.name, keeps, saved.made.get(&branch.name)));
-        let source = QueueSource { queue: queue.clone(), schema, keeps };
+    let new_run = |kind: &'static str, schema: Schema, branch: Branch, share: BranchTelemetry| {
+        let queue = Arc::new(AggregateQueue::new(&name, &branch.name, persistent, saved.made.get(&branch.name)));
+        let source = QueueSource { queue: queue.clone(), schema, persistent };
         let checkpoint = format!("{name}~{}", branch.name);
         // Spool by default, so that an outage fills the spool rather than the checkpoint.
         let spool = branch.spool.clone().or(Some(SpoolChoice::Given(true)));
@@ -85,47 +85,47 @@ pub(in crate::engine) fn divert(
             sources: vec![PlannedSource { name: "made".into(), kind, source: Box::new(source) }],
             stages: Vec::new(),
             branches: vec![Branch { spool, late_of: None, ..branch }],
-            run: RunSettings { memory: MEMORY, lanes: Some(1), ..settings.clone() },
+            run: RunSettings { memory: MEMORY_BUDGET, lanes: Some(1), ..settings.clone() },
         };
         // The upstream run reports progress.
         let options = EngineOptions { progress: Arc::default(), ..options.clone() };
-        let run = DownstreamHandle {
+        let run = PendingRun {
             plan,
             options,
-            place: DownstreamContext { checkpoint, share, begun: None },
+            context: DownstreamContext { checkpoint, telemetry: share, started: None },
             stop: stop.clone(),
         };
         DownstreamRun { queue, run: Mutex::new(Some(run)), thread: Mutex::default() }
     };
     for (mut branch, share) in std::mem::take(&mut plan.branches).into_iter().zip(shares) {
-        let mut own = AggregateQueues::default();
-        let makes_events = !matches!(branch.sink, AnySink::Metrics(_));
-        if let Some(fold) = branch.fold.take_if(|_| makes_events) {
-            let behind = Branch {
+        let mut branch_queues = AggregateQueues::default();
+        let emits_events = !matches!(branch.sink, AnySink::Metrics(_));
+        if let Some(aggregator) = branch.aggregator.take_if(|_| emits_events) {
+            let downstream = Branch {
                 name: branch.name.clone(),
                 kind: branch.kind,
-                stages: branch.behind,
-                fold: None,
-                behind: Vec::new(),
+                stages: branch.downstream,
+                aggregator: None,
+                downstream: Vec::new(),
                 late_of: None,
                 delivery: branch.delivery,
                 spool: branch.spool,
                 sink: branch.sink,
             };
-            let mut runs = vec![follow(fold.kind, fold.schema.clone(), behind, share.clone())];
-            own.made = Some(runs[0].queue.clone());
+            let mut runs = vec![new_run(aggregator.kind, aggregator.schema.clone(), downstream, share.clone())];
+            branch_queues.emitted = Some(runs[0].queue.clone());
             if let Some(at) = late.iter().position(|(late, _)| late.late_of.as_ref() == Some(&branch.name)) {
                 let (late, share) = late.swap_remove(at);
-                let run = follow(fold.kind, Schema::default(), late, share);
-                own.late = Some(run.queue.clone());
+                let run = new_run(aggregator.kind, Schema::default(), late, share);
+                branch_queues.late = Some(run.queue.clone());
                 runs.push(run);
             }
             branch = Branch {
                 name: branch.name,
                 kind: branch.kind,
                 stages: branch.stages,
-                fold: Some(fold),
-                behind: Vec::new(),
+                aggregator: Some(aggregator),
+                downstream: Vec::new(),
                 late_of: None,
                 delivery: DeliverySettings::default(),
                 spool: None,
@@ -133,26 +133,26 @@ pub(in crate::engine) fn divert(
             };
         }
         plan.branches.push(branch);
-        queues.push(own);
+        queues.push(branch_queues);
     }
     (queues, outcomes)
 }
 
 impl DownstreamRun {
-    fn begin(&self) -> Result<(), SendError> {
-        let Some(DownstreamHandle { plan, options, place, stop }) =
+    fn start(&self) -> Result<(), SendError> {
+        let Some(PendingRun { plan, options, context, stop }) =
             self.run.lock().unwrap_or_else(PoisonError::into_inner).take()
         else {
             return Ok(());
         };
         let destination = plan.branches[0].name.clone();
-        let (begun, begins) = mpsc::channel();
-        let place = DownstreamContext { begun: Some(begun), ..place };
-        let body = move || run::run_at(plan, options, &stop, Some(place));
+        let (started, started_rx) = mpsc::channel();
+        let context = DownstreamContext { started: Some(started), ..context };
+        let body = move || run::run_with_context(plan, options, &stop, Some(context));
         let thread = std::thread::Builder::new().name(format!("downstream-{destination}")).spawn(body);
         let thread =
             thread.map_err(|cause| SendError::Unreachable { destination: destination.clone(), cause })?;
-        if begins.recv().is_ok() {
+        if started_rx.recv().is_ok() {
             *self.thread.lock().unwrap_or_else(PoisonError::into_inner) = Some(thread);
             return Ok(());
         }
@@ -168,15 +168,15 @@ impl DownstreamRun {
 
 impl MetricSink for DownstreamRuns {
     fn open(&self) -> Result<(), SendError> {
-        self.runs.iter().try_for_each(DownstreamRun::begin)
+        self.runs.iter().try_for_each(DownstreamRun::start)
     }
 
-    fn show(&self, _metrics: Arc<MetricsSnapshot>) {
-        self.runs.iter().for_each(|run| run.queue.release());
+    fn publish(&self, _metrics: Arc<MetricsSnapshot>) {
+        self.runs.iter().for_each(|run| run.queue.publish());
     }
 
     fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {
-        self.runs.iter().for_each(|run| run.queue.end());
+        self.runs.iter().for_each(|run| run.queue.close());
         for run in &self.runs {
             let thread = run.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
             // Blocking is fine: the caller only waits for this.

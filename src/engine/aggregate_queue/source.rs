@@ -13,7 +13,7 @@ use crate::event::{
     Batch, BoxFuture, Cell, EventKey, Field, FlushReason, Identity, Level, Nanos, Origin, OutputStream,
     PartitionId, RecordField, Row, RowFlags, Schema, SharedOrigin, StageState,
 };
-use crate::input::sender::{BATCH, PartitionSender};
+use crate::input::sender::{MAX_BATCH_BYTES, PartitionSender};
 use crate::input::{Decoder, PartitionStart, RunMode, Shutdown, Source, SourceError, SourceSender};
 use crate::output::ndjson::milliseconds;
 use crate::stages::aggregator::{EmittedEvent, OwnedEvent, OwnedValue};
@@ -43,7 +43,7 @@ pub(super) struct QueueSource {
     /// Schema of the queued events.
     pub(super) schema: Schema,
     /// Whether undelivered events are saved for the next run.
-    pub(super) keeps: bool,
+    pub(super) persistent: bool,
 }
 
 impl Source for QueueSource {
@@ -52,49 +52,49 @@ impl Source for QueueSource {
     }
 
     fn resumes(&self) -> bool {
-        self.keeps
+        self.persistent
     }
 
     fn run(
         self: Box<Self>,
-        emit: SourceSender,
+        sender: SourceSender,
         _mode: RunMode,
         mut shutdown: Shutdown,
     ) -> BoxFuture<'static, Result<(), SourceError>> {
         Box::pin(async move {
-            let (mut next, mut outlet) = self.open(&emit);
+            let (mut next, mut partition) = self.open(&sender);
             // Without persistence, ignore shutdown and drain the queue. The sink enforces the deadline.
-            let keeps = self.keeps;
+            let persistent = self.persistent;
             let stopped = async move {
-                if !keeps || shutdown.wait_for(|stop| *stop).await.is_err() {
+                if !persistent || shutdown.wait_for(|stop| *stop).await.is_err() {
                     std::future::pending::<()>().await;
                 }
             };
             tokio::pin!(stopped);
-            emit.ready();
+            sender.ready();
             loop {
-                let (bytes, behind) = self.queue.read(next, BATCH);
-                if behind > next {
-                    let mut room = tokio::select! {
-                        room = outlet.room(bytes.len()) => room,
+                let (bytes, end) = self.queue.read(next, MAX_BATCH_BYTES);
+                if end > next {
+                    let mut permit = tokio::select! {
+                        permit = partition.acquire(bytes.len()) => permit,
                         () = &mut stopped => break,
                     };
-                    next = behind;
-                    room.memory.clear();
-                    room.memory.extend_from_slice(&bytes);
-                    if !outlet.send(room, 0, 0, unix_now(), position(next), None) {
+                    next = end;
+                    permit.buffer.clear();
+                    permit.buffer.extend_from_slice(&bytes);
+                    if !partition.send(permit, 0, 0, unix_now(), position(next), None) {
                         break;
                     }
                     continue;
                 }
                 // Sinks that merge in time order wait for this message.
-                outlet.send_marker(unix_now(), position(next), FlushReason::Clock);
-                if self.queue.is_over(next) {
-                    outlet.send_marker(unix_now(), position(next), FlushReason::Input);
+                partition.send_marker(unix_now(), position(next), FlushReason::Idle);
+                if self.queue.is_drained(next) {
+                    partition.send_marker(unix_now(), position(next), FlushReason::EndOfInput);
                     break;
                 }
                 tokio::select! {
-                    () = self.queue.news.notified() => {}
+                    () = self.queue.changed.notified() => {}
                     () = &mut stopped => break,
                 }
             }
@@ -105,12 +105,12 @@ impl Source for QueueSource {
 
 impl QueueSource {
     /// Opens the queue as a partition. Returns the next event number and the partition's sender.
-    fn open(&self, emit: &SourceSender) -> (u64, PartitionSender) {
+    fn open(&self, sender: &SourceSender) -> (u64, PartitionSender) {
         let key = format!("{:016x}", self.queue.epoch);
-        emit.unclaimed().iter().filter(|other| **other != key).for_each(|other| emit.forget(other));
+        sender.unclaimed().iter().filter(|other| **other != key).for_each(|other| sender.forget(other));
         let first = self.queue.lock().first;
         // The queue may still contain events delivered before a kill.
-        let saved = emit.resume(&key).filter(|saved| saved.seq >= first);
+        let saved = sender.resume(&key).filter(|saved| saved.seq >= first);
         let next = saved.as_ref().map_or(first, |saved| saved.seq);
         let partition = PartitionId {
             key,
@@ -120,18 +120,18 @@ impl QueueSource {
         };
         let opened =
             PartitionStart { decoder: Arc::new(QueueDecoder), saved, seq: next, start: position(next) };
-        let mut outlet = emit.open(partition, opened);
-        self.queue.lock().safe = Some(outlet.keep_elsewhere(next));
-        (next, outlet)
+        let mut partition_sender = sender.open(partition, opened);
+        self.queue.lock().committed = Some(partition_sender.track_committed_offset(next));
+        (next, partition_sender)
     }
 }
 
 impl AggregateQueue {
     /// Reads about `max_bytes` of published lines, starting at `next`. Returns them and the following number.
-    fn read(&self, next: u64, most: usize) -> (Vec<u8>, u64) {
+    fn read(&self, next: u64, max_bytes: usize) -> (Vec<u8>, u64) {
         let state = self.lock();
         let (mut bytes, mut number) = (Vec::new(), next.max(state.first));
-        while number < state.saved && bytes.len() < most {
+        while number < state.saved && bytes.len() < max_bytes {
             let Some(line) = state.lines.get((number - state.first) as usize) else { break };
             bytes.extend_from_slice(line.as_bytes());
             bytes.push(b'\n');
@@ -141,7 +141,7 @@ impl AggregateQueue {
     }
 
     /// Whether the queue is closed and has no events from `next` on.
-    fn is_over(&self, next: u64) -> bool {
+    fn is_drained(&self, next: u64) -> bool {
         let state = self.lock();
         state.ended && next >= state.saved
     }
@@ -160,7 +160,7 @@ struct QueueDecoder;
 struct NoState;
 
 impl StageState for NoState {
-    fn owed(&self) -> Vec<EventKey> {
+    fn pending_keys(&self) -> Vec<EventKey> {
         Vec::new()
     }
 
@@ -180,27 +180,27 @@ impl Decoder for QueueDecoder {
         NoState
     }
 
-    fn decode(&self, _memory: &mut NoState, batch: &mut Batch, mut seq: u64) -> u64 {
+    fn decode(&self, _state: &mut NoState, batch: &mut Batch, mut seq: u64) -> u64 {
         let lines: Vec<QueuedEvent> = {
             let lines = batch.text.buf().split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
             lines.filter_map(|line| serde_json::from_slice(line).ok()).collect()
         };
         batch.seeds.clear();
         for QueuedEvent { number, id, made, read } in lines {
-            let passed = number + 1 - seq;
+            let advanced = number + 1 - seq;
             seq = number + 1;
             let id = u128::from_str_radix(&id, 16).unwrap_or_default();
-            let Some(kept) = read.filter(OwnedEvent::is_sound) else {
+            let Some(late) = read.filter(OwnedEvent::is_valid) else {
                 // Count these as emitted, not as read.
-                batch.tally.unused += passed;
-                batch.tally.made += u64::from(made.is_some());
+                batch.counts.unused += advanced;
+                batch.counts.emitted += u64::from(made.is_some());
                 batch.seeds.push(id);
-                made.iter().for_each(|made| add(batch, seq, made));
+                made.iter().for_each(|made| push_event(batch, seq, made));
                 continue;
             };
-            batch.tally.unused += passed - 1;
+            batch.counts.unused += advanced - 1;
             let at = batch.rows.len();
-            let row = kept.put(batch, at);
+            let row = late.insert_into(batch, at);
             batch.seeds.push(id);
             let seed = (batch.seeds.len() - 1) as u16;
             // The seed is used as the id only if `records` is 1.
@@ -212,27 +212,27 @@ impl Decoder for QueueDecoder {
         seq
     }
 
-    fn release(&self, _memory: &mut NoState, _batch: &mut Batch, _now: Nanos, _end: FlushReason) {}
+    fn flush(&self, _state: &mut NoState, _batch: &mut Batch, _now: Nanos, _reason: FlushReason) {}
 }
 
 /// Appends an emitted event whose id is the batch's last seed.
-fn add(batch: &mut Batch, seq: u64, made: &EmittedEvent) {
+fn push_event(batch: &mut Batch, seq: u64, event: &EmittedEvent) {
     let at = batch.rows.len();
-    let (mut origin, mut said) = (Origin::default(), Vec::new());
+    let (mut origin, mut logfmt) = (Origin::default(), Vec::new());
     let mut row = Row {
-        timestamp: made.time,
-        engine_time: made.time,
+        timestamp: event.time,
+        engine_time: event.time,
         key: EventKey { seq, index: 0 },
-        place: seq,
+        position: seq,
         records: 1,
-        rest_at: batch.pairs.len() as u32,
+        fields_start: batch.pairs.len() as u32,
         seed: (batch.seeds.len() - 1) as u16,
         flags: RowFlags::PARSED,
         ..Row::default()
     };
     batch.rows.push(row);
     let mut message = None;
-    for (name, value) in &made.fields {
+    for (name, value) in &event.fields {
         let field = Field::named(name);
         let text = match value {
             OwnedValue::Text(text) => text.as_str(),
@@ -248,7 +248,7 @@ fn add(batch: &mut Batch, seq: u64, made: &EmittedEvent) {
             }
             _ => {
                 if name != "window.end" && field != Field::LEVEL {
-                    say(name, value, &mut said);
+                    write_logfmt(name, value, &mut logfmt);
                 }
                 match field {
                     Field::MESSAGE => message = Some(batch.text.push(text.as_bytes())),
@@ -264,13 +264,13 @@ fn add(batch: &mut Batch, seq: u64, made: &EmittedEvent) {
                     _ => {
                         let (key, value) = (batch.text.push(name.as_bytes()), cell(batch, value));
                         batch.pairs.push(RecordField { key, value });
-                        row.rest_len += 1;
+                        row.fields_len += 1;
                     }
                 }
             }
         }
     }
-    row.raw = batch.text.push(&said);
+    row.raw = batch.text.push(&logfmt);
     row.message = message.unwrap_or(row.raw);
     if origin != Origin::default() {
         let known = batch.origins.iter().position(|known| known.origin == origin);
@@ -297,7 +297,7 @@ fn cell(batch: &mut Batch, value: &OwnedValue) -> Cell {
 }
 
 /// Appends `name=value` in logfmt.
-fn say(name: &str, value: &OwnedValue, out: &mut Vec<u8>) {
+fn write_logfmt(name: &str, value: &OwnedValue, out: &mut Vec<u8>) {
     if !out.is_empty() {
         out.push(b' ');
     }

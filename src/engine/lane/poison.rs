@@ -2,7 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use super::{BatchInput, BranchOutput, Lane, LaneMessage};
+use super::{BatchInput, BranchOutput, Lane, BranchPayload};
 use crate::engine::partition_state::{PartitionStages, PartitionState};
 use crate::engine::stage_runner;
 use crate::event::{BatchCounts, Buffer, Text};
@@ -12,119 +12,119 @@ impl Lane {
     /// Reruns a batch line by line. Lines that still panic become dead letters.
     pub(super) fn rerun(
         &mut self,
-        slot: &mut PartitionState,
-        before: PartitionStages,
+        state: &mut PartitionState,
+        snapshot: PartitionStages,
         bytes: &[u8],
-        feed: BatchInput,
+        input: BatchInput,
     ) {
         self.shared.progress.panics.add(1);
-        tracing::error!(partition = %slot.partition.name, offset = feed.offset, "a stage panicked; running the batch again line by line");
-        slot.memory = before;
-        self.reset_outs();
+        tracing::error!(partition = %state.partition.name, offset = input.offset, "a stage panicked; running the batch again line by line");
+        state.stages = snapshot;
+        self.reset_outputs();
         let mut done = 0;
-        let mut tally = BatchCounts::default();
+        let mut counts = BatchCounts::default();
         while done < bytes.len() {
-            let end = done + slot.decoder.first_record(&bytes[done..]);
+            let end = done + state.decoder.first_record_len(&bytes[done..]);
             let line = &bytes[done..end];
-            let feed = BatchInput { offset: feed.offset + done as u64, end: None, ..feed };
-            self.guarded(slot, line, feed, &mut tally);
+            let input = BatchInput { offset: input.offset + done as u64, flush: None, ..input };
+            self.run_isolated(state, line, input, &mut counts);
             done = end;
         }
-        if feed.end.is_some() {
-            self.guarded(slot, &[], feed, &mut tally);
+        if input.flush.is_some() {
+            self.run_isolated(state, &[], input, &mut counts);
         }
-        self.batch.tally = tally;
+        self.batch.counts = counts;
     }
 
-    fn guarded(&mut self, slot: &mut PartitionState, line: &[u8], feed: BatchInput, tally: &mut BatchCounts) {
-        let before = slot.memory.snapshot();
-        let marks: Vec<OutputMark> = self.outs.iter().map(OutputMark::of).collect();
+    fn run_isolated(&mut self, state: &mut PartitionState, line: &[u8], input: BatchInput, counts: &mut BatchCounts) {
+        let snapshot = state.stages.snapshot();
+        let savepoints: Vec<OutputSavepoint> = self.outputs.iter().map(OutputSavepoint::from_output).collect();
         let text = Text::new(Buffer { bytes: line.to_vec(), lease: None });
-        self.culprits = Some(Vec::new());
-        let own = catch_unwind(AssertUnwindSafe(|| self.run(slot, text, feed)));
-        let culprits = self.culprits.take().unwrap_or_default();
-        if own.is_ok() {
-            for culprit in culprits {
-                self.shared.panicked(
-                    &slot.partition,
-                    &culprit.text,
-                    culprit.records,
-                    culprit.branch.filter(|at| *at != stage_runner::ALL),
+        self.poisoned = Some(Vec::new());
+        let result = catch_unwind(AssertUnwindSafe(|| self.run(state, text, input)));
+        let poisoned = self.poisoned.take().unwrap_or_default();
+        if result.is_ok() {
+            for record in poisoned {
+                self.shared.dead_letter_poison(
+                    &state.partition,
+                    &record.text,
+                    record.records,
+                    record.branch.filter(|at| *at != stage_runner::ALL_BRANCHES),
                 );
             }
-            tally.add(&self.batch.tally);
-            for (at, out) in self.outs.iter_mut().enumerate() {
+            counts.add(&self.batch.counts);
+            for (at, out) in self.outputs.iter_mut().enumerate() {
                 // Commit per line, because a rollback clears an aggregator's whole scratch.
-                self.shared.commit(at, out, &mut self.totals[at], &mut slot.parts[at]);
+                self.shared.commit(at, out, &mut self.totals[at], &mut state.deltas[at]);
             }
             return;
         }
-        slot.memory = before;
-        for (at, mark) in marks.into_iter().enumerate() {
-            self.restore(at, mark);
+        state.stages = snapshot;
+        for (at, savepoint) in savepoints.into_iter().enumerate() {
+            self.roll_back(at, savepoint);
         }
         if !line.is_empty() {
-            slot.memory.seq += 1;
-            tally.read += 1;
-            self.shared.panicked(&slot.partition, line, 1, None);
+            state.stages.seq += 1;
+            counts.read += 1;
+            self.shared.dead_letter_poison(&state.partition, line, 1, None);
         }
     }
 
-    fn reset_outs(&mut self) {
-        for at in 0..self.outs.len() {
-            self.restore(at, OutputMark::default());
+    fn reset_outputs(&mut self) {
+        for at in 0..self.outputs.len() {
+            self.roll_back(at, OutputSavepoint::default());
         }
     }
 
     /// Rolls a branch's output back to `savepoint`. An aggregator's scratch holds nothing older, so it is reset.
-    fn restore(&mut self, at: usize, mark: OutputMark) {
-        let out = &mut self.outs[at];
-        match (&mut out.what, &self.shared.branches[at].sink) {
-            (LaneMessage::Sink { chunk }, _) => {
-                chunk.bytes.truncate(mark.bytes);
-                chunk.frames.truncate(mark.frames);
-                chunk.count = mark.count;
-                chunk.sums = mark.sums;
+    fn roll_back(&mut self, at: usize, savepoint: OutputSavepoint) {
+        let out = &mut self.outputs[at];
+        match (&mut out.payload, &self.shared.branches[at].sink) {
+            (BranchPayload::Sink { chunk }, _) => {
+                chunk.bytes.truncate(savepoint.bytes);
+                chunk.frames.truncate(savepoint.frames);
+                chunk.count = savepoint.count;
+                chunk.sums = savepoint.sums;
             }
-            (LaneMessage::Fold { scratch, absorbed }, AnySink::Fold(fold)) => {
-                *scratch = fold.scratch();
+            (BranchPayload::Summary { scratch, absorbed }, AnySink::Summary(summary)) => {
+                *scratch = summary.scratch();
                 *absorbed = 0;
             }
-            (LaneMessage::Fold { .. }, _) => unreachable!("outputs match their branches"),
-            (LaneMessage::Part { scratch, absorbed, .. }, _) => {
-                if let Some(fold) = self.shared.branches[at].fold() {
-                    (*scratch, *absorbed) = (fold.part(), 0);
+            (BranchPayload::Summary { .. }, _) => unreachable!("outputs match their branches"),
+            (BranchPayload::Delta { scratch, absorbed, .. }, _) => {
+                if let Some(aggregator) = self.shared.branches[at].aggregator() {
+                    (*scratch, *absorbed) = (aggregator.new_delta(), 0);
                 }
             }
         }
-        out.replayed = mark.replayed;
-        out.own = mark.own;
+        out.replayed = savepoint.replayed;
+        out.counts = savepoint.counts;
     }
 }
 
 /// The state of a branch's output before a line that may panic.
 #[derive(Default)]
-struct OutputMark {
+struct OutputSavepoint {
     bytes: usize,
     frames: usize,
     count: u64,
     sums: [u64; 4],
     replayed: u64,
-    own: BatchCounts,
+    counts: BatchCounts,
 }
 
-impl OutputMark {
-    fn of(out: &BranchOutput) -> OutputMark {
-        let mark = OutputMark { replayed: out.replayed, own: out.own.clone(), ..OutputMark::default() };
-        match &out.what {
-            LaneMessage::Sink { chunk } => OutputMark {
+impl OutputSavepoint {
+    fn from_output(out: &BranchOutput) -> OutputSavepoint {
+        let savepoint = OutputSavepoint { replayed: out.replayed, counts: out.counts.clone(), ..OutputSavepoint::default() };
+        match &out.payload {
+            BranchPayload::Sink { chunk } => OutputSavepoint {
                 bytes: chunk.bytes.len(),
                 frames: chunk.frames.len(),
                 count: chunk.count,
                 sums: chunk.sums,
-                ..mark
+                ..savepoint
             },
-            LaneMessage::Fold { .. } | LaneMessage::Part { .. } => mark,
+            BranchPayload::Summary { .. } | BranchPayload::Delta { .. } => savepoint,
         }
     }
 }

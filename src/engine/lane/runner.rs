@@ -17,9 +17,9 @@ impl LaneRunner {
     }
 
     /// Runs until every source has stopped, and returns the lane's summary totals.
-    pub(in crate::engine) fn run(&self, deliveries: &Receiver<SourceBatch>) -> LaneTotals {
-        while let Ok(delivery) = deliveries.recv() {
-            self.run_one(delivery);
+    pub(in crate::engine) fn run(&self, batches: &Receiver<SourceBatch>) -> LaneTotals {
+        while let Ok(batch) = batches.recv() {
+            self.run_one(batch);
         }
         // After a panic the lane's state is unusable; the thread that joins this one reports the panic.
         self.close().expect("the lane panicked")
@@ -36,14 +36,14 @@ impl LaneRunner {
     }
 
     /// Returns `false` if the lane is closed.
-    fn run_one(&self, delivery: SourceBatch) -> bool {
+    fn run_one(&self, batch: SourceBatch) -> bool {
         let mut lane = self.0.lock().expect("the lane panicked");
-        lane.as_mut().map(|lane| lane.take(delivery)).is_some()
+        lane.as_mut().map(|lane| lane.process(batch)).is_some()
     }
 }
 
 impl InlineLane for LaneRunner {
-    fn take(&self, delivery: SourceBatch) -> bool {
-        catch_unwind(AssertUnwindSafe(|| self.run_one(delivery))).unwrap_or(false)
+    fn process_inline(&self, batch: SourceBatch) -> bool {
+        catch_unwind(AssertUnwindSafe(|| self.run_one(batch))).unwrap_or(false)
     }
 }

@@ -3,7 +3,7 @@
 use memchr::memmem;
 
 use super::{Batch, Row, is_core};
-use crate::event::field::{Field, LABEL, OWN};
+use crate::event::field::{Field, LABEL_PREFIX, RECORD_PREFIX};
 use crate::event::flags::RowFlags;
 use crate::event::json;
 use crate::event::span::Span;
@@ -21,9 +21,9 @@ impl Batch {
 
     /// [`Batch::value`] for per-row callers that already have the field's name.
     pub fn value_named(&self, row: usize, field: Field, name: &str) -> Value<'_> {
-        let made = self.made_value(row, field);
-        if made != Value::Missing || is_core(field) {
-            return made;
+        let assigned = self.assigned_value(row, field);
+        if assigned != Value::Missing || is_core(field) {
+            return assigned;
         }
         let r = &self.rows[row];
         if field.is_label() {
@@ -32,8 +32,8 @@ impl Batch {
                 return label;
             }
         }
-        if r.rest_len > 0 {
-            let own = match (self.own_value(r, name.as_bytes()), name.strip_prefix(OWN)) {
+        if r.fields_len > 0 {
+            let own = match (self.own_value(r, name.as_bytes()), name.strip_prefix(RECORD_PREFIX)) {
                 (Value::Missing, Some(name)) => self.own_value(r, name.as_bytes()),
                 (own, _) => own,
             };
@@ -41,9 +41,9 @@ impl Batch {
                 return own;
             }
         }
-        match field.read_as() {
-            Some(field) if self.writes(r, name.strip_prefix(OWN).unwrap_or(name)) => {
-                self.made_value(row, field)
+        match field.alias_target() {
+            Some(field) if self.has_raw_key(r, name.strip_prefix(RECORD_PREFIX).unwrap_or(name)) => {
+                self.assigned_value(row, field)
             }
             _ => Value::Missing,
         }
@@ -53,9 +53,9 @@ impl Batch {
     ///
     /// A `labels` field set by a stage takes precedence.
     pub fn label(&self, row: usize, name: &str) -> Value<'_> {
-        let Some(name) = name.strip_prefix(LABEL) else { return Value::Missing };
+        let Some(name) = name.strip_prefix(LABEL_PREFIX) else { return Value::Missing };
         match self.column_value(row as u32, Field::LABELS) {
-            Value::Json(labels) => json::walk(labels, name.as_bytes()),
+            Value::Json(labels) => json::get_path(labels, name.as_bytes()),
             _ => {
                 let labels = &self.origin(&self.rows[row]).origin.labels;
                 text_or_missing(labels.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str()))
@@ -64,26 +64,26 @@ impl Batch {
     }
 
     /// Whether a parsed record's raw text contains this key: `"NAME":`, escaped or not, or `NAME=`.
-    pub fn writes(&self, row: &Row, name: &str) -> bool {
+    pub fn has_raw_key(&self, row: &Row, name: &str) -> bool {
         let raw = self.text.stored(row.raw);
         row.flags.has(RowFlags::PARSED)
             && memmem::find_iter(raw, name).any(|at| {
-                let behind = &raw[at + name.len()..];
+                let after = &raw[at + name.len()..];
                 match at.checked_sub(1).map_or(b' ', |at| raw[at]) {
                     b'"' => {
-                        let quote = behind.strip_prefix(b"\\").unwrap_or(behind).strip_prefix(b"\"");
+                        let quote = after.strip_prefix(b"\\").unwrap_or(after).strip_prefix(b"\"");
                         quote.is_some_and(|rest| rest.trim_ascii_start().starts_with(b":"))
                     }
-                    b' ' => behind.starts_with(b"="),
+                    b' ' => after.starts_with(b"="),
                     _ => false,
                 }
             })
     }
 
     /// The value that a stage or the source assigned to a field. Ignores the record's own field of that name.
-    pub fn made_value(&self, row: usize, field: Field) -> Value<'_> {
+    pub fn assigned_value(&self, row: usize, field: Field) -> Value<'_> {
         let r = &self.rows[row];
-        let made = match field {
+        let assigned = match field {
             Field::MESSAGE => return self.text_value(r.message),
             Field::RAW => return self.text_value(r.raw),
             Field::LEVEL => return r.level.map_or(Value::Missing, Value::Level),
@@ -92,8 +92,8 @@ impl Batch {
             Field::STREAM => return text_or_missing(r.stream.as_str()),
             _ => self.column_value(row as u32, field),
         };
-        if made != Value::Missing {
-            return made;
+        if assigned != Value::Missing {
+            return assigned;
         }
         let origin = &self.origin(r).origin;
         match field {
@@ -108,17 +108,17 @@ impl Batch {
     pub fn own_value(&self, row: &Row, name: &[u8]) -> Value<'_> {
         let mut scratch = Vec::new();
         // The last duplicate key wins, as in other JSON parsers.
-        for pair in self.rest(row).iter().rev() {
+        for pair in self.record_fields(row).iter().rev() {
             if self.text.plain(pair.key, &mut scratch) == name {
                 return self.cell_value(pair.value);
             }
         }
         for (dot, _) in name.iter().enumerate().filter(|(_, c)| **c == b'.') {
-            for pair in self.rest(row).iter().rev() {
+            for pair in self.record_fields(row).iter().rev() {
                 if let Cell::Json(object) = pair.value
                     && self.text.plain(pair.key, &mut scratch) == &name[..dot]
                 {
-                    return json::walk(self.text.stored(object), &name[dot + 1..]);
+                    return json::get_path(self.text.stored(object), &name[dot + 1..]);
                 }
             }
         }

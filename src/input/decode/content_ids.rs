@@ -31,7 +31,7 @@ impl ContentIds {
 }
 
 impl ContentState {
-    fn place(&mut self, batch: &mut Batch, from: usize) {
+    fn assign_hashes(&mut self, batch: &mut Batch, from: usize) {
         let mut scratch = Vec::new();
         for at in from..batch.rows.len() {
             let row = batch.rows[at];
@@ -42,7 +42,7 @@ impl ContentState {
             hash.update(b"\0");
             hash.update(batch.text.plain(row.raw, &mut scratch));
             self.last = hash.digest();
-            batch.rows[at].place = self.last;
+            batch.rows[at].position = self.last;
         }
     }
 }
@@ -55,24 +55,24 @@ impl DynDecoder for ContentIds {
         let last = saved["last"].as_u64().ok_or("invalid decoder state")?;
         Ok(Box::new(ContentState { decoder: self.0.restore(&saved["decoder"])?, last }))
     }
-    fn decode(&self, memory: &mut dyn DynStageState, batch: &mut Batch, seq: u64) -> u64 {
-        let (memory, from) = (own_content(memory), batch.rows.len());
-        let seq = self.0.decode(memory.decoder.as_mut(), batch, seq);
-        memory.place(batch, from);
+    fn decode(&self, state: &mut dyn DynStageState, batch: &mut Batch, seq: u64) -> u64 {
+        let (state, from) = (downcast_state(state), batch.rows.len());
+        let seq = self.0.decode(state.decoder.as_mut(), batch, seq);
+        state.assign_hashes(batch, from);
         seq
     }
-    fn release(&self, memory: &mut dyn DynStageState, batch: &mut Batch, now: Nanos, end: FlushReason) {
-        let (memory, from) = (own_content(memory), batch.rows.len());
-        self.0.release(memory.decoder.as_mut(), batch, now, end);
-        memory.place(batch, from);
+    fn flush(&self, state: &mut dyn DynStageState, batch: &mut Batch, now: Nanos, end: FlushReason) {
+        let (state, from) = (downcast_state(state), batch.rows.len());
+        self.0.flush(state.decoder.as_mut(), batch, now, end);
+        state.assign_hashes(batch, from);
     }
-    fn first_record(&self, bytes: &[u8]) -> usize {
-        self.0.first_record(bytes)
+    fn first_record_len(&self, bytes: &[u8]) -> usize {
+        self.0.first_record_len(bytes)
     }
 }
 
-fn own_content(memory: &mut dyn DynStageState) -> &mut ContentState {
-    memory.as_any().downcast_mut().expect("the lane passes each decoder its own state")
+fn downcast_state(state: &mut dyn DynStageState) -> &mut ContentState {
+    state.as_any().downcast_mut().expect("the lane passes each decoder its own state")
 }
 
 impl DynStageState for ContentState {
@@ -82,8 +82,8 @@ impl DynStageState for ContentState {
     fn snapshot(&self) -> Box<dyn DynStageState> {
         Box::new(ContentState { decoder: self.decoder.snapshot(), last: self.last })
     }
-    fn owed(&self) -> Vec<EventKey> {
-        self.decoder.owed()
+    fn pending_keys(&self) -> Vec<EventKey> {
+        self.decoder.pending_keys()
     }
     fn save(&self) -> Value {
         json!({ "decoder": self.decoder.save(), "last": self.last })

@@ -9,7 +9,7 @@ use memchr::memchr;
 use serde_json::{Value, json};
 
 use super::partial_lines::{PartialLines, SourceRecord};
-use super::{Ordinals, cut_at, place, put_back, row, take_text};
+use super::{Ordinals, truncated_len, record_position, restore_text, row, take_text};
 use crate::event::time::{TimeReader, parse_rfc3339};
 use crate::event::{Batch, EventKey, FlushReason, NO_TIME, Nanos, OutputStream, RowFlags, Span, StageState};
 use crate::input::Decoder;
@@ -17,13 +17,13 @@ use crate::input::Decoder;
 /// Decodes the CRI log format.
 #[derive(Debug)]
 pub struct Cri {
-    longest: usize,
+    max_len: usize,
 }
 
 impl Cri {
     /// Creates a decoder that truncates records to `max_len` bytes.
-    pub fn new(longest: usize) -> Cri {
-        Cri { longest }
+    pub fn new(max_len: usize) -> Cri {
+        Cri { max_len }
     }
 }
 
@@ -31,7 +31,7 @@ impl Cri {
 #[derive(Clone, Debug)]
 pub struct CriState {
     clock: TimeReader,
-    last: Nanos,
+    last_time: Nanos,
     ordinals: Ordinals,
     parts: PartialLines,
 }
@@ -39,8 +39,8 @@ pub struct CriState {
 pub(super) struct CriLine {
     pub(super) time: Nanos,
     pub(super) stream: OutputStream,
-    more: bool,
-    text: usize,
+    partial: bool,
+    text_start: usize,
 }
 
 impl Decoder for Cri {
@@ -49,64 +49,64 @@ impl Decoder for Cri {
     fn start(&self) -> CriState {
         CriState {
             clock: TimeReader::default(),
-            last: NO_TIME,
+            last_time: NO_TIME,
             ordinals: Ordinals::default(),
             parts: PartialLines::default(),
         }
     }
 
-    fn decode(&self, memory: &mut CriState, batch: &mut Batch, mut seq: u64) -> u64 {
+    fn decode(&self, state: &mut CriState, batch: &mut Batch, mut seq: u64) -> u64 {
         let text = take_text(batch);
         let buf = text.buf();
         let mut at = 0;
         while at < buf.len() {
             let end = memchr(b'\n', &buf[at..]).map_or(buf.len(), |length| at + length);
             seq += 1;
-            self.line(memory, batch, buf, at, end, seq);
+            self.decode_line(state, batch, buf, at, end, seq);
             at = end + 1;
         }
-        put_back(batch, text);
+        restore_text(batch, text);
         seq
     }
 
-    fn release(&self, memory: &mut CriState, batch: &mut Batch, now: Nanos, end: FlushReason) {
-        memory.parts.release(batch, now, end);
+    fn flush(&self, state: &mut CriState, batch: &mut Batch, now: Nanos, end: FlushReason) {
+        state.parts.flush(batch, now, end);
     }
 }
 
 impl Cri {
-    fn line(&self, memory: &mut CriState, batch: &mut Batch, buf: &[u8], at: usize, end: usize, seq: u64) {
+    fn decode_line(&self, state: &mut CriState, batch: &mut Batch, buf: &[u8], at: usize, end: usize, seq: u64) {
         let line = &buf[at..end];
-        let found = read(line, &mut memory.clock);
-        let (time, stream) = found.as_ref().map_or((memory.last, OutputStream::None), |f| (f.time, f.stream));
-        memory.last = time;
-        let ordinal = memory.ordinals.next(stream, time);
-        let place = place(batch, at, ordinal, seq);
-        let more = found.as_ref().is_some_and(|f| f.more);
+        let found = parse_header(line, &mut state.clock);
+        let (time, stream) = found.as_ref().map_or((state.last_time, OutputStream::None), |f| (f.time, f.stream));
+        state.last_time = time;
+        let ordinal = state.ordinals.next(stream, time);
+        let position = record_position(batch, at, ordinal, seq);
+        let partial = found.as_ref().is_some_and(|f| f.partial);
         // Strip a terminal's carriage return only at the end of a full line.
-        let mut length = if more { line.len() } else { line.strip_suffix(b"\r").unwrap_or(line).len() };
-        let from = found.as_ref().map_or(0, |f| f.text).min(length);
+        let mut length = if partial { line.len() } else { line.strip_suffix(b"\r").unwrap_or(line).len() };
+        let from = found.as_ref().map_or(0, |f| f.text_start).min(length);
         let mut flags = RowFlags::default();
-        if length > self.longest {
-            length = cut_at(line, self.longest).max(from);
-            flags.set(RowFlags::CUT);
-            batch.tally.cut += 1;
+        if length > self.max_len {
+            length = truncated_len(line, self.max_len).max(from);
+            flags.set(RowFlags::TRUNCATED);
+            batch.counts.truncated += 1;
         }
         let span = Span::in_buf(at + from, at + length);
-        batch.tally.misframed += u64::from(found.is_none());
-        if flags.has(RowFlags::CUT) || (!more && memory.parts.is_idle(stream)) {
-            let mut row = row(span, time, stream, seq, place);
+        batch.counts.misframed += u64::from(found.is_none());
+        if flags.has(RowFlags::TRUNCATED) || (!partial && state.parts.is_idle(stream)) {
+            let mut row = row(span, time, stream, seq, position);
             row.flags = flags;
             batch.rows.push(row);
             return;
         }
-        let part = SourceRecord { bytes: &line[from..length], span, time, stream, seq, place, more };
-        memory.parts.take(batch, &part, self.longest, |_| true);
+        let part = SourceRecord { bytes: &line[from..length], span, time, stream, seq, position, partial };
+        state.parts.push(batch, &part, self.max_len, |_| true);
     }
 }
 
 /// Parses the header of a line.
-pub(super) fn read(line: &[u8], clock: &mut TimeReader) -> Option<CriLine> {
+pub(super) fn parse_header(line: &[u8], clock: &mut TimeReader) -> Option<CriLine> {
     let time_end = memchr(b' ', line.get(..40.min(line.len()))?)?;
     let head = &line[..time_end];
     if !head.first()?.is_ascii_digit() {
@@ -127,28 +127,28 @@ pub(super) fn read(line: &[u8], clock: &mut TimeReader) -> Option<CriLine> {
     };
     let text = (line.len() - rest.len() + tags.len() + 1).min(line.len());
     let time = clock.read_utc(head).or_else(|| parse_rfc3339(head))?;
-    Some(CriLine { time, stream, more, text })
+    Some(CriLine { time, stream, partial: more, text_start: text })
 }
 
 impl StageState for CriState {
-    fn owed(&self) -> Vec<EventKey> {
-        self.parts.owed()
+    fn pending_keys(&self) -> Vec<EventKey> {
+        self.parts.pending_keys()
     }
 
     fn save(&self) -> Value {
         json!({
             "version": 1,
-            "last": self.last,
+            "last": self.last_time,
             "ordinals": self.ordinals.save(),
             "parts": self.parts.save(),
         })
     }
 
     fn restore(saved: &Value) -> Result<CriState, String> {
-        let memory = || {
+        let state = || {
             Some(CriState {
                 clock: TimeReader::default(),
-                last: saved["last"].as_i64()?,
+                last_time: saved["last"].as_i64()?,
                 ordinals: Ordinals::restore(&saved["ordinals"])?,
                 parts: PartialLines::restore(&saved["parts"])?,
             })
@@ -156,7 +156,7 @@ impl StageState for CriState {
         if saved["version"] != 1 {
             return Err(format!("unknown decoder state version {}", saved["version"]));
         }
-        memory().ok_or_else(|| "invalid decoder state".to_owned())
+        state().ok_or_else(|| "invalid decoder state".to_owned())
     }
 }
 

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use super::prefix::PrefixLayout;
-use super::{Cri, JsonFile, LineDecoder, cri, json_file, without_mark};
+use super::{Cri, JsonFile, LineDecoder, cri, json_file, strip_bom};
 use crate::event::time::TimeReader;
 use crate::input::DynDecoder;
 
 /// Maximum number of lines to inspect.
-const LINES: usize = 100;
+const SNIFF_LINES: usize = 100;
 
 /// Maximum number of bytes to inspect.
-const HEAD: usize = 64 * 1024;
+const SNIFF_BYTES: usize = 64 * 1024;
 
 /// How the records of an input are framed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -27,24 +27,24 @@ pub enum Framing {
 
 impl Framing {
     /// Creates the decoder for this framing, which truncates records to `max_len` bytes.
-    pub fn decoder(self, longest: usize) -> Arc<dyn DynDecoder> {
+    pub fn decoder(self, max_len: usize) -> Arc<dyn DynDecoder> {
         match self {
-            Framing::Docker => Arc::new(JsonFile::new(longest)),
-            Framing::Cri => Arc::new(Cri::new(longest)),
-            Framing::Lines(layout) => Arc::new(LineDecoder::new(layout, longest)),
+            Framing::Docker => Arc::new(JsonFile::new(max_len)),
+            Framing::Cri => Arc::new(Cri::new(max_len)),
+            Framing::Lines(layout) => Arc::new(LineDecoder::new(layout, max_len)),
         }
     }
 
     /// Whether records carry an engine time and a stream, so that ids need no offset.
-    pub fn is_engine(self) -> bool {
+    pub fn has_engine_time(self) -> bool {
         matches!(self, Framing::Docker | Framing::Cri)
     }
 }
 
 /// Detects the framing from the first bytes. Ignores the last line, which may be incomplete, unless it is the only one.
 pub fn sniff(head: &[u8]) -> Framing {
-    let head = without_mark(&head[..head.len().min(HEAD)]);
-    let mut lines: Vec<&[u8]> = head.split(|&b| b == b'\n').take(LINES + 1).collect();
+    let head = strip_bom(&head[..head.len().min(SNIFF_BYTES)]);
+    let mut lines: Vec<&[u8]> = head.split(|&b| b == b'\n').take(SNIFF_LINES + 1).collect();
     if lines.len() > 1 {
         lines.pop();
     }
@@ -52,12 +52,12 @@ pub fn sniff(head: &[u8]) -> Framing {
         *line = line.strip_suffix(b"\r").unwrap_or(line);
     }
     lines.retain(|line| !line.is_empty());
-    let most = |some: usize| some > 0 && some * 2 >= lines.len();
+    let is_majority = |count: usize| count > 0 && count * 2 >= lines.len();
     let mut clock = TimeReader::default();
-    if most(lines.iter().filter(|line| json_file::is_line(line)).count()) {
+    if is_majority(lines.iter().filter(|line| json_file::is_line(line)).count()) {
         return Framing::Docker;
     }
-    if most(lines.iter().filter(|line| cri::read(line, &mut clock).is_some()).count()) {
+    if is_majority(lines.iter().filter(|line| cri::parse_header(line, &mut clock).is_some()).count()) {
         return Framing::Cri;
     }
     Framing::Lines(PrefixLayout::sniff(&lines))

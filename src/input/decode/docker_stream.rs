@@ -8,64 +8,64 @@
 
 use memchr::memchr;
 
-use super::json_file::{JsonFileState, PART};
+use super::json_file::{JsonFileState, SPLIT_LEN};
 use super::partial_lines::SourceRecord;
-use super::{Ordinals, StreamPositions, cut_at, place, put_back, row, take_text};
+use super::{Ordinals, StreamPositions, truncated_len, record_position, restore_text, row, take_text};
 use crate::event::time::parse_rfc3339;
 use crate::event::{Batch, FlushReason, Nanos, OutputStream, RowFlags, Span};
 use crate::input::Decoder;
 
 /// Length of a frame header.
-pub const HEAD: usize = 8;
+pub const HEADER_LEN: usize = 8;
 
 /// Decodes frames.
 #[derive(Debug)]
 pub struct DockerStream {
-    longest: usize,
+    max_len: usize,
     until_newline: bool,
-    begin: StreamPositions,
+    resume_after: StreamPositions,
 }
 
 impl DockerStream {
     /// Creates a decoder that truncates records to `max_len` bytes. With `until_newline`, partial lines are joined up
     /// to the next newline regardless of their timestamps. Ordinals continue from `resume_after`.
-    pub fn new(longest: usize, until_newline: bool, begin: StreamPositions) -> DockerStream {
-        DockerStream { longest, until_newline, begin }
+    pub fn new(max_len: usize, until_newline: bool, resume_after: StreamPositions) -> DockerStream {
+        DockerStream { max_len, until_newline, resume_after }
     }
 
-    fn frame(&self, memory: &mut JsonFileState, batch: &mut Batch, frame: &[u8], at: usize, seq: u64) {
+    fn decode_frame(&self, state: &mut JsonFileState, batch: &mut Batch, frame: &[u8], at: usize, seq: u64) {
         let stream = stream_of(frame[0]);
-        let record = &frame[HEAD..];
+        let record = &frame[HEADER_LEN..];
         let (body, whole) = match record.strip_suffix(b"\n") {
             Some(body) => (body.strip_suffix(b"\r").unwrap_or(body), true),
             None => (record, false),
         };
         let space = memchr(b' ', &body[..body.len().min(40)]).unwrap_or(body.len());
         let head = &body[..space];
-        let time = memory.clock.read_utc(head).or_else(|| parse_rfc3339(head));
+        let time = state.clock.read_utc(head).or_else(|| parse_rfc3339(head));
         let from = if time.is_some() { (space + 1).min(body.len()) } else { 0 };
-        batch.tally.misframed += u64::from(time.is_none());
-        let time = time.unwrap_or(memory.last);
-        memory.last = time;
-        let ordinal = memory.ordinals.next(stream, time);
-        let place = place(batch, at, ordinal, seq);
+        batch.counts.misframed += u64::from(time.is_none());
+        let time = time.unwrap_or(state.last_time);
+        state.last_time = time;
+        let ordinal = state.ordinals.next(stream, time);
+        let position = record_position(batch, at, ordinal, seq);
         let (mut text, mut flags) = (&body[from..], RowFlags::default());
-        if text.len() > self.longest {
-            text = &text[..cut_at(text, self.longest)];
-            flags.set(RowFlags::CUT);
-            batch.tally.cut += 1;
+        if text.len() > self.max_len {
+            text = &text[..truncated_len(text, self.max_len)];
+            flags.set(RowFlags::TRUNCATED);
+            batch.counts.truncated += 1;
         }
-        let start = at + HEAD + from;
+        let start = at + HEADER_LEN + from;
         let span = Span::in_buf(start, start + text.len());
-        let more = !whole && (self.until_newline || text.len() >= PART);
-        if flags.has(RowFlags::CUT) || !more && memory.parts.is_idle(stream) {
-            let mut row = row(span, time, stream, seq, place);
+        let partial = !whole && (self.until_newline || text.len() >= SPLIT_LEN);
+        if flags.has(RowFlags::TRUNCATED) || !partial && state.parts.is_idle(stream) {
+            let mut row = row(span, time, stream, seq, position);
             row.flags = flags;
             batch.rows.push(row);
             return;
         }
-        let part = SourceRecord { bytes: text, span, time, stream, seq, place, more };
-        memory.parts.take(batch, &part, self.longest, |first| self.until_newline || first == time);
+        let part = SourceRecord { bytes: text, span, time, stream, seq, position, partial };
+        state.parts.push(batch, &part, self.max_len, |first| self.until_newline || first == time);
     }
 }
 
@@ -86,41 +86,41 @@ pub fn time_of(clock: &mut crate::event::time::TimeReader, record: &[u8]) -> Opt
 }
 
 /// Length of the first frame: at most `bytes.len()`, and 0 only for empty input.
-fn length(bytes: &[u8]) -> usize {
-    let Some(head) = bytes.first_chunk::<HEAD>() else { return bytes.len() };
+fn first_frame_len(bytes: &[u8]) -> usize {
+    let Some(head) = bytes.first_chunk::<HEADER_LEN>() else { return bytes.len() };
     let length = u32::from_be_bytes([head[4], head[5], head[6], head[7]]) as usize;
-    HEAD.saturating_add(length).min(bytes.len())
+    HEADER_LEN.saturating_add(length).min(bytes.len())
 }
 
 impl Decoder for DockerStream {
     type State = JsonFileState;
 
     fn start(&self) -> JsonFileState {
-        JsonFileState { ordinals: Ordinals::after(&self.begin), ..JsonFileState::default() }
+        JsonFileState { ordinals: Ordinals::after(&self.resume_after), ..JsonFileState::default() }
     }
 
-    fn decode(&self, memory: &mut JsonFileState, batch: &mut Batch, mut seq: u64) -> u64 {
+    fn decode(&self, state: &mut JsonFileState, batch: &mut Batch, mut seq: u64) -> u64 {
         let text = take_text(batch);
         let buf = text.buf();
         let mut at = 0;
         while at < buf.len() {
-            let end = at + length(&buf[at..]);
-            if end - at >= HEAD {
+            let end = at + first_frame_len(&buf[at..]);
+            if end - at >= HEADER_LEN {
                 seq += 1;
-                self.frame(memory, batch, &buf[at..end], at, seq);
+                self.decode_frame(state, batch, &buf[at..end], at, seq);
             }
             at = end;
         }
-        put_back(batch, text);
+        restore_text(batch, text);
         seq
     }
 
-    fn release(&self, memory: &mut JsonFileState, batch: &mut Batch, now: Nanos, end: FlushReason) {
-        memory.parts.release(batch, now, end);
+    fn flush(&self, state: &mut JsonFileState, batch: &mut Batch, now: Nanos, end: FlushReason) {
+        state.parts.flush(batch, now, end);
     }
 
-    fn first_record(&self, bytes: &[u8]) -> usize {
-        length(bytes)
+    fn first_record_len(&self, bytes: &[u8]) -> usize {
+        first_frame_len(bytes)
     }
 }
 

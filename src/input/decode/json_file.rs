@@ -15,10 +15,10 @@ use std::ops::Range;
 use memchr::{memchr, memrchr};
 use serde_json::{Value, json};
 
-use string_scan::{has_unicode_escapes, look};
+use string_scan::{has_unicode_escapes, scan_string};
 
 use super::partial_lines::{PartialLines, SourceRecord};
-use super::{Ordinals, cut_at, place, put_back, row, take_text};
+use super::{Ordinals, truncated_len, record_position, restore_text, row, take_text};
 use crate::event::json::{self, JsonType};
 use crate::event::time::{TimeReader, parse_rfc3339};
 use crate::event::{
@@ -27,18 +27,18 @@ use crate::event::{
 use crate::input::Decoder;
 
 /// Decoded length at which Docker splits a line (`defaultBufSize` of its copier).
-pub(super) const PART: usize = 16 * 1024;
+pub(super) const SPLIT_LEN: usize = 16 * 1024;
 
 /// Decodes json-file.
 #[derive(Debug)]
 pub struct JsonFile {
-    longest: usize,
+    max_len: usize,
 }
 
 impl JsonFile {
     /// Creates a decoder that truncates records to `max_len` bytes.
-    pub fn new(longest: usize) -> JsonFile {
-        JsonFile { longest }
+    pub fn new(max_len: usize) -> JsonFile {
+        JsonFile { max_len }
     }
 }
 
@@ -46,7 +46,7 @@ impl JsonFile {
 #[derive(Clone, Debug)]
 pub struct JsonFileState {
     pub(super) clock: TimeReader,
-    pub(super) last: Nanos,
+    pub(super) last_time: Nanos,
     pub(super) ordinals: Ordinals,
     pub(super) parts: PartialLines,
 }
@@ -55,7 +55,7 @@ impl Default for JsonFileState {
     fn default() -> JsonFileState {
         JsonFileState {
             clock: TimeReader::default(),
-            last: NO_TIME,
+            last_time: NO_TIME,
             ordinals: Ordinals::default(),
             parts: PartialLines::default(),
         }
@@ -80,38 +80,38 @@ impl Decoder for JsonFile {
         JsonFileState::default()
     }
 
-    fn decode(&self, memory: &mut JsonFileState, batch: &mut Batch, mut seq: u64) -> u64 {
+    fn decode(&self, state: &mut JsonFileState, batch: &mut Batch, mut seq: u64) -> u64 {
         let text = take_text(batch);
         let buf = text.buf();
         let mut hits = std::mem::take(&mut batch.hits);
         batch.unicode_escapes = false;
         let (mut at, mut line) = (0, 0);
         while at < buf.len() {
-            let end = match hits.are_known() {
+            let end = match hits.is_searched() {
                 true => hits.line_ends().get(line).map(|end| *end as usize),
                 false => memchr(b'\n', &buf[at..]).map(|length| at + length),
             };
             let end = end.unwrap_or(buf.len());
             seq += 1;
-            let wanted = !hits.are_known() || hits.within(at, end);
-            self.line(memory, batch, buf, at..end, seq, wanted);
+            let wanted = !hits.is_searched() || hits.any_within(at, end);
+            self.decode_line(state, batch, buf, at..end, seq, wanted);
             (at, line) = (end + 1, line + 1);
         }
         batch.hits = hits;
-        put_back(batch, text);
+        restore_text(batch, text);
         seq
     }
 
-    fn release(&self, memory: &mut JsonFileState, batch: &mut Batch, now: Nanos, end: FlushReason) {
-        memory.parts.release(batch, now, end);
+    fn flush(&self, state: &mut JsonFileState, batch: &mut Batch, now: Nanos, end: FlushReason) {
+        state.parts.flush(batch, now, end);
     }
 }
 
 impl JsonFile {
     #[inline]
-    fn line(
+    fn decode_line(
         &self,
-        memory: &mut JsonFileState,
+        state: &mut JsonFileState,
         batch: &mut Batch,
         buf: &[u8],
         range: Range<usize>,
@@ -120,49 +120,49 @@ impl JsonFile {
     ) {
         let at = range.start;
         let line = &buf[range];
-        let found = if line.len() <= self.longest {
-            fast(line, &mut memory.clock, wanted).or_else(|| slow(line))
+        let found = if line.len() <= self.max_len {
+            parse_fast(line, &mut state.clock, wanted).or_else(|| parse_slow(line))
         } else {
             None
         };
         let Some(found) = found else {
-            return self.broken(memory, batch, line, at, seq);
+            return self.push_malformed(state, batch, line, at, seq);
         };
-        memory.last = found.time;
+        state.last_time = found.time;
         batch.unicode_escapes |= found.unicode_escapes;
-        let ordinal = memory.ordinals.next(found.stream, found.time);
-        let place = place(batch, at, ordinal, seq);
+        let ordinal = state.ordinals.next(found.stream, found.time);
+        let position = record_position(batch, at, ordinal, seq);
         let (from, to) = found.log;
         let (length, whole) = without_newline(&line[from..to]);
         let span = Span::in_buf(at + from, at + from + length).escaped(true);
-        let more = !whole && length >= PART && decoded_length(&line[from..to]) >= PART;
-        if !more && memory.parts.is_idle(found.stream) {
-            let mut row = row(span, found.time, found.stream, seq, place);
+        let partial = !whole && length >= SPLIT_LEN && decoded_length(&line[from..to]) >= SPLIT_LEN;
+        if !partial && state.parts.is_idle(found.stream) {
+            let mut row = row(span, found.time, found.stream, seq, position);
             if !wanted {
-                row.flags.set(RowFlags::UNSEEN);
+                row.flags.set(RowFlags::PREFILTER_MISS);
             }
             batch.rows.push(row);
             return;
         }
         let bytes = &line[from..from + length];
-        let part = SourceRecord { bytes, span, time: found.time, stream: found.stream, seq, place, more };
-        memory.parts.take(batch, &part, self.longest, |time| time == found.time);
+        let part = SourceRecord { bytes, span, time: found.time, stream: found.stream, seq, position, partial };
+        state.parts.push(batch, &part, self.max_len, |time| time == found.time);
     }
 
     #[cold]
-    fn broken(&self, memory: &mut JsonFileState, batch: &mut Batch, line: &[u8], at: usize, seq: u64) {
+    fn push_malformed(&self, state: &mut JsonFileState, batch: &mut Batch, line: &[u8], at: usize, seq: u64) {
         batch.unicode_escapes = true;
-        let ordinal = memory.ordinals.next(OutputStream::None, memory.last);
-        let place = place(batch, at, ordinal, seq);
+        let ordinal = state.ordinals.next(OutputStream::None, state.last_time);
+        let position = record_position(batch, at, ordinal, seq);
         let mut flags = RowFlags::default();
         let mut length = line.strip_suffix(b"\r").unwrap_or(line).len();
-        if length > self.longest {
-            length = cut_at(line, self.longest);
-            flags.set(RowFlags::CUT);
-            batch.tally.cut += 1;
+        if length > self.max_len {
+            length = truncated_len(line, self.max_len);
+            flags.set(RowFlags::TRUNCATED);
+            batch.counts.truncated += 1;
         }
-        batch.tally.misframed += 1;
-        let mut row = row(Span::in_buf(at, at + length), memory.last, OutputStream::None, seq, place);
+        batch.counts.misframed += 1;
+        let mut row = row(Span::in_buf(at, at + length), state.last_time, OutputStream::None, seq, position);
         row.flags = flags;
         batch.rows.push(row);
     }
@@ -172,22 +172,22 @@ impl JsonFile {
 /// line is `wanted`: see [`PrefilterHits`](crate::event::PrefilterHits).
 // Inlined because returning the result through memory costs more than the parsing.
 #[inline(always)]
-fn fast(line: &[u8], clock: &mut TimeReader, wanted: bool) -> Option<JsonFileLine> {
+fn parse_fast(line: &[u8], clock: &mut TimeReader, wanted: bool) -> Option<JsonFileLine> {
     const HEAD: usize = br#"{"log":""#.len();
     let rest = line.strip_prefix(br#"{"log":""#)?;
-    let (log, stream, time) = match usual_tail(rest, clock) {
+    let (log, stream, time) = match parse_fixed_suffix(rest, clock) {
         Some(found) => found,
-        None => tail(rest, clock)?,
+        None => parse_suffix(rest, clock)?,
     };
     let log = (HEAD, HEAD + log);
-    let unicode_escapes = wanted && is_log(line, log.0, log.1)?;
+    let unicode_escapes = wanted && validate_log(line, log.0, log.1)?;
     Some(JsonFileLine { log, stream, time, unicode_escapes })
 }
 
 /// Parses the suffix after the text if the timestamp has nine fractional digits (90% of lines). Returns the end of the
 /// text, the stream and the time.
 #[inline(always)]
-fn usual_tail(rest: &[u8], clock: &mut TimeReader) -> Option<(usize, OutputStream, Nanos)> {
+fn parse_fixed_suffix(rest: &[u8], clock: &mut TimeReader) -> Option<(usize, OutputStream, Nanos)> {
     const STREAM: &[u8] = br#"","stream":""#;
     const TIME: &[u8] = br#"","time":""#;
     const TAIL: usize =
@@ -210,7 +210,7 @@ fn usual_tail(rest: &[u8], clock: &mut TimeReader) -> Option<(usize, OutputStrea
 }
 
 /// Like `parse_fixed_suffix`, for a timestamp of any length.
-fn tail(rest: &[u8], clock: &mut TimeReader) -> Option<(usize, OutputStream, Nanos)> {
+fn parse_suffix(rest: &[u8], clock: &mut TimeReader) -> Option<(usize, OutputStream, Nanos)> {
     let rest = rest.strip_suffix(b"\"}")?;
     let start = rest.len().saturating_sub(36);
     let (rest, time) = rest.split_at(memrchr(b'"', &rest[start..])? + start);
@@ -230,16 +230,16 @@ fn tail(rest: &[u8], clock: &mut TimeReader) -> Option<(usize, OutputStream, Nan
 /// Returns whether `line[from..to]` has unusual Unicode escapes, or `None` if it is not the complete body of a UTF-8
 /// JSON string.
 #[inline]
-fn is_log(line: &[u8], from: usize, to: usize) -> Option<bool> {
-    let seen = look(&line[from..to]);
-    if seen.inside {
-        return Some(seen.unicode_escapes);
+fn validate_log(line: &[u8], from: usize, to: usize) -> Option<bool> {
+    let scan = scan_string(&line[from..to]);
+    if scan.valid {
+        return Some(scan.unicode_escapes);
     }
-    is_inside_of_string(line, from, to).then(|| has_unicode_escapes(&line[from..to]))
+    is_string_body(line, from, to).then(|| has_unicode_escapes(&line[from..to]))
 }
 
 /// Whether `line[from..to]` is the complete body of a UTF-8 JSON string.
-fn is_inside_of_string(line: &[u8], from: usize, to: usize) -> bool {
+fn is_string_body(line: &[u8], from: usize, to: usize) -> bool {
     std::str::from_utf8(&line[from..to]).is_ok() && json::string(line, from - 1) == Some(to + 1)
 }
 
@@ -247,7 +247,7 @@ fn is_inside_of_string(line: &[u8], from: usize, to: usize) -> bool {
 ///
 /// `time` is required; `log` (an empty line if missing) and `stream` are optional. Other keys are ignored. The last of
 /// duplicate keys wins, as in Go.
-fn slow(line: &[u8]) -> Option<JsonFileLine> {
+fn parse_slow(line: &[u8]) -> Option<JsonFileLine> {
     if std::str::from_utf8(line).is_err() {
         return None;
     }
@@ -266,14 +266,14 @@ fn slow(line: &[u8]) -> Option<JsonFileLine> {
                 }
             }
             b"stream" => {
-                stream = match (member.kind, plain(line, inside, member.kind).as_slice()) {
+                stream = match (member.kind, unescape_string(line, inside, member.kind).as_slice()) {
                     (JsonType::String, b"stdout") => Some(OutputStream::Stdout),
                     (JsonType::String, b"stderr") => Some(OutputStream::Stderr),
                     (JsonType::Null, _) => Some(OutputStream::None),
                     _ => None,
                 }
             }
-            b"time" => time = parse_rfc3339(&plain(line, inside, member.kind)),
+            b"time" => time = parse_rfc3339(&unescape_string(line, inside, member.kind)),
             _ => {}
         }
     })?;
@@ -292,20 +292,20 @@ fn slow(line: &[u8]) -> Option<JsonFileLine> {
 
 /// The time and the stream of a line.
 pub(super) fn time_and_stream(line: &[u8], clock: &mut TimeReader) -> Option<(Nanos, OutputStream)> {
-    fast(line, clock, true).or_else(|| slow(line)).map(|line| (line.time, line.stream))
+    parse_fast(line, clock, true).or_else(|| parse_slow(line)).map(|line| (line.time, line.stream))
 }
 
 /// Whether a line is unambiguously json-file. Requires `log`, because application JSON logs have a `time` too.
 pub(super) fn is_line(line: &[u8]) -> bool {
-    if fast(line, &mut TimeReader::default(), true).is_some() {
+    if parse_fast(line, &mut TimeReader::default(), true).is_some() {
         return true;
     }
     let mut has_text = false;
     let whole = json::members(line, |member| has_text |= &line[member.key.0..member.key.1] == b"log");
-    has_text && whole.is_some() && slow(line).is_some()
+    has_text && whole.is_some() && parse_slow(line).is_some()
 }
 
-fn plain(line: &[u8], inside: (usize, usize), kind: JsonType) -> Vec<u8> {
+fn unescape_string(line: &[u8], inside: (usize, usize), kind: JsonType) -> Vec<u8> {
     let mut out = Vec::new();
     if kind == JsonType::String {
         escape::unescape_into(&line[inside.0..inside.1], &mut out);
@@ -331,9 +331,9 @@ fn without_escape(log: &[u8], letter: u8, code: &[u8]) -> Option<usize> {
         _ => return None,
     };
     // It is an escape only after an even number of backslashes, usually zero.
-    let is_own = log[..length].last() != Some(&b'\\')
+    let is_escape = log[..length].last() != Some(&b'\\')
         || log[..length].iter().rev().take_while(|&&b| b == b'\\').count().is_multiple_of(2);
-    is_own.then_some(length)
+    is_escape.then_some(length)
 }
 
 /// Length of the text after unescaping.
@@ -344,24 +344,24 @@ fn decoded_length(log: &[u8]) -> usize {
 }
 
 impl StageState for JsonFileState {
-    fn owed(&self) -> Vec<EventKey> {
-        self.parts.owed()
+    fn pending_keys(&self) -> Vec<EventKey> {
+        self.parts.pending_keys()
     }
 
     fn save(&self) -> Value {
         json!({
             "version": 1,
-            "last": self.last,
+            "last": self.last_time,
             "ordinals": self.ordinals.save(),
             "parts": self.parts.save(),
         })
     }
 
     fn restore(saved: &Value) -> Result<JsonFileState, String> {
-        let memory = || {
+        let state = || {
             Some(JsonFileState {
                 clock: TimeReader::default(),
-                last: saved["last"].as_i64()?,
+                last_time: saved["last"].as_i64()?,
                 ordinals: Ordinals::restore(&saved["ordinals"])?,
                 parts: PartialLines::restore(&saved["parts"])?,
             })
@@ -369,7 +369,7 @@ impl StageState for JsonFileState {
         if saved["version"] != 1 {
             return Err(format!("unknown decoder state version {}", saved["version"]));
         }
-        memory().ok_or_else(|| "invalid decoder state".to_owned())
+        state().ok_or_else(|| "invalid decoder state".to_owned())
     }
 }
 

@@ -24,7 +24,7 @@ impl Decoder for LifecycleDecoder {
         LifecycleState
     }
 
-    fn decode(&self, _memory: &mut LifecycleState, batch: &mut Batch, mut seq: u64) -> u64 {
+    fn decode(&self, _state: &mut LifecycleState, batch: &mut Batch, mut seq: u64) -> u64 {
         // Copying is cheap: these lines are few and short.
         let all = batch.text.buf().to_vec();
         let mut rest = all.as_slice();
@@ -38,18 +38,18 @@ impl Decoder for LifecycleDecoder {
             let time = line["time"].as_i64().unwrap_or(NO_TIME);
             let mut row = row(message, time, OutputStream::None, seq, 0);
             row.level = line["level"].as_str().and_then(|level| Level::parse(level.as_bytes()));
-            row.flags.set(RowFlags::MADE);
+            row.flags.set(RowFlags::EMITTED);
             batch.rows.push(row);
             batch.set(batch.rows.len() - 1, Field::EVENT_KIND, Cell::Text(kind));
         }
         seq
     }
 
-    fn release(&self, _memory: &mut LifecycleState, _batch: &mut Batch, _now: Nanos, _end: FlushReason) {}
+    fn flush(&self, _state: &mut LifecycleState, _batch: &mut Batch, _now: Nanos, _end: FlushReason) {}
 }
 
 impl StageState for LifecycleState {
-    fn owed(&self) -> Vec<EventKey> {
+    fn pending_keys(&self) -> Vec<EventKey> {
         Vec::new()
     }
 

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use super::prefix::{LinePrefix, PrefixLayout, PrefixNaming, owner_of_pod};
 use super::template_of;
-use super::{cut_at, put_back, row, take_text};
+use super::{truncated_len, restore_text, row, take_text};
 use crate::event::time::TimeReader;
 use crate::event::{
     Batch, EventKey, FlushReason, Identity, NO_TIME, Nanos, Origin, OutputStream, RowFlags, SharedOrigin,
@@ -25,35 +25,35 @@ use crate::event::{
 use crate::input::Decoder;
 
 /// Maximum number of names whose rendered origin is cached. Further names are rendered again on each use.
-const NAMES: usize = 1024;
+const MAX_CACHED_NAMES: usize = 1024;
 
 /// Number of initial lines checked for a prefix.
-const LOOKED_AT: u64 = 100;
+const DETECT_LINES: u64 = 100;
 
 /// Maximum length of a prefix, in bytes.
-const HEAD: usize = 600;
+const MAX_PREFIX_LEN: usize = 600;
 
 /// Minimum run of leading NUL bytes that counts as a hole.
-const HOLE: usize = 16;
+const MIN_HOLE_LEN: usize = 16;
 
 /// Decodes lines.
 #[derive(Debug)]
 pub struct LineDecoder {
     layout: PrefixLayout,
-    longest: usize,
+    max_len: usize,
     /// Number of initial lines checked for a prefix if `layout` has none.
-    looked_at: u64,
+    detect_lines: u64,
 }
 
 impl LineDecoder {
     /// Creates a decoder for the given prefix layout that truncates records to `max_len` bytes.
-    pub fn new(layout: PrefixLayout, longest: usize) -> LineDecoder {
-        LineDecoder { layout, longest, looked_at: LOOKED_AT }
+    pub fn new(layout: PrefixLayout, max_len: usize) -> LineDecoder {
+        LineDecoder { layout, max_len, detect_lines: DETECT_LINES }
     }
 
     /// Creates a decoder without prefix detection.
-    pub fn plain(longest: usize) -> LineDecoder {
-        LineDecoder { layout: PrefixLayout::default(), longest, looked_at: 0 }
+    pub fn plain(max_len: usize) -> LineDecoder {
+        LineDecoder { layout: PrefixLayout::default(), max_len, detect_lines: 0 }
     }
 }
 
@@ -61,11 +61,11 @@ impl LineDecoder {
 #[derive(Clone, Debug)]
 pub struct LineState {
     clock: TimeReader,
-    last: Nanos,
+    last_time: Nanos,
     /// The layout detected while decoding, if sniffing found none.
-    shown: PrefixLayout,
+    detected: PrefixLayout,
     /// Start of the last line checked for a prefix.
-    before: Arc<[u8]>,
+    previous_line: Arc<[u8]>,
     /// Cache of origins by name and container.
     names: Arc<Vec<PrefixName>>,
 }
@@ -78,19 +78,19 @@ struct PrefixName {
 }
 
 impl LineState {
-    fn new(last: Nanos, shown: PrefixLayout, before: &[u8]) -> LineState {
-        LineState { clock: TimeReader::default(), last, shown, before: before.into(), names: Arc::default() }
+    fn new(last_time: Nanos, detected: PrefixLayout, previous_line: &[u8]) -> LineState {
+        LineState { clock: TimeReader::default(), last_time, detected, previous_line: previous_line.into(), names: Arc::default() }
     }
 
     /// Detects the layout from a line, alone or together with the previous one.
-    fn look(&mut self, line: &[u8]) -> PrefixLayout {
-        let line = &line[..line.len().min(HEAD)];
-        self.shown = match PrefixLayout::sniff(&[line]) {
-            none if none == PrefixLayout::default() => PrefixLayout::sniff(&[&self.before, line]),
-            shown => shown,
+    fn detect_layout(&mut self, line: &[u8]) -> PrefixLayout {
+        let line = &line[..line.len().min(MAX_PREFIX_LEN)];
+        self.detected = match PrefixLayout::sniff(&[line]) {
+            none if none == PrefixLayout::default() => PrefixLayout::sniff(&[&self.previous_line, line]),
+            detected => detected,
         };
-        self.before = line.into();
-        self.shown
+        self.previous_line = line.into();
+        self.detected
     }
 }
 
@@ -101,81 +101,81 @@ impl Decoder for LineDecoder {
         LineState::new(NO_TIME, PrefixLayout::default(), b"")
     }
 
-    fn decode(&self, memory: &mut LineState, batch: &mut Batch, mut seq: u64) -> u64 {
+    fn decode(&self, state: &mut LineState, batch: &mut Batch, mut seq: u64) -> u64 {
         let text = take_text(batch);
         let buf = text.buf();
-        let mut layout = if self.layout == PrefixLayout::default() { memory.shown } else { self.layout };
+        let mut layout = if self.layout == PrefixLayout::default() { state.detected } else { self.layout };
         let mut at = 0;
         while at < buf.len() {
             let end = memchr(b'\n', &buf[at..]).map_or(buf.len(), |length| at + length);
             seq += 1;
             let line = &buf[at..end];
             if seq == 1 {
-                at += line.len() - without_mark(line).len();
+                at += line.len() - strip_bom(line).len();
             }
             if buf[at..end].first() == Some(&0) {
                 // A writer that keeps its offset after the file is truncated leaves a hole before its next line.
                 let hole = buf[at..end].iter().take_while(|byte| **byte == 0).count();
-                at += if hole < HOLE { 0 } else { hole };
+                at += if hole < MIN_HOLE_LEN { 0 } else { hole };
             }
             let line = &buf[at..end];
             let mut length = line.strip_suffix(b"\r").unwrap_or(line).len();
             let mut flags = RowFlags::default();
-            if length > self.longest {
-                length = cut_at(line, self.longest);
-                flags.set(RowFlags::CUT);
-                batch.tally.cut += 1;
+            if length > self.max_len {
+                length = truncated_len(line, self.max_len);
+                flags.set(RowFlags::TRUNCATED);
+                batch.counts.truncated += 1;
             }
             let (mut from, mut origin) = (0, 0);
-            if seq <= self.looked_at && layout == PrefixLayout::default() {
-                layout = memory.look(&line[..length]);
+            if seq <= self.detect_lines && layout == PrefixLayout::default() {
+                layout = state.detect_layout(&line[..length]);
             }
             if layout != PrefixLayout::default() {
-                match layout.read(&line[..length], &mut memory.clock) {
+                match layout.parse(&line[..length], &mut state.clock) {
                     Some(prefix) => {
-                        from = prefix.text.min(length);
-                        origin = origin_of(layout.naming, memory, batch, &prefix);
+                        from = prefix.text_start.min(length);
+                        origin = origin_of(layout.naming, state, batch, &prefix);
                         if prefix.time != NO_TIME {
-                            memory.last = prefix.time;
+                            state.last_time = prefix.time;
                         }
                     }
-                    None => batch.tally.misframed += 1,
+                    None => batch.counts.misframed += 1,
                 }
             }
-            let place = match batch.partition.identity {
+            let position = match batch.partition.identity {
                 Identity::Stream | Identity::Record => seq,
                 Identity::File | Identity::Container => batch.offset + at as u64,
             };
             let mut row =
-                row(Span::in_buf(at + from, at + length), memory.last, OutputStream::None, seq, place);
+                row(Span::in_buf(at + from, at + length), state.last_time, OutputStream::None, seq, position);
             row.origin = origin;
             row.flags = flags;
             batch.rows.push(row);
             at = end + 1;
         }
-        put_back(batch, text);
+        restore_text(batch, text);
         seq
     }
 
-    fn release(&self, _memory: &mut LineState, _batch: &mut Batch, _now: Nanos, _end: FlushReason) {}
+    fn flush(&self, _state: &mut LineState, _batch: &mut Batch, _now: Nanos, _end: FlushReason) {}
 }
 
 /// Strips the byte order mark that Windows programs write.
-pub(crate) fn without_mark(text: &[u8]) -> &[u8] {
+pub(crate) fn strip_bom(text: &[u8]) -> &[u8] {
     text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)
 }
 
 /// The index of the line's origin in the batch.
 fn origin_of(
     naming: PrefixNaming,
-    memory: &mut LineState,
+    state: &mut LineState,
     batch: &mut Batch,
     prefix: &LinePrefix<'_>,
 ) -> u16 {
     if naming == PrefixNaming::None {
         return 0;
     }
-    let known = memory.names.iter().find(|n| *n.name == *prefix.name && *n.container == *prefix.container);
+    let known = state.names.iter().find(|n| *n.name == *prefix.name && *n.container == *prefix.container);
     let shared = match known {
         Some(known) => {
             // Search backwards: the name is usually the same as on the previous line.
@@ -185,9 +185,9 @@ fn origin_of(
             known.origin.clone()
         }
         None => {
-            let shared = SharedOrigin::new(named(naming, prefix));
-            if memory.names.len() < NAMES {
-                Arc::make_mut(&mut memory.names).push(PrefixName {
+            let shared = SharedOrigin::new(origin_from_prefix(naming, prefix));
+            if state.names.len() < MAX_CACHED_NAMES {
+                Arc::make_mut(&mut state.names).push(PrefixName {
                     name: prefix.name.into(),
                     container: prefix.container.into(),
                     origin: shared.clone(),
@@ -203,7 +203,7 @@ fn origin_of(
     (batch.origins.len() - 1) as u16
 }
 
-fn named(naming: PrefixNaming, prefix: &LinePrefix<'_>) -> Origin {
+fn origin_from_prefix(naming: PrefixNaming, prefix: &LinePrefix<'_>) -> Origin {
     let name = String::from_utf8_lossy(prefix.name).into_owned();
     match naming {
         PrefixNaming::None => Origin::default(),
@@ -225,13 +225,13 @@ fn named(naming: PrefixNaming, prefix: &LinePrefix<'_>) -> Origin {
     }
 }
 impl StageState for LineState {
-    fn owed(&self) -> Vec<EventKey> {
+    fn pending_keys(&self) -> Vec<EventKey> {
         Vec::new()
     }
 
     fn save(&self) -> Value {
-        let before = String::from_utf8_lossy(&self.before);
-        json!({ "version": 1, "last": self.last, "shown": self.shown, "before": before })
+        let before = String::from_utf8_lossy(&self.previous_line);
+        json!({ "version": 1, "last": self.last_time, "shown": self.detected, "before": before })
     }
 
     fn restore(saved: &Value) -> Result<LineState, String> {
@@ -239,8 +239,8 @@ impl StageState for LineState {
             return Err(format!("unknown decoder state version {}", saved["version"]));
         }
         let last = saved["last"].as_i64().ok_or("invalid decoder state")?;
-        let shown = PrefixLayout::deserialize(&saved["shown"]).unwrap_or_default();
-        Ok(LineState::new(last, shown, saved["before"].as_str().unwrap_or_default().as_bytes()))
+        let detected = PrefixLayout::deserialize(&saved["shown"]).unwrap_or_default();
+        Ok(LineState::new(last, detected, saved["before"].as_str().unwrap_or_default().as_bytes()))
     }
 }
 

@@ -26,7 +26,7 @@ pub use detect::{Framing, sniff};
 pub use docker_stream::DockerStream;
 pub use json_file::{JsonFile, JsonFileState};
 pub use lifecycle::LifecycleDecoder;
-pub(crate) use lines::without_mark;
+pub(crate) use lines::strip_bom;
 pub use lines::{LineDecoder, LineState};
 pub(crate) use prefix::owner_of_pod;
 pub use prefix::{PrefixLayout, PrefixNaming};
@@ -36,13 +36,13 @@ pub use stream_positions::{StreamPositions, first_after, read_line};
 use crate::event::{Batch, EventKey, Identity, NO_TIME, Nanos, OutputStream, Row, RowFlags, Span, Text};
 
 /// Default record length limit, in bytes.
-pub const LONGEST: usize = 1 << 20;
+pub const DEFAULT_LINE_LIMIT: usize = 1 << 20;
 
 /// Lowest configurable limit: a 16 KiB part of a split line can grow sixfold when JSON-escaped.
-pub const LONGEST_MIN: usize = 128 << 10;
+pub const MIN_LINE_LIMIT: usize = 128 << 10;
 
 /// Highest configurable limit: span lengths have 29 bits, and a whole batch must fit in memory.
-pub const LONGEST_MAX: usize = 64 << 20;
+pub const MAX_LINE_LIMIT: usize = 64 << 20;
 
 /// Reserves `more` bytes. The error names the settings to lower.
 pub(crate) fn reserve(out: &mut Vec<u8>, more: usize) -> std::io::Result<()> {
@@ -94,8 +94,8 @@ impl Ordinals {
 }
 
 /// Returns the length to truncate a line to, without splitting a UTF-8 character.
-pub(crate) fn cut_at(line: &[u8], longest: usize) -> usize {
-    let mut end = longest.min(line.len());
+pub(crate) fn truncated_len(line: &[u8], max_len: usize) -> usize {
+    let mut end = max_len.min(line.len());
     // A character has at most three continuation bytes.
     for back in 0..4.min(end) {
         let byte = line[end - back - 1];
@@ -118,14 +118,14 @@ pub(crate) fn cut_at(line: &[u8], longest: usize) -> usize {
 }
 
 /// Builds the row for one line.
-fn row(span: Span, time: Nanos, stream: OutputStream, seq: u64, place: u64) -> Row {
+fn row(span: Span, time: Nanos, stream: OutputStream, seq: u64, position: u64) -> Row {
     Row {
         raw: span,
         message: span,
         engine_time: time,
         timestamp: time,
         key: EventKey { seq, index: 0 },
-        place,
+        position,
         records: 1,
         stream,
         flags: RowFlags::default(),
@@ -134,7 +134,7 @@ fn row(span: Span, time: Nanos, stream: OutputStream, seq: u64, place: u64) -> R
 }
 
 /// The position that identifies a record: its offset for a file, its ordinal for a container, otherwise its seq.
-fn place(batch: &Batch, at: usize, ordinal: u64, seq: u64) -> u64 {
+fn record_position(batch: &Batch, at: usize, ordinal: u64, seq: u64) -> u64 {
     match batch.partition.identity {
         Identity::Container => ordinal,
         Identity::File => batch.offset + at as u64,
@@ -150,7 +150,7 @@ fn take_text(batch: &mut Batch) -> Text {
     text
 }
 
-fn put_back(batch: &mut Batch, mut text: Text) {
+fn restore_text(batch: &mut Batch, mut text: Text) {
     text.side = std::mem::take(&mut batch.text.side);
     batch.text = text;
 }

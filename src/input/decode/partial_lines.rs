@@ -13,12 +13,12 @@ use crate::event::{Batch, EventKey, FlushReason, Nanos, OutputStream, RowFlags, 
 
 /// Timeout after which a partial line is flushed, so that it is visible if the program stalls mid-line. The same as for
 /// multiline records joined by time.
-const GAP: Nanos = SECOND;
+const FLUSH_TIMEOUT: Nanos = SECOND;
 
 /// The unfinished records of a partition, one per stream.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PartialLines {
-    held: [Option<PartialLine>; 3],
+    buffered: [Option<PartialLine>; 3],
 }
 
 #[derive(Clone, Debug)]
@@ -27,11 +27,11 @@ struct PartialLine {
     escaped: bool,
     time: Nanos,
     seq: u64,
-    place: u64,
+    position: u64,
     seed: u128,
     records: u32,
     /// The record length limit was reached.
-    full: bool,
+    truncated: bool,
 }
 
 /// One record of the source, a whole line or a part.
@@ -42,74 +42,74 @@ pub(super) struct SourceRecord<'a> {
     pub(super) time: Nanos,
     pub(super) stream: OutputStream,
     pub(super) seq: u64,
-    pub(super) place: u64,
+    pub(super) position: u64,
     /// The line continues in the next record.
-    pub(super) more: bool,
+    pub(super) partial: bool,
 }
 
 impl PartialLines {
     /// Whether nothing is buffered for this stream.
     #[inline]
     pub(super) fn is_idle(&self, stream: OutputStream) -> bool {
-        self.held[stream as usize].is_none()
+        self.buffered[stream as usize].is_none()
     }
 
     /// Adds a record as a row, or buffers it. `joins` receives the time of the buffered line and decides whether the
     /// record continues it.
-    pub(super) fn take(
+    pub(super) fn push(
         &mut self,
         batch: &mut Batch,
         part: &SourceRecord<'_>,
-        longest: usize,
+        max_len: usize,
         joins: impl Fn(Nanos) -> bool,
     ) {
-        let slot = &mut self.held[part.stream as usize];
-        if let Some(mut held) = slot.take() {
-            if joins(held.time) {
-                held.add(part, longest);
-                batch.tally.joined += 1;
-                if part.more {
-                    *slot = Some(held);
+        let slot = &mut self.buffered[part.stream as usize];
+        if let Some(mut line) = slot.take() {
+            if joins(line.time) {
+                line.append(part, max_len);
+                batch.counts.joined += 1;
+                if part.partial {
+                    *slot = Some(line);
                 } else {
-                    held.push(batch, part.stream, false);
+                    line.emit(batch, part.stream, false);
                 }
                 return;
             }
-            held.push(batch, part.stream, false);
+            line.emit(batch, part.stream, false);
         }
-        if part.more {
+        if part.partial {
             *slot = Some(PartialLine::new(part, batch.seeds[0]));
             return;
         }
-        batch.rows.push(super::row(part.span, part.time, part.stream, part.seq, part.place));
+        batch.rows.push(super::row(part.span, part.time, part.stream, part.seq, part.position));
     }
 
-    pub(super) fn release(&mut self, batch: &mut Batch, now: Nanos, end: FlushReason) {
+    pub(super) fn flush(&mut self, batch: &mut Batch, now: Nanos, reason: FlushReason) {
         for stream in [OutputStream::None, OutputStream::Stdout, OutputStream::Stderr] {
-            let slot = &mut self.held[stream as usize];
-            let is_over = |held: &mut PartialLine| match end {
+            let slot = &mut self.buffered[stream as usize];
+            let is_due = |line: &mut PartialLine| match reason {
                 // The source may be reading a backlog, so the rest of the line may still arrive.
-                FlushReason::Pause => false,
-                FlushReason::Clock => held.time.saturating_add(GAP) < now,
-                FlushReason::Life | FlushReason::Text | FlushReason::Input => true,
+                FlushReason::LivePause => false,
+                FlushReason::Idle => line.time.saturating_add(FLUSH_TIMEOUT) < now,
+                FlushReason::ContainerExit | FlushReason::EndOfText | FlushReason::EndOfInput => true,
             };
-            if let Some(held) = slot.take_if(is_over) {
-                held.push(batch, stream, true);
+            if let Some(line) = slot.take_if(is_due) {
+                line.emit(batch, stream, true);
             }
         }
     }
 
-    pub(super) fn owed(&self) -> Vec<EventKey> {
-        self.held.iter().flatten().map(|held| EventKey { seq: held.seq, index: 0 }).collect()
+    pub(super) fn pending_keys(&self) -> Vec<EventKey> {
+        self.buffered.iter().flatten().map(|held| EventKey { seq: held.seq, index: 0 }).collect()
     }
 
     pub(super) fn save(&self) -> Value {
-        self.held.iter().map(|held| held.as_ref().map_or(Value::Null, PartialLine::save)).collect()
+        self.buffered.iter().map(|held| held.as_ref().map_or(Value::Null, PartialLine::save)).collect()
     }
 
     pub(super) fn restore(saved: &Value) -> Option<PartialLines> {
         let mut parts = PartialLines::default();
-        for (at, slot) in parts.held.iter_mut().enumerate() {
+        for (at, slot) in parts.buffered.iter_mut().enumerate() {
             let value = saved.get(at)?;
             if !value.is_null() {
                 *slot = Some(PartialLine::restore(value)?);
@@ -126,14 +126,14 @@ impl PartialLine {
             escaped: part.span.is_escaped(),
             time: part.time,
             seq: part.seq,
-            place: part.place,
+            position: part.position,
             seed,
             records: 1,
-            full: false,
+            truncated: false,
         }
     }
 
-    fn add(&mut self, part: &SourceRecord<'_>, longest: usize) {
+    fn append(&mut self, part: &SourceRecord<'_>, max_len: usize) {
         // Escaping differs if the reader switched between the log file and the API mid-line.
         let mut unescaped = Vec::new();
         let mut bytes = part.bytes;
@@ -147,22 +147,22 @@ impl PartialLine {
             }
         }
         // A part is added whole or not at all: escapes and characters are never split.
-        self.full |= self.bytes.len() + bytes.len() > longest;
-        if !self.full {
+        self.truncated |= self.bytes.len() + bytes.len() > max_len;
+        if !self.truncated {
             self.bytes.extend_from_slice(bytes);
         }
         self.records += 1;
     }
 
-    fn push(self, batch: &mut Batch, stream: OutputStream, cut: bool) {
+    fn emit(self, batch: &mut Batch, stream: OutputStream, incomplete: bool) {
         let span = batch.text.push(&self.bytes).escaped(self.escaped);
-        let mut row = super::row(span, self.time, stream, self.seq, self.place);
+        let mut row = super::row(span, self.time, stream, self.seq, self.position);
         row.records = self.records;
-        if self.full {
-            row.flags.set(RowFlags::CUT);
-            batch.tally.cut += 1;
+        if self.truncated {
+            row.flags.set(RowFlags::TRUNCATED);
+            batch.counts.truncated += 1;
         }
-        if cut {
+        if incomplete {
             row.flags.set(RowFlags::PARTIAL);
         }
         row.seed = match batch.seeds.iter().position(|&seed| seed == self.seed) {
@@ -181,10 +181,10 @@ impl PartialLine {
             "escaped": self.escaped,
             "time": self.time,
             "seq": self.seq,
-            "place": self.place,
+            "place": self.position,
             "seed": format!("{:032x}", self.seed),
             "records": self.records,
-            "full": self.full,
+            "full": self.truncated,
         })
     }
 
@@ -194,10 +194,10 @@ impl PartialLine {
             escaped: saved["escaped"].as_bool()?,
             time: saved["time"].as_i64()?,
             seq: saved["seq"].as_u64()?,
-            place: saved["place"].as_u64()?,
+            position: saved["place"].as_u64()?,
             seed: u128::from_str_radix(saved["seed"].as_str()?, 16).ok()?,
             records: u32::try_from(saved["records"].as_u64()?).ok()?,
-            full: saved["full"].as_bool()?,
+            truncated: saved["full"].as_bool()?,
         })
     }
 }

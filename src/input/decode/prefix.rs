@@ -52,27 +52,27 @@ pub(super) struct LinePrefix<'a> {
     /// [`NO_TIME`] if absent.
     pub(super) time: Nanos,
     /// Offset of the text.
-    pub(super) text: usize,
+    pub(super) text_start: usize,
 }
 
 impl PrefixLayout {
     /// Parses the prefix of a line. Returns `None` if the line does not match this layout.
-    pub(super) fn read<'a>(&self, line: &'a [u8], clock: &mut TimeReader) -> Option<LinePrefix<'a>> {
+    pub(super) fn parse<'a>(&self, line: &'a [u8], clock: &mut TimeReader) -> Option<LinePrefix<'a>> {
         let mut prefix = match self.naming {
-            PrefixNaming::None => LinePrefix { name: b"", container: b"", time: NO_TIME, text: 0 },
+            PrefixNaming::None => LinePrefix { name: b"", container: b"", time: NO_TIME, text_start: 0 },
             PrefixNaming::Compose => compose(line)?,
             PrefixNaming::Kubectl => kubectl(line)?,
             PrefixNaming::Stern => stern(line)?,
         };
         if self.timed {
-            let rest = &line[prefix.text..];
+            let rest = &line[prefix.text_start..];
             let end = memchr(b' ', &rest[..rest.len().min(40)]).unwrap_or(rest.len());
             let time = &rest[..end];
             if !time.first().is_some_and(u8::is_ascii_digit) {
                 return None;
             }
             prefix.time = clock.read_utc(time).or_else(|| parse_rfc3339(time))?;
-            prefix.text = (prefix.text + end + 1).min(line.len());
+            prefix.text_start = (prefix.text_start + end + 1).min(line.len());
         }
         Some(prefix)
     }
@@ -84,12 +84,12 @@ impl PrefixLayout {
         {
             let untimed = PrefixLayout { naming, timed: false };
             let found: Vec<(&[u8], LinePrefix<'_>)> =
-                lines.iter().filter_map(|line| Some((*line, untimed.read(line, &mut clock)?))).collect();
+                lines.iter().filter_map(|line| Some((*line, untimed.parse(line, &mut clock)?))).collect();
             if !nearly_all(found.len(), lines.len()) || !is_plausible(naming, &found) {
                 continue;
             }
             let digits: Vec<usize> =
-                found.iter().filter_map(|(line, prefix)| engine_time_digits(&line[prefix.text..])).collect();
+                found.iter().filter_map(|(line, prefix)| engine_time_digits(&line[prefix.text_start..])).collect();
             let long = digits.iter().filter(|&&n| n >= 8).count();
             let timed = nearly_all(digits.len(), lines.len()) && long * 2 >= digits.len();
             return PrefixLayout { naming, timed };
@@ -99,13 +99,13 @@ impl PrefixLayout {
 }
 
 /// At least 80%, because some tools interleave their own messages.
-fn nearly_all(some: usize, all: usize) -> bool {
-    some > 0 && some * 10 >= all * 8
+fn nearly_all(count: usize, total: usize) -> bool {
+    count > 0 && count * 10 >= total * 8
 }
 
 /// Whether these are names and not the first words of sentences or the first column of a table.
 fn is_plausible(naming: PrefixNaming, found: &[(&[u8], LinePrefix<'_>)]) -> bool {
-    let comes_again = || {
+    let repeats = || {
         let same = |two: &[(&[u8], LinePrefix<'_>)]| {
             (two[0].1.name, two[0].1.container) == (two[1].1.name, two[1].1.container)
         };
@@ -115,14 +115,14 @@ fn is_plausible(naming: PrefixNaming, found: &[(&[u8], LinePrefix<'_>)]) -> bool
         PrefixNaming::None | PrefixNaming::Kubectl => true,
         PrefixNaming::Compose => {
             // The bars must be aligned, and no name may be a level (`INFO | text`).
-            let column = found[0].1.text;
+            let column = found[0].1.text_start;
             let aligned =
-                found.iter().all(|(line, p)| p.text == column || line.contains(&0x1b) || is_bare(line));
+                found.iter().all(|(line, p)| p.text_start == column || line.contains(&0x1b) || is_prefix_only(line));
             aligned
                 && found.iter().all(|(_, p)| Level::parse(p.name).is_none())
-                && (found.iter().any(|(_, p)| is_replica(p.name)) || comes_again())
+                && (found.iter().any(|(_, p)| is_replica(p.name)) || repeats())
         }
-        PrefixNaming::Stern => found.iter().any(|(_, p)| is_of_replica_set(p.name)) || comes_again(),
+        PrefixNaming::Stern => found.iter().any(|(_, p)| is_replica_set_pod(p.name)) || repeats(),
     }
 }
 
@@ -137,13 +137,13 @@ fn is_replica(name: &[u8]) -> bool {
 }
 
 /// Matches names such as `demo-7d4b9c6f88-x7k2p`.
-fn is_of_replica_set(pod: &[u8]) -> bool {
+fn is_replica_set_pod(pod: &[u8]) -> bool {
     let mut ends = pod.rsplitn(3, |b| *b == b'-');
     let (own, set) = (ends.next().unwrap_or_default(), ends.next().unwrap_or_default());
     is_hash(own, 5..=5) && is_hash(set, 8..=10) && ends.next().is_some()
 }
 
-fn is_bare(line: &[u8]) -> bool {
+fn is_prefix_only(line: &[u8]) -> bool {
     line.ends_with(b"|")
 }
 
@@ -160,7 +160,7 @@ fn engine_time_digits(text: &[u8]) -> Option<usize> {
 }
 
 /// Skips colours: `ESC [ … m`.
-fn uncoloured(line: &[u8], mut at: usize) -> usize {
+fn skip_colours(line: &[u8], mut at: usize) -> usize {
     while line[at..].starts_with(b"\x1b[") {
         let Some(end) = line[at..].iter().take(16).position(|&b| b == b'm') else {
             break;
@@ -175,64 +175,64 @@ fn is_name_byte(b: u8) -> bool {
 }
 
 /// Maximum name length in Kubernetes and DNS.
-const NAME: usize = 253;
+const MAX_NAME_LEN: usize = 253;
 
 fn name_at(line: &[u8], at: usize) -> Option<&[u8]> {
-    let rest = &line[at..line.len().min(at + NAME + 1)];
+    let rest = &line[at..line.len().min(at + MAX_NAME_LEN + 1)];
     let end = rest.iter().position(|&b| !is_name_byte(b)).unwrap_or(rest.len());
-    (rest.first()?.is_ascii_alphanumeric() && end <= NAME).then_some(&rest[..end])
+    (rest.first()?.is_ascii_alphanumeric() && end <= MAX_NAME_LEN).then_some(&rest[..end])
 }
 
 fn compose(line: &[u8]) -> Option<LinePrefix<'_>> {
-    let start = uncoloured(line, 0);
+    let start = skip_colours(line, 0);
     let name = name_at(line, start)?;
     let mut at = start + name.len();
     while line.get(at) == Some(&b' ') {
         at += 1;
     }
-    at = uncoloured(line, at);
+    at = skip_colours(line, at);
     if line.get(at) != Some(&b'|') || at == start + name.len() {
         return None;
     }
-    at = uncoloured(line, at + 1);
+    at = skip_colours(line, at + 1);
     match line.get(at) {
         Some(b' ') => at += 1,
         None | Some(b'\r') => {}
         Some(_) => return None,
     }
-    Some(LinePrefix { name, container: b"", time: NO_TIME, text: at })
+    Some(LinePrefix { name, container: b"", time: NO_TIME, text_start: at })
 }
 
 fn kubectl(line: &[u8]) -> Option<LinePrefix<'_>> {
-    let start = uncoloured(line, 0);
+    let start = skip_colours(line, 0);
     let inside = line[start..].strip_prefix(b"[pod/")?;
-    let end = memchr(b']', &inside[..inside.len().min(2 * NAME + 2)])?;
+    let end = memchr(b']', &inside[..inside.len().min(2 * MAX_NAME_LEN + 2)])?;
     let slash = memchr(b'/', &inside[..end])?;
     let (name, container) = (&inside[..slash], &inside[slash + 1..end]);
     if name.is_empty() || !name.iter().chain(container).all(|&b| is_name_byte(b)) {
         return None;
     }
-    let mut at = uncoloured(line, start + 5 + end + 1);
+    let mut at = skip_colours(line, start + 5 + end + 1);
     if line.get(at) == Some(&b' ') {
         at += 1;
     }
-    Some(LinePrefix { name, container, time: NO_TIME, text: at })
+    Some(LinePrefix { name, container, time: NO_TIME, text_start: at })
 }
 
 fn stern(line: &[u8]) -> Option<LinePrefix<'_>> {
-    let mut at = uncoloured(line, 0);
+    let mut at = skip_colours(line, 0);
     let name = name_at(line, at)?;
-    at = uncoloured(line, at + name.len());
+    at = skip_colours(line, at + name.len());
     if !is_pod(name) || line.get(at) != Some(&b' ') {
         return None;
     }
-    at = uncoloured(line, at + 1);
+    at = skip_colours(line, at + 1);
     let container = name_at(line, at)?;
-    at = uncoloured(line, at + container.len());
+    at = skip_colours(line, at + container.len());
     if container.iter().any(u8::is_ascii_uppercase) || !matches!(line.get(at), Some(b' ') | None) {
         return None;
     }
-    Some(LinePrefix { name, container, time: NO_TIME, text: (at + 1).min(line.len()) })
+    Some(LinePrefix { name, container, time: NO_TIME, text_start: (at + 1).min(line.len()) })
 }
 
 /// Whether `text` looks like a Kubernetes name hash (`rand.String`: no vowels, no 0, 1, 3).

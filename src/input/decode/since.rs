@@ -37,18 +37,18 @@ impl DynDecoder for SinceFilter {
     fn restore(&self, saved: &Value) -> Result<Box<dyn DynStageState>, String> {
         self.decoder.restore(saved)
     }
-    fn decode(&self, memory: &mut dyn DynStageState, batch: &mut Batch, seq: u64) -> u64 {
+    fn decode(&self, state: &mut dyn DynStageState, batch: &mut Batch, seq: u64) -> u64 {
         let from = batch.rows.len();
-        let seq = self.decoder.decode(memory, batch, seq);
+        let seq = self.decoder.decode(state, batch, seq);
         self.filter(batch, from);
         seq
     }
-    fn release(&self, memory: &mut dyn DynStageState, batch: &mut Batch, now: Nanos, end: FlushReason) {
+    fn flush(&self, state: &mut dyn DynStageState, batch: &mut Batch, now: Nanos, end: FlushReason) {
         let from = batch.rows.len();
-        self.decoder.release(memory, batch, now, end);
+        self.decoder.flush(state, batch, now, end);
         self.filter(batch, from);
     }
-    fn first_record(&self, bytes: &[u8]) -> usize {
-        self.decoder.first_record(bytes)
+    fn first_record_len(&self, bytes: &[u8]) -> usize {
+        self.decoder.first_record_len(bytes)
     }
 }

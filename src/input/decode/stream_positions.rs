@@ -31,7 +31,7 @@ impl Default for StreamPositions {
 
 impl StreamPositions {
     /// Advances past the next record of a stream and returns its ordinal.
-    pub fn take(&mut self, stream: OutputStream, time: Nanos) -> u64 {
+    pub fn advance(&mut self, stream: OutputStream, time: Nanos) -> u64 {
         let (last, ordinal) = &mut self.last[stream as usize];
         *ordinal = if *last == time { *ordinal + 1 } else { 0 };
         *last = time;
@@ -46,8 +46,8 @@ impl StreamPositions {
     }
 
     /// Advances past complete lines of a log file. Parses only the last few.
-    pub fn take_lines(&mut self, format: Framing, bytes: &[u8]) {
-        let marks: [(OutputStream, &[u8]); 2] = match format {
+    pub fn advance_lines(&mut self, format: Framing, bytes: &[u8]) {
+        let markers: [(OutputStream, &[u8]); 2] = match format {
             Framing::Docker => [
                 (OutputStream::Stdout, br#""stream":"stdout""#),
                 (OutputStream::Stderr, br#""stream":"stderr""#),
@@ -56,8 +56,8 @@ impl StreamPositions {
             Framing::Lines(_) => return,
         };
         let mut latest = (0, self.latest);
-        for (stream, mark) in marks {
-            let Some((at, time, count)) = last_of(format, bytes, stream, mark) else { continue };
+        for (stream, marker) in markers {
+            let Some((at, time, count)) = last_record(format, bytes, stream, marker) else { continue };
             let (before, ordinal) = &mut self.last[stream as usize];
             *ordinal = if *before == time { ordinal.saturating_add(count) } else { count - 1 };
             *before = time;
@@ -73,7 +73,7 @@ impl StreamPositions {
 pub fn read_line(format: Framing, line: &[u8], clock: &mut TimeReader) -> Option<(Nanos, OutputStream)> {
     match format {
         Framing::Docker => json_file::time_and_stream(line, clock),
-        Framing::Cri => cri::read(line, clock).map(|line| (line.time, line.stream)),
+        Framing::Cri => cri::parse_header(line, clock).map(|line| (line.time, line.stream)),
         Framing::Lines(_) => None,
     }
 }
@@ -81,7 +81,7 @@ pub fn read_line(format: Framing, line: &[u8], clock: &mut TimeReader) -> Option
 /// Offset of the first line later than `time`. `bytes` must consist of complete lines.
 pub fn first_after(format: Framing, bytes: &[u8], time: Nanos) -> Option<usize> {
     let mut clock = TimeReader::default();
-    let mut is_later = |line: &[u8]| read_line(format, line, &mut clock).is_some_and(|(its, _)| its > time);
+    let mut is_later = |line: &[u8]| read_line(format, line, &mut clock).is_some_and(|(line_time, _)| line_time > time);
     // Usually no line is later, so check the last one first.
     let body = bytes.strip_suffix(b"\n").unwrap_or(bytes);
     let last = memrchr(b'\n', body).map_or(0, |newline| newline + 1);
@@ -100,8 +100,8 @@ pub fn first_after(format: Framing, bytes: &[u8], time: Nanos) -> Option<usize> 
 }
 
 /// Returns the offset and time of a stream's last record, and the number of its trailing records with that time.
-fn last_of(format: Framing, bytes: &[u8], stream: OutputStream, mark: &[u8]) -> Option<(usize, Nanos, u64)> {
-    let finder = memmem::Finder::new(mark);
+fn last_record(format: Framing, bytes: &[u8], stream: OutputStream, marker: &[u8]) -> Option<(usize, Nanos, u64)> {
+    let finder = memmem::Finder::new(marker);
     let mut clock = TimeReader::default();
     let mut found: Option<(usize, Nanos, u64)> = None;
     let mut end = bytes.len();
@@ -110,8 +110,8 @@ fn last_of(format: Framing, bytes: &[u8], stream: OutputStream, mark: &[u8]) -> 
         let to = memchr::memchr(b'\n', &bytes[at..]).map_or(bytes.len(), |length| at + length);
         end = from;
         let line = &bytes[from..to];
-        let Some((time, is)) = read_line(format, line, &mut clock) else { continue };
-        if is != stream {
+        let Some((time, line_stream)) = read_line(format, line, &mut clock) else { continue };
+        if line_stream != stream {
             continue;
         }
         match &mut found {
@@ -124,7 +124,7 @@ fn last_of(format: Framing, bytes: &[u8], stream: OutputStream, mark: &[u8]) -> 
 }
 
 /// Block size of the backward search.
-const PIECE: usize = 16 * 1024;
+const SEARCH_BLOCK: usize = 16 * 1024;
 
 /// Offset of the last match. Works in blocks because SIMD search only runs forwards, and an unused stream requires
 /// scanning the whole buffer.
@@ -132,7 +132,7 @@ fn last_match(finder: &memmem::Finder<'_>, bytes: &[u8]) -> Option<usize> {
     let overlap = finder.needle().len() - 1;
     let mut end = bytes.len();
     while end > 0 {
-        let start = end.saturating_sub(PIECE);
+        let start = end.saturating_sub(SEARCH_BLOCK);
         let piece = &bytes[start..(end + overlap).min(bytes.len())];
         if let Some(at) = finder.find_iter(piece).last() {
             return Some(start + at);
@@ -150,9 +150,9 @@ mod tests {
     fn last_match_is_found_at_any_offset() {
         let finder = memmem::Finder::new("mark");
         assert_eq!(last_match(&finder, b""), None);
-        assert_eq!(last_match(&finder, &[b'x'; 3 * PIECE]), None);
-        for at in [0, 4, PIECE - 4, PIECE - 2, PIECE, 2 * PIECE - 1, 3 * PIECE - 4] {
-            let mut text = vec![b'x'; 3 * PIECE];
+        assert_eq!(last_match(&finder, &[b'x'; 3 * SEARCH_BLOCK]), None);
+        for at in [0, 4, SEARCH_BLOCK - 4, SEARCH_BLOCK - 2, SEARCH_BLOCK, 2 * SEARCH_BLOCK - 1, 3 * SEARCH_BLOCK - 4] {
+            let mut text = vec![b'x'; 3 * SEARCH_BLOCK];
             text[at..at + 4].copy_from_slice(b"mark");
             assert_eq!(last_match(&finder, &text), Some(at), "{at}");
             text[..4].copy_from_slice(b"mark");
@@ -178,21 +178,21 @@ mod tests {
         ];
         let all = lines.concat();
         let mut whole = StreamPositions::default();
-        whole.take_lines(Framing::Docker, all.as_bytes());
+        whole.advance_lines(Framing::Docker, all.as_bytes());
         let base = 1_769_532_420_500_000_000;
         assert_eq!(whole.last[2], (base + 1_000_000_000, 1));
         assert_eq!(whole.last[1], (base + 3_000_000_000, 2));
         assert_eq!(whole.latest, base + 3_000_000_000);
         for cut in 0..=lines.len() {
             let mut two = StreamPositions::default();
-            two.take_lines(Framing::Docker, lines[..cut].concat().as_bytes());
-            two.take_lines(Framing::Docker, lines[cut..].concat().as_bytes());
+            two.advance_lines(Framing::Docker, lines[..cut].concat().as_bytes());
+            two.advance_lines(Framing::Docker, lines[cut..].concat().as_bytes());
             assert_eq!(two, whole, "{cut}");
         }
         let mut one_by_one = StreamPositions::default();
         for (stream, second) in [(2, 1), (1, 2), (1, 2), (2, 1), (1, 3), (1, 3), (1, 3)] {
             let stream = if stream == 1 { OutputStream::Stdout } else { OutputStream::Stderr };
-            one_by_one.take(stream, base + second * 1_000_000_000);
+            one_by_one.advance(stream, base + second * 1_000_000_000);
         }
         assert_eq!(one_by_one, whole);
     }

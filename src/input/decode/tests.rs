@@ -16,7 +16,7 @@ pub(super) fn partition(identity: Identity) -> Arc<PartitionId> {
 
 /// The comparable fields of a row, with the text unescaped.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Seen {
+pub(super) struct DecodedRow {
     pub(super) text: Vec<u8>,
     pub(super) time: Nanos,
     pub(super) stream: OutputStream,
@@ -33,16 +33,16 @@ pub(super) fn batch(identity: Identity, bytes: &[u8], offset: u64) -> Batch {
     batch
 }
 
-pub(super) fn seen(batch: &Batch) -> Vec<Seen> {
+pub(super) fn decoded_rows(batch: &Batch) -> Vec<DecodedRow> {
     let mut scratch = Vec::new();
-    let see = |row: &Row| Seen {
+    let see = |row: &Row| DecodedRow {
         text: batch.text.plain(row.message, &mut scratch).to_vec(),
         time: row.engine_time,
         stream: row.stream,
         seq: row.key.seq,
-        place: row.place,
+        place: row.position,
         records: row.records,
-        cut: row.flags.has(RowFlags::CUT),
+        cut: row.flags.has(RowFlags::TRUNCATED),
         deployment: batch.origin(row).origin.deployment.clone(),
     };
     batch.rows.iter().map(see).collect()
@@ -55,31 +55,31 @@ pub(super) fn decode<D: Decoder>(
     identity: Identity,
     bytes: &[u8],
     step: usize,
-) -> (Vec<Seen>, Vec<crate::event::BatchCounts>) {
-    let mut memory = decoder.start();
+) -> (Vec<DecodedRow>, Vec<crate::event::BatchCounts>) {
+    let mut state = decoder.start();
     let (mut out, mut tallies) = (Vec::new(), Vec::new());
     let (mut at, mut seq) = (0, 0);
     while at < bytes.len() {
         let from = (at + step).min(bytes.len());
         let end = memchr::memchr(b'\n', &bytes[from - 1..]).map_or(bytes.len(), |n| from + n);
         let mut batch = batch(identity, &bytes[at..end], at as u64);
-        seq = decoder.decode(&mut memory, &mut batch, seq);
-        out.extend(seen(&batch));
-        tallies.push(batch.tally);
+        seq = decoder.decode(&mut state, &mut batch, seq);
+        out.extend(decoded_rows(&batch));
+        tallies.push(batch.counts);
         at = end;
-        let saved = serde_json::to_string(&crate::event::StageState::save(&memory)).unwrap();
-        memory = crate::event::StageState::restore(&serde_json::from_str(&saved).unwrap()).unwrap();
+        let saved = serde_json::to_string(&crate::event::StageState::save(&state)).unwrap();
+        state = crate::event::StageState::restore(&serde_json::from_str(&saved).unwrap()).unwrap();
     }
     let mut rest = batch(identity, b"", at as u64);
-    decoder.release(&mut memory, &mut rest, i64::MAX, crate::event::FlushReason::Input);
-    out.extend(seen(&rest));
-    tallies.push(rest.tally);
+    decoder.flush(&mut state, &mut rest, i64::MAX, crate::event::FlushReason::EndOfInput);
+    out.extend(decoded_rows(&rest));
+    tallies.push(rest.counts);
     (out, tallies)
 }
 
 #[test]
 fn truncation_never_splits_a_character() {
-    for (text, longest, end) in [
+    for (text, max_len, end) in [
         ("abcdef", 3, 3),
         ("aéb", 2, 1),
         ("aéb", 3, 3),
@@ -89,9 +89,9 @@ fn truncation_never_splits_a_character() {
         ("a🚀b", 4, 1),
         ("a🚀b", 5, 5),
     ] {
-        assert_eq!(cut_at(text.as_bytes(), longest), end, "{text} {longest}");
+        assert_eq!(truncated_len(text.as_bytes(), max_len), end, "{text} {max_len}");
     }
-    assert_eq!(cut_at(&[0x80; 9], 5), 5);
+    assert_eq!(truncated_len(&[0x80; 9], 5), 5);
 }
 
 #[test]

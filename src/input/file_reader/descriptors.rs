@@ -6,10 +6,10 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Maximum number of idle files kept open.
-const QUIET: usize = 1024;
+const MAX_IDLE_FILES: usize = 1024;
 
 /// Bounds on the descriptors reserved for the rest of the program, normally a quarter of the limit.
-const FREE: (usize, usize) = (32, 1024);
+const RESERVED: (usize, usize) = (32, 1024);
 
 static OPEN: AtomicUsize = AtomicUsize::new(0);
 
@@ -34,31 +34,31 @@ impl Drop for Descriptor {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct DescriptorLimits {
     /// Maximum number of open files.
-    pub(super) most: usize,
-    quiet: usize,
+    pub(super) max_open: usize,
+    max_idle: usize,
 }
 
 impl DescriptorLimits {
     /// Derives the limits from the current `RLIMIT_NOFILE`.
-    pub(super) fn of_process() -> DescriptorLimits {
+    pub(super) fn from_rlimit() -> DescriptorLimits {
         let limit = rlimit::getrlimit(rlimit::Resource::NOFILE).map_or(1024, |(soft, _)| soft);
-        DescriptorLimits::of(usize::try_from(limit).unwrap_or(usize::MAX))
+        DescriptorLimits::new(usize::try_from(limit).unwrap_or(usize::MAX))
     }
 
-    fn of(limit: usize) -> DescriptorLimits {
-        let free = (limit / 4).clamp(FREE.0, FREE.1);
-        let most = limit.saturating_sub(free).max(1);
-        DescriptorLimits { most, quiet: (most / 2).min(QUIET) }
+    fn new(limit: usize) -> DescriptorLimits {
+        let free = (limit / 4).clamp(RESERVED.0, RESERVED.1);
+        let max_open = limit.saturating_sub(free).max(1);
+        DescriptorLimits { max_open, max_idle: (max_open / 2).min(MAX_IDLE_FILES) }
     }
 
     /// Whether another file must be closed before one is opened.
     pub(super) fn is_reached(&self) -> bool {
-        OPEN.load(Ordering::Relaxed) >= self.most
+        OPEN.load(Ordering::Relaxed) >= self.max_open
     }
 
     /// Whether files should be closed as soon as they reach EOF.
     pub(super) fn is_near(&self) -> bool {
-        OPEN.load(Ordering::Relaxed) > self.quiet
+        OPEN.load(Ordering::Relaxed) > self.max_idle
     }
 }
 
@@ -71,8 +71,8 @@ mod tests {
         for (limit, most, quiet) in
             [(16, 1, 0), (64, 32, 16), (256, 192, 96), (1 << 20, (1 << 20) - 1024, 1024)]
         {
-            let limits = DescriptorLimits::of(limit);
-            assert_eq!((limits.most, limits.quiet), (most, quiet), "{limit}");
+            let limits = DescriptorLimits::new(limit);
+            assert_eq!((limits.max_open, limits.max_idle), (most, quiet), "{limit}");
         }
     }
 }

@@ -11,7 +11,7 @@ use tokio::runtime::Handle;
 use crate::input::Shutdown;
 
 /// Capacity of the event queue. Overflow is dropped; polling catches up within a second.
-const WAITING: usize = 1024;
+const QUEUE_CAPACITY: usize = 1024;
 
 /// Why a wait ended.
 #[derive(Debug)]
@@ -19,14 +19,14 @@ pub(super) enum WakeReason {
     /// Shutdown was requested.
     Stop,
     /// The wait timed out, or a `Waker` ended it.
-    Quiet,
+    Timeout,
     /// These paths were written to, created or renamed.
     Written(Vec<PathBuf>),
 }
 
 enum FileEvent {
     Stop,
-    New,
+    Wake,
     Paths(Vec<PathBuf>),
 }
 
@@ -37,23 +37,23 @@ impl Waker {
     /// Ends a wait.
     pub(crate) fn wake(&self) {
         // If the channel is full, the reader wakes up anyway.
-        let _ = self.0.try_send(FileEvent::New);
+        let _ = self.0.try_send(FileEvent::Wake);
     }
 }
 
 /// Watches directories. Only sleeps if file notifications are unavailable.
-pub(super) struct FolderWatcher {
+pub(super) struct DirWatcher {
     notify: Option<RecommendedWatcher>,
-    folders: HashSet<PathBuf>,
+    dirs: HashSet<PathBuf>,
     events: Receiver<FileEvent>,
     /// Keeps the channel open.
     sender: SyncSender<FileEvent>,
 }
 
-impl FolderWatcher {
+impl DirWatcher {
     /// Creates a watcher that wakes on shutdown. With `once`, nothing is watched.
-    pub(super) fn new(once: bool, mut shutdown: Shutdown, handle: &Handle) -> FolderWatcher {
-        let (sender, events) = sync_channel(WAITING);
+    pub(super) fn new(once: bool, mut shutdown: Shutdown, handle: &Handle) -> DirWatcher {
+        let (sender, events) = sync_channel(QUEUE_CAPACITY);
         let stop = sender.clone();
         handle.spawn(async move {
             // An error means that the engine dropped the sender, which also counts as shutdown.
@@ -62,13 +62,13 @@ impl FolderWatcher {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         });
-        let tell = sender.clone();
+        let event_sender = sender.clone();
         let notify = (!once).then(|| {
             notify::recommended_watcher(move |event: notify::Result<notify::Event>| {
                 let Ok(event) = event else { return };
                 if !event.kind.is_access() {
                     // Dropping an event is safe: polling covers every file.
-                    let _ = tell.try_send(FileEvent::Paths(event.paths));
+                    let _ = event_sender.try_send(FileEvent::Paths(event.paths));
                 }
             })
         });
@@ -79,11 +79,11 @@ impl FolderWatcher {
             }
             other => other.and_then(Result::ok),
         };
-        FolderWatcher { notify, folders: HashSet::new(), events, sender }
+        DirWatcher { notify, dirs: HashSet::new(), events, sender }
     }
 
     /// Whether file notifications are available.
-    pub(super) fn is_told(&self) -> bool {
+    pub(super) fn has_notifications(&self) -> bool {
         self.notify.is_some()
     }
 
@@ -95,30 +95,30 @@ impl FolderWatcher {
     /// Watches the parent directory of `path`.
     pub(super) fn watch(&mut self, path: &Path) {
         let Some(notify) = &mut self.notify else { return };
-        let folder = match path.parent() {
-            Some(folder) if !folder.as_os_str().is_empty() => folder,
+        let dir = match path.parent() {
+            Some(dir) if !dir.as_os_str().is_empty() => dir,
             _ => Path::new("."),
         };
-        if self.folders.contains(folder) {
+        if self.dirs.contains(dir) {
             return;
         }
-        if let Err(cause) = notify.watch(folder, RecursiveMode::NonRecursive) {
-            tracing::warn!(path = %folder.display(), %cause, "cannot watch directory; polling it every second");
+        if let Err(cause) = notify.watch(dir, RecursiveMode::NonRecursive) {
+            tracing::warn!(path = %dir.display(), %cause, "cannot watch directory; polling it every second");
         }
-        self.folders.insert(folder.to_owned());
+        self.dirs.insert(dir.to_owned());
     }
 
     /// Waits for the first event.
-    pub(super) fn wait(&self, patience: Duration) -> WakeReason {
-        match self.events.recv_timeout(patience) {
+    pub(super) fn wait(&self, timeout: Duration) -> WakeReason {
+        match self.events.recv_timeout(timeout) {
             Ok(FileEvent::Paths(paths)) => WakeReason::Written(paths),
             Ok(FileEvent::Stop) | Err(RecvTimeoutError::Disconnected) => WakeReason::Stop,
-            Ok(FileEvent::New) | Err(RecvTimeoutError::Timeout) => WakeReason::Quiet,
+            Ok(FileEvent::Wake) | Err(RecvTimeoutError::Timeout) => WakeReason::Timeout,
         }
     }
 
     /// Drains the queued paths. Discards stop events; the caller checks the shutdown signal itself.
-    pub(super) fn more(&self) -> Vec<PathBuf> {
+    pub(super) fn drain(&self) -> Vec<PathBuf> {
         let mut all = HashSet::new();
         for event in self.events.try_iter() {
             if let FileEvent::Paths(paths) = event {

@@ -7,25 +7,25 @@ use std::cell::RefCell;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::io;
 
-use super::file_position::{FileId, FilePosition, PRINT};
+use super::file_position::{FileId, FilePosition, FINGERPRINT_LEN};
 use super::text_file::TextFile;
 use super::unwritten_zeros;
 
 /// Number of finished files remembered in order to recognise their compressed copies.
-const TEXTS: usize = 256;
+const MAX_FINISHED: usize = 256;
 
 /// The owning partition of each file of a source.
 #[derive(Default)]
 pub(super) struct FileOwners {
     files: RefCell<HashMap<FileId, FileOwner>>,
     /// Final positions of finished files, oldest first.
-    left: RefCell<VecDeque<FilePosition>>,
+    finished: RefCell<VecDeque<FilePosition>>,
 }
 
 struct FileOwner {
     key: String,
     /// The final position, once the file is closed.
-    left: Option<Box<FilePosition>>,
+    closed_at: Option<Box<FilePosition>>,
 }
 
 /// Whether a partition may read a file.
@@ -33,14 +33,14 @@ pub(super) enum Claim {
     /// Yes, from any position.
     Free,
     /// Yes, but it was already read up to this position under another name.
-    Read(Box<FilePosition>),
+    ResumeAt(Box<FilePosition>),
     /// Another partition reads it.
     Taken,
 }
 
 impl FileOwners {
     /// The partition that a file belongs to.
-    pub(super) fn of(&self, id: FileId) -> Option<String> {
+    pub(super) fn owner(&self, id: FileId) -> Option<String> {
         self.files.borrow().get(&id).map(|owner| owner.key.clone())
     }
 
@@ -49,7 +49,7 @@ impl FileOwners {
         let files = self.files.borrow();
         files
             .get(&id)
-            .is_some_and(|owner| owner.key != key && !(owner.left.is_some() && is_late_of(&owner.key, key)))
+            .is_some_and(|owner| owner.key != key && !(owner.closed_at.is_some() && is_renamed_from(&owner.key, key)))
     }
 
     /// Claims a file before a partition reads it from the start or from its saved position.
@@ -58,57 +58,57 @@ impl FileOwners {
         let claim = match files.get_mut(&id) {
             None => Claim::Free,
             Some(owner) if owner.key == key => Claim::Free,
-            Some(owner) => match owner.left.take() {
-                Some(place) if is_late_of(&owner.key, key) => Claim::Read(place),
-                left => {
-                    owner.left = left;
+            Some(owner) => match owner.closed_at.take() {
+                Some(position) if is_renamed_from(&owner.key, key) => Claim::ResumeAt(position),
+                closed_at => {
+                    owner.closed_at = closed_at;
                     return Claim::Taken;
                 }
             },
         };
-        files.insert(id, FileOwner { key: key.to_owned(), left: None });
+        files.insert(id, FileOwner { key: key.to_owned(), closed_at: None });
         claim
     }
 
     /// Records that a partition has closed a file for good. `exists` is false if the file was unlinked.
-    pub(super) fn leave(&self, id: FileId, key: &str, place: &FilePosition, exists: bool) {
-        self.remember(place);
+    pub(super) fn finish(&self, id: FileId, key: &str, position: &FilePosition, exists: bool) {
+        self.remember(position);
         let mut files = self.files.borrow_mut();
         // Without a creation time, a new file that reuses the inode would be mistaken for this one.
         if exists && id.created > 0 {
-            files.insert(id, FileOwner { key: key.to_owned(), left: Some(Box::new(place.clone())) });
+            files.insert(id, FileOwner { key: key.to_owned(), closed_at: Some(Box::new(position.clone())) });
         } else if files.get(&id).is_some_and(|owner| owner.key == key) {
             files.remove(&id);
         }
     }
 
     /// Remembers the final position of a file, in case a compressed copy appears.
-    pub(super) fn remember(&self, place: &FilePosition) {
-        let mut left = self.left.borrow_mut();
-        if left.len() == TEXTS {
-            left.pop_front();
+    pub(super) fn remember(&self, position: &FilePosition) {
+        let mut finished = self.finished.borrow_mut();
+        if finished.len() == MAX_FINISHED {
+            finished.pop_front();
         }
-        left.push_back(place.clone());
+        finished.push_back(position.clone());
     }
 
     /// If the file is a compressed copy of a finished file, returns the position to resume from.
-    pub(super) fn behind_copy(&self, body: &mut TextFile) -> io::Result<Option<FilePosition>> {
-        let left = self.left.borrow();
-        if left.is_empty() || !body.is_packed() {
+    pub(super) fn position_in_copy(&self, file: &mut TextFile) -> io::Result<Option<FilePosition>> {
+        let finished = self.finished.borrow();
+        if finished.is_empty() || !file.needs_decoding() {
             return Ok(None);
         }
-        let head = unwritten_zeros::head(body, PRINT)?;
-        for place in left.iter().rev() {
-            if place.is_in_packed(&head, body)? {
-                return Ok(Some(place.clone()));
+        let head = unwritten_zeros::head(file, FINGERPRINT_LEN)?;
+        for position in finished.iter().rev() {
+            if position.matches_compressed(&head, file)? {
+                return Ok(Some(position.clone()));
             }
         }
         Ok(None)
     }
 
     /// Transfers an open file to another partition.
-    pub(super) fn give(&self, id: FileId, key: &str) {
-        self.files.borrow_mut().insert(id, FileOwner { key: key.to_owned(), left: None });
+    pub(super) fn transfer(&self, id: FileId, key: &str) {
+        self.files.borrow_mut().insert(id, FileOwner { key: key.to_owned(), closed_at: None });
     }
 
     /// Drops the claim of a partition that did not open the file.
@@ -120,8 +120,8 @@ impl FileOwners {
     }
 
     /// Forgets closed files that are not in `existing`.
-    pub(super) fn sweep(&self, there: &HashSet<FileId>) {
-        self.files.borrow_mut().retain(|id, owner| owner.left.is_none() || there.contains(id));
+    pub(super) fn sweep(&self, existing: &HashSet<FileId>) {
+        self.files.borrow_mut().retain(|id, owner| owner.closed_at.is_none() || existing.contains(id));
     }
 
     /// Number of tracked files.
@@ -131,6 +131,6 @@ impl FileOwners {
 }
 
 /// Whether `key` names a renamed-file partition of partition `parent`.
-fn is_late_of(key: &str, own: &str) -> bool {
-    super::tail::origin_of(key) == Some(own)
+fn is_renamed_from(key: &str, parent: &str) -> bool {
+    super::tail::parent_key(key) == Some(parent)
 }

@@ -22,10 +22,10 @@ use crate::input::DynDecoder;
 use crate::input::decode::{Framing, StreamPositions};
 
 /// Number of leading bytes in a fingerprint.
-pub(super) const PRINT: usize = 1024;
+pub(super) const FINGERPRINT_LEN: usize = 1024;
 
 /// Number of bytes before a position that must also match, because many logs start identically.
-const BEFORE: usize = 256;
+const PRECEDING_LEN: usize = 256;
 
 /// Identifies a file by device, inode and, because inodes are reused, creation time (0 if the file system has none).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -36,19 +36,19 @@ pub(super) struct FileId {
 }
 
 impl FileId {
-    pub(super) fn of(there: &Metadata) -> FileId {
-        FileId { dev: there.dev(), inode: there.ino(), created: created(there).unwrap_or(0) }
+    pub(super) fn from_metadata(metadata: &Metadata) -> FileId {
+        FileId { dev: metadata.dev(), inode: metadata.ino(), created: created(metadata).unwrap_or(0) }
     }
 
     /// The id of the file at `path`, following symlinks.
-    pub(super) fn at(path: &Path) -> Option<FileId> {
-        std::fs::metadata(path).ok().map(|there| FileId::of(&there))
+    pub(super) fn from_path(path: &Path) -> Option<FileId> {
+        std::fs::metadata(path).ok().map(|metadata| FileId::from_metadata(&metadata))
     }
 }
 
 /// Creation time in Unix nanoseconds, if the file system records it.
-fn created(there: &Metadata) -> Option<u128> {
-    Some(there.created().ok()?.duration_since(UNIX_EPOCH).ok()?.as_nanos())
+fn created(metadata: &Metadata) -> Option<u128> {
+    Some(metadata.created().ok()?.duration_since(UNIX_EPOCH).ok()?.as_nanos())
 }
 
 /// Length and hash of the first bytes of a file's content.
@@ -60,14 +60,14 @@ pub(crate) struct Fingerprint {
 
 impl Fingerprint {
     /// Fingerprints the start of `head`.
-    pub(super) fn of(head: &[u8]) -> Fingerprint {
-        let head = &head[..head.len().min(PRINT)];
+    pub(super) fn from_head(head: &[u8]) -> Fingerprint {
+        let head = &head[..head.len().min(FINGERPRINT_LEN)];
         Fingerprint { bytes: head.len() as u16, hash: xxh3_64(head) }
     }
 
     /// Fingerprints the end of `tail`.
-    pub(super) fn of_end(tail: &[u8]) -> Fingerprint {
-        Fingerprint::of(&tail[tail.len().saturating_sub(BEFORE)..])
+    pub(super) fn from_tail(tail: &[u8]) -> Fingerprint {
+        Fingerprint::from_head(&tail[tail.len().saturating_sub(PRECEDING_LEN)..])
     }
 
     /// Number of bytes covered.
@@ -76,7 +76,7 @@ impl Fingerprint {
     }
 
     /// Whether `head` starts with the fingerprinted bytes. An empty fingerprint matches everything.
-    pub(super) fn starts(&self, head: &[u8]) -> bool {
+    pub(super) fn is_prefix_of(&self, head: &[u8]) -> bool {
         let bytes = usize::from(self.bytes);
         bytes == 0 || (head.len() >= bytes && xxh3_64(&head[..bytes]) == self.hash)
     }
@@ -88,7 +88,7 @@ impl Fingerprint {
 
     /// Whether the fingerprint would change if the file grew.
     pub(super) fn may_grow(&self) -> bool {
-        usize::from(self.bytes) < PRINT
+        usize::from(self.bytes) < FINGERPRINT_LEN
     }
 }
 
@@ -140,9 +140,9 @@ impl FilePosition {
     }
 
     /// The decoder for a saved position, or `None` if it is not a file position.
-    pub(crate) fn decoder_of(position: &serde_json::Value, longest: usize) -> Option<Arc<dyn DynDecoder>> {
+    pub(crate) fn decoder_of(position: &serde_json::Value, max_len: usize) -> Option<Arc<dyn DynDecoder>> {
         let place = serde_json::from_value::<FilePosition>(position.clone()).ok()?;
-        Some(place.format.decoder(longest))
+        Some(place.format.decoder(max_len))
     }
 
     /// Unread bytes after a saved position, as of the last poll.
@@ -157,63 +157,63 @@ impl FilePosition {
     }
 
     /// Whether the bytes before the offset are unchanged. Not checked for encoded files.
-    pub(super) fn is_behind_the_same(&self, body: &mut TextFile) -> io::Result<bool> {
+    pub(super) fn preceding_bytes_match(&self, file: &mut TextFile) -> io::Result<bool> {
         let length = self.before.len();
-        if length == 0 || body.is_packed() {
+        if length == 0 || file.needs_decoding() {
             return Ok(true);
         }
         let mut text = Vec::new();
-        body.read_at(self.offset.saturating_sub(length as u64), length, &mut text)?;
-        Ok(Fingerprint::of(&text) == self.before)
+        file.read_at(self.offset.saturating_sub(length as u64), length, &mut text)?;
+        Ok(Fingerprint::from_head(&text) == self.before)
     }
 
     /// Whether the content read so far, starting with `head`, could also start another log (a banner, a header row).
     /// Content that is long or contains a timestamp counts as unique.
-    pub(super) fn is_common(&self, head: &[u8]) -> bool {
+    pub(super) fn is_ambiguous(&self, head: &[u8]) -> bool {
         let read = usize::try_from(self.offset).unwrap_or(usize::MAX).min(head.len());
-        self.offset <= PRINT as u64 && !has_time(&head[..read])
+        self.offset <= FINGERPRINT_LEN as u64 && !has_time(&head[..read])
     }
 
     /// Whether a plain file contains the content read up to the offset.
-    pub(super) fn is_in(&self, body: &mut TextFile) -> io::Result<bool> {
-        Ok(body.metadata()?.size() >= self.offset
-            && self.fingerprint.starts(&unwritten_zeros::head(body, PRINT)?)
-            && self.is_behind_the_same(body)?)
+    pub(super) fn matches_content(&self, file: &mut TextFile) -> io::Result<bool> {
+        Ok(file.metadata()?.size() >= self.offset
+            && self.fingerprint.is_prefix_of(&unwritten_zeros::head(file, FINGERPRINT_LEN)?)
+            && self.preceding_bytes_match(file)?)
     }
 
     /// Whether a compressed file, whose content starts with `head`, contains the content read up to the offset.
-    pub(super) fn is_in_packed(&self, head: &[u8], body: &mut TextFile) -> io::Result<bool> {
+    pub(super) fn matches_compressed(&self, head: &[u8], file: &mut TextFile) -> io::Result<bool> {
         let is_known = self.offset > 0 && !self.before.is_empty();
-        if !is_known || !self.fingerprint.starts(head) || self.is_common(head) {
+        if !is_known || !self.fingerprint.is_prefix_of(head) || self.is_ambiguous(head) {
             return Ok(false);
         }
         let mut text = Vec::new();
-        let got = body.read_at(self.offset - self.before.len() as u64, self.before.len(), &mut text);
+        let got = file.read_at(self.offset - self.before.len() as u64, self.before.len(), &mut text);
         // Rewind for the next read.
-        body.head(1)?;
-        Ok(got.is_ok() && Fingerprint::of(&text) == self.before)
+        file.head(1)?;
+        Ok(got.is_ok() && Fingerprint::from_head(&text) == self.before)
     }
 
     /// Whether a file has this position's device and inode. Inodes are reused, so a file known to be created after the
     /// read does not match.
-    pub(super) fn is_file(&self, there: &Metadata) -> bool {
-        let is_younger = created(there).is_some_and(|made| made as i64 > self.at && self.at > 0);
-        (there.dev(), there.ino()) == (self.dev, self.inode) && !is_younger
+    pub(super) fn is_same_file(&self, metadata: &Metadata) -> bool {
+        let is_newer = created(metadata).is_some_and(|created_at| created_at as i64 > self.at && self.at > 0);
+        (metadata.dev(), metadata.ino()) == (self.dev, self.inode) && !is_newer
     }
 }
 
 /// Whether `text` contains a timestamp: `12:34` or Unix seconds.
 pub(super) fn has_time(text: &[u8]) -> bool {
-    let of_day = |part: &[u8]| part[2] == b':' && [0, 1, 3, 4].iter().all(|at| part[*at].is_ascii_digit());
-    text.windows(5).any(of_day) || text.windows(10).any(|part| part.iter().all(u8::is_ascii_digit))
+    let is_time_of_day = |part: &[u8]| part[2] == b':' && [0, 1, 3, 4].iter().all(|at| part[*at].is_ascii_digit());
+    text.windows(5).any(is_time_of_day) || text.windows(10).any(|part| part.iter().all(u8::is_ascii_digit))
 }
 
 /// Derives the id seed from a file's identity and first line. That line exists, because only complete lines are
 /// delivered.
 pub(super) fn file_seed(machine: &str, path: &Path, inode: u64, generation: u32, head: &[u8]) -> u128 {
-    let head = &head[..head.len().min(PRINT)];
+    let head = &head[..head.len().min(FINGERPRINT_LEN)];
     let line = &head[..memchr::memchr(b'\n', head).map_or(head.len(), |at| at + 1)];
-    let mut input = Vec::with_capacity(PRINT + 256);
+    let mut input = Vec::with_capacity(FINGERPRINT_LEN + 256);
     for part in [b"file1", machine.as_bytes(), path.as_os_str().as_encoded_bytes(), line] {
         input.extend_from_slice(&(part.len() as u64).to_le_bytes());
         input.extend_from_slice(part);
@@ -248,13 +248,13 @@ mod tests {
 
     #[test]
     fn position_round_trips() {
-        let place = FilePosition {
+        let position = FilePosition {
             path: "/var/log/a.log".into(),
             dev: 1,
             inode: u64::MAX,
-            fingerprint: Fingerprint::of(b"hello"),
+            fingerprint: Fingerprint::from_head(b"hello"),
             offset: 7,
-            before: Fingerprint::of_end(b"hello w"),
+            before: Fingerprint::from_tail(b"hello w"),
             size: 9,
             seed: 0xffee,
             generation: 2,
@@ -266,17 +266,17 @@ mod tests {
             until: None,
             streams: Some(StreamPositions::default()),
         };
-        let text = place.to_json().to_string();
-        assert_eq!(serde_json::from_str::<FilePosition>(&text).unwrap(), place, "{text}");
+        let text = position.to_json().to_string();
+        assert_eq!(serde_json::from_str::<FilePosition>(&text).unwrap(), position, "{text}");
     }
 
     #[test]
     fn growing_file_keeps_its_fingerprint_and_seed() {
-        let print = Fingerprint::of(b"one\ntw");
-        assert!(print.starts(b"one\ntwo\n"));
-        assert!(!print.starts(b"one\nxwo\n"));
-        assert!(!print.starts(b"one"));
-        assert!(Fingerprint::default().starts(b"one"));
+        let print = Fingerprint::from_head(b"one\ntw");
+        assert!(print.is_prefix_of(b"one\ntwo\n"));
+        assert!(!print.is_prefix_of(b"one\nxwo\n"));
+        assert!(!print.is_prefix_of(b"one"));
+        assert!(Fingerprint::default().is_prefix_of(b"one"));
         let path = Path::new("/a");
         assert_eq!(file_seed("m", path, 1, 0, b"one\ntw"), file_seed("m", path, 1, 0, b"one\ntwo\nthree\n"));
         assert_ne!(file_seed("m", path, 1, 0, b"one\n"), file_seed("m", path, 1, 1, b"one\n"));

@@ -11,7 +11,7 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::descriptors::DescriptorLimits;
-use super::file_events::{FolderWatcher, WakeReason, Waker};
+use super::file_events::{DirWatcher, WakeReason, Waker};
 use super::file_owners::FileOwners;
 use super::file_position::FilePosition;
 use super::known_paths::KnownPaths;
@@ -30,36 +30,36 @@ use discovery::Discovery;
 mod discovery;
 
 /// Polling interval; not every file system delivers notifications.
-const POLL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Delay after a notification so that writes coalesce, because each batch has a fixed cost.
-const GATHER: Duration = Duration::from_millis(8);
+const COALESCE_DELAY: Duration = Duration::from_millis(8);
 
 /// How often idle files are serviced while others keep the reader busy.
-const TURN: Duration = Duration::from_millis(100);
+const IDLE_SERVICE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long to wait for one partition's buffer permit before checking the others.
-const PATIENCE: Duration = Duration::from_millis(5);
+const PERMIT_TIMEOUT: Duration = Duration::from_millis(5);
 
 /// Above this number of files, and with notifications available, each idle file is polled only once in `POLL_ROUNDS`
 /// intervals.
-const MANY: usize = 64;
-const TURNS: usize = 8;
+const STAGGER_THRESHOLD: usize = 64;
+const POLL_ROUNDS: usize = 8;
 
 /// Number of partitions read concurrently in `once` mode. Each has an open file.
-const AT_ONCE: usize = 512;
+const CONCURRENT_PARTITIONS: usize = 512;
 
 /// More partitions are started after this long without progress, because a sink may be waiting for one of them.
-const STUCK: Duration = Duration::from_secs(1);
+const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Maximum number of renamed files kept open alongside their successors.
-const LATE_MOST: usize = 64;
+const MAX_RENAMED_FILES: usize = 64;
 
 /// Consecutive steps a partition gets when descriptors are scarce: enough to open, read and close a file.
-const STEPS: usize = 8;
+const BURST_STEPS: usize = 8;
 
 /// Polling interval for a renamed or missing file.
-const RESTLESS: Duration = Duration::from_millis(250);
+const FAST_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A log to read: its path and metadata.
 #[derive(Clone, Debug)]
@@ -77,15 +77,15 @@ pub(crate) struct FileTarget {
     /// Rotated files to read first; `None` means all rotated siblings of the path.
     pub(crate) backlog: Option<Vec<PathBuf>>,
     /// End the partition when the path is removed, because it will not be recreated.
-    pub(crate) ends_when_gone: bool,
+    pub(crate) ends_on_removal: bool,
     /// Whether positions include the (time, ordinal) of each stream, for container logs also readable through the API.
-    pub(crate) tracked: bool,
+    pub(crate) tracks_streams: bool,
     /// Drop records before this time.
     pub(crate) since: Option<Nanos>,
     /// An already open handle, in case the file is removed before the reader opens it.
-    pub(crate) held: Option<Arc<File>>,
+    pub(crate) preopened: Option<Arc<File>>,
     /// Starts and exits of the writer, if reported.
-    pub(crate) lives: Option<Arc<RunBoundaries>>,
+    pub(crate) runs: Option<Arc<RunBoundaries>>,
     /// Rotation size in bytes, if known. A rotated file is at least this long.
     pub(crate) rotates_at: Option<u64>,
     /// Receives reports of data lost before it could be read.
@@ -98,7 +98,7 @@ pub(crate) trait PathsProvider: Send {
     fn paths(&mut self) -> Vec<PathBuf>;
 
     /// Whether `path` would be listed if it existed.
-    fn wants(&self, path: &std::path::Path) -> bool;
+    fn matches_path(&self, path: &std::path::Path) -> bool;
 
     /// Describes a path, or returns `None` to skip it. `backlog` holds its rotated files among the listed paths.
     fn describe(&mut self, path: &std::path::Path, backlog: Vec<PathBuf>) -> Option<FileTarget>;
@@ -107,7 +107,7 @@ pub(crate) trait PathsProvider: Send {
     fn path_of(&self, key: &str, position: &serde_json::Value) -> Option<PathBuf>;
 
     /// Receives the handle that wakes the reader when there may be new paths.
-    fn take_waker(&mut self, _waker: Waker) {}
+    fn set_waker(&mut self, _waker: Waker) {}
 
     /// Whether there may be new paths since the last call.
     fn has_new(&self) -> bool {
@@ -117,106 +117,106 @@ pub(crate) trait PathsProvider: Send {
 
 /// State shared by all tails of a source.
 pub(super) struct TailContext<'a> {
-    pub(super) emit: &'a SourceSender,
+    pub(super) sender: &'a SourceSender,
     pub(super) once: bool,
     pub(super) live: bool,
-    pub(super) longest: usize,
+    pub(super) max_len: usize,
     pub(super) machine: String,
     pub(super) owners: FileOwners,
-    pub(super) names: Rc<KnownPaths>,
+    pub(super) known_paths: Rc<KnownPaths>,
 }
 
 impl TailContext<'_> {
     /// Whether the patterns match a compressed copy of a removed file. If so, records the position so that the copy is
     /// read from there.
-    pub(super) fn is_packed_elsewhere(&self, place: &FilePosition) -> bool {
-        let is_packed = self.names.is_packed(place);
-        if is_packed {
-            self.owners.remember(place);
+    pub(super) fn resume_in_compressed_copy(&self, position: &FilePosition) -> bool {
+        let has_copy = self.known_paths.has_compressed_copy(position);
+        if has_copy {
+            self.owners.remember(position);
         }
-        is_packed
+        has_copy
     }
 }
 
 /// Reads until EOF (`once`) or shutdown. Blocks, using `handle` to wait for buffer permits. `description` names the
 /// files in error messages.
 pub(crate) fn run(
-    finder: Box<dyn PathsProvider>,
-    what: &str,
-    longest: usize,
-    emit: &SourceSender,
+    provider: Box<dyn PathsProvider>,
+    description: &str,
+    max_len: usize,
+    sender: &SourceSender,
     mode: RunMode,
     shutdown: Shutdown,
     handle: &Handle,
 ) -> Result<(), SourceError> {
     let owners = FileOwners::default();
     let cx = TailContext {
-        emit,
+        sender,
         once: mode.once,
         live: mode.live,
-        longest,
+        max_len,
         machine: machine_id(),
         owners,
-        names: Rc::default(),
+        known_paths: Rc::default(),
     };
-    let watcher = FolderWatcher::new(mode.once, shutdown.clone(), handle);
-    let mut finder = finder;
-    finder.take_waker(watcher.waker());
+    let watcher = DirWatcher::new(mode.once, shutdown.clone(), handle);
+    let mut provider = provider;
+    provider.set_waker(watcher.waker());
     let failed = READ.failed.get();
-    let mut pool = FileServer {
-        finder,
+    let mut server = FileServer {
+        provider,
         tails: Vec::new(),
         paths: HashMap::new(),
         targets: HashMap::new(),
         watcher,
-        turns: 0,
-        limits: DescriptorLimits::of_process(),
-        next: 0,
+        poll_round: 0,
+        limits: DescriptorLimits::from_rlimit(),
+        next_to_park: 0,
         discovery: Discovery::default(),
     };
-    pool.begin(&cx, mode.from_now);
+    server.start(&cx, mode.from_now);
     let mut empty = Vec::new();
-    for (at, slot) in pool.tails.iter_mut().enumerate() {
+    for (at, slot) in server.tails.iter_mut().enumerate() {
         slot.tail.prepare(&cx);
         if mode.from_now && !cx.once {
-            empty.extend(slot.tail.save_beginning(&cx));
+            empty.extend(slot.tail.save_start_position(&cx));
         }
         slot.tail.count_backlog();
         // Keep container logs open if possible: they may be removed before they are reopened.
-        let is_many = pool.limits.is_near() && !slot.tail.found.tracked || pool.limits.is_reached();
-        if cx.once && at >= AT_ONCE || is_many {
+        let too_many_open = server.limits.is_near() && !slot.tail.target.tracks_streams || server.limits.is_reached();
+        if cx.once && at >= CONCURRENT_PARTITIONS || too_many_open {
             slot.tail.park();
         }
     }
-    emit.ready();
+    sender.ready();
     // `ready` has saved their start positions.
     for (mut outlet, start) in empty {
-        outlet.send_marker(unix_now(), start, FlushReason::Clock);
+        outlet.send_marker(unix_now(), start, FlushReason::Idle);
     }
-    if mode.once && pool.tails.is_empty() {
-        return Err(SourceError::Nothing(format!("no file matches {what}")));
+    if mode.once && server.tails.is_empty() {
+        return Err(SourceError::Nothing(format!("no file matches {description}")));
     }
-    pool.read_all(&cx, &shutdown, handle);
-    let read = pool.tails.iter().any(|tail| tail.was_read);
+    server.read_all(&cx, &shutdown, handle);
+    let read = server.tails.iter().any(|tail| tail.was_read);
     if mode.once && !read && READ.failed.get() > failed && !*shutdown.borrow() {
-        return Err(SourceError::Nothing(format!("none of the files can be read: {what}")));
+        return Err(SourceError::Nothing(format!("none of the files can be read: {description}")));
     }
     Ok(())
 }
 
 struct FileServer {
-    finder: Box<dyn PathsProvider>,
+    provider: Box<dyn PathsProvider>,
     tails: Vec<TailSlot>,
     /// Tail index by active log path.
     paths: HashMap<PathBuf, usize>,
     /// Tail index by symlink target.
     targets: HashMap<PathBuf, usize>,
-    watcher: FolderWatcher,
+    watcher: DirWatcher,
     /// Current round of staggered polling.
-    turns: usize,
+    poll_round: usize,
     limits: DescriptorLimits,
     /// Index of the next tail to park when a descriptor is needed.
-    next: usize,
+    next_to_park: usize,
     discovery: Discovery,
 }
 
@@ -238,12 +238,12 @@ impl TailSlot {
 
 impl FileServer {
     fn add(&mut self, tail: Tail) {
-        if !tail.is_late() {
+        if !tail.is_renamed() {
             let at = self.tails.len();
-            let names = rotated_files::names_of(&tail.found.path);
+            let names = rotated_files::link_chain(&tail.target.path);
             names.iter().for_each(|name| self.watcher.watch(name));
             self.targets.extend(names.into_iter().skip(1).map(|target| (target, at)));
-            self.paths.insert(tail.found.path.clone(), at);
+            self.paths.insert(tail.target.path.clone(), at);
         }
         self.tails.push(TailSlot {
             tail: Box::new(tail),
@@ -255,23 +255,23 @@ impl FileServer {
     }
 
     fn read_all(&mut self, cx: &TailContext<'_>, shutdown: &Shutdown, handle: &Handle) {
-        let (mut looked, mut turned) = (Instant::now(), Instant::now());
-        let at_once = if cx.once { AT_ONCE.min(self.limits.most) } else { usize::MAX };
-        let (mut most, mut stuck) = (at_once, None);
+        let (mut last_poll, mut last_idle_service) = (Instant::now(), Instant::now());
+        let at_once = if cx.once { CONCURRENT_PARTITIONS.min(self.limits.max_open) } else { usize::MAX };
+        let (mut concurrency, mut stalled_since) = (at_once, None);
         loop {
             if *shutdown.borrow() {
                 return;
             }
-            let (mut progress, mut blocked, mut late) = (false, None, Vec::new());
-            let mut places = most;
+            let (mut progress, mut blocked, mut renamed) = (false, None, Vec::new());
+            let mut remaining = concurrency;
             for at in 0..self.tails.len() {
                 if self.tails[at].ended {
                     continue;
                 }
-                if places == 0 {
+                if remaining == 0 {
                     break;
                 }
-                places -= 1;
+                remaining -= 1;
                 if !self.tails[at].active {
                     continue;
                 }
@@ -282,9 +282,9 @@ impl FileServer {
                 let slot = &mut self.tails[at];
                 let mut step = slot.tail.step(cx);
                 // Read some data, or reach EOF, before another partition takes the descriptor.
-                for _ in 0..if opens { STEPS } else { 0 } {
+                for _ in 0..if opens { BURST_STEPS } else { 0 } {
                     // Create the renamed file's partition before reading its successor.
-                    if step != ReadStep::Progress || slot.tail.left.is_some() {
+                    if step != ReadStep::Progress || slot.tail.renamed_tail.is_some() {
                         break;
                     }
                     slot.was_read |= slot.tail.is_open();
@@ -298,61 +298,61 @@ impl FileServer {
                     ReadStep::Idle => {
                         slot.active = false;
                         if self.limits.is_near() {
-                            slot.tail.rest();
+                            slot.tail.close_idle();
                         }
                     }
                     ReadStep::Blocked => blocked = Some(at),
                     ReadStep::Ended => (slot.active, slot.ended) = (false, true),
                     ReadStep::Closed => return,
                 }
-                late.extend(slot.tail.left.take());
+                renamed.extend(slot.tail.renamed_tail.take());
             }
-            late.into_iter().for_each(|late| self.add_late(*late, cx));
-            if (progress || blocked.is_some()) && turned.elapsed() >= TURN {
-                turned = Instant::now();
-                self.turn(cx);
+            renamed.into_iter().for_each(|late| self.add_renamed(*late, cx));
+            if (progress || blocked.is_some()) && last_idle_service.elapsed() >= IDLE_SERVICE_INTERVAL {
+                last_idle_service = Instant::now();
+                self.service_idle(cx);
             }
             // A full sink queue is not a stall: further partitions would block too.
-            if progress || cx.emit.is_full() {
-                stuck = None;
-            } else if blocked.is_some() && stuck.get_or_insert_with(Instant::now).elapsed() >= STUCK {
-                (most, stuck) = (most.saturating_add(AT_ONCE), None);
+            if progress || cx.sender.is_full() {
+                stalled_since = None;
+            } else if blocked.is_some() && stalled_since.get_or_insert_with(Instant::now).elapsed() >= STALL_TIMEOUT {
+                (concurrency, stalled_since) = (concurrency.saturating_add(CONCURRENT_PARTITIONS), None);
             }
             if let Some(at) = blocked {
                 if !progress {
-                    self.tails[at].tail.reserve(handle, PATIENCE);
+                    self.tails[at].tail.reserve(handle, PERMIT_TIMEOUT);
                 }
             } else if !progress {
                 if cx.once && self.tails.iter().all(|slot| slot.ended) {
                     return;
                 }
-                self.rest(cx, looked);
+                self.wait_for_work(cx, last_poll);
             }
-            if self.finder.has_new() {
-                self.search(cx, false);
+            if self.provider.has_new() {
+                self.scan(cx, false);
             }
-            if !cx.once && looked.elapsed() >= POLL {
-                looked = Instant::now();
-                self.look(cx);
+            if !cx.once && last_poll.elapsed() >= POLL_INTERVAL {
+                last_poll = Instant::now();
+                self.poll(cx);
             }
         }
     }
 
     /// Closes the file of another partition, which reopens it on its next step.
-    fn close_another(&mut self, but: usize) {
+    fn close_another(&mut self, except: usize) {
         let count = self.tails.len();
         let found = (0..count)
-            .map(|more| (self.next + more) % count)
-            .find(|at| *at != but && self.tails[*at].tail.can_park());
+            .map(|more| (self.next_to_park + more) % count)
+            .find(|at| *at != except && self.tails[*at].tail.can_park());
         if let Some(at) = found {
             self.tails[at].tail.park();
-            self.next = at + 1;
+            self.next_to_park = at + 1;
         }
     }
 
     /// While other files are busy, handles notifications and sends due idle markers for the idle ones.
-    fn turn(&mut self, cx: &TailContext<'_>) {
-        self.note_written(&self.watcher.more());
+    fn service_idle(&mut self, cx: &TailContext<'_>) {
+        self.note_written(&self.watcher.drain());
         let now = Instant::now();
         for slot in self.tails.iter_mut().filter(|slot| !slot.active && !slot.ended && !slot.asleep) {
             if slot.tail.is_due(now) {
@@ -370,63 +370,63 @@ impl FileServer {
         for path in paths {
             match self.paths.get(path).or_else(|| self.targets.get(path)) {
                 Some(&at) => self.tails[at].wake(),
-                None => self.discovery.note(path),
+                None => self.discovery.record_change(path),
             }
         }
     }
 
     /// Waits until a file is written to, or a marker or poll is due.
-    fn rest(&mut self, cx: &TailContext<'_>, looked: Instant) {
+    fn wait_for_work(&mut self, cx: &TailContext<'_>, last_poll: Instant) {
         let now = Instant::now();
-        let mut until = looked + POLL;
+        let mut until = last_poll + POLL_INTERVAL;
         for slot in self.tails.iter_mut().filter(|slot| !slot.asleep) {
             let due = slot.tail.tick(cx, now);
             if let Some(due) = due {
                 until = until.min(due);
             }
-            if slot.tail.is_restless() {
-                until = until.min(now + RESTLESS);
+            if slot.tail.needs_fast_poll() {
+                until = until.min(now + FAST_POLL_INTERVAL);
             } else {
                 slot.asleep = due.is_none() && !slot.active && slot.tail.can_sleep();
             }
         }
         match self.watcher.wait(until.saturating_duration_since(Instant::now())) {
             WakeReason::Stop => return,
-            WakeReason::Quiet => {}
+            WakeReason::Timeout => {}
             WakeReason::Written(first) => {
-                std::thread::sleep(GATHER);
+                std::thread::sleep(COALESCE_DELAY);
                 self.note_written(&first);
-                self.note_written(&self.watcher.more());
+                self.note_written(&self.watcher.drain());
             }
         }
         for slot in self.tails.iter_mut().filter(|slot| !slot.asleep) {
-            slot.active |= slot.tail.is_restless();
+            slot.active |= slot.tail.needs_fast_poll();
         }
     }
 
     /// Polls the known files and scans for new ones.
-    fn look(&mut self, cx: &TailContext<'_>) {
+    fn poll(&mut self, cx: &TailContext<'_>) {
         let mut ended = false;
-        self.turns = (self.turns + 1) % TURNS;
-        let spread = self.tails.len() > MANY && self.watcher.is_told();
+        self.poll_round = (self.poll_round + 1) % POLL_ROUNDS;
+        let spread = self.tails.len() > STAGGER_THRESHOLD && self.watcher.has_notifications();
         for (at, slot) in self.tails.iter_mut().enumerate() {
-            if !spread || at % TURNS == self.turns || !slot.asleep && !slot.tail.is_quiet() {
+            if !spread || at % POLL_ROUNDS == self.poll_round || !slot.asleep && !slot.tail.is_idle() {
                 slot.wake();
             }
             ended |= slot.ended;
         }
         if ended {
-            self.discovery.ended(self.tails.iter().filter(|slot| slot.ended).map(|slot| &*slot.tail));
+            self.discovery.record_ended(self.tails.iter().filter(|slot| slot.ended).map(|slot| &*slot.tail));
             self.tails.retain(|slot| !slot.ended);
-            let own = self.tails.iter().enumerate().filter(|(_, slot)| !slot.tail.is_late());
-            self.paths = own.map(|(at, slot)| (slot.tail.found.path.clone(), at)).collect();
+            let own = self.tails.iter().enumerate().filter(|(_, slot)| !slot.tail.is_renamed());
+            self.paths = own.map(|(at, slot)| (slot.tail.target.path.clone(), at)).collect();
             let targets = |(path, at): (&PathBuf, &usize)| {
                 let at = *at;
-                rotated_files::names_of(path).into_iter().skip(1).map(move |target| (target, at))
+                rotated_files::link_chain(path).into_iter().skip(1).map(move |target| (target, at))
             };
             self.targets = self.paths.iter().flat_map(targets).collect();
         }
         self.discover(cx);
-        self.forget(cx);
+        self.expire_positions(cx);
     }
 }

@@ -9,10 +9,10 @@
 
 use std::io::{self, Read};
 
-use crate::input::decode::without_mark;
+use crate::input::decode::strip_bom;
 
 /// Maximum number of bytes to wait for when detecting an array.
-const HEAD: usize = 512;
+const SNIFF_BYTES: usize = 512;
 
 /// Turns the array that `inner` starts with into lines.
 pub(crate) struct ArrayReader<R> {
@@ -21,13 +21,13 @@ pub(crate) struct ArrayReader<R> {
     /// Open brackets, that of the array included.
     depth: u64,
     /// Input read but not yet converted.
-    ahead: Vec<u8>,
-    used: usize,
+    input: Vec<u8>,
+    input_pos: usize,
     /// Output not yet returned to the caller.
     out: Vec<u8>,
-    taken: usize,
+    out_pos: usize,
     /// Bytes read from `inner` after the last element.
-    behind: u64,
+    trailing: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -43,39 +43,39 @@ enum ArrayState {
     /// After a backslash.
     Escape,
     /// After the closing bracket.
-    Behind,
+    Closed,
     /// Pass-through: not an array, or text after it.
     Plain,
 }
 
 /// Whether the input starts like an array of JSON objects. Strict, because other languages print lists similarly.
 pub(super) fn is_array(head: &[u8]) -> bool {
-    matches!(signs(head), [Some(b'['), Some(b'{'), Some(b'"' | b'}')])
+    matches!(leading_tokens(head), [Some(b'['), Some(b'{'), Some(b'"' | b'}')])
 }
 
 /// Whether more input is needed to decide. An empty array may be filled later.
 pub(super) fn may_be_array(head: &[u8]) -> bool {
-    matches!(signs(head), [None, ..] | [Some(b'['), None, _] | [Some(b'['), Some(b'{' | b']'), None])
+    matches!(leading_tokens(head), [None, ..] | [Some(b'['), None, _] | [Some(b'['), Some(b'{' | b']'), None])
 }
 
 /// The first three non-whitespace bytes.
-fn signs(head: &[u8]) -> [Option<u8>; 3] {
-    let mut bytes = without_mark(head).iter().copied().filter(|b| !b.is_ascii_whitespace());
+fn leading_tokens(head: &[u8]) -> [Option<u8>; 3] {
+    let mut bytes = strip_bom(head).iter().copied().filter(|b| !b.is_ascii_whitespace());
     [bytes.next(), bytes.next(), bytes.next()]
 }
 
 impl<R: Read> ArrayReader<R> {
     /// Wraps `inner`. Input that is not an array passes through unchanged.
-    pub(crate) fn if_array(inner: R) -> ArrayReader<R> {
+    pub(crate) fn new(inner: R) -> ArrayReader<R> {
         ArrayReader {
             inner,
             state: ArrayState::Start,
             depth: 0,
-            ahead: Vec::new(),
-            used: 0,
+            input: Vec::new(),
+            input_pos: 0,
             out: Vec::new(),
-            taken: 0,
-            behind: 0,
+            out_pos: 0,
+            trailing: 0,
         }
     }
 
@@ -86,61 +86,61 @@ impl<R: Read> ArrayReader<R> {
 
     /// Whether all input is consumed and the last element is complete.
     fn is_between(&self) -> bool {
-        matches!(self.state, ArrayState::Between | ArrayState::Behind) && self.used == self.ahead.len()
+        matches!(self.state, ArrayState::Between | ArrayState::Closed) && self.input_pos == self.input.len()
     }
 
     /// Rewinds to the end of the last element, where the writer may have continued the array. `rewind` moves `inner`
     /// back by the given number of ASCII bytes and returns whether it succeeded.
-    pub(super) fn reopen(&mut self, back: impl FnOnce(&mut R, u64) -> bool) {
-        if self.is_between() && self.behind > 0 && back(&mut self.inner, self.behind) {
-            (self.state, self.depth, self.behind) = (ArrayState::Between, 1, 0);
+    pub(super) fn reopen(&mut self, rewind: impl FnOnce(&mut R, u64) -> bool) {
+        if self.is_between() && self.trailing > 0 && rewind(&mut self.inner, self.trailing) {
+            (self.state, self.depth, self.trailing) = (ArrayState::Between, 1, 0);
         }
     }
 
     /// Whether the closing bracket is still missing.
     pub(crate) fn is_open(&self) -> bool {
-        !matches!(self.state, ArrayState::Start | ArrayState::Behind | ArrayState::Plain)
+        !matches!(self.state, ArrayState::Start | ArrayState::Closed | ArrayState::Plain)
     }
 
     /// Reads more input. Returns `false` at EOF.
-    fn more(&mut self) -> io::Result<bool> {
-        if self.used == self.ahead.len() {
-            self.ahead.clear();
-            self.used = 0;
+    fn fill(&mut self) -> io::Result<bool> {
+        if self.input_pos == self.input.len() {
+            self.input.clear();
+            self.input_pos = 0;
         }
-        let start = self.ahead.len();
-        self.ahead.resize(start + 64 * 1024, 0);
-        let got = self.inner.read(&mut self.ahead[start..]);
-        self.ahead.truncate(start + *got.as_ref().unwrap_or(&0));
+        let start = self.input.len();
+        self.input.resize(start + 64 * 1024, 0);
+        let got = self.inner.read(&mut self.input[start..]);
+        self.input.truncate(start + *got.as_ref().unwrap_or(&0));
         Ok(got? > 0)
     }
 
-    fn start(&mut self) -> io::Result<()> {
-        while self.ahead.len() < HEAD && may_be_array(&self.ahead) && self.more()? {}
-        self.state = if is_array(&self.ahead) { ArrayState::Between } else { ArrayState::Plain };
+    fn detect(&mut self) -> io::Result<()> {
+        while self.input.len() < SNIFF_BYTES && may_be_array(&self.input) && self.fill()? {}
+        self.state = if is_array(&self.input) { ArrayState::Between } else { ArrayState::Plain };
         if self.state == ArrayState::Between {
-            self.used = self.ahead.iter().position(|&b| b == b'[').map_or(0, |at| at + 1);
+            self.input_pos = self.input.iter().position(|&b| b == b'[').map_or(0, |at| at + 1);
             self.depth = 1;
         }
         Ok(())
     }
 
-    fn turn(&mut self) {
+    fn convert(&mut self) {
         // End offset of the last complete element.
         let mut end = None;
-        for at in self.used..self.ahead.len() {
-            let byte = self.ahead[at];
+        for at in self.input_pos..self.input.len() {
+            let byte = self.input[at];
             match self.state {
                 ArrayState::Start | ArrayState::Plain => self.out.push(byte),
-                ArrayState::Behind if byte.is_ascii_whitespace() => {}
-                ArrayState::Behind => {
+                ArrayState::Closed if byte.is_ascii_whitespace() => {}
+                ArrayState::Closed => {
                     self.state = ArrayState::Plain;
                     self.out.push(byte);
                 }
                 ArrayState::Between => match byte {
                     b' ' | b'\t' | b'\n' | b'\r' | b',' => {}
                     b']' => {
-                        self.state = ArrayState::Behind;
+                        self.state = ArrayState::Closed;
                         self.depth = 0;
                     }
                     _ => {
@@ -163,11 +163,11 @@ impl<R: Read> ArrayReader<R> {
                 }
             }
         }
-        self.behind = match end {
-            Some(end) => (self.ahead.len() - end) as u64,
-            None => self.behind + (self.ahead.len() - self.used) as u64,
+        self.trailing = match end {
+            Some(end) => (self.input.len() - end) as u64,
+            None => self.trailing + (self.input.len() - self.input_pos) as u64,
         };
-        self.used = self.ahead.len();
+        self.input_pos = self.input.len();
     }
 
     /// Handles the element byte at offset `at`, outside strings. Returns the element's end offset if it ends here.
@@ -176,7 +176,7 @@ impl<R: Read> ArrayReader<R> {
             b',' | b']' if self.depth == 1 => {
                 self.out.push(b'\n');
                 let is_last = byte == b']';
-                self.state = if is_last { ArrayState::Behind } else { ArrayState::Between };
+                self.state = if is_last { ArrayState::Closed } else { ArrayState::Between };
                 self.depth -= u64::from(is_last);
                 return Some(at);
             }
@@ -200,26 +200,26 @@ impl<R: Read> ArrayReader<R> {
 
 impl<R: Read> Read for ArrayReader<R> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        while self.taken == self.out.len() {
+        while self.out_pos == self.out.len() {
             self.out.clear();
-            self.taken = 0;
+            self.out_pos = 0;
             if self.state == ArrayState::Start {
-                self.start()?;
-            } else if self.used == self.ahead.len() {
+                self.detect()?;
+            } else if self.input_pos == self.input.len() {
                 if self.state == ArrayState::Plain {
                     // Pass-through needs neither buffer.
-                    (self.ahead, self.out, self.used, self.taken) = (Vec::new(), Vec::new(), 0, 0);
+                    (self.input, self.out, self.input_pos, self.out_pos) = (Vec::new(), Vec::new(), 0, 0);
                     return self.inner.read(buf);
                 }
-                if !self.more()? {
+                if !self.fill()? {
                     return Ok(0);
                 }
             }
-            self.turn();
+            self.convert();
         }
-        let n = buf.len().min(self.out.len() - self.taken);
-        buf[..n].copy_from_slice(&self.out[self.taken..self.taken + n]);
-        self.taken += n;
+        let n = buf.len().min(self.out.len() - self.out_pos);
+        buf[..n].copy_from_slice(&self.out[self.out_pos..self.out_pos + n]);
+        self.out_pos += n;
         Ok(n)
     }
 }
@@ -231,7 +231,7 @@ mod tests {
 
     fn lines(text: &str) -> String {
         let mut out = String::new();
-        ArrayReader::if_array(text.as_bytes()).read_to_string(&mut out).unwrap();
+        ArrayReader::new(text.as_bytes()).read_to_string(&mut out).unwrap();
         out
     }
 
@@ -264,7 +264,7 @@ mod tests {
             ("[ERROR] {", false),
             ("", false),
         ] {
-            let mut reader = ArrayReader::if_array(text.as_bytes());
+            let mut reader = ArrayReader::new(text.as_bytes());
             reader.read_to_string(&mut String::new()).unwrap();
             assert_eq!(reader.is_open(), open, "{text}");
         }

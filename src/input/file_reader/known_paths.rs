@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::path::PathBuf;
 
-use super::file_position::{FileId, FilePosition, PRINT};
+use super::file_position::{FileId, FilePosition, FINGERPRINT_LEN};
 use super::rotated_files;
 use super::text_file::TextFile;
 use super::unwritten_zeros;
@@ -15,40 +15,40 @@ use super::unwritten_zeros;
 pub(super) struct KnownPaths {
     paths: RefCell<HashMap<(u64, u64), PathBuf>>,
     /// The paths of compressed files.
-    packed: RefCell<Vec<PathBuf>>,
+    compressed: RefCell<Vec<PathBuf>>,
 }
 
 impl KnownPaths {
     /// Replaces the index with `paths`.
-    pub(super) fn list(&self, paths: &[PathBuf]) {
+    pub(super) fn refresh(&self, paths: &[PathBuf]) {
         let listed = paths.iter().filter_map(|path| {
-            let id = FileId::at(path)?;
+            let id = FileId::from_path(path)?;
             Some(((id.dev, id.inode), path.clone()))
         });
         *self.paths.borrow_mut() = listed.collect();
-        let packed = paths.iter().filter(|path| rotated_files::unpacked(path).is_some());
-        *self.packed.borrow_mut() = packed.cloned().collect();
+        let compressed = paths.iter().filter(|path| rotated_files::uncompressed_path(path).is_some());
+        *self.compressed.borrow_mut() = compressed.cloned().collect();
     }
 
     /// Whether any compressed file contains the content read up to this position.
-    pub(super) fn is_packed(&self, place: &FilePosition) -> bool {
+    pub(super) fn has_compressed_copy(&self, position: &FilePosition) -> bool {
         let holds = |path: &PathBuf| {
-            let mut body = TextFile::open(path)?;
-            let head = unwritten_zeros::head(&mut body, PRINT)?;
-            place.is_in_packed(&head, &mut body)
+            let mut file = TextFile::open(path)?;
+            let head = unwritten_zeros::head(&mut file, FINGERPRINT_LEN)?;
+            position.matches_compressed(&head, &mut file)
         };
-        self.packed.borrow().iter().any(|path| holds(path).unwrap_or(false))
+        self.compressed.borrow().iter().any(|path| holds(path).unwrap_or(false))
     }
 
     /// The indexed path of a file, if it is still valid.
     pub(super) fn path_of(&self, id: FileId) -> Option<PathBuf> {
         let path = self.paths.borrow().get(&(id.dev, id.inode)).cloned();
-        path.filter(|path| FileId::at(path) == Some(id))
+        path.filter(|path| FileId::from_path(path) == Some(id))
     }
 
     /// The current path of a position's file, matched by device, inode and creation time.
-    pub(super) fn path_of_place(&self, place: &FilePosition) -> Option<PathBuf> {
-        let path = self.paths.borrow().get(&(place.dev, place.inode)).cloned();
-        path.filter(|path| std::fs::metadata(path).is_ok_and(|there| place.is_file(&there)))
+    pub(super) fn path_of_position(&self, position: &FilePosition) -> Option<PathBuf> {
+        let path = self.paths.borrow().get(&(position.dev, position.inode)).cloned();
+        path.filter(|path| std::fs::metadata(path).is_ok_and(|metadata| position.is_same_file(&metadata)))
     }
 }

@@ -30,7 +30,7 @@ pub(crate) struct MissingText {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Gap {
     /// Lower bound on the bytes lost.
-    at_least: u64,
+    min_bytes: u64,
     /// Engine time of the last record before the gap, if known.
     after: Nanos,
     /// Engine time of the first record after the gap, if known.
@@ -39,30 +39,30 @@ pub(crate) struct Gap {
 
 impl Gap {
     /// The gap between the last record read and the first of `files`.
-    pub(super) fn new(at_least: u64, read: Option<&StreamPositions>, files: &VecDeque<PendingFile>) -> Gap {
+    pub(super) fn new(min_bytes: u64, read: Option<&StreamPositions>, files: &VecDeque<PendingFile>) -> Gap {
         let before = files.front().map_or(NO_TIME, |next| first_time(&next.path));
-        Gap { at_least, after: read.map_or(NO_TIME, |streams| streams.latest), before }
+        Gap { min_bytes, after: read.map_or(NO_TIME, |streams| streams.latest), before }
     }
 
     /// Whether the available data overlaps the data already read, so that nothing is missing.
-    pub(super) fn is_none(self) -> bool {
+    pub(super) fn is_empty(self) -> bool {
         self.before != NO_TIME && self.before <= self.after
     }
 
     /// Counts and logs the gap, and sends it to the target's gap channel.
-    pub(super) fn report(self, found: &FileTarget, position: u64) {
+    pub(super) fn report(self, target: &FileTarget, position: u64) {
         READ.gaps.add(1);
-        READ.gap_bytes.add(self.at_least);
-        if let Some(gaps) = &found.gaps {
-            let (key, name, origin) = (found.key.clone(), found.name.clone(), found.origin.clone());
+        READ.gap_bytes.add(self.min_bytes);
+        if let Some(gaps) = &target.gaps {
+            let (key, name, origin) = (target.key.clone(), target.name.clone(), target.origin.clone());
             // The receiver closes only when the source stops.
             drop(gaps.send(MissingText { key, name, origin, gap: self }));
         }
         let time = |time: Nanos| (time != NO_TIME).then(|| to_rfc3339(time));
         tracing::warn!(
-            partition = %found.name,
+            partition = %target.name,
             position,
-            size_at_least = self.at_least,
+            size_at_least = self.min_bytes,
             after = time(self.after),
             before = time(self.before),
             gaps = READ.gaps.get(),
@@ -71,23 +71,23 @@ impl Gap {
     }
 
     /// Formats the size and time range as a message suffix.
-    pub(crate) fn to_words(self) -> String {
-        let size = (self.at_least > 0).then(|| format!("{} bytes at least", self.at_least));
-        let place = match (self.after, self.before) {
+    pub(crate) fn to_message_suffix(self) -> String {
+        let size = (self.min_bytes > 0).then(|| format!("{} bytes at least", self.min_bytes));
+        let range = match (self.after, self.before) {
             (NO_TIME, NO_TIME) => None,
             (after, NO_TIME) => Some(format!("after {}", to_rfc3339(after))),
             (NO_TIME, before) => Some(format!("before {}", to_rfc3339(before))),
             (after, before) => Some(format!("between {} and {}", to_rfc3339(after), to_rfc3339(before))),
         };
-        let words = Vec::from_iter(size.into_iter().chain(place)).join(", ");
+        let words = Vec::from_iter(size.into_iter().chain(range)).join(", ");
         if words.is_empty() { words } else { format!(": {words}") }
     }
 }
 
 /// Engine time of the first record in a file, or [`NO_TIME`].
 pub(super) fn first_time(path: &Path) -> Nanos {
-    let Ok(mut body) = TextFile::open(path) else { return NO_TIME };
-    let head = body.head(64 * 1024).unwrap_or_default();
+    let Ok(mut file) = TextFile::open(path) else { return NO_TIME };
+    let head = file.head(64 * 1024).unwrap_or_default();
     let length = memchr(b'\n', &head).unwrap_or(0);
     let first = read_line(sniff(&head), &head[..length], &mut TimeReader::default());
     first.map_or(NO_TIME, |(time, _)| time)

@@ -35,7 +35,7 @@ pub(crate) use file_server::{FileTarget, PathsProvider, run};
 pub(crate) use json_array::ArrayReader;
 pub(crate) use missing_text::MissingText;
 pub(crate) use run_boundaries::{RunBoundaries, RunBoundary};
-pub(crate) use text_file::text_of;
+pub(crate) use text_file::decode_stream;
 
 #[cfg(test)]
 pub(crate) mod tests;

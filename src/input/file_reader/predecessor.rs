@@ -18,18 +18,18 @@ pub(super) enum Predecessor {
 
 impl Predecessor {
     /// The files to read next, in order. The flag is `false` if an earlier one may have been removed.
-    pub(super) fn files(&self, path: &Path, names: &KnownPaths) -> (VecDeque<PendingFile>, bool) {
+    pub(super) fn files(&self, path: &Path, known_paths: &KnownPaths) -> (VecDeque<PendingFile>, bool) {
         match self {
-            Predecessor::After(place, last) => resume::after(place, *last, path, names),
-            Predecessor::At(place) => (resume::locate(place, path, names).files, true),
+            Predecessor::After(place, last) => resume::successors(place, *last, path, known_paths),
+            Predecessor::At(position) => (resume::locate(position, path, known_paths).files, true),
         }
     }
 
     /// Whether the file opened at `wanted` is still the next one. Always true for `At`, which matches by inode.
-    pub(super) fn is_still(&self, wanted: Option<&Path>, path: &Path, names: &KnownPaths) -> bool {
+    pub(super) fn is_still_next(&self, wanted: Option<&Path>, path: &Path, known_paths: &KnownPaths) -> bool {
         match self {
             Predecessor::After(..) => {
-                self.files(path, names).0.front().map(|pending| &*pending.path) == wanted
+                self.files(path, known_paths).0.front().map(|pending| &*pending.path) == wanted
             }
             Predecessor::At(_) => true,
         }

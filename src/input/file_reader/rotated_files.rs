@@ -18,25 +18,25 @@ use std::time::SystemTime;
 enum RotationAge {
     Dated(String),
     Numbered(std::cmp::Reverse<u32>),
-    Packed,
+    Compressed,
 }
 
 /// Suffixes of backup files.
-const WORDS: &[&str] = &[".old", ".bak", ".prev", ".last", ".orig", "~"];
+const BACKUP_SUFFIXES: &[&str] = &[".old", ".bak", ".prev", ".last", ".orig", "~"];
 
 /// Maximum length of a symlink chain to follow.
-const LINKS: usize = 8;
+const MAX_LINK_DEPTH: usize = 8;
 
-fn without_packing(name: &str) -> &str {
+fn strip_compression_suffix(name: &str) -> &str {
     name.strip_suffix(".gz").or_else(|| name.strip_suffix(".zst")).unwrap_or(name)
 }
 
 /// Parses a rotation suffix (`.1`, `-20250127.gz`).
 fn age(suffix: &str) -> Option<RotationAge> {
-    let packed = suffix;
-    let suffix = without_packing(suffix);
-    if suffix.is_empty() && !packed.is_empty() {
-        return Some(RotationAge::Packed);
+    let full_suffix = suffix;
+    let suffix = strip_compression_suffix(suffix);
+    if suffix.is_empty() && !full_suffix.is_empty() {
+        return Some(RotationAge::Compressed);
     }
     let inside = suffix.strip_prefix(['.', '-'])?;
     if !inside.starts_with(|c: char| c.is_ascii_digit()) {
@@ -51,31 +51,31 @@ fn age(suffix: &str) -> Option<RotationAge> {
 }
 
 /// The original path of a file with a rotation suffix.
-pub(super) fn origin_of(path: &Path) -> Option<PathBuf> {
+pub(super) fn original_path(path: &Path) -> Option<PathBuf> {
     let name = path.file_name()?.to_str()?;
     name.char_indices().skip(1).find_map(|(at, c)| {
-        let is_rotated = || age(&name[at..]).is_some_and(|age| age != RotationAge::Packed);
+        let is_rotated = || age(&name[at..]).is_some_and(|age| age != RotationAge::Compressed);
         (matches!(c, '.' | '-') && is_rotated()).then(|| path.with_file_name(&name[..at]))
     })
 }
 
 /// The path without its compression suffix, or `None` if it has none.
-pub(super) fn unpacked(path: &Path) -> Option<PathBuf> {
+pub(super) fn uncompressed_path(path: &Path) -> Option<PathBuf> {
     let name = path.file_name()?.to_str()?;
-    let plain = without_packing(name);
+    let plain = strip_compression_suffix(name);
     (plain != name && !plain.is_empty()).then(|| path.with_file_name(plain))
 }
 
 /// Selects the rotated files of `path` from `others`. Returns the dated ones, oldest first, and the numbered ones,
 /// highest first.
-pub(super) fn of(path: &Path, others: impl IntoIterator<Item = PathBuf>) -> (Vec<PathBuf>, Vec<PathBuf>) {
+pub(super) fn select(path: &Path, others: impl IntoIterator<Item = PathBuf>) -> (Vec<PathBuf>, Vec<PathBuf>) {
     let Some(base) = path.file_name().and_then(|n| n.to_str()) else { return Default::default() };
     let mut found: Vec<(RotationAge, bool, PathBuf)> = others
         .into_iter()
         .filter_map(|other| {
             let name = other.file_name()?.to_str()?;
-            let packed = name.ends_with(".gz") || name.ends_with(".zst");
-            Some((age(name.strip_prefix(base)?)?, packed, other))
+            let compressed = name.ends_with(".gz") || name.ends_with(".zst");
+            Some((age(name.strip_prefix(base)?)?, compressed, other))
         })
         .collect();
     found.sort();
@@ -87,15 +87,15 @@ pub(super) fn of(path: &Path, others: impl IntoIterator<Item = PathBuf>) -> (Vec
 }
 
 fn modified(path: &Path) -> Option<SystemTime> {
-    fs::metadata(path).and_then(|there| there.modified()).ok()
+    fs::metadata(path).and_then(|metadata| metadata.modified()).ok()
 }
 
 /// Whether the file with the highest number was written to last.
 fn counts_up(numbered: &[PathBuf]) -> bool {
-    let is_packed = |path: &PathBuf| path.extension().is_some_and(|ending| ending == "gz" || ending == "zst");
+    let is_compressed = |path: &PathBuf| path.extension().is_some_and(|ending| ending == "gz" || ending == "zst");
     if let [highest, .., lowest] = numbered
-        && is_packed(highest)
-        && !is_packed(lowest)
+        && is_compressed(highest)
+        && !is_compressed(lowest)
     {
         return false;
     }
@@ -107,38 +107,38 @@ fn counts_up(numbered: &[PathBuf]) -> bool {
 }
 
 /// A path and its chain of symlink targets: the base names of its rotated files.
-pub(super) fn names_of(path: &Path) -> Vec<PathBuf> {
+pub(super) fn link_chain(path: &Path) -> Vec<PathBuf> {
     let mut names = vec![path.to_owned()];
-    while names.len() <= LINKS
+    while names.len() <= MAX_LINK_DEPTH
         && let Some(last) = names.last()
         && let Ok(target) = fs::read_link(last)
     {
-        names.push(folder_of(last).join(target));
+        names.push(parent_dir(last).join(target));
     }
     names
 }
 
 /// The parent directory, or `.` for a bare file name.
-pub(super) fn folder_of(path: &Path) -> &Path {
-    path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
+pub(super) fn parent_dir(path: &Path) -> &Path {
+    path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 /// Lists the rotated files of `path` and of its symlink targets, oldest first. Skips unreadable directories.
-pub(super) fn beside(path: &Path) -> Vec<PathBuf> {
+pub(super) fn list(path: &Path) -> Vec<PathBuf> {
     let mut all = Vec::new();
-    for name in names_of(path) {
-        let Ok(entries) = fs::read_dir(folder_of(&name)) else { continue };
+    for name in link_chain(path) {
+        let Ok(entries) = fs::read_dir(parent_dir(&name)) else { continue };
         let others = entries.flatten().map(|entry| name.with_file_name(entry.file_name()));
-        let (mut files, mut numbered) = of(&name, others);
-        let packed = numbered.pop_if(|last| unpacked(last).as_ref() == Some(&name));
+        let (mut files, mut numbered) = select(&name, others);
+        let compressed = numbered.pop_if(|last| uncompressed_path(last).as_ref() == Some(&name));
         if counts_up(&numbered) {
             numbered.reverse();
         }
-        if let Some(packed) = packed {
-            let written = modified(&packed);
+        if let Some(compressed) = compressed {
+            let written = modified(&compressed);
             let is_later = |file: &PathBuf| written.is_some() && modified(file) > written;
             let at = numbered.iter().position(is_later).unwrap_or(numbered.len());
-            numbered.insert(at, packed);
+            numbered.insert(at, compressed);
         }
         files.append(&mut numbered);
         all.append(&mut files);
@@ -148,16 +148,16 @@ pub(super) fn beside(path: &Path) -> Vec<PathBuf> {
 
 /// Guesses a file's name before rotation by removing a number, date or backup suffix around the extension: `app.1.log`,
 /// `app-20260105.log.gz`, `app.log.old`. Independent logs have such names too, so callers must compare content.
-pub(super) fn name_before(name: &str) -> Option<String> {
-    let plain = without_packing(name);
-    if let Some(base) = WORDS.iter().find_map(|word| plain.strip_suffix(word)).filter(|base| !base.is_empty())
+pub(super) fn guess_original_name(name: &str) -> Option<String> {
+    let plain = strip_compression_suffix(name);
+    if let Some(base) = BACKUP_SUFFIXES.iter().find_map(|word| plain.strip_suffix(word)).filter(|base| !base.is_empty())
     {
         return Some(base.to_owned());
     }
     let is_added = |c: char| c.is_ascii_digit() || matches!(c, '-' | '_' | '.' | ':' | '+' | 'T' | 'Z');
     let numbered = plain.rsplit_once('.').and_then(|(stem, ending)| {
-        let mut signs = stem.char_indices().skip(1).filter(|(_, c)| matches!(c, '-' | '_' | '.'));
-        let (at, _) = signs.find(|(at, _)| at + 1 < stem.len() && stem[*at..].chars().all(is_added))?;
+        let mut separators = stem.char_indices().skip(1).filter(|(_, c)| matches!(c, '-' | '_' | '.'));
+        let (at, _) = separators.find(|(at, _)| at + 1 < stem.len() && stem[*at..].chars().all(is_added))?;
         Some(format!("{}.{ending}", &stem[..at]))
     });
     numbered.or_else(|| (plain != name).then(|| plain.to_owned()))
@@ -184,7 +184,7 @@ mod tests {
             "a.log.1.tmp",
         ];
         let (dated, numbered) =
-            of(Path::new("/x/a.log"), names.iter().map(|n| PathBuf::from(format!("/x/{n}"))));
+            select(Path::new("/x/a.log"), names.iter().map(|n| PathBuf::from(format!("/x/{n}"))));
         let got: Vec<_> =
             dated.iter().chain(&numbered).map(|p| p.file_name().unwrap().to_str().unwrap()).collect();
         assert_eq!(
@@ -203,32 +203,32 @@ mod tests {
 
     #[test]
     fn numbers_may_count_upwards() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("a.log");
-        let rotated = |number: u64| folder.path().join(format!("a.log.{number}"));
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("a.log");
+        let rotated = |number: u64| dir.path().join(format!("a.log.{number}"));
         for (number, minute) in [(1, 10), (2, 20), (10, 30)] {
             let time = std::time::UNIX_EPOCH + std::time::Duration::from_secs(60 * minute);
             fs::File::create(rotated(number)).unwrap().set_modified(time).unwrap();
         }
-        assert_eq!(beside(&path), [rotated(1), rotated(2), rotated(10)]);
+        assert_eq!(list(&path), [rotated(1), rotated(2), rotated(10)]);
         let old = std::time::UNIX_EPOCH;
         fs::File::options().write(true).open(rotated(10)).unwrap().set_modified(old).unwrap();
-        assert_eq!(beside(&path), [rotated(10), rotated(2), rotated(1)]);
+        assert_eq!(list(&path), [rotated(10), rotated(2), rotated(1)]);
     }
 
     #[test]
     fn recent_compression_does_not_change_the_order() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("a.log");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("a.log");
         let make = |name: &str| {
-            let path = folder.path().join(name);
+            let path = dir.path().join(name);
             fs::File::create(&path).unwrap();
             path
         };
-        let (plain, packed) = (make("a.log.1"), make("a.log.2.gz"));
+        let (plain, compressed) = (make("a.log.1"), make("a.log.2.gz"));
         let old = std::time::UNIX_EPOCH;
         fs::File::options().write(true).open(&plain).unwrap().set_modified(old).unwrap();
-        assert_eq!(beside(&path), [packed, plain]);
+        assert_eq!(list(&path), [compressed, plain]);
     }
 
     #[test]
@@ -241,7 +241,7 @@ mod tests {
             ("a.log.gz", None),
             ("app-12345-json.log", None),
         ] {
-            assert_eq!(origin_of(Path::new(name)), origin.map(PathBuf::from), "{name}");
+            assert_eq!(original_path(Path::new(name)), origin.map(PathBuf::from), "{name}");
         }
     }
 
@@ -261,14 +261,14 @@ mod tests {
             ("1.log", None),
             (".old", None),
         ] {
-            assert_eq!(name_before(name).as_deref(), before, "{name}");
+            assert_eq!(guess_original_name(name).as_deref(), before, "{name}");
         }
     }
 
     #[test]
     fn rotated_files_are_found_next_to_a_symlink_target() {
-        let folder = tempfile::tempdir().unwrap();
-        let (links, pod) = (folder.path().join("containers"), folder.path().join("pods"));
+        let dir = tempfile::tempdir().unwrap();
+        let (links, pod) = (dir.path().join("containers"), dir.path().join("pods"));
         fs::create_dir(&links).unwrap();
         fs::create_dir(&pod).unwrap();
         for name in ["0.log", "0.log.20260105-100000", "0.log.20260104-100000.gz"] {
@@ -276,7 +276,7 @@ mod tests {
         }
         let link = links.join("app.log");
         std::os::unix::fs::symlink("../pods/0.log", &link).unwrap();
-        let found = beside(&link);
+        let found = list(&link);
         let names: Vec<_> = found.iter().map(|path| path.file_name().unwrap().to_str().unwrap()).collect();
         assert_eq!(names, ["0.log.20260104-100000.gz", "0.log.20260105-100000"]);
     }

@@ -11,41 +11,41 @@ use memchr::memchr;
 
 use super::file_position::{FilePosition, Fingerprint};
 use super::file_server::FileTarget;
-use super::resume::standing;
+use super::resume::stable_listing;
 use super::text_file::TextFile;
 use crate::event::time::TimeReader;
 use crate::event::{NO_TIME, Nanos, SECOND};
 use crate::input::decode::{Framing, StreamPositions, read_line, sniff};
 
 /// How far records may be out of time order.
-const DISORDER: Nanos = 2 * SECOND;
+const MAX_DISORDER: Nanos = 2 * SECOND;
 
 /// Bytes read at a time.
-const PIECE: usize = 256 * 1024;
+const READ_SIZE: usize = 256 * 1024;
 
 /// The file position after the last record in `streams`. `None` if no existing uncompressed file contains it.
-pub(super) fn behind(streams: &StreamPositions, found: &FileTarget) -> Option<FilePosition> {
-    let seed = found.container_seed?;
+pub(super) fn position_after(streams: &StreamPositions, target: &FileTarget) -> Option<FilePosition> {
+    let seed = target.container_seed?;
     if streams.latest == NO_TIME {
         return None;
     }
-    for (path, _) in standing(&found.path).into_iter().rev() {
-        let Ok(mut body) = TextFile::open(&path) else { continue };
-        let Ok(head) = body.head(64 * 1024) else { continue };
+    for (path, _) in stable_listing(&target.path).into_iter().rev() {
+        let Ok(mut file) = TextFile::open(&path) else { continue };
+        let Ok(head) = file.head(64 * 1024) else { continue };
         let format = sniff(&head);
-        if body.is_packed() || !format.is_engine() {
+        if file.needs_decoding() || !format.has_engine_time() {
             continue;
         }
-        let Ok(Some(offset)) = offset_behind(&mut body, format, streams) else { continue };
-        let there = body.metadata().ok()?;
+        let Ok(Some(offset)) = offset_after(&mut file, format, streams) else { continue };
+        let metadata = file.metadata().ok()?;
         return Some(FilePosition {
-            path: found.path.clone(),
-            dev: there.dev(),
-            inode: there.ino(),
-            fingerprint: Fingerprint::of(&head),
+            path: target.path.clone(),
+            dev: metadata.dev(),
+            inode: metadata.ino(),
+            fingerprint: Fingerprint::from_head(&head),
             offset,
             before: Fingerprint::default(),
-            size: there.size(),
+            size: metadata.size(),
             seed,
             generation: 0,
             format,
@@ -61,16 +61,16 @@ pub(super) fn behind(streams: &StreamPositions, found: &FileTarget) -> Option<Fi
 }
 
 /// The offset after the last record in `streams`, if this file contains it.
-fn offset_behind(body: &mut TextFile, format: Framing, streams: &StreamPositions) -> io::Result<Option<u64>> {
+fn offset_after(file: &mut TextFile, format: Framing, streams: &StreamPositions) -> io::Result<Option<u64>> {
     // If the API reports whole seconds, re-read the last second rather than risk missing records.
-    let whole = streams.latest % SECOND == 0;
+    let whole_seconds = streams.latest % SECOND == 0;
     let mut seen = StreamPositions::default();
     let mut last = None;
     let mut clock = TimeReader::default();
-    let mut at = start(body, format, streams.latest - DISORDER)?;
+    let mut at = lower_bound(file, format, streams.latest - MAX_DISORDER)?;
     let mut bytes = Vec::new();
     loop {
-        let lines = lines_at(body, at, &mut bytes)?;
+        let lines = lines_at(file, at, &mut bytes)?;
         if lines == 0 {
             return Ok(last);
         }
@@ -79,12 +79,12 @@ fn offset_behind(body: &mut TextFile, format: Framing, streams: &StreamPositions
             let end = from + memchr(b'\n', &bytes[from..lines]).map_or(lines - from, |length| length + 1);
             let line = bytes[from..end].trim_ascii_end();
             if let Some((time, stream)) = read_line(format, line, &mut clock) {
-                if time > streams.latest + DISORDER {
+                if time > streams.latest + MAX_DISORDER {
                     return Ok(last);
                 }
-                let ordinal = seen.take(stream, time);
+                let ordinal = seen.advance(stream, time);
                 let is_last = time == streams.latest && streams.last[stream as usize] == (time, ordinal);
-                if is_last || whole && time < streams.latest {
+                if is_last || whole_seconds && time < streams.latest {
                     last = Some(at + end as u64);
                 }
             }
@@ -95,24 +95,24 @@ fn offset_behind(body: &mut TextFile, format: Framing, streams: &StreamPositions
 }
 
 /// Reads a block and returns the length of its complete lines. A full block without a newline counts as one line.
-fn lines_at(body: &mut TextFile, at: u64, bytes: &mut Vec<u8>) -> io::Result<usize> {
-    let got = body.read_at(at, PIECE, bytes)?;
+fn lines_at(file: &mut TextFile, at: u64, bytes: &mut Vec<u8>) -> io::Result<usize> {
+    let got = file.read_at(at, READ_SIZE, bytes)?;
     match memchr::memrchr(b'\n', bytes) {
         Some(newline) => Ok(newline + 1),
-        None if got == PIECE => Ok(got),
+        None if got == READ_SIZE => Ok(got),
         None => Ok(0),
     }
 }
 
 /// Binary-searches for a line start before which all records are earlier than `time`.
-fn start(body: &mut TextFile, format: Framing, time: Nanos) -> io::Result<u64> {
-    let (mut low, mut high) = (0, body.metadata()?.size());
+fn lower_bound(file: &mut TextFile, format: Framing, time: Nanos) -> io::Result<u64> {
+    let (mut low, mut high) = (0, file.metadata()?.size());
     let mut bytes = Vec::new();
-    while high - low > 4 * PIECE as u64 {
+    while high - low > 4 * READ_SIZE as u64 {
         let middle = low + (high - low) / 2;
-        body.read_at(middle, PIECE, &mut bytes)?;
+        file.read_at(middle, READ_SIZE, &mut bytes)?;
         match first_line(&bytes, format) {
-            Some((at, its)) if its < time => low = middle + at as u64,
+            Some((at, line_time)) if line_time < time => low = middle + at as u64,
             _ => high = middle,
         }
     }

@@ -32,7 +32,7 @@ use crate::telemetry::read_counters::READ;
 use closed_file::ClosedFile;
 use next_file::TruncatedFile;
 use open_file::OpenFile;
-pub(super) use renamed_file::{begin_of, origin_of};
+pub(super) use renamed_file::{handover_offset, parent_key};
 use rotation::Successor;
 
 mod closed_file;
@@ -46,34 +46,34 @@ mod rotation;
 const MISSING_GRACE: Duration = Duration::from_millis(1500);
 
 /// How long a partition outlives its file. Some programs create the new file only when they next log.
-const FORGET: Duration = Duration::from_secs(60);
+const MISSING_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Delay before retrying an unreadable file.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Number of leading bytes used to detect the framing.
-const SNIFF: usize = 64 * 1024;
+const SNIFF_BYTES: usize = 64 * 1024;
 
 /// The reader of one partition.
 pub(super) struct Tail {
-    pub(super) found: FileTarget,
+    pub(super) target: FileTarget,
     /// Index of the source's paths.
-    names: Rc<KnownPaths>,
+    known_paths: Rc<KnownPaths>,
     /// Files to be read, oldest first.
     files: VecDeque<PendingFile>,
     open: Option<OpenFile>,
-    outlet: Option<PartitionSender>,
+    sender: Option<PartitionSender>,
     /// Present only until the sender is opened.
     saved: Option<PartitionOpening>,
     format: Option<Framing>,
     /// The seed and generation of the last file.
-    last: (u128, u32),
-    room: Option<BufferPermit>,
-    wanted: usize,
-    place: Option<FilePosition>,
-    quiet: IdleTimer,
+    last_seed: (u128, u32),
+    permit: Option<BufferPermit>,
+    wanted_bytes: usize,
+    position: Option<FilePosition>,
+    idle_timer: IdleTimer,
     /// Data was read since the last EOF.
-    fresh: bool,
+    read_since_eof: bool,
     /// EOF was reached once, so further data is live.
     caught_up: bool,
     /// Reference point for finding the next file, if there is one.
@@ -81,11 +81,11 @@ pub(super) struct Tail {
     missing_since: Option<Instant>,
     replaced_since: Option<Instant>,
     /// The end-of-run marker was sent for a missing file, and no file has appeared since.
-    said_gone: bool,
+    removal_reported: bool,
     /// A read error has been logged.
     warned: bool,
     /// Earliest time to retry an unreadable file.
-    retry: Option<Instant>,
+    retry_at: Option<Instant>,
     /// At least one file was opened.
     opened: bool,
     /// The file after the open one, as first observed.
@@ -93,17 +93,17 @@ pub(super) struct Tail {
     /// The position before a truncation, in case the content is copied back.
     overwritten: Option<TruncatedFile>,
     /// Set while the file is at EOF and closed until it changes.
-    resting: Option<ClosedFile>,
+    closed: Option<ClosedFile>,
     /// Number of run boundaries queued before the current read.
-    turns: usize,
+    pending_boundaries: usize,
     /// This tail reads a renamed file alongside its successor.
-    is_late: bool,
+    is_renamed: bool,
     /// The file that was open last.
     file: Option<FileId>,
     /// The source's patterns match the renamed file, so it is followed for as long as it exists.
-    stays: bool,
+    pinned: bool,
     /// A new tail for the previous file, which may still receive writes. The file server takes it over.
-    pub(super) left: Option<Box<Tail>>,
+    pub(super) renamed_tail: Option<Box<Tail>>,
     ended: bool,
 }
 
@@ -116,87 +116,87 @@ struct PartitionOpening {
 }
 
 impl Tail {
-    fn empty(found: FileTarget, cx: &TailContext<'_>) -> Tail {
+    fn empty(target: FileTarget, cx: &TailContext<'_>) -> Tail {
         Tail {
-            names: cx.names.clone(),
+            known_paths: cx.known_paths.clone(),
             files: VecDeque::new(),
             open: None,
-            outlet: None,
+            sender: None,
             saved: Some(PartitionOpening::default()),
             format: None,
-            last: (0, 0),
-            room: None,
-            wanted: 0,
-            place: None,
-            quiet: IdleTimer::new(cx.live),
-            fresh: false,
+            last_seed: (0, 0),
+            permit: None,
+            wanted_bytes: 0,
+            position: None,
+            idle_timer: IdleTimer::new(cx.live),
+            read_since_eof: false,
             // A container may have started long before its log is discovered.
-            caught_up: cx.emit.is_ready() && found.container_seed.is_none(),
+            caught_up: cx.sender.is_ready() && target.container_seed.is_none(),
             previous: None,
             missing_since: None,
             replaced_since: None,
-            said_gone: false,
+            removal_reported: false,
             warned: false,
-            retry: None,
+            retry_at: None,
             opened: false,
             successor: None,
             overwritten: None,
-            resting: None,
-            turns: 0,
-            is_late: false,
+            closed: None,
+            pending_boundaries: 0,
+            is_renamed: false,
             file: None,
-            stays: false,
-            left: None,
+            pinned: false,
+            renamed_tail: None,
             ended: false,
-            found,
+            target,
         }
     }
 
     /// Creates a tail, resuming from the saved position if there is one.
-    pub(super) fn new(found: FileTarget, cx: &TailContext<'_>, from_now: bool) -> Tail {
-        let saved = cx.emit.resume(&found.key);
-        let mut tail = Tail::empty(found, cx);
+    pub(super) fn new(target: FileTarget, cx: &TailContext<'_>, from_now: bool) -> Tail {
+        let saved = cx.sender.resume(&target.key);
+        let mut tail = Tail::empty(target, cx);
         let Some(mut saved) = saved else {
-            tail.files = resume::afresh(&tail.found, from_now);
+            tail.files = resume::initial_files(&tail.target, from_now);
             return tail;
         };
-        tail.take_over(&mut saved);
-        let above = saved.branches.values().map(|branch| branch.seq).max().unwrap_or(0).max(saved.seq);
-        let Ok(place) = serde_json::from_value::<FilePosition>(saved.position.clone()) else {
+        tail.convert_api_position(&mut saved);
+        let max_seq = saved.branches.values().map(|branch| branch.seq).max().unwrap_or(0).max(saved.seq);
+        let Ok(position) = serde_json::from_value::<FilePosition>(saved.position.clone()) else {
             // No usable position was saved, so read from the start and number the records above all saved ones. The
             // exception is a checkpoint that holds only flush records after the start.
-            tail.files = resume::afresh(&tail.found, false);
+            tail.files = resume::initial_files(&tail.target, false);
             let beginning = saved.is_beginning();
-            let seq = if beginning { 0 } else { above };
+            let seq = if beginning { 0 } else { max_seq };
             tail.saved = Some(PartitionOpening { saved: beginning.then_some(saved), seq, gap: false });
             return tail;
         };
         // The framing of an empty file is unknown.
-        tail.format = Some(place.format).filter(|_| !place.fingerprint.is_empty() || place.offset > 0);
-        tail.last = (place.seed, place.generation);
-        let found = resume::locate(&place, &tail.found.path, &cx.names);
-        tail.files = found.files;
+        tail.format = Some(position.format).filter(|_| !position.fingerprint.is_empty() || position.offset > 0);
+        tail.last_seed = (position.seed, position.generation);
+        let located = resume::locate(&position, &tail.target.path, &cx.known_paths);
+        tail.files = located.files;
         // A fully read and removed file is not a gap, even if another partition's file was moved to its path.
         let is_free =
-            || FileId::at(&tail.found.path).is_none_or(|id| cx.owners.is_taken(id, &tail.found.key));
-        let is_removed = !tail.found.tracked
-            && found.gone.is_some_and(|unread| cx.is_packed_elsewhere(&place) || unread == 0 && is_free());
-        let gap = found.gone.is_some() && !is_removed;
-        match found.gone {
+            || FileId::from_path(&tail.target.path).is_none_or(|id| cx.owners.is_taken(id, &tail.target.key));
+        let is_removed = !tail.target.tracks_streams
+            && located.lost_bytes.is_some_and(|unread| cx.resume_in_compressed_copy(&position) || unread == 0 && is_free());
+        let gap = located.lost_bytes.is_some() && !is_removed;
+        match located.lost_bytes {
             Some(_) if is_removed => {}
             Some(seen) => {
                 // Newer rotated files imply that this one was rotated too, and so was full.
-                let full = tail.found.rotates_at.filter(|_| tail.files.len() > 1).unwrap_or(0);
-                let at_least = seen.max(full.saturating_sub(place.offset));
-                Gap::new(at_least, place.streams.as_ref(), &tail.files).report(&tail.found, place.offset);
+                let full = tail.target.rotates_at.filter(|_| tail.files.len() > 1).unwrap_or(0);
+                let min_bytes = seen.max(full.saturating_sub(position.offset));
+                Gap::new(min_bytes, position.streams.as_ref(), &tail.files).report(&tail.target, position.offset);
             }
-            None => tail.previous = Some(Predecessor::At(place.clone())),
+            None => tail.previous = Some(Predecessor::At(position.clone())),
         }
         // Keep the saved state after a gap too: its buffered records must still be flushed.
-        let goes_on = found.exact || found.gone.is_some();
-        let seq = if goes_on { saved.seq } else { above };
-        tail.saved = Some(PartitionOpening { saved: goes_on.then_some(saved), seq, gap });
-        tail.place = Some(place);
+        let resumes = located.exact || located.lost_bytes.is_some();
+        let seq = if resumes { saved.seq } else { max_seq };
+        tail.saved = Some(PartitionOpening { saved: resumes.then_some(saved), seq, gap });
+        tail.position = Some(position);
         tail
     }
 
@@ -205,29 +205,29 @@ impl Tail {
         while self.open.is_none() && self.open_next(cx) {
             // Skip leading empty files, which do not reveal the framing.
             let empty =
-                |open: &OpenFile| open.place.offset == 0 && open.body.available(0).is_ok_and(|n| n == 0);
+                |open: &OpenFile| open.position.offset == 0 && open.file.available(0).is_ok_and(|n| n == 0);
             if !self.files.is_empty() && self.open.as_ref().is_some_and(empty) {
                 self.open = None;
             }
         }
-        if self.place.is_some() || self.open.as_mut().is_some_and(|open| open.has_line(cx).unwrap_or(false)) {
-            self.tell_format();
+        if self.position.is_some() || self.open.as_mut().is_some_and(|open| open.has_line(cx).unwrap_or(false)) {
+            self.detect_framing();
             if self.identify(cx).is_ok() {
-                self.ensure_outlet(cx);
+                self.ensure_sender(cx);
             }
         }
     }
 
     /// Closes the file to free its descriptor. A later step reopens it.
     pub(super) fn park(&mut self) {
-        let Some(OpenFile { place, path, id, .. }) = self.open.take() else { return };
+        let Some(OpenFile { position: place, path, id, .. }) = self.open.take() else { return };
         READ.files.sub(1);
-        self.files.push_front(PendingFile { path, start: StartAt::Place(Box::new(place)), id: Some(id) });
+        self.files.push_front(PendingFile { path, start: StartAt::Position(Box::new(place)), id: Some(id) });
     }
 
     /// Whether the partition is open and has not ended.
     pub(super) fn is_open(&self) -> bool {
-        self.outlet.is_some() && !self.ended
+        self.sender.is_some() && !self.ended
     }
 
     /// Reads one batch.
@@ -235,179 +235,179 @@ impl Tail {
         if self.ended {
             return ReadStep::Ended;
         }
-        if self.is_late && !self.stays && self.is_back() {
-            self.stay(cx);
+        if self.is_renamed && !self.pinned && self.is_at_original_path() {
+            self.pin(cx);
         }
-        if self.rests() {
-            self.say_turns(cx);
+        if self.stays_closed() {
+            self.send_run_boundaries(cx);
             return ReadStep::Idle;
         }
         if self.open.is_none() {
             return match self.open_next(cx) {
                 true => ReadStep::Progress,
-                false if self.is_late => self.end(cx),
-                false => self.without_file(cx),
+                false if self.is_renamed => self.end(cx),
+                false => self.handle_no_file(cx),
             };
         }
         match self.read(cx) {
             Ok(step) => step,
             Err(cause) => {
                 let open = self.open.take();
-                let path = open.map_or_else(|| self.found.path.clone(), |open| open.path);
-                self.failed(&path, &cause);
+                let path = open.map_or_else(|| self.target.path.clone(), |open| open.path);
+                self.report_error(&path, &cause);
                 ReadStep::Progress
             }
         }
     }
 
     /// Waits up to `timeout` for the buffer permit that the last step could not get.
-    pub(super) fn reserve(&mut self, handle: &Handle, patience: Duration) {
-        let Some(outlet) = &self.outlet else { return };
-        self.room = handle.block_on(async {
-            outlet.wait_to_coalesce(self.wanted).await;
-            tokio::time::timeout(patience, outlet.room(self.wanted)).await.ok()
+    pub(super) fn reserve(&mut self, handle: &Handle, timeout: Duration) {
+        let Some(sender) = &self.sender else { return };
+        self.permit = handle.block_on(async {
+            sender.wait_to_coalesce(self.wanted_bytes).await;
+            tokio::time::timeout(timeout, sender.acquire(self.wanted_bytes)).await.ok()
         });
     }
 
     /// Whether an idle marker is due.
     pub(super) fn is_due(&self, now: Instant) -> bool {
-        self.quiet.due().is_some_and(|due| now >= due)
+        self.idle_timer.due().is_some_and(|due| now >= due)
     }
 
     /// Sends an idle marker if one is due, and returns the next deadline.
     pub(super) fn tick(&mut self, _cx: &TailContext<'_>, now: Instant) -> Option<Instant> {
-        let due = self.quiet.due()?;
+        let due = self.idle_timer.due()?;
         if now < due {
             return Some(due);
         }
-        let (Some(outlet), Some(place)) = (&mut self.outlet, &self.place) else {
-            self.quiet.stop();
+        let (Some(sender), Some(position)) = (&mut self.sender, &self.position) else {
+            self.idle_timer.stop();
             return None;
         };
-        if let Some(end) = self.quiet.say(now) {
-            outlet.send_marker(unix_now(), place.to_json(), end);
+        if let Some(end) = self.idle_timer.poll(now) {
+            sender.send_marker(unix_now(), position.to_json(), end);
         }
-        self.quiet.due()
+        self.idle_timer.due()
     }
 
     fn read(&mut self, cx: &TailContext<'_>) -> io::Result<ReadStep> {
         // Boundaries queued later may refer to data that this read does not see.
-        self.turns = self.found.lives.as_ref().map_or(0, |lives| lives.count());
+        self.pending_boundaries = self.target.runs.as_ref().map_or(0, |lives| lives.count());
         if !self.skip_rest()? {
-            return self.at_end(cx);
+            return self.handle_eof(cx);
         }
         if self.waits_for_copy(cx)? {
             return Ok(ReadStep::Idle);
         }
         let Some(open) = &mut self.open else { return Ok(ReadStep::Progress) };
-        let mut available = open.body.available(open.place.offset)?;
-        if let Some(until) = open.place.until {
-            available = available.min(until.saturating_sub(open.place.offset));
+        let mut available = open.file.available(open.position.offset)?;
+        if let Some(until) = open.position.until {
+            available = available.min(until.saturating_sub(open.position.offset));
         }
-        let is_new = available > open.half as u64 || open.may_be_written()?;
-        if !(is_new || open.last && available > 0) {
-            return self.at_end(cx);
+        let is_new = available > open.partial_len as u64 || open.may_be_written()?;
+        if !(is_new || open.is_final && available > 0) {
+            return self.handle_eof(cx);
         }
-        if self.outlet.is_none() && !open.has_line(cx)? {
-            open.half = usize::try_from(available).unwrap_or(usize::MAX);
+        if self.sender.is_none() && !open.has_line(cx)? {
+            open.partial_len = usize::try_from(available).unwrap_or(usize::MAX);
             open.unwritten =
-                Some(open.place.offset).filter(|_| open.body.head(SNIFF).is_ok_and(|h| h.ends_with(&[0])));
-            return self.at_end(cx);
+                Some(open.position.offset).filter(|_| open.file.head(SNIFF_BYTES).is_ok_and(|h| h.ends_with(&[0])));
+            return self.handle_eof(cx);
         }
-        let known_size = open.place.size;
-        if !open.body.is_packed() {
-            open.place.size = open.place.offset + available;
+        let known_size = open.position.size;
+        if !open.file.needs_decoding() {
+            open.position.size = open.position.offset + available;
         }
-        self.tell_format();
+        self.detect_framing();
         self.identify(cx)?;
-        self.ensure_outlet(cx);
-        let (Some(outlet), Some(open)) = (&mut self.outlet, &mut self.open) else {
+        self.ensure_sender(cx);
+        let (Some(sender), Some(open)) = (&mut self.sender, &mut self.open) else {
             return Ok(ReadStep::Idle);
         };
-        let want = outlet.batch_size().max(open.want).min(usize::try_from(available).unwrap_or(usize::MAX));
-        let room = self.room.take().or_else(|| outlet.try_room(want));
-        let Some(mut room) = room else {
-            self.wanted = want;
+        let want = sender.batch_size().max(open.min_read).min(usize::try_from(available).unwrap_or(usize::MAX));
+        let permit = self.permit.take().or_else(|| sender.try_acquire(want));
+        let Some(mut permit) = permit else {
+            self.wanted_bytes = want;
             return Ok(ReadStep::Blocked);
         };
-        let (offset, bytes) = (open.place.offset, &mut room.memory);
-        let got = open.body.read_at(offset, want, bytes)?;
+        let (offset, bytes) = (open.position.offset, &mut permit.buffer);
+        let got = open.file.read_at(offset, want, bytes)?;
         // Check after reading: the data is valid only if the file has not been rewritten by then.
-        if !open.is_same(unix_now())? {
+        if !open.is_intact(unix_now())? {
             // The new size belongs to the new content and must not count towards a gap.
-            open.place.size = known_size;
-            return Ok(self.truncated(cx));
+            open.position.size = known_size;
+            return Ok(self.handle_truncation(cx));
         }
         let zeros = unwritten_zeros::leading(bytes);
         if zeros > 0 && (zeros == got || unwritten_zeros::is_unwritten(offset, zeros)) {
-            return if open.skip_zeros(zeros, bytes)? { Ok(ReadStep::Progress) } else { self.at_end(cx) };
+            return if open.skip_zeros(zeros, bytes)? { Ok(ReadStep::Progress) } else { self.handle_eof(cx) };
         }
-        let text = unwritten_zeros::first_long(bytes).unwrap_or(got);
-        if text < got && !open.body.is_packed() {
-            open.place.size = offset + text as u64;
+        let text = unwritten_zeros::first_long_run(bytes).unwrap_or(got);
+        if text < got && !open.file.needs_decoding() {
+            open.position.size = offset + text as u64;
         }
         let line_end = memrchr(b'\n', &bytes[..text]).map(|at| at + 1);
         let used = match line_end {
             Some(used) => used,
             // The line exceeds the limit: emit its start and skip the rest.
-            None if text > cx.longest => {
-                open.place.skipping = true;
-                cx.longest + 1
+            None if text > cx.max_len => {
+                open.position.skipping = true;
+                cx.max_len + 1
             }
             None if text < got || got < want || available == got as u64 => {
                 // If text follows the zeros, this line will never be completed.
-                let is_whole = open.last || text < got && open.is_text_behind(offset + text as u64)?;
+                let is_whole = open.is_final || text < got && open.has_text_after(offset + text as u64)?;
                 if !is_whole || got == 0 {
                     open.unwritten = Some(offset + text as u64).filter(|_| bytes.ends_with(&[0]));
-                    open.body.give_back(offset, bytes);
+                    open.file.unread(offset, bytes);
                     let half = if text < got { available } else { got as u64 };
-                    open.half = usize::try_from(half).unwrap_or(usize::MAX);
-                    return self.at_end(cx);
+                    open.partial_len = usize::try_from(half).unwrap_or(usize::MAX);
+                    return self.handle_eof(cx);
                 }
                 unwritten_zeros::without_trailing(&bytes[..text])
             }
             None => {
-                open.body.give_back(offset, bytes);
-                open.want = want.saturating_mul(4).min(cx.longest + 1).max(want + 1);
+                open.file.unread(offset, bytes);
+                open.min_read = want.saturating_mul(4).min(cx.max_len + 1).max(want + 1);
                 return Ok(ReadStep::Progress);
             }
         };
-        let format = open.place.format;
-        let (used, ends) = self.up_to_an_end(cx, format, &room.memory[..used]);
+        let format = open.position.format;
+        let (used, ends) = self.split_at_run_end(cx, format, &permit.buffer[..used]);
         let Some(open) = &mut self.open else { return Ok(ReadStep::Progress) };
-        open.body.give_back(offset + used as u64, &room.memory[used..]);
-        room.memory.truncate(used);
-        open.place.offset += used as u64;
+        open.file.unread(offset + used as u64, &permit.buffer[used..]);
+        permit.buffer.truncate(used);
+        open.position.offset += used as u64;
         if used > 0 {
-            open.place.before = Fingerprint::of_end(&room.memory);
+            open.position.before = Fingerprint::from_tail(&permit.buffer);
         }
-        (open.half, open.want) = (0, 0);
-        let step = self.send(cx, room, offset);
+        (open.partial_len, open.min_read) = (0, 0);
+        let step = self.send(cx, permit, offset);
         self.note_successor(cx);
         if ends {
-            self.say_end(cx, false);
+            self.send_run_end(cx, false);
         }
         Ok(step)
     }
 
-    fn send(&mut self, _cx: &TailContext<'_>, room: BufferPermit, offset: u64) -> ReadStep {
-        let (Some(outlet), Some(open)) = (&mut self.outlet, &mut self.open) else { return ReadStep::Idle };
-        (open.place.at, open.place.ended) = (unix_now(), false);
-        if let Some(streams) = &mut open.place.streams {
-            streams.take_lines(open.place.format, &room.memory);
-            FOLLOW.read(&outlet.partition().name);
+    fn send(&mut self, _cx: &TailContext<'_>, permit: BufferPermit, offset: u64) -> ReadStep {
+        let (Some(sender), Some(open)) = (&mut self.sender, &mut self.open) else { return ReadStep::Idle };
+        (open.position.at, open.position.ended) = (unix_now(), false);
+        if let Some(streams) = &mut open.position.streams {
+            streams.advance_lines(open.position.format, &permit.buffer);
+            FOLLOW.record_read(&sender.partition().name);
         }
         failpoint::point("source-before-deliver");
         // Arrival time: no later than the modification time, if known.
-        let written = open.untouched.map_or_else(|| open.body.modified(), |[written, _]| written);
-        let came = Some(written).filter(|at| *at > 0).unwrap_or(open.place.at).min(open.place.at);
-        let place = open.place.clone();
-        self.place = Some(place.clone());
-        if !outlet.send(room, open.place.seed, offset, came, Position::new(move || place.to_json()), None) {
+        let written = open.verified_times.map_or_else(|| open.file.modified(), |[written, _]| written);
+        let arrived_at = Some(written).filter(|at| *at > 0).unwrap_or(open.position.at).min(open.position.at);
+        let position = open.position.clone();
+        self.position = Some(position.clone());
+        if !sender.send(permit, open.position.seed, offset, arrived_at, Position::new(move || position.to_json()), None) {
             return ReadStep::Closed;
         }
-        self.quiet.heard();
-        self.fresh = true;
+        self.idle_timer.reset();
+        self.read_since_eof = true;
         self.replaced_since = None;
         self.warned = false;
         ReadStep::Progress
@@ -417,90 +417,90 @@ impl Tail {
     fn skip_rest(&mut self) -> io::Result<bool> {
         let Some(open) = &mut self.open else { return Ok(true) };
         let mut scratch = Vec::new();
-        while open.place.skipping {
+        while open.position.skipping {
             scratch.clear();
-            let offset = open.place.offset;
-            let got = open.body.read_at(offset, 64 * 1024, &mut scratch)?;
+            let offset = open.position.offset;
+            let got = open.file.read_at(offset, 64 * 1024, &mut scratch)?;
             let used = memchr(b'\n', &scratch).map_or(got, |at| at + 1);
-            open.body.give_back(offset + used as u64, &scratch[used..]);
-            open.place.offset += used as u64;
-            open.place.before = Fingerprint::default();
+            open.file.unread(offset + used as u64, &scratch[used..]);
+            open.position.offset += used as u64;
+            open.position.before = Fingerprint::default();
             READ.skipped.add(used as u64);
             if got == 0 {
                 return Ok(false);
             }
-            open.place.skipping = scratch[used - 1] != b'\n';
+            open.position.skipping = scratch[used - 1] != b'\n';
         }
         Ok(true)
     }
 
     /// Handles EOF: checks for rotation, truncation and removal.
-    fn at_end(&mut self, cx: &TailContext<'_>) -> io::Result<ReadStep> {
-        self.say_turns(cx);
-        if self.is_late {
-            return self.late_at_end(cx);
+    fn handle_eof(&mut self, cx: &TailContext<'_>) -> io::Result<ReadStep> {
+        self.send_run_boundaries(cx);
+        if self.is_renamed {
+            return self.handle_renamed_eof(cx);
         }
         let Some(open) = &mut self.open else { return Ok(ReadStep::Progress) };
-        if open.last {
+        if open.is_final {
             // The following files may have been renamed while this one was read.
             self.previous = (!cx.once && !self.files.is_empty())
-                .then(|| Predecessor::After(open.place.clone(), open.body.modified()));
+                .then(|| Predecessor::After(open.position.clone(), open.file.modified()));
             if let Some(open) = self.open.take() {
-                self.leave(cx, open);
+                self.finish_file(cx, open);
             }
             failpoint::point("source-drained");
             return Ok(ReadStep::Progress);
         }
-        if cx.once || open.body.is_packed() || !self.files.is_empty() || open.place.until.is_some() {
-            open.last = true;
+        if cx.once || open.file.needs_decoding() || !self.files.is_empty() || open.position.until.is_some() {
+            open.is_final = true;
             return Ok(ReadStep::Progress);
         }
-        if !open.is_same(unix_now())? {
-            return Ok(self.truncated(cx));
+        if !open.is_intact(unix_now())? {
+            return Ok(self.handle_truncation(cx));
         }
         let now = Instant::now();
-        if std::mem::take(&mut self.fresh)
-            && unix_now() - open.body.modified() >= idle_timer::FIRST.as_nanos() as i64
+        if std::mem::take(&mut self.read_since_eof)
+            && unix_now() - open.file.modified() >= idle_timer::INITIAL_DELAY.as_nanos() as i64
         {
             // The last write is old, so the idle timeout has already elapsed.
-            self.quiet.hurry(Duration::ZERO);
+            self.idle_timer.reschedule(Duration::ZERO);
         }
-        match fs::metadata(&self.found.path) {
-            Ok(there) if FileId::of(&there) == open.id => {
+        match fs::metadata(&self.target.path) {
+            Ok(metadata) if FileId::from_metadata(&metadata) == open.id => {
                 (self.missing_since, self.replaced_since) = (None, None);
             }
             // Another partition owns the file at the path, so keep reading the open one.
-            Ok(there) if cx.owners.is_taken(FileId::of(&there), &self.found.key) => {
+            Ok(metadata) if cx.owners.is_taken(FileId::from_metadata(&metadata), &self.target.key) => {
                 (self.missing_since, self.replaced_since) = (None, None);
-                if open.body.metadata()?.nlink() == 0 {
-                    open.last = true;
+                if open.file.metadata()?.nlink() == 0 {
+                    open.is_final = true;
                     return Ok(ReadStep::Progress);
                 }
             }
-            Ok(there) => {
+            Ok(metadata) => {
                 self.missing_since = None;
-                if self.is_replaced(&there, now) {
+                if self.check_replaced(&metadata, now) {
                     return Ok(ReadStep::Progress);
                 }
             }
             Err(e) if e.kind() == io::ErrorKind::NotFound => {
                 if now - *self.missing_since.get_or_insert(now) >= MISSING_GRACE {
-                    open.last = true;
+                    open.is_final = true;
                     return Ok(ReadStep::Progress);
                 }
             }
             Err(_) => {}
         }
         if !std::mem::replace(&mut self.caught_up, true)
-            && let (Some(outlet), Some(place)) = (&mut self.outlet, &self.place)
+            && let (Some(sender), Some(position)) = (&mut self.sender, &self.position)
         {
-            outlet.catch_up(unix_now(), place.to_json());
+            sender.catch_up(unix_now(), position.to_json());
         }
         Ok(ReadStep::Idle)
     }
 
     /// Whether this tail reads a renamed file alongside its successor.
-    pub(super) fn is_late(&self) -> bool {
-        self.is_late
+    pub(super) fn is_renamed(&self) -> bool {
+        self.is_renamed
     }
 }

@@ -18,9 +18,9 @@ use crate::input::sender::PartitionObserver;
 use crate::input::{DynDecoder, RunMode, Source, SourceBatch, SourceError, SourceSender};
 use crate::sources::KINDS;
 
-struct Watching(Arc<Mutex<Seen>>);
+struct RecordingObserver(Arc<Mutex<Observed>>);
 
-impl PartitionObserver for Watching {
+impl PartitionObserver for RecordingObserver {
     fn opened(&self, _: usize, key: &str, start: &serde_json::Value) {
         if !start.is_null() {
             let begun = SavedPartition { position: start.clone(), ..SavedPartition::default() };
@@ -37,7 +37,7 @@ impl PartitionObserver for Watching {
 
 /// A received record.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Arrived {
+pub(crate) struct ReceivedRecord {
     pub(crate) partition: String,
     pub(crate) deployment: Option<String>,
     pub(crate) text: String,
@@ -48,8 +48,8 @@ pub(crate) struct Arrived {
 
 /// Everything a run has delivered so far.
 #[derive(Default)]
-pub(crate) struct Seen {
-    pub(crate) records: Vec<Arrived>,
+pub(crate) struct Observed {
+    pub(crate) records: Vec<ReceivedRecord>,
     /// State of each partition after its latest batch.
     pub(crate) saved: HashMap<String, SavedPartition>,
     pub(crate) ends: Vec<(String, FlushReason, Instant)>,
@@ -63,14 +63,14 @@ pub(crate) struct Seen {
     /// Seq of the last backlog record of each partition that caught up.
     pub(crate) backlogs: Vec<u64>,
     /// Saved state at the start of the run.
-    pub(crate) began: HashMap<String, SavedPartition>,
+    pub(crate) initial: HashMap<String, SavedPartition>,
     /// A snapshot of `saved` after each batch.
     pub(crate) history: Vec<HashMap<String, SavedPartition>>,
 }
 
 /// A running source.
 pub(crate) struct Running {
-    pub(crate) seen: Arc<Mutex<Seen>>,
+    pub(crate) seen: Arc<Mutex<Observed>>,
     stop: watch::Sender<bool>,
     ended: std::thread::JoinHandle<Result<(), SourceError>>,
     consumer: std::thread::JoinHandle<()>,
@@ -93,35 +93,35 @@ fn node(value: &serde_json::Value) -> Node {
 
 pub(crate) fn build(
     kind: &str,
-    folder: &Path,
+    dir: &Path,
     settings: serde_json::Value,
 ) -> Result<Box<dyn Source>, Diags> {
     let node = node(&settings);
     let mut diags = Diags::default();
     let kind = KINDS.iter().find(|k| k.name == kind).unwrap();
-    (kind.build)(&Settings { node: &node, folder }, &mut diags).ok_or(diags)
+    (kind.build)(&Settings { node: &node, dir }, &mut diags).ok_or(diags)
 }
 
-fn consume(deliveries: Receiver<SourceBatch>, seen: &Mutex<Seen>) {
+fn consume(deliveries: Receiver<SourceBatch>, seen: &Mutex<Observed>) {
     type Reading = (Arc<dyn DynDecoder>, Box<dyn DynStageState>, u64);
     let mut open: HashMap<usize, Reading> = HashMap::new();
     for delivery in deliveries {
         let mut seen = seen.lock().unwrap();
         if let Some(opened) = delivery.opened {
             seen.opened += 1;
-            let memory = match opened.saved.as_ref().and_then(|s| s.memory.first()) {
+            let state = match opened.saved.as_ref().and_then(|s| s.memory.first()) {
                 Some((_, saved)) => opened.decoder.restore(saved).unwrap(),
                 None => opened.decoder.start(),
             };
-            open.insert(delivery.number, (opened.decoder, memory, opened.seq));
+            open.insert(delivery.number, (opened.decoder, state, opened.seq));
         }
         let key = delivery.partition.key.clone();
-        if delivery.gone {
+        if delivery.closed {
             seen.gone.push(key);
             open.remove(&delivery.number);
             continue;
         }
-        let (decoder, memory, seq) = open.get_mut(&delivery.number).unwrap();
+        let (decoder, state, seq) = open.get_mut(&delivery.number).unwrap();
         seen.skips += usize::from(delivery.gap);
         seen.backlogs.extend(delivery.caught_up.then_some(*seq));
         seen.largest = seen.largest.max(delivery.buffer.bytes.len());
@@ -129,28 +129,28 @@ fn consume(deliveries: Receiver<SourceBatch>, seen: &Mutex<Seen>) {
         batch.seeds[0] = delivery.seed;
         batch.offset = delivery.offset;
         if !batch.text.buf().is_empty() {
-            *seq = decoder.decode(memory.as_mut(), &mut batch, *seq);
+            *seq = decoder.decode(state.as_mut(), &mut batch, *seq);
         }
         if let Some(end) = delivery.end {
-            decoder.release(memory.as_mut(), &mut batch, delivery.read_at, end);
+            decoder.flush(state.as_mut(), &mut batch, delivery.read_at, end);
             seen.ends.push((key.clone(), end, Instant::now()));
         }
         let mut scratch = Vec::new();
         for row in &batch.rows {
             let text = batch.text.plain(row.message, &mut scratch);
-            seen.records.push(Arrived {
+            seen.records.push(ReceivedRecord {
                 partition: delivery.partition.name.clone(),
                 deployment: batch.origin(row).origin.deployment.clone(),
                 text: String::from_utf8_lossy(text).into_owned(),
                 seq: row.key.seq,
-                id: EventId::of(&batch, row),
-                cut: row.flags.has(crate::event::RowFlags::CUT),
+                id: EventId::from_row(&batch, row),
+                cut: row.flags.has(crate::event::RowFlags::TRUNCATED),
             });
         }
         let saved = SavedPartition {
             position: serde_json::from_str(&delivery.position.to_json().to_string()).unwrap(),
             seq: *seq,
-            memory: vec![("decoder".to_owned(), memory.save())],
+            memory: vec![("decoder".to_owned(), state.save())],
             ..SavedPartition::default()
         };
         seen.saved.insert(key, saved);
@@ -177,9 +177,9 @@ pub(crate) fn start_with(
     budget: usize,
 ) -> Running {
     let (stop, shutdown) = watch::channel(false);
-    let seen = Arc::new(Mutex::new(Seen { began: saved.clone(), ..Seen::default() }));
+    let seen = Arc::new(Mutex::new(Observed { initial: saved.clone(), ..Observed::default() }));
     let (sender, receiver) = channel();
-    let (shared, watching) = (seen.clone(), Watching(seen.clone()));
+    let (shared, watching) = (seen.clone(), RecordingObserver(seen.clone()));
     let consumer = std::thread::spawn(move || consume(receiver, &shared));
     let ended = std::thread::spawn(move || {
         let runtime =
@@ -195,7 +195,7 @@ pub(crate) fn run_with(
     read: impl FnOnce(SourceSender, crate::input::Shutdown, tokio::runtime::Handle) -> Result<(), SourceError>
     + Send
     + 'static,
-) -> Seen {
+) -> Observed {
     struct Blocking<F>(F);
     impl<F> Source for Blocking<F>
     where
@@ -211,13 +211,13 @@ pub(crate) fn run_with(
         }
         fn run(
             self: Box<Self>,
-            emit: SourceSender,
+            sender: SourceSender,
             _: RunMode,
             shutdown: crate::input::Shutdown,
         ) -> crate::event::BoxFuture<'static, Result<(), SourceError>> {
             Box::pin(async move {
                 let handle = tokio::runtime::Handle::current();
-                tokio::task::spawn_blocking(move || (self.0)(emit, shutdown, handle)).await.unwrap()
+                tokio::task::spawn_blocking(move || (self.0)(sender, shutdown, handle)).await.unwrap()
             })
         }
     }
@@ -228,7 +228,7 @@ pub(crate) fn run_with(
 
 impl Running {
     /// Waits until a condition holds; fails after ten seconds.
-    pub(crate) fn wait(&self, what: &str, condition: impl Fn(&Seen) -> bool) {
+    pub(crate) fn wait(&self, what: &str, condition: impl Fn(&Observed) -> bool) {
         let start = Instant::now();
         while !condition(&self.seen.lock().unwrap()) {
             let texts = || self.texts();
@@ -246,20 +246,20 @@ impl Running {
         assert_eq!(self.texts(), texts);
     }
 
-    pub(crate) fn stop(self) -> Seen {
+    pub(crate) fn stop(self) -> Observed {
         self.stop.send(true).unwrap();
         self.join().0
     }
 
-    pub(crate) fn join(self) -> (Seen, Result<(), SourceError>) {
+    pub(crate) fn join(self) -> (Observed, Result<(), SourceError>) {
         let result = self.ended.join().unwrap();
         self.consumer.join().unwrap();
         (std::mem::take(&mut *self.seen.lock().unwrap()), result)
     }
 }
 
-pub(crate) fn once(kind: &str, folder: &Path, settings: serde_json::Value) -> Seen {
-    let source = build(kind, folder, settings).unwrap();
+pub(crate) fn once(kind: &str, dir: &Path, settings: serde_json::Value) -> Observed {
+    let source = build(kind, dir, settings).unwrap();
     let (seen, result) =
         start(source, RunMode { once: true, from_now: false, live: false }, HashMap::new()).join();
     result.unwrap();
@@ -271,7 +271,7 @@ pub(crate) fn append(path: impl AsRef<Path>, text: &str) {
     file.write_all(text.as_bytes()).unwrap();
 }
 
-fn texts(seen: &Seen) -> Vec<&str> {
+fn texts(seen: &Observed) -> Vec<&str> {
     seen.records.iter().map(|r| r.text.as_str()).collect()
 }
 

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use super::json_array::ArrayReader;
 use crate::event::{Nanos, SECOND};
 use crate::input::decode::reserve;
-use compression::{Decompressor, FileFormat, HEAD};
+use compression::{Decompressor, FileFormat, SNIFF_BYTES};
 use growing_file::GrowingFile;
 
 mod compression;
@@ -36,7 +36,7 @@ enum TextSource {
     /// Read directly from the file.
     Plain,
     /// Decoded from the file.
-    Packed(Box<GrowingFile>),
+    Encoded(Box<GrowingFile>),
 }
 
 /// File metadata, with the decoded length as its size.
@@ -67,7 +67,7 @@ impl TextFile {
     }
 
     /// Wraps an open file.
-    pub(super) fn of(file: File) -> io::Result<TextFile> {
+    pub(super) fn from_file(file: File) -> io::Result<TextFile> {
         TextFile::new(file, PathBuf::new())
     }
 
@@ -83,19 +83,19 @@ impl TextFile {
     /// Returns the text source, after checking for changes and retrying encoding detection.
     fn text(&self) -> io::Result<RefMut<'_, TextSource>> {
         let mut text = self.text.borrow_mut();
-        if let TextSource::Packed(packed) = &mut *text {
-            packed.look()?;
-            if packed.is_void() {
+        if let TextSource::Encoded(encoded) = &mut *text {
+            encoded.poll()?;
+            if encoded.is_rewritten_unread() {
                 *text = TextSource::Unknown;
             }
         }
         if matches!(*text, TextSource::Unknown) {
-            *text = match FileFormat::of(&self.raw_head(HEAD)?) {
+            *text = match FileFormat::detect(&self.raw_head(SNIFF_BYTES)?) {
                 FileFormat::Unknown => TextSource::Unknown,
                 FileFormat::Plain => TextSource::Plain,
-                FileFormat::Packed(packing) => {
-                    let growing = GrowingFile::new(self.file.clone(), self.path.clone(), packing);
-                    TextSource::Packed(Box::new(growing))
+                FileFormat::Encoded(encoding) => {
+                    let growing = GrowingFile::new(self.file.clone(), self.path.clone(), encoding);
+                    TextSource::Encoded(Box::new(growing))
                 }
             };
         }
@@ -110,16 +110,16 @@ impl TextFile {
     }
 
     /// The text to expose while the encoding is unknown.
-    fn unknown(&self) -> io::Result<Vec<u8>> {
-        let mut head = self.raw_head(HEAD)?;
+    fn undetected_text(&self) -> io::Result<Vec<u8>> {
+        let mut head = self.raw_head(SNIFF_BYTES)?;
         head.truncate(head.trim_ascii_end().len());
         Ok(head)
     }
 
     /// Whether encoded data remains, so that the length is unknown and only sequential reads work. A fully decoded file
     /// behaves like a plain one.
-    pub(super) fn is_packed(&self) -> bool {
-        matches!(&*self.text.borrow(), TextSource::Packed(packed) if !packed.is_there())
+    pub(super) fn needs_decoding(&self) -> bool {
+        matches!(&*self.text.borrow(), TextSource::Encoded(packed) if !packed.is_fully_decoded())
     }
 
     /// Modification time; 0 if unknown.
@@ -130,7 +130,7 @@ impl TextFile {
     pub(super) fn metadata(&self) -> io::Result<TextMetadata> {
         let file = self.file.metadata()?;
         let size = match &*self.text.borrow() {
-            TextSource::Packed(packed) => packed.size(file.size()),
+            TextSource::Encoded(encoded) => encoded.size(file.size()),
             _ => file.size(),
         };
         Ok(TextMetadata { file, size })
@@ -140,8 +140,8 @@ impl TextFile {
     pub(super) fn available(&self, offset: u64) -> io::Result<u64> {
         match &mut *self.text()? {
             TextSource::Plain => Ok(self.file.metadata()?.size().saturating_sub(offset)),
-            TextSource::Unknown => Ok((self.unknown()?.len() as u64).saturating_sub(offset)),
-            TextSource::Packed(packed) => packed.available(offset),
+            TextSource::Unknown => Ok((self.undetected_text()?.len() as u64).saturating_sub(offset)),
+            TextSource::Encoded(encoded) => encoded.available(offset),
         }
     }
 
@@ -157,31 +157,31 @@ impl TextFile {
                 got
             }
             TextSource::Unknown => {
-                let text = self.unknown()?;
+                let text = self.undetected_text()?;
                 let rest = usize::try_from(offset).ok().and_then(|offset| text.get(offset..));
                 out.clear();
                 out.extend(rest.unwrap_or_default().iter().take(limit));
                 Ok(out.len())
             }
-            TextSource::Packed(packed) => {
+            TextSource::Encoded(encoded) => {
                 out.clear();
-                packed.read_at(offset, limit, out)
+                encoded.read_at(offset, limit, out)
             }
         }
     }
 
     /// Offset of the data after a sparse-file hole at `offset`, as left by a writer whose file was truncated. `None` if
     /// there is no hole or no data after it.
-    pub(super) fn behind_hole(&self, offset: u64) -> Option<u64> {
-        let plain = !matches!(&*self.text.borrow(), TextSource::Packed(_));
+    pub(super) fn data_after_hole(&self, offset: u64) -> Option<u64> {
+        let plain = !matches!(&*self.text.borrow(), TextSource::Encoded(_));
         let text = plain.then(|| rustix::fs::seek(&self.file, rustix::fs::SeekFrom::Data(offset)).ok())?;
         text.filter(|text| *text > offset)
     }
 
     /// Pushes back the unused end of the last read: `bytes`, which start at `offset`.
-    pub(super) fn give_back(&mut self, offset: u64, bytes: &[u8]) {
-        if let TextSource::Packed(packed) = self.text.get_mut() {
-            packed.give_back(offset, bytes);
+    pub(super) fn unread(&mut self, offset: u64, bytes: &[u8]) {
+        if let TextSource::Encoded(encoded) = self.text.get_mut() {
+            encoded.unread(offset, bytes);
         }
     }
 
@@ -189,8 +189,8 @@ impl TextFile {
     pub(super) fn head(&mut self, limit: usize) -> io::Result<Vec<u8>> {
         match &mut *self.text()? {
             TextSource::Plain => self.raw_head(limit),
-            TextSource::Unknown => self.unknown(),
-            TextSource::Packed(packed) => packed.head(limit),
+            TextSource::Unknown => self.undetected_text(),
+            TextSource::Encoded(encoded) => encoded.head(limit),
         }
     }
 }
@@ -210,10 +210,10 @@ fn read_full(file: &File, offset: u64, out: &mut [u8]) -> io::Result<usize> {
 }
 
 /// Wraps a stream in a decoder for any encoding that a file may have. Plain text passes through unbuffered.
-pub(crate) fn text_of(mut raw: impl Read + Send + 'static) -> io::Result<Box<dyn Read + Send>> {
-    let mut head = vec![0; HEAD];
+pub(crate) fn decode_stream(mut raw: impl Read + Send + 'static) -> io::Result<Box<dyn Read + Send>> {
+    let mut head = vec![0; SNIFF_BYTES];
     let mut have = 0;
-    while have < head.len() && FileFormat::of(&head[..have]) == FileFormat::Unknown {
+    while have < head.len() && FileFormat::detect(&head[..have]) == FileFormat::Unknown {
         match raw.read(&mut head[have..]) {
             Ok(0) => break,
             Ok(more) => have += more,
@@ -222,10 +222,10 @@ pub(crate) fn text_of(mut raw: impl Read + Send + 'static) -> io::Result<Box<dyn
         }
     }
     head.truncate(have);
-    let form = FileFormat::of(&head);
+    let form = FileFormat::detect(&head);
     let raw = Cursor::new(head).chain(raw);
     Ok(match form {
-        FileFormat::Packed(packing) => Box::new(ArrayReader::if_array(Decompressor::new(packing, raw))),
+        FileFormat::Encoded(encoding) => Box::new(ArrayReader::new(Decompressor::new(encoding, raw))),
         FileFormat::Plain | FileFormat::Unknown => Box::new(raw),
     })
 }

@@ -10,16 +10,16 @@ use std::io;
 use super::text_file::TextFile;
 
 /// The shortest run of zeros inside the text that counts as unwritten.
-const LONG: usize = 4096;
+const MIN_RUN: usize = 4096;
 
 /// The shortest run at the start of a file: text in a wide encoding may begin with one zero.
-const FIRST: usize = 16;
+const MIN_LEADING_RUN: usize = 16;
 
 /// Bytes read at a time while zeros are skipped.
-const PIECE: usize = 256 * 1024;
+const READ_SIZE: usize = 256 * 1024;
 
 /// Maximum number of zeros scanned before yielding to other files.
-const SEARCH: u64 = 64 << 20;
+const MAX_SCAN_BYTES: u64 = 64 << 20;
 
 /// Result of scanning past a run of zeros.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,33 +44,33 @@ pub(super) fn without_trailing(bytes: &[u8]) -> usize {
 
 /// Whether a run of zeros at `offset` is unwritten.
 pub(super) fn is_unwritten(offset: u64, run: usize) -> bool {
-    run >= if offset == 0 { FIRST } else { LONG }
+    run >= if offset == 0 { MIN_LEADING_RUN } else { MIN_RUN }
 }
 
 /// Offset of the first long run of zeros. Samples only two bytes per minimum run length.
-pub(super) fn first_long(bytes: &[u8]) -> Option<usize> {
+pub(super) fn first_long_run(bytes: &[u8]) -> Option<usize> {
     let mut at = 0;
     while at < bytes.len() {
         if bytes[at] == 0 {
             let start = without_trailing(&bytes[..at]);
             let end = at + leading(&bytes[at..]);
-            if end - start >= LONG {
+            if end - start >= MIN_RUN {
                 return Some(start);
             }
             at = end;
         }
-        at += LONG / 2;
+        at += MIN_RUN / 2;
     }
     None
 }
 
 /// Scans past the zeros at `offset`.
-pub(super) fn behind(body: &mut TextFile, offset: u64) -> io::Result<AfterZeros> {
+pub(super) fn skip(file: &mut TextFile, offset: u64) -> io::Result<AfterZeros> {
     let (mut at, mut searched) = (offset, 0);
     let mut bytes = Vec::new();
-    while searched < SEARCH {
-        at = body.behind_hole(at).unwrap_or(at);
-        let got = body.read_at(at, PIECE, &mut bytes)?;
+    while searched < MAX_SCAN_BYTES {
+        at = file.data_after_hole(at).unwrap_or(at);
+        let got = file.read_at(at, READ_SIZE, &mut bytes)?;
         if got == 0 {
             return Ok(AfterZeros::End(at));
         }
@@ -86,23 +86,23 @@ pub(super) fn behind(body: &mut TextFile, offset: u64) -> io::Result<AfterZeros>
 
 /// The first bytes of the text, without surrounding unwritten zeros. The next read of an encoded file starts at its
 /// beginning.
-pub(super) fn head(body: &mut TextFile, limit: usize) -> io::Result<Vec<u8>> {
+pub(super) fn head(file: &mut TextFile, limit: usize) -> io::Result<Vec<u8>> {
     // Read extra bytes to see whether trailing zeros are part of a long run.
-    let enough = limit + LONG;
-    let mut head = body.head(enough)?;
+    let enough = limit + MIN_RUN;
+    let mut head = file.head(enough)?;
     if head.first() == Some(&0) && is_unwritten(0, leading(&head)) {
-        match behind(body, 0)? {
-            AfterZeros::Text(at) => drop(body.read_at(at, enough, &mut head)?),
+        match skip(file, 0)? {
+            AfterZeros::Text(at) => drop(file.read_at(at, enough, &mut head)?),
             AfterZeros::End(_) | AfterZeros::Zeros(_) => head.clear(),
         }
-        if body.is_packed() {
-            body.head(1)?;
+        if file.needs_decoding() {
+            file.head(1)?;
         }
     }
     if head.len() < enough {
         head.truncate(without_trailing(&head));
     }
-    head.truncate(first_long(&head).unwrap_or(limit).min(limit));
+    head.truncate(first_long_run(&head).unwrap_or(limit).min(limit));
     Ok(head)
 }
 
@@ -113,12 +113,12 @@ mod tests {
     #[test]
     fn only_long_runs_of_zeros_end_a_text() {
         let text = |zeros: usize| [b"one\n".as_slice(), &vec![0; zeros], b"two\n"].concat();
-        assert_eq!(first_long(&text(LONG - 1)), None);
-        for zeros in [LONG, LONG + 1, 5 * LONG] {
-            assert_eq!(first_long(&text(zeros)), Some(4), "{zeros}");
+        assert_eq!(first_long_run(&text(MIN_RUN - 1)), None);
+        for zeros in [MIN_RUN, MIN_RUN + 1, 5 * MIN_RUN] {
+            assert_eq!(first_long_run(&text(zeros)), Some(4), "{zeros}");
         }
-        assert_eq!(first_long(&vec![0; LONG]), Some(0));
-        assert_eq!(first_long(b"one"), None);
+        assert_eq!(first_long_run(&vec![0; MIN_RUN]), Some(0));
+        assert_eq!(first_long_run(b"one"), None);
     }
 
     #[test]
@@ -129,7 +129,7 @@ mod tests {
             ([vec![0; 10_000], b"one\ntwo\n".to_vec()].concat(), "one\ntwo\n"),
             ([b"one\nhal".to_vec(), vec![0; 300_000]].concat(), "one\nhal"),
             ([b"one\n".to_vec(), vec![0; 20]].concat(), "one\n"),
-            (vec![0; 3 * PIECE], ""),
+            (vec![0; 3 * READ_SIZE], ""),
             // UTF-16.
             (b"\0o\0n\0e".to_vec(), "one"),
         ] {

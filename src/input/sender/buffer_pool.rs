@@ -4,11 +4,11 @@ use std::sync::{Arc, Mutex};
 
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::BATCH;
+use super::MAX_BATCH_BYTES;
 use crate::event::{Buffer, Lease};
 
 /// Maximum number of buffers kept for reuse.
-const KEPT: usize = 16;
+const MAX_FREE_BUFFERS: usize = 16;
 
 /// Recycles read buffers, because faulting in fresh pages costs more than processing them.
 #[derive(Debug, Default)]
@@ -20,7 +20,7 @@ pub(super) struct BufferPool {
 pub struct BufferPermit {
     /// The buffer to read into. It still has its previous contents, which the reader must overwrite; this is cheaper
     /// than clearing and zero-filling it.
-    pub memory: Vec<u8>,
+    pub buffer: Vec<u8>,
     share: Arc<BudgetShare>,
 }
 
@@ -33,18 +33,18 @@ struct BudgetShare {
 
 impl BufferPool {
     /// Combines a buffer for `size` bytes with its window and budget permits.
-    pub(super) fn room(
+    pub(super) fn permit(
         self: &Arc<BufferPool>,
         size: usize,
         window: OwnedSemaphorePermit,
         budget: Option<OwnedSemaphorePermit>,
     ) -> BufferPermit {
         let free = self.free.lock().unwrap_or_else(|e| e.into_inner()).pop();
-        let mut memory = free.unwrap_or_default();
+        let mut buffer = free.unwrap_or_default();
         // The reader reports an allocation failure, naming the setting to lower.
-        let _ = memory.try_reserve(size.saturating_sub(memory.len()));
+        let _ = buffer.try_reserve(size.saturating_sub(buffer.len()));
         BufferPermit {
-            memory,
+            buffer,
             share: Arc::new(BudgetShare { _window: window, _budget: budget, pool: self.clone() }),
         }
     }
@@ -53,15 +53,15 @@ impl BufferPool {
 impl BufferPermit {
     /// Converts the permit into a batch buffer that keeps its share of the budget.
     pub(super) fn into_buffer(self) -> Buffer {
-        Buffer { bytes: self.memory, lease: Some(self.share) }
+        Buffer { bytes: self.buffer, lease: Some(self.share) }
     }
 }
 
 impl Lease for BudgetShare {
     fn recycle(&self, bytes: Vec<u8>) {
-        if bytes.capacity() <= 2 * BATCH {
+        if bytes.capacity() <= 2 * MAX_BATCH_BYTES {
             let mut free = self.pool.free.lock().unwrap_or_else(|e| e.into_inner());
-            if free.len() < KEPT {
+            if free.len() < MAX_FREE_BUFFERS {
                 free.push(bytes);
             }
         }

@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 #[derive(Debug)]
 pub struct CommittedOffset {
     offset: AtomicU64,
-    settled: AtomicBool,
+    drained: AtomicBool,
 }
 
 impl CommittedOffset {
     /// Starts at `offset`.
     pub fn new(offset: u64) -> CommittedOffset {
-        CommittedOffset { offset: AtomicU64::new(offset), settled: AtomicBool::new(false) }
+        CommittedOffset { offset: AtomicU64::new(offset), drained: AtomicBool::new(false) }
     }
 
     /// The number of records that need not be read again.
@@ -22,13 +22,13 @@ impl CommittedOffset {
     }
 
     /// Whether the partition is closed and all its batches are acknowledged.
-    pub fn is_settled(&self) -> bool {
-        self.settled.load(Ordering::SeqCst)
+    pub fn is_drained(&self) -> bool {
+        self.drained.load(Ordering::SeqCst)
     }
 
     /// Advances the offset; it never decreases.
-    pub fn publish(&self, offset: u64, settled: bool) {
+    pub fn publish(&self, offset: u64, drained: bool) {
         self.offset.fetch_max(offset, Ordering::SeqCst);
-        self.settled.store(settled, Ordering::SeqCst);
+        self.drained.store(drained, Ordering::SeqCst);
     }
 }

@@ -17,12 +17,12 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
-use crate::checkpoint::data_dir::create_folder;
+use crate::checkpoint::data_dir::create_private_dir;
 use crate::config::variables;
 use crate::event::{EventId, EventKey, Nanos};
 use crate::output::{Chunk, Frame};
 
-use super::{free_path, path_of};
+use super::{next_rotated_path, current_path};
 
 /// A dead letter read from a file.
 #[derive(Debug, Deserialize)]
@@ -94,7 +94,7 @@ impl<'a> StoredLetter<'a> {
     /// # Errors
     ///
     /// Returns the parse error if the line is not a dead letter.
-    pub fn read(line: &'a [u8]) -> Result<StoredLetter<'a>, String> {
+    pub fn parse(line: &'a [u8]) -> Result<StoredLetter<'a>, String> {
         serde_json::from_slice(line).map_err(|error| error.to_string())
     }
 
@@ -123,7 +123,7 @@ impl<'a> StoredLetter<'a> {
         let decode =
             |text: &str| STANDARD.decode(text).map_err(|error| format!("its frame is damaged: {error}"));
         let mut chunk = Chunk { bytes: decode(&frame.head_base64)?, ..Chunk::default() };
-        let head = chunk.bytes.len();
+        let header_len = chunk.bytes.len();
         match &frame.body_base64 {
             Some(body) => chunk.bytes.extend(decode(body)?),
             None => {
@@ -137,7 +137,7 @@ impl<'a> StoredLetter<'a> {
         let group = chunk.group(&frame.group.to_text()?);
         chunk.frames.push(Frame {
             end: chunk.bytes.len() as u32,
-            head: head as u32,
+            header_len: header_len as u32,
             group,
             time: frame.time_ns,
             order: frame.time_ns,
@@ -150,7 +150,7 @@ impl<'a> StoredLetter<'a> {
 
 /// A line as `mcpp dlq show` prints it: without URL, headers and encoded bytes, which may contain secrets and which only a
 /// replay needs. The event is unchanged.
-pub fn to_shown(line: &[u8]) -> Cow<'_, str> {
+pub fn redact_for_display(line: &[u8]) -> Cow<'_, str> {
     #[derive(Deserialize)]
     struct Letter<'a> {
         #[serde(borrow)]
@@ -160,10 +160,10 @@ pub fn to_shown(line: &[u8]) -> Cow<'_, str> {
     let text = String::from_utf8_lossy(line);
     let frame = serde_json::from_str::<Letter<'_>>(&text).ok().and_then(|letter| letter.frame);
     let Some(frame) = frame.map(RawValue::get) else { return text };
-    let Ok(mut shown) = serde_json::from_str::<Map<String, Value>>(frame) else { return text };
-    shown.retain(|name, _| !SECRET.contains(&name.as_str()));
+    let Ok(mut visible) = serde_json::from_str::<Map<String, Value>>(frame) else { return text };
+    visible.retain(|name, _| !SECRET.contains(&name.as_str()));
     let at = frame.as_ptr() as usize - text.as_ptr() as usize;
-    Cow::Owned(format!("{}{}{}", &text[..at], Value::Object(shown), &text[at + frame.len()..]))
+    Cow::Owned(format!("{}{}{}", &text[..at], Value::Object(visible), &text[at + frame.len()..]))
 }
 
 /// Lists the sinks that have dead letters in a directory, as spelled in the file names.
@@ -171,9 +171,9 @@ pub fn to_shown(line: &[u8]) -> Cow<'_, str> {
 /// # Errors
 ///
 /// The directory cannot be read. A missing directory is not an error.
-pub fn sinks(folder: &Path) -> io::Result<Vec<String>> {
+pub fn sinks(dir: &Path) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
-    for (name, _, _) in all(folder)? {
+    for (name, _, _) in list_files(dir)? {
         if !names.contains(&name) {
             names.push(name);
         }
@@ -187,17 +187,17 @@ pub fn sinks(folder: &Path) -> io::Result<Vec<String>> {
 /// # Errors
 ///
 /// The directory cannot be read.
-pub fn files(folder: &Path, sink: &str) -> io::Result<Vec<PathBuf>> {
-    let wanted = path_of(folder, sink);
+pub fn files(dir: &Path, sink: &str) -> io::Result<Vec<PathBuf>> {
+    let wanted = current_path(dir, sink);
     let wanted = wanted.file_stem().unwrap_or_default();
-    let mut own: Vec<_> = all(folder)?.into_iter().filter(|(name, ..)| wanted == name.as_str()).collect();
-    own.sort_by_key(|(_, number, _)| *number);
-    Ok(own.into_iter().map(|(_, _, path)| path).collect())
+    let mut matching: Vec<_> = list_files(dir)?.into_iter().filter(|(name, ..)| wanted == name.as_str()).collect();
+    matching.sort_by_key(|(_, number, _)| *number);
+    Ok(matching.into_iter().map(|(_, _, path)| path).collect())
 }
 
 /// Lists all files as (sink, rotation number, path). The current file has the highest number.
-fn all(folder: &Path) -> io::Result<Vec<(String, u64, PathBuf)>> {
-    let entries = match fs::read_dir(folder) {
+fn list_files(dir: &Path) -> io::Result<Vec<(String, u64, PathBuf)>> {
+    let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         Err(error) => return Err(error),
@@ -225,13 +225,13 @@ fn all(folder: &Path) -> io::Result<Vec<(String, u64, PathBuf)>> {
 /// # Errors
 ///
 /// The file cannot be read.
-pub fn lines(path: &Path, mut each: impl FnMut(&[u8])) -> io::Result<()> {
+pub fn for_each_line(path: &Path, mut visit: impl FnMut(&[u8])) -> io::Result<()> {
     let mut reader = BufReader::new(File::open(path)?);
     let mut line = Vec::new();
     while reader.read_until(b'\n', &mut line)? > 0 {
         let text = line.strip_suffix(b"\n").unwrap_or(&line);
         if !text.is_empty() {
-            each(text);
+            visit(text);
         }
         line.clear();
     }
@@ -243,8 +243,8 @@ pub fn lines(path: &Path, mut each: impl FnMut(&[u8])) -> io::Result<()> {
 /// # Errors
 ///
 /// The file cannot be locked or renamed.
-pub fn set_apart(folder: &Path, sink: &str) -> io::Result<()> {
-    let path = path_of(folder, sink);
+pub fn rotate(dir: &Path, sink: &str) -> io::Result<()> {
+    let path = current_path(dir, sink);
     let file = match File::open(&path) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -252,7 +252,7 @@ pub fn set_apart(folder: &Path, sink: &str) -> io::Result<()> {
     };
     file.lock()?;
     // A writer that is waiting for the lock will detect the rename.
-    fs::rename(&path, free_path(&path))?;
+    fs::rename(&path, next_rotated_path(&path))?;
     file.unlock()
 }
 
@@ -261,19 +261,19 @@ pub fn set_apart(folder: &Path, sink: &str) -> io::Result<()> {
 /// # Errors
 ///
 /// A file cannot be moved; it stays in `other`.
-pub fn take_over(folder: &Path, other: &Path) -> io::Result<()> {
-    let mut files = all(other)?;
+pub fn import_from(dir: &Path, other: &Path) -> io::Result<()> {
+    let mut files = list_files(other)?;
     files.sort();
     if !files.is_empty() {
-        create_folder(folder)?;
+        create_private_dir(dir)?;
     }
     for (sink, _, path) in files {
-        fs::rename(path, free_path(&path_of(folder, &sink)))?;
+        fs::rename(path, next_rotated_path(&current_path(dir, &sink)))?;
     }
     match fs::remove_dir(other) {
         // The directory contains other files or does not exist.
         Err(_) => Ok(()),
-        Ok(()) => File::open(folder).and_then(|folder| folder.sync_all()),
+        Ok(()) => File::open(dir).and_then(|folder| folder.sync_all()),
     }
 }
 
@@ -284,26 +284,26 @@ pub fn take_over(folder: &Path, other: &Path) -> io::Result<()> {
 ///
 /// The file cannot be read or written; it is left unchanged.
 pub fn rewrite(path: &Path, mut keep: impl FnMut(&[u8]) -> Option<Vec<u8>>) -> io::Result<()> {
-    let mut part = path.as_os_str().to_owned();
-    part.push(".part");
-    let part_file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&part)?;
-    let mut out = io::BufWriter::new(part_file);
-    let (mut any, mut failed) = (false, Ok(()));
-    lines(path, |line| {
+    let mut temp_path = path.as_os_str().to_owned();
+    temp_path.push(".part");
+    let temp_file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&temp_path)?;
+    let mut out = io::BufWriter::new(temp_file);
+    let (mut wrote_any, mut result) = (false, Ok(()));
+    for_each_line(path, |line| {
         if let Some(kept) = keep(line)
-            && failed.is_ok()
+            && result.is_ok()
         {
-            any = true;
-            failed = out.write_all(&kept).and_then(|()| out.write_all(b"\n"));
+            wrote_any = true;
+            result = out.write_all(&kept).and_then(|()| out.write_all(b"\n"));
         }
     })?;
-    failed?;
+    result?;
     let file = out.into_inner().map_err(|error| error.into_error())?;
-    if any {
+    if wrote_any {
         file.sync_all()?;
-        fs::rename(&part, path)?;
+        fs::rename(&temp_path, path)?;
     } else {
-        fs::remove_file(&part)?;
+        fs::remove_file(&temp_path)?;
         fs::remove_file(path)?;
     }
     File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()
@@ -311,9 +311,9 @@ pub fn rewrite(path: &Path, mut keep: impl FnMut(&[u8]) -> Option<Vec<u8>>) -> i
 
 /// Masks the event ids that Elasticsearch includes in a reason, so that equal errors can be grouped.
 pub fn without_ids(reason: &str) -> String {
-    let is_sign = |c: char| !c.is_ascii_alphanumeric();
+    let is_separator = |c: char| !c.is_ascii_alphanumeric();
     let is_id = |word: &str| word.len() >= 16 && word.bytes().all(|b| b.is_ascii_hexdigit());
-    let words = reason.split_inclusive(is_sign).map(|word| match word.trim_end_matches(is_sign) {
+    let words = reason.split_inclusive(is_separator).map(|word| match word.trim_end_matches(is_separator) {
         id if is_id(id) => word.replacen(id, "…", 1),
         _ => word.to_owned(),
     });
@@ -353,7 +353,7 @@ mod tests {
         let letters = DeadLetters::new(Some(dir.path()));
         let key = EventKey { seq: 0, index: 0 };
         let frame =
-            LetterFrame { group: "g", head: b"\x00head", body: None, time: 5, id: Some(EventId(255)), key };
+            LetterFrame { group: "g", header: b"\x00head", body: None, time: 5, id: Some(EventId(255)), key };
         letters.write_letter(&letter(b"{\"a\": 1.50}\n", Some(frame))).unwrap();
         letters.write_letter(&letter(b"{}", Some(LetterFrame { body: Some(b"\xff\x00"), ..frame }))).unwrap();
         letters.write_letter(&DeadLetter::new("s", b"raw", "panic")).unwrap();
@@ -361,14 +361,14 @@ mod tests {
         assert_eq!(sinks(&folder).unwrap(), ["s"]);
         let mut read = Vec::new();
         for file in files(&folder, "s").unwrap() {
-            lines(&file, |line| {
-                let letter = StoredLetter::read(line).unwrap();
+            for_each_line(&file, |line| {
+                let letter = StoredLetter::parse(line).unwrap();
                 read.push((letter.frame(9), letter.text()));
             })
             .unwrap();
         }
         let first = read[0].0.as_ref().unwrap();
-        assert_eq!((first.head(0), first.body(0)), (&b"\x00head"[..], &b"{\"a\": 1.50}\n"[..]));
+        assert_eq!((first.header(0), first.body(0)), (&b"\x00head"[..], &b"{\"a\": 1.50}\n"[..]));
         assert_eq!(
             (first.frames[0].time, first.frames[0].id, first.frames[0].key.seq),
             (5, Some(EventId(255)), 9)
@@ -391,15 +391,15 @@ mod tests {
             });
             scope.spawn(|| {
                 for _ in 0..50 {
-                    set_apart(&folder, "s").unwrap();
+                    rotate(&folder, "s").unwrap();
                 }
             });
         });
-        set_apart(&folder, "s").unwrap();
+        rotate(&folder, "s").unwrap();
         let mut found = Vec::new();
         for file in files(&folder, "s").unwrap() {
             rewrite(&file, |line| {
-                let raw: u32 = StoredLetter::read(line).unwrap().raw.unwrap().parse().unwrap();
+                let raw: u32 = StoredLetter::parse(line).unwrap().raw.unwrap().parse().unwrap();
                 found.push(raw);
                 raw.is_multiple_of(2).then(|| line.to_vec())
             })
@@ -408,7 +408,7 @@ mod tests {
         assert_eq!(found, (0..500).collect::<Vec<_>>());
         let mut left = 0;
         for file in files(&folder, "s").unwrap() {
-            lines(&file, |_| left += 1).unwrap();
+            for_each_line(&file, |_| left += 1).unwrap();
         }
         assert_eq!(left, 250);
     }

@@ -13,13 +13,13 @@ use super::in_flight::InFlightBatch;
 use crate::output::network_sink::{FrameRange, Request};
 
 /// A request skips the linger time once it reaches the byte limit divided by this.
-const WORTH: usize = 8;
+const EARLY_FLUSH_DIVISOR: usize = 8;
 
 /// Accumulates frames into requests.
 #[derive(Debug)]
 pub struct Batcher {
-    events: usize,
-    bytes: usize,
+    max_events: usize,
+    max_bytes: usize,
     linger: Duration,
     full: VecDeque<Request>,
     building: HashMap<String, OpenRequest>,
@@ -35,31 +35,31 @@ struct OpenRequest {
 
 impl Batcher {
     /// Creates an empty batcher.
-    pub fn new(delivery: &DeliveryOptions) -> Batcher {
+    pub fn new(options: &DeliveryOptions) -> Batcher {
         Batcher {
-            events: delivery.events,
-            bytes: delivery.bytes,
-            linger: delivery.linger,
+            max_events: options.events,
+            max_bytes: options.bytes,
+            linger: options.linger,
             full: VecDeque::new(),
             building: HashMap::new(),
         }
     }
 
     /// Adds the frames `from..to` of a batch.
-    pub fn add(&mut self, load: &Arc<InFlightBatch>, from: u32, to: u32, now: Instant) {
-        let frames = &load.chunk().frames;
+    pub fn add(&mut self, batch: &Arc<InFlightBatch>, from: u32, to: u32, now: Instant) {
+        let frames = &batch.chunk().frames;
         let mut at = from;
         while at < to {
             let group = frames[at as usize].group;
             let end = (at..to).find(|next| frames[*next as usize].group != group).unwrap_or(to);
-            let name = load.chunk().groups.get(group as usize).map_or("", String::as_str);
-            self.add_group(load, at, end, name, now);
+            let name = batch.chunk().groups.get(group as usize).map_or("", String::as_str);
+            self.add_group(batch, at, end, name, now);
             at = end;
         }
     }
 
     /// Adds frames that all belong to the group `name`.
-    fn add_group(&mut self, load: &Arc<InFlightBatch>, from: u32, to: u32, name: &str, now: Instant) {
+    fn add_group(&mut self, batch: &Arc<InFlightBatch>, from: u32, to: u32, name: &str, now: Instant) {
         let mut at = from;
         while at < to {
             if !self.building.contains_key(name) {
@@ -67,17 +67,17 @@ impl Batcher {
                 self.building.insert(name.to_owned(), new);
             }
             let Some(building) = self.building.get_mut(name) else { return };
-            let room = self.events - building.events;
-            let fits = fitting(load, at, to, room, self.bytes.saturating_sub(building.bytes));
+            let capacity = self.max_events - building.events;
+            let fits = count_fitting(batch, at, to, capacity, self.max_bytes.saturating_sub(building.bytes));
             // A frame that exceeds the byte limit gets its own request.
             let count = if fits == 0 && building.events == 0 { 1 } else { fits };
             if count > 0 {
-                building.parts.push(FrameRange { load: load.clone(), from: at, to: at + count });
+                building.parts.push(FrameRange { batch: batch.clone(), from: at, to: at + count });
                 building.events += count as usize;
-                building.bytes += load.size(at, at + count);
+                building.bytes += batch.size(at, at + count);
                 at += count;
             }
-            let is_full = building.events >= self.events || building.bytes >= self.bytes || at < to;
+            let is_full = building.events >= self.max_events || building.bytes >= self.max_bytes || at < to;
             if is_full && let Some(done) = self.building.remove(name) {
                 self.full.push_back(Request::new(name.to_owned(), done.parts));
             }
@@ -86,20 +86,20 @@ impl Batcher {
 
     /// Returns the next ready request: a full one, else one large enough to flush early, else one whose linger time has
     /// expired. With `flush`, every request is ready.
-    pub fn next(&mut self, now: Instant, all: bool) -> Option<Request> {
-        self.next_of(now, all, |_| true)
+    pub fn next(&mut self, now: Instant, flush: bool) -> Option<Request> {
+        self.next_matching(now, flush, |_| true)
     }
 
     /// Like [`Batcher::next`], restricted to groups that match `is_wanted`.
-    pub fn next_of(&mut self, now: Instant, all: bool, is_wanted: impl Fn(&str) -> bool) -> Option<Request> {
+    pub fn next_matching(&mut self, now: Instant, flush: bool, is_wanted: impl Fn(&str) -> bool) -> Option<Request> {
         if let Some(at) = self.full.iter().position(|full| is_wanted(full.group())) {
             return self.full.remove(at);
         }
-        let worth = self.bytes / WORTH;
+        let early_flush_bytes = self.max_bytes / EARLY_FLUSH_DIVISOR;
         // The oldest request above the threshold, else the oldest overall.
         let wanted = self.building.iter().filter(|(name, _)| is_wanted(name));
-        let (name, first) = wanted.min_by_key(|(_, building)| (building.bytes < worth, building.since))?;
-        if !all && first.bytes < worth && now < first.since + self.linger {
+        let (name, first) = wanted.min_by_key(|(_, building)| (building.bytes < early_flush_bytes, building.since))?;
+        if !flush && first.bytes < early_flush_bytes && now < first.since + self.linger {
             return None;
         }
         let name = name.clone();
@@ -114,7 +114,7 @@ impl Batcher {
     }
 
     /// When the linger time of the oldest partial request expires.
-    pub fn due(&self) -> Option<Instant> {
+    pub fn linger_deadline(&self) -> Option<Instant> {
         if let Some(oldest) = self.building.values().map(|building| building.since).min() {
             return Some(oldest + self.linger);
         }
@@ -128,13 +128,13 @@ impl Batcher {
 }
 
 /// Counts the frames that fit within the event and byte limits.
-fn fitting(load: &InFlightBatch, from: u32, to: u32, events: usize, bytes: usize) -> u32 {
-    let most = to.min(from.saturating_add(u32::try_from(events).unwrap_or(u32::MAX)));
-    if load.size(from, most) <= bytes {
-        return most - from;
+fn count_fitting(batch: &InFlightBatch, from: u32, to: u32, events: usize, bytes: usize) -> u32 {
+    let end = to.min(from.saturating_add(u32::try_from(events).unwrap_or(u32::MAX)));
+    if batch.size(from, end) <= bytes {
+        return end - from;
     }
-    let start = load.chunk().start(from as usize);
-    let frames = &load.chunk().frames[from as usize..most as usize];
+    let start = batch.chunk().start(from as usize);
+    let frames = &batch.chunk().frames[from as usize..end as usize];
     frames.partition_point(|frame| frame.end as usize - start <= bytes) as u32
 }
 
@@ -144,19 +144,19 @@ mod tests {
     use crate::event::EventKey;
     use crate::output::{Chunk, Frame};
 
-    fn load(bodies: &[(&str, u32)]) -> Arc<InFlightBatch> {
+    fn batch_of(bodies: &[(&str, u32)]) -> Arc<InFlightBatch> {
         let mut chunk = Chunk { groups: vec!["a".into(), "b".into()], ..Chunk::default() };
         for (body, group) in bodies {
             chunk.bytes.extend_from_slice(body.as_bytes());
             let end = chunk.bytes.len() as u32;
             let key = EventKey { seq: 0, index: 0 };
-            chunk.frames.push(Frame { end, head: 0, group: *group, time: 0, order: 0, key, id: None });
+            chunk.frames.push(Frame { end, header_len: 0, group: *group, time: 0, order: 0, key, id: None });
         }
-        InFlightBatch::loose(chunk)
+        InFlightBatch::untracked(chunk)
     }
 
     fn texts(request: &Request) -> Vec<String> {
-        request.pieces().map(|piece| String::from_utf8_lossy(piece.body).into_owned()).collect()
+        request.iter_frames().map(|piece| String::from_utf8_lossy(piece.body).into_owned()).collect()
     }
 
     #[test]
@@ -165,7 +165,7 @@ mod tests {
         let mut batcher = Batcher::new(&delivery);
         let now = Instant::now();
         let load =
-            load(&[("1", 0), ("2", 1), ("3", 0), ("4", 0), ("5", 0), ("0123456789abcdef", 0), ("6", 0)]);
+            batch_of(&[("1", 0), ("2", 1), ("3", 0), ("4", 0), ("5", 0), ("0123456789abcdef", 0), ("6", 0)]);
         batcher.add(&load, 0, 7, now);
         let mut got = Vec::new();
         while let Some(request) = batcher.next(now, true) {
@@ -181,27 +181,27 @@ mod tests {
     fn partial_request_waits_only_for_the_linger_time() {
         let mut batcher = Batcher::new(&DeliveryOptions::default());
         let now = Instant::now();
-        batcher.add(&load(&[("1", 0)]), 0, 1, now);
+        batcher.add(&batch_of(&[("1", 0)]), 0, 1, now);
         assert!(batcher.next(now, false).is_none());
-        batcher.add(&load(&[("2", 0)]), 0, 1, now + Duration::from_millis(10));
-        let due = batcher.due().unwrap();
+        batcher.add(&batch_of(&[("2", 0)]), 0, 1, now + Duration::from_millis(10));
+        let due = batcher.linger_deadline().unwrap();
         assert_eq!(due, now + Duration::from_millis(20));
         assert_eq!(texts(&batcher.next(due, false).unwrap()), ["1", "2"]);
-        assert!(batcher.next(due, true).is_none() && batcher.due().is_none());
+        assert!(batcher.next(due, true).is_none() && batcher.linger_deadline().is_none());
     }
 
     #[test]
     fn halves_hold_every_frame_once() {
         let mut batcher = Batcher::new(&DeliveryOptions::default());
         let now = Instant::now();
-        batcher.add(&load(&[("1", 0), ("2", 0), ("3", 0)]), 0, 3, now);
-        batcher.add(&load(&[("4", 0), ("5", 0)]), 0, 2, now);
+        batcher.add(&batch_of(&[("1", 0), ("2", 0), ("3", 0)]), 0, 3, now);
+        batcher.add(&batch_of(&[("4", 0), ("5", 0)]), 0, 2, now);
         let [left, right] = batcher.next(now, true).unwrap().halves();
         assert_eq!(
             (texts(&left), texts(&right)),
             (vec!["1".into(), "2".into()], vec!["3".into(), "4".into(), "5".into()])
         );
         assert_eq!((left.len(), left.size(), right.len(), right.size()), (2, 2, 3, 3));
-        assert_eq!((&left.frames().whole()[..], &right.frames().whole()[..]), (&b"12"[..], &b"345"[..]));
+        assert_eq!((&left.frame_bytes().to_bytes()[..], &right.frame_bytes().to_bytes()[..]), (&b"12"[..], &b"345"[..]));
     }
 }

@@ -10,7 +10,7 @@ use crate::output::Rejection;
 use crate::output::dead_letter::{DeadLetter, LetterFrame};
 use crate::output::network_sink::{FrameRange, Request};
 
-use super::{DISK_AGAIN, DeliveryQueue};
+use super::{DISK_RETRY_DELAY, DeliveryQueue};
 
 /// Rejected events waiting to be written as dead letters, oldest first.
 #[derive(Debug, Default)]
@@ -18,7 +18,7 @@ pub(super) struct PendingLetters {
     /// Single-event requests.
     waiting: VecDeque<(Request, Rejection)>,
     /// When to retry after a write error.
-    again: Option<Instant>,
+    retry_at: Option<Instant>,
 }
 
 impl PendingLetters {
@@ -29,24 +29,24 @@ impl PendingLetters {
 
 impl DeliveryQueue<'_> {
     /// Queues permanently rejected frames of a request as dead letters.
-    pub(super) fn refuse(&mut self, request: &Request, part: &FrameRange, refusal: &Rejection) {
+    pub(super) fn reject(&mut self, request: &Request, part: &FrameRange, rejection: &Rejection) {
         for at in part.from..part.to {
-            let one = FrameRange { load: part.load.clone(), from: at, to: at + 1 };
+            let one = FrameRange { batch: part.batch.clone(), from: at, to: at + 1 };
             let mut one = Request::new(request.group().to_owned(), vec![one]);
-            (one.attempts, one.first_tried) = (request.attempts, request.first_tried);
-            self.letters.waiting.push_back((one, refusal.clone()));
+            (one.attempts, one.first_attempt_at) = (request.attempts, request.first_attempt_at);
+            self.dead_letters.waiting.push_back((one, rejection.clone()));
         }
     }
 
     /// Writes the pending dead letters and acknowledges their events.
-    pub(super) fn write_letters(&mut self, now: Instant) {
-        if self.letters.again.is_some_and(|again| now < again) {
+    pub(super) fn write_dead_letters(&mut self, now: Instant) {
+        if self.dead_letters.retry_at.is_some_and(|again| now < again) {
             return;
         }
-        self.letters.again = None;
+        self.dead_letters.retry_at = None;
         let (mut written, mut failed) = (0, None);
-        for (request, refusal) in &self.letters.waiting {
-            if let Err(error) = self.write_letter(request, refusal) {
+        for (request, rejection) in &self.dead_letters.waiting {
+            if let Err(error) = self.write_dead_letter(request, rejection) {
                 failed = Some(error);
                 break;
             }
@@ -55,39 +55,39 @@ impl DeliveryQueue<'_> {
         // Events of a group may still be in the main spool.
         if (self.spooling || self.group.is_some())
             && written > 0
-            && let Err(error) = (self.place.keep_letters)()
+            && let Err(error) = (self.context.sync_dead_letters)()
         {
             // Write them again later: a duplicate is better than a loss.
             (written, failed) = (0, Some(error));
         }
-        for (request, _) in self.letters.waiting.drain(..written).collect::<Vec<_>>() {
-            self.settle_all(&request, false);
+        for (request, _) in self.dead_letters.waiting.drain(..written).collect::<Vec<_>>() {
+            self.ack_request(&request, false);
         }
         if let Some(error) = failed {
-            self.letters.again = Some(now + DISK_AGAIN);
-            self.reporter.disk(self.place.name, &format!("dead letters: {error}"));
+            self.dead_letters.retry_at = Some(now + DISK_RETRY_DELAY);
+            self.outage_log.log_disk_error(self.context.name, &format!("dead letters: {error}"));
         }
     }
 
-    fn write_letter(&self, request: &Request, refusal: &Rejection) -> std::io::Result<()> {
-        let Some(piece) = request.pieces().next() else { return Ok(()) };
-        let event = self.remote.letter(&piece);
-        let body = (event != piece.body).then_some(piece.body);
+    fn write_dead_letter(&self, request: &Request, rejection: &Rejection) -> std::io::Result<()> {
+        let Some(item) = request.iter_frames().next() else { return Ok(()) };
+        let event = self.sink.dead_letter_body(&item);
+        let body = (event != item.body).then_some(item.body);
         let frame = LetterFrame {
             group: request.group(),
-            head: piece.head,
+            header: item.header,
             body,
-            time: piece.frame.time,
-            id: piece.frame.id,
-            key: piece.frame.key,
+            time: item.frame.time,
+            id: item.frame.id,
+            key: item.frame.key,
         };
-        (self.place.dead_letter)(&DeadLetter {
-            sink: self.place.name,
+        (self.context.dead_letter)(&DeadLetter {
+            sink: self.context.name,
             body: &event,
-            reason: &refusal.reason,
-            status: refusal.status,
+            reason: &rejection.reason,
+            status: rejection.status,
             attempts: Some(request.attempts),
-            first_seen: request.first_tried,
+            first_seen: request.first_attempt_at,
             frame: Some(frame),
         })
     }

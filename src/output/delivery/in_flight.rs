@@ -57,7 +57,7 @@ pub enum PendingAck {
 #[derive(Debug)]
 pub struct Delegated {
     /// The original batch.
-    pub load: Arc<InFlightBatch>,
+    pub batch: Arc<InFlightBatch>,
     /// Number of frames.
     pub frames: usize,
     /// The spool entry that contains the frames, and their ranges in it.
@@ -69,16 +69,16 @@ pub struct Delegated {
 pub struct InFlightBatch {
     chunk: Chunk,
     state: Mutex<BatchState>,
-    yard: Arc<ChunkPool>,
+    pool: Arc<ChunkPool>,
 }
 
 #[derive(Debug)]
 struct BatchState {
-    owes: PendingAck,
+    pending_ack: PendingAck,
     /// Number of frames that are neither acknowledged nor delegated.
-    left: usize,
+    remaining: usize,
     /// Per frame, whether it is acknowledged or delegated. Allocated on the first partial ack.
-    settled: Vec<bool>,
+    acked: Vec<bool>,
     /// Number of delegated frames that the receipt waits for.
     delegated: usize,
     /// Number of delegated frames that the spool entry waits for.
@@ -86,27 +86,27 @@ struct BatchState {
     /// The receipt of a spilled batch, while it waits for delegated frames.
     receipt: Option<(AckReceipt, Option<Arc<dyn Lease>>)>,
     /// Spilled frames as (from, to, start index in the spool entry). Empty if the entry contains the whole batch.
-    shelved: Vec<(u32, u32, u32)>,
+    spilled: Vec<(u32, u32, u32)>,
 }
 
 impl InFlightBatch {
     /// Starts tracking a chunk.
-    pub fn new(chunk: Chunk, owes: PendingAck, yard: &Arc<ChunkPool>) -> Arc<InFlightBatch> {
-        yard.bytes.fetch_add(chunk.bytes.len(), Ordering::Relaxed);
+    pub fn new(chunk: Chunk, pending_ack: PendingAck, pool: &Arc<ChunkPool>) -> Arc<InFlightBatch> {
+        pool.bytes.fetch_add(chunk.bytes.len(), Ordering::Relaxed);
         let state = BatchState {
-            owes,
-            left: chunk.frames.len(),
-            settled: Vec::new(),
+            pending_ack,
+            remaining: chunk.frames.len(),
+            acked: Vec::new(),
             delegated: 0,
             delegated_spooled: 0,
             receipt: None,
-            shelved: Vec::new(),
+            spilled: Vec::new(),
         };
-        Arc::new(InFlightBatch { chunk, state: Mutex::new(state), yard: yard.clone() })
+        Arc::new(InFlightBatch { chunk, state: Mutex::new(state), pool: pool.clone() })
     }
 
     /// Creates a batch that needs no ack.
-    pub fn loose(chunk: Chunk) -> Arc<InFlightBatch> {
+    pub fn untracked(chunk: Chunk) -> Arc<InFlightBatch> {
         InFlightBatch::new(chunk, PendingAck::Nothing, &Arc::default())
     }
 
@@ -120,9 +120,9 @@ impl InFlightBatch {
     }
 
     /// The frame at index `at`.
-    pub fn piece(&self, at: u32) -> RequestFrame<'_> {
+    pub fn frame(&self, at: u32) -> RequestFrame<'_> {
         let at = at as usize;
-        RequestFrame { frame: &self.chunk.frames[at], head: self.chunk.head(at), body: self.chunk.body(at) }
+        RequestFrame { frame: &self.chunk.frames[at], header: self.chunk.header(at), body: self.chunk.body(at) }
     }
 
     /// The name of a frame's group.
@@ -142,22 +142,22 @@ impl InFlightBatch {
     }
 
     /// Number of frames that are neither acknowledged nor delegated.
-    pub fn left(&self) -> usize {
-        self.lock().left
+    pub fn remaining(&self) -> usize {
+        self.lock().remaining
     }
 
     /// Acknowledges frames. Returns their count and, if they are spooled, their range in the spool entry.
-    pub fn settle(&self, from: u32, to: u32) -> AckedFrames {
+    pub fn ack(&self, from: u32, to: u32) -> AckedFrames {
         let mut state = self.lock();
-        let now = state.take(from, to, self.chunk.frames.len());
-        let spooled = match state.owes {
+        let newly_acked = state.mark_done(from, to, self.chunk.frames.len());
+        let spooled = match state.pending_ack {
             PendingAck::Spooled(entry) => {
-                let is_done = state.left == 0 && state.delegated_spooled == 0;
-                Some(SpooledFrames { entry, from: state.place(from), to: state.place(to), is_done })
+                let is_done = state.remaining == 0 && state.delegated_spooled == 0;
+                Some(SpooledFrames { entry, from: state.entry_index(from), to: state.entry_index(to), is_done })
             }
             _ => None,
         };
-        AckedFrames { frames: now as u64, spooled, delegated: state.acknowledge() }
+        AckedFrames { frames: newly_acked as u64, spooled, delegated: state.acknowledge() }
     }
 
     /// Copies frames into a new chunk for another queue and marks them as delegated. Returns `None` if all are already
@@ -165,37 +165,37 @@ impl InFlightBatch {
     pub fn delegate(self: &Arc<Self>, ranges: &[(u32, u32)]) -> Option<(Chunk, Delegated)> {
         let mut chunk = Chunk { groups: self.chunk.groups.clone(), ..Chunk::default() };
         let mut state = self.lock();
-        let mut places: Vec<(u32, u32)> = Vec::new();
+        let mut entry_ranges: Vec<(u32, u32)> = Vec::new();
         for at in ranges.iter().flat_map(|(from, to)| *from..*to) {
-            if state.take(at, at + 1, self.chunk.frames.len()) == 0 {
+            if state.mark_done(at, at + 1, self.chunk.frames.len()) == 0 {
                 continue;
             }
             chunk.bytes.extend_from_slice(self.bytes(at, at + 1));
             let frame = self.chunk.frames[at as usize];
             chunk.frames.push(crate::output::Frame { end: chunk.bytes.len() as u32, ..frame });
-            let place = state.place(at);
-            match places.last_mut() {
-                Some((_, end)) if *end == place => *end = place + 1,
-                _ => places.push((place, place + 1)),
+            let index = state.entry_index(at);
+            match entry_ranges.last_mut() {
+                Some((_, end)) if *end == index => *end = index + 1,
+                _ => entry_ranges.push((index, index + 1)),
             }
         }
         let frames = chunk.frames.len();
-        let entry = match state.owes {
+        let entry = match state.pending_ack {
             PendingAck::Spooled(entry) => {
                 state.delegated_spooled += frames;
-                Some((entry, places))
+                Some((entry, entry_ranges))
             }
             _ => {
                 state.delegated += frames;
                 None
             }
         };
-        (frames > 0).then(|| (chunk, Delegated { load: self.clone(), frames, entry }))
+        (frames > 0).then(|| (chunk, Delegated { batch: self.clone(), frames, entry }))
     }
 
     /// Records that another queue has acknowledged delegated frames. Returns whether their spool entry, if any, is
     /// complete.
-    pub fn undelegate(&self, frames: usize, is_spooled: bool) -> bool {
+    pub fn ack_delegated(&self, frames: usize, is_spooled: bool) -> bool {
         let mut state = self.lock();
         if is_spooled {
             state.delegated_spooled -= frames;
@@ -204,21 +204,21 @@ impl InFlightBatch {
         }
         // Only batches of the main queue delegate, and they are never delegated themselves.
         let _ = state.acknowledge();
-        state.left == 0 && state.delegated_spooled == 0
+        state.remaining == 0 && state.delegated_spooled == 0
     }
 
     /// Ranges of unacknowledged frames.
-    pub fn unsettled(&self) -> Vec<(u32, u32)> {
+    pub fn unacked_ranges(&self) -> Vec<(u32, u32)> {
         let state = self.lock();
-        let all = self.chunk.frames.len() as u32;
-        if state.settled.is_empty() {
-            return if state.left == 0 { Vec::new() } else { vec![(0, all)] };
+        let total = self.chunk.frames.len() as u32;
+        if state.acked.is_empty() {
+            return if state.remaining == 0 { Vec::new() } else { vec![(0, total)] };
         }
         let mut ranges: Vec<(u32, u32)> = Vec::new();
-        for (at, settled) in state.settled.iter().enumerate() {
+        for (at, acked) in state.acked.iter().enumerate() {
             let at = at as u32;
             match ranges.last_mut() {
-                _ if *settled => {}
+                _ if *acked => {}
                 Some((_, to)) if *to == at => *to = at + 1,
                 _ => ranges.push((at, at + 1)),
             }
@@ -229,15 +229,15 @@ impl InFlightBatch {
     /// Records that the spool entry `entry` contains exactly the remaining frames. Acknowledges the receipt unless it
     /// waits for delegated frames. If this batch was delegated, returns the delegation to acknowledge.
     pub fn spill(&self, entry: u64) -> Option<Delegated> {
-        let unsettled = self.unsettled();
+        let unacked = self.unacked_ranges();
         let mut state = self.lock();
-        let mut place = 0;
-        state.shelved = Vec::with_capacity(unsettled.len());
-        for (from, to) in unsettled {
-            state.shelved.push((from, to, place));
-            place += to - from;
+        let mut index = 0;
+        state.spilled = Vec::with_capacity(unacked.len());
+        for (from, to) in unacked {
+            state.spilled.push((from, to, index));
+            index += to - from;
         }
-        match std::mem::replace(&mut state.owes, PendingAck::Spooled(entry)) {
+        match std::mem::replace(&mut state.pending_ack, PendingAck::Spooled(entry)) {
             PendingAck::Receipt(receipt, lease) => state.receipt = Some((receipt, lease)),
             PendingAck::Delegated(delegated) => return Some(delegated),
             PendingAck::Spooled(_) | PendingAck::Nothing => {}
@@ -248,20 +248,20 @@ impl InFlightBatch {
 
 impl BatchState {
     /// Marks frames as acknowledged or delegated. Returns how many were newly marked.
-    fn take(&mut self, from: u32, to: u32, all: usize) -> usize {
-        let mut now = 0;
-        if from == 0 && to as usize == all && self.settled.is_empty() {
-            now = self.left;
+    fn mark_done(&mut self, from: u32, to: u32, total: usize) -> usize {
+        let mut newly_marked = 0;
+        if from == 0 && to as usize == total && self.acked.is_empty() {
+            newly_marked = self.remaining;
         } else {
-            if self.settled.is_empty() {
-                self.settled = vec![self.left == 0; all];
+            if self.acked.is_empty() {
+                self.acked = vec![self.remaining == 0; total];
             }
-            for settled in &mut self.settled[from as usize..to as usize] {
-                now += usize::from(!std::mem::replace(settled, true));
+            for acked in &mut self.acked[from as usize..to as usize] {
+                newly_marked += usize::from(!std::mem::replace(acked, true));
             }
         }
-        self.left -= now;
-        now
+        self.remaining -= newly_marked;
+        newly_marked
     }
 
     /// Acknowledges the receipt if no frame is pending. Returns the delegation if it is complete.
@@ -270,33 +270,33 @@ impl BatchState {
             return None;
         }
         if let Some((receipt, lease)) = self.receipt.take() {
-            receipt.delivered();
+            receipt.ack();
             drop(lease);
         }
-        if self.left > 0 {
+        if self.remaining > 0 {
             return None;
         }
-        match std::mem::replace(&mut self.owes, PendingAck::Nothing) {
+        match std::mem::replace(&mut self.pending_ack, PendingAck::Nothing) {
             PendingAck::Receipt(receipt, lease) => {
-                receipt.delivered();
+                receipt.ack();
                 drop(lease);
                 None
             }
             PendingAck::Delegated(delegated) => Some(delegated),
             spooled => {
-                self.owes = spooled;
+                self.pending_ack = spooled;
                 None
             }
         }
     }
 
     /// Index of a frame within the spool entry.
-    fn place(&self, frame: u32) -> u32 {
+    fn entry_index(&self, frame: u32) -> u32 {
         // The last range that begins at or before the frame.
-        let behind = self.shelved.partition_point(|(from, ..)| *from <= frame);
-        match behind.checked_sub(1).map(|at| self.shelved[at]) {
-            Some((from, to, place)) => place + frame.min(to) - from,
-            None if self.shelved.is_empty() => frame,
+        let after = self.spilled.partition_point(|(from, ..)| *from <= frame);
+        match after.checked_sub(1).map(|at| self.spilled[at]) {
+            Some((from, to, index)) => index + frame.min(to) - from,
+            None if self.spilled.is_empty() => frame,
             None => 0,
         }
     }
@@ -305,8 +305,8 @@ impl BatchState {
 impl Drop for InFlightBatch {
     fn drop(&mut self) {
         let chunk = std::mem::take(&mut self.chunk);
-        self.yard.bytes.fetch_sub(chunk.bytes.len(), Ordering::Relaxed);
-        if let Some(recycle) = &self.yard.recycle {
+        self.pool.bytes.fetch_sub(chunk.bytes.len(), Ordering::Relaxed);
+        if let Some(recycle) = &self.pool.recycle {
             recycle(chunk);
         }
     }

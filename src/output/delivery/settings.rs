@@ -84,9 +84,9 @@ pub struct DeliveryOptions {
     /// Response timeout.
     pub timeout: Duration,
     /// Initial retry delay.
-    pub retry_first: Duration,
+    pub initial_backoff: Duration,
     /// Maximum retry delay.
-    pub retry_most: Duration,
+    pub max_backoff: Duration,
     /// How long to retry a single event that fails while others succeed.
     pub give_up_after: Duration,
 }
@@ -99,8 +99,8 @@ impl Default for DeliveryOptions {
             linger: Duration::from_millis(20),
             in_flight: 4,
             timeout: Duration::from_secs(30),
-            retry_first: Duration::from_millis(100),
-            retry_most: Duration::from_secs(30),
+            initial_backoff: Duration::from_millis(100),
+            max_backoff: Duration::from_secs(30),
             give_up_after: Duration::from_secs(300),
         }
     }
@@ -108,25 +108,25 @@ impl Default for DeliveryOptions {
 
 impl DeliveryOptions {
     /// Applies the overrides from the pipeline file.
-    pub fn with(mut self, given: &DeliverySettings) -> DeliveryOptions {
-        if let Some(events) = given.events {
+    pub fn with_settings(mut self, settings: &DeliverySettings) -> DeliveryOptions {
+        if let Some(events) = settings.events {
             self.events = events.max(1);
         }
-        if let Some(bytes) = given.bytes {
+        if let Some(bytes) = settings.bytes {
             self.bytes = usize::try_from(bytes.0).unwrap_or(usize::MAX).max(1);
         }
-        if let Some(linger) = given.linger {
+        if let Some(linger) = settings.linger {
             self.linger = linger.0;
         }
-        if let Some(in_flight) = given.in_flight {
+        if let Some(in_flight) = settings.in_flight {
             self.in_flight = in_flight.max(1);
         }
-        if let Some(timeout) = given.timeout {
+        if let Some(timeout) = settings.timeout {
             self.timeout = timeout.0;
         }
-        if let Some(most) = given.retry_most {
-            self.retry_most = most.0;
-            self.retry_first = self.retry_first.min(most.0);
+        if let Some(max) = settings.retry_most {
+            self.max_backoff = max.0;
+            self.initial_backoff = self.initial_backoff.min(max.0);
         }
         self
     }
@@ -135,7 +135,7 @@ impl DeliveryOptions {
     /// retry at once.
     pub fn backoff(&self, failures: u32, random: u64) -> Duration {
         let bound =
-            self.retry_first.saturating_mul(1 << failures.saturating_sub(1).min(20)).min(self.retry_most);
+            self.initial_backoff.saturating_mul(1 << failures.saturating_sub(1).min(20)).min(self.max_backoff);
         let nanos = u64::try_from(bound.as_nanos()).unwrap_or(u64::MAX);
         Duration::from_nanos(random.checked_rem(nanos.saturating_add(1)).unwrap_or(0))
     }

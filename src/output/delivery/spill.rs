@@ -7,24 +7,24 @@ use std::time::{Duration, Instant};
 use super::in_flight::{InFlightBatch, PendingAck};
 use super::spool::{Spool, SpoolError};
 use super::{
-    AppendResult, Chunk, DISK_AGAIN, DeliveryContext, DeliveryQueue, PATIENCE, PendingBatch, SAVE_EVERY,
+    AppendResult, Chunk, DISK_RETRY_DELAY, DeliveryContext, DeliveryQueue, SPILL_TIMEOUT, PendingBatch, CURSOR_SAVE_INTERVAL,
     SpoolSettings,
 };
 
 /// Number of failing requests in memory at which reading from the spool pauses.
-const FAILING_AT_HAND: usize = 16;
+const MAX_FAILING_REQUESTS: usize = 16;
 
 impl DeliveryContext<'_> {
     /// Counts events that became durable in the spool.
-    fn to_spool(&self, events: u64) {
-        let _moving = self.counters.moving();
+    fn count_spooled(&self, events: u64) {
+        let _moving = self.counters.update_guard();
         self.counters.in_flight.sub(events);
         self.counters.spooled.add(events);
     }
 
     /// Counts events dropped from the spool.
-    fn drops(&self, events: u64) {
-        let _moving = self.counters.moving();
+    fn count_dropped(&self, events: u64) {
+        let _moving = self.counters.update_guard();
         self.counters.spooled.sub(events);
         self.counters.dropped.add(events);
     }
@@ -32,71 +32,71 @@ impl DeliveryContext<'_> {
 
 impl DeliveryQueue<'_> {
     /// Accepts new batches, into memory or into the spool.
-    pub(super) fn take(&mut self, all: Vec<PendingBatch>) {
+    pub(super) fn accept(&mut self, batches: Vec<PendingBatch>) {
         // An empty spool entry would never be acknowledged.
-        let (mut all, empty): (VecDeque<_>, VecDeque<_>) =
-            all.into_iter().partition(|arrived| !arrived.chunk.frames.is_empty());
-        empty.into_iter().for_each(|arrived| self.acknowledge(arrived.owes));
+        let (mut batches, empty): (VecDeque<_>, VecDeque<_>) =
+            batches.into_iter().partition(|batch| !batch.chunk.frames.is_empty());
+        empty.into_iter().for_each(|batch| self.ack_upstream(batch.pending_ack));
         while !self.spooling
-            && let Some(arrived) = all.pop_front()
+            && let Some(batch) = batches.pop_front()
         {
-            self.take_at_hand([arrived]);
+            self.buffer_in_memory([batch]);
         }
-        self.blocked.append(&mut all);
+        self.blocked.append(&mut batches);
         self.append_blocked();
     }
 
-    fn take_at_hand(&mut self, all: impl IntoIterator<Item = PendingBatch>) {
+    fn buffer_in_memory(&mut self, batches: impl IntoIterator<Item = PendingBatch>) {
         let now = Instant::now();
-        for PendingBatch { chunk, owes } in all {
+        for PendingBatch { chunk, pending_ack: owes } in batches {
             let frames = chunk.frames.len() as u32;
-            let load = InFlightBatch::new(chunk, owes, &self.place.yard);
-            self.unsettled.push_back((now, load.clone()));
-            self.enqueue(&load, 0, frames, now);
+            let batch = InFlightBatch::new(chunk, owes, &self.context.pool);
+            self.unacked.push_back((now, batch.clone()));
+            self.enqueue(&batch, 0, frames, now);
         }
-        if self.place.yard.bytes() > self.at_hand {
+        if self.context.pool.bytes() > self.max_buffered_bytes {
             self.spill();
         }
     }
 
     /// Sends the upstream ack for a batch that is empty or spooled.
-    fn acknowledge(&mut self, owes: PendingAck) {
-        match owes {
+    fn ack_upstream(&mut self, pending_ack: PendingAck) {
+        match pending_ack {
             PendingAck::Receipt(receipt, lease) => {
-                receipt.delivered();
+                receipt.ack();
                 drop(lease);
             }
-            PendingAck::Delegated(delegated) => self.released.push(delegated),
+            PendingAck::Delegated(delegated) => self.acked_delegations.push(delegated),
             PendingAck::Spooled(_) | PendingAck::Nothing => {}
         }
     }
 
     /// Writes all unacknowledged events to the spool in arrival order. In-flight requests continue.
     pub(super) fn spill(&mut self) {
-        if self.spooling || !self.may_spool() || self.disk_again.is_some() {
+        if self.spooling || !self.may_spool() || self.disk_retry_at.is_some() {
             return;
         }
         self.open_spool();
-        if let Err(error) = self.try_shelve() {
-            self.disk_failed(&error);
+        if let Err(error) = self.try_spill() {
+            self.handle_disk_error(&error);
         }
     }
 
-    fn try_shelve(&mut self) -> Result<(), SpoolError> {
+    fn try_spill(&mut self) -> Result<(), SpoolError> {
         let Some(spool) = &mut self.spool else { return Ok(()) };
-        self.unsettled.retain(|(_, load)| load.left() > 0);
+        self.unacked.retain(|(_, batch)| batch.remaining() > 0);
         let mut entries = Vec::new();
         let mut dropped = 0;
         let mut written = Ok(());
-        for (_, load) in &self.unsettled {
-            match spool.append(load.chunk(), &load.unsettled(), &mut dropped) {
+        for (_, batch) in &self.unacked {
+            match spool.append(batch.chunk(), &batch.unacked_ranges(), &mut dropped) {
                 Ok(AppendResult::Entry(entry)) => {
                     // The batch is still in memory, so it need not be read back.
                     spool.skip(entry);
                     entries.push(entry);
                 }
                 Ok(AppendResult::Full) => {
-                    self.group.iter_mut().for_each(|group| group.is_full = !spool.is_closed());
+                    self.group.iter_mut().for_each(|group| group.is_full = !spool.is_drain_only());
                     break;
                 }
                 Err(error) => {
@@ -108,18 +108,18 @@ impl DeliveryQueue<'_> {
         let durable = spool.sync();
         if let (false, Err(error)) = (entries.is_empty(), durable) {
             // Discard the entries; the batches keep their receipts.
-            for ((_, load), entry) in self.unsettled.iter().zip(entries) {
-                spool.settle_events(load.left() as u64);
-                spool.settle(entry)?;
+            for ((_, batch), entry) in self.unacked.iter().zip(entries) {
+                spool.count_acked(batch.remaining() as u64);
+                spool.ack(entry)?;
             }
             return Err(error);
         }
         self.spooling = true;
         // Batches that did not fit keep their receipts, which blocks their sources.
-        for ((_, load), entry) in self.unsettled.drain(..entries.len()).zip(entries) {
-            let events = load.left() as u64;
-            self.released.extend(load.spill(entry));
-            self.place.to_spool(events);
+        for ((_, batch), entry) in self.unacked.drain(..entries.len()).zip(entries) {
+            let events = batch.remaining() as u64;
+            self.acked_delegations.extend(batch.spill(entry));
+            self.context.count_spooled(events);
         }
         self.count_dropped(dropped);
         written
@@ -127,20 +127,20 @@ impl DeliveryQueue<'_> {
 
     /// Appends batches that were blocked by a full spool or a disk error, and acknowledges them once they are durable.
     pub(super) fn append_blocked(&mut self) {
-        let waits = !self.blocked.is_empty() || (self.spooling && !self.unsettled.is_empty());
-        if !waits || self.disk_again.is_some() {
+        let has_pending = !self.blocked.is_empty() || (self.spooling && !self.unacked.is_empty());
+        if !has_pending || self.disk_retry_at.is_some() {
             return;
         }
         if let Err(error) = self.try_append_blocked() {
-            self.disk_failed(&error);
+            self.handle_disk_error(&error);
         }
     }
 
     fn try_append_blocked(&mut self) -> Result<(), SpoolError> {
         // Older batches that could not be spilled go first.
-        if !self.unsettled.is_empty() {
-            self.try_shelve()?;
-            if !self.unsettled.is_empty() {
+        if !self.unacked.is_empty() {
+            self.try_spill()?;
+            if !self.unacked.is_empty() {
                 return Ok(());
             }
         }
@@ -148,12 +148,12 @@ impl DeliveryQueue<'_> {
         let mut entries = Vec::new();
         let mut dropped = 0;
         let mut failed = None;
-        for arrived in &self.blocked {
-            let frames = arrived.chunk.frames.len() as u32;
-            match spool.append(&arrived.chunk, &[(0, frames)], &mut dropped) {
+        for batch in &self.blocked {
+            let frames = batch.chunk.frames.len() as u32;
+            match spool.append(&batch.chunk, &[(0, frames)], &mut dropped) {
                 Ok(AppendResult::Entry(entry)) => entries.push(entry),
                 Ok(AppendResult::Full) => {
-                    self.group.iter_mut().for_each(|group| group.is_full = !spool.is_closed());
+                    self.group.iter_mut().for_each(|group| group.is_full = !spool.is_drain_only());
                     break;
                 }
                 Err(error) => {
@@ -163,27 +163,27 @@ impl DeliveryQueue<'_> {
             }
         }
         if let Err(error) = spool.sync() {
-            for (arrived, entry) in self.blocked.iter().zip(entries) {
-                spool.settle_events(arrived.chunk.frames.len() as u64);
-                spool.settle(entry)?;
+            for (batch, entry) in self.blocked.iter().zip(entries) {
+                spool.count_acked(batch.chunk.frames.len() as u64);
+                spool.ack(entry)?;
             }
             return Err(error);
         }
         let now = Instant::now();
         let durable: Vec<_> = self.blocked.drain(..entries.len()).zip(entries).collect();
-        for (PendingBatch { chunk, owes }, entry) in durable {
-            self.acknowledge(owes);
+        for (PendingBatch { chunk, pending_ack: owes }, entry) in durable {
+            self.ack_upstream(owes);
             let frames = chunk.frames.len() as u32;
-            self.place.to_spool(u64::from(frames));
-            let load = InFlightBatch::new(chunk, PendingAck::Spooled(entry), &self.place.yard);
-            let has_room = self.has_room_at_hand();
+            self.context.count_spooled(u64::from(frames));
+            let batch = InFlightBatch::new(chunk, PendingAck::Spooled(entry), &self.context.pool);
+            let has_capacity = self.has_buffer_capacity();
             // If no older entry is unread, send from memory instead of reading it back.
             if let Some(spool) = &mut self.spool
                 && spool.is_next(entry)
-                && has_room
+                && has_capacity
             {
                 spool.skip(entry);
-                self.enqueue(&load, 0, frames, now);
+                self.enqueue(&batch, 0, frames, now);
             }
         }
         self.count_dropped(dropped);
@@ -192,9 +192,9 @@ impl DeliveryQueue<'_> {
 
     fn count_dropped(&mut self, dropped: u64) {
         if dropped > 0 {
-            self.place.drops(dropped);
-            self.place.health.spool_dropped.add(dropped);
-            self.reporter.dropped(self.place.name, dropped);
+            self.context.count_dropped(dropped);
+            self.context.health.spool_dropped.add(dropped);
+            self.outage_log.record_dropped(self.context.name, dropped);
         }
     }
 
@@ -202,169 +202,169 @@ impl DeliveryQueue<'_> {
     fn count_lost(&mut self) {
         let lost = self.spool.as_mut().map_or(0, Spool::take_lost);
         if lost > 0 {
-            self.place.drops(lost);
-            self.place.health.spool_lost.add(lost);
-            self.reporter.lost(lost);
+            self.context.count_dropped(lost);
+            self.context.health.spool_lost.add(lost);
+            self.outage_log.record_lost(lost);
         }
     }
 
     /// Whether the only queued requests are repeatedly failing ones, and their number is below the limit.
-    fn is_short(&self) -> bool {
-        let fails = self.again.iter().all(|request| request.attempts >= 2);
-        self.batcher.is_empty() && fails && self.again.len() < FAILING_AT_HAND
+    fn needs_refill(&self) -> bool {
+        let all_failing = self.retry_queue.iter().all(|request| request.attempts >= 2);
+        self.batcher.is_empty() && all_failing && self.retry_queue.len() < MAX_FAILING_REQUESTS
     }
 
     /// Whether the memory limit allows reading more from the spool. Batches retained for suspects do not count, so that
     /// suspects block nothing.
-    fn has_room_at_hand(&self) -> bool {
-        let bytes = self.place.yard.bytes();
-        bytes < self.at_hand || bytes.saturating_sub(self.suspects.bytes()) < self.at_hand
+    fn has_buffer_capacity(&self) -> bool {
+        let bytes = self.context.pool.bytes();
+        bytes < self.max_buffered_bytes || bytes.saturating_sub(self.suspects.bytes()) < self.max_buffered_bytes
     }
 
     /// Reads entries from the spool, within the memory limit.
     pub(super) fn refill(&mut self, now: Instant) {
-        if !self.spooling || self.read_again.is_some_and(|again| now < again) {
+        if !self.spooling || self.read_retry_at.is_some_and(|retry_at| now < retry_at) {
             return;
         }
-        self.read_again = None;
-        while self.read_again.is_none() && self.is_short() && self.has_room_at_hand() {
+        self.read_retry_at = None;
+        while self.read_retry_at.is_none() && self.needs_refill() && self.has_buffer_capacity() {
             let Some(spool) = &mut self.spool else { return };
             match spool.read() {
-                Ok(Some((entry, chunk))) => self.read_entry(entry, chunk, now),
+                Ok(Some((entry, chunk))) => self.enqueue_entry(entry, chunk, now),
                 Ok(None) => return,
-                Err(error) => return self.cannot_read(now, &error),
+                Err(error) => return self.handle_read_error(now, &error),
             }
         }
     }
 
     /// Queues an entry that was read from the spool.
-    pub(super) fn read_entry(&mut self, entry: u64, chunk: Chunk, now: Instant) {
+    pub(super) fn enqueue_entry(&mut self, entry: u64, chunk: Chunk, now: Instant) {
         let frames = chunk.frames.len() as u32;
-        let load = InFlightBatch::new(chunk, PendingAck::Spooled(entry), &self.place.yard);
+        let batch = InFlightBatch::new(chunk, PendingAck::Spooled(entry), &self.context.pool);
         let Some(spool) = &mut self.spool else { return };
         // Skip frames that an earlier process acknowledged.
-        for (from, to) in spool.settled_of(entry) {
-            load.settle(from.min(frames), to.min(frames));
+        for (from, to) in spool.acked_events(entry) {
+            batch.ack(from.min(frames), to.min(frames));
         }
-        if load.left() == 0 {
-            if let Err(error) = spool.settle(entry) {
-                self.cannot_read(now, &error);
+        if batch.remaining() == 0 {
+            if let Err(error) = spool.ack(entry) {
+                self.handle_read_error(now, &error);
             }
             return;
         }
-        for (from, to) in load.unsettled() {
-            self.enqueue(&load, from, to, now);
+        for (from, to) in batch.unacked_ranges() {
+            self.enqueue(&batch, from, to, now);
         }
     }
 
-    fn cannot_read(&mut self, now: Instant, error: &SpoolError) {
-        self.read_again = Some(now + DISK_AGAIN);
-        self.disk_failed(error);
+    fn handle_read_error(&mut self, now: Instant, error: &SpoolError) {
+        self.read_retry_at = Some(now + DISK_RETRY_DELAY);
+        self.handle_disk_error(error);
     }
 
     /// Starts spooling if a batch has waited too long, stops once the spool is empty, and saves the cursor.
-    pub(super) fn look_after_spool(&mut self, now: Instant) {
-        if self.disk_again.is_some_and(|again| now >= again) {
-            self.disk_again = None;
+    pub(super) fn maintain_spool(&mut self, now: Instant) {
+        if self.disk_retry_at.is_some_and(|retry_at| now >= retry_at) {
+            self.disk_retry_at = None;
         }
         self.count_lost();
-        if self.spool.take_if(|spool| spool.is_closed() && spool.is_empty()).is_some() {
-            self.place.health.spool_bytes.set(0);
+        if self.spool.take_if(|spool| spool.is_drain_only() && spool.is_empty()).is_some() {
+            self.context.health.spool_bytes.set(0);
             self.spooling = false;
-            let all = std::mem::take(&mut self.blocked);
-            self.take_at_hand(all);
+            let batches = std::mem::take(&mut self.blocked);
+            self.buffer_in_memory(batches);
         }
-        let is_late = self.unsettled.front().is_some_and(|(came, _)| now >= *came + PATIENCE);
+        let is_late = self.unacked.front().is_some_and(|(arrived_at, _)| now >= *arrived_at + SPILL_TIMEOUT);
         if is_late || (self.closing && self.failures > 0) {
             self.spill();
         }
-        if self.spooling && self.spool.is_none() && self.disk_again.is_none() {
+        if self.spooling && self.spool.is_none() && self.disk_retry_at.is_none() {
             self.open_spool();
         }
         if self.spool.is_none() {
-            return self.tell_caught_up();
+            return self.log_recovery();
         }
         self.append_blocked();
         let Some(spool) = &mut self.spool else { return };
-        if self.spooling && self.unsettled.is_empty() && spool.is_empty() && !self.blocked.is_empty() {
+        if self.spooling && self.unacked.is_empty() && spool.is_empty() && !self.blocked.is_empty() {
             // The spool is unwritable but has no older events, so send from memory.
             self.spooling = false;
-            let all = std::mem::take(&mut self.blocked);
-            self.take_at_hand(all);
+            let batches = std::mem::take(&mut self.blocked);
+            self.buffer_in_memory(batches);
         }
         let Some(spool) = &mut self.spool else { return };
         if self.group.is_none() {
-            self.place.health.spool_bytes.set(spool.bytes() + spool.reserved());
+            self.context.health.spool_bytes.set(spool.bytes() + spool.reserved());
         }
-        if now >= self.saved + SAVE_EVERY {
-            self.saved = now;
+        if now >= self.cursor_saved_at + CURSOR_SAVE_INTERVAL {
+            self.cursor_saved_at = now;
             if let Err(error) = spool.save() {
-                return self.disk_failed(&error);
+                return self.handle_disk_error(&error);
             }
         }
-        if self.spooling && self.blocked.is_empty() && self.unsettled.is_empty() && spool.is_empty() {
+        if self.spooling && self.blocked.is_empty() && self.unacked.is_empty() && spool.is_empty() {
             self.spooling = false;
         }
         if !self.spooling {
-            self.tell_caught_up();
+            self.log_recovery();
         }
     }
 
-    fn tell_caught_up(&mut self) {
+    fn log_recovery(&mut self) {
         if self.failures == 0 {
-            self.reporter.caught_up(self.group.as_ref().map_or(self.place.name, |group| &group.name));
+            self.outage_log.log_recovery(self.group.as_ref().map_or(self.context.name, |group| &group.name));
         }
     }
 
-    pub(super) fn disk_failed(&mut self, error: &SpoolError) {
-        self.disk_again = Some(Instant::now() + DISK_AGAIN);
+    pub(super) fn handle_disk_error(&mut self, error: &SpoolError) {
+        self.disk_retry_at = Some(Instant::now() + DISK_RETRY_DELAY);
         let text = error_chain(error);
-        self.reporter.disk(self.place.name, &text);
+        self.outage_log.log_disk_error(self.context.name, &text);
     }
 
     /// Opens a fallback spool for unacknowledged events if others were delivered. Otherwise the sources would resume
     /// before the oldest unacknowledged event and resend the delivered ones.
     fn spill_at_shutdown(&mut self) {
-        let has_refuge = self.refuge.is_some() && self.spool.is_none();
-        if !has_refuge || self.unsettled.is_empty() || self.place.counters.delivered.get() == 0 {
+        let has_fallback = self.fallback_dir.is_some() && self.spool.is_none();
+        if !has_fallback || self.unacked.is_empty() || self.context.counters.delivered.get() == 0 {
             return;
         }
-        let Some(folder) = &self.refuge else { return };
-        match Spool::open(folder, SpoolSettings::default()) {
+        let Some(dir) = &self.fallback_dir else { return };
+        match Spool::open(dir, SpoolSettings::default()) {
             Ok(spool) => self.spool = Some(spool),
-            Err(error) => self.disk_failed(&error),
+            Err(error) => self.handle_disk_error(&error),
         }
-        self.disk_again = None;
+        self.disk_retry_at = None;
     }
 
     /// Persists as many pending events as possible at shutdown.
-    pub(super) fn keep(&mut self, given_up: bool) {
-        if given_up {
+    pub(super) fn persist(&mut self, aborted: bool) {
+        if aborted {
             // The group queues have stopped accepting events.
             self.routes.clear();
-            self.disk_again = None;
-            self.write_letters(Instant::now() + DISK_AGAIN);
+            self.disk_retry_at = None;
+            self.write_dead_letters(Instant::now() + DISK_RETRY_DELAY);
             self.spill_at_shutdown();
             self.spill();
             self.append_blocked();
         }
         self.count_lost();
-        self.reporter.tell_dropped(self.place.name);
+        self.outage_log.log_dropped(self.context.name);
         if let Some(spool) = &mut self.spool
             && let Err(error) = spool.sync().and_then(|()| spool.save())
         {
             let text = error_chain(&error);
-            self.reporter.disk(self.place.name, &text);
+            self.outage_log.log_disk_error(self.context.name, &text);
         }
     }
 
     /// Whether any events are neither acknowledged nor durable.
-    pub(super) fn has_left(&self) -> bool {
-        !self.unsettled.is_empty() || !self.blocked.is_empty()
+    pub(super) fn has_unacked(&self) -> bool {
+        !self.unacked.is_empty() || !self.blocked.is_empty()
     }
 
     /// Closes the sink's connections, with a short timeout.
     pub(super) async fn close(&self) {
-        let _ = tokio::time::timeout(Duration::from_secs(5), self.remote.close()).await;
+        let _ = tokio::time::timeout(Duration::from_secs(5), self.sink.close()).await;
     }
 }

@@ -34,9 +34,9 @@ mod segment;
 
 use acks::AckedRanges;
 pub use error::SpoolError;
-use error::{failed, refused, refused_or_newer};
+use error::{io_error, invalid_file, signature_error};
 pub use inspect::{SegmentInfo, SpoolInfo};
-use segment::{HEAD, MAGIC, mend, scan, segments};
+use segment::{HEADER_SIZE, MAGIC, repair, scan, segments};
 
 /// One segment file.
 #[derive(Debug)]
@@ -69,7 +69,7 @@ pub enum AppendResult {
 /// The spool of one sink.
 #[derive(Debug)]
 pub struct Spool {
-    folder: PathBuf,
+    dir: PathBuf,
     settings: SpoolSettings,
     /// Bytes of the size limit that other spools use.
     reserved: u64,
@@ -82,10 +82,10 @@ pub struct Spool {
     next: u64,
     /// All entries below this number are acknowledged.
     cursor: u64,
-    saved: u64,
+    saved_cursor: u64,
     /// Opened on the first write.
-    noted: Option<File>,
-    settled: AckedRanges,
+    cursor_file: Option<File>,
+    acked: AckedRanges,
     /// Number of unacknowledged events.
     events: u64,
     /// The part of `events` that is in damaged entries and not yet counted as lost.
@@ -95,11 +95,11 @@ pub struct Spool {
 
 impl Spool {
     /// Opens or creates the spool directory, truncates a partial write, and counts the pending events.
-    pub fn open(folder: &Path, settings: SpoolSettings) -> Result<Spool, SpoolError> {
-        fs::create_dir_all(folder).map_err(|cause| failed(folder, cause))?;
-        let saved = read_cursor(&folder.join("cursor"))?;
+    pub fn open(dir: &Path, settings: SpoolSettings) -> Result<Spool, SpoolError> {
+        fs::create_dir_all(dir).map_err(|cause| io_error(dir, cause))?;
+        let saved = read_cursor(&dir.join("cursor"))?;
         let mut spool = Spool {
-            folder: folder.to_owned(),
+            dir: dir.to_owned(),
             settings,
             reserved: 0,
             segments: VecDeque::new(),
@@ -108,19 +108,19 @@ impl Spool {
             reader: None,
             next: saved,
             cursor: saved,
-            saved,
-            noted: None,
-            settled: AckedRanges::read(folder)?,
+            saved_cursor: saved,
+            cursor_file: None,
+            acked: AckedRanges::read(dir)?,
             events: 0,
             lost: 0,
             buffer: Vec::new(),
         };
-        let found = segments(folder)?;
+        let found = segments(dir)?;
         let last = found.len();
         for (at, (first, path)) in found.into_iter().enumerate() {
-            let scanned = scan(&path, first, spool.cursor, &spool.settled, at + 1 == last)?;
-            let (entries, events, bytes) = (scanned.entries, scanned.unsettled, scanned.bytes);
-            spool.settled.forget(scanned.sure, first + entries)?;
+            let scanned = scan(&path, first, spool.cursor, &spool.acked, at + 1 == last)?;
+            let (entries, events, bytes) = (scanned.entries, scanned.unacked, scanned.bytes);
+            spool.acked.invalidate(scanned.renumbered_from, first + entries)?;
             if entries == 0 {
                 spool.remove(&path)?;
                 continue;
@@ -130,13 +130,13 @@ impl Spool {
                 spool.cursor = scanned.cursor;
                 spool.save()?;
             }
-            mend(&path, &scanned.lengths, Some(bytes))?;
+            repair(&path, &scanned.length_fixes, Some(bytes))?;
             spool.events += events;
             for damage in &scanned.damage {
                 spool.events += damage.events;
-                spool.settled.insert(damage.number, damage.number + 1);
+                spool.acked.insert(damage.number, damage.number + 1);
             }
-            spool.damaged(&path, &scanned.damage);
+            spool.report_damage(&path, &scanned.damage);
             spool.segments.push_back(SpoolSegment { first, entries, events, bytes, path });
         }
         if let Some(first) = spool.segments.front() {
@@ -148,17 +148,17 @@ impl Spool {
             spool.next = spool.cursor;
         }
         // Discard acks of entries lost in a power failure: their numbers will be reused.
-        spool.settled.forget(spool.end(), u64::MAX)?;
+        spool.acked.invalidate(spool.end(), u64::MAX)?;
         // Treat the gaps left by deleted segments as acknowledged.
-        let mut behind = spool.cursor;
+        let mut previous_end = spool.cursor;
         for segment in &spool.segments {
-            if segment.first > behind {
-                spool.settled.insert(behind, segment.first);
+            if segment.first > previous_end {
+                spool.acked.insert(previous_end, segment.first);
             }
-            behind = behind.max(segment.end());
+            previous_end = previous_end.max(segment.end());
         }
         spool.advance();
-        spool.forget()?;
+        spool.remove_acked_segments()?;
         Ok(spool)
     }
 
@@ -173,8 +173,8 @@ impl Spool {
     }
 
     /// The spool directory.
-    pub fn folder(&self) -> &Path {
-        &self.folder
+    pub fn dir(&self) -> &Path {
+        &self.dir
     }
 
     /// Bytes of the size limit that other spools use.
@@ -211,12 +211,12 @@ impl Spool {
     }
 
     /// Whether the size limit is zero. Such a spool accepts no entries and is only kept until it is drained.
-    pub fn is_closed(&self) -> bool {
+    pub fn is_drain_only(&self) -> bool {
         self.settings.max_size.0 == 0
     }
 
     /// Whether an entry of `bytes` bytes fits.
-    fn has_room(&self, bytes: u64) -> bool {
+    fn has_capacity(&self, bytes: u64) -> bool {
         // An empty spool accepts any entry, so that a limit smaller than one batch cannot stall delivery.
         self.bytes() + self.reserved + bytes <= self.settings.max_size.0 || self.segments.is_empty()
     }
@@ -229,17 +229,17 @@ impl Spool {
         ranges: &[(u32, u32)],
         dropped: &mut u64,
     ) -> Result<AppendResult, SpoolError> {
-        if self.is_closed() {
+        if self.is_drain_only() {
             return Ok(AppendResult::Full);
         }
         let mut buffer = std::mem::take(&mut self.buffer);
         buffer.clear();
-        buffer.resize(HEAD, 0);
+        buffer.resize(HEADER_SIZE, 0);
         entry::write(chunk, ranges, &mut buffer);
-        let length = buffer.len() - HEAD;
-        let checksum = crc32c::crc32c(&buffer[HEAD..]);
+        let length = buffer.len() - HEADER_SIZE;
+        let checksum = crc32c::crc32c(&buffer[HEADER_SIZE..]);
         buffer[..4].copy_from_slice(&(length as u32).to_le_bytes());
-        buffer[4..HEAD].copy_from_slice(&checksum.to_le_bytes());
+        buffer[4..HEADER_SIZE].copy_from_slice(&checksum.to_le_bytes());
         let events: u64 = ranges.iter().map(|(from, to)| u64::from(to - from)).sum();
         let appended = self.append_bytes(&buffer, events, dropped);
         self.buffer = buffer;
@@ -253,10 +253,10 @@ impl Spool {
         dropped: &mut u64,
     ) -> Result<AppendResult, SpoolError> {
         let size = bytes.len() as u64;
-        while !self.has_room(size) {
+        while !self.has_capacity(size) {
             let may_drop = self.settings.when_full == WhenFull::DropOldest;
             match if may_drop { self.drop_oldest()? } else { None } {
-                Some(gone) => *dropped += gone,
+                Some(count) => *dropped += count,
                 None => return Ok(AppendResult::Full),
             }
         }
@@ -278,7 +278,7 @@ impl Spool {
             // A partial entry would hide the next one.
             let _ = file.set_len(segment.bytes);
             let _ = file.seek(SeekFrom::Start(segment.bytes));
-            return Err(failed(&segment.path, cause));
+            return Err(io_error(&segment.path, cause));
         }
         failpoint::point("spool-written");
         self.dirty = true;
@@ -292,14 +292,14 @@ impl Spool {
     fn begin_segment(&mut self) -> Result<(), SpoolError> {
         self.sync()?;
         let first = self.end();
-        let path = self.folder.join(format!("{first:020}.spool"));
-        let io = |cause| failed(&path, cause);
+        let path = self.dir.join(format!("{first:020}.spool"));
+        let io = |cause| io_error(&path, cause);
         let mut file = File::options().write(true).create(true).truncate(true).open(&path).map_err(io)?;
         if let Err(cause) = file.write_all(MAGIC) {
             let _ = fs::remove_file(&path);
             return Err(io(cause));
         }
-        sync_folder(&self.folder)?;
+        sync_dir(&self.dir)?;
         self.segments.push_back(SpoolSegment {
             first,
             entries: 0,
@@ -316,7 +316,7 @@ impl Spool {
     pub fn sync(&mut self) -> Result<(), SpoolError> {
         if let (true, Some(file), Some(segment)) = (self.dirty, &self.writer, self.segments.back()) {
             failpoint::point("spool-before-sync");
-            file.sync_data().map_err(|cause| failed(&segment.path, cause))?;
+            file.sync_data().map_err(|cause| io_error(&segment.path, cause))?;
             failpoint::point("spool-synced");
             self.dirty = false;
         }
@@ -324,47 +324,47 @@ impl Spool {
     }
 
     /// Subtracts acknowledged events from the pending count.
-    pub fn settle_events(&mut self, events: u64) {
+    pub fn count_acked(&mut self, events: u64) {
         self.events = self.events.saturating_sub(events);
     }
 
     /// Acknowledges a whole entry.
-    pub fn settle(&mut self, number: u64) -> Result<(), SpoolError> {
-        self.settle_range(number, number + 1)
+    pub fn ack(&mut self, number: u64) -> Result<(), SpoolError> {
+        self.ack_range(number, number + 1)
     }
 
     /// Acknowledges index ranges of events within an entry.
-    pub fn settle_parts(&mut self, number: u64, ranges: &[(u32, u32)]) {
+    pub fn ack_partial(&mut self, number: u64, ranges: &[(u32, u32)]) {
         // If the write fails, the events may be resent after a restart.
-        let _ = self.settled.settle_events(number, ranges);
+        let _ = self.acked.ack_events(number, ranges);
     }
 
     /// The acknowledged event ranges of a partly acknowledged entry.
-    pub fn settled_of(&self, number: u64) -> impl Iterator<Item = (u32, u32)> {
-        self.settled.events_of(number)
+    pub fn acked_events(&self, number: u64) -> impl Iterator<Item = (u32, u32)> {
+        self.acked.events_of(number)
     }
 
-    fn is_settled(&self, number: u64) -> bool {
-        number < self.cursor || self.settled.has(number)
+    fn is_acked(&self, number: u64) -> bool {
+        number < self.cursor || self.acked.contains(number)
     }
 
-    fn settle_range(&mut self, from: u64, to: u64) -> Result<(), SpoolError> {
-        self.settled.insert(from, to);
+    fn ack_range(&mut self, from: u64, to: u64) -> Result<(), SpoolError> {
+        self.acked.insert(from, to);
         let before = self.cursor;
         self.advance();
-        self.forget()?;
+        self.remove_acked_segments()?;
         // A stale cursor is harmless, and `save` reports disk errors.
-        let _ = if self.cursor > before { self.note().map(drop) } else { self.settled.note(from, to) };
+        let _ = if self.cursor > before { self.write_cursor().map(drop) } else { self.acked.persist(from, to) };
         Ok(())
     }
 
     fn advance(&mut self) {
-        self.cursor = self.settled.end_of(self.cursor).unwrap_or(self.cursor);
-        self.settled.pass(self.cursor);
+        self.cursor = self.acked.end_of(self.cursor).unwrap_or(self.cursor);
+        self.acked.prune_below(self.cursor);
     }
 
     /// Deletes fully acknowledged segments.
-    fn forget(&mut self) -> Result<(), SpoolError> {
+    fn remove_acked_segments(&mut self) -> Result<(), SpoolError> {
         if self.segments.front().is_some_and(|first| first.end() <= self.cursor && first.entries > 0) {
             // A stale cursor is harmless, but it must be saved before the segments it has passed are deleted.
             self.save()?;
@@ -372,15 +372,15 @@ impl Spool {
         // Keep the last segment until the cursor passes it: it determines the next entry number.
         let last = self.end();
         let is_done = |segment: &SpoolSegment| {
-            let behind = self.settled.end_of(segment.first).unwrap_or(self.cursor);
-            segment.entries > 0 && segment.end() <= behind && (behind <= self.cursor || segment.end() < last)
+            let acked_end = self.acked.end_of(segment.first).unwrap_or(self.cursor);
+            segment.entries > 0 && segment.end() <= acked_end && (acked_end <= self.cursor || segment.end() < last)
         };
         let done: Vec<u64> =
             self.segments.iter().filter(|segment| is_done(segment)).map(|done| done.first).collect();
         for first in done {
             let Some(at) = self.segments.iter().position(|segment| segment.first == first) else { continue };
-            let Some(gone) = self.segments.remove(at) else { continue };
-            self.remove(&gone.path)?;
+            let Some(removed) = self.segments.remove(at) else { continue };
+            self.remove(&removed.path)?;
             if self.reader.as_ref().is_some_and(|(at, _)| *at == first) {
                 self.reader = None;
             }
@@ -395,7 +395,7 @@ impl Spool {
 
     fn remove(&self, path: &Path) -> Result<(), SpoolError> {
         match fs::remove_file(path) {
-            Err(cause) if cause.kind() != io::ErrorKind::NotFound => Err(failed(path, cause)),
+            Err(cause) if cause.kind() != io::ErrorKind::NotFound => Err(io_error(path, cause)),
             _ => Ok(()),
         }
     }
@@ -409,13 +409,13 @@ impl Spool {
             self.begin_segment()?;
         }
         let (first, end) = (self.segments[at].first, self.segments[at].end());
-        let mut gone = 0;
+        let mut dropped = 0;
         while self.next < end {
             if self.next <= first {
                 // The whole segment is unread.
-                gone += self.segments[at].events;
+                dropped += self.segments[at].events;
                 self.next = end;
-                self.settle_range(first, end)?;
+                self.ack_range(first, end)?;
                 if let Some(at) = self.segments.iter().position(|segment| segment.first == first) {
                     let path = self.segments[at].path.clone();
                     self.remove(&path)?;
@@ -424,50 +424,50 @@ impl Spool {
                 break;
             }
             let Some((number, chunk)) = self.read()? else { break };
-            let settled: u32 = self.settled_of(number).map(|(from, to)| to - from).sum();
-            gone += (chunk.frames.len() as u64).saturating_sub(u64::from(settled));
-            self.settle_range(number, number + 1)?;
+            let acked: u32 = self.acked_events(number).map(|(from, to)| to - from).sum();
+            dropped += (chunk.frames.len() as u64).saturating_sub(u64::from(acked));
+            self.ack_range(number, number + 1)?;
         }
         self.reader = None;
-        self.events = self.events.saturating_sub(gone);
+        self.events = self.events.saturating_sub(dropped);
         failpoint::point("spool-dropped");
-        Ok(Some(gone))
+        Ok(Some(dropped))
     }
 
     /// Writes the cursor without syncing and returns its file. The write overwrites a few bytes in place, so it cannot
     /// be torn.
-    fn note(&mut self) -> io::Result<&File> {
-        let file = match self.noted.take() {
+    fn write_cursor(&mut self) -> io::Result<&File> {
+        let file = match self.cursor_file.take() {
             Some(file) => file,
             None => {
-                let path = self.folder.join("cursor");
+                let path = self.dir.join("cursor");
                 File::options().write(true).create(true).truncate(false).open(path)?
             }
         };
-        let file = self.noted.insert(file);
+        let file = self.cursor_file.insert(file);
         file.write_all_at(format!("mcpp spool cursor 1 {:020}\n", self.cursor).as_bytes(), 0)?;
         Ok(file)
     }
 
     /// Makes the cursor durable, if it has moved.
     pub fn save(&mut self) -> Result<(), SpoolError> {
-        if self.cursor == self.saved {
+        if self.cursor == self.saved_cursor {
             return Ok(());
         }
-        let written = self.note().and_then(|file| {
+        let written = self.write_cursor().and_then(|file| {
             failpoint::point("spool-cursor-written");
             file.sync_all()
         });
-        written.map_err(|cause| failed(&self.folder.join("cursor"), cause))?;
-        sync_folder(&self.folder)?;
+        written.map_err(|cause| io_error(&self.dir.join("cursor"), cause))?;
+        sync_dir(&self.dir)?;
         failpoint::point("spool-cursor-saved");
-        self.saved = self.cursor;
+        self.saved_cursor = self.cursor;
         Ok(())
     }
 }
 
-fn sync_folder(folder: &Path) -> Result<(), SpoolError> {
-    File::open(folder).and_then(|folder| folder.sync_all()).map_err(|cause| failed(folder, cause))
+fn sync_dir(dir: &Path) -> Result<(), SpoolError> {
+    File::open(dir).and_then(|folder| folder.sync_all()).map_err(|cause| io_error(dir, cause))
 }
 
 fn read_cursor(path: &Path) -> Result<u64, SpoolError> {
@@ -476,11 +476,11 @@ fn read_cursor(path: &Path) -> Result<u64, SpoolError> {
         Ok(text) if text.is_empty() => return Ok(0),
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
-        Err(cause) => return Err(failed(path, cause)),
+        Err(cause) => return Err(io_error(path, cause)),
     };
     let number = text.strip_prefix("mcpp spool cursor 1 ").and_then(|rest| rest.trim_end().parse().ok());
     number.ok_or_else(|| {
-        refused_or_newer(path, text.as_bytes(), "mcpp spool cursor ", "not an mcpp cursor file")
+        signature_error(path, text.as_bytes(), "mcpp spool cursor ", "not an mcpp cursor file")
     })
 }
 

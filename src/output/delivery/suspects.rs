@@ -20,23 +20,23 @@ use crate::output::network_sink::{FrameRange, Request};
 use super::DeliveryOptions;
 
 /// Failed attempts before a request is split.
-pub(super) const TRIES_TOGETHER: u32 = 3;
+pub(super) const ATTEMPTS_BEFORE_SPLIT: u32 = 3;
 
 /// Counted attempts before a suspect may be dead-lettered.
-const TRIES_ALONE: u32 = 10;
+const MAX_SUSPECT_ATTEMPTS: u32 = 10;
 
 /// Maximum number of suspects. Each may retain a whole batch in memory.
-const MOST: usize = 1000;
+const MAX_SUSPECTS: usize = 1000;
 
 /// Memory that suspects may retain on top of the queue's limit.
-const AT_HAND: usize = 128 << 20;
+const MAX_RETAINED_BYTES: usize = 128 << 20;
 
 /// Retry state of a suspect.
 #[derive(Clone, Copy, Debug)]
 pub struct SuspectState {
     since: Instant,
     /// Attempts that count towards the limit.
-    tries: u32,
+    attempts: u32,
     /// The queue's success count at the last counted attempt.
     successes: u64,
 }
@@ -45,60 +45,60 @@ pub struct SuspectState {
 #[derive(Debug, Default)]
 pub(super) struct SuspectEvents {
     waiting: Vec<(Instant, Request)>,
-    under_way: usize,
+    in_flight: usize,
     /// Whether the last request sent was a suspect.
     was_last: bool,
 }
 
 impl SuspectEvents {
     pub(super) fn is_empty(&self) -> bool {
-        self.waiting.is_empty() && self.under_way == 0
+        self.waiting.is_empty() && self.in_flight == 0
     }
 
-    pub(super) fn has_room(&self) -> bool {
-        self.waiting.len() + self.under_way < MOST
+    pub(super) fn has_capacity(&self) -> bool {
+        self.waiting.len() + self.in_flight < MAX_SUSPECTS
     }
 
     /// Size of the batches that waiting suspects retain in memory.
     pub(super) fn bytes(&self) -> usize {
         let parts = self.waiting.iter().flat_map(|(_, request)| &request.parts);
-        let loads: HashMap<_, _> =
-            parts.map(|part| (Arc::as_ptr(&part.load), part.load.chunk().bytes.len())).collect();
-        loads.values().sum::<usize>().min(AT_HAND)
+        let batches: HashMap<_, _> =
+            parts.map(|part| (Arc::as_ptr(&part.batch), part.batch.chunk().bytes.len())).collect();
+        batches.values().sum::<usize>().min(MAX_RETAINED_BYTES)
     }
 
     /// Whether another suspect may be sent. Suspects get half of the request slots, so that they do not block other
     /// events.
-    fn may_send(&self, in_flight: usize) -> bool {
-        self.under_way < in_flight.div_ceil(2)
+    fn may_send(&self, max_in_flight: usize) -> bool {
+        self.in_flight < max_in_flight.div_ceil(2)
     }
 
     /// Time of the next retry.
-    pub(super) fn due(&self, in_flight: usize) -> Option<Instant> {
-        self.waiting.iter().map(|(next, _)| *next).min().filter(|_| self.may_send(in_flight))
+    pub(super) fn next_retry_at(&self, max_in_flight: usize) -> Option<Instant> {
+        self.waiting.iter().map(|(next, _)| *next).min().filter(|_| self.may_send(max_in_flight))
     }
 
     /// Removes and returns a suspect whose retry is due.
-    pub(super) fn next(&mut self, now: Instant, in_flight: usize) -> Option<Request> {
-        if std::mem::take(&mut self.was_last) || !self.may_send(in_flight) {
+    pub(super) fn next(&mut self, now: Instant, max_in_flight: usize) -> Option<Request> {
+        if std::mem::take(&mut self.was_last) || !self.may_send(max_in_flight) {
             return None;
         }
         let at = self.waiting.iter().position(|(next, _)| *next <= now)?;
         self.was_last = true;
-        self.under_way += 1;
+        self.in_flight += 1;
         Some(self.waiting.swap_remove(at).1)
     }
 
     /// Records the end of an attempt, regardless of its result.
-    pub(super) fn is_back(&mut self, request: &Request) {
-        self.under_way -= usize::from(request.suspicion.is_some());
+    pub(super) fn finish_attempt(&mut self, request: &Request) {
+        self.in_flight -= usize::from(request.suspicion.is_some());
     }
 
     /// Schedules a single-event request for a retry at `retry_at`.
-    pub(super) fn add(&mut self, mut request: Request, next: Instant, successes: u64) {
-        let suspicion = SuspectState { since: Instant::now(), tries: request.attempts, successes };
+    pub(super) fn add(&mut self, mut request: Request, retry_at: Instant, successes: u64) {
+        let suspicion = SuspectState { since: Instant::now(), attempts: request.attempts, successes };
         request.suspicion.get_or_insert(suspicion);
-        self.waiting.push((next, request));
+        self.waiting.push((retry_at, request));
     }
 }
 
@@ -109,40 +109,40 @@ impl DeliveryQueue<'_> {
     }
 
     /// Reschedules or dead-letters a suspect after a failed attempt.
-    pub(super) fn suspect_failed(&mut self, mut request: Request, refusal: Rejection, now: Instant) {
+    pub(super) fn handle_suspect_failure(&mut self, mut request: Request, rejection: Rejection, now: Instant) {
         let Some(suspicion) = &mut request.suspicion else { return };
         if self.successes > suspicion.successes {
-            suspicion.tries += 1;
+            suspicion.attempts += 1;
             suspicion.successes = self.successes;
         }
-        let SuspectState { since, tries, .. } = *suspicion;
-        if tries >= TRIES_ALONE && now.duration_since(since) >= self.delivery.give_up_after {
-            request.parts.iter().for_each(|part| self.refuse(&request, part, &refusal));
-            return self.write_letters(now);
+        let SuspectState { since, attempts: tries, .. } = *suspicion;
+        if tries >= MAX_SUSPECT_ATTEMPTS && now.duration_since(since) >= self.options.give_up_after {
+            request.parts.iter().for_each(|part| self.reject(&request, part, &rejection));
+            return self.write_dead_letters(now);
         }
-        let random = self.draw();
+        let random = self.next_random();
         // Uncounted attempts also increase the backoff.
-        let wait = self.delivery.backoff(request.attempts, random);
+        let wait = self.options.backoff(request.attempts, random);
         self.suspects.add(request, now + wait, self.successes);
     }
 
     /// Turns events for which the destination repeatedly reports errors into suspects. Returns the other events.
-    pub(super) fn set_aside(
+    pub(super) fn extract_suspects(
         &mut self,
         request: &Request,
         busy: Vec<(FrameRange, Option<Rejection>)>,
-        next: Instant,
+        retry_at: Instant,
     ) -> Vec<FrameRange> {
         let mut others = Vec::new();
-        for (part, refusal) in busy {
-            if refusal.is_none() || request.attempts < TRIES_TOGETHER {
+        for (part, rejection) in busy {
+            if rejection.is_none() || request.attempts < ATTEMPTS_BEFORE_SPLIT {
                 others.push(part);
                 continue;
             }
             for at in part.from..part.to {
-                let one = FrameRange { load: part.load.clone(), from: at, to: at + 1 };
-                if self.suspects.has_room() {
-                    self.suspects.add(request.of_parts(vec![one]), next, self.successes);
+                let one = FrameRange { batch: part.batch.clone(), from: at, to: at + 1 };
+                if self.suspects.has_capacity() {
+                    self.suspects.add(request.with_parts(vec![one]), retry_at, self.successes);
                 } else {
                     others.push(one);
                 }

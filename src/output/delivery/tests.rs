@@ -18,13 +18,13 @@ use crate::output::{Event, Frame, SendError};
 type Script = dyn Fn(usize, &[String]) -> Result<SinkResponse, RequestError> + Send + Sync;
 
 /// A mock destination that computes its response from the attempt number and the bodies.
-struct Scripted {
+struct ScriptedSink {
     script: Box<Script>,
     attempts: AtomicUsize,
     /// Stored bodies with their counts.
     stored: Mutex<BTreeMap<String, usize>>,
     /// Response delay.
-    slow: Duration,
+    latency: Duration,
     /// Whether the text before an event's first colon is its request group or its retry group.
     groups: Grouping,
 }
@@ -36,13 +36,13 @@ enum Grouping {
     Events,
 }
 
-impl Scripted {
+impl ScriptedSink {
     fn new(
         script: impl Fn(usize, &[String]) -> Result<SinkResponse, RequestError> + Send + Sync + 'static,
-    ) -> Scripted {
+    ) -> ScriptedSink {
         let attempts = AtomicUsize::new(0);
         let (stored, slow, groups) = (Mutex::default(), Duration::ZERO, Grouping::None);
-        Scripted { script: Box::new(script), attempts, stored, slow, groups }
+        ScriptedSink { script: Box::new(script), attempts, stored, latency: slow, groups }
     }
 
     fn stored(&self) -> Vec<(String, usize)> {
@@ -50,7 +50,7 @@ impl Scripted {
     }
 }
 
-impl NetworkSink for Scripted {
+impl NetworkSink for ScriptedSink {
     fn check(&self, _: &Schema, _: &Settings<'_>, _: &mut Diags) {}
     fn encode(&self, _: Event<'_>, _: &mut Chunk) {}
     fn delivery(&self) -> DeliveryOptions {
@@ -59,21 +59,21 @@ impl NetworkSink for Scripted {
     fn open(&self) -> Result<(), SendError> {
         Ok(())
     }
-    fn finish(&self, _: &Request) -> Result<BoundedBody, String> {
+    fn build_body(&self, _: &Request) -> Result<BoundedBody, String> {
         Ok(b"-".to_vec().into())
     }
     fn send<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<SinkResponse, RequestError>> {
         Box::pin(async move {
             let bodies: Vec<String> =
-                request.pieces().map(|piece| String::from_utf8_lossy(piece.body).into_owned()).collect();
+                request.iter_frames().map(|piece| String::from_utf8_lossy(piece.body).into_owned()).collect();
             let attempt = self.attempts.fetch_add(1, Ordering::SeqCst);
-            tokio::time::sleep(self.slow).await;
+            tokio::time::sleep(self.latency).await;
             let result = (self.script)(attempt, &bodies);
             let mut stored = self.stored.lock().unwrap();
             let mut store = |body: &String| *stored.entry(body.clone()).or_default() += 1;
             match &result {
                 Ok(SinkResponse::AllStored) => bodies.iter().for_each(&mut store),
-                Ok(SinkResponse::Each { verdicts, .. }) => {
+                Ok(SinkResponse::Each { results: verdicts, .. }) => {
                     for (body, verdict) in bodies.iter().zip(verdicts) {
                         if *verdict == FrameResult::Stored {
                             store(body);
@@ -91,9 +91,9 @@ impl NetworkSink for Scripted {
     fn has_groups(&self) -> bool {
         self.groups != Grouping::None
     }
-    fn retry_group<'a>(&self, piece: &RequestFrame<'a>) -> &'a [u8] {
+    fn retry_group<'a>(&self, frame: &RequestFrame<'a>) -> &'a [u8] {
         match self.groups {
-            Grouping::Events => piece.body.split(|byte| *byte == b':').next().unwrap_or_default(),
+            Grouping::Events => frame.body.split(|byte| *byte == b':').next().unwrap_or_default(),
             _ => b"",
         }
     }
@@ -105,11 +105,11 @@ struct Outcome {
     letters: Vec<(String, Option<u16>, String)>,
     counters: Arc<BranchCounters>,
     /// Per submitted batch, whether it was acknowledged.
-    settled: Vec<bool>,
+    acked: Vec<bool>,
 }
 
 /// Mock dead letter writer. The argument is the number of earlier calls.
-type Letters = fn(usize) -> std::io::Result<()>;
+type DeadLetterHook = fn(usize) -> std::io::Result<()>;
 
 impl Outcome {
     fn assert_accounted(&self, events: u64) {
@@ -119,10 +119,10 @@ impl Outcome {
     }
 }
 
-fn quick() -> DeliveryOptions {
+fn fast_options() -> DeliveryOptions {
     DeliveryOptions {
-        retry_first: Duration::from_millis(1),
-        retry_most: Duration::from_millis(4),
+        initial_backoff: Duration::from_millis(1),
+        max_backoff: Duration::from_millis(4),
         timeout: Duration::from_millis(500),
         linger: Duration::from_millis(1),
         ..DeliveryOptions::default()
@@ -141,7 +141,7 @@ fn chunk(bodies: &[String], groups: Grouping) -> Chunk {
         let end = chunk.bytes.len() as u32;
         chunk.frames.push(Frame {
             end,
-            head: 0,
+            header_len: 0,
             group,
             time: 7,
             order: 7,
@@ -154,7 +154,7 @@ fn chunk(bodies: &[String], groups: Grouping) -> Chunk {
 
 /// Delivers batches, giving up after `stop`.
 fn deliver(
-    remote: &Scripted,
+    remote: &ScriptedSink,
     delivery: &DeliveryOptions,
     spool: Option<&Path>,
     batches: &[Vec<String>],
@@ -166,7 +166,7 @@ fn deliver(
 }
 
 fn deliver_with(
-    remote: &Scripted,
+    remote: &ScriptedSink,
     delivery: &DeliveryOptions,
     spool: Option<Spool>,
     batches: &[Vec<String>],
@@ -176,27 +176,27 @@ fn deliver_with(
 }
 
 fn deliver_to(
-    remote: &Scripted,
+    remote: &ScriptedSink,
     delivery: &DeliveryOptions,
     spool: Option<Spool>,
     batches: &[Vec<String>],
     stop: Option<Duration>,
-    takes: Letters,
+    takes: DeadLetterHook,
 ) -> Outcome {
-    deliver_keeping(remote, delivery, with(spool), batches, stop, takes, || Ok(()))
+    deliver_with_sync(remote, delivery, storage_with(spool), batches, stop, takes, || Ok(()))
 }
 
-fn with(spool: Option<Spool>) -> DeliveryStorage {
-    DeliveryStorage { spool, refuge: None }
+fn storage_with(spool: Option<Spool>) -> DeliveryStorage {
+    DeliveryStorage { spool, fallback_dir: None }
 }
 
-fn deliver_keeping(
-    remote: &Scripted,
+fn deliver_with_sync(
+    remote: &ScriptedSink,
     delivery: &DeliveryOptions,
     disk: DeliveryStorage,
     batches: &[Vec<String>],
     stop: Option<Duration>,
-    takes: Letters,
+    takes: DeadLetterHook,
     keeps: fn() -> std::io::Result<()>,
 ) -> Outcome {
     deliver_timed(remote, delivery, disk, batches, Timing { stop, ..Timing::default() }, takes, keeps)
@@ -216,12 +216,12 @@ struct Timing {
 }
 
 fn deliver_timed(
-    remote: &Scripted,
+    remote: &ScriptedSink,
     delivery: &DeliveryOptions,
     disk: DeliveryStorage,
     batches: &[Vec<String>],
     Timing { pause, stop, kill, import }: Timing,
-    takes: Letters,
+    takes: DeadLetterHook,
     keeps: fn() -> std::io::Result<()>,
 ) -> Outcome {
     let counters = Arc::<BranchCounters>::default();
@@ -259,10 +259,10 @@ fn deliver_timed(
             counters: &counters,
             health: &health,
             dead_letter: &dead_letter,
-            keep_letters: &keeps,
+            sync_dead_letters: &keeps,
             giving_up: &giving_up,
             stopping: &stopping,
-            yard: Arc::default(),
+            pool: Arc::default(),
             fail_fast: false,
         };
         let run = run(remote, delivery, place, disk, inbox);
@@ -283,14 +283,14 @@ fn deliver_timed(
         }
     });
     let settled = ledgers.iter().map(|ledger| ledger.in_flight() == 0 && !ledger.is_lost(0)).collect();
-    Outcome { ended, letters: letters.into_inner().unwrap(), counters, settled }
+    Outcome { ended, letters: letters.into_inner().unwrap(), counters, acked: settled }
 }
 
 fn batches(count: usize, each: usize) -> Vec<Vec<String>> {
     (0..count).map(|batch| (0..each).map(|n| format!("{{\"n\":{}}}", batch * each + n)).collect()).collect()
 }
 
-fn later(reason: &str) -> RequestError {
+fn retryable(reason: &str) -> RequestError {
     RequestError::Later { reason: reason.to_owned(), after: None }
 }
 
@@ -300,11 +300,11 @@ fn rejected(why: &str) -> FrameResult {
 
 #[test]
 fn all_events_are_delivered_once_and_acked() {
-    let remote = Scripted::new(|_, _| Ok(SinkResponse::AllStored));
+    let remote = ScriptedSink::new(|_, _| Ok(SinkResponse::AllStored));
     let all = batches(20, 100);
-    let outcome = deliver(&remote, &DeliveryOptions { events: 64, ..quick() }, None, &all, None);
+    let outcome = deliver(&remote, &DeliveryOptions { events: 64, ..fast_options() }, None, &all, None);
     assert_eq!(outcome.ended, Delivered::All);
-    assert!(outcome.settled.iter().all(|settled| *settled));
+    assert!(outcome.acked.iter().all(|settled| *settled));
     assert_eq!(remote.stored().len(), 2000);
     assert!(remote.stored().iter().all(|(_, count)| *count == 1));
     assert_eq!((outcome.counters.delivered.get(), outcome.counters.in_flight.get()), (2000, 0));
@@ -314,15 +314,15 @@ fn all_events_are_delivered_once_and_acked() {
 #[test]
 fn only_busy_events_are_retried_and_only_rejected_ones_dead_lettered() {
     // The second of five events is rejected permanently; the fourth is throttled twice.
-    let remote = Scripted::new(|attempt, bodies| {
+    let remote = ScriptedSink::new(|attempt, bodies| {
         let verdicts = bodies.iter().map(|body| match body.as_str() {
             "{\"n\":1}" => rejected("mapping"),
             "{\"n\":3}" if attempt < 2 => FrameResult::Busy,
             _ => FrameResult::Stored,
         });
-        Ok(SinkResponse::Each { verdicts: verdicts.collect(), after: None })
+        Ok(SinkResponse::Each { results: verdicts.collect(), after: None })
     });
-    let outcome = deliver(&remote, &quick(), None, &batches(1, 5), None);
+    let outcome = deliver(&remote, &fast_options(), None, &batches(1, 5), None);
     assert_eq!(outcome.ended, Delivered::All);
     assert_eq!(outcome.letters, [("{\"n\":1}".to_owned(), Some(400), "mapping".to_owned())]);
     let stored = remote.stored();
@@ -336,8 +336,8 @@ fn only_busy_events_are_retried_and_only_rejected_ones_dead_lettered() {
 #[test]
 fn rejected_event_is_acked_only_after_its_dead_letter_is_written() {
     let refuses = || {
-        Scripted::new(|_, bodies| {
-            Ok(SinkResponse::Each { verdicts: vec![rejected("no"); bodies.len()], after: None })
+        ScriptedSink::new(|_, bodies| {
+            Ok(SinkResponse::Each { results: vec![rejected("no"); bodies.len()], after: None })
         })
     };
     fn full() -> std::io::Result<()> {
@@ -347,76 +347,76 @@ fn rejected_event_is_acked_only_after_its_dead_letter_is_written() {
     let outcome =
         deliver_to(
             &remote,
-            &quick(),
+            &fast_options(),
             None,
             &batches(1, 3),
             None,
             |asked| if asked == 1 { full() } else { Ok(()) },
         );
-    assert_eq!((outcome.ended, outcome.letters.len(), outcome.settled), (Delivered::All, 3, vec![true]));
+    assert_eq!((outcome.ended, outcome.letters.len(), outcome.acked), (Delivered::All, 3, vec![true]));
     assert_eq!(remote.attempts.load(Ordering::SeqCst), 1);
     // If the disk stays full, nothing is acknowledged and the next run re-reads the input.
     let outcome =
-        deliver_to(&refuses(), &quick(), None, &batches(1, 3), Some(Duration::from_millis(100)), |_| full());
+        deliver_to(&refuses(), &fast_options(), None, &batches(1, 3), Some(Duration::from_millis(100)), |_| full());
     assert!(
         matches!(&outcome.ended, Delivered::Left(why) if why.contains("dead letters")),
         "{:?}",
         outcome.ended
     );
-    assert_eq!((&outcome.settled, outcome.counters.in_flight.get()), (&vec![false], 3));
+    assert_eq!((&outcome.acked, outcome.counters.in_flight.get()), (&vec![false], 3));
     outcome.assert_accounted(3);
 }
 
 #[test]
 fn event_leaves_the_spool_only_after_its_dead_letter_is_synced() {
-    let away = Scripted::new(|_, _| Err(later("away")));
+    let away = ScriptedSink::new(|_, _| Err(retryable("away")));
     let refuses = || {
-        Scripted::new(|_, bodies| {
-            Ok(SinkResponse::Each { verdicts: vec![rejected("no"); bodies.len()], after: None })
+        ScriptedSink::new(|_, bodies| {
+            Ok(SinkResponse::Each { results: vec![rejected("no"); bodies.len()], after: None })
         })
     };
     let dir = tempfile::tempdir().unwrap();
     let open = || Spool::open(dir.path(), SpoolSettings::default()).unwrap();
     let soon = Some(Duration::from_millis(300));
-    deliver(&away, &quick(), Some(dir.path()), &batches(1, 3), soon);
+    deliver(&away, &fast_options(), Some(dir.path()), &batches(1, 3), soon);
     assert_eq!(open().events(), 3);
     let broken = || Err(std::io::ErrorKind::Other.into());
-    let outcome = deliver_keeping(&refuses(), &quick(), with(Some(open())), &[], soon, |_| Ok(()), broken);
+    let outcome = deliver_with_sync(&refuses(), &fast_options(), storage_with(Some(open())), &[], soon, |_| Ok(()), broken);
     assert!(!outcome.letters.is_empty());
     assert_eq!((outcome.counters.dead_lettered.get(), open().events()), (0, 3));
-    let outcome = deliver(&refuses(), &quick(), Some(dir.path()), &[], None);
+    let outcome = deliver(&refuses(), &fast_options(), Some(dir.path()), &[], None);
     assert_eq!((outcome.letters.len(), open().events()), (3, 0));
 }
 
 #[test]
 fn frame_without_a_result_is_retried() {
-    let remote = Scripted::new(|attempt, bodies| {
+    let remote = ScriptedSink::new(|attempt, bodies| {
         let known = if attempt == 0 { 2 } else { bodies.len() };
-        Ok(SinkResponse::Each { verdicts: vec![FrameResult::Stored; known], after: None })
+        Ok(SinkResponse::Each { results: vec![FrameResult::Stored; known], after: None })
     });
-    let outcome = deliver(&remote, &quick(), None, &batches(1, 5), None);
+    let outcome = deliver(&remote, &fast_options(), None, &batches(1, 5), None);
     assert_eq!(remote.stored().len(), 5);
     outcome.assert_accounted(5);
 }
 
 #[test]
 fn transient_errors_are_retried_without_loss() {
-    let remote = Scripted::new(|attempt, _| match attempt {
-        0..3 => Err(later("connection refused")),
+    let remote = ScriptedSink::new(|attempt, _| match attempt {
+        0..3 => Err(retryable("connection refused")),
         3 => Err(RequestError::Denied { reason: "401".to_owned() }),
         _ => Ok(SinkResponse::AllStored),
     });
-    let outcome = deliver(&remote, &quick(), None, &batches(3, 10), None);
+    let outcome = deliver(&remote, &fast_options(), None, &batches(3, 10), None);
     assert_eq!((outcome.ended, outcome.letters.len()), (Delivered::All, 0));
     assert_eq!(remote.stored().len(), 30);
 }
 
 #[test]
 fn response_that_acks_nothing_is_a_failure() {
-    let remote = Scripted::new(|_, bodies| {
-        Ok(SinkResponse::Each { verdicts: vec![FrameResult::Busy; bodies.len()], after: None })
+    let remote = ScriptedSink::new(|_, bodies| {
+        Ok(SinkResponse::Each { results: vec![FrameResult::Busy; bodies.len()], after: None })
     });
-    let outcome = deliver(&remote, &quick(), None, &batches(1, 2), Some(Duration::from_millis(50)));
+    let outcome = deliver(&remote, &fast_options(), None, &batches(1, 2), Some(Duration::from_millis(50)));
     assert!(
         matches!(&outcome.ended, Delivered::Left(why) if why.contains("too busy")),
         "{:?}",
@@ -426,9 +426,9 @@ fn response_that_acks_nothing_is_a_failure() {
 
 #[test]
 fn request_is_retried_after_a_timeout() {
-    let mut remote = Scripted::new(|_, _| Ok(SinkResponse::AllStored));
-    remote.slow = Duration::from_secs(3600);
-    let delivery = DeliveryOptions { timeout: Duration::from_millis(20), ..quick() };
+    let mut remote = ScriptedSink::new(|_, _| Ok(SinkResponse::AllStored));
+    remote.latency = Duration::from_secs(3600);
+    let delivery = DeliveryOptions { timeout: Duration::from_millis(20), ..fast_options() };
     let outcome = deliver(&remote, &delivery, None, &batches(1, 2), Some(Duration::from_millis(300)));
     assert!(
         matches!(&outcome.ended, Delivered::Left(why) if why.contains("no response within 20ms")),
@@ -436,13 +436,13 @@ fn request_is_retried_after_a_timeout() {
         outcome.ended
     );
     assert!(remote.attempts.load(Ordering::SeqCst) > 2);
-    assert_eq!((outcome.settled, outcome.counters.in_flight.get()), (vec![false], 2));
+    assert_eq!((outcome.acked, outcome.counters.in_flight.get()), (vec![false], 2));
 }
 
 #[test]
 fn oversized_or_rejected_request_is_bisected_to_the_bad_event() {
     let bad = ["{\"n\":37}".to_owned(), "{\"n\":80}".to_owned()];
-    let remote = Scripted::new({
+    let remote = ScriptedSink::new({
         let bad = bad.clone();
         move |_, bodies| match bodies {
             _ if bodies.len() > 50 => Err(RequestError::TooLarge { reason: "413".to_owned() }),
@@ -452,7 +452,7 @@ fn oversized_or_rejected_request_is_bisected_to_the_bad_event() {
             _ => Ok(SinkResponse::AllStored),
         }
     });
-    let outcome = deliver(&remote, &quick(), None, &batches(1, 100), None);
+    let outcome = deliver(&remote, &fast_options(), None, &batches(1, 100), None);
     let mut letters: Vec<_> = outcome.letters.iter().map(|(body, ..)| body.clone()).collect();
     letters.sort();
     assert_eq!(letters, bad);
@@ -465,32 +465,32 @@ fn single_in_flight_request_preserves_order_across_rejections_and_retries() {
     let arrived = Arc::new(Mutex::new(Vec::new()));
     let order = arrived.clone();
     // Reject the whole request, then throttle its first half.
-    let remote = Scripted::new(move |attempt, bodies| match (attempt, bodies.len()) {
+    let remote = ScriptedSink::new(move |attempt, bodies| match (attempt, bodies.len()) {
         (0, _) => Err(RequestError::Refused { status: Some(400), reason: "one is bad".into() }),
-        (1, _) => Err(later("busy")),
+        (1, _) => Err(retryable("busy")),
         _ => {
             order.lock().unwrap().extend_from_slice(bodies);
             Ok(SinkResponse::AllStored)
         }
     });
     let batches = batches(1, 4);
-    deliver(&remote, &DeliveryOptions { in_flight: 1, ..quick() }, None, &batches, None).assert_accounted(4);
+    deliver(&remote, &DeliveryOptions { in_flight: 1, ..fast_options() }, None, &batches, None).assert_accounted(4);
     assert_eq!(*arrived.lock().unwrap(), batches[0]);
 }
 
 #[test]
 fn spool_unblocks_sources_during_an_outage_and_the_next_run_delivers() {
     let dir = tempfile::tempdir().unwrap();
-    let gone = Scripted::new(|_, _| Err(later("connection refused")));
+    let gone = ScriptedSink::new(|_, _| Err(retryable("connection refused")));
     let all = batches(200, 10);
-    let outcome = deliver(&gone, &quick(), Some(dir.path()), &all, None);
+    let outcome = deliver(&gone, &fast_options(), Some(dir.path()), &all, None);
     assert_eq!(outcome.ended, Delivered::Spooled(2000));
-    assert!(outcome.settled.iter().all(|settled| *settled));
+    assert!(outcome.acked.iter().all(|settled| *settled));
     assert_eq!((outcome.counters.spooled.get(), outcome.counters.in_flight.get()), (2000, 0));
     outcome.assert_accounted(2000);
-    let back = Scripted::new(|_, _| Ok(SinkResponse::AllStored));
+    let back = ScriptedSink::new(|_, _| Ok(SinkResponse::AllStored));
     let more = vec![vec!["{\"n\":\"new\"}".to_owned()]];
-    let outcome = deliver(&back, &quick(), Some(dir.path()), &more, None);
+    let outcome = deliver(&back, &fast_options(), Some(dir.path()), &more, None);
     assert_eq!(outcome.ended, Delivered::All);
     let stored = back.stored();
     assert_eq!(stored.len(), 2001);
@@ -505,19 +505,19 @@ fn spool_unblocks_sources_during_an_outage_and_the_next_run_delivers() {
 fn brief_failure_at_the_end_of_an_import_is_retried_in_the_same_run() {
     let dir = tempfile::tempdir().unwrap();
     let tries = AtomicUsize::new(0);
-    let remote = Scripted::new(move |_, bodies| {
+    let remote = ScriptedSink::new(move |_, bodies| {
         let is_last = bodies.iter().any(|body| body == "{\"n\":99}");
         match is_last && tries.fetch_add(1, Ordering::SeqCst) < 8 {
-            true => Err(later("503")),
+            true => Err(retryable("503")),
             false => Ok(SinkResponse::AllStored),
         }
     });
-    let disk = with(Some(Spool::open(dir.path(), SpoolSettings::default()).unwrap()));
+    let disk = storage_with(Some(Spool::open(dir.path(), SpoolSettings::default()).unwrap()));
     let timing = Timing { import: true, ..Timing::default() };
     let all = batches(10, 10);
     let outcome = deliver_timed(
         &remote,
-        &DeliveryOptions { events: 10, ..quick() },
+        &DeliveryOptions { events: 10, ..fast_options() },
         disk,
         &all,
         timing,
@@ -534,16 +534,16 @@ fn events_stored_after_a_failing_request_are_not_resent_by_the_next_run() {
     // One event always fails; the others in its batch succeed.
     let stuck = "{\"n\":75}";
     let fails = move |bodies: &[String]| bodies.iter().any(|body| body == stuck);
-    let remote = Scripted::new(
-        move |_, bodies| if fails(bodies) { Err(later("503")) } else { Ok(SinkResponse::AllStored) },
+    let remote = ScriptedSink::new(
+        move |_, bodies| if fails(bodies) { Err(retryable("503")) } else { Ok(SinkResponse::AllStored) },
     );
-    let delivery = DeliveryOptions { in_flight: 4, events: 7, ..quick() };
+    let delivery = DeliveryOptions { in_flight: 4, events: 7, ..fast_options() };
     let outcome = deliver(&remote, &delivery, Some(dir.path()), &all, Some(Duration::from_millis(700)));
     outcome.assert_accounted(2000);
     let Delivered::Spooled(left) = outcome.ended else { panic!("{:?}", outcome.ended) };
     assert!(remote.stored().iter().all(|(_, count)| *count == 1));
     assert_eq!(remote.stored().len() as u64 + left, 2000);
-    let back = Scripted::new(|_, _| Ok(SinkResponse::AllStored));
+    let back = ScriptedSink::new(|_, _| Ok(SinkResponse::AllStored));
     let outcome = deliver(&back, &delivery, Some(dir.path()), &[], None);
     outcome.assert_accounted(0);
     assert_eq!((outcome.ended, outcome.counters.recovered.get()), (Delivered::All, left));
@@ -556,17 +556,17 @@ fn events_stored_after_a_failing_request_are_not_resent_by_the_next_run() {
 fn fallback_spool_is_used_only_if_later_events_were_stored() {
     let dir = tempfile::tempdir().unwrap();
     let refuge = dir.path().join("sink");
-    let disk = || DeliveryStorage { spool: None, refuge: Some(refuge.clone()) };
+    let disk = || DeliveryStorage { spool: None, fallback_dir: Some(refuge.clone()) };
     let (all, soon) = (batches(4, 10), Some(Duration::from_millis(200)));
-    let run = |remote: &Scripted| {
-        let delivery = DeliveryOptions { in_flight: 4, events: 3, ..quick() };
-        deliver_keeping(remote, &delivery, disk(), &all, soon, |_| Ok(()), || Ok(()))
+    let run = |remote: &ScriptedSink| {
+        let delivery = DeliveryOptions { in_flight: 4, events: 3, ..fast_options() };
+        deliver_with_sync(remote, &delivery, disk(), &all, soon, |_| Ok(()), || Ok(()))
     };
-    let gone = run(&Scripted::new(|_, _| Err(later("gone"))));
-    assert!(matches!(gone.ended, Delivered::Left(_)) && !gone.settled.contains(&true) && !refuge.exists());
+    let gone = run(&ScriptedSink::new(|_, _| Err(retryable("gone"))));
+    assert!(matches!(gone.ended, Delivered::Left(_)) && !gone.acked.contains(&true) && !refuge.exists());
     // The first request always fails; three others are in flight with it.
-    let some = Scripted::new(|_, bodies| match bodies[0].as_str() {
-        "{\"n\":0}" => Err(later("503")),
+    let some = ScriptedSink::new(|_, bodies| match bodies[0].as_str() {
+        "{\"n\":0}" => Err(retryable("503")),
         _ => Ok(SinkResponse::AllStored),
     });
     let outcome = run(&some);
@@ -574,13 +574,13 @@ fn fallback_spool_is_used_only_if_later_events_were_stored() {
     assert!(!stored.is_empty() && stored.iter().all(|(_, count)| *count == 1));
     let left = 40 - stored.len() as u64;
     assert_eq!(outcome.ended, Delivered::Spooled(left));
-    assert!(outcome.settled.iter().all(|settled| *settled));
+    assert!(outcome.acked.iter().all(|settled| *settled));
     outcome.assert_accounted(40);
     // Reopen it like a run that has the spool disabled.
     let closed =
         Spool::open(&refuge, SpoolSettings { max_size: Size(0), ..SpoolSettings::default() }).unwrap();
-    let back = Scripted::new(|_, _| Ok(SinkResponse::AllStored));
-    let outcome = deliver_with(&back, &quick(), Some(closed), &[], None);
+    let back = ScriptedSink::new(|_, _| Ok(SinkResponse::AllStored));
+    let outcome = deliver_with(&back, &fast_options(), Some(closed), &[], None);
     assert_eq!((outcome.ended, back.stored().len() as u64), (Delivered::All, left));
     assert!(back.stored().iter().all(|(body, _)| !stored.iter().any(|(other, _)| other == body)));
 }
@@ -588,22 +588,22 @@ fn fallback_spool_is_used_only_if_later_events_were_stored() {
 #[test]
 fn disabled_spool_is_drained_first_and_accepts_nothing() {
     let dir = tempfile::tempdir().unwrap();
-    let gone = Scripted::new(|_, _| Err(later("gone")));
+    let gone = ScriptedSink::new(|_, _| Err(retryable("gone")));
     let all = batches(20, 10);
-    assert_eq!(deliver(&gone, &quick(), Some(dir.path()), &all[..10], None).ended, Delivered::Spooled(100));
+    assert_eq!(deliver(&gone, &fast_options(), Some(dir.path()), &all[..10], None).ended, Delivered::Spooled(100));
     let closed = || Spool::open(dir.path(), SpoolSettings { max_size: Size(0), ..SpoolSettings::default() });
     // While the destination fails, new events wait at their source.
     let stop = Some(Duration::from_millis(100));
-    let outcome = deliver_with(&gone, &quick(), Some(closed().unwrap()), &all[10..], stop);
-    assert!(matches!(outcome.ended, Delivered::Left(_)) && !outcome.settled.contains(&true));
+    let outcome = deliver_with(&gone, &fast_options(), Some(closed().unwrap()), &all[10..], stop);
+    assert!(matches!(outcome.ended, Delivered::Left(_)) && !outcome.acked.contains(&true));
     outcome.assert_accounted(100);
     let order = Arc::new(Mutex::new(Vec::new()));
     let seen = order.clone();
-    let back = Scripted::new(move |_, bodies| {
+    let back = ScriptedSink::new(move |_, bodies| {
         seen.lock().unwrap().extend(bodies.iter().cloned());
         Ok(SinkResponse::AllStored)
     });
-    let delivery = DeliveryOptions { in_flight: 1, ..quick() };
+    let delivery = DeliveryOptions { in_flight: 1, ..fast_options() };
     let outcome = deliver_with(&back, &delivery, Some(closed().unwrap()), &all[10..], None);
     assert_eq!((outcome.ended, order.lock().unwrap().clone()), (Delivered::All, all.concat()));
     assert!(closed().unwrap().is_empty());
@@ -613,18 +613,18 @@ fn disabled_spool_is_drained_first_and_accepts_nothing() {
 fn spooled_events_are_sent_in_order_after_an_outage() {
     let dir = tempfile::tempdir().unwrap();
     let order = Arc::new(Mutex::new(Vec::new()));
-    let remote = Scripted::new({
+    let remote = ScriptedSink::new({
         let order = order.clone();
         move |attempt, bodies| {
             if attempt < 5 {
-                return Err(later("503"));
+                return Err(retryable("503"));
             }
             order.lock().unwrap().extend(bodies.iter().cloned());
             Ok(SinkResponse::AllStored)
         }
     });
     let all = batches(50, 7);
-    let delivery = DeliveryOptions { in_flight: 1, events: 30, ..quick() };
+    let delivery = DeliveryOptions { in_flight: 1, events: 30, ..fast_options() };
     let outcome = deliver(&remote, &delivery, Some(dir.path()), &all, None);
     let wanted: Vec<String> = all.concat();
     // If delivery gave up during the outage, the rest is in the spool.
@@ -642,12 +642,12 @@ fn full_spool_blocks_or_drops_oldest_as_configured() {
     for when_full in [WhenFull::Block, WhenFull::DropOldest] {
         let dir = tempfile::tempdir().unwrap();
         let settings = SpoolSettings { max_size: Size(1 << 20), when_full };
-        let gone = Scripted::new(|_, _| Err(later("gone")));
+        let gone = ScriptedSink::new(|_, _| Err(retryable("gone")));
         let spool = Spool::open(dir.path(), settings.clone()).unwrap();
-        let outcome = deliver_with(&gone, &quick(), Some(spool), &all, Some(Duration::from_millis(500)));
+        let outcome = deliver_with(&gone, &fast_options(), Some(spool), &all, Some(Duration::from_millis(500)));
         let counters = &outcome.counters;
         outcome.assert_accounted(4000);
-        let settled = outcome.settled.iter().filter(|settled| **settled).count();
+        let settled = outcome.acked.iter().filter(|settled| **settled).count();
         match when_full {
             WhenFull::Block => {
                 assert!(matches!(outcome.ended, Delivered::Left(_)), "{:?}", outcome.ended);
@@ -663,9 +663,9 @@ fn full_spool_blocks_or_drops_oldest_as_configured() {
             }
         }
         // The next run delivers the rest, including the newest event.
-        let back = Scripted::new(|_, _| Ok(SinkResponse::AllStored));
+        let back = ScriptedSink::new(|_, _| Ok(SinkResponse::AllStored));
         let spool = Spool::open(dir.path(), settings).unwrap();
-        let again = deliver_with(&back, &quick(), Some(spool), &[], None);
+        let again = deliver_with(&back, &fast_options(), Some(spool), &[], None);
         assert_eq!(again.ended, Delivered::All);
         // Events dropped from the middle of a segment may still be recovered.
         let (found, left) = (back.stored().len() as u64, counters.spooled.get());
@@ -681,9 +681,9 @@ fn full_spool_blocks_or_drops_oldest_as_configured() {
 fn slow_destination_does_not_block_its_sources() {
     // One response exceeds the spill timeout, so the spool acknowledges the batches that arrive meanwhile.
     let dir = tempfile::tempdir().unwrap();
-    let mut remote = Scripted::new(|_, _| Ok(SinkResponse::AllStored));
-    remote.slow = Duration::from_millis(2500);
-    let delivery = DeliveryOptions { timeout: Duration::from_secs(10), in_flight: 1, ..quick() };
+    let mut remote = ScriptedSink::new(|_, _| Ok(SinkResponse::AllStored));
+    remote.latency = Duration::from_millis(2500);
+    let delivery = DeliveryOptions { timeout: Duration::from_secs(10), in_flight: 1, ..fast_options() };
     let outcome = deliver(&remote, &delivery, Some(dir.path()), &batches(5, 2), None);
     assert_eq!(outcome.ended, Delivered::All);
     let stored = remote.stored();
@@ -698,14 +698,14 @@ fn mixed(count: usize, each: usize) -> Vec<Vec<String>> {
     (0..count).map(|batch| (batch * each..(batch + 1) * each).flat_map(of).collect()).collect()
 }
 
-fn of_group(stored: &[(String, usize)], group: &str) -> usize {
+fn count_in_group(stored: &[(String, usize)], group: &str) -> usize {
     assert!(stored.iter().all(|(_, count)| *count == 1), "{stored:?}");
     stored.iter().filter(|(body, _)| body.starts_with(group)).count()
 }
 
 /// A destination that accepts no events of the group `red`.
-fn without_red(groups: Grouping) -> Scripted {
-    let mut remote = Scripted::new(move |_, bodies| {
+fn without_red(groups: Grouping) -> ScriptedSink {
+    let mut remote = ScriptedSink::new(move |_, bodies| {
         let is_red = |body: &String| body.starts_with("red");
         match groups {
             Grouping::Events => {
@@ -713,7 +713,7 @@ fn without_red(groups: Grouping) -> Scripted {
                 let judge = |body| {
                     if is_red(body) { FrameResult::Retry(closed.clone()) } else { FrameResult::Stored }
                 };
-                Ok(SinkResponse::Each { verdicts: bodies.iter().map(judge).collect(), after: None })
+                Ok(SinkResponse::Each { results: bodies.iter().map(judge).collect(), after: None })
             }
             _ if bodies.iter().any(is_red) => {
                 let after = Some(Duration::from_millis(20));
@@ -732,20 +732,20 @@ fn failing_group_blocks_no_other_and_keeps_its_order() {
         [(Grouping::Requests, 1), (Grouping::Requests, 4), (Grouping::Events, 1), (Grouping::Events, 2)]
     {
         let dir = tempfile::tempdir().unwrap();
-        let delivery = DeliveryOptions { in_flight: first_in_flight, events: 7, ..quick() };
+        let delivery = DeliveryOptions { in_flight: first_in_flight, events: 7, ..fast_options() };
         let remote = without_red(groups);
         let outcome = deliver(&remote, &delivery, Some(dir.path()), &mixed(40, 10), None);
         let stored = remote.stored();
-        assert_eq!((of_group(&stored, "blue"), of_group(&stored, "red")), (400, 0), "{groups:?}");
+        assert_eq!((count_in_group(&stored, "blue"), count_in_group(&stored, "red")), (400, 0), "{groups:?}");
         assert_eq!((outcome.ended, outcome.letters.len()), (Delivered::Spooled(400), 0));
-        assert!(outcome.settled.iter().all(|settled| *settled));
+        assert!(outcome.acked.iter().all(|settled| *settled));
         let counters = &outcome.counters;
         assert_eq!((counters.unaccounted(), counters.spooled.get(), counters.in_flight.get()), (0, 400, 0));
         assert_eq!(Spool::inspect(dir.path()).unwrap().events, 400);
         // The next run recovers them and sends them before the group's new events.
         let order = Arc::new(Mutex::new(Vec::new()));
         let seen = order.clone();
-        let mut back = Scripted::new(move |_, bodies| {
+        let mut back = ScriptedSink::new(move |_, bodies| {
             seen.lock().unwrap().extend(bodies.iter().cloned());
             Ok(SinkResponse::AllStored)
         });
@@ -768,17 +768,17 @@ fn failing_group_blocks_no_other_and_keeps_its_order() {
 
 #[test]
 fn recovered_group_resumes_normal_delivery() {
-    let mut remote = Scripted::new(|attempt, bodies| match bodies[0].starts_with("red") && attempt < 30 {
-        true => Err(later("429")),
+    let mut remote = ScriptedSink::new(|attempt, bodies| match bodies[0].starts_with("red") && attempt < 30 {
+        true => Err(retryable("429")),
         false => Ok(SinkResponse::AllStored),
     });
     remote.groups = Grouping::Requests;
-    let delivery = DeliveryOptions { events: 5, ..quick() };
+    let delivery = DeliveryOptions { events: 5, ..fast_options() };
     for spool in [None, Some(tempfile::tempdir().unwrap())] {
         let spool = spool.as_ref().map(|dir| dir.path());
         let outcome = deliver(&remote, &delivery, spool, &mixed(20, 10), None);
         outcome.assert_accounted(400);
-        assert!(outcome.settled.iter().all(|settled| *settled));
+        assert!(outcome.acked.iter().all(|settled| *settled));
         if outcome.ended == Delivered::All {
             assert_eq!(outcome.counters.delivered.get(), 400);
         }
@@ -801,8 +801,8 @@ fn a_group_may_fill_half_of_the_spool_and_its_oldest_events_become_dead_letters(
         .collect();
     let remote = without_red(Grouping::Requests);
     let spool = Spool::open(dir.path(), settings).unwrap();
-    let outcome = deliver_with(&remote, &quick(), Some(spool), &all, None);
-    assert_eq!(of_group(&remote.stored(), "blue"), 3200);
+    let outcome = deliver_with(&remote, &fast_options(), Some(spool), &all, None);
+    assert_eq!(count_in_group(&remote.stored(), "blue"), 3200);
     let Delivered::Spooled(left) = outcome.ended else { panic!("{:?}", outcome.ended) };
     assert_eq!(left + outcome.letters.len() as u64, 3200);
     assert!((500..1100).contains(&left), "{left}");
@@ -816,12 +816,12 @@ fn a_group_may_fill_half_of_the_spool_and_its_oldest_events_become_dead_letters(
 #[test]
 fn poison_event_is_dead_lettered_and_blocks_nothing() {
     for in_flight in [1, 4] {
-        let remote = Scripted::new(|_, bodies| match bodies.iter().any(|body| body == "{\"n\":123}") {
+        let remote = ScriptedSink::new(|_, bodies| match bodies.iter().any(|body| body == "{\"n\":123}") {
             true => Err(RequestError::Failed { status: 500, reason: "500: cannot digest this".into() }),
             false => Ok(SinkResponse::AllStored),
         });
         let delivery =
-            DeliveryOptions { in_flight, events: 50, give_up_after: Duration::from_millis(200), ..quick() };
+            DeliveryOptions { in_flight, events: 50, give_up_after: Duration::from_millis(200), ..fast_options() };
         let outcome = deliver(&remote, &delivery, None, &batches(100, 10), None);
         assert_eq!(outcome.ended, Delivered::All);
         let letter = ("{\"n\":123}".to_owned(), Some(500), "500: cannot digest this".to_owned());
@@ -838,12 +838,12 @@ fn sole_request_is_also_bisected() {
             let bad = bad.clone();
             move |body: &String| bad.iter().any(|n| *body == format!("{{\"n\":{n}}}"))
         };
-        let remote = Scripted::new(move |_, bodies| match bodies.iter().any(&is_bad) {
+        let remote = ScriptedSink::new(move |_, bodies| match bodies.iter().any(&is_bad) {
             true => Err(RequestError::Failed { status: 500, reason: "500".into() }),
             false => Ok(SinkResponse::AllStored),
         });
         let stop = Some(Duration::from_millis(600));
-        let outcome = deliver(&remote, &quick(), None, &batches(1, 20), stop);
+        let outcome = deliver(&remote, &fast_options(), None, &batches(1, 20), stop);
         assert_eq!((remote.stored().len(), outcome.letters.len()), (20 - bad.len(), 0), "{bad:?}");
         outcome.assert_accounted(20);
     }
@@ -856,10 +856,10 @@ fn full_outage_produces_no_dead_letters() {
         in_flight,
         events: 50,
         give_up_after: Duration::from_millis(5),
-        ..quick()
+        ..fast_options()
     };
     for in_flight in [1, 4] {
-        let remote = Scripted::new(move |_, _| Err(fails()));
+        let remote = ScriptedSink::new(move |_, _| Err(fails()));
         let stop = Some(Duration::from_millis(700));
         let outcome = deliver(&remote, &delivery(in_flight), None, &batches(5, 10), stop);
         assert!(remote.attempts.load(Ordering::SeqCst) > 60);
@@ -867,7 +867,7 @@ fn full_outage_produces_no_dead_letters() {
         // After a long outage, all events arrive in order.
         let order = Arc::new(Mutex::new(Vec::new()));
         let seen = order.clone();
-        let remote = Scripted::new(move |attempt, bodies| {
+        let remote = ScriptedSink::new(move |attempt, bodies| {
             if attempt < 100 {
                 return Err(fails());
             }
@@ -884,10 +884,10 @@ fn full_outage_produces_no_dead_letters() {
 fn poison_event_does_not_keep_others_in_the_spool_at_shutdown() {
     for in_flight in [1, 4] {
         let dir = tempfile::tempdir().unwrap();
-        let delivery = DeliveryOptions { in_flight, events: 20, ..quick() };
-        let away = Scripted::new(|_, _| Err(later("503")));
+        let delivery = DeliveryOptions { in_flight, events: 20, ..fast_options() };
+        let away = ScriptedSink::new(|_, _| Err(retryable("503")));
         deliver(&away, &delivery, Some(dir.path()), &batches(30, 10), None);
-        let remote = Scripted::new(|_, bodies| match bodies.iter().any(|body| body == "{\"n\":5}") {
+        let remote = ScriptedSink::new(|_, bodies| match bodies.iter().any(|body| body == "{\"n\":5}") {
             true => Err(RequestError::Failed { status: 500, reason: "500".into() }),
             false => Ok(SinkResponse::AllStored),
         });
@@ -904,21 +904,21 @@ fn spilling_resumes_after_a_disk_error_without_new_input() {
     let spool = Spool::open(&folder, SpoolSettings::default()).unwrap();
     std::fs::remove_dir_all(&folder).unwrap();
     let back = folder.clone();
-    let remote = Scripted::new(move |attempt, _| {
+    let remote = ScriptedSink::new(move |attempt, _| {
         if attempt == 5 {
             std::fs::create_dir(&back).unwrap();
         }
-        Err(later("503"))
+        Err(retryable("503"))
     });
-    let outcome = deliver_with(&remote, &quick(), Some(spool), &batches(3, 10), Some(Duration::from_secs(4)));
-    assert_eq!((&outcome.ended, &outcome.settled), (&Delivered::Spooled(30), &vec![true; 3]));
+    let outcome = deliver_with(&remote, &fast_options(), Some(spool), &batches(3, 10), Some(Duration::from_secs(4)));
+    assert_eq!((&outcome.ended, &outcome.acked), (&Delivered::Spooled(30), &vec![true; 3]));
     outcome.assert_accounted(30);
 }
 
 #[test]
 fn a_group_whose_spool_cannot_be_opened_at_first_is_delivered_later() {
     let dir = tempfile::tempdir().unwrap();
-    let delivery = DeliveryOptions { in_flight: 1, ..quick() };
+    let delivery = DeliveryOptions { in_flight: 1, ..fast_options() };
     let outcome = deliver(&without_red(Grouping::Events), &delivery, Some(dir.path()), &mixed(4, 5), None);
     assert_eq!(outcome.ended, Delivered::Spooled(20));
     let groups = dir.path().join("groups");
@@ -928,7 +928,7 @@ fn a_group_whose_spool_cannot_be_opened_at_first_is_delivered_later() {
     std::fs::create_dir(&cursor).unwrap();
     let order = Arc::new(Mutex::new(Vec::new()));
     let seen = order.clone();
-    let mut back = Scripted::new(move |attempt, bodies| {
+    let mut back = ScriptedSink::new(move |attempt, bodies| {
         if attempt == 0 {
             std::fs::remove_dir(&cursor).unwrap();
             assert!(!had_cursor || std::fs::rename(&saved, &cursor).is_ok());
@@ -940,7 +940,7 @@ fn a_group_whose_spool_cannot_be_opened_at_first_is_delivered_later() {
     let spool = Spool::open(dir.path(), SpoolSettings::default()).unwrap();
     let more = [vec!["blue:20".to_owned(), "red:20".to_owned()], vec!["red:21".to_owned()]];
     let timing = Timing { pause: Duration::from_millis(700), ..Timing::default() };
-    let outcome = deliver_timed(&back, &delivery, with(Some(spool)), &more, timing, |_| Ok(()), || Ok(()));
+    let outcome = deliver_timed(&back, &delivery, storage_with(Some(spool)), &more, timing, |_| Ok(()), || Ok(()));
     let reds: Vec<String> = (0..22).map(|n| format!("red:{n}")).collect();
     outcome.assert_accounted(3);
     assert_eq!((outcome.ended, order.lock().unwrap().clone()), (Delivered::All, reds));
@@ -955,13 +955,13 @@ fn poison_events_do_not_block_spool_reads() {
         _ => format!("good {batch} {n} {line}"),
     };
     let all: Vec<Vec<String>> = (0..30).map(|batch| (0..10).map(|n| name(batch, n)).collect()).collect();
-    let remote = Scripted::new(|_, bodies| match bodies.iter().any(|body| body.starts_with("bad")) {
+    let remote = ScriptedSink::new(|_, bodies| match bodies.iter().any(|body| body.starts_with("bad")) {
         true => Err(RequestError::Failed { status: 500, reason: "500".into() }),
         false => Ok(SinkResponse::AllStored),
     });
-    let delivery = DeliveryOptions { events: 5, ..quick() };
+    let delivery = DeliveryOptions { events: 5, ..fast_options() };
     let settings = SpoolSettings { max_size: Size(4 << 20), when_full: WhenFull::Block };
-    let spool = with(Some(Spool::open(dir.path(), settings).unwrap()));
+    let spool = storage_with(Some(Spool::open(dir.path(), settings).unwrap()));
     let timing = Timing { pause: Duration::from_millis(50), ..Timing::default() };
     let outcome = deliver_timed(&remote, &delivery, spool, &all, timing, |_| Ok(()), || Ok(()));
     outcome.assert_accounted(300);
@@ -972,34 +972,34 @@ fn poison_events_do_not_block_spool_reads() {
 #[test]
 fn suspect_is_not_dead_lettered_while_its_whole_group_fails() {
     let closed = Rejection { status: Some(503), reason: "shard".into() };
-    let mut remote = Scripted::new(move |attempt, bodies| {
+    let mut remote = ScriptedSink::new(move |attempt, bodies| {
         let judge = |body: &String| match body == "red:0" || (attempt > 10 && body.starts_with("red")) {
             true => FrameResult::Retry(closed.clone()),
             false => FrameResult::Stored,
         };
-        Ok(SinkResponse::Each { verdicts: bodies.iter().map(judge).collect(), after: None })
+        Ok(SinkResponse::Each { results: bodies.iter().map(judge).collect(), after: None })
     });
     remote.groups = Grouping::Events;
     let dir = tempfile::tempdir().unwrap();
     let spool = Spool::open(dir.path(), SpoolSettings::default()).unwrap();
-    let delivery = DeliveryOptions { give_up_after: Duration::from_millis(150), ..quick() };
+    let delivery = DeliveryOptions { give_up_after: Duration::from_millis(150), ..fast_options() };
     let timing = Timing { pause: Duration::from_millis(5), ..Timing::default() };
-    let disk = with(Some(spool));
+    let disk = storage_with(Some(spool));
     let outcome = deliver_timed(&remote, &delivery, disk, &mixed(120, 2), timing, |_| Ok(()), || Ok(()));
     assert_eq!(outcome.letters, []);
-    assert_eq!(of_group(&remote.stored(), "blue"), 240);
+    assert_eq!(count_in_group(&remote.stored(), "blue"), 240);
     outcome.assert_accounted(480);
 }
 
 #[test]
 fn group_events_leave_the_main_spool_only_after_dead_letters_are_synced() {
     let dir = tempfile::tempdir().unwrap();
-    let away = Scripted::new(|_, _| Err(later("away")));
-    deliver(&away, &quick(), Some(dir.path()), &mixed(1, 5), None);
+    let away = ScriptedSink::new(|_, _| Err(retryable("away")));
+    deliver(&away, &fast_options(), Some(dir.path()), &mixed(1, 5), None);
     let tries = AtomicUsize::new(0);
-    let mut remote = Scripted::new(move |_, bodies| match bodies[0].starts_with("red") {
-        true if tries.fetch_add(1, Ordering::SeqCst) < 3 => Err(later("429")),
-        true => Ok(SinkResponse::Each { verdicts: vec![rejected("no"); bodies.len()], after: None }),
+    let mut remote = ScriptedSink::new(move |_, bodies| match bodies[0].starts_with("red") {
+        true if tries.fetch_add(1, Ordering::SeqCst) < 3 => Err(retryable("429")),
+        true => Ok(SinkResponse::Each { results: vec![rejected("no"); bodies.len()], after: None }),
         false => Ok(SinkResponse::AllStored),
     });
     remote.groups = Grouping::Events;
@@ -1011,7 +1011,7 @@ fn group_events_leave_the_main_spool_only_after_dead_letters_are_synced() {
     };
     let broken = || Err(std::io::ErrorKind::Other.into());
     let more = [vec!["blue:5".to_owned()]];
-    let outcome = deliver_timed(&remote, &quick(), with(Some(spool)), &more, timing, |_| Ok(()), broken);
+    let outcome = deliver_timed(&remote, &fast_options(), storage_with(Some(spool)), &more, timing, |_| Ok(()), broken);
     assert!(!outcome.letters.is_empty());
     let left = Spool::inspect(dir.path()).unwrap().events;
     assert_eq!((outcome.counters.dead_lettered.get(), left), (0, 5));
@@ -1019,11 +1019,11 @@ fn group_events_leave_the_main_spool_only_after_dead_letters_are_synced() {
 
 #[test]
 fn suspect_backoff_grows_while_nothing_else_is_sent() {
-    let remote = Scripted::new(|_, bodies| match bodies.iter().any(|body| body == "{\"n\":3}") {
+    let remote = ScriptedSink::new(|_, bodies| match bodies.iter().any(|body| body == "{\"n\":3}") {
         true => Err(RequestError::Failed { status: 500, reason: "500".into() }),
         false => Ok(SinkResponse::AllStored),
     });
-    let delivery = DeliveryOptions { events: 5, retry_most: Duration::from_secs(10), ..quick() };
+    let delivery = DeliveryOptions { events: 5, max_backoff: Duration::from_secs(10), ..fast_options() };
     let outcome = deliver(&remote, &delivery, None, &batches(20, 5), Some(Duration::from_secs(1)));
     assert!(matches!(outcome.ended, Delivered::Left(_)));
     assert_eq!(remote.stored().len(), 99);
@@ -1032,29 +1032,29 @@ fn suspect_backoff_grows_while_nothing_else_is_sent() {
 }
 
 /// A deterministic pseudorandom number derived from `inputs`.
-fn drawn(of: &[u64], below: u64) -> u64 {
-    let bytes: Vec<u8> = of.iter().flat_map(|number| number.to_le_bytes()).collect();
+fn pseudorandom(inputs: &[u64], below: u64) -> u64 {
+    let bytes: Vec<u8> = inputs.iter().flat_map(|number| number.to_le_bytes()).collect();
     xxhash_rust::xxh3::xxh3_64(&bytes) % below
 }
 
 /// A destination with flapping groups and pseudorandom responses.
-fn unsteady(seed: u64, groups: Grouping) -> Scripted {
-    let mut remote = Scripted::new(move |attempt, bodies| {
+fn flaky_sink(seed: u64, groups: Grouping) -> ScriptedSink {
+    let mut remote = ScriptedSink::new(move |attempt, bodies| {
         let (attempt, turn) = (attempt as u64, attempt as u64 / 12);
         let group = |body: &String| u64::from(body.as_bytes()[0]);
         let why = || Rejection { status: Some(503), reason: "unavailable".to_owned() };
-        let judge = |at: u64, body: &String| match drawn(&[seed, turn, group(body)], 3) {
+        let judge = |at: u64, body: &String| match pseudorandom(&[seed, turn, group(body)], 3) {
             0 => FrameResult::Retry(why()),
-            _ => match drawn(&[seed, attempt, at], 12) {
+            _ => match pseudorandom(&[seed, attempt, at], 12) {
                 0 => FrameResult::Busy,
                 1 => FrameResult::Retry(why()),
                 2 => rejected("bad"),
                 _ => FrameResult::Stored,
             },
         };
-        let after = (drawn(&[seed, attempt], 2) == 0).then_some(Duration::from_millis(3));
+        let after = (pseudorandom(&[seed, attempt], 2) == 0).then_some(Duration::from_millis(3));
         let reason = "drawn".to_owned();
-        match drawn(&[seed, turn, group(&bodies[0]), 1], 12) {
+        match pseudorandom(&[seed, turn, group(&bodies[0]), 1], 12) {
             0 => Err(RequestError::Later { reason, after }),
             1 => Err(RequestError::Failed { status: 500, reason }),
             2 => Err(RequestError::Denied { reason }),
@@ -1065,9 +1065,9 @@ fn unsteady(seed: u64, groups: Grouping) -> Scripted {
             }
             6..=8 => Ok(SinkResponse::AllStored),
             _ => {
-                let known = bodies.len() - usize::from(drawn(&[seed, attempt, 2], 9) == 0);
+                let known = bodies.len() - usize::from(pseudorandom(&[seed, attempt, 2], 9) == 0);
                 let verdicts = bodies.iter().zip(0..).take(known).map(|(body, at)| judge(at, body));
-                Ok(SinkResponse::Each { verdicts: verdicts.collect(), after })
+                Ok(SinkResponse::Each { results: verdicts.collect(), after })
             }
         }
     });
@@ -1076,13 +1076,13 @@ fn unsteady(seed: u64, groups: Grouping) -> Scripted {
 }
 
 /// The pending bodies in a spool and its group spools.
-fn bodies_in(folder: &Path) -> Vec<String> {
+fn bodies_in(dir: &Path) -> Vec<String> {
     let mut bodies = Vec::new();
-    let groups = std::fs::read_dir(folder.join("groups")).into_iter().flatten().flatten();
-    for folder in groups.map(|group| group.path()).chain([folder.to_owned()]) {
+    let groups = std::fs::read_dir(dir.join("groups")).into_iter().flatten().flatten();
+    for folder in groups.map(|group| group.path()).chain([dir.to_owned()]) {
         let mut spool = Spool::open(&folder, SpoolSettings::default()).unwrap();
         while let Some((entry, chunk)) = spool.read().unwrap() {
-            let settled: Vec<_> = spool.settled_of(entry).collect();
+            let settled: Vec<_> = spool.acked_events(entry).collect();
             let waits = |at: &usize| !settled.iter().any(|(from, to)| (*from..*to).contains(&(*at as u32)));
             let waiting = (0..chunk.frames.len()).filter(waits);
             bodies.extend(waiting.map(|at| String::from_utf8_lossy(chunk.body(at)).into_owned()));
@@ -1092,14 +1092,14 @@ fn bodies_in(folder: &Path) -> Vec<String> {
 }
 
 /// Runs one sink four times, the last time against a healthy destination, and accounts for every event.
-fn play(seed: u64) {
-    let groups = [Grouping::None, Grouping::Requests, Grouping::Events][drawn(&[seed, 1], 3) as usize];
-    let has_spool = drawn(&[seed, 2], 4) > 0;
+fn run_scenario(seed: u64) {
+    let groups = [Grouping::None, Grouping::Requests, Grouping::Events][pseudorandom(&[seed, 1], 3) as usize];
+    let has_spool = pseudorandom(&[seed, 2], 4) > 0;
     let delivery = DeliveryOptions {
-        in_flight: [1, 2, 4][drawn(&[seed, 3], 3) as usize],
-        events: 1 + drawn(&[seed, 4], 20) as usize,
+        in_flight: [1, 2, 4][pseudorandom(&[seed, 3], 3) as usize],
+        events: 1 + pseudorandom(&[seed, 4], 20) as usize,
         give_up_after: Duration::from_millis(30),
-        ..quick()
+        ..fast_options()
     };
     let dir = tempfile::tempdir().unwrap();
     let mut ends: BTreeMap<String, usize> = BTreeMap::new();
@@ -1109,22 +1109,22 @@ fn play(seed: u64) {
     for turn in 0..4 {
         let is_last = turn == 3;
         let mut all = std::mem::take(&mut unsettled);
-        for batch in 0..drawn(&[seed, 5, turn], 40) {
+        for batch in 0..pseudorandom(&[seed, 5, turn], 40) {
             let of = |n| {
-                format!("{}:{}", b"abcdef"[drawn(&[seed, turn, batch, n], 6) as usize] as char, events + n)
+                format!("{}:{}", b"abcdef"[pseudorandom(&[seed, turn, batch, n], 6) as usize] as char, events + n)
             };
-            let len = drawn(&[seed, 6, turn, batch], 20);
+            let len = pseudorandom(&[seed, 6, turn, batch], 20);
             all.push((0..len).map(of).collect());
             events += len;
         }
         let remote = if is_last {
-            Scripted::new(|_, _| Ok(SinkResponse::AllStored))
+            ScriptedSink::new(|_, _| Ok(SinkResponse::AllStored))
         } else {
-            unsteady(seed + turn, groups)
+            flaky_sink(seed + turn, groups)
         };
-        let remote = Scripted { groups, ..remote };
-        let millis = |of: u64, most| Duration::from_millis(drawn(&[seed, of, turn], most));
-        let is_killed = !is_last && drawn(&[seed, 7, turn], 3) == 0;
+        let remote = ScriptedSink { groups, ..remote };
+        let millis = |of: u64, most| Duration::from_millis(pseudorandom(&[seed, of, turn], most));
+        let is_killed = !is_last && pseudorandom(&[seed, 7, turn], 3) == 0;
         let timing = Timing {
             pause: millis(8, 12),
             stop: (!is_last).then(|| Duration::from_millis(100) + millis(9, 300)),
@@ -1132,7 +1132,7 @@ fn play(seed: u64) {
             import: is_last,
         };
         let spool = has_spool.then(|| Spool::open(dir.path(), SpoolSettings::default()).unwrap());
-        let outcome = deliver_timed(&remote, &delivery, with(spool), &all, timing, |_| Ok(()), || Ok(()));
+        let outcome = deliver_timed(&remote, &delivery, storage_with(spool), &all, timing, |_| Ok(()), || Ok(()));
         let at = format!("seed {seed}, run {turn}: {:?} {:?}", outcome.ended, outcome.counters);
         for (body, count) in remote.stored() {
             *ends.entry(body).or_default() += count;
@@ -1165,7 +1165,7 @@ fn play(seed: u64) {
         }
         let fed = outcome.counters.read.get();
         let mut read = 0;
-        for (batch, settled) in all.into_iter().zip(&outcome.settled) {
+        for (batch, settled) in all.into_iter().zip(&outcome.acked) {
             // A batch that was never submitted has no receipt.
             let is_fed = read + batch.len() as u64 <= fed;
             read += batch.len() as u64;
@@ -1186,7 +1186,7 @@ fn every_event_is_stored_or_dead_lettered_under_random_faults() {
     std::thread::scope(|scope| {
         for seed in 0..16 {
             let name = format!("seed {seed}");
-            std::thread::Builder::new().name(name).spawn_scoped(scope, move || play(seed)).unwrap();
+            std::thread::Builder::new().name(name).spawn_scoped(scope, move || run_scenario(seed)).unwrap();
         }
     });
 }
@@ -1200,16 +1200,16 @@ fn groups_waiting_for_a_request_slot_do_not_spin() {
         true => FrameResult::Stored,
         false => FrameResult::Retry(closed.clone()),
     };
-    let mut remote = Scripted::new(move |_, bodies| {
-        Ok(SinkResponse::Each { verdicts: bodies.iter().map(&judge).collect(), after: None })
+    let mut remote = ScriptedSink::new(move |_, bodies| {
+        Ok(SinkResponse::Each { results: bodies.iter().map(&judge).collect(), after: None })
     });
     remote.groups = Grouping::Events;
     let all = [(0..10).flat_map(of).collect()];
-    assert_eq!(deliver(&remote, &quick(), Some(dir.path()), &all, None).ended, Delivered::Spooled(80));
+    assert_eq!(deliver(&remote, &fast_options(), Some(dir.path()), &all, None).ended, Delivered::Spooled(80));
     // Eight groups share four request slots.
-    let mut remote = Scripted::new(|_, _| Err(later("503")));
-    (remote.groups, remote.slow) = (Grouping::Events, Duration::from_millis(100));
-    let delivery = DeliveryOptions { events: 3, ..quick() };
+    let mut remote = ScriptedSink::new(|_, _| Err(retryable("503")));
+    (remote.groups, remote.latency) = (Grouping::Events, Duration::from_millis(100));
+    let delivery = DeliveryOptions { events: 3, ..fast_options() };
     let (counters, health, giving_up) =
         (BranchCounters::default(), SinkHealth::default(), AtomicBool::new(false));
     let place = DeliveryContext {
@@ -1217,25 +1217,25 @@ fn groups_waiting_for_a_request_slot_do_not_spin() {
         counters: &counters,
         health: &health,
         dead_letter: &|_| Ok(()),
-        keep_letters: &|| Ok(()),
+        sync_dead_letters: &|| Ok(()),
         giving_up: &giving_up,
         stopping: &giving_up,
-        yard: Arc::default(),
+        pool: Arc::default(),
         fail_fast: false,
     };
     let spool = Spool::open(dir.path(), SpoolSettings::default()).unwrap();
-    let mut queues = DeliveryQueues::open(DeliveryQueue::new(&remote, &delivery, place, with(Some(spool))));
+    let mut queues = DeliveryQueues::open(DeliveryQueue::new(&remote, &delivery, place, storage_with(Some(spool))));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let turns = runtime.block_on(async {
         let mut attempts = FuturesUnordered::new();
         let (start, mut turns) = (Instant::now(), 0);
         while start.elapsed() < Duration::from_millis(600) {
             let now = Instant::now();
-            queues.look_after(now);
-            queues.start(&mut attempts, now);
+            queues.maintain(now);
+            queues.start_requests(&mut attempts, now);
             tokio::select! {
-                Some((queue, request, result)) = attempts.next() => queues.answered(queue, request, result),
-                () = tokio::time::sleep_until(queues.due(now).into()) => {}
+                Some((queue, request, result)) = attempts.next() => queues.handle_result(queue, request, result),
+                () = tokio::time::sleep_until(queues.next_wakeup(now).into()) => {}
             }
             turns += 1;
         }
@@ -1248,9 +1248,9 @@ fn groups_waiting_for_a_request_slot_do_not_spin() {
 fn full_group_frees_space_for_others_at_shutdown() {
     let dir = tempfile::tempdir().unwrap();
     let line = "x".repeat(30_000);
-    let mut remote = Scripted::new(|_, bodies| match bodies[0].starts_with("blue") {
+    let mut remote = ScriptedSink::new(|_, bodies| match bodies[0].starts_with("blue") {
         true => Ok(SinkResponse::AllStored),
-        false => Err(later("429")),
+        false => Err(retryable("429")),
     });
     remote.groups = Grouping::Requests;
     // The first group fills half of the spool; at shutdown the second has been failing for less than a second.
@@ -1264,7 +1264,7 @@ fn full_group_frees_space_for_others_at_shutdown() {
         stop: Some(Duration::from_millis(580)),
         ..Timing::default()
     };
-    let outcome = deliver_timed(&remote, &quick(), with(Some(spool)), &all, timing, |_| Ok(()), || Ok(()));
+    let outcome = deliver_timed(&remote, &fast_options(), storage_with(Some(spool)), &all, timing, |_| Ok(()), || Ok(()));
     assert!(matches!(outcome.ended, Delivered::Spooled(_)), "{:?} {:?}", outcome.ended, outcome.counters);
     assert_eq!((outcome.counters.in_flight.get(), outcome.counters.unaccounted()), (0, 0));
 }

@@ -23,7 +23,7 @@ impl BoundedBody {
     }
 
     /// The body as one buffer. Copies only if there are several.
-    pub fn whole(&self) -> Bytes {
+    pub fn to_bytes(&self) -> Bytes {
         if let ([one], []) = self.0.as_slices() {
             return one.clone();
         }

@@ -30,18 +30,18 @@ impl Compression {
     }
 
     /// Compresses a body.
-    pub fn pack(self, body: impl Into<BoundedBody>) -> Result<BoundedBody, String> {
+    pub fn compress(self, body: impl Into<BoundedBody>) -> Result<BoundedBody, String> {
         let body = body.into();
-        let packed = match self {
+        let compressed = match self {
             Compression::None => return Ok(body),
             Compression::Gzip => {
                 // Level 1: logs shrink to a tenth at any level, and mcpp shares the CPU with the monitored servers.
                 let mut encoder =
                     GzEncoder::new(Vec::with_capacity(body.len() / 8), flate2::Compression::fast());
-                encoder.write_all(&body.whole()).and_then(|()| encoder.finish())
+                encoder.write_all(&body.to_bytes()).and_then(|()| encoder.finish())
             }
-            Compression::Zstd => zstd::bulk::compress(&body.whole(), 1),
+            Compression::Zstd => zstd::bulk::compress(&body.to_bytes(), 1),
         };
-        packed.map(BoundedBody::from).map_err(|error| format!("cannot compress the body: {error}"))
+        compressed.map(BoundedBody::from).map_err(|error| format!("cannot compress the body: {error}"))
     }
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use reqwest::header::{AUTHORIZATION, HeaderName, HeaderValue};
 use reqwest::{Proxy, Url};
 
-use crate::config::http_defaults::shown;
+use crate::config::http_defaults::display_url;
 use crate::config::{Diags, Settings};
 
 use super::settings::{MaskedText, basic};
@@ -23,7 +23,7 @@ pub struct EndpointAddress {
 
 impl EndpointAddress {
     /// Parses a URL and reports errors at `range`.
-    pub fn read(text: &str, range: Range<usize>, diags: &mut Diags) -> Option<EndpointAddress> {
+    pub fn parse(text: &str, range: Range<usize>, diags: &mut Diags) -> Option<EndpointAddress> {
         match parse(text) {
             Ok(endpoint) => Some(endpoint),
             Err((message, help)) => {
@@ -34,21 +34,21 @@ impl EndpointAddress {
     }
 
     /// The URL for messages, without secrets.
-    pub fn shown(&self) -> String {
-        shown(&self.url)
+    pub fn display_url(&self) -> String {
+        display_url(&self.url)
     }
 }
 
 /// Errors are (message, help). They never quote the input, which may contain a password.
 fn parse(text: &str) -> Result<EndpointAddress, (String, String)> {
     let help = || "write http://HOST:PORT/PATH or https://…".to_owned();
-    let with_scheme = || Err(("the address must start with http:// or https://".to_owned(), help()));
+    let scheme_error = || Err(("the address must start with http:// or https://".to_owned(), help()));
     if !text.contains("://") {
-        return with_scheme();
+        return scheme_error();
     }
     let mut url = Url::parse(text).map_err(|why| (format!("invalid address: {why}"), help()))?;
     if !matches!(url.scheme(), "http" | "https") {
-        return with_scheme();
+        return scheme_error();
     }
     if url.host_str().is_none_or(str::is_empty) {
         return Err(("the address has no host".to_owned(), help()));
@@ -64,7 +64,7 @@ fn parse(text: &str) -> Result<EndpointAddress, (String, String)> {
     }
     let (mut credentials, mut secret) = (None, None);
     if !url.username().is_empty() || url.password().is_some() {
-        let (user, password) = (plain(url.username()), plain(url.password().unwrap_or("")));
+        let (user, password) = (unescape_lossy(url.username()), unescape_lossy(url.password().unwrap_or("")));
         credentials = Some((AUTHORIZATION, basic(&user, &password)));
         secret = Some(MaskedText(password));
         let _ = url.set_username("");
@@ -74,7 +74,7 @@ fn parse(text: &str) -> Result<EndpointAddress, (String, String)> {
 }
 
 /// Percent-decodes text, replacing invalid UTF-8.
-fn plain(text: &str) -> String {
+fn unescape_lossy(text: &str) -> String {
     String::from_utf8_lossy(&unescape(text)).into_owned()
 }
 
@@ -115,16 +115,16 @@ pub fn escape_into(text: &[u8], out: &mut Vec<u8>) {
 }
 
 /// Parses the `proxy` setting.
-pub(super) fn read_proxy(text: &str, given: &Settings<'_>, diags: &mut Diags) -> Option<Proxy> {
-    let fits = Url::parse(text).is_ok_and(|url| {
+pub(super) fn read_proxy(text: &str, settings: &Settings<'_>, diags: &mut Diags) -> Option<Proxy> {
+    let is_valid = Url::parse(text).is_ok_and(|url| {
         matches!(url.scheme(), "http" | "https" | "socks5" | "socks5h") && url.host_str().is_some()
     });
     match Proxy::all(text) {
         // `NO_PROXY` also applies to a configured proxy.
-        Ok(proxy) if fits => Some(proxy.no_proxy(reqwest::NoProxy::from_env())),
+        Ok(proxy) if is_valid => Some(proxy.no_proxy(reqwest::NoProxy::from_env())),
         _ => {
             let help = Some("write http://HOST:PORT, https://… or socks5://…".to_owned());
-            diags.error(given.range_at(&["proxy"]), "invalid proxy address", "not an address", help);
+            diags.error(settings.range_at(&["proxy"]), "invalid proxy address", "not an address", help);
             None
         }
     }

@@ -4,24 +4,24 @@ use std::time::{Duration, SystemTime};
 
 use reqwest::header::{ACCEPT_ENCODING, HeaderMap, LOCATION, RETRY_AFTER};
 
-use crate::config::http_defaults::{innermost, shown};
+use crate::config::http_defaults::{root_cause, display_url};
 use crate::output::network_sink::RequestError;
 
 use super::{Compression, HttpResponse};
 
 /// Upper limit for `Retry-After`.
-const LONGEST: Duration = Duration::from_secs(3600);
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
 
 /// The retryable error for a missing or incomplete response.
-pub(super) fn unanswered(error: reqwest::Error, to: &str) -> RequestError {
+pub(super) fn transport_error(error: reqwest::Error, target: &str) -> RequestError {
     let error = error.without_url();
     let reason = if error.is_connect() {
-        let cause = innermost(&error).to_string();
-        format!("cannot connect to {to}: {cause}{}", hint(&cause, |name| std::env::var_os(name).is_some()))
+        let cause = root_cause(&error).to_string();
+        format!("cannot connect to {target}: {cause}{}", hint(&cause, |name| std::env::var_os(name).is_some()))
     } else if error.is_timeout() {
-        format!("{to} did not respond in time")
+        format!("{target} did not respond in time")
     } else {
-        format!("lost the connection to {to}: {}", innermost(&error))
+        format!("lost the connection to {target}: {}", root_cause(&error))
     };
     RequestError::Later { reason, after: None }
 }
@@ -47,25 +47,25 @@ fn hint(cause: &str, is_set: impl Fn(&str) -> bool) -> String {
 }
 
 /// Maps a non-success status to an error.
-pub(super) fn check(reply: &HttpResponse, to: &str) -> Result<(), RequestError> {
-    let status = reply.status;
+pub(super) fn check(response: &HttpResponse, target: &str) -> Result<(), RequestError> {
+    let status = response.status;
     if status.is_success() {
         return Ok(());
     }
-    let said = reply.said();
-    let mut reason = format!("{to} answered {status}");
+    let excerpt = response.body_excerpt();
+    let mut reason = format!("{target} answered {status}");
     if status.is_redirection() {
-        let location = reply.headers.get(LOCATION).and_then(|value| value.to_str().ok());
+        let location = response.headers.get(LOCATION).and_then(|value| value.to_str().ok());
         match location.map(without_query) {
             Some(location) => {
-                reason += &format!(" to {}; redirects are not followed", reply.quote(&location));
+                reason += &format!(" to {}; redirects are not followed", response.quote(&location));
             }
             None => reason += "; redirects are not followed",
         }
-    } else if !said.is_empty() {
-        reason += &format!(": {said}");
+    } else if !excerpt.is_empty() {
+        reason += &format!(": {excerpt}");
     }
-    let after = retry_after(&reply.headers, SystemTime::now());
+    let after = retry_after(&response.headers, SystemTime::now());
     Err(match status.as_u16() {
         // Throttling, unrelated to the events.
         408 | 425 | 429 | 503 => RequestError::Later { reason, after: after.or(Some(Duration::ZERO)) },
@@ -83,29 +83,29 @@ pub(super) fn check(reply: &HttpResponse, to: &str) -> Result<(), RequestError> 
 /// Strips the query from an absolute or relative redirect location.
 fn without_query(location: &str) -> String {
     let plain = || location.split(['?', '#']).next().unwrap_or_default().to_owned();
-    reqwest::Url::parse(location).map_or_else(|_| plain(), |url| shown(&url))
+    reqwest::Url::parse(location).map_or_else(|_| plain(), |url| display_url(&url))
 }
 
 /// Adds the setting to change to a 415 error: `compression` if the server does not support the encoding, else `format`.
-pub(super) fn name_setting(
-    reply: &HttpResponse,
-    trouble: RequestError,
+pub(super) fn add_format_hint(
+    response: &HttpResponse,
+    error: RequestError,
     compression: Compression,
     format: &str,
 ) -> RequestError {
-    let RequestError::Denied { reason } = trouble else { return trouble };
-    if reply.status.as_u16() != 415 {
+    let RequestError::Denied { reason } = error else { return error };
+    if response.status.as_u16() != 415 {
         return RequestError::Denied { reason };
     }
     // RFC 9110, 15.5.16: this header means that the encoding is unsupported, and lists the accepted ones.
-    let read = reply.headers.get(ACCEPT_ENCODING).and_then(|value| value.to_str().ok());
-    let remedy = match (compression.name(), read) {
-        (Some(packed), Some(read)) => format!(
-            "the server does not accept {packed}, only {}; change the setting `compression`",
-            reply.quote(if read.is_empty() { "uncompressed bodies" } else { read })
+    let accepted = response.headers.get(ACCEPT_ENCODING).and_then(|value| value.to_str().ok());
+    let remedy = match (compression.name(), accepted) {
+        (Some(encoding), Some(accepted)) => format!(
+            "the server does not accept {encoding}, only {}; change the setting `compression`",
+            response.quote(if accepted.is_empty() { "uncompressed bodies" } else { accepted })
         ),
-        (Some(packed), None) => format!(
-            "the server does not accept this {packed} body; set `compression: none`, or change the setting `{format}`"
+        (Some(encoding), None) => format!(
+            "the server does not accept this {encoding} body; set `compression: none`, or change the setting `{format}`"
         ),
         (None, _) => format!("the server does not accept this body format; change the setting `{format}`"),
     };
@@ -122,5 +122,5 @@ pub(super) fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Durati
             then.duration_since(now).unwrap_or_default()
         }
     };
-    Some(wait.min(LONGEST))
+    Some(wait.min(MAX_RETRY_AFTER))
 }

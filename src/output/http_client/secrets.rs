@@ -13,10 +13,10 @@ use crate::config::{Settings, secret_masking};
 use super::endpoint::escape_into;
 
 /// Shorter values would match parts of ordinary words.
-const SHORTEST: usize = 4;
+const MIN_SECRET_LEN: usize = 4;
 
 /// Replacement for a secret.
-const STARS: &str = "***";
+const MASK: &str = "***";
 
 /// Substrings that mark a header or parameter name as a credential.
 const CREDENTIALS: [&str; 9] =
@@ -48,7 +48,7 @@ impl ResponseSecrets {
     /// Adds a secret.
     pub fn add(&mut self, secret: &str) {
         let secret = secret.trim();
-        if secret.len() < SHORTEST {
+        if secret.len() < MIN_SECRET_LEN {
             return;
         }
         let mut percent = Vec::new();
@@ -69,11 +69,11 @@ impl ResponseSecrets {
     }
 
     /// Adds the values substituted for `${…}` in the setting at `path`, if they start at or after byte `from`.
-    pub fn add_expanded(&mut self, text: &str, from: usize, given: &Settings<'_>, path: &[&str]) {
+    pub fn add_expanded(&mut self, text: &str, from: usize, settings: &Settings<'_>, path: &[&str]) {
         // All bytes of a substituted value map to the same location in the file.
-        let places: Vec<usize> = (0..text.len()).map(|at| given.range_in(path, at..at + 1).start).collect();
+        let locations: Vec<usize> = (0..text.len()).map(|at| settings.range_in(path, at..at + 1).start).collect();
         let mut start = 0;
-        for run in places.chunk_by(|a, b| a == b) {
+        for run in locations.chunk_by(|a, b| a == b) {
             let end = start + run.len();
             if let Some(value) = text.get(start..end).filter(|_| run.len() > 1 && start >= from) {
                 self.add(value);
@@ -83,8 +83,8 @@ impl ResponseSecrets {
     }
 
     /// Adds the secrets of `headers: {NAME: TEXT}`. The text may contain fields in braces.
-    pub fn add_header(&mut self, name: &str, text: &str, given: &Settings<'_>) {
-        self.add_expanded(text, 0, given, &["headers", name]);
+    pub fn add_header(&mut self, name: &str, text: &str, settings: &Settings<'_>) {
+        self.add_expanded(text, 0, settings, &["headers", name]);
         if !is_credential(name) {
             return;
         }
@@ -104,7 +104,7 @@ impl ResponseSecrets {
     /// Adds a query parameter. Unless its name suggests a credential, a short value is treated as an option such as
     /// `v=true`.
     pub fn add_parameter(&mut self, name: &str, value: &str) {
-        if is_credential(name) || value.len() >= 2 * SHORTEST {
+        if is_credential(name) || value.len() >= 2 * MIN_SECRET_LEN {
             self.add(value);
         }
     }
@@ -114,7 +114,7 @@ impl ResponseSecrets {
         let mut masked = text.to_owned();
         for form in &self.forms {
             if masked.contains(form.as_str()) {
-                masked = masked.replace(form.as_str(), STARS);
+                masked = masked.replace(form.as_str(), MASK);
             }
         }
         secret_masking::mask(&masked)

@@ -79,16 +79,16 @@ impl AuthSettings {
     }
 
     /// Validates the settings and builds the authentication header.
-    pub fn read(&self, given: &Settings<'_>, diags: &mut Diags) -> Option<(HeaderName, HeaderValue)> {
-        let mut wrong = |key: &str, message: &str, help: &str| {
+    pub fn to_header(&self, settings: &Settings<'_>, diags: &mut Diags) -> Option<(HeaderName, HeaderValue)> {
+        let mut report = |key: &str, message: &str, help: &str| {
             let help = (!help.is_empty()).then(|| help.to_owned());
-            diags.error(given.range_at(&["auth", key]), message, "here", help);
+            diags.error(settings.range_at(&["auth", key]), message, "here", help);
             None
         };
-        let ways = [self.user.is_some(), self.bearer.is_some(), self.api_key.is_some()];
-        match ways.iter().filter(|given| **given).count() {
+        let methods = [self.user.is_some(), self.bearer.is_some(), self.api_key.is_some()];
+        match methods.iter().filter(|is_set| **is_set).count() {
             0 => {
-                return wrong(
+                return report(
                     "",
                     "no authentication method is set",
                     "write user and password, bearer, or api_key",
@@ -96,7 +96,7 @@ impl AuthSettings {
             }
             1 => {}
             _ => {
-                return wrong(
+                return report(
                     "",
                     "only one authentication method can be set",
                     "write user and password, bearer, or api_key",
@@ -104,36 +104,36 @@ impl AuthSettings {
             }
         }
         if self.password.is_some() && self.user.is_none() {
-            return wrong("password", "a password without a user", "write user: and the name");
+            return report("password", "a password without a user", "write user: and the name");
         }
         if self.header.is_some() && self.api_key.is_none() {
-            return wrong("header", "a custom header requires an API key", "");
+            return report("header", "a custom header requires an API key", "");
         }
         if let Some(user) = &self.user {
             if user.contains(':') {
-                return wrong("user", "the user name must not contain a colon", "");
+                return report("user", "the user name must not contain a colon", "");
             }
             let password = self.password.as_ref().map_or("", |secret| &secret.0);
             return Some((AUTHORIZATION, basic(user, password)));
         }
         if let Some(MaskedText(token)) = &self.bearer {
-            return match secret(&format!("Bearer {token}")) {
+            return match sensitive_header(&format!("Bearer {token}")) {
                 Some(value) => Some((AUTHORIZATION, value)),
-                None => wrong("bearer", "the token must be one line without control characters", ""),
+                None => report("bearer", "the token must be one line without control characters", ""),
             };
         }
         let Some(MaskedText(key)) = &self.api_key else { return None };
         let (name, text) = match &self.header {
             Some(header) => match HeaderName::from_bytes(header.as_bytes()) {
                 Ok(name) => (name, key.clone()),
-                Err(_) => return wrong("header", "invalid header name", ""),
+                Err(_) => return report("header", "invalid header name", ""),
             },
             None if key.contains(':') => (AUTHORIZATION, format!("ApiKey {}", STANDARD.encode(key))),
             None => (AUTHORIZATION, format!("ApiKey {key}")),
         };
-        match secret(&text) {
+        match sensitive_header(&text) {
             Some(value) => Some((name, value)),
-            None => wrong("api_key", "the key must be one line without control characters", ""),
+            None => report("api_key", "the key must be one line without control characters", ""),
         }
     }
 }
@@ -141,10 +141,10 @@ impl AuthSettings {
 /// The header value for basic authentication.
 pub(super) fn basic(user: &str, password: &str) -> HeaderValue {
     let text = format!("Basic {}", STANDARD.encode(format!("{user}:{password}")));
-    secret(&text).expect("base64 is valid in a header")
+    sensitive_header(&text).expect("base64 is valid in a header")
 }
 
-fn secret(text: &str) -> Option<HeaderValue> {
+fn sensitive_header(text: &str) -> Option<HeaderValue> {
     let mut value = HeaderValue::from_str(text.trim_end_matches(['\n', '\r'])).ok()?;
     value.set_sensitive(true);
     Some(value)

@@ -65,7 +65,7 @@ fn body_excerpt_is_short_and_on_one_line() {
         panic!("400 is a refusal")
     };
     assert_eq!(reason, "http://a/b answered 400 Bad Request: bad  [31mline");
-    assert_eq!(reply(400, &[], &"é".repeat(1000)).said(), format!("{}…", "é".repeat(250)));
+    assert_eq!(reply(400, &[], &"é".repeat(1000)).body_excerpt(), format!("{}…", "é".repeat(250)));
     let moved = reply(302, &[("location", "https://u:secret@b/c?token=secret")], "").check("http://a");
     let Err(RequestError::Denied { reason }) = moved else { panic!("302 is denied") };
     assert_eq!(reason, "http://a answered 302 Found to https://b/c; redirects are not followed");
@@ -86,7 +86,7 @@ fn status_415_names_the_setting_to_change() {
         (&[], Compression::None, "this body format; change the setting `format`"),
     ] {
         let Err(RequestError::Denied { reason }) =
-            reply(415, headers, "").check_form("http://a", compression, "format")
+            reply(415, headers, "").check_with_format_hint("http://a", compression, "format")
         else {
             panic!("415 is denied")
         };
@@ -114,7 +114,7 @@ fn echoed_secrets_are_masked() {
         &mut known,
         &mut diags,
     );
-    let given = Settings { node: &node, folder: std::path::Path::new(".") };
+    let given = Settings { node: &node, dir: std::path::Path::new(".") };
     let auth =
         AuthSettings { api_key: Some(settings::MaskedText("id:apik".to_owned())), ..AuthSettings::default() };
     let tls = TlsSettings::default();
@@ -124,19 +124,19 @@ fn echoed_secrets_are_masked() {
         auth: Some(&auth),
         connect_timeout: Duration::from_secs(5),
     };
-    let mut wire = HttpClient::read(&connection, &given, &mut diags).unwrap();
+    let mut wire = HttpClient::from_settings(&connection, &given, &mut diags).unwrap();
     let setting = |path: &[&str]| {
         let node = path.iter().fold(&node, |node, key| node.get(key).unwrap());
         node.to_json().as_str().unwrap().to_owned()
     };
-    wire.adopt(&EndpointAddress::read(&setting(&["url"]), 0..1, &mut diags).unwrap());
+    wire.use_endpoint(&EndpointAddress::parse(&setting(&["url"]), 0..1, &mut diags).unwrap());
     for name in ["X-Team", "X-Key"] {
-        wire.hide_header(name, &setting(&["headers", name]), &given);
+        wire.mask_header(name, &setting(&["headers", name]), &given);
     }
-    assert!(!diags.failed(), "{:?}", diags.findings);
+    assert!(!diags.has_errors(), "{:?}", diags.findings);
     let url = setting(&["url"]);
-    wire.hide_path(&url, &given);
-    assert_eq!(wire.shown(&Url::parse(&url).unwrap()), "http://h/***/in");
+    wire.mask_path(&url, &given);
+    assert_eq!(wire.display_url(&Url::parse(&url).unwrap()), "http://h/***/in");
     for (said, shown) in [
         ("who is va+l/ops?", "who is ***/ops?"),
         ("/va%2Bl", "/***"),
@@ -147,7 +147,7 @@ fn echoed_secrets_are_masked() {
         ("X-Team: ops", "X-Team: ops"),
     ] {
         let reply = HttpResponse { secrets: wire.secrets.clone(), ..reply(400, &[], said) };
-        assert_eq!((reply.said().as_str(), reply.quote(said).as_str()), (shown, shown));
+        assert_eq!((reply.body_excerpt().as_str(), reply.quote(said).as_str()), (shown, shown));
     }
 }
 
@@ -155,8 +155,8 @@ fn echoed_secrets_are_masked() {
 fn addresses_are_read_and_shown_without_secrets() {
     let mut diags = Diags::default();
     let endpoint =
-        EndpointAddress::read("https://me:p%40ss@host:8443/a/?key=secret", 0..1, &mut diags).unwrap();
-    assert_eq!(endpoint.shown(), "https://host:8443/a");
+        EndpointAddress::parse("https://me:p%40ss@host:8443/a/?key=secret", 0..1, &mut diags).unwrap();
+    assert_eq!(endpoint.display_url(), "https://host:8443/a");
     assert_eq!(endpoint.url.as_str(), "https://host:8443/a/?key=secret");
     assert_eq!(endpoint.credentials.unwrap().1, "Basic bWU6cEBzcw==");
     for wrong in [
@@ -169,7 +169,7 @@ fn addresses_are_read_and_shown_without_secrets() {
         "http://a:99999",
     ] {
         let mut diags = Diags::default();
-        assert!(EndpointAddress::read(wrong, 3..4, &mut diags).is_none(), "{wrong}");
+        assert!(EndpointAddress::parse(wrong, 3..4, &mut diags).is_none(), "{wrong}");
         let finding = &diags.findings[0];
         assert_eq!(finding.range, 3..4);
         assert!(!format!("{finding:?}").contains("secret"), "{finding:?}");
@@ -183,12 +183,12 @@ fn addresses_are_read_and_shown_without_secrets() {
 fn credentials_become_one_header() {
     let read = |text: &str| {
         let (node, mut diags) = (node(text), Diags::default());
-        let given = Settings { node: &node, folder: std::path::Path::new(".") };
+        let given = Settings { node: &node, dir: std::path::Path::new(".") };
         let auth: AuthSettings = serde_json::from_value(node.get("auth").unwrap().to_json()).unwrap();
         let shown = format!("{auth:?}");
         assert!(!shown.contains("geheim"), "{shown}");
-        let read = auth.read(&given, &mut diags);
-        assert_eq!(read.is_none(), diags.failed());
+        let read = auth.to_header(&given, &mut diags);
+        assert_eq!(read.is_none(), diags.has_errors());
         read.map(|(name, value)| format!("{name}: {}", value.to_str().unwrap()))
     };
     for (text, header) in [
@@ -214,7 +214,7 @@ fn certificates_are_loaded_and_errors_have_a_location() {
     let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/tls");
     let read = |text: &str| {
         let (node, mut diags) = (node(text), Diags::default());
-        let given = Settings { node: &node, folder: &folder };
+        let given = Settings { node: &node, dir: &folder };
         let tls: TlsSettings = serde_json::from_value(node.get("tls").unwrap().to_json()).unwrap();
         let connection = ConnectionSettings {
             tls: &tls,
@@ -222,7 +222,7 @@ fn certificates_are_loaded_and_errors_have_a_location() {
             auth: None,
             connect_timeout: Duration::from_secs(5),
         };
-        assert_eq!(HttpClient::read(&connection, &given, &mut diags).is_none(), diags.failed());
+        assert_eq!(HttpClient::from_settings(&connection, &given, &mut diags).is_none(), diags.has_errors());
         diags
             .findings
             .first()
@@ -247,12 +247,12 @@ fn certificates_are_loaded_and_errors_have_a_location() {
 #[test]
 fn compressed_bodies_round_trip() {
     let body = b"{\"a\":1}\n".repeat(100);
-    let gzip = Compression::Gzip.pack(body.clone()).unwrap().whole();
+    let gzip = Compression::Gzip.compress(body.clone()).unwrap().to_bytes();
     let mut back = Vec::new();
     std::io::Read::read_to_end(&mut flate2::read::GzDecoder::new(&gzip[..]), &mut back).unwrap();
     assert_eq!(back, body);
-    let packed = Compression::Zstd.pack(body.clone()).unwrap().whole();
+    let packed = Compression::Zstd.compress(body.clone()).unwrap().to_bytes();
     assert!(packed.len() < body.len());
     assert_eq!(zstd::stream::decode_all(&packed[..]).unwrap(), body);
-    assert_eq!(Compression::None.pack(body.clone()).unwrap().whole(), body);
+    assert_eq!(Compression::None.compress(body.clone()).unwrap().to_bytes(), body);
 }

@@ -15,16 +15,16 @@ use super::HttpVersion;
 use super::settings::TlsSettings;
 
 /// Builds the client configuration, or reports the error at its location under `tls`.
-pub(super) fn read(
+pub(super) fn client_config(
     tls: &TlsSettings,
     version: HttpVersion,
-    given: &Settings<'_>,
+    settings: &Settings<'_>,
     diags: &mut Diags,
 ) -> Option<ClientConfig> {
-    match configure(tls, version, given) {
+    match configure(tls, version, settings) {
         Ok(config) => Some(config),
         Err((key, message)) => {
-            diags.error(given.range_at(&["tls", key]), message, "this cannot be used", None);
+            diags.error(settings.range_at(&["tls", key]), message, "this cannot be used", None);
             None
         }
     }
@@ -36,13 +36,13 @@ type TlsError = (&'static str, String);
 fn configure(
     tls: &TlsSettings,
     version: HttpVersion,
-    given: &Settings<'_>,
+    settings: &Settings<'_>,
 ) -> Result<ClientConfig, TlsError> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut roots = RootCertStore::empty();
     match &tls.ca {
         Some(path) => {
-            for certificate in certificates(path, given).map_err(|why| ("ca", why))? {
+            for certificate in certificates(path, settings).map_err(|why| ("ca", why))? {
                 roots.add(certificate).map_err(|why| ("ca", format!("{path}: {why}")))?;
             }
         }
@@ -62,7 +62,7 @@ fn configure(
         .with_safe_default_protocol_versions()
         .map_err(|why| ("", why.to_string()))?;
     let builder = if !tls.verify {
-        builder.dangerous().with_custom_certificate_verifier(Arc::new(PinnedKeyVerifier(provider)))
+        builder.dangerous().with_custom_certificate_verifier(Arc::new(AcceptAnyCertVerifier(provider)))
     } else if let Some(name) = name {
         // Fails without root certificates, because no server could be verified.
         let inner = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider)
@@ -77,22 +77,22 @@ fn configure(
         (Some(_), None) => return Err(("cert", "a certificate without its key: write key:".to_owned())),
         (None, Some(_)) => return Err(("key", "a key without its certificate: write cert:".to_owned())),
         (Some(cert), Some(key)) => {
-            let chain = certificates(cert, given).map_err(|why| ("cert", why))?;
-            let bytes = given.read_file(key).map_err(|why| ("key", why))?;
+            let chain = certificates(cert, settings).map_err(|why| ("cert", why))?;
+            let bytes = settings.read_file(key).map_err(|why| ("key", why))?;
             let private =
                 PrivateKeyDer::from_pem_slice(&bytes).map_err(|why| ("key", format!("{key}: {why}")))?;
             builder.with_client_auth_cert(chain, private).map_err(|why| ("key", format!("{key}: {why}")))?
         }
     };
     config.alpn_protocols = vec![match version {
-        HttpVersion::One => b"http/1.1".to_vec(),
-        HttpVersion::Two => b"h2".to_vec(),
+        HttpVersion::Http1 => b"http/1.1".to_vec(),
+        HttpVersion::Http2 => b"h2".to_vec(),
     }];
     Ok(config)
 }
 
-fn certificates(path: &str, given: &Settings<'_>) -> Result<Vec<CertificateDer<'static>>, String> {
-    let bytes = given.read_file(path)?;
+fn certificates(path: &str, settings: &Settings<'_>) -> Result<Vec<CertificateDer<'static>>, String> {
+    let bytes = settings.read_file(path)?;
     let found: Vec<_> = CertificateDer::pem_slice_iter(&bytes)
         .collect::<Result<_, _>>()
         .map_err(|why| format!("{path}: {why}"))?;
@@ -104,9 +104,9 @@ fn certificates(path: &str, given: &Settings<'_>) -> Result<Vec<CertificateDer<'
 
 /// Accepts any certificate. Only checks that the server has the matching private key.
 #[derive(Debug)]
-struct PinnedKeyVerifier(Arc<CryptoProvider>);
+struct AcceptAnyCertVerifier(Arc<CryptoProvider>);
 
-impl ServerCertVerifier for PinnedKeyVerifier {
+impl ServerCertVerifier for AcceptAnyCertVerifier {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,
@@ -162,12 +162,12 @@ impl ServerCertVerifier for NamedVerifier {
     fn verify_server_cert(
         &self,
         cert: &CertificateDer<'_>,
-        between: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         _: &ServerName<'_>,
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.inner.verify_server_cert(cert, between, &self.name, ocsp, now)
+        self.inner.verify_server_cert(cert, intermediates, &self.name, ocsp, now)
     }
 
     fn verify_tls12_signature(

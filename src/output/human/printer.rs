@@ -9,7 +9,7 @@ use super::short_names::KnownNames;
 use super::{Draft, label, mark};
 
 /// With fewer columns left for text, continuation lines use a short indent instead of aligning after the header.
-const NARROW: usize = 24;
+const MIN_TEXT_WIDTH: usize = 24;
 
 const MINUTE: i64 = 60;
 const DAY: i64 = 24 * 60 * MINUTE;
@@ -31,7 +31,7 @@ pub struct Printer {
     zone: DisplayZone,
     colour: bool,
     /// Show full timestamps instead of the time of day.
-    full: bool,
+    full_times: bool,
     names: KnownNames,
     /// Day of the last event in the display zone, counted from the Unix epoch.
     day: Option<i64>,
@@ -57,17 +57,17 @@ fn full_time(time: Nanos, offset: i32) -> String {
 impl Printer {
     /// Creates a printer.
     pub fn new(zone: DisplayZone, colour: bool) -> Printer {
-        Printer { zone, colour, full: false, names: KnownNames::default(), day: None, offset: None }
+        Printer { zone, colour, full_times: false, names: KnownNames::default(), day: None, offset: None }
     }
 
     /// If `full` is set, every line shows the date, nanoseconds and offset.
     pub fn with_full_times(self, full: bool) -> Printer {
-        Printer { full, ..self }
+        Printer { full_times: full, ..self }
     }
 
     /// Registers a draft's deployment before printing, so that short names are unique from the first line.
-    pub fn announce(&mut self, draft: &[u8]) {
-        if let Some(draft) = Draft::read(draft)
+    pub fn register_name(&mut self, draft: &[u8]) {
+        if let Some(draft) = Draft::decode(draft)
             && draft.kind != label::NONE
         {
             self.names.add(draft.kind, draft.name, draft.template);
@@ -76,14 +76,14 @@ impl Printer {
 
     /// Appends the lines of a draft. `width` is the terminal width, or `None` if the output is not a terminal.
     pub fn print(&mut self, draft: &[u8], time: Nanos, width: Option<usize>, out: &mut Vec<u8>) {
-        let Some(draft) = Draft::read(draft) else { return };
-        let mut columns = self.time(time, out);
+        let Some(draft) = Draft::decode(draft) else { return };
+        let mut columns = self.write_time(time, out);
         if draft.kind != label::NONE {
             let at = self.names.add(draft.kind, draft.name, draft.template);
             if let Some(name) = self.names.get(at) {
-                let blanks = self.names.width.saturating_sub(name.short.width());
+                let padding = self.names.width.saturating_sub(name.short.width());
                 styled(out, self.colour, &[name.colour], name.short.as_bytes());
-                pad(out, blanks + 1);
+                pad(out, padding + 1);
             }
         }
         if self.names.width > 0 {
@@ -103,10 +103,10 @@ impl Printer {
         pad(out, 6 - level.len());
         columns += 6;
         let indent = match width {
-            Some(width) if width < columns + NARROW => 4.min(width / 2),
+            Some(width) if width < columns + MIN_TEXT_WIDTH => 4.min(width / 2),
             _ => columns,
         };
-        self.text(draft.text, &TextArea { first: columns, indent, width }, out);
+        self.write_text(draft.text, &TextArea { first: columns, indent, width }, out);
         // Trim the trailing spaces of a header without text.
         while out.last() == Some(&b' ') {
             out.pop();
@@ -115,15 +115,15 @@ impl Printer {
     }
 
     /// Appends the time of day, preceded by a date line if the day changed. Returns the width in columns.
-    fn time(&mut self, time: Nanos, out: &mut Vec<u8>) -> usize {
-        let columns = if self.full { 36 } else { 13 };
+    fn write_time(&mut self, time: Nanos, out: &mut Vec<u8>) -> usize {
+        let columns = if self.full_times { 36 } else { 13 };
         if time == NO_TIME {
             pad(out, columns);
             return columns;
         }
         let seconds = time.div_euclid(SECOND);
         let offset = self.offset(seconds);
-        if self.full {
+        if self.full_times {
             let text = full_time(time, offset);
             styled(out, self.colour, &[2], text.as_bytes());
             pad(out, columns - text.len().min(columns - 1));
@@ -182,67 +182,67 @@ impl Printer {
     }
 
     /// Appends styled text, indenting continuation lines and wrapping if there is a width.
-    fn text(&self, text: &str, room: &TextArea, out: &mut Vec<u8>) {
+    fn write_text(&self, text: &str, area: &TextArea, out: &mut Vec<u8>) {
         let mut style = mark::PLAIN;
         for (number, line) in text.split('\n').enumerate() {
             if number > 0 {
-                self.next_line(style, if line.is_empty() { 0 } else { room.indent }, out);
+                self.next_line(style, if line.is_empty() { 0 } else { area.indent }, out);
             }
-            let start = if number == 0 { room.first } else { room.indent };
-            match room.width {
+            let start = if number == 0 { area.first } else { area.indent };
+            match area.width {
                 Some(width) if start + line.width() >= width => {
-                    self.wrapped(line, start, room, &mut style, out)
+                    self.write_wrapped(line, start, area, &mut style, out)
                 }
-                _ => self.piece(line, &mut style, out),
+                _ => self.write_segment(line, &mut style, out),
             }
         }
-        self.set(mark::PLAIN, &mut style, out);
+        self.set_style(mark::PLAIN, &mut style, out);
     }
 
-    fn wrapped(&self, line: &str, start: usize, room: &TextArea, style: &mut u8, out: &mut Vec<u8>) {
-        let width = room.width.unwrap_or(usize::MAX);
+    fn write_wrapped(&self, line: &str, start: usize, area: &TextArea, style: &mut u8, out: &mut Vec<u8>) {
+        let width = area.width.unwrap_or(usize::MAX);
         let (mut rest, mut start) = (line, start);
         loop {
             let space = width.saturating_sub(start).max(1);
-            let cut = cut_at(rest, space);
-            let (now, then) = rest.split_at(cut);
-            self.piece(now, style, out);
-            if then.is_empty() {
+            let cut = wrap_offset(rest, space);
+            let (fitting, overflow) = rest.split_at(cut);
+            self.write_segment(fitting, style, out);
+            if overflow.is_empty() {
                 return;
             }
             while out.last() == Some(&b' ') {
                 out.pop();
             }
-            self.next_line(*style, room.indent, out);
-            rest = then;
-            start = room.indent;
+            self.next_line(*style, area.indent, out);
+            rest = overflow;
+            start = area.indent;
         }
     }
 
     /// Starts a new line, leaving the indentation unstyled.
     fn next_line(&self, style: u8, indent: usize, out: &mut Vec<u8>) {
-        let mut now = style;
-        self.set(mark::PLAIN, &mut now, out);
+        let mut current = style;
+        self.set_style(mark::PLAIN, &mut current, out);
         out.push(b'\n');
         pad(out, indent);
-        self.set(style, &mut now, out);
+        self.set_style(style, &mut current, out);
     }
 
     /// Appends part of a line. Style markers become ANSI codes, or are dropped if colour is off.
-    fn piece(&self, text: &str, style: &mut u8, out: &mut Vec<u8>) {
+    fn write_segment(&self, text: &str, style: &mut u8, out: &mut Vec<u8>) {
         let bytes = text.as_bytes();
         let mut done = 0;
         for (at, &byte) in bytes.iter().enumerate() {
             if (mark::MATCH..=mark::PLAIN).contains(&byte) {
                 out.extend_from_slice(&bytes[done..at]);
                 done = at + 1;
-                self.set(byte, style, out);
+                self.set_style(byte, style, out);
             }
         }
         out.extend_from_slice(&bytes[done..]);
     }
 
-    fn set(&self, to: u8, style: &mut u8, out: &mut Vec<u8>) {
+    fn set_style(&self, to: u8, style: &mut u8, out: &mut Vec<u8>) {
         if self.colour && *style != to {
             out.extend_from_slice(match to {
                 mark::MATCH => b"\x1b[0;30;43m",
@@ -258,7 +258,7 @@ impl Printer {
 }
 
 /// The offset at which to wrap a line: after the last space that fits, else after the last character that fits.
-fn cut_at(line: &str, space: usize) -> usize {
+fn wrap_offset(line: &str, space: usize) -> usize {
     let (mut width, mut blank) = (0, None);
     for (at, c) in line.char_indices() {
         if c == ' ' {
@@ -275,8 +275,8 @@ fn cut_at(line: &str, space: usize) -> usize {
     line.len()
 }
 
-fn pad(out: &mut Vec<u8>, blanks: usize) {
-    out.resize(out.len() + blanks, b' ');
+fn pad(out: &mut Vec<u8>, count: usize) {
+    out.resize(out.len() + count, b' ');
 }
 
 fn styled(out: &mut Vec<u8>, colour: bool, style: &[u8], text: &[u8]) {

@@ -10,23 +10,23 @@ pub fn clean(text: &[u8], terminal: bool) -> Cow<'_, str> {
     let harmless = text.iter().fold(true, |all, &b| all & (b == b'\n' || (32..127).contains(&b)));
     match std::str::from_utf8(text) {
         Ok(text) if harmless => Cow::Borrowed(text),
-        _ => Cow::Owned(clean_slowly(&String::from_utf8_lossy(text), terminal)),
+        _ => Cow::Owned(clean_slow_path(&String::from_utf8_lossy(text), terminal)),
     }
 }
 
-fn clean_slowly(text: &str, terminal: bool) -> String {
+fn clean_slow_path(text: &str, terminal: bool) -> String {
     let mut out = String::with_capacity(text.len() + 16);
     let mut rest = text;
     while let Some(c) = rest.chars().next() {
-        let behind = &rest[c.len_utf8()..];
-        rest = behind;
+        let after = &rest[c.len_utf8()..];
+        rest = after;
         match c {
             '\n' => out.push('\n'),
             '\t' if terminal => out.push_str("    "),
             '\t' => out.push('\t'),
-            '\r' if behind.is_empty() || behind.starts_with('\n') => {}
-            '\x1b' => match colour(behind) {
-                Some(length) => rest = &behind[length..],
+            '\r' if after.is_empty() || after.starts_with('\n') => {}
+            '\x1b' => match colour_sequence_len(after) {
+                Some(length) => rest = &after[length..],
                 None => out.push('␛'),
             },
             '\x7f' => out.push('␡'),
@@ -42,7 +42,7 @@ fn clean_slowly(text: &str, terminal: bool) -> String {
 }
 
 /// The length of `[…m` at the start of `text`.
-fn colour(text: &str) -> Option<usize> {
+fn colour_sequence_len(text: &str) -> Option<usize> {
     let inside = text.strip_prefix('[')?;
     let length = inside.bytes().take_while(|b| b.is_ascii_digit() || matches!(b, b';' | b':')).count();
     (inside.as_bytes().get(length) == Some(&b'm')).then_some(length + 2)

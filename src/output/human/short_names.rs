@@ -15,10 +15,10 @@ use super::label;
 use crate::event::template_of;
 
 /// Maximum width of a short name, in columns.
-pub(super) const WIDEST: usize = 16;
+pub(super) const MAX_WIDTH: usize = 16;
 
 /// Names beyond this count are not disambiguated.
-const MOST: usize = 2_000;
+const MAX_NAMES: usize = 2_000;
 
 /// Colours for names: no red, which means error, and no yellow, which means warning.
 pub(super) const COLOURS: [u8; 8] = [36, 32, 34, 35, 96, 92, 94, 95];
@@ -30,7 +30,7 @@ pub(super) struct ShortName {
     full: String,
     base: String,
     /// Whether `base` is an alias rather than the full name.
-    stands_in: bool,
+    is_alias: bool,
     /// The displayed name.
     pub(super) short: String,
     /// ANSI colour code.
@@ -57,9 +57,9 @@ impl KnownNames {
             self.last = at;
             return at;
         }
-        let (base, stands_in) = match (kind, template_of(full)) {
-            (label::DEPLOYMENT, Some(own)) => {
-                (if template.is_empty() { own } else { template }.to_owned(), true)
+        let (base, is_alias) = match (kind, template_of(full)) {
+            (label::DEPLOYMENT, Some(inferred)) => {
+                (if template.is_empty() { inferred } else { template }.to_owned(), true)
             }
             (label::DEPLOYMENT, None) => (full.to_owned(), false),
             _ => (tail_of(full, 1), true),
@@ -68,12 +68,12 @@ impl KnownNames {
         // The low bits of this hash are poorly distributed.
         let colour = COLOURS[(hash >> 32) as usize % COLOURS.len()];
         let at = self.names.len();
-        let short = cut(&base);
-        self.names.push(ShortName { kind, full: full.to_owned(), base, stands_in, short, colour });
+        let short = elide_middle(&base);
+        self.names.push(ShortName { kind, full: full.to_owned(), base, is_alias, short, colour });
         self.known.insert(full.to_owned(), at);
         self.last = at;
-        if at < MOST {
-            self.tell_apart();
+        if at < MAX_NAMES {
+            self.disambiguate();
             self.width = self.shown_width();
         } else {
             self.width = self.width.max(self.names[at].short.width());
@@ -97,15 +97,15 @@ impl KnownNames {
         self.known.get(full).map(|at| self.names[*at].short.as_str())
     }
 
-    fn tell_apart(&mut self) {
+    fn disambiguate(&mut self) {
         let mut groups: FxHashMap<&str, Vec<usize>> = FxHashMap::default();
         for (at, name) in self.names.iter().enumerate() {
             groups.entry(&name.base).or_default().push(at);
         }
-        let mut shorts: Vec<String> = self.names.iter().map(|name| cut(&name.base)).collect();
+        let mut shorts: Vec<String> = self.names.iter().map(|name| elide_middle(&name.base)).collect();
         for group in groups.values().filter(|group| group.len() > 1) {
-            for more in 2..WIDEST {
-                let longer = |&at: &usize| longer(&self.names[at], more);
+            for more in 2..MAX_WIDTH {
+                let longer = |&at: &usize| extended_name(&self.names[at], more);
                 let distinct: HashSet<String> = group.iter().map(longer).collect();
                 if distinct.len() == group.len() {
                     for at in group {
@@ -117,11 +117,11 @@ impl KnownNames {
         }
         // Number the remaining duplicates. Real names take precedence over aliases.
         let (mut taken, mut order) = (HashSet::new(), Vec::from_iter(0..shorts.len()));
-        order.sort_by_key(|at| self.names[*at].stands_in);
+        order.sort_by_key(|at| self.names[*at].is_alias);
         for at in order {
             let mut number = at;
             while !taken.insert(shorts[at].clone()) {
-                shorts[at] = with_end(&self.names[at].base, '~', &number.to_string());
+                shorts[at] = with_suffix(&self.names[at].base, '~', &number.to_string());
                 number += shorts.len();
             }
         }
@@ -148,27 +148,27 @@ impl ShortNames {
 }
 
 /// Extends a short name with the last `more` characters of the full name, or path components for a file.
-fn longer(name: &ShortName, more: usize) -> String {
+fn extended_name(name: &ShortName, more: usize) -> String {
     if name.kind == label::FILE {
-        return cut_left(&tail_of(&name.full, more));
+        return elide_start(&tail_of(&name.full, more));
     }
-    if !name.stands_in {
-        return cut(&name.base);
+    if !name.is_alias {
+        return elide_middle(&name.base);
     }
     let letters = name.full.chars().count();
     let end: String = name.full.chars().skip(letters.saturating_sub(more)).collect();
-    with_end(&name.base, '-', &end)
+    with_suffix(&name.base, '-', &end)
 }
 
 /// Formats `BASE-END` in [`MAX_WIDTH`] columns, truncating the base if needed.
-fn with_end(base: &str, joint: char, end: &str) -> String {
-    let room = WIDEST.saturating_sub(end.width() + 1);
-    if base.width() <= room {
-        return format!("{base}{joint}{end}");
+fn with_suffix(base: &str, separator: char, end: &str) -> String {
+    let available = MAX_WIDTH.saturating_sub(end.width() + 1);
+    if base.width() <= available {
+        return format!("{base}{separator}{end}");
     }
     let mut text = String::new();
     for c in base.chars() {
-        if text.width() + c.width().unwrap_or(0) > room {
+        if text.width() + c.width().unwrap_or(0) > available {
             break;
         }
         text.push(c);
@@ -177,12 +177,12 @@ fn with_end(base: &str, joint: char, end: &str) -> String {
 }
 
 /// Shortens a name to [`MAX_WIDTH`] columns by eliding the middle.
-fn cut(base: &str) -> String {
-    if base.width() <= WIDEST { base.to_owned() } else { with_end(base, '-', end_of(base, WIDEST / 2)) }
+fn elide_middle(base: &str) -> String {
+    if base.width() <= MAX_WIDTH { base.to_owned() } else { with_suffix(base, '-', end_of(base, MAX_WIDTH / 2)) }
 }
 
-fn cut_left(text: &str) -> String {
-    if text.width() <= WIDEST { text.to_owned() } else { format!("…{}", end_of(text, WIDEST - 1)) }
+fn elide_start(text: &str) -> String {
+    if text.width() <= MAX_WIDTH { text.to_owned() } else { format!("…{}", end_of(text, MAX_WIDTH - 1)) }
 }
 
 /// The longest suffix that fits in `columns`.
@@ -264,7 +264,7 @@ mod tests {
             ]),
             shorts(&[("one-name-that-is-long", ""), ("one-name-this-is-long", ""), ("one-name…~1", "")]),
         ] {
-            assert!(all.iter().all(|short| short.width() <= WIDEST), "{all:?}");
+            assert!(all.iter().all(|short| short.width() <= MAX_WIDTH), "{all:?}");
             assert_eq!(all.iter().collect::<HashSet<_>>().len(), all.len(), "{all:?}");
         }
     }

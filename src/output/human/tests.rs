@@ -25,11 +25,11 @@ fn plain(sample: &TestBatch) -> String {
 
 #[test]
 fn an_event_is_a_line_of_time_name_level_message() {
-    let mut sample = TestBatch::of("mcp-demo-0127-164730-0a1b2c3d", "demo");
-    sample.say(Level::Info, "started");
-    sample.say(Level::Error, "Traceback (most recent call last):\n  File \"x\"\n\nValueError: no\n");
+    let mut sample = TestBatch::for_deployment("mcp-demo-0127-164730-0a1b2c3d", "demo");
+    sample.log(Level::Info, "started");
+    sample.log(Level::Error, "Traceback (most recent call last):\n  File \"x\"\n\nValueError: no\n");
     sample.row(b"no level");
-    sample.say(Level::Warn, "");
+    sample.log(Level::Warn, "");
     assert_eq!(
         plain(&sample),
         "17:47:30.124 demo INFO  started\n\
@@ -44,13 +44,13 @@ fn an_event_is_a_line_of_time_name_level_message() {
 
 #[test]
 fn call_is_shown_as_failed_if_another_line_counted_its_error() {
-    let mut sample = TestBatch::of("", "");
+    let mut sample = TestBatch::for_deployment("", "");
     for (message, end) in [
         ("Tool 'search' failed after 330ms: search index missing", "tool"),
         ("list is empty", "ok"),
         ("list completed in 330ms", "ok"),
     ] {
-        sample.say(Level::Info, message);
+        sample.log(Level::Info, message);
         let name = message.trim_start_matches("Tool '").split(['\'', ' ']).next().unwrap();
         sample.tool(name, true, None, Some(330_000_000));
         let end = sample.batch.text.push(end.as_bytes());
@@ -66,7 +66,7 @@ fn call_is_shown_as_failed_if_another_line_counted_its_error() {
 
 #[test]
 fn date_is_printed_when_the_day_changes() {
-    let mut sample = TestBatch::of("", "");
+    let mut sample = TestBatch::for_deployment("", "");
     const HOUR: i64 = 3600 * crate::event::SECOND;
     for hours in [0, 6, 7] {
         sample.row(b"m").timestamp = TIME + hours * HOUR;
@@ -130,7 +130,7 @@ fn tool_event_is_highlighted() {
             "✓ 1.4 ms Request tools/call completed in 1.42ms",
         ),
     ] {
-        let mut sample = TestBatch::of("demo", "");
+        let mut sample = TestBatch::for_deployment("demo", "");
         sample.row(message.as_bytes());
         sample.tool(name, call, error, duration);
         let text = plain(&sample);
@@ -141,12 +141,12 @@ fn tool_event_is_highlighted() {
 #[test]
 fn error_is_extracted_from_a_json_message() {
     let document = |fields: &[(&str, &str)]| {
-        let mut sample = TestBatch::of("", "");
+        let mut sample = TestBatch::for_deployment("", "");
         let text =
             serde_json::json!(std::collections::BTreeMap::from_iter(fields.iter().copied())).to_string();
         sample.row(text.as_bytes()).flags.set(RowFlags::JSON);
         for (key, value) in fields {
-            sample.own(key, value);
+            sample.text_field(key, value);
         }
         sample.tool("broken", true, Some("tool"), Some(2_950_000));
         plain(&sample).split_off("17:47:30.124       ".len())
@@ -166,11 +166,11 @@ fn message_content_is_not_repeated() {
         ("tool_call: find path=/a/12 n=2.5", "find", "→ find path=/a/12 n=2.5 path=/a/1 n=2"),
         ("tool_call: find xpath=/a/1 n = 2", "find", "→ find xpath=/a/1 n = 2 path=/a/1 n=2"),
     ] {
-        let mut sample = TestBatch::of("", "");
+        let mut sample = TestBatch::for_deployment("", "");
         let raw = sample.span(&format!("INFO {message}"));
-        sample.say(Level::Info, message).raw = raw;
-        sample.own("path", "/a/1");
-        sample.own_json("n", "2");
+        sample.log(Level::Info, message).raw = raw;
+        sample.text_field("path", "/a/1");
+        sample.json_field("n", "2");
         if !tool.is_empty() {
             sample.tool(tool, true, None, None);
         }
@@ -200,15 +200,15 @@ fn durations_are_formatted_compactly() {
 
 #[test]
 fn record_fields_follow_the_message_unless_it_contains_them() {
-    let mut sample = TestBatch::of("", "");
+    let mut sample = TestBatch::for_deployment("", "");
     let row = sample.row(b"{\"msg\":\"took 17 s\"}");
     row.message = row.message.slice(8, 17);
-    sample.own("user", "7");
-    sample.own("path", "/a b");
-    sample.own_json("ids", "[1,2]");
-    sample.own_json("gone", "null");
+    sample.text_field("user", "7");
+    sample.text_field("path", "/a b");
+    sample.json_field("ids", "[1,2]");
+    sample.json_field("gone", "null");
     sample.row(b"GET /x 200");
-    sample.own("path", "/x");
+    sample.text_field("path", "/x");
     assert_eq!(
         plain(&sample),
         "17:47:30.124       took 17 s user=7 path=\"/a b\" ids=[1,2]\n17:47:30.124       GET /x 200\n"
@@ -217,7 +217,7 @@ fn record_fields_follow_the_message_unless_it_contains_them() {
 
 #[test]
 fn fields_extracted_from_the_message_are_not_repeated() {
-    let mut sample = TestBatch::of("", "");
+    let mut sample = TestBatch::for_deployment("", "");
     let row = sample.row(b"INFO: 10.0.0.1:470 - \"POST /mcp\" 200");
     row.message = row.message.slice(6, row.message.len());
     let (message, raw) = (row.message, row.raw);
@@ -236,7 +236,7 @@ fn fields_extracted_from_the_message_are_not_repeated() {
         "17:47:30.124       10.0.0.1:470 - \"POST /mcp\" 200 http.bytes=20 level.text=INFO\n"
     );
     // A number with its own key in a JSON document is separate information.
-    let mut sample = TestBatch::of("", "");
+    let mut sample = TestBatch::for_deployment("", "");
     let row = sample.row(b"{\"msg\":\"took 17 s\",\"n\":17}");
     row.message = row.message.slice(8, 17);
     let key = row.raw.slice(20, 21);
@@ -267,12 +267,12 @@ fn control_characters_never_reach_the_terminal() {
 
 #[test]
 fn names_and_keys_are_sanitized() {
-    let mut sample = TestBatch::of("a\x1b[2J\nb", "");
+    let mut sample = TestBatch::for_deployment("a\x1b[2J\nb", "");
     sample.row(b"m");
     assert_eq!(plain(&sample), "17:47:30.124 a␛[2J␤b       m\n");
-    let mut sample = TestBatch::of("", "");
+    let mut sample = TestBatch::for_deployment("", "");
     sample.row(b"m").message = crate::event::Span::EMPTY;
-    sample.own("k\x1b[2J", "v\x07\n");
+    sample.text_field("k\x1b[2J", "v\x07\n");
     sample.tool("t\x1b", true, Some("e\x07"), None);
     assert_eq!(plain(&sample), "17:47:30.124       ✗ t␛ e␇  k␛[2J=\"v␇\\n\"\n");
 }
@@ -280,18 +280,18 @@ fn names_and_keys_are_sanitized() {
 #[test]
 fn red_is_used_only_for_errors() {
     let human = Human { highlight: vec![Regex::new("quota").unwrap()], terminal: true };
-    let mut sample = TestBatch::of("demo", "");
+    let mut sample = TestBatch::for_deployment("demo", "");
     for level in [Level::Trace, Level::Debug, Level::Info, Level::Warn] {
-        sample.say(level, "quota");
-        sample.own("k", "v");
+        sample.log(level, "quota");
+        sample.text_field("k", "v");
     }
-    sample.say(Level::Info, "done");
+    sample.log(Level::Info, "done");
     sample.tool("find", true, None, Some(5));
     let calm = lines(&sample, &human, true, Some(80));
     assert!(!calm.contains("31m") && !calm.contains("91m"), "{calm:?}");
 
-    let mut sample = TestBatch::of("demo", "");
-    sample.say(Level::Error, "Tool 'find' failed: quota exceeded");
+    let mut sample = TestBatch::for_deployment("demo", "");
+    sample.log(Level::Error, "Tool 'find' failed: quota exceeded");
     sample.tool("find", true, Some("tool"), None);
     let text = lines(&sample, &human, true, None);
     let (_, line) = text.split_once('\n').unwrap();
@@ -307,8 +307,8 @@ fn red_is_used_only_for_errors() {
 fn wrapping_fits_the_terminal_and_loses_no_text() {
     let message = "a rather long message that must be wrapped somewhere, with ein_wort_das_in_keine_zeile_passt_weil_es_so_lang_ist and 日本語の長い文章がここにあります end";
     for width in [30, 40, 60, 80] {
-        let mut sample = TestBatch::of("demo", "");
-        sample.say(Level::Info, message);
+        let mut sample = TestBatch::for_deployment("demo", "");
+        sample.log(Level::Info, message);
         let text = lines(&sample, &Human { terminal: true, ..Human::default() }, false, Some(width));
         let (_, text) = text.split_once('\n').unwrap();
         for line in text.lines() {
@@ -317,16 +317,16 @@ fn wrapping_fits_the_terminal_and_loses_no_text() {
         let squeeze = |text: &str| text.chars().filter(|c| !c.is_whitespace()).collect::<String>();
         assert!(squeeze(text).ends_with(&squeeze(message)), "{text}");
     }
-    let mut sample = TestBatch::of("demo", "");
-    sample.say(Level::Info, message);
+    let mut sample = TestBatch::for_deployment("demo", "");
+    sample.log(Level::Info, message);
     assert_eq!(plain(&sample).lines().count(), 1, "a pipe is not wrapped");
 }
 
 #[test]
 fn a_wrapped_line_stays_in_its_column_and_keeps_its_style() {
     let human = Human { highlight: vec![Regex::new("five six").unwrap()], terminal: true };
-    let mut sample = TestBatch::of("demo", "");
-    sample.say(Level::Info, "one two three four five six seven");
+    let mut sample = TestBatch::for_deployment("demo", "");
+    sample.log(Level::Info, "one two three four five six seven");
     let text = lines(&sample, &human, true, Some(50));
     assert!(
         text.ends_with(
@@ -343,13 +343,13 @@ fn matches_of_several_patterns_are_marked_once() {
         terminal: false,
     };
     let mut out = Vec::new();
-    human.write_marked("abcde x", &mut out);
+    human.write_highlighted("abcde x", &mut out);
     assert_eq!(out, b"\x01abc\x06\x01d\x06e \x01x\x06");
 }
 
 #[test]
 fn truncated_json_record_is_still_shown() {
-    let mut sample = TestBatch::of("", "");
-    sample.row(b"{\"half\":").flags.set(RowFlags::CUT);
+    let mut sample = TestBatch::for_deployment("", "");
+    sample.row(b"{\"half\":").flags.set(RowFlags::TRUNCATED);
     assert_eq!(plain(&sample), "17:47:30.124       {\"half\":\n");
 }

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use rustc_hash::FxHashMap;
 
-use super::{OwnKeys, RESERVED, bit};
+use super::{WrittenKeys, RESERVED, bit};
 use crate::event::escape::unescape_into;
 use crate::event::{Batch, Field, RecordField, Value};
 use crate::output::Event;
@@ -12,7 +12,7 @@ use crate::output::Event;
 /// The context needed to detect key collisions in one event.
 pub(super) struct KeyCollisions<'a> {
     pub(super) event: &'a Event<'a>,
-    pub(super) written: &'a OwnKeys,
+    pub(super) written: &'a WrittenKeys,
     pub(super) extracted: bool,
     pub(super) with_id: bool,
     pub(super) names: &'a FxHashMap<Field, Box<[u8]>>,
@@ -20,7 +20,7 @@ pub(super) struct KeyCollisions<'a> {
 
 impl KeyCollisions<'_> {
     /// Whether the field repeats the tool name that was already written.
-    pub(super) fn repeats(&self, pair: &RecordField) -> bool {
+    pub(super) fn repeats_tool_name(&self, pair: &RecordField) -> bool {
         let Event { batch, index } = *self.event;
         if self.written.reserved & bit("tool") == 0 || batch.text.stored(pair.key) != b"tool" {
             return false;
@@ -35,7 +35,7 @@ impl KeyCollisions<'_> {
             _ => None,
         };
         plain(batch.cell_value(pair.value))
-            .is_some_and(|own| Some(own) == plain(batch.made_value(index, Field::TOOL_NAME)))
+            .is_some_and(|own| Some(own) == plain(batch.assigned_value(index, Field::TOOL_NAME)))
     }
 
     pub(super) fn collides(&self, key: &[u8]) -> bool {
@@ -43,7 +43,7 @@ impl KeyCollisions<'_> {
             return !self.extracted
                 || self.written.reserved & (1 << at) != 0
                 || self.with_id && key == b"id"
-                || self.is_of_origin(key);
+                || self.is_origin_key(key);
         }
         self.written.columns != 0
             && self.event.batch.columns().iter().enumerate().any(|(at, (field, _))| {
@@ -53,7 +53,7 @@ impl KeyCollisions<'_> {
     }
 
     /// Whether the origin of the partition or line provides this key.
-    fn is_of_origin(&self, key: &[u8]) -> bool {
+    fn is_origin_key(&self, key: &[u8]) -> bool {
         // Check all origins of the batch: there are few, and this case is rare.
         self.event.batch.origins.iter().any(|shared| match key {
             b"deployment" => shared.origin.deployment.is_some(),
@@ -89,16 +89,16 @@ impl UnescapedKeys {
     }
 
     /// Whether no later key is equal.
-    pub(super) fn last(&self, at: usize) -> bool {
+    pub(super) fn is_last(&self, at: usize) -> bool {
         self.last[at]
     }
 
     /// Whether a key collides with one of mcpp's or with another record key after prefixing, so that `level` and
     /// `record.level` stay distinct.
-    pub(super) fn collides(&self, at: usize, own: &KeyCollisions<'_>) -> bool {
+    pub(super) fn collides(&self, at: usize, collisions: &KeyCollisions<'_>) -> bool {
         let mut key = &self.plain[at][..];
         loop {
-            if own.collides(key) {
+            if collisions.collides(key) {
                 return true;
             }
             let Some(shorter) = key.strip_prefix(b"record.") else {

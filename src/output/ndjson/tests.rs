@@ -27,17 +27,17 @@ fn read(line: &str) -> (Vec<String>, Map<String, Json>) {
 
 #[test]
 fn keys_are_written_in_order() {
-    let mut sample = TestBatch::of("mcp-demo-0127-164730-0a1b2c3d", "demo");
-    sample.say(Level::Error, "Tool 'read_file' failed: \"quota\"\nsecond");
+    let mut sample = TestBatch::for_deployment("mcp-demo-0127-164730-0a1b2c3d", "demo");
+    sample.log(Level::Error, "Tool 'read_file' failed: \"quota\"\nsecond");
     let row = sample.batch.rows.last_mut().unwrap();
     row.timestamp = TIME;
-    row.flags.set(RowFlags::CUT);
+    row.flags.set(RowFlags::TRUNCATED);
     let custom = sample.span("eu");
     sample.set(Field::named("region"), Cell::Text(custom));
     let logger = sample.span("server.tools");
     sample.set(Field::LOGGER, Cell::Text(logger));
     sample.tool("read_file", true, Some("tool"), Some(66_210_000));
-    sample.own("user", "7");
+    sample.text_field("user", "7");
     let mut out = Vec::new();
     encode(&Event { batch: &sample.batch, index: 0 }, Some(EventId(0xabc)), &mut out);
     assert_eq!(
@@ -56,12 +56,12 @@ fn keys_are_written_in_order() {
 
 #[test]
 fn missing_values_are_omitted() {
-    let mut sample = TestBatch::of("", "");
+    let mut sample = TestBatch::for_deployment("", "");
     let row = sample.row(b"");
     row.engine_time = NO_TIME;
     row.stream = crate::event::OutputStream::None;
-    sample.own_json("gone", "null");
-    sample.own("kept", "");
+    sample.json_field("gone", "null");
+    sample.text_field("kept", "");
     let key = sample.span("nan");
     sample.pair(key, Cell::Float(f64::NAN));
     assert_eq!(line(&sample, 0), "{\"message\":\"\",\"kept\":\"\"}\n");
@@ -88,15 +88,15 @@ fn milliseconds_have_no_trailing_zeros() {
 
 #[test]
 fn record_fields_keep_their_text_and_the_last_duplicate_wins() {
-    let mut sample = TestBatch::of("", "");
+    let mut sample = TestBatch::for_deployment("", "");
     sample.row(b"m");
-    sample.own("a", "first");
+    sample.text_field("a", "first");
     let escaped = sample.span(r"caf\u00e9 \/ \n").escaped(true);
     let key = sample.span("b");
     sample.pair(key, Cell::Text(escaped));
-    sample.own_json("n", "1.50e3");
-    sample.own_json("o", "{\"x\": [1,\n2]}");
-    sample.own("a", "last");
+    sample.json_field("n", "1.50e3");
+    sample.json_field("o", "{\"x\": [1,\n2]}");
+    sample.text_field("a", "last");
     let line = line(&sample, 0);
     assert!(line.contains(r#""b":"caf\u00e9 \/ \n","n":1.50e3,"o":{"x": [1, 2]},"a":"last"}"#), "{line}");
     assert!(!line.contains("first"));
@@ -104,9 +104,9 @@ fn record_fields_keep_their_text_and_the_last_duplicate_wins() {
 
 #[test]
 fn duplicate_keys_are_detected_despite_escapes() {
-    let mut sample = TestBatch::of("", "");
+    let mut sample = TestBatch::for_deployment("", "");
     sample.row(b"m");
-    sample.own("name", "first");
+    sample.text_field("name", "first");
     let key = sample.span(r"n\u0061me").escaped(true);
     let value = sample.span("last");
     sample.pair(key, Cell::Text(value));
@@ -116,10 +116,10 @@ fn duplicate_keys_are_detected_despite_escapes() {
 
 #[test]
 fn colliding_record_keys_are_prefixed() {
-    let mut sample = TestBatch::of("demo", "");
-    sample.say(Level::Info, "m");
+    let mut sample = TestBatch::for_deployment("demo", "");
+    sample.log(Level::Info, "m");
     for key in ["level", "record.level", "tool_call", "template", "host", "id", "record.free"] {
-        sample.own(key, key);
+        sample.text_field(key, key);
     }
     sample.batch.set_column(Field::HOST, Column::All(Constant::Text(Arc::from("here"))));
     let (keys, map) = read(&line(&sample, 0));
@@ -143,10 +143,10 @@ fn colliding_record_keys_are_prefixed() {
 
 #[test]
 fn reread_export_keeps_its_keys() {
-    let mut sample = TestBatch::of("demo", "");
-    sample.say(Level::Info, "m").flags.set(RowFlags::EXTRACTED);
+    let mut sample = TestBatch::for_deployment("demo", "");
+    sample.log(Level::Info, "m").flags.set(RowFlags::EXTRACTED);
     for key in ["tool", "tool_call", "level", "deployment", "id"] {
-        sample.own(key, "own");
+        sample.text_field(key, "own");
     }
     let (keys, _) = read(&line(&sample, 0));
     assert_eq!(
@@ -157,7 +157,7 @@ fn reread_export_keeps_its_keys() {
 
 #[test]
 fn invalid_utf8_loses_no_bytes() {
-    let mut sample = TestBatch::of("", "");
+    let mut sample = TestBatch::for_deployment("", "");
     let row = sample.row(b"INFO caf\xe9 \xff\x00");
     row.message = row.message.slice(5, 12);
     let (_, map) = read(&line(&sample, 0));
@@ -176,7 +176,7 @@ fn invalid_utf8_loses_no_bytes() {
 #[test]
 fn invalid_string_content_is_not_marked_escaped() {
     for broken in ["a\\", "a\"b", "a\u{1}b", r"\ud800", r"\x41", r"\u12"] {
-        let mut sample = TestBatch::of("", "");
+        let mut sample = TestBatch::for_deployment("", "");
         let span = sample.row(broken.as_bytes()).message;
         sample.batch.rows[0].message = sample.batch.text.mark_escaped(span);
         let (_, map) = read(&line(&sample, 0));
@@ -186,10 +186,10 @@ fn invalid_string_content_is_not_marked_escaped() {
 
 #[test]
 fn thousands_of_record_fields_do_not_take_quadratic_time() {
-    let mut sample = TestBatch::of("", "");
+    let mut sample = TestBatch::for_deployment("", "");
     sample.row(b"m");
     for n in 0..60_000u32 {
-        sample.own(&format!("key{}", n % 30_000), "v");
+        sample.text_field(&format!("key{}", n % 30_000), "v");
     }
     let (keys, _) = read(&line(&sample, 0));
     assert_eq!(keys.len(), 30_000 + 3);

@@ -22,16 +22,16 @@ use crate::output::{Chunk, Frame};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SortLimits {
     /// Bytes buffered before a run is written.
-    pub(super) gathered: usize,
+    pub(super) buffer_size: usize,
     /// Maximum number of runs merged at once.
-    pub(super) runs: usize,
+    pub(super) fan_in: usize,
     /// Read buffer size per run; grows for a larger frame.
-    pub(super) window: usize,
+    pub(super) read_size: usize,
 }
 
 impl Default for SortLimits {
     fn default() -> Self {
-        SortLimits { gathered: 16 << 20, runs: 256, window: 32 << 10 }
+        SortLimits { buffer_size: 16 << 20, fan_in: 256, read_size: 32 << 10 }
     }
 }
 
@@ -46,7 +46,7 @@ struct FrameHeader {
 }
 
 /// Encoded size of a [`FrameHeader`].
-const HEAD: usize = 5 * 8;
+const HEADER_SIZE: usize = 5 * 8;
 
 impl FrameHeader {
     fn write(&self, out: &mut Vec<u8>) {
@@ -55,7 +55,7 @@ impl FrameHeader {
         }
     }
 
-    fn read(bytes: &[u8; HEAD]) -> FrameHeader {
+    fn read(bytes: &[u8; HEADER_SIZE]) -> FrameHeader {
         let mut numbers = [0; 5];
         for (number, bytes) in numbers.iter_mut().zip(bytes.as_chunks::<8>().0) {
             *number = u64::from_le_bytes(*bytes);
@@ -73,7 +73,7 @@ impl FrameHeader {
             order: self.order,
             key: EventKey::default(),
             id: None,
-            head: 0,
+            header_len: 0,
         }
     }
 }
@@ -81,48 +81,48 @@ impl FrameHeader {
 /// Sorts frames, spilling to a temporary file.
 #[derive(Debug)]
 pub(super) struct ExternalSort {
-    bounds: SortLimits,
+    limits: SortLimits,
     /// If set, only this many frames from the end are needed.
     last: Option<usize>,
     /// Concatenated bodies; `headers` has their offsets.
     bytes: Vec<u8>,
-    heads: Vec<(FrameHeader, usize)>,
+    headers: Vec<(FrameHeader, usize)>,
     arrived: u64,
-    folder: PathBuf,
+    temp_dir: PathBuf,
     spilled: Option<SpilledRuns>,
 }
 
 impl ExternalSort {
     /// Creates an empty sorter. With `last`, only that many of the latest frames are kept. Temporary files are created
     /// in `TMPDIR`.
-    pub(super) fn new(bounds: SortLimits, last: Option<usize>) -> ExternalSort {
+    pub(super) fn new(limits: SortLimits, last: Option<usize>) -> ExternalSort {
         ExternalSort {
-            bounds,
+            limits,
             last,
             bytes: Vec::new(),
-            heads: Vec::new(),
+            headers: Vec::new(),
             arrived: 0,
-            folder: std::env::temp_dir(),
+            temp_dir: std::env::temp_dir(),
             spilled: None,
         }
     }
 
     /// Overrides the directory for temporary files.
     #[cfg(test)]
-    pub(super) fn in_folder(self, folder: &Path) -> ExternalSort {
-        ExternalSort { folder: folder.to_owned(), ..self }
+    pub(super) fn with_temp_dir(self, dir: &Path) -> ExternalSort {
+        ExternalSort { temp_dir: dir.to_owned(), ..self }
     }
 
     /// The directory for temporary files.
-    pub(super) fn folder(&self) -> &Path {
-        &self.folder
+    pub(super) fn temp_dir(&self) -> &Path {
+        &self.temp_dir
     }
 
     /// Writes a run if the buffer is full. Call before each [`ExternalSort::add`]; can be retried after an error.
-    pub(super) fn make_room(&mut self) -> io::Result<()> {
-        if self.gathered() >= self.bounds.gathered {
+    pub(super) fn spill_if_full(&mut self) -> io::Result<()> {
+        if self.buffered_bytes() >= self.limits.buffer_size {
             self.sort();
-            if self.gathered() >= self.bounds.gathered / 2 {
+            if self.buffered_bytes() >= self.limits.buffer_size / 2 {
                 self.spill()?;
             }
         }
@@ -133,14 +133,14 @@ impl ExternalSort {
     pub(super) fn add(&mut self, partition: usize, chunk: &Chunk) {
         for (at, frame) in chunk.frames.iter().enumerate() {
             let body = chunk.body(at);
-            let head = FrameHeader {
+            let header = FrameHeader {
                 order: frame.order,
                 partition: partition as u64,
                 arrival: self.arrived,
                 time: frame.time,
                 length: body.len() as u64,
             };
-            self.heads.push((head, self.bytes.len()));
+            self.headers.push((header, self.bytes.len()));
             self.bytes.extend_from_slice(body);
             self.arrived += 1;
         }
@@ -149,42 +149,42 @@ impl ExternalSort {
     /// Emits all frames in order, leaving the sorter empty.
     pub(super) fn finish<E: From<io::Error>>(
         &mut self,
-        mut each: impl FnMut(&Frame, &[u8]) -> Result<(), E>,
+        mut emit: impl FnMut(&Frame, &[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
         self.sort();
         if self.spilled.is_none() {
-            for (head, start) in std::mem::take(&mut self.heads) {
-                each(&head.to_frame(), &self.bytes[start..start + head.length as usize])?;
+            for (header, start) in std::mem::take(&mut self.headers) {
+                emit(&header.to_frame(), &self.bytes[start..start + header.length as usize])?;
             }
             return Ok(());
         }
         self.spill()?;
-        (self.bytes, self.heads) = Default::default();
+        (self.bytes, self.headers) = Default::default();
         let Some(mut spilled) = self.spilled.take() else { return Ok(()) };
-        while spilled.runs.len() > self.bounds.runs {
-            let mut next = SpilledRuns::new(&self.folder)?;
-            for some in spilled.runs.chunks(self.bounds.runs) {
+        while spilled.runs.len() > self.limits.fan_in {
+            let mut next = SpilledRuns::new(&self.temp_dir)?;
+            for group in spilled.runs.chunks(self.limits.fan_in) {
                 next.begin();
-                spilled.merge::<io::Error>(some, self.bounds.window, |head, body| next.push(head, body))?;
+                spilled.merge::<io::Error>(group, self.limits.read_size, |header, body| next.push(header, body))?;
                 next.end()?;
             }
             spilled = next;
         }
-        spilled.merge(&spilled.runs, self.bounds.window, |head, body| each(&head.to_frame(), body))
+        spilled.merge(&spilled.runs, self.limits.read_size, |header, body| emit(&header.to_frame(), body))
     }
 
-    fn gathered(&self) -> usize {
-        self.bytes.len() + self.heads.len() * size_of::<(FrameHeader, usize)>()
+    fn buffered_bytes(&self) -> usize {
+        self.bytes.len() + self.headers.len() * size_of::<(FrameHeader, usize)>()
     }
 
     /// Sorts the buffer and drops frames beyond the `last` limit.
     fn sort(&mut self) {
-        self.heads.sort_unstable();
-        let Some(surplus) = self.last.and_then(|last| self.heads.len().checked_sub(last)) else { return };
-        self.heads.drain(..surplus);
+        self.headers.sort_unstable();
+        let Some(surplus) = self.last.and_then(|last| self.headers.len().checked_sub(last)) else { return };
+        self.headers.drain(..surplus);
         let mut kept = Vec::new();
-        for (head, start) in &mut self.heads {
-            let body = &self.bytes[*start..*start + head.length as usize];
+        for (header, start) in &mut self.headers {
+            let body = &self.bytes[*start..*start + header.length as usize];
             *start = kept.len();
             kept.extend_from_slice(body);
         }
@@ -193,25 +193,25 @@ impl ExternalSort {
 
     /// Writes the sorted buffer as a run.
     fn spill(&mut self) -> io::Result<()> {
-        if self.heads.is_empty() {
+        if self.headers.is_empty() {
             return Ok(());
         }
         if self.spilled.is_none() {
-            self.spilled = Some(SpilledRuns::new(&self.folder)?);
+            self.spilled = Some(SpilledRuns::new(&self.temp_dir)?);
         }
         let Some(spilled) = &mut self.spilled else { return Ok(()) };
         spilled.begin();
-        for (head, start) in &self.heads {
-            spilled.push(*head, &self.bytes[*start..*start + head.length as usize])?;
+        for (header, start) in &self.headers {
+            spilled.push(*header, &self.bytes[*start..*start + header.length as usize])?;
         }
         spilled.end()?;
-        self.heads.clear();
+        self.headers.clear();
         self.bytes.clear();
         Ok(())
     }
 }
 
-const WRITTEN: usize = 256 << 10;
+const WRITE_BUFFER_SIZE: usize = 256 << 10;
 
 /// Runs in a temporary file.
 #[derive(Debug)]
@@ -225,8 +225,8 @@ struct SpilledRuns {
 }
 
 impl SpilledRuns {
-    fn new(folder: &Path) -> io::Result<SpilledRuns> {
-        let file = tempfile::tempfile_in(folder)?;
+    fn new(dir: &Path) -> io::Result<SpilledRuns> {
+        let file = tempfile::tempfile_in(dir)?;
         Ok(SpilledRuns { file, runs: Vec::new(), start: 0, end: 0, unwritten: Vec::new() })
     }
 
@@ -237,10 +237,10 @@ impl SpilledRuns {
         self.unwritten.clear();
     }
 
-    fn push(&mut self, head: FrameHeader, body: &[u8]) -> io::Result<()> {
-        head.write(&mut self.unwritten);
+    fn push(&mut self, header: FrameHeader, body: &[u8]) -> io::Result<()> {
+        header.write(&mut self.unwritten);
         self.unwritten.extend_from_slice(body);
-        if self.unwritten.len() >= WRITTEN { self.write() } else { Ok(()) }
+        if self.unwritten.len() >= WRITE_BUFFER_SIZE { self.write() } else { Ok(()) }
     }
 
     fn write(&mut self) -> io::Result<()> {
@@ -260,18 +260,18 @@ impl SpilledRuns {
     fn merge<E: From<io::Error>>(
         &self,
         runs: &[Range<u64>],
-        window: usize,
-        mut each: impl FnMut(FrameHeader, &[u8]) -> Result<(), E>,
+        read_size: usize,
+        mut emit: impl FnMut(FrameHeader, &[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
         let mut readers: Vec<RunReader> = runs.iter().map(|run| RunReader::new(run.clone())).collect();
         let mut heap = BinaryHeap::new();
         for (at, reader) in readers.iter_mut().enumerate() {
-            heap.extend(reader.next(&self.file, window)?.map(|head| Reverse((head, at))));
+            heap.extend(reader.read_header(&self.file, read_size)?.map(|header| Reverse((header, at))));
         }
-        while let Some(Reverse((head, at))) = heap.pop() {
+        while let Some(Reverse((header, at))) = heap.pop() {
             let reader = &mut readers[at];
-            each(head, reader.take(&self.file, head.length as usize, window)?)?;
-            heap.extend(reader.next(&self.file, window)?.map(|head| Reverse((head, at))));
+            emit(header, reader.read_bytes(&self.file, header.length as usize, read_size)?)?;
+            heap.extend(reader.read_header(&self.file, read_size)?.map(|header| Reverse((header, at))));
         }
         Ok(())
     }
@@ -280,40 +280,40 @@ impl SpilledRuns {
 /// Buffered reader for one run.
 #[derive(Debug)]
 struct RunReader {
-    left: Range<u64>,
-    held: Vec<u8>,
-    done: usize,
+    unread: Range<u64>,
+    buffer: Vec<u8>,
+    consumed: usize,
 }
 
 impl RunReader {
     fn new(run: Range<u64>) -> RunReader {
-        RunReader { left: run, held: Vec::new(), done: 0 }
+        RunReader { unread: run, buffer: Vec::new(), consumed: 0 }
     }
 
     /// Reads the next frame header. The caller must then read the body.
-    fn next(&mut self, file: &File, window: usize) -> io::Result<Option<FrameHeader>> {
-        if self.done == self.held.len() && self.left.is_empty() {
+    fn read_header(&mut self, file: &File, read_size: usize) -> io::Result<Option<FrameHeader>> {
+        if self.consumed == self.buffer.len() && self.unread.is_empty() {
             return Ok(None);
         }
-        let head = self.take(file, HEAD, window)?;
-        Ok(head.first_chunk().map(FrameHeader::read))
+        let header = self.read_bytes(file, HEADER_SIZE, read_size)?;
+        Ok(header.first_chunk().map(FrameHeader::read))
     }
 
     /// Consumes and returns the next `bytes` bytes.
-    fn take(&mut self, file: &File, bytes: usize, window: usize) -> io::Result<&[u8]> {
-        if self.held.len() - self.done < bytes {
-            self.held.drain(..self.done);
-            self.done = 0;
-            let missing = bytes.max(window) - self.held.len();
-            let left = usize::try_from(self.left.end - self.left.start).unwrap_or(usize::MAX);
-            let (have, more) = (self.held.len(), missing.min(left));
-            self.held.resize(have + more, 0);
-            file.read_exact_at(&mut self.held[have..], self.left.start)?;
-            self.left.start += more as u64;
+    fn read_bytes(&mut self, file: &File, bytes: usize, read_size: usize) -> io::Result<&[u8]> {
+        if self.buffer.len() - self.consumed < bytes {
+            self.buffer.drain(..self.consumed);
+            self.consumed = 0;
+            let missing = bytes.max(read_size) - self.buffer.len();
+            let left = usize::try_from(self.unread.end - self.unread.start).unwrap_or(usize::MAX);
+            let (have, more) = (self.buffer.len(), missing.min(left));
+            self.buffer.resize(have + more, 0);
+            file.read_exact_at(&mut self.buffer[have..], self.unread.start)?;
+            self.unread.start += more as u64;
         }
-        let start = self.done;
-        self.done = (start + bytes).min(self.held.len());
-        Ok(&self.held[start..self.done])
+        let start = self.consumed;
+        self.consumed = (start + bytes).min(self.buffer.len());
+        Ok(&self.buffer[start..self.consumed])
     }
 }
 

@@ -16,7 +16,7 @@ pub enum FrameRole {
     /// A counted frame without context.
     Alone,
     /// A counted match with this number.
-    Wanted(u32),
+    Match(u32),
     /// Context before the match with this number.
     Before(u32),
     /// Context after the match with this number.
@@ -32,7 +32,7 @@ impl FrameRole {
     pub fn to_group(self) -> u32 {
         match self {
             FrameRole::Alone => 0,
-            FrameRole::Wanted(number) => number << 3 | 1,
+            FrameRole::Match(number) => number << 3 | 1,
             FrameRole::Before(number) => number << 3 | 2,
             FrameRole::After(number) => number << 3 | 3,
             FrameRole::Between(number) => number << 3 | 4,
@@ -41,9 +41,9 @@ impl FrameRole {
     }
 
     /// The inverse of [`FrameRole::to_group`].
-    pub fn of(group: u32) -> FrameRole {
+    pub fn from_group(group: u32) -> FrameRole {
         match (group & 7, group >> 3) {
-            (1, number) => FrameRole::Wanted(number),
+            (1, number) => FrameRole::Match(number),
             (2, number) => FrameRole::Before(number),
             (3, number) => FrameRole::After(number),
             (4, number) => FrameRole::Between(number),
@@ -56,72 +56,72 @@ impl FrameRole {
 /// The last frames of a stream.
 #[derive(Debug)]
 pub struct LastFrames {
-    most: usize,
+    limit: usize,
     frames: VecDeque<(Frame, Vec<u8>)>,
     bytes: usize,
     dropped: u64,
     /// Numbers of the retained matches, in order.
-    wanted: VecDeque<u32>,
+    matches: VecDeque<u32>,
     /// The same numbers, plus those of matches for which only leading context has arrived.
-    kept: FxHashSet<u32>,
+    retained: FxHashSet<u32>,
     /// Matches whose trailing context may also belong to the next match, which has not arrived yet.
     open: FxHashSet<u32>,
 }
 
 /// Memory limit of a tail. Beyond it the oldest frames are dropped, even if fewer than requested remain.
-const TAIL_BYTES: usize = 64 << 20;
+const MAX_TAIL_BYTES: usize = 64 << 20;
 
 impl LastFrames {
     /// Keeps the last `limit` frames.
-    pub fn new(most: usize) -> LastFrames {
+    pub fn new(limit: usize) -> LastFrames {
         LastFrames {
-            most,
+            limit,
             frames: VecDeque::new(),
             bytes: 0,
             dropped: 0,
-            wanted: VecDeque::new(),
-            kept: FxHashSet::default(),
+            matches: VecDeque::new(),
+            retained: FxHashSet::default(),
             open: FxHashSet::default(),
         }
     }
 
     /// Adds a frame, evicting the oldest if there are too many.
     pub fn push(&mut self, frame: &Frame, body: &[u8]) {
-        let role = FrameRole::of(frame.group);
-        if self.most == 0 || matches!(role, FrameRole::After(number) if !self.kept.contains(&number)) {
+        let role = FrameRole::from_group(frame.group);
+        if self.limit == 0 || matches!(role, FrameRole::After(number) if !self.retained.contains(&number)) {
             self.dropped += 1;
             return;
         }
-        let most = if role == FrameRole::Alone { self.most } else { usize::MAX };
-        let mut room = Vec::new();
-        while self.frames.len() >= most || self.bytes + body.len() > TAIL_BYTES {
+        let limit = if role == FrameRole::Alone { self.limit } else { usize::MAX };
+        let mut buffer = Vec::new();
+        while self.frames.len() >= limit || self.bytes + body.len() > MAX_TAIL_BYTES {
             let Some(old) = self.drop_first() else { break };
-            room = old;
+            buffer = old;
         }
-        room.clear();
-        room.extend_from_slice(body);
-        self.bytes += room.len();
-        self.frames.push_back((*frame, room));
+        buffer.clear();
+        buffer.extend_from_slice(body);
+        self.bytes += buffer.len();
+        self.frames.push_back((*frame, buffer));
         match role {
-            FrameRole::Before(number) => drop(self.kept.insert(number)),
+            FrameRole::Before(number) => drop(self.retained.insert(number)),
             FrameRole::Between(number) => drop(self.open.insert(number)),
-            FrameRole::Wanted(number) => {
+            FrameRole::Match(number) => {
                 self.open.remove(&number.wrapping_sub(1));
-                self.kept.insert(number);
-                self.wanted.push_back(number);
-                self.let_oldest_go();
+                self.retained.insert(number);
+                self.matches.push_back(number);
+                self.evict_oldest_match();
             }
             FrameRole::Alone | FrameRole::New | FrameRole::After(_) => {}
         }
     }
 
     /// Evicts the oldest match and its context if there are too many matches.
-    fn let_oldest_go(&mut self) {
-        if self.wanted.len() <= self.most {
+    fn evict_oldest_match(&mut self) {
+        if self.matches.len() <= self.limit {
             return;
         }
-        if let Some(oldest) = self.wanted.pop_front() {
-            self.kept.remove(&oldest);
+        if let Some(oldest) = self.matches.pop_front() {
+            self.retained.remove(&oldest);
         }
         while self.frames.front().is_some_and(|(frame, _)| !self.may_keep(frame)) {
             self.drop_first();
@@ -131,7 +131,7 @@ impl LastFrames {
     /// Whether a frame may still be part of the final tail.
     fn may_keep(&self, frame: &Frame) -> bool {
         let is_open =
-            matches!(FrameRole::of(frame.group), FrameRole::Between(number) if self.open.contains(&number));
+            matches!(FrameRole::from_group(frame.group), FrameRole::Between(number) if self.open.contains(&number));
         is_open || self.keeps(frame)
     }
 
@@ -144,12 +144,12 @@ impl LastFrames {
 
     /// Whether a frame is in the tail or is context of a match in it.
     fn keeps(&self, frame: &Frame) -> bool {
-        match FrameRole::of(frame.group) {
+        match FrameRole::from_group(frame.group) {
             FrameRole::Alone | FrameRole::New => true,
-            FrameRole::Wanted(number) | FrameRole::Before(number) | FrameRole::After(number) => {
-                self.kept.contains(&number)
+            FrameRole::Match(number) | FrameRole::Before(number) | FrameRole::After(number) => {
+                self.retained.contains(&number)
             }
-            FrameRole::Between(number) => self.kept.contains(&number) || self.kept.contains(&(number + 1)),
+            FrameRole::Between(number) => self.retained.contains(&number) || self.retained.contains(&(number + 1)),
         }
     }
 

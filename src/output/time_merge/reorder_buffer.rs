@@ -10,7 +10,7 @@ use std::time::Instant;
 use super::{Chunk, Frame, Nanos};
 
 /// How many records may overtake an earlier one: about one second of a busy container.
-pub(super) const REACH: u64 = 4096;
+pub(super) const MAX_REORDER_DISTANCE: u64 = 4096;
 
 /// Frames that wait for earlier records.
 #[derive(Debug, Default)]
@@ -24,11 +24,11 @@ pub(super) struct ReorderBuffer {
 #[derive(Debug)]
 struct OrderedFrame {
     /// Sequence number of the frame's record, or of the record that it arrived after.
-    place: u64,
+    position: u64,
     frame: Frame,
     start: usize,
     end: usize,
-    came: Instant,
+    arrived_at: Instant,
 }
 
 impl ReorderBuffer {
@@ -36,34 +36,34 @@ impl ReorderBuffer {
     pub(super) fn add(&mut self, chunk: &Chunk, numbered: bool, now: Instant) {
         let before = self.bytes.len();
         for (at, frame) in chunk.frames.iter().enumerate() {
-            let place = match frame.key.index {
-                0 if numbered => frame.key.seq.max(self.highest.saturating_sub(REACH)),
+            let position = match frame.key.index {
+                0 if numbered => frame.key.seq.max(self.highest.saturating_sub(MAX_REORDER_DISTANCE)),
                 _ => self.highest,
             };
-            self.highest = self.highest.max(place);
+            self.highest = self.highest.max(position);
             let (start, end) = (before + chunk.start(at), before + frame.end as usize);
-            self.frames.push(OrderedFrame { place, frame: *frame, start, end, came: now });
+            self.frames.push(OrderedFrame { position, frame: *frame, start, end, arrived_at: now });
         }
         self.bytes.extend_from_slice(&chunk.bytes);
         // Stable sort: frames with equal positions keep their arrival order.
-        self.frames.sort_by_key(|placed| placed.place);
+        self.frames.sort_by_key(|entry| entry.position);
     }
 
     /// Removes and returns the frames whose order is final, given that `first_missing` is the first record still to
     /// arrive.
-    pub(super) fn take(&mut self, held: u64) -> Chunk {
-        let sure = self.frames.partition_point(|one| one.place < held || one.place + REACH <= self.highest);
-        let rest = self.frames.split_off(sure);
+    pub(super) fn take_ready(&mut self, first_missing: u64) -> Chunk {
+        let ready = self.frames.partition_point(|entry| entry.position < first_missing || entry.position + MAX_REORDER_DISTANCE <= self.highest);
+        let rest = self.frames.split_off(ready);
         let mut chunk = Chunk::default();
         for OrderedFrame { frame, start, end, .. } in std::mem::replace(&mut self.frames, rest) {
             chunk.bytes.extend_from_slice(&self.bytes[start..end]);
             chunk.frames.push(Frame { end: chunk.bytes.len() as u32, ..frame });
         }
         let mut left = Vec::new();
-        for placed in &mut self.frames {
+        for entry in &mut self.frames {
             let start = left.len();
-            left.extend_from_slice(&self.bytes[placed.start..placed.end]);
-            (placed.start, placed.end) = (start, left.len());
+            left.extend_from_slice(&self.bytes[entry.start..entry.end]);
+            (entry.start, entry.end) = (start, left.len());
         }
         self.bytes = left;
         chunk
@@ -71,6 +71,6 @@ impl ReorderBuffer {
 
     /// The sort key and arrival time of each buffered frame.
     pub(super) fn waiting(&self) -> impl Iterator<Item = (Nanos, Instant)> {
-        self.frames.iter().map(|placed| (placed.frame.order, placed.came))
+        self.frames.iter().map(|entry| (entry.frame.order, entry.arrived_at))
     }
 }

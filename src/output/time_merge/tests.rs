@@ -9,7 +9,7 @@ fn chunk(frames: &[(Nanos, &str)]) -> Chunk {
         chunk.bytes.extend_from_slice(body.as_bytes());
         chunk.frames.push(Frame {
             end: chunk.bytes.len() as u32,
-            head: 0,
+            header_len: 0,
             group: 0,
             time: *order,
             order: *order,
@@ -29,7 +29,7 @@ fn add(
 ) -> String {
     let mut out = String::new();
     let from =
-        ChunkOrigin { partition, frontier, held: None, lease: None, ended, caught_up: false, backlog: None };
+        ChunkOrigin { partition, watermark: frontier, first_buffered: None, lease: None, ended, caught_up: false, backlog: None };
     merge.add(&from, &chunk(frames), |_, body| out.push_str(std::str::from_utf8(body).unwrap())).unwrap();
     out
 }
@@ -53,18 +53,18 @@ fn send(
 ) -> String {
     let mut out = String::new();
     let from =
-        ChunkOrigin { partition, frontier, held, lease: None, ended: false, caught_up: false, backlog: None };
+        ChunkOrigin { partition, watermark: frontier, first_buffered: held, lease: None, ended: false, caught_up: false, backlog: None };
     merge.add(&from, chunk, |_, body| out.push_str(std::str::from_utf8(body).unwrap())).unwrap();
     out
 }
 
 /// Reports that the partition's source polled and found no new data.
-fn catch_up(merge: &mut TimeMerge, partition: usize, frontier: Nanos) -> String {
+fn catch_up(merge: &mut TimeMerge, partition: usize, watermark: Nanos) -> String {
     let mut out = String::new();
     let from = ChunkOrigin {
         partition,
-        frontier,
-        held: None,
+        watermark,
+        first_buffered: None,
         lease: None,
         ended: false,
         caught_up: true,
@@ -99,37 +99,37 @@ fn window_orders_new_frames_and_bounds_their_delay() {
     let mut merge = open(3).with_window(window, 100);
     let look = |merge: &mut TimeMerge, now| {
         let mut out = String::new();
-        merge.look(now, |_, body| out.push_str(std::str::from_utf8(body).unwrap()));
+        merge.flush_expired(now, |_, body| out.push_str(std::str::from_utf8(body).unwrap()));
         out
     };
     assert_eq!(add(&mut merge, 0, 50, false, &[(50, "old")]), "");
-    assert!(merge.due().unwrap() >= begun + SILENT, "the backlog waits until its order is certain");
+    assert!(merge.next_deadline().unwrap() >= begun + BACKLOG_TIMEOUT, "the backlog waits until its order is certain");
     assert!(!merge.has_caught_up());
     assert_eq!(add(&mut merge, 0, 210, false, &[(205, "b"), (210, "c")]), "");
-    let due = merge.due().unwrap();
+    let due = merge.next_deadline().unwrap();
     assert_eq!(look(&mut merge, due - window / 2), "");
     assert_eq!(catch_up(&mut merge, 1, 0), "", "frames of an idle partition are ordered too");
     assert_eq!(add(&mut merge, 1, 220, false, &[(200, "a"), (220, "d")]), "");
     let ns = Duration::from_nanos;
-    assert_eq!(merge.due(), Some(due - ns(5)), "deadlines use frame times, not arrival times");
+    assert_eq!(merge.next_deadline(), Some(due - ns(5)), "deadlines use frame times, not arrival times");
     assert_eq!(look(&mut merge, due + ns(5)), "oldabc", "the quiet third partition does not block");
-    assert_eq!(merge.due(), Some(due + ns(15)));
+    assert_eq!(merge.next_deadline(), Some(due + ns(15)));
     assert_eq!(look(&mut merge, due + ns(15)), "d");
-    assert_eq!(merge.due(), None);
+    assert_eq!(merge.next_deadline(), None);
     let held = numbered(&[(3, 230, "f"), (4, 240, "g")]);
     assert_eq!(send(&mut merge, 0, 230, Some(2), &held), "");
-    let due = merge.due().unwrap();
+    let due = merge.next_deadline().unwrap();
     assert_eq!(look(&mut merge, due + ns(10)), "fg", "a buffered record of the same partition does not block");
     assert_eq!(send(&mut merge, 0, 240, Some(u64::MAX), &numbered(&[(2, 225, "e")])), "");
-    assert_eq!(merge.due(), Some(due + ns(10)), "that is over");
+    assert_eq!(merge.next_deadline(), Some(due + ns(10)), "that is over");
 }
 
 #[test]
 fn new_frames_wait_while_the_backlog_may_still_arrive() {
     let start = || open(3).with_window(Duration::from_millis(300), 100);
     let look = |merge: &mut TimeMerge| {
-        let (mut out, due) = (String::new(), merge.due().unwrap());
-        merge.look(due, |_, body| out.push_str(std::str::from_utf8(body).unwrap()));
+        let (mut out, due) = (String::new(), merge.next_deadline().unwrap());
+        merge.flush_expired(due, |_, body| out.push_str(std::str::from_utf8(body).unwrap()));
         out
     };
     for comes in [true, false] {
@@ -138,12 +138,12 @@ fn new_frames_wait_while_the_backlog_may_still_arrive() {
         assert_eq!(catch_up(&mut merge, 0, NO_TIME), "");
         assert_eq!(add(&mut merge, 1, 120, false, &[(50, "b"), (120, "c")]), "");
         assert_eq!(send(&mut merge, 2, NO_TIME, Some(1), &chunk(&[])), "", "a backlog record may continue");
-        assert!(merge.due().unwrap() >= now + SILENT && !merge.has_caught_up());
+        assert!(merge.next_deadline().unwrap() >= now + BACKLOG_TIMEOUT && !merge.has_caught_up());
         if comes {
             let from = ChunkOrigin {
                 partition: 2,
-                frontier: 40,
-                held: Some(u64::MAX),
+                watermark: 40,
+                first_buffered: Some(u64::MAX),
                 lease: None,
                 ended: false,
                 caught_up: true,
@@ -175,10 +175,10 @@ fn late_record_is_restored_to_read_order() {
 #[test]
 fn reorder_buffer_is_bounded() {
     let mut merge = open(1);
-    let many: Vec<(u64, Nanos, &str)> = (2..=reorder_buffer::REACH + 3).map(|seq| (seq, 5, ".")).collect();
+    let many: Vec<(u64, Nanos, &str)> = (2..=reorder_buffer::MAX_REORDER_DISTANCE + 3).map(|seq| (seq, 5, ".")).collect();
     assert_eq!(send(&mut merge, 0, 0, Some(1), &numbered(&many)), "..");
     let rest = send(&mut merge, 0, 5, Some(u64::MAX), &numbered(&[(1, 1, "late")]));
-    assert_eq!((&rest[..4], rest.len() as u64), ("late", 4 + reorder_buffer::REACH));
+    assert_eq!((&rest[..4], rest.len() as u64), ("late", 4 + reorder_buffer::MAX_REORDER_DISTANCE));
 }
 
 #[test]
@@ -230,16 +230,16 @@ fn remaining_frames_are_flushed_at_the_end() {
 #[test]
 fn a_lease_is_held_as_long_as_a_frame_waits() {
     #[derive(Debug)]
-    struct Share;
-    impl Lease for Share {
+    struct TestLease;
+    impl Lease for TestLease {
         fn recycle(&self, _: Vec<u8>) {}
     }
     let mut merge = open(2);
-    let lease: Arc<dyn Lease> = Arc::new(Share);
+    let lease: Arc<dyn Lease> = Arc::new(TestLease);
     let from = ChunkOrigin {
         partition: 0,
-        frontier: 8,
-        held: None,
+        watermark: 8,
+        first_buffered: None,
         lease: Some(lease.clone()),
         ended: false,
         caught_up: false,
@@ -347,15 +347,15 @@ proptest! {
 
 #[test]
 fn context_between_two_matches_belongs_to_both() {
-    use FrameRole::{After, Before, Between, Wanted};
+    use FrameRole::{After, Before, Between, Match};
     let stream = [
-        (Wanted(1), "1"),
+        (Match(1), "1"),
         (After(1), "a"),
         (Between(1), "b"),
-        (Wanted(9), "9"),
+        (Match(9), "9"),
         (Between(9), "c"),
         (Before(2), "d"),
-        (Wanted(2), "2"),
+        (Match(2), "2"),
         (Between(2), "e"),
     ];
     for (most, expected) in [(0, ""), (1, "bd2e"), (2, "b9cd2e"), (3, "1ab9cd2e")] {
@@ -363,10 +363,10 @@ fn context_between_two_matches_belongs_to_both() {
     }
 }
 
-fn last_of(stream: &[(FrameRole, &str)], most: usize) -> String {
-    let mut tail = LastFrames::new(most);
+fn last_of(stream: &[(FrameRole, &str)], limit: usize) -> String {
+    let mut tail = LastFrames::new(limit);
     for (role, text) in stream {
-        assert_eq!(FrameRole::of(role.to_group()), *role);
+        assert_eq!(FrameRole::from_group(role.to_group()), *role);
         let mut frame = numbered(&[(1, 1, text)]).frames[0];
         frame.group = role.to_group();
         tail.push(&frame, text.as_bytes());
@@ -376,20 +376,20 @@ fn last_of(stream: &[(FrameRole, &str)], most: usize) -> String {
 
 #[test]
 fn context_is_kept_and_dropped_with_its_match() {
-    use FrameRole::{After, Before, Wanted};
+    use FrameRole::{After, Before, Match};
     let stream = [
-        (Wanted(1), "1"),
+        (Match(1), "1"),
         (After(1), "a"),
         (Before(2), "b"),
         (Before(3), "c"),
-        (Wanted(2), "2"),
+        (Match(2), "2"),
         (After(1), "d"),
         (After(2), "e"),
-        (Wanted(3), "3"),
+        (Match(3), "3"),
         (After(2), "f"),
         (After(3), "g"),
     ];
-    assert_eq!(FrameRole::of(FrameRole::New.to_group()), FrameRole::New);
+    assert_eq!(FrameRole::from_group(FrameRole::New.to_group()), FrameRole::New);
     for (most, expected) in [(0, ""), (1, "c3g"), (2, "bc2e3fg"), (3, "1abc2de3fg"), (9, "1abc2de3fg")] {
         assert_eq!(last_of(&stream, most), expected, "{most}");
     }

@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// Hex digits of a chunk size that fit into 64 bits.
-const DIGITS: u32 = 16;
+const MAX_SIZE_DIGITS: u32 = 16;
 
 /// Decoder state before the next byte.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -37,21 +37,21 @@ impl fmt::Display for ChunkError {
 
 impl ChunkState {
     /// Decodes `bytes[from..]` in place, leaving only the data. Returns the number of chunks started.
-    pub(super) fn take(&mut self, bytes: &mut Vec<u8>, from: usize) -> Result<usize, ChunkError> {
+    pub(super) fn decode(&mut self, bytes: &mut Vec<u8>, from: usize) -> Result<usize, ChunkError> {
         let (mut at, mut to, mut begun) = (from, from, 0);
-        let mut wrong = None;
+        let mut error = None;
         while let Some(&byte) = bytes.get(at) {
             *self = match *self {
                 ChunkState::Data { left } => {
-                    let own = (bytes.len() - at).min(usize::try_from(left).unwrap_or(usize::MAX));
-                    bytes.copy_within(at..at + own, to);
-                    (at, to) = (at + own, to + own);
-                    let left = left - own as u64;
+                    let data_len = (bytes.len() - at).min(usize::try_from(left).unwrap_or(usize::MAX));
+                    bytes.copy_within(at..at + data_len, to);
+                    (at, to) = (at + data_len, to + data_len);
+                    let left = left - data_len as u64;
                     *self = if left == 0 { ChunkState::Between } else { ChunkState::Data { left } };
                     continue;
                 }
                 ChunkState::Between => {
-                    if let Some((size, length)) = usual_size(&bytes[at..]) {
+                    if let Some((size, length)) = parse_size_fast(&bytes[at..]) {
                         begun += 1;
                         at += length;
                         *self = ChunkState::Data { left: size };
@@ -66,19 +66,19 @@ impl ChunkState {
                     continue;
                 }
                 ChunkState::Size { size, digits } => match char::from(byte).to_digit(16) {
-                    Some(digit) if digits < DIGITS => {
+                    Some(digit) if digits < MAX_SIZE_DIGITS => {
                         ChunkState::Size { size: size << 4 | u64::from(digit), digits: digits + 1 }
                     }
                     None if digits > 0 && matches!(byte, b'\r' | b';' | b' ' | b'\t') => {
                         ChunkState::Extension { size }
                     }
-                    None if digits > 0 && byte == b'\n' => ChunkState::behind(size),
+                    None if digits > 0 && byte == b'\n' => ChunkState::after_size_line(size),
                     _ => {
-                        wrong = Some(ChunkError(byte));
+                        error = Some(ChunkError(byte));
                         break;
                     }
                 },
-                ChunkState::Extension { size } if byte == b'\n' => ChunkState::behind(size),
+                ChunkState::Extension { size } if byte == b'\n' => ChunkState::after_size_line(size),
                 ChunkState::Extension { size } => ChunkState::Extension { size },
                 ChunkState::Trailers { empty: true } if byte == b'\n' => ChunkState::End,
                 ChunkState::Trailers { empty } => {
@@ -89,18 +89,18 @@ impl ChunkState {
             at += 1;
         }
         bytes.truncate(to);
-        wrong.map_or(Ok(begun), Err)
+        error.map_or(Ok(begun), Err)
     }
 
     /// The state after a size line.
-    fn behind(size: u64) -> ChunkState {
+    fn after_size_line(size: u64) -> ChunkState {
         if size == 0 { ChunkState::Trailers { empty: true } } else { ChunkState::Data { left: size } }
     }
 }
 
 /// Fast path for a complete chunk separator: CRLF, a short size, CRLF. Returns the non-zero size and the bytes
 /// consumed, or `None` to fall back to bytewise decoding.
-fn usual_size(bytes: &[u8]) -> Option<(u64, usize)> {
+fn parse_size_fast(bytes: &[u8]) -> Option<(u64, usize)> {
     let line = bytes.strip_prefix(b"\r\n").unwrap_or(bytes);
     let mut size = 0;
     for (at, byte) in line.iter().take(6).enumerate() {
@@ -141,7 +141,7 @@ mod tests {
                 let (piece, behind) = rest.split_at(rest.len().min(*cut));
                 let clean = out.len();
                 out.extend_from_slice(piece);
-                begun += chunks.take(&mut out, clean).unwrap();
+                begun += chunks.decode(&mut out, clean).unwrap();
                 prop_assert_eq!(chunks == ChunkState::End, behind.is_empty());
                 rest = behind;
                 if rest.is_empty() {
@@ -157,7 +157,7 @@ mod tests {
     fn invalid_chunk_size_is_rejected() {
         for wrong in ["x\r\n", ";\r\n", "11112222333344445\r\n", "-1\r\n"] {
             let mut bytes = format!("clean{wrong}").into_bytes();
-            assert!(ChunkState::default().take(&mut bytes, 5).is_err(), "{wrong:?}");
+            assert!(ChunkState::default().decode(&mut bytes, 5).is_err(), "{wrong:?}");
             assert_eq!(bytes, b"clean");
         }
     }

@@ -26,7 +26,7 @@ pub(super) enum EngineConnection {
 }
 
 /// A socket that is not registered with tokio. Reads never block.
-pub(super) enum BlockingSocket {
+pub(super) enum PolledSocket {
     Unix(std::os::unix::net::UnixStream),
     Tcp(std::net::TcpStream),
 }
@@ -55,24 +55,24 @@ impl EngineConnection {
     }
 
     /// Deregisters the socket from tokio. A TLS connection is returned unchanged as `Err`.
-    pub(super) fn into_socket(self) -> Result<io::Result<BlockingSocket>, EngineConnection> {
+    pub(super) fn into_socket(self) -> Result<io::Result<PolledSocket>, EngineConnection> {
         match self {
-            EngineConnection::Unix(stream) => Ok(stream.into_std().map(BlockingSocket::Unix)),
-            EngineConnection::Tcp(stream) => Ok(stream.into_std().map(BlockingSocket::Tcp)),
+            EngineConnection::Unix(stream) => Ok(stream.into_std().map(PolledSocket::Unix)),
+            EngineConnection::Tcp(stream) => Ok(stream.into_std().map(PolledSocket::Tcp)),
             EngineConnection::Tls(_) => Err(self),
         }
     }
 }
 
-impl BlockingSocket {
+impl PolledSocket {
     /// Appends up to `limit` available bytes to `out`. Returns `false` at EOF.
-    pub(super) fn read(&mut self, out: &mut Vec<u8>, most: usize) -> io::Result<bool> {
+    pub(super) fn read(&mut self, out: &mut Vec<u8>, limit: usize) -> io::Result<bool> {
         let read = match self {
-            BlockingSocket::Unix(stream) => stream.take(most as u64).read_to_end(out),
-            BlockingSocket::Tcp(stream) => stream.take(most as u64).read_to_end(out),
+            PolledSocket::Unix(stream) => stream.take(limit as u64).read_to_end(out),
+            PolledSocket::Tcp(stream) => stream.take(limit as u64).read_to_end(out),
         };
         match read {
-            Ok(length) => Ok(length == most),
+            Ok(length) => Ok(length == limit),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(true),
             Err(error) => Err(error),
         }
@@ -81,8 +81,8 @@ impl BlockingSocket {
     /// Registers the socket with tokio again.
     pub(super) fn into_connection(self) -> io::Result<EngineConnection> {
         match self {
-            BlockingSocket::Unix(stream) => UnixStream::from_std(stream).map(EngineConnection::Unix),
-            BlockingSocket::Tcp(stream) => TcpStream::from_std(stream).map(EngineConnection::Tcp),
+            PolledSocket::Unix(stream) => UnixStream::from_std(stream).map(EngineConnection::Unix),
+            PolledSocket::Tcp(stream) => TcpStream::from_std(stream).map(EngineConnection::Tcp),
         }
     }
 }
@@ -98,12 +98,12 @@ impl Dialer {
     pub(super) fn new(address: &Address) -> Result<Dialer, ClientError> {
         let tls = match address {
             Address::Tls { host, files, .. } => {
-                let made = tls_config(files).and_then(|config| {
+                let connector = tls_config(files).and_then(|config| {
                     let name = ServerName::try_from(host.clone())
                         .map_err(|_| format!("'{host}' is not a valid TLS server name"))?;
                     Ok((TlsConnector::from(Arc::new(config)), name))
                 });
-                Some(made.map_err(|why| ClientError::Certificates { host: address.to_string(), why })?)
+                Some(connector.map_err(|why| ClientError::Certificates { host: address.to_string(), why })?)
             }
             _ => None,
         };
@@ -174,9 +174,9 @@ pub(in crate::platform) fn tls_config(files: &TlsFiles) -> Result<ClientConfig, 
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let wrong = |cause: rustls::pki_types::pem::Error| format!("{}: {cause}", path.display());
+    let describe = |cause: rustls::pki_types::pem::Error| format!("{}: {cause}", path.display());
     let found: Vec<_> =
-        CertificateDer::pem_file_iter(path).map_err(wrong)?.collect::<Result<_, _>>().map_err(wrong)?;
+        CertificateDer::pem_file_iter(path).map_err(describe)?.collect::<Result<_, _>>().map_err(describe)?;
     if found.is_empty() {
         return Err(format!("{}: no certificate found", path.display()));
     }

@@ -9,7 +9,7 @@ use super::ApiVersion;
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// Connecting failed.
-    #[error("cannot reach {host}: {}", to_reason(cause))]
+    #[error("cannot reach {host}: {}", describe_io_error(cause))]
     Unreachable {
         /// The engine's address.
         host: String,
@@ -26,7 +26,7 @@ pub enum ClientError {
     },
     /// The engine accepted the connection, but a read timed out.
     #[error("{host} timed out after {after:?} on {asked}")]
-    Silent {
+    Timeout {
         /// The engine's address.
         host: String,
         /// The requested path.
@@ -36,7 +36,7 @@ pub enum ClientError {
     },
     /// The connection closed before the response was complete.
     #[error("{host} closed the connection during the request for {asked}")]
-    Cut {
+    Disconnected {
         /// The engine's address.
         host: String,
         /// The requested path.
@@ -47,7 +47,7 @@ pub enum ClientError {
     },
     /// The response is not a valid API response.
     #[error("invalid response from {host} for {asked}: {why}")]
-    Garbage {
+    InvalidResponse {
         /// The engine's address.
         host: String,
         /// The requested path.
@@ -107,7 +107,7 @@ pub enum ClientError {
     },
     /// Any other status.
     #[error("{host} returned {status} for {asked}: {message}")]
-    Refused {
+    Rejected {
         /// The engine's address.
         host: String,
         /// The requested path.
@@ -127,16 +127,16 @@ impl ClientError {
             404 => ClientError::NotFound { host, asked, message },
             409 => ClientError::Conflict { host, asked, message },
             501 => ClientError::Unsupported { host, asked, message },
-            _ => ClientError::Refused { host, asked, status, message },
+            _ => ClientError::Rejected { host, asked, status, message },
         }
     }
 
     pub(super) fn from_http(host: &str, asked: &str, cause: io::Error) -> ClientError {
         let (host, asked) = (host.to_owned(), asked.to_owned());
         if cause.kind() == io::ErrorKind::InvalidData {
-            return ClientError::Garbage { host, asked, why: format!("not valid HTTP ({cause})") };
+            return ClientError::InvalidResponse { host, asked, why: format!("not valid HTTP ({cause})") };
         }
-        ClientError::Cut { host, asked, cause }
+        ClientError::Disconnected { host, asked, cause }
     }
 
     /// The engine's error message, if any.
@@ -145,23 +145,23 @@ impl ClientError {
             ClientError::NotFound { message, .. }
             | ClientError::Conflict { message, .. }
             | ClientError::Unsupported { message, .. }
-            | ClientError::Refused { message, .. } => Some(message),
+            | ClientError::Rejected { message, .. } => Some(message),
             _ => None,
         }
     }
 
     /// Whether the error is temporary, so that a retry may succeed.
-    pub fn is_passing(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         match self {
-            ClientError::Unreachable { .. } | ClientError::Silent { .. } | ClientError::Cut { .. } => true,
-            ClientError::Refused { status, .. } => *status >= 500 || *status == 429,
+            ClientError::Unreachable { .. } | ClientError::Timeout { .. } | ClientError::Disconnected { .. } => true,
+            ClientError::Rejected { status, .. } => *status >= 500 || *status == 429,
             _ => false,
         }
     }
 }
 
 /// A short description of common connection errors.
-pub(crate) fn to_reason(cause: &io::Error) -> String {
+pub(crate) fn describe_io_error(cause: &io::Error) -> String {
     match cause.kind() {
         io::ErrorKind::NotFound => "no such socket".to_owned(),
         io::ErrorKind::PermissionDenied => "permission denied".to_owned(),

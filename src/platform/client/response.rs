@@ -13,49 +13,49 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use super::chunked::ChunkState;
-use super::connect::{BlockingSocket, EngineConnection};
+use super::connect::{PolledSocket, EngineConnection};
 
 /// Size limit for the status line and headers.
-const HEAD: usize = 64 << 10;
+const MAX_HEADER_BYTES: usize = 64 << 10;
 
-const HEADERS: usize = 64;
+const MAX_HEADERS: usize = 64;
 
 /// Bytes per socket read.
-const PIECE: usize = 64 << 10;
+const READ_BYTES: usize = 64 << 10;
 
 /// Receiving this many bytes within a few milliseconds switches from wakeups to polling.
-const FLOOD: usize = 8 << 10;
+const HIGH_VOLUME_BYTES: usize = 8 << 10;
 
 /// Minimum and maximum poll interval. A poll costs as much as reading tens of lines, so it should find plenty of data,
 /// but the writer blocks once the socket is full.
-const PAUSE: (Duration, Duration) = (Duration::from_micros(100), Duration::from_millis(3));
+const POLL_INTERVAL: (Duration, Duration) = (Duration::from_micros(100), Duration::from_millis(3));
 
 /// Target bytes per poll: two thirds of a unix socket's buffer, in which each write takes about `WRITE_OVERHEAD` extra
 /// bytes.
-const LOOK: usize = 140 << 10;
-const WRITE: usize = 1 << 10;
+const POLL_TARGET_BYTES: usize = 140 << 10;
+const WRITE_OVERHEAD: usize = 1 << 10;
 
 thread_local! {
-    static SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; PIECE]);
+    static SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES]);
 }
 
 /// A response body and its connection.
 pub(super) struct BodyStream {
-    way: Transport,
+    transport: Transport,
     framed: FramedBody,
     /// Body bytes read along with the headers.
-    early: Vec<u8>,
+    buffered: Vec<u8>,
     /// Whether recent throughput was high enough for polling.
-    pub(super) is_flood: bool,
+    pub(super) is_high_volume: bool,
     /// The current, adaptive poll interval.
-    pause: Duration,
+    poll_interval: Duration,
 }
 
 enum Transport {
     /// Registered with tokio: incoming data wakes the reader.
-    Watched(EngineConnection),
+    Registered(EngineConnection),
     /// Polled periodically.
-    Looked(BlockingSocket),
+    Polled(PolledSocket),
     /// The socket was lost while switching modes or while another thread was reading it.
     Broken,
 }
@@ -77,43 +77,43 @@ enum BodyFraming {
 }
 
 /// Sends a GET request. Returns the status and the body stream once the headers have arrived.
-pub(super) async fn ask(mut connection: EngineConnection, path: &str) -> io::Result<(u16, BodyStream)> {
+pub(super) async fn get(mut connection: EngineConnection, path: &str) -> io::Result<(u16, BodyStream)> {
     // Engines ignore the host header, but HTTP requires it.
-    let question = format!(
+    let request = format!(
         "GET {path} HTTP/1.1\r\nhost: engine\r\nuser-agent: mcpp/{}\r\nconnection: close\r\n\r\n",
         env!("CARGO_PKG_VERSION")
     );
-    connection.write_all(question.as_bytes()).await?;
-    let mut early = Vec::new();
+    connection.write_all(request.as_bytes()).await?;
+    let mut buffered = Vec::new();
     loop {
-        if read_piece(&mut connection, |piece| early.extend_from_slice(piece)).await? == 0 {
+        if read_once(&mut connection, |piece| buffered.extend_from_slice(piece)).await? == 0 {
             return Err(ErrorKind::UnexpectedEof.into());
         }
-        if let Some((status, framing, length)) = read_head(&early)? {
-            early.drain(..length);
+        if let Some((status, framing, length)) = parse_headers(&buffered)? {
+            buffered.drain(..length);
             let framed = FramedBody { ended: framing == BodyFraming::Length(0), framing, writes: 0 };
-            let way = Transport::Watched(connection);
-            return Ok((status, BodyStream { way, framed, early, is_flood: false, pause: PAUSE.0 }));
+            let transport = Transport::Registered(connection);
+            return Ok((status, BodyStream { transport, framed, buffered, is_high_volume: false, poll_interval: POLL_INTERVAL.0 }));
         }
-        if early.len() > HEAD {
-            return Err(garbage(format!("the headers are longer than {HEAD} bytes")));
+        if buffered.len() > MAX_HEADER_BYTES {
+            return Err(invalid_data(format!("the headers are longer than {MAX_HEADER_BYTES} bytes")));
         }
     }
 }
 
-fn garbage(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
+fn invalid_data(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, why)
 }
 
 /// Returns the status, body framing and header length, or `None` if the headers are incomplete.
-fn read_head(bytes: &[u8]) -> io::Result<Option<(u16, BodyFraming, usize)>> {
-    let mut headers = [httparse::EMPTY_HEADER; HEADERS];
+fn parse_headers(bytes: &[u8]) -> io::Result<Option<(u16, BodyFraming, usize)>> {
+    let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
     let mut head = httparse::Response::new(&mut headers);
-    let httparse::Status::Complete(length) = head.parse(bytes).map_err(garbage)? else { return Ok(None) };
+    let httparse::Status::Complete(length) = head.parse(bytes).map_err(invalid_data)? else { return Ok(None) };
     let status = head.code.unwrap_or_default();
     if status < 200 {
         // Skip the informational response.
-        let rest = read_head(&bytes[length..])?;
+        let rest = parse_headers(&bytes[length..])?;
         return Ok(rest.map(|(status, framing, more)| (status, framing, length + more)));
     }
     if matches!(status, 204 | 304) {
@@ -129,18 +129,18 @@ fn read_head(bytes: &[u8]) -> io::Result<Option<(u16, BodyFraming, usize)>> {
         }
         if header.name.eq_ignore_ascii_case("content-length") {
             let length = std::str::from_utf8(value).ok().and_then(|value| value.parse().ok());
-            framing = BodyFraming::Length(length.ok_or_else(|| garbage("Content-Length is not a number"))?);
+            framing = BodyFraming::Length(length.ok_or_else(|| invalid_data("Content-Length is not a number"))?);
         }
     }
     Ok(Some((status, framing, length)))
 }
 
 /// Reads once and passes the data to `on_data`. Returns 0 at EOF. Cancel safe.
-async fn read_piece(connection: &mut EngineConnection, mut take: impl FnMut(&[u8])) -> io::Result<usize> {
+async fn read_once(connection: &mut EngineConnection, mut on_data: impl FnMut(&[u8])) -> io::Result<usize> {
     poll_fn(|cx| {
         SCRATCH.with_borrow_mut(|scratch| match connection.poll_read(cx, scratch) {
             Poll::Ready(Ok(length)) => {
-                take(&scratch[..length]);
+                on_data(&scratch[..length]);
                 Poll::Ready(Ok(length))
             }
             other => other,
@@ -151,16 +151,16 @@ async fn read_piece(connection: &mut EngineConnection, mut take: impl FnMut(&[u8
 
 impl FramedBody {
     /// Strips the framing from the newly read bytes in `out[from..]`.
-    fn take(&mut self, out: &mut Vec<u8>, from: usize) -> io::Result<()> {
+    fn decode(&mut self, out: &mut Vec<u8>, from: usize) -> io::Result<()> {
         match &mut self.framing {
             BodyFraming::Chunks(chunks) => {
-                self.writes += chunks.take(out, from).map_err(garbage)?;
+                self.writes += chunks.decode(out, from).map_err(invalid_data)?;
                 self.ended = *chunks == ChunkState::End;
             }
             BodyFraming::Length(left) => {
-                let own = (out.len() - from).min(usize::try_from(*left).unwrap_or(usize::MAX));
-                out.truncate(from + own);
-                *left -= own as u64;
+                let data_len = (out.len() - from).min(usize::try_from(*left).unwrap_or(usize::MAX));
+                out.truncate(from + data_len);
+                *left -= data_len as u64;
                 self.ended = *left == 0;
             }
             BodyFraming::Connection => {}
@@ -175,10 +175,10 @@ impl FramedBody {
     }
 
     /// Appends available data to `out`, up to a total of `limit` bytes.
-    fn look(&mut self, socket: &mut BlockingSocket, out: &mut Vec<u8>, limit: usize) -> io::Result<()> {
+    fn read_available(&mut self, socket: &mut PolledSocket, out: &mut Vec<u8>, limit: usize) -> io::Result<()> {
         let before = out.len();
         let open = socket.read(out, limit.saturating_sub(before));
-        self.take(out, before)?;
+        self.decode(out, before)?;
         if open? { Ok(()) } else { self.close() }
     }
 }
@@ -187,111 +187,111 @@ impl BodyStream {
     /// Waits for data and appends it to `out`. Returns `false` at the end of the body. Cancel safe.
     pub(super) async fn read(&mut self, out: &mut Vec<u8>) -> io::Result<bool> {
         let before = out.len();
-        out.append(&mut self.early);
-        self.framed.take(out, before)?;
+        out.append(&mut self.buffered);
+        self.framed.decode(out, before)?;
         while out.len() == before {
             if self.framed.ended {
                 return Ok(false);
             }
-            match &mut self.way {
-                Transport::Watched(connection) => {
-                    let length = read_piece(connection, |piece| out.extend_from_slice(piece)).await?;
-                    self.framed.take(out, before)?;
+            match &mut self.transport {
+                Transport::Registered(connection) => {
+                    let length = read_once(connection, |piece| out.extend_from_slice(piece)).await?;
+                    self.framed.decode(out, before)?;
                     if length == 0 {
                         self.framed.close()?;
                     }
                 }
-                Transport::Looked(socket) => {
-                    self.framed.look(socket, out, before + PIECE)?;
+                Transport::Polled(socket) => {
+                    self.framed.read_available(socket, out, before + READ_BYTES)?;
                     if out.len() == before {
-                        self.watch()?;
+                        self.register()?;
                     }
                 }
                 Transport::Broken => return Err(ErrorKind::NotConnected.into()),
             }
         }
-        self.is_flood |= out.len() - before >= FLOOD;
+        self.is_high_volume |= out.len() - before >= HIGH_VOLUME_BYTES;
         Ok(true)
     }
 
-    fn watch(&mut self) -> io::Result<()> {
-        self.way = match std::mem::replace(&mut self.way, Transport::Broken) {
-            Transport::Looked(socket) => Transport::Watched(socket.into_connection()?),
+    fn register(&mut self) -> io::Result<()> {
+        self.transport = match std::mem::replace(&mut self.transport, Transport::Broken) {
+            Transport::Polled(socket) => Transport::Registered(socket.into_connection()?),
             other => other,
         };
         Ok(())
     }
 
     /// Takes the socket for polling, if the volume is high and the connection is not TLS.
-    fn unwatch(&mut self) -> io::Result<Option<BlockingSocket>> {
-        if !self.is_flood {
+    fn deregister(&mut self) -> io::Result<Option<PolledSocket>> {
+        if !self.is_high_volume {
             return Ok(None);
         }
-        match std::mem::replace(&mut self.way, Transport::Broken) {
-            Transport::Watched(connection) => match connection.into_socket() {
+        match std::mem::replace(&mut self.transport, Transport::Broken) {
+            Transport::Registered(connection) => match connection.into_socket() {
                 Ok(socket) => socket.map(Some),
                 Err(connection) => {
-                    self.way = Transport::Watched(connection);
+                    self.transport = Transport::Registered(connection);
                     Ok(None)
                 }
             },
-            Transport::Looked(socket) => Ok(Some(socket)),
+            Transport::Polled(socket) => Ok(Some(socket)),
             Transport::Broken => Err(ErrorKind::NotConnected.into()),
         }
     }
 
     /// Appends data to `out` until `time` has passed or `out` holds `limit` bytes. Returns `false` at the end of the
     /// body.
-    pub(super) async fn gather(
+    pub(super) async fn read_coalesced(
         &mut self,
         out: &mut Vec<u8>,
         limit: usize,
         time: Duration,
     ) -> io::Result<bool> {
         let before = out.len();
-        if let Some(socket) = self.unwatch()? {
-            self.gather_apart(socket, out, limit, time).await?;
+        if let Some(socket) = self.deregister()? {
+            self.poll_on_thread(socket, out, limit, time).await?;
         } else {
             let until = tokio::time::Instant::now() + time;
             while out.len() < limit && !self.framed.ended {
-                let Ok(come) = tokio::time::timeout_at(until, self.read(out)).await else { break };
-                come?;
+                let Ok(result) = tokio::time::timeout_at(until, self.read(out)).await else { break };
+                result?;
             }
         }
-        self.is_flood = out.len() - before >= FLOOD;
+        self.is_high_volume = out.len() - before >= HIGH_VOLUME_BYTES;
         Ok(!self.framed.ended)
     }
 
     /// Polls the socket on a blocking thread: sleeping between polls is cheaper than a wakeup per line.
-    async fn gather_apart(
+    async fn poll_on_thread(
         &mut self,
-        mut socket: BlockingSocket,
+        mut socket: PolledSocket,
         out: &mut Vec<u8>,
         limit: usize,
         time: Duration,
     ) -> io::Result<()> {
-        let nothing = FramedBody { framing: BodyFraming::Connection, ended: true, writes: 0 };
-        let (mut framed, mut text) = (std::mem::replace(&mut self.framed, nothing), std::mem::take(out));
-        let mut pause = self.pause;
+        let placeholder = FramedBody { framing: BodyFraming::Connection, ended: true, writes: 0 };
+        let (mut framed, mut text) = (std::mem::replace(&mut self.framed, placeholder), std::mem::take(out));
+        let mut pause = self.poll_interval;
         let thread = tokio::task::spawn_blocking(move || {
             let begun = Instant::now();
-            let mut come = Ok(());
-            while come.is_ok() && !framed.ended && text.len() < limit && begun.elapsed() < time {
+            let mut result = Ok(());
+            while result.is_ok() && !framed.ended && text.len() < limit && begun.elapsed() < time {
                 std::thread::sleep(pause);
                 let (length, writes) = (text.len(), framed.writes);
-                come = framed.look(&mut socket, &mut text, limit);
+                result = framed.read_available(&mut socket, &mut text, limit);
                 if text.len() < limit {
-                    let found = text.len() - length + (framed.writes - writes) * WRITE;
-                    let more = LOOK as f32 / found.max(LOOK / 2) as f32;
-                    pause = pause.mul_f32(more).clamp(PAUSE.0, PAUSE.1);
+                    let found = text.len() - length + (framed.writes - writes) * WRITE_OVERHEAD;
+                    let factor = POLL_TARGET_BYTES as f32 / found.max(POLL_TARGET_BYTES / 2) as f32;
+                    pause = pause.mul_f32(factor).clamp(POLL_INTERVAL.0, POLL_INTERVAL.1);
                 }
             }
-            (socket, framed, text, pause, come)
+            (socket, framed, text, pause, result)
         });
-        let (socket, come);
-        (socket, self.framed, *out, self.pause, come) = thread.await?;
-        self.way = Transport::Looked(socket);
-        come
+        let (socket, result);
+        (socket, self.framed, *out, self.poll_interval, result) = thread.await?;
+        self.transport = Transport::Polled(socket);
+        result
     }
 }
 

@@ -11,7 +11,7 @@ fn negotiates_newest_common_version() {
         ("1.22", "1.12", None),
         ("2.0", "1.24", Some("1.47")),
     ] {
-        assert_eq!(agree(api(theirs), api(least)), agreed.map(api), "{theirs}");
+        assert_eq!(negotiate_version(api(theirs), api(least)), agreed.map(api), "{theirs}");
     }
 }
 
@@ -25,6 +25,6 @@ fn versions_are_numbers_not_text() {
 
 #[test]
 fn url_components_are_percent_encoded() {
-    assert_eq!(to_url("mcp-a_b.c~1"), "mcp-a_b.c~1");
-    assert_eq!(to_url("../a b/ü?&"), "..%2Fa%20b%2F%C3%BC%3F%26");
+    assert_eq!(percent_encode("mcp-a_b.c~1"), "mcp-a_b.c~1");
+    assert_eq!(percent_encode("../a b/ü?&"), "..%2Fa%20b%2F%C3%BC%3F%26");
 }

@@ -1,7 +1,7 @@
 use super::*;
 
 fn listed(json: &str) -> Deployment {
-    Deployment::from_listed(serde_json::from_str(json).unwrap()).unwrap()
+    Deployment::from_summary(serde_json::from_str(json).unwrap()).unwrap()
 }
 
 #[test]
@@ -20,7 +20,7 @@ fn list_entry_provides_identity_and_state() {
     );
     assert_eq!(one.label("note"), Some("a,b\nc"));
     assert_eq!(one.created, Some(1_700_000_000_000_000_000));
-    let ports: Vec<_> = one.ports.iter().map(|p| (p.inside, p.outside.clone())).collect();
+    let ports: Vec<_> = one.ports.iter().map(|p| (p.container_port, p.published.clone())).collect();
     assert_eq!(ports, [(7071, Some(("0.0.0.0".to_owned(), 7071))), (9, None)]);
     let origin = one.to_origin();
     assert_eq!(origin.container.as_deref(), Some("bc0e605ab123ffff"));
@@ -35,7 +35,7 @@ fn missing_or_malformed_fields_are_unknown() {
     assert_eq!(one.name, "bc0e605ab123");
     assert_eq!(one.state, ContainerState::Other("quantum".to_owned()));
     assert_eq!((one.created, one.template, one.exit_code), (None, None, None));
-    assert_eq!(Deployment::from_listed(serde_json::from_str(r#"{"Names":["/x"]}"#).unwrap()), None);
+    assert_eq!(Deployment::from_summary(serde_json::from_str(r#"{"Names":["/x"]}"#).unwrap()), None);
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn nonzero_exit_is_a_failure() {
         ("running", "Up 2 hours", false),
     ] {
         let one = listed(&format!(r#"{{"Id":"a","State":"{state}","Status":"{status}"}}"#));
-        assert_eq!((one.has_failed(), one.state_word() == "failed"), (failed, failed), "{status}");
+        assert_eq!((one.has_failed(), one.state_name() == "failed"), (failed, failed), "{status}");
     }
 }
 
@@ -60,7 +60,7 @@ fn inspecting_adds_the_details() {
             "FinishedAt":"0001-01-01T00:00:00Z","Health":{"Status":"unhealthy","Log":[{"ExitCode":1,"Output":"no"}]}},
         "Config":{"Tty":true,"Image":"demo","Labels":null,"Env":["MCP_TRANSPORT=http","API_KEY=k","COLUMNS=200"]},
         "HostConfig":{"LogConfig":{"Type":"json-file"},"Memory":0,"CpuQuota":50000,"CpuPeriod":100000}}"#;
-    one.take(serde_json::from_str(seen).unwrap());
+    one.merge_details(serde_json::from_str(seen).unwrap());
     let details = one.details.as_deref().unwrap();
     assert_eq!((details.restarts, details.out_of_memory, details.tty), (Some(3), true, true));
     assert_eq!((details.memory_limit, details.nano_cpus, details.finished), (None, Some(500_000_000), None));
@@ -68,13 +68,13 @@ fn inspecting_adds_the_details() {
     assert_eq!(details.variables, [("COLUMNS".to_owned(), "200".to_owned())], "others may be secrets");
     assert_eq!((one.exit_code, one.health.clone()), (Some(137), Some(HealthCheck::Unhealthy)));
     assert_eq!((one.template.as_deref(), one.label("template")), (Some("demo"), Some("demo")));
-    assert_eq!((one.state_word(), one.running_since()), ("failed", None));
+    assert_eq!((one.state_name(), one.running_since()), ("failed", None));
     assert_eq!(details.checks, ["no"]);
 }
 
 #[test]
 fn counts_cpus_in_a_cpuset() {
     for (set, count) in [("0-3,7", Some(5)), ("1", Some(1)), ("", None), ("3-1", None), ("x", None)] {
-        assert_eq!(cpus_in(set), count, "{set}");
+        assert_eq!(count_cpus(set), count, "{set}");
     }
 }

@@ -1,15 +1,15 @@
 use super::*;
 
-fn around(variables: &[(&str, &str)]) -> Environment {
+fn environment(variables: &[(&str, &str)]) -> Environment {
     let variables = variables.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
     Environment { variables: variables.collect(), user: Some(1000) }
 }
 
-fn shown(wanted: &EngineChoice, around: &Environment) -> (String, Vec<String>) {
-    let (by, places) = places(wanted, around);
+fn describe_candidates(wanted: &EngineChoice, env: &Environment) -> (String, Vec<String>) {
+    let (by, places) = candidates(wanted, env);
     let places = places.into_iter().map(|place| match place {
         Ok(address) => address.to_string(),
-        Err(tried) => format!("{}: {}", tried.place, tried.why),
+        Err(tried) => format!("{}: {}", tried.address, tried.why),
     });
     (by.to_string(), places.collect())
 }
@@ -34,17 +34,17 @@ fn explicit_engine_has_no_fallback() {
         (&nobody, &[config, ("DOCKER_HOST", "")], "Docker's current context 'prod'", "tcp://prod:2375"),
     ] {
         let expected = (by.to_owned(), vec![place.to_owned()]);
-        assert_eq!(shown(wanted, &around(variables)), expected);
+        assert_eq!(describe_candidates(wanted, &environment(variables)), expected);
     }
-    let (_, wrong) = shown(&nobody, &around(&[config, ("DOCKER_CONTEXT", "nowhere")]));
+    let (_, wrong) = describe_candidates(&nobody, &environment(&[config, ("DOCKER_CONTEXT", "nowhere")]));
     assert_eq!(wrong, ["nowhere: there is no context 'nowhere'; there are: prod"]);
-    let (by, usual) = shown(&nobody, &around(&[config, ("DOCKER_CONTEXT", "default")]));
+    let (by, usual) = describe_candidates(&nobody, &environment(&[config, ("DOCKER_CONTEXT", "default")]));
     assert_eq!((by.as_str(), usual.len()), ("the default sockets", 4));
 }
 
 #[test]
 fn default_sockets_are_tried_in_order() {
-    let (_, usual) = shown(&EngineChoice::default(), &around(&[]));
+    let (_, usual) = describe_candidates(&EngineChoice::default(), &environment(&[]));
     let expected = [
         "unix:///var/run/docker.sock",
         "unix:///run/user/1000/docker.sock",
@@ -53,9 +53,9 @@ fn default_sockets_are_tried_in_order() {
     ];
     assert_eq!(usual, expected);
     let root = Environment { user: Some(0), ..Environment::default() };
-    assert_eq!(shown(&EngineChoice::default(), &root).1.len(), 2);
-    let told = around(&[("XDG_RUNTIME_DIR", "/x")]);
-    assert_eq!(shown(&EngineChoice::default(), &told).1[1], "unix:///x/docker.sock");
+    assert_eq!(describe_candidates(&EngineChoice::default(), &root).1.len(), 2);
+    let told = environment(&[("XDG_RUNTIME_DIR", "/x")]);
+    assert_eq!(describe_candidates(&EngineChoice::default(), &told).1[1], "unix:///x/docker.sock");
 }
 
 #[test]
@@ -67,10 +67,10 @@ fn environment_variables_enable_tls() {
     let folder = dir.path().to_str().unwrap();
     let variables =
         [("DOCKER_HOST", "tcp://engine"), ("DOCKER_TLS_VERIFY", "1"), ("DOCKER_CERT_PATH", folder)];
-    let (_, places) = places(&EngineChoice::default(), &around(&variables));
+    let (_, places) = candidates(&EngineChoice::default(), &environment(&variables));
     let Some(Ok(Address::Tls { port: 2376, files, .. })) = places.first() else { panic!("{places:?}") };
     assert!(files.ca.is_some() && files.client.is_some());
-    let plain = shown(&EngineChoice::default(), &around(&variables[..1]));
+    let plain = describe_candidates(&EngineChoice::default(), &environment(&variables[..1]));
     assert_eq!(plain.1, ["tcp://engine:2375"]);
 }
 
@@ -82,11 +82,11 @@ fn error_lists_each_address_and_deduplicates_advice() {
     let denied = unreachable(std::io::ErrorKind::PermissionDenied);
     let missing = unreachable(std::io::ErrorKind::NotFound);
     let error = NotFound {
-        by: ChosenBy::Usual,
+        by: ChosenBy::DefaultSockets,
         tried: vec![
-            explain(&address("/var/run/docker.sock"), &denied),
-            explain(&address("/run/podman/podman.sock"), &missing),
-            explain(&address("/run/user/1000/podman/podman.sock"), &missing),
+            describe_failure(&address("/var/run/docker.sock"), &denied),
+            describe_failure(&address("/run/podman/podman.sock"), &missing),
+            describe_failure(&address("/run/user/1000/podman/podman.sock"), &missing),
         ],
     };
     let expected = "\

@@ -21,16 +21,16 @@ fn ended(code: i64) -> Deployment {
     Deployment { state: ContainerState::Exited, exit_code: Some(code), ..running() }
 }
 
-fn alone(deployment: &Deployment) -> HealthSigns<'_> {
-    HealthSigns { deployment, samples: &[], lately: None, tools: None, now: NOW }
+fn inputs_for(deployment: &Deployment) -> HealthInputs<'_> {
+    HealthInputs { deployment, samples: &[], recent: None, tools: None, now: NOW }
 }
 
-fn judged(signs: &HealthSigns<'_>) -> (&'static str, String) {
-    let health = judge(signs, &Thresholds::default());
+fn evaluated(inputs: &HealthInputs<'_>) -> (&'static str, String) {
+    let health = evaluate(inputs, &Thresholds::default());
     (health.level.as_str(), health.reasons.join("; "))
 }
 
-fn with(change: impl FnOnce(&mut Details)) -> Deployment {
+fn with_details(change: impl FnOnce(&mut Details)) -> Deployment {
     let mut deployment = running();
     change(deployment.details.as_mut().unwrap());
     deployment
@@ -55,25 +55,25 @@ fn state_and_health_check_determine_the_level() {
         (state(ContainerState::Restarting), "warning", "is restarting"),
         (state(ContainerState::Other("quantum".into())), "unknown", "the container engine reports 'quantum'"),
         (state(ContainerState::Unknown), "unknown", "the container engine reports no state"),
-        (with(|details| details.out_of_memory = true), "critical", "ran out of memory"),
+        (with_details(|details| details.out_of_memory = true), "critical", "ran out of memory"),
     ];
     for (deployment, level, reasons) in table {
-        assert_eq!(judged(&alone(&deployment)), (level, reasons.to_owned()), "{deployment:?}");
+        assert_eq!(evaluated(&inputs_for(&deployment)), (level, reasons.to_owned()), "{deployment:?}");
     }
     // The last health check result does not apply after an exit.
     let gone = Deployment { health: Some(HealthCheck::Unhealthy), ..ended(0) };
-    assert_eq!(judged(&alone(&gone)).0, "unknown");
+    assert_eq!(evaluated(&inputs_for(&gone)).0, "unknown");
 }
 
 #[test]
 fn worst_finding_sets_level_and_reasons() {
     let mut deployment =
-        with(|details| details.checks = vec!["ok".into(), "\n connection refused \n".into()]);
+        with_details(|details| details.checks = vec!["ok".into(), "\n connection refused \n".into()]);
     deployment.health = Some(HealthCheck::Unhealthy);
     let samples = [UsageSample { time: NOW, cpu: Some(99.0), memory: None }];
-    let signs = HealthSigns { samples: &samples, ..alone(&deployment) };
+    let signs = HealthInputs { samples: &samples, ..inputs_for(&deployment) };
     let expected = "its health check fails: connection refused";
-    assert_eq!(judged(&signs), ("critical", expected.to_owned()));
+    assert_eq!(evaluated(&signs), ("critical", expected.to_owned()));
 }
 
 #[test]
@@ -95,35 +95,35 @@ fn only_sustained_usage_counts() {
     ];
     for (samples, reason) in table {
         let level = if reason.is_empty() { "healthy" } else { "warning" };
-        let signs = HealthSigns { samples, ..alone(&deployment) };
-        assert_eq!(judged(&signs), (level, reason.to_owned()), "{samples:?}");
+        let signs = HealthInputs { samples, ..inputs_for(&deployment) };
+        assert_eq!(evaluated(&signs), (level, reason.to_owned()), "{samples:?}");
     }
 }
 
-fn lately(minutes: &[i64]) -> RecentEvents {
+fn recent_restarts(minutes: &[i64]) -> RecentEvents {
     RecentEvents { restarts: minutes.iter().map(|m| minutes_ago(*m)).collect(), ..RecentEvents::default() }
 }
 
 #[test]
 fn restarts_count_in_their_window() {
     let old = running();
-    let young = Deployment { created: Some(minutes_ago(5)), ..with(|details| details.restarts = Some(4)) };
-    let again = with(|details| (details.restarts, details.started) = (Some(7), Some(minutes_ago(2))));
-    let calm = with(|details| details.restarts = Some(7));
+    let young = Deployment { created: Some(minutes_ago(5)), ..with_details(|details| details.restarts = Some(4)) };
+    let again = with_details(|details| (details.restarts, details.started) = (Some(7), Some(minutes_ago(2))));
+    let calm = with_details(|details| details.restarts = Some(7));
     let table = [
-        (&old, lately(&[]), "healthy", ""),
-        (&old, lately(&[1]), "warning", "restarted in the last 10 minutes"),
-        (&old, lately(&[40, 30, 20]), "healthy", ""),
-        (&old, lately(&[9, 5]), "warning", "restarted 2 times in the last 10 minutes"),
-        (&old, lately(&[20, 9, 5, 1]), "critical", "restarted 3 times in the last 10 minutes"),
+        (&old, recent_restarts(&[]), "healthy", ""),
+        (&old, recent_restarts(&[1]), "warning", "restarted in the last 10 minutes"),
+        (&old, recent_restarts(&[40, 30, 20]), "healthy", ""),
+        (&old, recent_restarts(&[9, 5]), "warning", "restarted 2 times in the last 10 minutes"),
+        (&old, recent_restarts(&[20, 9, 5, 1]), "critical", "restarted 3 times in the last 10 minutes"),
         // With events expired, all restarts of a young container count, but only the last of an old one.
-        (&young, lately(&[1]), "critical", "restarted 4 times in the last 10 minutes"),
-        (&again, lately(&[]), "warning", "restarted in the last 10 minutes"),
-        (&calm, lately(&[]), "healthy", ""),
+        (&young, recent_restarts(&[1]), "critical", "restarted 4 times in the last 10 minutes"),
+        (&again, recent_restarts(&[]), "warning", "restarted in the last 10 minutes"),
+        (&calm, recent_restarts(&[]), "healthy", ""),
     ];
     for (deployment, lately, level, reason) in table {
-        let signs = HealthSigns { lately: Some(&lately), ..alone(deployment) };
-        assert_eq!(judged(&signs), (level, reason.to_owned()), "{lately:?}");
+        let signs = HealthInputs { recent: Some(&lately), ..inputs_for(deployment) };
+        assert_eq!(evaluated(&signs), (level, reason.to_owned()), "{lately:?}");
     }
 }
 
@@ -152,8 +152,8 @@ fn only_a_start_after_an_exit_is_a_restart() {
     }
     assert_eq!(lately.restarts, [minutes_ago(7), minutes_ago(4)]);
     let deployment = running();
-    let signs = HealthSigns { lately: Some(&lately), ..alone(&deployment) };
-    assert_eq!(judged(&signs), ("critical", "ran out of memory".to_owned()));
+    let signs = HealthInputs { recent: Some(&lately), ..inputs_for(&deployment) };
+    assert_eq!(evaluated(&signs), ("critical", "ran out of memory".to_owned()));
 }
 
 #[test]
@@ -162,8 +162,8 @@ fn failing_tool_calls_cause_a_warning() {
     for (calls, errors, level) in
         [(0, 0, "healthy"), (10, 1, "healthy"), (100, 11, "warning"), (1, 1, "warning")]
     {
-        let signs = HealthSigns { tools: Some(ToolCalls { calls, errors }), ..alone(&deployment) };
-        assert_eq!(judged(&signs).0, level, "{errors} of {calls}");
+        let signs = HealthInputs { tools: Some(ToolCalls { calls, errors }), ..inputs_for(&deployment) };
+        assert_eq!(evaluated(&signs).0, level, "{errors} of {calls}");
     }
 }
 
@@ -172,10 +172,10 @@ fn usage_is_relative_to_container_limits() {
     let machine = Machine { cpus: Some(4), memory: Some(1000) };
     let usage = Usage { cpu_percent: Some(50.0), cpus: Some(2), memory: Some(100), ..Usage::default() };
     let free = running();
-    let sample = UsageSample::of(&free, &usage, machine, NOW);
+    let sample = UsageSample::new(&free, &usage, machine, NOW);
     assert_eq!((sample.cpu, sample.memory), (Some(25.0), Some(10.0)));
-    let bound = with(|details| (details.nano_cpus, details.memory_limit) = (Some(500_000_000), Some(200)));
-    let sample = UsageSample::of(&bound, &usage, machine, NOW);
+    let bound = with_details(|details| (details.nano_cpus, details.memory_limit) = (Some(500_000_000), Some(200)));
+    let sample = UsageSample::new(&bound, &usage, machine, NOW);
     assert_eq!((sample.cpu, sample.memory), (Some(100.0), Some(50.0)));
     let endless = Usage { memory_limit: Some(u64::MAX / 2), ..usage };
     assert_eq!(memory_limit(&free, Some(&endless), machine), Some(1000));

@@ -9,7 +9,7 @@ pub(super) struct EventParser {
 
 impl EventParser {
     /// Adds input and returns the data of each event it completes.
-    pub(super) fn add(&mut self, piece: &[u8]) -> Vec<Vec<u8>> {
+    pub(super) fn push(&mut self, piece: &[u8]) -> Vec<Vec<u8>> {
         let mut complete = Vec::new();
         for part in piece.split_inclusive(|byte| *byte == b'\n') {
             self.line.extend_from_slice(part);
@@ -40,7 +40,7 @@ mod tests {
         let stream = b": ping\r\n\r\nevent: message\r\nid: 1\r\ndata: {\"a\":\r\ndata: 1}\r\n\r\ndata:[]\n\nretry: 5\n\ndata: lost";
         for length in 1..stream.len() {
             let mut events = EventParser::default();
-            let found: Vec<Vec<u8>> = stream.chunks(length).flat_map(|piece| events.add(piece)).collect();
+            let found: Vec<Vec<u8>> = stream.chunks(length).flat_map(|piece| events.push(piece)).collect();
             assert_eq!(found, [&b"{\"a\":\n1}"[..], b"[]"], "{length}");
         }
     }

@@ -13,7 +13,7 @@ fn deployment(id: &str, name: &str, template: Option<&str>, labels: &[(&str, &st
     }
 }
 
-fn there() -> Vec<Deployment> {
+fn deployments() -> Vec<Deployment> {
     let managed = ("managed-by", "mcp-template");
     vec![
         deployment(
@@ -30,9 +30,9 @@ fn there() -> Vec<Deployment> {
 }
 
 fn chosen(selection: &Selection) -> Vec<String> {
-    let all = there();
+    let all = deployments();
     let choice = selection.resolve(&all).unwrap();
-    all.iter().filter(|one| choice.fits(one)).map(|one| one.name.clone()).collect()
+    all.iter().filter(|one| choice.matches(one)).map(|one| one.name.clone()).collect()
 }
 
 fn targets(words: &[&str]) -> Selection {
@@ -70,7 +70,7 @@ fn unknown_target_suggests_a_similar_name() {
         ("quite-another", "no deployment 'quite-another'; `mcpp list` shows the available deployments"),
         ("aa11", "'aa11' is a prefix of 2 ids: mcp-filesystem-1, mcp-filesystem-10"),
     ] {
-        let misses = targets(&[target]).resolve(&there()).unwrap_err();
+        let misses = targets(&[target]).resolve(&deployments()).unwrap_err();
         let said = misses[0].to_string();
         if target == "mcp-filesystem-" {
             assert!(said.contains("did you mean 'mcp-filesystem-1' (running)?"), "{said}");
@@ -79,10 +79,10 @@ fn unknown_target_suggests_a_similar_name() {
         }
     }
     // A glob may match containers that appear later.
-    let later = |word| Selection { later: true, ..targets(&[word]) }.resolve(&there());
-    assert!(later("next-*").unwrap().fits(&deployment("ee", "next-1", None, &[])));
-    assert!(later("next-1").is_err() && targets(&["next-*"]).resolve(&there()).is_err());
-    assert_eq!(targets(&["nope-1", "web", "nope-2"]).resolve(&there()).unwrap_err().len(), 2);
+    let later = |word| Selection { allow_unmatched_globs: true, ..targets(&[word]) }.resolve(&deployments());
+    assert!(later("next-*").unwrap().matches(&deployment("ee", "next-1", None, &[])));
+    assert!(later("next-1").is_err() && targets(&["next-*"]).resolve(&deployments()).is_err());
+    assert_eq!(targets(&["nope-1", "web", "nope-2"]).resolve(&deployments()).unwrap_err().len(), 2);
 }
 
 #[test]
@@ -97,12 +97,12 @@ fn all_selects_platform_and_opted_in_containers() {
 
 #[test]
 fn resolved_targets_round_trip() {
-    let all = there();
+    let all = deployments();
     for target in ["github", "filesystem", "aa11bb", "mcp-*-1", "template:github"] {
         let looked_up = targets(&[target]).resolve(&all).unwrap();
-        let passed_on = Selection { targets: looked_up.to_targets(), ..Selection::default() }.to_choice();
+        let passed_on = Selection { targets: looked_up.to_targets(), ..Selection::default() }.to_matcher();
         let names = |choice: &ResolvedSelection| -> Vec<String> {
-            all.iter().filter(|one| choice.fits(one)).map(|one| one.name.clone()).collect()
+            all.iter().filter(|one| choice.matches(one)).map(|one| one.name.clone()).collect()
         };
         assert_eq!(names(&passed_on), names(&looked_up), "{target}");
     }
@@ -123,17 +123,17 @@ fn labels_and_projects_filter_or_select() {
 
 #[test]
 fn unresolved_targets_match_future_containers() {
-    let choice = targets(&["filesystem", "aa11bb22cc33"]).to_choice();
-    let fitting = there().iter().filter(|one| choice.fits(one)).count();
+    let choice = targets(&["filesystem", "aa11bb22cc33"]).to_matcher();
+    let fitting = deployments().iter().filter(|one| choice.matches(one)).count();
     assert_eq!(fitting, 2);
     // A short hex string is an id prefix only when resolved.
-    let choice = targets(&["aa11"]).to_choice();
-    assert!(!there().iter().any(|one| choice.fits(one)));
+    let choice = targets(&["aa11"]).to_matcher();
+    assert!(!deployments().iter().any(|one| choice.matches(one)));
 }
 
 #[test]
 fn unmatched_selection_lists_running_containers_by_similarity() {
-    let mut all = there();
+    let mut all = deployments();
     for (selection, expected) in [
         (targets(&["mcp-filesystem-1", "mcp-*", "tools"]), None),
         (Selection { all: true, ..Selection::default() }, None),

@@ -7,7 +7,7 @@ use super::{ContainerState, Deployment, ResolvedSelection, Selection};
 use crate::platform::self_container;
 
 /// Maximum number of running containers listed in the warning.
-const SHOWN: usize = 5;
+const MAX_SHOWN: usize = 5;
 
 /// A selection, or targets of one, that no container matches; displayed as a warning.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,11 +23,11 @@ pub struct Unmatched {
 impl Selection {
     /// The parts of the selection that match none of these containers; `None` if every target matches one.
     pub fn unmatched(&self, all: &[Deployment]) -> Option<Unmatched> {
-        let choice = self.to_choice();
-        let matches = |choice: &ResolvedSelection| all.iter().any(|deployment| choice.fits(deployment));
+        let choice = self.to_matcher();
+        let matches = |choice: &ResolvedSelection| all.iter().any(|deployment| choice.matches(deployment));
         let alone = |target: &&String| {
             let targets = vec![(*target).clone()];
-            Selection { all: false, targets, ..self.clone() }.to_choice()
+            Selection { all: false, targets, ..self.clone() }.to_matcher()
         };
         let targets: Vec<String> =
             self.targets.iter().filter(|target| !matches(&alone(target))).cloned().collect();
@@ -45,14 +45,14 @@ impl Selection {
 
 /// How similar a name is to the most similar target, from 0 to 100. Names that have little in common with any are equal.
 fn similarity(name: &str, targets: &[String]) -> u32 {
-    let of = |target: &String| {
+    let score = |target: &String| {
         let word = target.trim_start_matches("name:").replace(['*', '?'], "").to_lowercase();
         let name = name.to_lowercase();
         let is_part = word.len() > 1 && (name.contains(&word) || word.contains(&name));
         let similarity = if is_part { 1.0 } else { strsim::normalized_damerau_levenshtein(&word, &name) };
         if similarity < 0.4 { 0 } else { (similarity * 100.0) as u32 }
     };
-    targets.iter().map(of).max().unwrap_or(0)
+    targets.iter().map(score).max().unwrap_or(0)
 }
 
 impl fmt::Display for Unmatched {
@@ -66,10 +66,10 @@ impl fmt::Display for Unmatched {
         }
         // Names are untrusted: escape terminal control characters.
         let shown: Vec<String> =
-            self.running.iter().take(SHOWN).map(|name| name.escape_debug().to_string()).collect();
+            self.running.iter().take(MAX_SHOWN).map(|name| name.escape_debug().to_string()).collect();
         write!(f, "; running: {}", shown.join(", "))?;
-        if self.running.len() > SHOWN {
-            write!(f, " and {} more", self.running.len() - SHOWN)?;
+        if self.running.len() > MAX_SHOWN {
+            write!(f, " and {} more", self.running.len() - MAX_SHOWN)?;
         }
         if self.only_all {
             f.write_str(

@@ -7,7 +7,7 @@ use std::os::unix::fs::FileTypeExt;
 use std::sync::MutexGuard;
 
 use crate::config::units::Interval;
-use crate::telemetry::follow_status::{Terminal, take_terminal};
+use crate::telemetry::follow_status::{Terminal, lock_terminal_for_output};
 
 /// Prints events to standard output as readable text, JSON or raw records.
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
@@ -99,13 +99,13 @@ impl ConsoleStream {
         if self.is_terminal() {
             return StreamReader::Terminal;
         }
-        let own = match self {
+        let fd = match self {
             ConsoleStream::Stdout => io::stdout().as_fd().try_clone_to_owned(),
             ConsoleStream::Stderr => io::stderr().as_fd().try_clone_to_owned(),
         };
-        match own.and_then(|own| File::from(own).metadata()) {
-            Ok(end) if end.file_type().is_fifo() => StreamReader::Program,
-            _ => StreamReader::Nobody,
+        match fd.and_then(|fd| File::from(fd).metadata()) {
+            Ok(metadata) if metadata.file_type().is_fifo() => StreamReader::Pipe,
+            _ => StreamReader::File,
         }
     }
 
@@ -141,22 +141,22 @@ pub enum StreamReader {
     /// A terminal.
     Terminal,
     /// A pipe to another program, which may print to the same terminal.
-    Program,
+    Pipe,
     /// A file, which has no live consumer.
-    Nobody,
+    File,
 }
 
 impl StreamReader {
     /// Clears the progress line if output could mix with it. For a terminal, the returned guard locks out other
     /// writers. A pipe gets no guard, because a slow reader would block them.
-    pub fn make_room(self) -> Option<MutexGuard<'static, Terminal>> {
+    pub fn clear_progress(self) -> Option<MutexGuard<'static, Terminal>> {
         match self {
-            StreamReader::Terminal => Some(take_terminal()),
-            StreamReader::Program => {
-                drop(take_terminal());
+            StreamReader::Terminal => Some(lock_terminal_for_output()),
+            StreamReader::Pipe => {
+                drop(lock_terminal_for_output());
                 None
             }
-            StreamReader::Nobody => None,
+            StreamReader::File => None,
         }
     }
 }

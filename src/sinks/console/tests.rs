@@ -5,7 +5,7 @@ use crate::config::units::Interval;
 use crate::event::unix_now;
 use crate::event::{Level, NO_TIME};
 use crate::output::Backlog;
-use crate::output::settings::wait;
+use crate::output::settings::block_on;
 use crate::output::test_batch::{TIME, TestBatch};
 
 /// The bytes written, and the errors to return before writes succeed.
@@ -42,7 +42,7 @@ fn console(
     let mut settings = ConsoleSettings { utc: true, ..ConsoleSettings::default() };
     change(&mut settings);
     let pipe = Pipe::default();
-    (Console::with(&settings, format, Vec::new(), screen, false, Box::new(pipe.clone())), pipe)
+    (Console::with_writer(&settings, format, Vec::new(), screen, false, Box::new(pipe.clone())), pipe)
 }
 
 fn chunk(console: &Console, sample: &TestBatch) -> Chunk {
@@ -54,11 +54,11 @@ fn chunk(console: &Console, sample: &TestBatch) -> Chunk {
 }
 
 fn send(console: &Console, partition: usize, frontier: i64, chunk: &Chunk) -> Result<ChunkResult, SendError> {
-    wait(console.send(
+    block_on(console.send(
         &ChunkOrigin {
             partition,
-            frontier,
-            held: None,
+            watermark: frontier,
+            first_buffered: None,
             lease: None,
             ended: false,
             caught_up: false,
@@ -68,10 +68,10 @@ fn send(console: &Console, partition: usize, frontier: i64, chunk: &Chunk) -> Re
     ))
 }
 
-fn says(deployment: &str, times: &[i64]) -> TestBatch {
-    let mut sample = TestBatch::of(deployment, "demo");
+fn batch_from(deployment: &str, times: &[i64]) -> TestBatch {
+    let mut sample = TestBatch::for_deployment(deployment, "demo");
     for time in times {
-        sample.say(Level::Info, &format!("{time}")).engine_time = TIME + time;
+        sample.log(Level::Info, &format!("{time}")).engine_time = TIME + time;
     }
     sample
 }
@@ -83,12 +83,12 @@ fn events_of_two_deployments_are_merged_and_labelled() {
     for partition in 0..2 {
         send(&console, partition, NO_TIME, &Chunk::default()).unwrap();
     }
-    let first = chunk(&console, &says("mcp-demo-0127-164730-0a1b2c3d", &[1, 3]));
-    let second = chunk(&console, &says("mcp-demo-0127-164731-0a1b2cff", &[2, 9]));
+    let first = chunk(&console, &batch_from("mcp-demo-0127-164730-0a1b2c3d", &[1, 3]));
+    let second = chunk(&console, &batch_from("mcp-demo-0127-164731-0a1b2cff", &[2, 9]));
     send(&console, 0, TIME + 3, &first).unwrap();
     assert_eq!(pipe.text(), "");
     send(&console, 1, TIME + 9, &second).unwrap();
-    wait(console.close()).unwrap();
+    block_on(console.close()).unwrap();
     assert_eq!(
         pipe.text(),
         "── 2026-01-27 Tue UTC ──\n\
@@ -104,24 +104,24 @@ fn tail_shows_the_last_events_once_then_new_ones() {
     let (console, pipe) =
         console(ConsoleFormat::Line(LineFormat::Raw), ScreenState::None, |settings| settings.tail = Some(2));
     send(&console, 0, NO_TIME, &Chunk::default()).unwrap();
-    let old = chunk(&console, &says("d", &[1, 2, 3, 4]));
+    let old = chunk(&console, &batch_from("d", &[1, 2, 3, 4]));
     send(&console, 0, TIME + 4, &old).unwrap();
     assert_eq!(pipe.text(), "");
     let nothing_more = ChunkOrigin {
         partition: 0,
-        frontier: TIME + 4,
-        held: None,
+        watermark: TIME + 4,
+        first_buffered: None,
         lease: None,
         ended: false,
         caught_up: true,
         backlog: None,
     };
-    wait(console.send(&nothing_more, &Chunk::default())).unwrap();
+    block_on(console.send(&nothing_more, &Chunk::default())).unwrap();
     assert_eq!(pipe.text(), "3\n4\n");
-    let new = chunk(&console, &says("d", &[5]));
+    let new = chunk(&console, &batch_from("d", &[5]));
     send(&console, 0, TIME + 5, &new).unwrap();
     assert_eq!(pipe.text(), "3\n4\n5\n");
-    wait(console.close()).unwrap();
+    block_on(console.close()).unwrap();
     assert_eq!(pipe.text(), "3\n4\n5\n");
 }
 
@@ -137,22 +137,22 @@ fn new_events_do_not_count_towards_tail() {
                     settings.window = window.map(|window| Interval::parse(window).unwrap());
                 });
             let send = |records: std::ops::Range<u64>, last, sent| {
-                let mut sample = TestBatch::of("d", "demo");
+                let mut sample = TestBatch::for_deployment("d", "demo");
                 for seq in records {
-                    let row = sample.say(Level::Info, &format!("{seq}"));
+                    let row = sample.log(Level::Info, &format!("{seq}"));
                     (row.engine_time, row.timestamp, row.key.seq) = (NO_TIME, time, seq);
                 }
                 let backlog = Some(Backlog { last, sent });
                 let from = ChunkOrigin {
                     partition: 0,
-                    frontier: time,
-                    held: None,
+                    watermark: time,
+                    first_buffered: None,
                     lease: None,
                     ended: false,
                     caught_up: false,
                     backlog,
                 };
-                wait(console.send(&from, &chunk(&console, &sample))).unwrap();
+                block_on(console.send(&from, &chunk(&console, &sample))).unwrap();
                 pipe.text()
             };
             assert_eq!(send(0..0, u64::MAX, false), "");
@@ -173,10 +173,10 @@ fn a_tail_is_shown_at_the_end_of_input() {
     for partition in 0..2 {
         send(&console, partition, NO_TIME, &Chunk::default()).unwrap();
     }
-    let (a, b) = (chunk(&console, &says("a", &[1, 8])), chunk(&console, &says("b", &[2, 7])));
+    let (a, b) = (chunk(&console, &batch_from("a", &[1, 8])), chunk(&console, &batch_from("b", &[2, 7])));
     send(&console, 1, TIME + 7, &b).unwrap();
     send(&console, 0, TIME + 8, &a).unwrap();
-    wait(console.close()).unwrap();
+    block_on(console.close()).unwrap();
     assert_eq!(pipe.text(), "7\n8\n");
 }
 
@@ -184,14 +184,14 @@ fn a_tail_is_shown_at_the_end_of_input() {
 fn broken_pipe_is_reported_as_closed() {
     let (console, pipe) = console(ConsoleFormat::Line(LineFormat::Json), ScreenState::None, |_| {});
     pipe.0.lock().unwrap().1.push(io::ErrorKind::BrokenPipe);
-    let chunk = chunk(&console, &says("a", &[1]));
+    let chunk = chunk(&console, &batch_from("a", &[1]));
     assert!(matches!(send(&console, 0, 0, &chunk), Err(SendError::Closed { .. })));
 }
 
 #[test]
 fn retry_prints_nothing_twice() {
     let (console, pipe) = console(ConsoleFormat::Line(LineFormat::Raw), ScreenState::None, |_| {});
-    let chunk = chunk(&console, &says("a", &[1_000_000, 2_000_000, 3_000_000]));
+    let chunk = chunk(&console, &batch_from("a", &[1_000_000, 2_000_000, 3_000_000]));
     pipe.0.lock().unwrap().1 =
         vec![io::ErrorKind::StorageFull, io::ErrorKind::WouldBlock, io::ErrorKind::Interrupted];
     assert!(matches!(send(&console, 0, 0, &chunk), Err(SendError::Unreachable { .. })));
@@ -208,8 +208,8 @@ fn a_terminal_gets_no_controls_in_any_format_and_a_pipe_gets_every_byte() {
             "raw" => LineFormat::Raw,
             other => LineFormat::Template(crate::output::template::Template::parse(other).unwrap()),
         };
-        let mut sample = TestBatch::of("d", "");
-        sample.say(Level::Info, bad);
+        let mut sample = TestBatch::for_deployment("d", "");
+        sample.log(Level::Info, bad);
         let (terminal, shown) = console(ConsoleFormat::Line(line()), ScreenState::Fixed(80), |_| {});
         send(&terminal, 0, 0, &chunk(&terminal, &sample)).unwrap();
         let text = shown.text();
@@ -235,7 +235,7 @@ fn path_redirects_output_to_a_file() {
     std::fs::write(folder.path().join("out.txt"), "old").unwrap();
     let console = Console::new(&settings, ConsoleFormat::Line(LineFormat::Raw), Vec::new(), folder.path());
     console.open(None).unwrap();
-    let chunk = chunk(&console, &says("a", &[1]));
+    let chunk = chunk(&console, &batch_from("a", &[1]));
     send(&console, 0, 0, &chunk).unwrap();
     assert_eq!(std::fs::read_to_string(folder.path().join("out.txt")).unwrap(), "1\n");
     let settings = ConsoleSettings { path: Some("no/such/folder".to_owned()), ..settings };

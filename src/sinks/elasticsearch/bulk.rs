@@ -15,10 +15,10 @@ use crate::output::network_sink::{RequestError, RequestFrame, SinkResponse};
 use crate::output::{ChunkResult, FrameResult, Rejection, ndjson};
 
 /// The `filter_path` parameter. It shrinks the response from hundreds of bytes per document to a few.
-pub(super) const FILTER: &str = "errors,items.*.status,items.*.error";
+pub(super) const FILTER_PATH: &str = "errors,items.*.status,items.*.error";
 
 /// Approximate size of an action line.
-const ACTION: usize = 100;
+const ACTION_BYTES: usize = 100;
 
 /// Builds the body for `count` documents totalling `size` bytes: an action line (index and id), then the document line,
 /// for each.
@@ -28,13 +28,13 @@ pub(super) fn body<'a>(
     operation: Operation,
     with_id: bool,
 ) -> Vec<u8> {
-    let mut body = Vec::with_capacity(size + count * ACTION);
+    let mut body = Vec::with_capacity(size + count * ACTION_BYTES);
     for (piece, document) in documents {
         body.extend_from_slice(match operation {
             Operation::Create => b"{\"create\":{\"_index\":\"",
             Operation::Index => b"{\"index\":{\"_index\":\"",
         });
-        crate::event::escape::escape_into(piece.head, &mut body);
+        crate::event::escape::escape_into(piece.header, &mut body);
         body.push(b'"');
         if let Some(id) = piece.frame.id.filter(|_| with_id) {
             body.extend_from_slice(b",\"_id\":\"");
@@ -114,7 +114,7 @@ struct FailureReason<'a> {
 
 /// Prefixes of `TYPE: REASON` for status 400 rejections caused by index or cluster state. Elasticsearch and OpenSearch
 /// use the same texts.
-const STATES: [&str; 8] = [
+const STATE_ERRORS: [&str; 8] = [
     "index_closed_exception: ",
     // The index cannot be created: the shard limit is reached, or its template has invalid settings.
     "validation_exception: ",
@@ -130,45 +130,45 @@ const STATES: [&str; 8] = [
 
 /// Parses the response to a request of `sent` documents. With `with_id`, mcpp assigned the ids, so a conflict means
 /// already stored.
-pub(super) fn judge(body: &[u8], sent: usize, ours: bool, to: &str) -> Result<ChunkResult, RequestError> {
-    let unclear = |why: String| RequestError::Later {
+pub(super) fn parse_response(body: &[u8], sent: usize, with_id: bool, to: &str) -> Result<ChunkResult, RequestError> {
+    let invalid = |why: String| RequestError::Later {
         reason: format!("{to} returned an invalid bulk response: {why}"),
         after: None,
     };
-    let short: BulkSummary = serde_json::from_slice(body).map_err(|error| unclear(error.to_string()))?;
-    if short.items != sent {
-        return Err(unclear(format!("{} results for {sent} documents", short.items)));
+    let summary: BulkSummary = serde_json::from_slice(body).map_err(|error| invalid(error.to_string()))?;
+    if summary.items != sent {
+        return Err(invalid(format!("{} results for {sent} documents", summary.items)));
     }
-    if !short.errors {
+    if !summary.errors {
         return Ok(ChunkResult::AllStored);
     }
-    let long: BulkDetails<'_> = serde_json::from_slice(body).map_err(|error| unclear(error.to_string()))?;
-    let verdict = |BulkAction { create: item }: BulkAction<'_>| {
+    let details: BulkDetails<'_> = serde_json::from_slice(body).map_err(|error| invalid(error.to_string()))?;
+    let item_result = |BulkAction { create: item }: BulkAction<'_>| {
         let status = item.status;
-        if matches!(status, 200..=299) || status == 409 && ours {
+        if matches!(status, 200..=299) || status == 409 && with_id {
             return FrameResult::Stored;
         }
-        let refusal = Rejection { status: Some(status), reason: told(item.error.as_ref()) };
+        let rejection = Rejection { status: Some(status), reason: describe_failure(item.error.as_ref()) };
         match status {
             // Not caused by the document: permissions, an index that cannot be created, a full disk or queue.
-            401 | 403 | 404 | 408 | 425 | 429 | 500.. => FrameResult::Retry(refusal),
-            _ if is_state(&refusal) => FrameResult::Retry(refusal),
-            _ => FrameResult::Rejected(refusal),
+            401 | 403 | 404 | 408 | 425 | 429 | 500.. => FrameResult::Retry(rejection),
+            _ if is_state_error(&rejection) => FrameResult::Retry(rejection),
+            _ => FrameResult::Rejected(rejection),
         }
     };
-    Ok(ChunkResult::Each(long.items.into_iter().map(verdict).collect()))
+    Ok(ChunkResult::Each(details.items.into_iter().map(item_result).collect()))
 }
 
 /// Whether the index or cluster is in a state that rejects every document.
-fn is_state(refusal: &Rejection) -> bool {
-    STATES.iter().any(|state| refusal.reason.starts_with(state))
+fn is_state_error(rejection: &Rejection) -> bool {
+    STATE_ERRORS.iter().any(|state| rejection.reason.starts_with(state))
 }
 
 /// Whether a node or the cluster is overloaded or did not respond. Neither is specific to an index.
-fn is_overload(refusal: &Rejection) -> bool {
-    match refusal.status {
+fn is_overload(rejection: &Rejection) -> bool {
+    match rejection.status {
         // OpenSearch also uses this status for indices blocked by a full disk.
-        Some(429) => !refusal.reason.starts_with("cluster_block_exception"),
+        Some(429) => !rejection.reason.starts_with("cluster_block_exception"),
         Some(408 | 425) | None => true,
         _ => false,
     }
@@ -176,30 +176,30 @@ fn is_overload(refusal: &Rejection) -> bool {
 
 /// Combines per-document results into a response. If every document needs a retry, the request fails with the first
 /// reason, unless the sink writes to several indices (`has_groups`) and the cause is specific to an index.
-pub(super) fn conclude(
-    mut verdicts: Vec<FrameResult>,
-    after: Option<Duration>,
+pub(super) fn combine_results(
+    mut results: Vec<FrameResult>,
+    retry_after: Option<Duration>,
     has_groups: bool,
     to: &str,
 ) -> Result<SinkResponse, RequestError> {
-    let refusals: Vec<&Rejection> = verdicts
+    let rejections: Vec<&Rejection> = results
         .iter()
-        .filter_map(|verdict| if let FrameResult::Retry(refusal) = verdict { Some(refusal) } else { None })
+        .filter_map(|result| if let FrameResult::Retry(rejection) = result { Some(rejection) } else { None })
         .collect();
-    if refusals.len() < verdicts.len() {
-        for verdict in &mut verdicts {
+    if rejections.len() < results.len() {
+        for result in &mut results {
             // Other documents were stored. Some shards may stay unavailable or full for a long time, so do not blame
             // this document.
-            if matches!(verdict, FrameResult::Retry(refusal) if is_overload(refusal) || refusal.status > Some(500))
+            if matches!(result, FrameResult::Retry(rejection) if is_overload(rejection) || rejection.status > Some(500))
             {
-                *verdict = FrameResult::Busy;
+                *result = FrameResult::Busy;
             }
         }
-        return Ok(SinkResponse::Each { verdicts, after });
+        return Ok(SinkResponse::Each { results, after: retry_after });
     }
-    let Some(first) = refusals.first() else { return Ok(SinkResponse::AllStored) };
-    if has_groups && !refusals.iter().all(|refusal| is_overload(refusal)) {
-        return Ok(SinkResponse::Each { verdicts, after });
+    let Some(first) = rejections.first() else { return Ok(SinkResponse::AllStored) };
+    if has_groups && !rejections.iter().all(|rejection| is_overload(rejection)) {
+        return Ok(SinkResponse::Each { results, after: retry_after });
     }
     let reason = match first.status {
         Some(status) => format!("{to} answered {status} for a document: {}", first.reason),
@@ -207,29 +207,29 @@ pub(super) fn conclude(
     };
     // The cluster rejects all of them until its settings or state change.
     let is_locked =
-        |refusal: &&Rejection| matches!(refusal.status, Some(401 | 403 | 404)) || is_state(refusal);
-    match refusals.iter().all(is_locked) {
+        |rejection: &&Rejection| matches!(rejection.status, Some(401 | 403 | 404)) || is_state_error(rejection);
+    match rejections.iter().all(is_locked) {
         true => Err(RequestError::Denied { reason }),
-        false => Err(RequestError::Later { reason, after }),
+        false => Err(RequestError::Later { reason, after: retry_after }),
     }
 }
 
 /// Formats a failure and its causes on one line.
-fn told(failure: Option<&BulkFailure<'_>>) -> String {
+fn describe_failure(failure: Option<&BulkFailure<'_>>) -> String {
     let text = match failure {
-        Some(BulkFailure::Told(told)) => {
+        Some(BulkFailure::Told(root)) => {
             let mut text = String::new();
-            let mut next = Some(told);
-            while let Some(told) = next {
-                let reason = told.reason.as_deref().unwrap_or("no reason");
+            let mut next = Some(root);
+            while let Some(cause) = next {
+                let reason = cause.reason.as_deref().unwrap_or("no reason");
                 if !text.contains(reason) {
                     text += if text.is_empty() { "" } else { ": " };
-                    if !told.kind.is_empty() {
-                        text += &format!("{}: ", told.kind);
+                    if !cause.kind.is_empty() {
+                        text += &format!("{}: ", cause.kind);
                     }
                     text += reason;
                 }
-                next = told.caused_by.as_deref();
+                next = cause.caused_by.as_deref();
             }
             text
         }
@@ -245,10 +245,10 @@ mod tests {
     use super::*;
 
     fn read(body: &str, sent: usize) -> Result<ChunkResult, RequestError> {
-        judge(body.as_bytes(), sent, true, "http://a")
+        parse_response(body.as_bytes(), sent, true, "http://a")
     }
 
-    fn refusal(status: u16, reason: &str) -> Rejection {
+    fn rejection(status: u16, reason: &str) -> Rejection {
         Rejection { status: Some(status), reason: reason.to_owned() }
     }
 
@@ -277,16 +277,16 @@ mod tests {
             [
                 FrameResult::Stored,
                 FrameResult::Stored,
-                FrameResult::Retry(refusal(429, "rejected: full")),
-                FrameResult::Retry(refusal(503, "unavailable: shard")),
-                FrameResult::Retry(refusal(403, "cluster_block_exception: read-only")),
-                FrameResult::Rejected(refusal(400, parse)),
-                FrameResult::Rejected(refusal(400, "no reason")),
+                FrameResult::Retry(rejection(429, "rejected: full")),
+                FrameResult::Retry(rejection(503, "unavailable: shard")),
+                FrameResult::Retry(rejection(403, "cluster_block_exception: read-only")),
+                FrameResult::Rejected(rejection(400, parse)),
+                FrameResult::Rejected(rejection(400, "no reason")),
             ]
         );
         let conflict = r#"{"errors":true,"items":[{"create":{"status":409}}]}"#;
-        let Ok(ChunkResult::Each(verdicts)) = judge(conflict.as_bytes(), 1, false, "a") else { panic!() };
-        assert_eq!(verdicts, [FrameResult::Rejected(refusal(409, "no reason"))]);
+        let Ok(ChunkResult::Each(verdicts)) = parse_response(conflict.as_bytes(), 1, false, "a") else { panic!() };
+        assert_eq!(verdicts, [FrameResult::Rejected(rejection(409, "no reason"))]);
     }
 
     #[test]
@@ -304,11 +304,11 @@ mod tests {
     }
 
     /// Outcome of a single-document request that is rejected with this status, type and reason.
-    fn refused(status: u16, kind: &str, reason: &str) -> Result<SinkResponse, RequestError> {
+    fn rejected(status: u16, kind: &str, reason: &str) -> Result<SinkResponse, RequestError> {
         let item = serde_json::json!({ "status": status, "error": { "type": kind, "reason": reason } });
         let body = serde_json::json!({ "errors": true, "items": [{ "create": item }] }).to_string();
         match read(&body, 1) {
-            Ok(ChunkResult::Each(verdicts)) => conclude(verdicts, None, false, "http://a"),
+            Ok(ChunkResult::Each(verdicts)) => combine_results(verdicts, None, false, "http://a"),
             other => panic!("{other:?}"),
         }
     }
@@ -317,7 +317,7 @@ mod tests {
     fn permission_errors_are_denied_not_dropped() {
         let denied =
             RequestError::Denied { reason: "http://a answered 403 for a document: security: no".into() };
-        assert_eq!(refused(403, "security", "no"), Err(denied));
+        assert_eq!(rejected(403, "security", "no"), Err(denied));
     }
 
     #[test]
@@ -346,30 +346,30 @@ mod tests {
             ("illegal_argument_exception", "number of documents in the index cannot exceed 2147483519"),
         ] {
             let told = format!("http://a answered 400 for a document: {kind}: {reason}");
-            assert_eq!(refused(400, kind, reason), Err(RequestError::Denied { reason: told }));
+            assert_eq!(rejected(400, kind, reason), Err(RequestError::Denied { reason: told }));
         }
         // A document may quote the same words.
         let quoted = "failed to parse field [a]: no write index is defined for alias [a]";
-        assert!(matches!(refused(400, "mapper_parsing_exception", quoted), Ok(SinkResponse::Each { .. })));
+        assert!(matches!(rejected(400, "mapper_parsing_exception", quoted), Ok(SinkResponse::Each { .. })));
     }
 
     #[test]
     fn one_of_several_indices_fails_alone_and_an_overloaded_cluster_as_a_whole() {
-        let closed = FrameResult::Retry(refusal(400, "index_closed_exception: closed"));
+        let closed = FrameResult::Retry(rejection(400, "index_closed_exception: closed"));
         let away =
-            FrameResult::Retry(refusal(503, "unavailable_shards_exception: primary shard is not active"));
-        let full = FrameResult::Retry(refusal(429, "es_rejected_execution_exception: queue"));
-        let conclude = |verdicts: &[FrameResult]| conclude(verdicts.to_vec(), None, true, "http://a");
+            FrameResult::Retry(rejection(503, "unavailable_shards_exception: primary shard is not active"));
+        let full = FrameResult::Retry(rejection(429, "es_rejected_execution_exception: queue"));
+        let conclude = |verdicts: &[FrameResult]| combine_results(verdicts.to_vec(), None, true, "http://a");
         for own in [&closed, &away] {
             let verdicts = vec![own.clone(), full.clone()];
-            assert_eq!(conclude(&verdicts), Ok(SinkResponse::Each { verdicts, after: None }));
+            assert_eq!(conclude(&verdicts), Ok(SinkResponse::Each { results: verdicts, after: None }));
         }
         assert!(matches!(conclude(&[full.clone(), full.clone()]), Err(RequestError::Later { .. })));
         // If some documents are stored, only rejections with a specific cause keep their reason.
         let verdicts = vec![FrameResult::Stored, closed.clone(), FrameResult::Busy, FrameResult::Busy];
         assert_eq!(
             conclude(&[FrameResult::Stored, closed, away, full]),
-            Ok(SinkResponse::Each { verdicts, after: None })
+            Ok(SinkResponse::Each { results: verdicts, after: None })
         );
     }
 
@@ -379,6 +379,6 @@ mod tests {
         let reason = "index [a] blocked by: [TOO_MANY_REQUESTS/12/disk usage exceeded flood-stage watermark]";
         let told = format!("http://a answered 429 for a document: cluster_block_exception: {reason}");
         let busy = RequestError::Later { reason: told, after: None };
-        assert_eq!(refused(429, "cluster_block_exception", reason), Err(busy));
+        assert_eq!(rejected(429, "cluster_block_exception", reason), Err(busy));
     }
 }

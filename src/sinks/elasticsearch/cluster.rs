@@ -16,40 +16,40 @@ use crate::output::http_client::{EndpointAddress, HttpClient, HttpResponse};
 use crate::output::network_sink::RequestError;
 
 /// Initial backoff for a node; doubles up to [`MAX_BACKOFF`].
-const FIRST: Duration = Duration::from_secs(1);
-const LONGEST: Duration = Duration::from_secs(60);
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
 /// A node with a request pending this long gets no more requests while another node is available.
-const LONG: Duration = Duration::from_secs(1);
+const STALL_THRESHOLD: Duration = Duration::from_secs(1);
 
 /// Interval between node discoveries.
-const SNIFF_EVERY: Duration = Duration::from_secs(300);
+const SNIFF_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Size limit for node list and version responses.
-const ABOUT: usize = 4 << 20;
+const MAX_INFO_BYTES: usize = 4 << 20;
 
 #[derive(Clone, Debug)]
 struct ClusterNode {
     url: Url,
     /// Listed in the settings rather than sniffed.
-    named: bool,
+    configured: bool,
     failures: u32,
-    rests_until: Option<Instant>,
-    asked: u64,
+    backoff_until: Option<Instant>,
+    last_turn: u64,
     /// Start times of its in-flight requests.
-    owes: Vec<Instant>,
+    in_flight: Vec<Instant>,
 }
 
 impl ClusterNode {
-    fn new(url: Url, named: bool) -> ClusterNode {
-        ClusterNode { url, named, failures: 0, rests_until: None, asked: 0, owes: Vec::new() }
+    fn new(url: Url, configured: bool) -> ClusterNode {
+        ClusterNode { url, configured, failures: 0, backoff_until: None, last_turn: 0, in_flight: Vec::new() }
     }
 }
 
 /// An HTTP client that balances requests over a cluster's nodes.
 #[derive(Debug)]
 pub(super) struct Cluster {
-    wire: HttpClient,
+    client: HttpClient,
     nodes: Mutex<Nodes>,
     sniffs: bool,
 }
@@ -76,23 +76,23 @@ struct NodeRequest<'a> {
     cluster: &'a Cluster,
     url: Url,
     since: Instant,
-    answered: bool,
+    responded: bool,
 }
 
 impl Drop for NodeRequest<'_> {
     fn drop(&mut self) {
-        self.cluster.ended(&self.url, self.since);
-        if !self.answered {
-            self.cluster.failed(&self.url, self.since.elapsed());
+        self.cluster.end_request(&self.url, self.since);
+        if !self.responded {
+            self.cluster.record_failure(&self.url, self.since.elapsed());
         }
     }
 }
 
 impl Cluster {
-    pub(super) fn new(wire: HttpClient, endpoints: Vec<EndpointAddress>, sniffs: bool) -> Cluster {
+    pub(super) fn new(client: HttpClient, endpoints: Vec<EndpointAddress>, sniffs: bool) -> Cluster {
         let all = endpoints.into_iter().map(|endpoint| ClusterNode::new(endpoint.url, true)).collect();
         let sniff_at = sniffs.then(Instant::now);
-        Cluster { wire, nodes: Mutex::new(Nodes { all, turn: 0, sniff_at }), sniffs }
+        Cluster { client, nodes: Mutex::new(Nodes { all, turn: 0, sniff_at }), sniffs }
     }
 
     fn lock(&self) -> MutexGuard<'_, Nodes> {
@@ -100,45 +100,45 @@ impl Cluster {
     }
 
     /// Selects the node for the next request and records the request as in flight.
-    fn next(&self, now: Instant) -> Option<Url> {
+    fn select_node(&self, now: Instant) -> Option<Url> {
         let mut nodes = self.lock();
         nodes.turn += 1;
         let turn = nodes.turn;
         let node = nodes.all.iter_mut().min_by_key(|node| {
-            let rests = node.rests_until.is_some_and(|until| until > now);
-            let hangs = node.owes.iter().any(|since| now.duration_since(*since) >= LONG);
-            (rests, hangs, node.owes.len(), node.asked)
+            let in_backoff = node.backoff_until.is_some_and(|until| until > now);
+            let stalled = node.in_flight.iter().any(|since| now.duration_since(*since) >= STALL_THRESHOLD);
+            (in_backoff, stalled, node.in_flight.len(), node.last_turn)
         })?;
-        node.asked = turn;
-        node.owes.push(now);
+        node.last_turn = turn;
+        node.in_flight.push(now);
         Some(node.url.clone())
     }
 
     /// Records the end of a request, whatever its outcome.
-    fn ended(&self, url: &Url, since: Instant) {
+    fn end_request(&self, url: &Url, since: Instant) {
         let mut nodes = self.lock();
         if let Some(node) = nodes.all.iter_mut().find(|node| node.url == *url)
-            && let Some(at) = node.owes.iter().position(|owed| *owed == since)
+            && let Some(at) = node.in_flight.iter().position(|started| *started == since)
         {
-            node.owes.swap_remove(at);
+            node.in_flight.swap_remove(at);
         }
     }
 
     /// Puts a node in backoff after a failed request that took `elapsed`.
-    fn failed(&self, url: &Url, cost: Duration) {
+    fn record_failure(&self, url: &Url, elapsed: Duration) {
         let mut nodes = self.lock();
         if let Some(node) = nodes.all.iter_mut().find(|node| node.url == *url) {
             node.failures += 1;
-            let most = LONGEST.max(cost * 10);
-            let rest = FIRST.max(cost).saturating_mul(1 << (node.failures - 1).min(10)).min(most);
-            node.rests_until = Some(Instant::now() + rest);
+            let max_backoff = MAX_BACKOFF.max(elapsed * 10);
+            let backoff = INITIAL_BACKOFF.max(elapsed).saturating_mul(1 << (node.failures - 1).min(10)).min(max_backoff);
+            node.backoff_until = Some(Instant::now() + backoff);
         }
     }
 
-    fn works(&self, url: &Url) {
+    fn record_success(&self, url: &Url) {
         let mut nodes = self.lock();
         if let Some(node) = nodes.all.iter_mut().find(|node| node.url == *url) {
-            (node.failures, node.rests_until) = (0, None);
+            (node.failures, node.backoff_until) = (0, None);
         }
     }
 
@@ -148,48 +148,48 @@ impl Cluster {
 
     /// Sends a request, failing over to the next node if one is unreachable. `max_bytes` limits the response. Returns
     /// the response and the node's display address.
-    pub(super) async fn ask(
+    pub(super) async fn request(
         &self,
         method: Method,
         path: &str,
-        make: impl Fn(reqwest::RequestBuilder) -> reqwest::RequestBuilder,
-        most: usize,
+        build: impl Fn(reqwest::RequestBuilder) -> reqwest::RequestBuilder,
+        max_bytes: usize,
     ) -> Result<(HttpResponse, String), RequestError> {
-        let mut last = None;
+        let mut last_error = None;
         for _ in 0..self.size() {
             let since = Instant::now();
-            let Some(url) = self.next(since) else { break };
-            let to = http_defaults::shown(&url);
-            let request = make(self.wire.request(method.clone(), join(&url, path)));
-            let mut asked = NodeRequest { cluster: self, url: url.clone(), since, answered: false };
-            match self.wire.exchange(request, &to, most).await {
+            let Some(url) = self.select_node(since) else { break };
+            let to = http_defaults::display_url(&url);
+            let request = build(self.client.request(method.clone(), join(&url, path)));
+            let mut guard = NodeRequest { cluster: self, url: url.clone(), since, responded: false };
+            match self.client.send(request, &to, max_bytes).await {
                 Ok(reply) => {
-                    asked.answered = true;
+                    guard.responded = true;
                     // Skip an unhealthy node next time, but still return its response.
                     match reply.status.as_u16() {
-                        502..=504 => self.failed(&url, Duration::ZERO),
-                        _ => self.works(&url),
+                        502..=504 => self.record_failure(&url, Duration::ZERO),
+                        _ => self.record_success(&url),
                     }
                     return Ok((reply, to));
                 }
-                Err(trouble) => last = Some(trouble),
+                Err(error) => last_error = Some(error),
             }
         }
-        Err(last.unwrap_or(RequestError::Denied { reason: "no nodes are configured".to_owned() }))
+        Err(last_error.unwrap_or(RequestError::Denied { reason: "no nodes are configured".to_owned() }))
     }
 
     /// Fetches the server's product and version.
     pub(super) async fn product(&self) -> Result<(ServerProduct, String), RequestError> {
-        let (reply, to) = self.ask(Method::GET, "", |request| request, ABOUT).await?;
+        let (reply, to) = self.request(Method::GET, "", |request| request, MAX_INFO_BYTES).await?;
         reply.check(&to)?;
-        let about: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
-        let number = about["version"]["number"].as_str().unwrap_or_default();
+        let info: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
+        let number = info["version"]["number"].as_str().unwrap_or_default();
         let mut parts = number.split('.').map(|part| part.parse::<u32>().ok());
         let (Some(Some(major)), minor) = (parts.next(), parts.next().flatten().unwrap_or(0)) else {
             let reason = format!("{to} is neither Elasticsearch nor OpenSearch");
             return Err(RequestError::Denied { reason });
         };
-        let is_opensearch = about["version"]["distribution"] == "opensearch";
+        let is_opensearch = info["version"]["distribution"] == "opensearch";
         let name = format!("{} {number}", if is_opensearch { "OpenSearch" } else { "Elasticsearch" });
         if !is_opensearch && major < 7 {
             return Err(RequestError::Denied {
@@ -210,20 +210,20 @@ impl Cluster {
             if nodes.sniff_at.is_none_or(|at| now < at) {
                 return;
             }
-            nodes.sniff_at = Some(now + SNIFF_EVERY);
+            nodes.sniff_at = Some(now + SNIFF_INTERVAL);
         }
         match self.sniff().await {
-            Ok(found) => self.found(found),
-            Err(trouble) => tracing::warn!("cannot discover cluster nodes: {trouble}"),
+            Ok(found) => self.update_sniffed(found),
+            Err(error) => tracing::warn!("cannot discover cluster nodes: {error}"),
         }
     }
 
     async fn sniff(&self) -> Result<Vec<Url>, RequestError> {
-        let (reply, to) = self.ask(Method::GET, "_nodes/http", |request| request, ABOUT).await?;
+        let (reply, to) = self.request(Method::GET, "_nodes/http", |request| request, MAX_INFO_BYTES).await?;
         reply.check(&to)?;
-        let about: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
+        let info: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
         let scheme = self.lock().all.first().map_or("http".to_owned(), |node| node.url.scheme().to_owned());
-        let nodes = about["nodes"].as_object().into_iter().flatten();
+        let nodes = info["nodes"].as_object().into_iter().flatten();
         // Skip dedicated cluster managers: they hold no documents.
         let useful = nodes.filter(|(_, node)| {
             let roles: Vec<&str> =
@@ -231,12 +231,12 @@ impl Cluster {
             roles.is_empty() || roles.iter().any(|role| role.starts_with("data") || *role == "ingest")
         });
         let addresses = useful.filter_map(|(_, node)| node["http"]["publish_address"].as_str());
-        Ok(addresses.filter_map(|text| published(&scheme, text)).collect())
+        Ok(addresses.filter_map(|text| parse_publish_address(&scheme, text)).collect())
     }
 
-    fn found(&self, found: Vec<Url>) {
+    fn update_sniffed(&self, found: Vec<Url>) {
         let mut nodes = self.lock();
-        nodes.all.retain(|node| node.named || found.contains(&node.url));
+        nodes.all.retain(|node| node.configured || found.contains(&node.url));
         for url in found {
             let same = |node: &ClusterNode| {
                 (node.url.host_str(), node.url.port_or_known_default())
@@ -250,7 +250,7 @@ impl Cluster {
 }
 
 /// Parses a node's publish address: `10.0.0.1:9200`, `host/10.0.0.1:9200`, `[::1]:9200`.
-fn published(scheme: &str, text: &str) -> Option<Url> {
+fn parse_publish_address(scheme: &str, text: &str) -> Option<Url> {
     let host = match text.split_once('/') {
         // Prefer the host name, because certificates are issued for names.
         Some((name, address)) if !name.is_empty() => format!("{name}:{}", address.rsplit_once(':')?.1),
@@ -295,7 +295,7 @@ mod tests {
             ("[::1]:9200", Some("https://[::1]:9200/")),
             ("", None),
         ] {
-            assert_eq!(published("https", text).map(String::from).as_deref(), want, "{text}");
+            assert_eq!(parse_publish_address("https", text).map(String::from).as_deref(), want, "{text}");
         }
     }
 }

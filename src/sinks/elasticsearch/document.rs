@@ -40,14 +40,14 @@ pub(super) const RECORD_JSON: &str = "record_json";
 pub(super) const FIELDS_JSON: &str = "fields_json";
 
 /// Reserved names of the flat format that are not in the field table.
-const ALSO_FLAT: [&str; 5] = ["@timestamp", "cut", "raw_base64", RECORD, RECORD_JSON];
+const EXTRA_FLAT_KEYS: [&str; 5] = ["@timestamp", "cut", "raw_base64", RECORD, RECORD_JSON];
 
 /// A node of the Elastic Common Schema: a field, or an object with children.
 #[derive(Debug, Default)]
 pub(super) struct EcsField {
     pub(super) key: &'static str,
     pub(super) field: Option<Field>,
-    pub(super) parts: Vec<EcsField>,
+    pub(super) children: Vec<EcsField>,
 }
 
 /// The schema as a tree, built from the field table.
@@ -61,17 +61,17 @@ pub(super) fn schema() -> &'static [EcsField] {
             if known.ecs.is_empty() || field == Field::RAW {
                 continue;
             }
-            let mut at = &mut root;
+            let mut node = &mut root;
             for key in known.ecs.split('.') {
-                let place = at.parts.iter().position(|part| part.key == key).unwrap_or_else(|| {
-                    at.parts.push(EcsField { key, ..EcsField::default() });
-                    at.parts.len() - 1
+                let index = node.children.iter().position(|part| part.key == key).unwrap_or_else(|| {
+                    node.children.push(EcsField { key, ..EcsField::default() });
+                    node.children.len() - 1
                 });
-                at = &mut at.parts[place];
+                node = &mut node.children[index];
             }
-            at.field = Some(field);
+            node.field = Some(field);
         }
-        root.parts
+        root.children
     })
 }
 
@@ -79,7 +79,7 @@ pub(super) fn schema() -> &'static [EcsField] {
 pub fn encode(
     event: &Event<'_>,
     id: EventId,
-    shape: DocumentFormat,
+    format: DocumentFormat,
     now: impl Fn() -> Nanos,
     out: &mut Vec<u8>,
 ) {
@@ -96,9 +96,9 @@ pub fn encode(
         used: 0,
     };
     let start = out.len();
-    match shape {
-        DocumentFormat::Flat => writer.flat(out),
-        DocumentFormat::Ecs => writer.ecs(out),
+    match format {
+        DocumentFormat::Flat => writer.write_flat(out),
+        DocumentFormat::Ecs => writer.write_ecs(out),
     }
     // Every member starts with a comma; replace the first one with the opening brace.
     out[start] = b'{';
@@ -119,28 +119,28 @@ struct DocumentWriter<'a> {
 }
 
 impl<'a> DocumentWriter<'a> {
-    fn flat(&mut self, out: &mut Vec<u8>) {
+    fn write_flat(&mut self, out: &mut Vec<u8>) {
         for (at, known) in KNOWN.iter().enumerate() {
             let field = Field::named(known.name);
             if known.json.is_empty() || field == Field::ID {
                 continue;
             }
             let key = if field == Field::TIMESTAMP { "@timestamp" } else { known.json };
-            self.known(at, field, key, true, out);
+            self.write_builtin(at, field, key, true, out);
         }
-        if self.row.flags.has(RowFlags::CUT) {
+        if self.row.flags.has(RowFlags::TRUNCATED) {
             out.extend_from_slice(b",\"cut\":true");
         }
         let (mut taken, mut record) = (Vec::new(), Vec::new());
         for (field, _) in self.batch.columns() {
-            let value = self.batch.made_value(self.event.index, *field);
+            let value = self.batch.assigned_value(self.event.index, *field);
             if field.known().is_none() && value != Value::Missing {
-                let name = DocumentField::of(plain_key(field.name()), DocumentFormat::Flat);
-                self.member(&name.key, value, if name.is_inside { &mut record } else { &mut *out });
+                let name = DocumentField::new(sanitize_key(field.name()), DocumentFormat::Flat);
+                self.write_member(&name.key, value, if name.in_record { &mut record } else { &mut *out });
                 taken.push(name);
             }
         }
-        self.own(DocumentFormat::Flat, &taken, out, &mut record);
+        self.write_record_fields(DocumentFormat::Flat, &taken, out, &mut record);
         if !record.is_empty() {
             member_key(RECORD, out);
             record[0] = b'{';
@@ -148,65 +148,65 @@ impl<'a> DocumentWriter<'a> {
             out.push(b'}');
         }
         if self.lossy {
-            self.raw(out);
+            self.write_raw_base64(out);
         }
         out.extend_from_slice(b",\"id\":\"");
         ndjson::hex(self.id, out);
         out.push(b'"');
     }
 
-    fn ecs(&mut self, out: &mut Vec<u8>) {
+    fn write_ecs(&mut self, out: &mut Vec<u8>) {
         for part in schema() {
             if part.key == "mcp" {
                 continue;
             }
-            self.part(part, out);
+            self.write_ecs_node(part, out);
         }
         for (field, _) in self.batch.columns() {
             let name = field.name();
-            if field.known().is_none() && is_free(name) {
-                self.member(name, self.batch.made_value(self.event.index, *field), out);
+            if field.known().is_none() && is_allowed_at_top_level(name) {
+                self.write_member(name, self.batch.assigned_value(self.event.index, *field), out);
             }
         }
-        let begun = open("mcp", out);
-        for part in schema().iter().filter(|part| part.key == "mcp").flat_map(|part| &part.parts) {
-            self.part(part, out);
+        let object = begin_object("mcp", out);
+        for part in schema().iter().filter(|part| part.key == "mcp").flat_map(|part| &part.children) {
+            self.write_ecs_node(part, out);
         }
-        if self.row.flags.has(RowFlags::CUT) {
+        if self.row.flags.has(RowFlags::TRUNCATED) {
             out.extend_from_slice(b",\"cut\":true");
         }
-        let fields = open("fields", out);
+        let fields = begin_object("fields", out);
         let mut taken = Vec::new();
         for (field, _) in self.batch.columns() {
-            let (name, value) = (field.name(), self.batch.made_value(self.event.index, *field));
-            if field.known().is_none() && !is_free(name) && value != Value::Missing {
-                self.member(&plain_key(name), value, out);
-                taken.push(DocumentField::of(plain_key(name), DocumentFormat::Ecs));
+            let (name, value) = (field.name(), self.batch.assigned_value(self.event.index, *field));
+            if field.known().is_none() && !is_allowed_at_top_level(name) && value != Value::Missing {
+                self.write_member(&sanitize_key(name), value, out);
+                taken.push(DocumentField::new(sanitize_key(name), DocumentFormat::Ecs));
             }
         }
-        self.own(DocumentFormat::Ecs, &taken, out, &mut Vec::new());
-        close(fields, out);
+        self.write_record_fields(DocumentFormat::Ecs, &taken, out, &mut Vec::new());
+        end_object(fields, out);
         if self.lossy {
-            self.raw(out);
+            self.write_raw_base64(out);
         }
-        close(begun, out);
+        end_object(object, out);
     }
 
-    fn part(&mut self, part: &EcsField, out: &mut Vec<u8>) {
+    fn write_ecs_node(&mut self, part: &EcsField, out: &mut Vec<u8>) {
         if let Some(field) = part.field {
             let at = KNOWN.iter().position(|known| known.name == field.name()).unwrap_or(0);
-            self.known(at, field, part.key, false, out);
+            self.write_builtin(at, field, part.key, false, out);
             return;
         }
-        let begun = open(part.key, out);
-        for part in &part.parts {
-            self.part(part, out);
+        let object = begin_object(part.key, out);
+        for part in &part.children {
+            self.write_ecs_node(part, out);
         }
-        close(begun, out);
+        end_object(object, out);
     }
 
     /// Writes a built-in field.
-    fn known(&mut self, at: usize, field: Field, key: &str, flat: bool, out: &mut Vec<u8>) {
+    fn write_builtin(&mut self, at: usize, field: Field, key: &str, flat: bool, out: &mut Vec<u8>) {
         let batch = self.batch;
         let mut value = match field {
             Field::ID => {
@@ -217,18 +217,18 @@ impl<'a> DocumentWriter<'a> {
                 return;
             }
             Field::TIMESTAMP => Value::Time(self.time),
-            field => batch.made_value(self.event.index, field),
+            field => batch.assigned_value(self.event.index, field),
         };
         // When mcpp's own export is read back, built-in fields appear as record fields under their export names.
         if value == Value::Missing && self.row.flags.has(RowFlags::EXTRACTED) && !KNOWN[at].json.is_empty() {
             let own = batch.own_value(self.row, KNOWN[at].json.as_bytes());
-            if is_of(KNOWN[at].ty, own) {
+            if has_type(KNOWN[at].ty, own) {
                 value = own;
                 self.used |= 1 << at;
             }
         }
         match (field, value) {
-            (Field::TOOL_DURATION, value) => duration(value, key, flat, self.used & (1 << at) != 0, out),
+            (Field::TOOL_DURATION, value) => write_duration(value, key, flat, self.used & (1 << at) != 0, out),
             (Field::LABELS, Value::Json(labels)) => {
                 if let Ok(labels) =
                     serde_json::from_slice::<serde_json::Map<String, serde_json::Value>>(labels)
@@ -239,21 +239,21 @@ impl<'a> DocumentWriter<'a> {
                     out.extend_from_slice(serde_json::Value::from(labels).to_string().as_bytes());
                 }
             }
-            (Field::MESSAGE, Value::Missing) => self.member(key, Value::Text(b""), out),
-            (_, value) => self.member(key, value, out),
+            (Field::MESSAGE, Value::Missing) => self.write_member(key, Value::Text(b""), out),
+            (_, value) => self.write_member(key, value, out),
         }
     }
 
     /// Writes the record's own fields; for duplicate keys the last wins. `taken` lists the names already in the
     /// document. Members of [`RECORD`] are appended to `record`.
-    fn own(
+    fn write_record_fields(
         &mut self,
-        shape: DocumentFormat,
+        format: DocumentFormat,
         taken: &[DocumentField<'_>],
         out: &mut Vec<u8>,
         record: &mut Vec<u8>,
     ) {
-        let pairs = self.batch.rest(self.row);
+        let pairs = self.batch.record_fields(self.row);
         if pairs.is_empty() {
             return;
         }
@@ -273,10 +273,10 @@ impl<'a> DocumentWriter<'a> {
             if !seen.insert(key) || at.is_some_and(|at| self.used & (1 << at) != 0) {
                 continue;
             }
-            let plain = plain_key(key);
+            let plain = sanitize_key(key);
             let is_rewritten = matches!(plain, Cow::Owned(_));
-            let mut name = DocumentField::of(plain, shape);
-            name.is_inside |= shape == DocumentFormat::Flat && taken.iter().any(|other| name.clashes(other));
+            let mut name = DocumentField::new(plain, format);
+            name.in_record |= format == DocumentFormat::Flat && taken.iter().any(|other| name.clashes(other));
             if !is_rewritten {
                 names.insert(name.clone());
             }
@@ -286,8 +286,8 @@ impl<'a> DocumentWriter<'a> {
             let is_taken = taken.iter().any(|other| name.clashes(other));
             let name = if is_taken || name.is_below(&names) || is_rewritten && names.contains(&name) {
                 // An index rejects a name that is both a value and an object, so rename it in this document.
-                let mut other = DocumentField::of(name.key.replace('.', "_").into(), shape);
-                other.is_inside |= name.is_inside;
+                let mut other = DocumentField::new(name.key.replace('.', "_").into(), format);
+                other.in_record |= name.in_record;
                 if names.contains(&other) || taken.contains(&other) {
                     other.key.to_mut().push('_');
                 }
@@ -301,13 +301,13 @@ impl<'a> DocumentWriter<'a> {
                 names.insert(name.clone());
                 name
             };
-            let out = if name.is_inside { &mut *record } else { &mut *out };
-            self.member(&name.key, self.batch.cell_value(pair.value), out);
+            let out = if name.in_record { &mut *record } else { &mut *out };
+            self.write_member(&name.key, self.batch.cell_value(pair.value), out);
         }
     }
 
     /// Writes a member unless it has no value.
-    fn member(&mut self, key: &str, value: Value<'_>, out: &mut Vec<u8>) {
+    fn write_member(&mut self, key: &str, value: Value<'_>, out: &mut Vec<u8>) {
         match value {
             Value::Missing | Value::Time(NO_TIME) | Value::Json(b"null" | b"") => return,
             Value::Float(number) if !number.is_finite() => return,
@@ -345,13 +345,13 @@ impl<'a> DocumentWriter<'a> {
             Value::Bytes(number) => out.extend_from_slice(number.to_string().as_bytes()),
             Value::Float(number) => out.extend_from_slice(format!("{number:?}").as_bytes()),
             Value::Bool(yes) => out.extend_from_slice(if yes { b"true" } else { b"false" }),
-            Value::Duration(nanos) => milliseconds(nanos, out),
+            Value::Duration(nanos) => write_milliseconds(nanos, out),
             Value::Missing => {}
         }
     }
 
     /// Writes the whole record as Base64, for records in which invalid UTF-8 was replaced.
-    fn raw(&self, out: &mut Vec<u8>) {
+    fn write_raw_base64(&self, out: &mut Vec<u8>) {
         let mut scratch = Vec::new();
         let raw = self.batch.text.plain(self.row.raw, &mut scratch);
         member_key("raw_base64", out);
@@ -363,7 +363,7 @@ impl<'a> DocumentWriter<'a> {
 
 /// Writes `tool.duration`: fractional milliseconds in the flat format, else integer nanoseconds. With `exported`, a
 /// numeric input is in milliseconds.
-fn duration(value: Value<'_>, key: &str, flat: bool, exported: bool, out: &mut Vec<u8>) {
+fn write_duration(value: Value<'_>, key: &str, flat: bool, exported: bool, out: &mut Vec<u8>) {
     let nanos = match value {
         Value::Duration(nanos) => nanos,
         Value::Int(ms) if exported => ms.saturating_mul(1_000_000),
@@ -378,7 +378,7 @@ fn duration(value: Value<'_>, key: &str, flat: bool, exported: bool, out: &mut V
     };
     member_key(key, out);
     if flat {
-        milliseconds(nanos, out);
+        write_milliseconds(nanos, out);
     } else {
         out.extend_from_slice(nanos.to_string().as_bytes());
     }
@@ -386,7 +386,7 @@ fn duration(value: Value<'_>, key: &str, flat: bool, exported: bool, out: &mut V
 
 /// Writes milliseconds, always with a fraction: if the first value were an integer, the index would map the field as
 /// one.
-fn milliseconds(nanos: i64, out: &mut Vec<u8>) {
+fn write_milliseconds(nanos: i64, out: &mut Vec<u8>) {
     let start = out.len();
     ndjson::milliseconds(nanos, out);
     if !out[start..].contains(&b'.') {
@@ -401,14 +401,14 @@ pub(super) fn member_key(key: &str, out: &mut Vec<u8>) {
 }
 
 /// Begins an object; returns the offsets of its key and its contents.
-pub(super) fn open(key: &str, out: &mut Vec<u8>) -> (usize, usize) {
+pub(super) fn begin_object(key: &str, out: &mut Vec<u8>) -> (usize, usize) {
     let start = out.len();
     member_key(key, out);
     (start, out.len())
 }
 
 /// Ends an object, or removes it if it is empty.
-pub(super) fn close((start, inside): (usize, usize), out: &mut Vec<u8>) {
+pub(super) fn end_object((start, inside): (usize, usize), out: &mut Vec<u8>) {
     if out.len() == inside {
         out.truncate(start);
         return;
@@ -418,7 +418,7 @@ pub(super) fn close((start, inside): (usize, usize), out: &mut Vec<u8>) {
 }
 
 /// Whether a value from mcpp's own export matches a field's type.
-fn is_of(ty: FieldType, value: Value<'_>) -> bool {
+fn has_type(ty: FieldType, value: Value<'_>) -> bool {
     match ty {
         FieldType::Text | FieldType::Level | FieldType::Time => {
             matches!(value, Value::Text(_) | Value::Escaped(_))
@@ -430,7 +430,7 @@ fn is_of(ty: FieldType, value: Value<'_>) -> bool {
 }
 
 /// Whether a user-named stage field can be at the top level of an ECS document.
-fn is_free(name: &str) -> bool {
+fn is_allowed_at_top_level(name: &str) -> bool {
     let clashes = schema().iter().any(|part| part.key == name);
     let taken =
         KNOWN.iter().any(|known| known.ecs == name || is_below(name, known.ecs) || is_below(known.ecs, name));
@@ -443,20 +443,20 @@ fn is_free(name: &str) -> bool {
 }
 
 /// Whether `path` is nested under `parent`, as `a.b` is under `a`.
-fn is_below(path: &str, above: &str) -> bool {
-    path.strip_prefix(above).is_some_and(|rest| rest.starts_with('.'))
+fn is_below(path: &str, parent: &str) -> bool {
+    path.strip_prefix(parent).is_some_and(|rest| rest.starts_with('.'))
 }
 
 /// Maximum segments in a dotted key. By default an index allows 20 levels of objects.
-const MOST_PARTS: usize = 16;
+const MAX_PATH_SEGMENTS: usize = 16;
 
 /// Whether an index accepts the key as a path.
 fn is_path(key: &str) -> bool {
-    key.split('.').all(|part| !part.trim().is_empty()) && key.split('.').nth(MOST_PARTS).is_none()
+    key.split('.').all(|part| !part.trim().is_empty()) && key.split('.').nth(MAX_PATH_SEGMENTS).is_none()
 }
 
 /// Rewrites a record key, if necessary, so that an index accepts it.
-fn plain_key(key: &str) -> Cow<'_, str> {
+fn sanitize_key(key: &str) -> Cow<'_, str> {
     if is_path(key) {
         return Cow::Borrowed(key);
     }
@@ -469,30 +469,30 @@ fn plain_key(key: &str) -> Cow<'_, str> {
 struct DocumentField<'a> {
     key: Cow<'a, str>,
     /// Inside [`RECORD`].
-    is_inside: bool,
+    in_record: bool,
 }
 
 impl<'a> DocumentField<'a> {
     /// Determines the location for a sanitized key.
-    fn of(key: Cow<'a, str>, shape: DocumentFormat) -> DocumentField<'a> {
+    fn new(key: Cow<'a, str>, format: DocumentFormat) -> DocumentField<'a> {
         let head = key.split('.').next().unwrap_or_default();
-        let ours =
+        let is_builtin =
             || KNOWN.iter().any(|known| known.json.split('.').next() == Some(head) && !head.is_empty());
-        let is_inside =
-            shape == DocumentFormat::Flat && (head.starts_with('_') || ALSO_FLAT.contains(&head) || ours());
-        DocumentField { key, is_inside }
+        let in_record =
+            format == DocumentFormat::Flat && (head.starts_with('_') || EXTRA_FLAT_KEYS.contains(&head) || is_builtin());
+        DocumentField { key, in_record }
     }
 
     /// Whether the two cannot share a document: they are equal, or one is nested under the other.
     fn clashes(&self, other: &DocumentField<'_>) -> bool {
-        self.is_inside == other.is_inside
+        self.in_record == other.in_record
             && (self.key == other.key || is_below(&self.key, &other.key) || is_below(&other.key, &self.key))
     }
 
     /// Whether it is nested under one of `names`, as `a.b` is under `a`.
     fn is_below(&self, names: &HashSet<DocumentField<'_>>) -> bool {
         let above =
-            |at: usize| DocumentField { key: Cow::Borrowed(&self.key[..at]), is_inside: self.is_inside };
+            |at: usize| DocumentField { key: Cow::Borrowed(&self.key[..at]), in_record: self.in_record };
         self.key.match_indices('.').any(|(at, _)| names.contains(&above(at)))
     }
 }

@@ -17,7 +17,7 @@ use crate::output::Event;
 use crate::output::template::write_field;
 
 /// The servers' length limit for an index name.
-const LONGEST: usize = 255;
+const MAX_NAME_BYTES: usize = 255;
 
 /// Formatted dates are cached per hour, the finest unit in an index name.
 const HOUR: Nanos = 3_600_000_000_000;
@@ -27,7 +27,7 @@ const HOUR: Nanos = 3_600_000_000_000;
 pub struct IndexName {
     parts: Vec<IndexNamePart>,
     /// Identifies this template in the thread-local date cache.
-    mark: u64,
+    cache_key: u64,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -41,9 +41,9 @@ enum IndexNamePart {
 /// The formatted dates for the hour that this thread used last.
 #[derive(Default)]
 struct CachedDates {
-    mark: u64,
+    cache_key: u64,
     hour: Nanos,
-    written: Vec<String>,
+    formatted: Vec<String>,
 }
 
 thread_local! {
@@ -55,16 +55,16 @@ type IndexNameError = (Range<usize>, String);
 impl IndexName {
     /// Parses a template. The error holds the offending byte range and a message.
     pub fn parse(text: &str) -> Result<IndexName, IndexNameError> {
-        let given = SettingValues::of_dated(text);
+        let given = SettingValues::lookup_dated(text);
         let mut parts = Vec::new();
         let mut plain = String::new();
         let mut at = 0;
-        while let Some(mark) = given.find(text, at, &['%', '{', '}']) {
-            plain.push_str(&text[at..mark]);
-            let (part, end) = match text.as_bytes()[mark] {
-                b'}' => return Err((mark..mark + 1, "unmatched closing brace".to_owned())),
-                b'{' => field(text, mark)?,
-                _ => date(text, mark)?,
+        while let Some(start) = given.find(text, at, &['%', '{', '}']) {
+            plain.push_str(&text[at..start]);
+            let (part, end) = match text.as_bytes()[start] {
+                b'}' => return Err((start..start + 1, "unmatched closing brace".to_owned())),
+                b'{' => parse_field(text, start)?,
+                _ => parse_date(text, start)?,
             };
             if !plain.is_empty() {
                 parts.push(IndexNamePart::Text(std::mem::take(&mut plain)));
@@ -79,11 +79,11 @@ impl IndexName {
         let mut offset = 0;
         for part in &parts {
             let IndexNamePart::Text(text_part) = part else { continue };
-            let place = text[offset..].find(text_part.as_str()).map_or(0, |n| offset + n);
-            offset = place + text_part.len();
-            if let Some((n, letter)) = text_part.char_indices().find(|(_, c)| !fits(*c)) {
-                let place = place + n..place + n + letter.len_utf8();
-                return Err((place, format!("an index name cannot contain `{letter}`")));
+            let start = text[offset..].find(text_part.as_str()).map_or(0, |n| offset + n);
+            offset = start + text_part.len();
+            if let Some((n, letter)) = text_part.char_indices().find(|(_, c)| !is_valid_char(*c)) {
+                let range = start + n..start + n + letter.len_utf8();
+                return Err((range, format!("an index name cannot contain `{letter}`")));
             }
         }
         if text.starts_with(['-', '_', '+', '.']) {
@@ -92,7 +92,7 @@ impl IndexName {
         if parts.is_empty() {
             return Err((0..0, "the index name is empty".to_owned()));
         }
-        Ok(IndexName { parts, mark: xxhash_rust::xxh3::xxh3_64(text.as_bytes()) })
+        Ok(IndexName { parts, cache_key: xxhash_rust::xxh3::xxh3_64(text.as_bytes()) })
     }
 
     /// The referenced fields and their byte ranges in the template.
@@ -131,8 +131,8 @@ impl IndexName {
         let row = event.row();
         let time = [row.timestamp, row.engine_time].into_iter().find(|time| *time != NO_TIME);
         DATES.with_borrow_mut(|dates| {
-            self.dates(time.unwrap_or_else(now), dates);
-            let mut dates = dates.written.iter();
+            self.refresh_dates(time.unwrap_or_else(now), dates);
+            let mut dates = dates.formatted.iter();
             for part in &self.parts {
                 match part {
                     IndexNamePart::Text(text) => out.extend_from_slice(text.as_bytes()),
@@ -142,69 +142,69 @@ impl IndexName {
                     IndexNamePart::Field(field, _) => {
                         let mut value = Vec::new();
                         write_field(event, *field, &mut value);
-                        named(&value, out.len() == start, out);
+                        write_sanitized(&value, out.len() == start, out);
                     }
                 }
             }
         });
-        while out.len() - start > LONGEST || std::str::from_utf8(&out[start..]).is_err() {
+        while out.len() - start > MAX_NAME_BYTES || std::str::from_utf8(&out[start..]).is_err() {
             out.pop();
         }
     }
 
-    fn dates(&self, time: Nanos, dates: &mut CachedDates) {
+    fn refresh_dates(&self, time: Nanos, dates: &mut CachedDates) {
         let hour = time.div_euclid(HOUR);
-        if (dates.mark, dates.hour) == (self.mark, hour) {
+        if (dates.cache_key, dates.hour) == (self.cache_key, hour) {
             return;
         }
-        (dates.mark, dates.hour) = (self.mark, hour);
-        dates.written.clear();
+        (dates.cache_key, dates.hour) = (self.cache_key, hour);
+        dates.formatted.clear();
         let time = DateTime::from_timestamp_nanos(time);
         for part in &self.parts {
             if let IndexNamePart::Date(format) = part {
                 let mut text = String::new();
                 // The format was validated when parsed; a year that cannot be formatted is omitted.
                 let _ = write!(text, "{}", time.format(format));
-                dates.written.push(text);
+                dates.formatted.push(text);
             }
         }
     }
 }
 
 /// Parses `{name}`.
-fn field(text: &str, mark: usize) -> Result<(IndexNamePart, usize), IndexNameError> {
-    let Some(end) = text[mark..].find('}').map(|n| mark + n) else {
-        return Err((mark..text.len(), "unclosed brace".to_owned()));
+fn parse_field(text: &str, start: usize) -> Result<(IndexNamePart, usize), IndexNameError> {
+    let Some(end) = text[start..].find('}').map(|n| start + n) else {
+        return Err((start..text.len(), "unclosed brace".to_owned()));
     };
-    let name = text[mark + 1..end].trim();
+    let name = text[start + 1..end].trim();
     if name.is_empty() {
-        return Err((mark..end + 1, "missing field name".to_owned()));
+        return Err((start..end + 1, "missing field name".to_owned()));
     }
-    Ok((IndexNamePart::Field(Field::named(name), mark + 1..end), end + 1))
+    Ok((IndexNamePart::Field(Field::named(name), start + 1..end), end + 1))
 }
 
 /// Parses `%Y` or `%{+yyyy}`.
-fn date(text: &str, mark: usize) -> Result<(IndexNamePart, usize), IndexNameError> {
-    if text[mark..].starts_with("%{") {
-        let Some(end) = text[mark..].find('}').map(|n| mark + n) else {
-            return Err((mark..text.len(), "unclosed brace".to_owned()));
+fn parse_date(text: &str, start: usize) -> Result<(IndexNamePart, usize), IndexNameError> {
+    if text[start..].starts_with("%{") {
+        let Some(end) = text[start..].find('}').map(|n| start + n) else {
+            return Err((start..text.len(), "unclosed brace".to_owned()));
         };
-        let Some(pattern) = text[mark + 2..end].strip_prefix('+') else {
-            let name = text[mark + 2..end].trim_matches(['[', ']']);
-            return Err((mark..end + 1, format!("write a field as {{{name}}} and a date as %{{+yyyy.MM.dd}}")));
+        let Some(pattern) = text[start + 2..end].strip_prefix('+') else {
+            let name = text[start + 2..end].trim_matches(['[', ']']);
+            return Err((start..end + 1, format!("write a field as {{{name}}} and a date as %{{+yyyy.MM.dd}}")));
         };
         let format = from_joda(pattern).ok_or_else(|| {
-            (mark + 3..end, "only yyyy, yy, MM, dd, HH, DDD, xxxx and ww are supported in this date format".to_owned())
+            (start + 3..end, "only yyyy, yy, MM, dd, HH, DDD, xxxx and ww are supported in this date format".to_owned())
         })?;
         return Ok((IndexNamePart::Date(format), end + 1));
     }
-    let letter = text[mark + 1..].chars().next();
-    let end = mark + 1 + letter.map_or(0, char::len_utf8);
+    let letter = text[start + 1..].chars().next();
+    let end = start + 1 + letter.map_or(0, char::len_utf8);
     let known = letter.is_some_and(|c| "YmdHjyVGgF".contains(c));
-    let format = &text[mark..end];
-    let fits = known && !StrftimeItems::new(format).any(|item| matches!(item, Item::Error));
-    if !fits {
-        return Err((mark..end, "unknown date specifier; use one of %Y %m %d %H %j %y %G %V %F".to_owned()));
+    let format = &text[start..end];
+    let is_valid = known && !StrftimeItems::new(format).any(|item| matches!(item, Item::Error));
+    if !is_valid {
+        return Err((start..end, "unknown date specifier; use one of %Y %m %d %H %j %y %G %V %F".to_owned()));
     }
     Ok((IndexNamePart::Date(format.to_owned()), end))
 }
@@ -227,7 +227,7 @@ fn from_joda(pattern: &str) -> Option<String> {
                 ('w', 2) => "%V",
                 _ => return None,
             });
-        } else if fits(letter) && letter != '%' {
+        } else if is_valid_char(letter) && letter != '%' {
             out.extend(std::iter::repeat_n(letter, run));
         } else {
             return None;
@@ -238,7 +238,7 @@ fn from_joda(pattern: &str) -> Option<String> {
 }
 
 /// Whether the character is allowed in an index name.
-fn fits(letter: char) -> bool {
+fn is_valid_char(letter: char) -> bool {
     !letter.is_uppercase()
         && !letter.is_whitespace()
         && !letter.is_control()
@@ -246,12 +246,12 @@ fn fits(letter: char) -> bool {
 }
 
 /// Appends a field value, sanitized for an index name.
-fn named(value: &[u8], first: bool, out: &mut Vec<u8>) {
+fn write_sanitized(value: &[u8], first: bool, out: &mut Vec<u8>) {
     let text = String::from_utf8_lossy(value);
     let mut any = false;
     for letter in text.chars().flat_map(char::to_lowercase) {
         let begins_badly = first && !any && matches!(letter, '-' | '_' | '+' | '.');
-        let letter = if !fits(letter) { '-' } else { letter };
+        let letter = if !is_valid_char(letter) { '-' } else { letter };
         let letter = if begins_badly || (first && !any && letter == '-') { 'x' } else { letter };
         any = true;
         let mut buffer = [0; 4];
@@ -269,8 +269,8 @@ mod tests {
     use crate::output::test_batch::{TIME, TestBatch};
 
     fn name(index: &str, deployment: &str, time: Nanos) -> String {
-        let mut sample = TestBatch::of(deployment, "");
-        sample.say(Level::Info, "x").timestamp = time;
+        let mut sample = TestBatch::for_deployment(deployment, "");
+        sample.log(Level::Info, "x").timestamp = time;
         let mut out = Vec::new();
         let event = Event { batch: &sample.batch, index: 0 };
         IndexName::parse(index).unwrap().write(&event, || 0, &mut out);

@@ -52,13 +52,13 @@ pub const KIND: SinkKind = SinkKind {
 };
 
 /// Response size allowed per document.
-const ANSWER_OF_ONE: usize = 8 << 10;
+const MAX_RESPONSE_BYTES_PER_ITEM: usize = 8 << 10;
 
 /// Upper bound on how many times an error repeats a document's key or value, counting causes and escaping.
-const QUOTES: usize = 8;
+const MAX_QUOTE_FACTOR: usize = 8;
 
 /// Minimum interval between warnings about reduced documents.
-const REPORT_EVERY: Duration = Duration::from_secs(60);
+const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Indexes events in Elasticsearch (7 to 9) or OpenSearch (1 to 3). Documents use the event id as `_id` and the
 /// `create` operation, so resending after a failure or a kill creates no duplicates, except across two indices (a data
@@ -146,7 +146,7 @@ pub struct Elasticsearch {
     index: IndexName,
     operation: Operation,
     with_id: bool,
-    shape: DocumentFormat,
+    format: DocumentFormat,
     data_stream: bool,
     compression: Compression,
     /// `_bulk` with its query.
@@ -170,7 +170,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let before = diags.findings.len();
     let mut endpoints = Vec::new();
     for (at, text) in settings.endpoints.iter().enumerate() {
-        endpoints.extend(EndpointAddress::read(text, given.range_at(&["endpoints", &at.to_string()]), diags));
+        endpoints.extend(EndpointAddress::parse(text, given.range_at(&["endpoints", &at.to_string()]), diags));
     }
     let index = match IndexName::parse(&settings.index) {
         Ok(index) => Some(index),
@@ -179,21 +179,21 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
             None
         }
     };
-    let mut wrong = |key: &str, message: &str, help: &str| {
+    let mut report = |key: &str, message: &str, help: &str| {
         diags.error(given.range_at(&[key]), message, "here", Some(help.to_owned()));
     };
     if settings.compression == Compression::Zstd {
-        wrong("compression", "Elasticsearch and OpenSearch do not support Zstandard", "use gzip");
+        report("compression", "Elasticsearch and OpenSearch do not support Zstandard", "use gzip");
     }
     if settings.operation == Operation::Index && settings.data_stream {
-        wrong("operation", "data streams support only the create operation", "use create");
+        report("operation", "data streams support only the create operation", "use create");
     }
     if settings.operation == Operation::Index && !settings.id {
-        wrong("operation", "the index operation requires document ids", "remove id: false");
+        report("operation", "the index operation requires document ids", "remove id: false");
     }
     if let Some(index) = &index {
         if settings.data_stream && index.has_dates() {
-            wrong(
+            report(
                 "index",
                 "a data stream name cannot contain a date: it rolls over automatically",
                 "remove the date",
@@ -201,7 +201,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         }
         if settings.template && index.pattern().starts_with('*') {
             let help = "start the name with a fixed prefix: mcp-{deployment}";
-            wrong("index", "a template for this name would match every index", help);
+            report("index", "a template for this name would match every index", help);
         }
     }
     let connection = ConnectionSettings {
@@ -210,27 +210,27 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         auth: settings.auth.as_ref(),
         connect_timeout: settings.connect_timeout.0,
     };
-    let wire = HttpClient::read(&connection, given, diags);
+    let client = HttpClient::from_settings(&connection, given, diags);
     if diags.findings[before..].iter().any(|finding| finding.severity == Severity::Error) {
         return None;
     }
-    let (index, mut wire) = (index?, wire?);
-    endpoints.iter().for_each(|endpoint| wire.adopt(endpoint));
-    let mut path = format!("_bulk?filter_path={}", bulk::FILTER);
+    let (index, mut client) = (index?, client?);
+    endpoints.iter().for_each(|endpoint| client.use_endpoint(endpoint));
+    let mut path = format!("_bulk?filter_path={}", bulk::FILTER_PATH);
     if let Some(pipeline) = &settings.pipeline {
         let mut name = Vec::new();
         endpoint::escape_into(pipeline.as_bytes(), &mut name);
         path += &format!("&pipeline={}", String::from_utf8_lossy(&name));
     }
-    Some(AnySink::Remote(Box::new(Elasticsearch {
+    Some(AnySink::Network(Box::new(Elasticsearch {
         index,
         operation: settings.operation,
         with_id: settings.id,
-        shape: settings.format,
+        format: settings.format,
         data_stream: settings.data_stream,
         compression: settings.compression,
         path,
-        cluster: Cluster::new(wire, endpoints, settings.sniff),
+        cluster: Cluster::new(client, endpoints, settings.sniff),
         is_ready: AtomicBool::new(!settings.template),
         reduced: Mutex::default(),
     })))
@@ -241,17 +241,17 @@ impl Elasticsearch {
         if !self.is_ready.load(Ordering::Relaxed) {
             let (product, _) = self.cluster.product().await?;
             let (pattern, data_stream) = (self.index.pattern(), self.data_stream);
-            template::install(&self.cluster, &product, &pattern, self.shape, data_stream).await?;
+            template::install(&self.cluster, &product, &pattern, self.format, data_stream).await?;
             self.is_ready.store(true, Ordering::Relaxed);
         }
         self.cluster.sniff_if_due().await;
         let bulk = self.bulk(request.body(), request.len(), request.size()).await?;
-        let ChunkResult::Each(mut verdicts) = bulk.verdicts else { return Ok(SinkResponse::AllStored) };
-        let mut after = bulk.after;
-        for form in ReductionLevel::ALL {
-            after = after.max(self.send_refused(request, form, &mut verdicts).await?);
+        let ChunkResult::Each(mut results) = bulk.results else { return Ok(SinkResponse::AllStored) };
+        let mut retry_after = bulk.retry_after;
+        for level in ReductionLevel::ALL {
+            retry_after = retry_after.max(self.resend_rejected(request, level, &mut results).await?);
         }
-        bulk::conclude(verdicts, after, self.has_groups(), &bulk.to)
+        bulk::combine_results(results, retry_after, self.has_groups(), &bulk.node)
     }
 
     /// Sends a bulk body of `documents` documents and `size` uncompressed bytes.
@@ -261,61 +261,61 @@ impl Elasticsearch {
         documents: usize,
         size: usize,
     ) -> Result<BulkResult, RequestError> {
-        let make = |made: reqwest::RequestBuilder| {
-            let made = made.header(CONTENT_TYPE, "application/x-ndjson").body(body.clone());
+        let build = |builder: reqwest::RequestBuilder| {
+            let builder = builder.header(CONTENT_TYPE, "application/x-ndjson").body(body.clone());
             match self.compression.name() {
-                Some(name) => made.header(CONTENT_ENCODING, name),
-                None => made,
+                Some(name) => builder.header(CONTENT_ENCODING, name),
+                None => builder,
             }
         };
-        let most = ANSWER_OF_ONE * (documents + 8) + QUOTES * size;
-        let (reply, to) = self.cluster.ask(Method::POST, &self.path, make, most).await?;
+        let max_bytes = MAX_RESPONSE_BYTES_PER_ITEM * (documents + 8) + MAX_QUOTE_FACTOR * size;
+        let (reply, to) = self.cluster.request(Method::POST, &self.path, build, max_bytes).await?;
         reply.check(&to)?;
-        let after = reply.retry_after();
-        match bulk::judge(&reply.body, documents, self.with_id, &to) {
-            Ok(verdicts) => Ok(BulkResult { verdicts, after, to }),
-            Err(RequestError::Later { reason, .. }) => Err(RequestError::Later { reason, after }),
+        let retry_after = reply.retry_after();
+        match bulk::parse_response(&reply.body, documents, self.with_id, &to) {
+            Ok(results) => Ok(BulkResult { results, retry_after, node: to }),
+            Err(RequestError::Later { reason, .. }) => Err(RequestError::Later { reason, after: retry_after }),
             Err(other) => Err(other),
         }
     }
 
     /// Resends rejected documents at this reduction level and updates their results. Returns the server's
     /// `Retry-After`.
-    async fn send_refused(
+    async fn resend_rejected(
         &self,
         request: &Request,
-        form: ReductionLevel,
-        verdicts: &mut [FrameResult],
+        level: ReductionLevel,
+        results: &mut [FrameResult],
     ) -> Result<Option<Duration>, RequestError> {
-        let mut refused = Vec::new();
+        let mut rejected = Vec::new();
         let mut documents: Vec<(RequestFrame<'_>, Cow<'_, [u8]>)> = Vec::new();
-        for (at, (piece, verdict)) in request.pieces().zip(&*verdicts).enumerate() {
-            if let FrameResult::Rejected(refusal) = verdict
-                && form.may_help(&refusal.reason)
+        for (at, (piece, result)) in request.iter_frames().zip(&*results).enumerate() {
+            if let FrameResult::Rejected(rejection) = result
+                && level.may_help(&rejection.reason)
                 && let Some(document) =
-                    reduced_document::reduce(piece.body, self.shape, form, &refusal.reason)
+                    reduced_document::reduce(piece.body, self.format, level, &rejection.reason)
             {
-                refused.push(at);
+                rejected.push(at);
                 documents.push((piece, document));
             }
         }
-        if refused.is_empty() {
+        if rejected.is_empty() {
             return Ok(None);
         }
         let amount = (documents.len(), documents.iter().map(|(_, document)| document.len()).sum());
         let body = bulk::body(documents.into_iter(), amount, self.operation, self.with_id);
         let size = body.len();
-        let Ok(body) = self.compression.pack(body) else { return Ok(None) };
-        let all = |verdict: FrameResult| vec![verdict; refused.len()];
-        let retry = |reason| all(FrameResult::Retry(Rejection::because(reason)));
-        let (again, after) = match self.bulk(&body, refused.len(), size).await {
-            Ok(BulkResult { verdicts: ChunkResult::AllStored, after, .. }) => {
+        let Ok(body) = self.compression.compress(body) else { return Ok(None) };
+        let all = |result: FrameResult| vec![result; rejected.len()];
+        let retry = |reason| all(FrameResult::Retry(Rejection::from_reason(reason)));
+        let (again, after) = match self.bulk(&body, rejected.len(), size).await {
+            Ok(BulkResult { results: ChunkResult::AllStored, retry_after: after, .. }) => {
                 (all(FrameResult::Stored), after)
             }
-            Ok(BulkResult { verdicts: ChunkResult::Each(again), after, .. }) => (again, after),
+            Ok(BulkResult { results: ChunkResult::Each(again), retry_after: after, .. }) => (again, after),
             Err(RequestError::Later { reason, after }) => (retry(reason), after),
             // The retry will be smaller, because it omits the documents already stored.
-            Err(RequestError::TooLarge { reason }) if verdicts.contains(&FrameResult::Stored) => {
+            Err(RequestError::TooLarge { reason }) if results.contains(&FrameResult::Stored) => {
                 (retry(reason), None)
             }
             Err(RequestError::TooLarge { reason }) if request.len() > 1 => {
@@ -331,10 +331,10 @@ impl Elasticsearch {
         };
         let mut stored = 0;
         let mut example = None;
-        for (at, again) in refused.into_iter().zip(again) {
-            let FrameResult::Rejected(first) = &verdicts[at] else { continue };
-            verdicts[at] = match again {
-                FrameResult::Rejected(second) if form == ReductionLevel::Whole => {
+        for (at, again) in rejected.into_iter().zip(again) {
+            let FrameResult::Rejected(first) = &results[at] else { continue };
+            results[at] = match again {
+                FrameResult::Rejected(second) if level == ReductionLevel::Whole => {
                     FrameResult::Rejected(second)
                 }
                 FrameResult::Rejected(second) if first.reason != second.reason => {
@@ -350,7 +350,7 @@ impl Elasticsearch {
                 other => other,
             };
         }
-        if let Some(reason) = example.filter(|_| form != ReductionLevel::Whole) {
+        if let Some(reason) = example.filter(|_| level != ReductionLevel::Whole) {
             self.report_reduced(stored, &reason);
         }
         Ok(after)
@@ -360,10 +360,10 @@ impl Elasticsearch {
     fn report_reduced(&self, documents: usize, reason: &str) {
         let mut report = self.reduced.lock().unwrap_or_else(PoisonError::into_inner);
         report.documents += documents;
-        if report.logged.is_some_and(|logged| logged.elapsed() < REPORT_EVERY) {
+        if report.logged.is_some_and(|logged| logged.elapsed() < REPORT_INTERVAL) {
             return;
         }
-        let text = match self.shape {
+        let text = match self.format {
             DocumentFormat::Flat => document::RECORD_JSON,
             DocumentFormat::Ecs => "mcp.fields_json",
         };
@@ -377,11 +377,11 @@ impl Elasticsearch {
 
 /// The response to one bulk request.
 struct BulkResult {
-    verdicts: ChunkResult,
+    results: ChunkResult,
     /// The server's `Retry-After`.
-    after: Option<Duration>,
+    retry_after: Option<Duration>,
     /// The node's display address.
-    to: String,
+    node: String,
 }
 
 impl NetworkSink for Elasticsearch {
@@ -405,7 +405,7 @@ impl NetworkSink for Elasticsearch {
         let start = chunk.bytes.len();
         self.index.write(&event, unix_now, &mut chunk.bytes);
         let head = chunk.bytes.len() - start;
-        document::encode(&event, id, self.shape, unix_now, &mut chunk.bytes);
+        document::encode(&event, id, self.format, unix_now, &mut chunk.bytes);
         chunk.end_frame_with(&event, Some(id), head, 0);
     }
 
@@ -424,22 +424,22 @@ impl NetworkSink for Elasticsearch {
     }
 
     fn group_name(&self, _group: &str, piece: &RequestFrame<'_>) -> Option<String> {
-        Some(format!("index {}", String::from_utf8_lossy(piece.head)))
+        Some(format!("index {}", String::from_utf8_lossy(piece.header)))
     }
 
     /// Groups by index: a closed, read-only or full index does not affect the others.
     fn retry_group<'a>(&self, piece: &RequestFrame<'a>) -> &'a [u8] {
-        piece.head
+        piece.header
     }
 
     fn open(&self) -> Result<(), SendError> {
         Ok(())
     }
 
-    fn finish(&self, request: &Request) -> Result<BoundedBody, String> {
-        let documents = request.pieces().map(|piece| (piece, Cow::Borrowed(piece.body)));
+    fn build_body(&self, request: &Request) -> Result<BoundedBody, String> {
+        let documents = request.iter_frames().map(|piece| (piece, Cow::Borrowed(piece.body)));
         let amount = (request.len(), request.size());
-        self.compression.pack(bulk::body(documents, amount, self.operation, self.with_id))
+        self.compression.compress(bulk::body(documents, amount, self.operation, self.with_id))
     }
 
     fn send<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<SinkResponse, RequestError>> {

@@ -13,19 +13,19 @@ use std::fmt;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use super::document::{DocumentFormat, EcsField, FIELDS_JSON, RECORD_JSON, close, member_key, open, schema};
+use super::document::{DocumentFormat, EcsField, FIELDS_JSON, RECORD_JSON, end_object, member_key, begin_object, schema};
 use crate::event::field::KNOWN;
 use crate::event::{Field, FieldType};
 
 /// Lucene's size limit for one term.
-const LONGEST_TERM: usize = 32_766;
+const MAX_TERM_BYTES: usize = 32_766;
 
 /// The namespace of mcpp's fields in the Elastic Common Schema.
 const MCP: &str = "mcp";
 
 /// Errors seen when two concurrent requests introduce a field with different types. The second is rejected, but on a
 /// retry its values may fit the mapping that the first created.
-const RACE: [&str; 2] = ["cannot be changed from type", "of different type, current_type"];
+const MAPPING_RACE_ERRORS: [&str; 2] = ["cannot be changed from type", "of different type, current_type"];
 
 /// How much of a document stays unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub(super) enum ReductionLevel {
     /// Everything.
     Whole,
     /// All built-in fields.
-    OurFields,
+    BuiltinFields,
     /// Time and message.
     Message,
 }
@@ -41,13 +41,13 @@ pub(super) enum ReductionLevel {
 impl ReductionLevel {
     /// The levels tried for a rejected document, in order, until one is accepted.
     pub(super) const ALL: [ReductionLevel; 4] =
-        [ReductionLevel::Whole, ReductionLevel::Whole, ReductionLevel::OurFields, ReductionLevel::Message];
+        [ReductionLevel::Whole, ReductionLevel::Whole, ReductionLevel::BuiltinFields, ReductionLevel::Message];
 
     /// Whether this level may fix a rejection with this reason.
     pub(super) fn may_help(self, reason: &str) -> bool {
         match self {
-            ReductionLevel::Whole => RACE.iter().any(|race| reason.contains(race)),
-            ReductionLevel::OurFields => true,
+            ReductionLevel::Whole => MAPPING_RACE_ERRORS.iter().any(|race| reason.contains(race)),
+            ReductionLevel::BuiltinFields => true,
             // "Limit of total fields [1000] has been exceeded": the JSON string would be a new field too.
             ReductionLevel::Message => reason.contains("Limit of total fields"),
         }
@@ -79,9 +79,9 @@ impl<'de: 'a, 'a> Deserialize<'de> for ObjectMembers<'a> {
 
 /// A document split into retained and moved members. Every member starts with a comma.
 struct ReducedDocument {
-    kept: Vec<u8>,
+    retained: Vec<u8>,
     /// Members moved into the JSON string, keyed by their full paths.
-    left: Vec<u8>,
+    moved: Vec<u8>,
     /// The document was rejected for an oversized term.
     is_too_long: bool,
 }
@@ -89,45 +89,45 @@ struct ReducedDocument {
 /// Reduces a rejected document; the result ends with a newline. Returns `None` if there is nothing to move out.
 pub(super) fn reduce<'a>(
     document: &'a [u8],
-    shape: DocumentFormat,
-    form: ReductionLevel,
+    format: DocumentFormat,
+    level: ReductionLevel,
     reason: &str,
 ) -> Option<Cow<'a, [u8]>> {
-    if form == ReductionLevel::Whole {
+    if level == ReductionLevel::Whole {
         return Some(Cow::Borrowed(document));
     }
     let ObjectMembers(members) = serde_json::from_slice(document).ok()?;
     let mut reduced = ReducedDocument {
-        kept: Vec::with_capacity(document.len() + document.len() / 4),
-        left: Vec::new(),
+        retained: Vec::with_capacity(document.len() + document.len() / 4),
+        moved: Vec::new(),
         is_too_long: reason.contains("immense term"),
     };
-    match (form, shape) {
-        (ReductionLevel::OurFields, DocumentFormat::Flat) => {
+    match (level, format) {
+        (ReductionLevel::BuiltinFields, DocumentFormat::Flat) => {
             for (key, value) in members {
                 match KNOWN.iter().find(|known| known.json == key && !key.is_empty()) {
-                    Some(known) => reduced.ours(&key, known.ty, &key, value),
+                    Some(known) => reduced.add_builtin(&key, known.ty, &key, value),
                     None if matches!(&*key, "@timestamp" | "cut" | "raw_base64") => reduced.keep(&key, value),
-                    None => reduced.leave(&key, value),
+                    None => reduced.move_out(&key, value),
                 }
             }
-            let left = reduced.left_as_object()?;
-            text(RECORD_JSON, &left, &mut reduced.kept);
+            let moved = reduced.take_moved()?;
+            write_string(RECORD_JSON, &moved, &mut reduced.retained);
         }
-        (ReductionLevel::OurFields, DocumentFormat::Ecs) => {
+        (ReductionLevel::BuiltinFields, DocumentFormat::Ecs) => {
             let (mcp, others): (Vec<_>, Vec<_>) = members.into_iter().partition(|(key, _)| key == MCP);
-            reduced.nested(others, schema(), "");
-            let begun = open(MCP, &mut reduced.kept);
+            reduced.split_object(others, schema(), "");
+            let object = begin_object(MCP, &mut reduced.retained);
             for (_, value) in mcp {
-                let parts = schema().iter().find(|part| part.key == MCP).map_or(&[][..], |part| &part.parts);
+                let parts = schema().iter().find(|part| part.key == MCP).map_or(&[][..], |part| &part.children);
                 match serde_json::from_str(value.get()) {
-                    Ok(ObjectMembers(members)) => reduced.nested(members, parts, "mcp."),
-                    Err(_) => reduced.leave(MCP, value),
+                    Ok(ObjectMembers(members)) => reduced.split_object(members, parts, "mcp."),
+                    Err(_) => reduced.move_out(MCP, value),
                 }
             }
-            let left = reduced.left_as_object()?;
-            text(FIELDS_JSON, &left, &mut reduced.kept);
-            close(begun, &mut reduced.kept);
+            let moved = reduced.take_moved()?;
+            write_string(FIELDS_JSON, &moved, &mut reduced.retained);
+            end_object(object, &mut reduced.retained);
         }
         _ => {
             let mut message = String::new();
@@ -135,83 +135,83 @@ pub(super) fn reduce<'a>(
                 match &*key {
                     "@timestamp" => reduced.keep(&key, value),
                     "message" => message = serde_json::from_str(value.get()).unwrap_or_default(),
-                    _ => reduced.leave(&key, value),
+                    _ => reduced.move_out(&key, value),
                 }
             }
             let mut whole = message.into_bytes();
             whole.push(b'\n');
-            whole.extend_from_slice(&reduced.left_as_object()?);
-            text("message", &whole, &mut reduced.kept);
+            whole.extend_from_slice(&reduced.take_moved()?);
+            write_string("message", &whole, &mut reduced.retained);
         }
     }
-    reduced.kept[0] = b'{';
-    reduced.kept.extend_from_slice(b"}\n");
-    Some(Cow::Owned(reduced.kept))
+    reduced.retained[0] = b'{';
+    reduced.retained.extend_from_slice(b"}\n");
+    Some(Cow::Owned(reduced.retained))
 }
 
 impl ReducedDocument {
     /// Splits the members of an ECS object whose schema children are `parts`.
-    fn nested(&mut self, members: Vec<(String, &RawValue)>, parts: &[EcsField], path: &str) {
+    fn split_object(&mut self, members: Vec<(String, &RawValue)>, parts: &[EcsField], path: &str) {
         for (key, value) in members {
-            let whole = format!("{path}{key}");
+            let full_path = format!("{path}{key}");
             let Some(part) = parts.iter().find(|part| part.key == key) else {
-                match &*whole {
+                match &*full_path {
                     "mcp.cut" | "mcp.raw_base64" => self.keep(&key, value),
-                    _ => self.leave(&whole, value),
+                    _ => self.move_out(&full_path, value),
                 }
                 continue;
             };
             if let Some(known) = part.field.and_then(Field::known) {
-                self.ours(&key, known.ty, &whole, value);
+                self.add_builtin(&key, known.ty, &full_path, value);
                 continue;
             }
             match serde_json::from_str(value.get()) {
                 Ok(ObjectMembers(members)) => {
-                    let begun = open(&key, &mut self.kept);
-                    self.nested(members, &part.parts, &format!("{whole}."));
-                    close(begun, &mut self.kept);
+                    let object = begin_object(&key, &mut self.retained);
+                    self.split_object(members, &part.children, &format!("{full_path}."));
+                    end_object(object, &mut self.retained);
                 }
-                Err(_) => self.leave(&whole, value),
+                Err(_) => self.move_out(&full_path, value),
             }
         }
     }
 
     /// Retains a built-in field, unless it holds JSON or an oversized term.
-    fn ours(&mut self, key: &str, ty: FieldType, path: &str, value: &RawValue) {
+    fn add_builtin(&mut self, key: &str, ty: FieldType, path: &str, value: &RawValue) {
         if ty == FieldType::Json {
-            return self.leave(path, value);
+            return self.move_out(path, value);
         }
         if self.is_too_long
-            && value.get().len() > LONGEST_TERM
+            && value.get().len() > MAX_TERM_BYTES
             && let Ok(mut whole) = serde_json::from_str::<String>(value.get())
         {
-            self.leave(path, value);
-            whole.truncate(whole.floor_char_boundary(LONGEST_TERM));
-            return text(key, whole.as_bytes(), &mut self.kept);
+            self.move_out(path, value);
+            whole.truncate(whole.floor_char_boundary(MAX_TERM_BYTES));
+            return write_string(key, whole.as_bytes(), &mut self.retained);
         }
         self.keep(key, value);
     }
 
     fn keep(&mut self, key: &str, value: &RawValue) {
-        member_key(key, &mut self.kept);
-        self.kept.extend_from_slice(value.get().as_bytes());
+        member_key(key, &mut self.retained);
+        self.retained.extend_from_slice(value.get().as_bytes());
     }
 
-    fn leave(&mut self, path: &str, value: &RawValue) {
-        member_key(path, &mut self.left);
-        self.left.extend_from_slice(value.get().as_bytes());
+    fn move_out(&mut self, path: &str, value: &RawValue) {
+        member_key(path, &mut self.moved);
+        self.moved.extend_from_slice(value.get().as_bytes());
     }
 
     /// Takes the moved members as one JSON object.
-    fn left_as_object(&mut self) -> Option<Vec<u8>> {
-        *self.left.first_mut()? = b'{';
-        self.left.push(b'}');
-        Some(std::mem::take(&mut self.left))
+    fn take_moved(&mut self) -> Option<Vec<u8>> {
+        *self.moved.first_mut()? = b'{';
+        self.moved.push(b'}');
+        Some(std::mem::take(&mut self.moved))
     }
 }
 
 /// Appends a string member.
-fn text(key: &str, value: &[u8], out: &mut Vec<u8>) {
+fn write_string(key: &str, value: &[u8], out: &mut Vec<u8>) {
     member_key(key, out);
     out.push(b'"');
     crate::event::escape::escape_into(value, out);
@@ -243,7 +243,7 @@ mod tests {
             "event.kind": "tool_call", "labels": { "a": "1" }, "user": { "": 1 }, "record": { "host": [1, "a"] },
             "raw_base64": "eA==", "id": "1",
         });
-        let flat = reduced(&document, DocumentFormat::Flat, ReductionLevel::OurFields, "").unwrap();
+        let flat = reduced(&document, DocumentFormat::Flat, ReductionLevel::BuiltinFields, "").unwrap();
         assert_eq!(
             inner(&flat, "/record_json"),
             json!({ "labels": { "a": "1" }, "user": { "": 1 }, "record": { "host": [1, "a"] } })
@@ -263,7 +263,7 @@ mod tests {
             "container": { "id": "0", "labels": { "a": "1" } }, "service": { "name": "demo" },
             "mcp": { "tool": { "call": true }, "cut": true, "fields": { "a": 1 } },
         });
-        let ecs = reduced(&document, DocumentFormat::Ecs, ReductionLevel::OurFields, "").unwrap();
+        let ecs = reduced(&document, DocumentFormat::Ecs, ReductionLevel::BuiltinFields, "").unwrap();
         assert_eq!(
             inner(&ecs, "/mcp/fields_json"),
             json!({ "environment": "test", "container.labels": { "a": "1" }, "mcp.fields": { "a": 1 } })
@@ -278,7 +278,7 @@ mod tests {
         );
         // The `mcp` object is created for the string if the document has none.
         let document = json!({ "message": "a", "environment": "test" });
-        let ecs = reduced(&document, DocumentFormat::Ecs, ReductionLevel::OurFields, "").unwrap();
+        let ecs = reduced(&document, DocumentFormat::Ecs, ReductionLevel::BuiltinFields, "").unwrap();
         assert_eq!(inner(&ecs, "/mcp/fields_json"), json!({ "environment": "test" }));
     }
 
@@ -295,11 +295,11 @@ mod tests {
     fn oversized_term_is_truncated_and_preserved_in_the_json_string() {
         let long = "é".repeat(40_000);
         let document = json!({ "message": long, "id": "1" });
-        assert_eq!(reduced(&document, DocumentFormat::Flat, ReductionLevel::OurFields, "no date"), None);
+        assert_eq!(reduced(&document, DocumentFormat::Flat, ReductionLevel::BuiltinFields, "no date"), None);
         let cut =
-            reduced(&document, DocumentFormat::Flat, ReductionLevel::OurFields, "at least one immense term")
+            reduced(&document, DocumentFormat::Flat, ReductionLevel::BuiltinFields, "at least one immense term")
                 .unwrap();
-        assert_eq!(cut["message"], "é".repeat(LONGEST_TERM / 2));
+        assert_eq!(cut["message"], "é".repeat(MAX_TERM_BYTES / 2));
         assert_eq!(inner(&cut, "/record_json"), json!({ "message": long }));
     }
 
@@ -317,10 +317,10 @@ mod tests {
     #[test]
     fn document_with_only_builtin_fields_cannot_be_reduced() {
         let document = json!({ "@timestamp": "2026-01-27T16:47:30Z", "message": "a", "id": "1" });
-        assert_eq!(reduced(&document, DocumentFormat::Flat, ReductionLevel::OurFields, ""), None);
+        assert_eq!(reduced(&document, DocumentFormat::Flat, ReductionLevel::BuiltinFields, ""), None);
         let document =
             json!({ "@timestamp": "2026-01-27T16:47:30Z", "message": "a", "event": { "id": "1" } });
-        assert_eq!(reduced(&document, DocumentFormat::Ecs, ReductionLevel::OurFields, ""), None);
-        assert_eq!(reduce(b"{", DocumentFormat::Flat, ReductionLevel::OurFields, ""), None);
+        assert_eq!(reduced(&document, DocumentFormat::Ecs, ReductionLevel::BuiltinFields, ""), None);
+        assert_eq!(reduce(b"{", DocumentFormat::Flat, ReductionLevel::BuiltinFields, ""), None);
     }
 }

@@ -13,7 +13,7 @@ use super::cluster::{Cluster, ServerProduct};
 use super::document::{DocumentFormat, FIELDS_JSON, RECORD, RECORD_JSON};
 use crate::event::field::KNOWN;
 use crate::event::{Field, FieldType};
-use crate::output::http_client::SHORT;
+use crate::output::http_client::SHORT_RESPONSE_LIMIT;
 use crate::output::network_sink::RequestError;
 
 /// Template version; an installed template with a lower version is upgraded.
@@ -39,7 +39,7 @@ pub(super) async fn install(
     cluster: &Cluster,
     product: &ServerProduct,
     pattern: &str,
-    shape: DocumentFormat,
+    format: DocumentFormat,
     data_stream: bool,
 ) -> Result<(), RequestError> {
     let name = name(pattern);
@@ -49,7 +49,7 @@ pub(super) async fn install(
         true => ((product.major, product.minor) >= (2, 7)).then_some(flat_object),
         false => ((product.major, product.minor) >= (7, 8)).then_some(flattened),
     };
-    let (reply, to) = cluster.ask(Method::GET, &path, |request| request, 4 << 20).await?;
+    let (reply, to) = cluster.request(Method::GET, &path, |request| request, 4 << 20).await?;
     let found = if reply.status == 404 {
         None
     } else {
@@ -62,22 +62,22 @@ pub(super) async fn install(
             return Ok(());
         };
         let lacks_stream = data_stream && found["data_stream"].is_null();
-        if version >= VERSION && !lacks_stream && !is_of_other_shape(&found, shape) {
+        if version >= VERSION && !lacks_stream && !is_for_other_format(&found, format) {
             return Ok(());
         }
         Some(found)
     };
-    let mut ours = template(pattern, shape, data_stream, flattened);
+    let mut desired = template(pattern, format, data_stream, flattened);
     let written = loop {
         let body = match &found {
-            Some(found) => raised(found.clone(), &ours, shape).to_string(),
-            None => ours.to_string(),
+            Some(found) => upgrade(found.clone(), &desired, format).to_string(),
+            None => desired.to_string(),
         };
         let put = |request: reqwest::RequestBuilder| {
             request.header(CONTENT_TYPE, "application/json").body(body.clone())
         };
-        let (reply, to) = cluster.ask(Method::PUT, &path, put, SHORT).await?;
-        if reply.status != 400 || !give_way(&mut ours, &String::from_utf8_lossy(&reply.body)) {
+        let (reply, to) = cluster.request(Method::PUT, &path, put, SHORT_RESPONSE_LIMIT).await?;
+        if reply.status != 400 || !remove_unsupported(&mut desired, &String::from_utf8_lossy(&reply.body)) {
             break reply.check(&to);
         }
     };
@@ -98,64 +98,64 @@ pub(super) async fn install(
 }
 
 /// Removes the rejected settings or types from the template. Returns `false` if there is nothing left to remove.
-fn give_way(template: &mut Value, refusal: &str) -> bool {
+fn remove_unsupported(template: &mut Value, rejection: &str) -> bool {
     // "Settings [index.auto_expand_replicas] are not available when running in serverless mode"
     if let Some(settings) = template["template"]["settings"].as_object_mut() {
         let all = settings.len();
-        settings.retain(|name, _| !refusal.contains(name));
+        settings.retain(|name, _| !rejection.contains(name));
         if settings.len() < all {
             return true;
         }
     }
     // A server build that lacks the flattened type does not always name it in the error.
-    without_flattened(&mut template["template"]["mappings"]["properties"])
+    replace_flattened(&mut template["template"]["mappings"]["properties"])
 }
 
 /// Converts flattened fields to ordinary objects; returns whether there were any.
-fn without_flattened(properties: &mut Value) -> bool {
+fn replace_flattened(properties: &mut Value) -> bool {
     let mut any = false;
     for property in properties.as_object_mut().into_iter().flat_map(Map::values_mut) {
         if property["type"].as_str().is_some_and(|name| FLATTENED.contains(&name)) {
             *property = json!({ "type": "object" });
             any = true;
         } else if property.get("properties").is_some() {
-            any |= without_flattened(&mut property["properties"]);
+            any |= replace_flattened(&mut property["properties"]);
         }
     }
     any
 }
 
 /// Whether an mcpp template was written for the other document format.
-fn is_of_other_shape(template: &Value, shape: DocumentFormat) -> bool {
+fn is_for_other_format(template: &Value, format: DocumentFormat) -> bool {
     let has = |key: &str| template["template"]["mappings"]["properties"].get(key).is_some();
     let is_flat = has("deployment") || has(RECORD);
-    match shape {
+    match format {
         DocumentFormat::Flat => has("mcp") && !is_flat,
         DocumentFormat::Ecs => is_flat && !has("mcp"),
     }
 }
 
 /// Adds the missing parts of `desired` to an installed mcpp template.
-fn raised(mut found: Value, ours: &Value, shape: DocumentFormat) -> Value {
-    if let Some(members) = found.as_object_mut() {
+fn upgrade(mut installed: Value, desired: &Value, format: DocumentFormat) -> Value {
+    if let Some(members) = installed.as_object_mut() {
         members.retain(|name, _| WRITABLE.contains(&name.as_str()));
     }
-    if ours.get("data_stream").is_some() {
-        member(&mut found, "data_stream");
+    if desired.get("data_stream").is_some() {
+        ensure_object(&mut installed, "data_stream");
     }
-    let is_other = is_of_other_shape(&found, shape);
-    let mappings = member(member(&mut found, "template"), "mappings");
+    let is_other = is_for_other_format(&installed, format);
+    let mappings = ensure_object(ensure_object(&mut installed, "template"), "mappings");
     if is_other {
         // Its field mappings do not apply to this format.
         mappings["properties"] = json!({});
     }
-    add_missing(member(mappings, "properties"), &ours["template"]["mappings"]["properties"]);
-    member(&mut found, "_meta")["mcpp"] = json!(VERSION);
-    found
+    add_missing(ensure_object(mappings, "properties"), &desired["template"]["mappings"]["properties"]);
+    ensure_object(&mut installed, "_meta")["mcpp"] = json!(VERSION);
+    installed
 }
 
 /// Returns the member `key`, replacing it with an empty object if it is not an object.
-fn member<'a>(object: &'a mut Value, key: &str) -> &'a mut Value {
+fn ensure_object<'a>(object: &'a mut Value, key: &str) -> &'a mut Value {
     if !object.is_object() {
         *object = json!({});
     }
@@ -174,7 +174,7 @@ fn add_missing(properties: &mut Value, ours: &Value) {
             continue;
         };
         if ours.get("properties").is_some() && found.get("properties").is_some() {
-            add_missing(member(found, "properties"), &ours["properties"]);
+            add_missing(ensure_object(found, "properties"), &ours["properties"]);
         } else if ours["type"] == found["type"] {
             for (name, value) in ours.as_object().into_iter().flatten() {
                 if found.get(name).is_none() {
@@ -191,11 +191,11 @@ fn name(pattern: &str) -> String {
     format!("mcpp-{}", name.trim_matches('-'))
 }
 
-fn template(pattern: &str, shape: DocumentFormat, data_stream: bool, flattened: Option<&str>) -> Value {
+fn template(pattern: &str, format: DocumentFormat, data_stream: bool, flattened: Option<&str>) -> Value {
     let mut properties = json!({});
     for known in KNOWN {
         let field = Field::named(known.name);
-        let path: Vec<&str> = match shape {
+        let path: Vec<&str> = match format {
             DocumentFormat::Flat if known.json.is_empty() => continue,
             DocumentFormat::Flat if field == Field::TIMESTAMP => vec!["@timestamp"],
             DocumentFormat::Flat => known.json.split('.').collect(),
@@ -206,27 +206,27 @@ fn template(pattern: &str, shape: DocumentFormat, data_stream: bool, flattened: 
             _ if field == Field::MESSAGE => json!({ "type": "text" }),
             FieldType::Time => json!({ "type": "date" }),
             FieldType::Bool => json!({ "type": "boolean" }),
-            FieldType::Duration if shape == DocumentFormat::Flat => json!({ "type": "double" }),
+            FieldType::Duration if format == DocumentFormat::Flat => json!({ "type": "double" }),
             FieldType::Duration | FieldType::Int | FieldType::Bytes => json!({ "type": "long" }),
             FieldType::Float => json!({ "type": "double" }),
-            FieldType::Json => object(flattened),
+            FieldType::Json => object_mapping(flattened),
             FieldType::Text | FieldType::Level => json!({ "type": "keyword", "ignore_above": 8191 }),
         };
-        set(&mut properties, &path, ty);
+        set_mapping(&mut properties, &path, ty);
     }
-    let home: &[&str] = if shape == DocumentFormat::Ecs { &["mcp"] } else { &[] };
-    let (own, text) = match shape {
+    let prefix: &[&str] = if format == DocumentFormat::Ecs { &["mcp"] } else { &[] };
+    let (own, text) = match format {
         DocumentFormat::Flat => (RECORD, RECORD_JSON),
         DocumentFormat::Ecs => ("fields", FIELDS_JSON),
     };
     let unindexed = || json!({ "type": "text", "index": false });
     for (key, ty) in [
-        (own, object(flattened)),
+        (own, object_mapping(flattened)),
         (text, unindexed()),
         ("raw_base64", unindexed()),
         ("cut", json!({ "type": "boolean" })),
     ] {
-        set(&mut properties, &[home, &[key]].concat(), ty);
+        set_mapping(&mut properties, &[prefix, &[key]].concat(), ty);
     }
     let mut whole = json!({
         "index_patterns": [pattern],
@@ -256,7 +256,7 @@ fn template(pattern: &str, shape: DocumentFormat, data_stream: bool, flattened: 
 }
 
 /// Mapping for an object with arbitrary keys.
-fn object(flattened: Option<&str>) -> Value {
+fn object_mapping(flattened: Option<&str>) -> Value {
     match flattened {
         // Without `ignore_above`, a longer value gets the document rejected. OpenSearch has no such parameter.
         Some("flattened") => json!({ "type": "flattened", "ignore_above": 8191 }),
@@ -266,7 +266,7 @@ fn object(flattened: Option<&str>) -> Value {
 }
 
 /// Inserts a field mapping at a path.
-fn set(properties: &mut Value, path: &[&str], ty: Value) {
+fn set_mapping(properties: &mut Value, path: &[&str], ty: Value) {
     let Some((key, rest)) = path.split_first() else { return };
     if rest.is_empty() {
         properties[*key] = ty;
@@ -275,7 +275,7 @@ fn set(properties: &mut Value, path: &[&str], ty: Value) {
     if !properties[*key].is_object() {
         properties[*key] = json!({ "properties": {} });
     }
-    set(&mut properties[*key]["properties"], rest, ty);
+    set_mapping(&mut properties[*key]["properties"], rest, ty);
 }
 
 #[cfg(test)]
@@ -309,7 +309,7 @@ mod tests {
     fn rejected_template_is_retried_without_unsupported_parts() {
         let mut ours = template("a-*", DocumentFormat::Ecs, false, Some("flattened"));
         let serverless = r#"{"error":{"reason":"Settings [index.auto_expand_replicas] are not available when running in serverless mode"}}"#;
-        assert!(give_way(&mut ours, serverless));
+        assert!(remove_unsupported(&mut ours, serverless));
         let settings = ours["template"]["settings"].as_object().unwrap();
         assert_eq!(
             settings.keys().collect::<Vec<_>>(),
@@ -319,9 +319,9 @@ mod tests {
             ours["template"]["mappings"]["properties"]["mcp"]["properties"]["fields"]["type"],
             "flattened"
         );
-        assert!(give_way(&mut ours, "composable template after composition is invalid"));
+        assert!(remove_unsupported(&mut ours, "composable template after composition is invalid"));
         assert!(!ours.to_string().contains("flattened"));
-        assert!(!give_way(&mut ours, serverless), "nothing is left to take out");
+        assert!(!remove_unsupported(&mut ours, serverless), "nothing is left to take out");
     }
 
     #[test]
@@ -337,7 +337,7 @@ mod tests {
                 } },
             },
         });
-        let raised = raised(found.clone(), &ours, DocumentFormat::Flat);
+        let raised = upgrade(found.clone(), &ours, DocumentFormat::Flat);
         let properties = &raised["template"]["mappings"]["properties"];
         assert_eq!(properties["deployment"], json!({ "type": "text" }));
         assert_eq!(properties["record"], json!({ "type": "flattened", "ignore_above": 8191 }));
@@ -348,7 +348,7 @@ mod tests {
         assert_eq!((&raised["priority"], raised.get("created_date")), (&json!(300), None));
         // Field mappings of one format do not apply to the other.
         let ecs =
-            super::raised(found, &template("a-*", DocumentFormat::Ecs, true, None), DocumentFormat::Ecs);
+            super::upgrade(found, &template("a-*", DocumentFormat::Ecs, true, None), DocumentFormat::Ecs);
         assert_eq!(ecs["template"]["mappings"]["properties"].get("deployment"), None);
         assert_eq!(ecs["data_stream"], json!({}));
         assert_eq!(ecs["template"]["settings"]["index"]["number_of_replicas"], "2");

@@ -10,15 +10,15 @@ use crate::output::test_batch::{TIME, TestBatch};
 fn read(text: &str) -> Result<Box<dyn NetworkSink>, Vec<(String, String)>> {
     let node = file::parse(text, 0, &mut Diags::default()).unwrap();
     let mut diags = Diags::default();
-    match build(&Settings { node: &node, folder: Path::new(".") }, &mut diags) {
-        Some(AnySink::Remote(remote)) => Ok(remote),
+    match build(&Settings { node: &node, dir: Path::new(".") }, &mut diags) {
+        Some(AnySink::Network(remote)) => Ok(remote),
         _ => Err(diags.findings.into_iter().map(|f| (text[f.range].to_owned(), f.message)).collect()),
     }
 }
 
 fn sample() -> TestBatch {
-    let mut sample = TestBatch::of("demo", "search");
-    sample.say(Level::Warn, "slow").timestamp = TIME;
+    let mut sample = TestBatch::for_deployment("demo", "search");
+    sample.log(Level::Warn, "slow").timestamp = TIME;
     sample.tool("read_file", true, Some("tool"), Some(3_000_000));
     sample
 }
@@ -74,7 +74,7 @@ fn ecs_document_is_nested() {
 
 #[test]
 fn record_fields_never_collide_with_builtin_fields() {
-    let mut sample = TestBatch::of("demo", "");
+    let mut sample = TestBatch::for_deployment("demo", "");
     sample.row(b"x");
     for (key, value) in [
         ("host", "h"),
@@ -92,7 +92,7 @@ fn record_fields_never_collide_with_builtin_fields() {
         (".b.", "dots"),
         ("environment", "own"),
     ] {
-        sample.own(key, value);
+        sample.text_field(key, value);
     }
     let labels = sample.span(r#"{"com.docker.a":"1","com.docker.a.b":"2"}"#);
     sample.set(Field::LABELS, Cell::Json(labels));
@@ -122,16 +122,16 @@ fn record_fields_never_collide_with_builtin_fields() {
 fn rewriting_invalid_keys_loses_no_value() {
     let keys =
         ["", " ", ".", "..", "_", "__", "a.", "a_", "a..b", "a._b", "a", "a.b", "a_b", "raw", "raw.base64"];
-    let mut sample = TestBatch::of("demo", "");
+    let mut sample = TestBatch::for_deployment("demo", "");
     sample.row(b"x");
     for (at, key) in keys.iter().enumerate() {
-        sample.own(key, &format!("value {at}"));
+        sample.text_field(key, &format!("value {at}"));
     }
     sample.batch.set_column(Field::named("made.b"), Column::All(Constant::Text("test".into())));
     let long = "a.".repeat(300_000) + "a";
-    sample.own(&long, "path");
-    sample.own("made", "above");
-    sample.own("made.b.c", "below");
+    sample.text_field(&long, "path");
+    sample.text_field("made", "above");
+    sample.text_field("made.b.c", "below");
     for shape in [DocumentFormat::Flat, DocumentFormat::Ecs] {
         // `documents` checks for duplicate keys.
         let document = documents(&sample, shape).remove(0).to_string();
@@ -146,7 +146,7 @@ fn rewriting_invalid_keys_loses_no_value() {
 
 #[test]
 fn invalid_utf8_is_preserved_as_base64() {
-    let mut sample = TestBatch::of("demo", "");
+    let mut sample = TestBatch::for_deployment("demo", "");
     sample.row(b"caf\xe9");
     for (shape, place) in [(DocumentFormat::Flat, "/raw_base64"), (DocumentFormat::Ecs, "/mcp/raw_base64")] {
         let document = documents(&sample, shape).remove(0);
@@ -162,8 +162,8 @@ fn bulk_body_alternates_actions_and_documents() {
     let (sample, mut chunk) = (sample(), Chunk::default());
     sink.encode(Event { batch: &sample.batch, index: 0 }, &mut chunk);
     let id = chunk.frames[0].id.unwrap().0;
-    let request = Request::of(chunk);
-    let body = sink.finish(&request).unwrap().whole();
+    let request = Request::from_chunk(chunk);
+    let body = sink.build_body(&request).unwrap().to_bytes();
     let lines: Vec<Value> = body
         .split(|b| *b == b'\n')
         .filter(|l| !l.is_empty())
@@ -173,8 +173,8 @@ fn bulk_body_alternates_actions_and_documents() {
     assert_eq!((lines.len(), &lines[1]["message"]), (2, &json!("slow")));
     assert!(body.ends_with(b"}\n"));
     // A dead letter holds only the document.
-    let piece = request.pieces().next().unwrap();
-    assert_eq!(serde_json::from_slice::<Value>(&sink.letter(&piece)).unwrap(), lines[1]);
+    let piece = request.iter_frames().next().unwrap();
+    assert_eq!(serde_json::from_slice::<Value>(&sink.dead_letter_body(&piece)).unwrap(), lines[1]);
 }
 
 #[test]

@@ -10,10 +10,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// Permissions that mcpp needs itself.
-const OWN: u32 = 0o600;
+const OWNER_READ_WRITE: u32 = 0o600;
 
 /// Modes that are accepted as decimal numbers; read as octal digits none of them gives the owner access.
-const NUMBERS: [u32; 6] = [0o600, 0o640, 0o644, 0o660, 0o664, 0o666];
+const DECIMAL_MODES: [u32; 6] = [0o600, 0o640, 0o644, 0o660, 0o664, 0o666];
 
 /// A mode as written in the pipeline file.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Deserialize)]
@@ -46,7 +46,7 @@ impl FileMode {
     pub(super) fn to_bits(&self) -> Result<u32, String> {
         let octal = match self {
             FileMode::Number(number) => {
-                match u32::try_from(*number).ok().filter(|bits| NUMBERS.contains(bits)) {
+                match u32::try_from(*number).ok().filter(|bits| DECIMAL_MODES.contains(bits)) {
                     Some(bits) => return Ok(bits),
                     None => number.to_string(),
                 }
@@ -56,7 +56,7 @@ impl FileMode {
         let is_octal = !octal.is_empty() && octal.bytes().all(|digit| (b'0'..=b'7').contains(&digit));
         let bits = u32::from_str_radix(&octal, 8).ok().filter(|bits| is_octal && *bits <= 0o777);
         let Some(bits) = bits else { return Err(format!("`{octal}` is not a file mode")) };
-        if bits & OWN != OWN {
+        if bits & OWNER_READ_WRITE != OWNER_READ_WRITE {
             return Err(format!("mode {bits:04o} does not allow mcpp itself to read and write the file"));
         }
         Ok(bits)
@@ -72,13 +72,13 @@ pub(super) fn open(path: &Path, mode: Option<u32>) -> io::Result<(Arc<File>, boo
         // A pipe or device that cannot be read.
         Err(_) => options.open(path)?,
     };
-    let found = file.metadata()?;
-    if let Some(mode) = mode.filter(|mode| found.is_file() && found.permissions().mode() & 0o7777 != *mode)
+    let metadata = file.metadata()?;
+    if let Some(mode) = mode.filter(|mode| metadata.is_file() && metadata.permissions().mode() & 0o7777 != *mode)
         && let Err(cause) = file.set_permissions(Permissions::from_mode(mode))
     {
         tracing::warn!(path = %path.display(), %cause, "cannot set the file's mode to {mode:04o}");
     }
-    Ok((Arc::new(file), found.is_file()))
+    Ok((Arc::new(file), metadata.is_file()))
 }
 
 #[cfg(test)]

@@ -32,18 +32,18 @@ impl RotatedFiles {
     /// used.
     pub(super) fn list(path: &Path) -> io::Result<RotatedFiles> {
         let mut files = BTreeMap::new();
-        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let stem = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        for entry in fs::read_dir(folder)? {
+        for entry in fs::read_dir(dir)? {
             let entry = entry?;
             let name = entry.file_name();
             let Some(number) = name.to_str().and_then(|name| name.strip_prefix(&stem)?.strip_prefix('.'))
             else {
                 continue;
             };
-            let packed = number.ends_with(".gz");
+            let compressed = number.ends_with(".gz");
             let Ok(number) = number.trim_end_matches(".gz").parse() else { continue };
-            if packed || !files.contains_key(&number) {
+            if compressed || !files.contains_key(&number) {
                 files.insert(number, entry.path());
             }
         }
@@ -64,10 +64,10 @@ impl RotatedFiles {
     }
 
     /// Finishes any compression that a kill interrupted.
-    pub(super) fn pack_all(&self) {
+    pub(super) fn compress_all(&self) {
         for path in self.files.values() {
             if path.extension().is_none_or(|extension| extension != "gz") {
-                pack(path);
+                compress(path);
             } else if let Some(plain) = path.to_str().and_then(|path| path.strip_suffix(".gz"))
                 && Path::new(plain).exists()
             {
@@ -91,20 +91,20 @@ fn remove(path: &Path) {
 }
 
 /// Compresses a rotated file. The original is removed only once the compressed copy is complete and synced.
-pub(super) fn pack(path: &Path) {
-    if let Err(cause) = try_pack(path) {
+pub(super) fn compress(path: &Path) {
+    if let Err(cause) = try_compress(path) {
         tracing::warn!(path = %path.display(), %cause, "cannot compress a rotated file; keeping it uncompressed");
     }
 }
 
-fn try_pack(path: &Path) -> io::Result<()> {
+fn try_compress(path: &Path) -> io::Result<()> {
     let part = with_suffix(path, ".part");
     let mut plain = File::open(path)?;
-    let rights = plain.metadata()?.permissions();
-    let packed = File::options().write(true).create(true).truncate(true).mode(0o600).open(&part)?;
+    let permissions = plain.metadata()?.permissions();
+    let compressed = File::options().write(true).create(true).truncate(true).mode(0o600).open(&part)?;
     // Copy the original's permissions. This fails on file systems that have none.
-    drop(packed.set_permissions(rights));
-    let mut encoder = GzEncoder::new(BufWriter::new(packed), flate2::Compression::default());
+    drop(compressed.set_permissions(permissions));
+    let mut encoder = GzEncoder::new(BufWriter::new(compressed), flate2::Compression::default());
     io::copy(&mut plain, &mut encoder)?;
     let file = encoder.finish()?.into_inner().map_err(io::IntoInnerError::into_error)?;
     file.sync_all()?;
@@ -120,25 +120,25 @@ pub(super) fn read_ids(path: &Path, from: u64, ids: &mut HashSet<u128>) -> io::R
     if path.extension().is_some_and(|extension| extension == "gz") {
         let mut text = BufReader::new(MultiGzDecoder::new(file));
         io::copy(&mut (&mut text).take(from), &mut io::sink())?;
-        return ids_of(text, ids);
+        return collect_ids(text, ids);
     }
     file.seek(SeekFrom::Start(from))?;
-    ids_of(BufReader::new(file), ids)
+    collect_ids(BufReader::new(file), ids)
 }
 
-fn ids_of(mut lines: impl BufRead, ids: &mut HashSet<u128>) -> io::Result<()> {
+fn collect_ids(mut lines: impl BufRead, ids: &mut HashSet<u128>) -> io::Result<()> {
     let mut line = Vec::new();
     loop {
         line.clear();
         if lines.read_until(b'\n', &mut line)? == 0 {
             return Ok(());
         }
-        ids.extend(id_of(&line));
+        ids.extend(parse_id(&line));
     }
 }
 
 /// Parses the id at the end of a line: `,"id":"32 digits"}`.
-fn id_of(line: &[u8]) -> Option<u128> {
+fn parse_id(line: &[u8]) -> Option<u128> {
     let head = line.strip_suffix(b"\n")?.strip_suffix(b"\"}")?;
     let (head, digits) = head.split_at_checked(head.len().checked_sub(32)?)?;
     head.strip_suffix(b"\"id\":\"")?;

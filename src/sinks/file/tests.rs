@@ -1,25 +1,25 @@
 use std::io::Read as _;
 
 use super::*;
-use crate::output::settings::wait;
+use crate::output::settings::block_on;
 use crate::output::test_batch::TestBatch;
 
-fn sink(folder: &Path, change: impl FnOnce(&mut FileSettings)) -> FileSink {
+fn sink(dir: &Path, change: impl FnOnce(&mut FileSettings)) -> FileSink {
     let mut settings = FileSettings::new("out/log.ndjson");
     change(&mut settings);
     let line = match settings.format.as_str() {
         "json" => LineFormat::Json,
         _ => LineFormat::Raw,
     };
-    FileSink::new(settings, line, folder)
+    FileSink::new(settings, line, dir)
 }
 
 /// A chunk of events `from..to`, by their seq.
 fn chunk(sink: &FileSink, from: u64, to: u64) -> Chunk {
-    let mut sample = TestBatch::of("demo", "");
+    let mut sample = TestBatch::for_deployment("demo", "");
     for seq in from..to {
         let row = sample.row(format!("event {seq}").as_bytes());
-        row.place = seq;
+        row.position = seq;
         row.key.seq = seq;
     }
     let mut chunk = Chunk::default();
@@ -30,11 +30,11 @@ fn chunk(sink: &FileSink, from: u64, to: u64) -> Chunk {
 }
 
 fn send(sink: &FileSink, chunk: &Chunk) -> Result<ChunkResult, SendError> {
-    wait(sink.send(
+    block_on(sink.send(
         &ChunkOrigin {
             partition: 0,
-            frontier: 0,
-            held: None,
+            watermark: 0,
+            first_buffered: None,
             lease: None,
             ended: false,
             caught_up: false,
@@ -45,8 +45,8 @@ fn send(sink: &FileSink, chunk: &Chunk) -> Result<ChunkResult, SendError> {
 }
 
 /// Every event written, over all rotations, oldest file first.
-fn written(folder: &Path) -> Vec<String> {
-    let path = folder.join("out/log.ndjson");
+fn written(dir: &Path) -> Vec<String> {
+    let path = dir.join("out/log.ndjson");
     let mut text = String::new();
     for file in RotatedFiles::list(&path).unwrap().files.values() {
         if file.extension().unwrap() == "gz" {
@@ -119,19 +119,19 @@ fn ids_are_found_across_rotations_since_the_save() {
         for seq in 1..9 {
             send(&first, &chunk(&first, seq, seq + 1)).unwrap();
         }
-        wait(first.close()).unwrap();
+        block_on(first.close()).unwrap();
         assert!(RotatedFiles::list(&folder.path().join("out/log.ndjson")).unwrap().newest() > 2);
         let second = sink(folder.path(), small);
         second.open(saved.as_ref()).unwrap();
         send(&second, &chunk(&second, 1, 12)).unwrap();
-        wait(second.close()).unwrap();
+        block_on(second.close()).unwrap();
         assert_eq!(written(folder.path()), events(0..12), "gzip {gzip}");
     }
 }
 
 #[test]
 fn second_kill_during_replay_causes_no_duplicates() {
-    for (count, shows) in [(8, true), (AGAIN as u64 + 8, false)] {
+    for (count, shows) in [(8, true), (MAX_SAVED_SKIP_IDS as u64 + 8, false)] {
         let folder = tempfile::tempdir().unwrap();
         let first = sink(folder.path(), |_| {});
         first.open(None).unwrap();

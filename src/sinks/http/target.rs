@@ -60,15 +60,15 @@ pub(super) enum TargetValues<'a> {
     /// Values by field name.
     Named { values: HashMap<Vec<u8>, Vec<u8>>, request: &'a Request },
     /// The remaining rendered lines of a group in the first release's format.
-    Finished(std::str::Split<'a, char>),
+    Rendered(std::str::Split<'a, char>),
 }
 
 impl<'a> TargetValues<'a> {
     /// Parses a request's group.
-    pub(super) fn of(request: &'a Request) -> TargetValues<'a> {
+    pub(super) fn from_request(request: &'a Request) -> TargetValues<'a> {
         let group = request.group();
         if group.contains('\n') {
-            return TargetValues::Finished(group.split('\n'));
+            return TargetValues::Rendered(group.split('\n'));
         }
         let pairs = group.split('&').filter_map(|pair| pair.split_once('='));
         let values = pairs.map(|(name, value)| (unescape(name), unescape(value))).collect();
@@ -76,13 +76,13 @@ impl<'a> TargetValues<'a> {
     }
 
     /// Renders the URL or the next header, applying `escape` to field values.
-    pub(super) fn fill(
+    pub(super) fn render(
         &mut self,
         pattern: &UrlTemplate,
         escape: impl Fn(&[u8], &mut Vec<u8>),
     ) -> Result<Vec<u8>, RequestError> {
         let (values, request) = match self {
-            TargetValues::Finished(parts) => return Ok(parts.next().unwrap_or_default().as_bytes().to_vec()),
+            TargetValues::Rendered(parts) => return Ok(parts.next().unwrap_or_default().as_bytes().to_vec()),
             TargetValues::Named { values, request } => (values, *request),
         };
         let mut out = Vec::new();
@@ -103,7 +103,7 @@ impl<'a> TargetValues<'a> {
 fn common_value(request: &Request, field: Field) -> Result<String, RequestError> {
     let key = field.known().map(|known| known.json).filter(|name| !name.is_empty()).unwrap_or(field.name());
     let mut common: Option<String> = None;
-    for piece in request.pieces() {
+    for piece in request.iter_frames() {
         let event: serde_json::Value = serde_json::from_slice(piece.body).unwrap_or_default();
         let value = match &event[key] {
             serde_json::Value::Null => String::new(),

@@ -9,9 +9,9 @@ use crate::output::test_batch::TestBatch;
 fn read(text: &str) -> Result<Box<dyn NetworkSink>, Vec<(String, String)>> {
     let node = document::parse(text, 0, &mut Diags::default()).unwrap();
     let mut diags = Diags::default();
-    let built = build(&Settings { node: &node, folder: Path::new(".") }, &mut diags);
+    let built = build(&Settings { node: &node, dir: Path::new(".") }, &mut diags);
     match built {
-        Some(AnySink::Remote(remote)) => Ok(remote),
+        Some(AnySink::Network(remote)) => Ok(remote),
         _ => Err(diags.findings.into_iter().map(|f| (text[f.range].to_owned(), f.message)).collect()),
     }
 }
@@ -26,18 +26,18 @@ fn request(sink: &dyn NetworkSink, sample: &TestBatch) -> Vec<Request> {
         sink.encode(event, &mut all);
         chunks.push(chunk);
     }
-    let mut requests: Vec<Request> = chunks.into_iter().map(Request::of).collect();
+    let mut requests: Vec<Request> = chunks.into_iter().map(Request::from_chunk).collect();
     if all.groups.len() == 1 {
-        requests.push(Request::of(all));
+        requests.push(Request::from_chunk(all));
     }
     requests
 }
 
 fn two() -> TestBatch {
-    let mut sample = TestBatch::of("a b/é", "");
-    sample.say(Level::Info, "one");
-    sample.own("user", "x\r\nEvil: 1");
-    sample.say(Level::Info, "two");
+    let mut sample = TestBatch::for_deployment("a b/é", "");
+    sample.log(Level::Info, "one");
+    sample.text_field("user", "x\r\nEvil: 1");
+    sample.log(Level::Info, "two");
     sample
 }
 
@@ -47,7 +47,7 @@ fn bodies_are_lines_or_an_array_or_one_event() {
     for (format, begin, lines) in [("ndjson", "{\"message", 2), ("json_array", "[{\"message", 1)] {
         let sink = read(&format!("url: http://a/b\nformat: {format}")).unwrap_or_else(|e| panic!("{e:?}"));
         let all = request(sink.as_ref(), &sample).pop().unwrap();
-        let body = sink.finish(&all).unwrap().whole();
+        let body = sink.build_body(&all).unwrap().to_bytes();
         let text = std::str::from_utf8(&body).unwrap();
         let begin =
             begin.replace("message", if text.contains("timestamp") { "timestamp" } else { "message" });
@@ -58,17 +58,17 @@ fn bodies_are_lines_or_an_array_or_one_event() {
     let sink = read("url: http://a/b\nformat: event").unwrap_or_else(|e| panic!("{e:?}"));
     assert_eq!(sink.delivery().events, 1);
     let requests = request(sink.as_ref(), &sample);
-    let body = sink.finish(&requests[1]).unwrap().whole();
+    let body = sink.build_body(&requests[1]).unwrap().to_bytes();
     assert_eq!(serde_json::from_slice::<serde_json::Value>(&body).unwrap()["message"], "two");
-    assert!(sink.finish(&requests[2]).is_err());
+    assert!(sink.build_body(&requests[2]).is_err());
 }
 
 /// Renders a URL template and a header template for a request.
-fn filled(request: &Request, url: &str, header: &str) -> Result<(String, String), RequestError> {
+fn rendered(request: &Request, url: &str, header: &str) -> Result<(String, String), RequestError> {
     let pattern = |text: &str| UrlTemplate::new(Template::parse(text).unwrap());
-    let mut values = TargetValues::of(request);
-    let url = values.fill(&pattern(url), endpoint::escape_into)?;
-    let header = values.fill(&pattern(header), header_text)?;
+    let mut values = TargetValues::from_request(request);
+    let url = values.render(&pattern(url), endpoint::escape_into)?;
+    let header = values.render(&pattern(header), escape_header_value)?;
     Ok((String::from_utf8(url).unwrap(), String::from_utf8(header).unwrap()))
 }
 
@@ -83,7 +83,7 @@ fn fields_define_groups_and_are_escaped() {
     assert_eq!(requests[0].group(), "deployment=a%20b%2F%C3%A9&user=x%0D%0AEvil%3A%201");
     assert_eq!(requests[1].group(), "deployment=a%20b%2F%C3%A9&user=");
     assert_eq!(
-        filled(&requests[0], url, header),
+        rendered(&requests[0], url, header),
         Ok((
             "http://a/t0ken/a%20b%2F%C3%A9?u=x%0D%0AEvil%3A%201".to_owned(),
             "t0ken/x  Evil: 1{}".to_owned()
@@ -100,7 +100,7 @@ fn spooled_events_use_the_current_settings() {
             let (end, key) = (chunk.bytes.len() as u32, crate::event::EventKey { seq: 0, index: 0 });
             chunk.frames.push(crate::output::Frame {
                 end,
-                head: 0,
+                header_len: 0,
                 group: 0,
                 time: 0,
                 order: 0,
@@ -108,24 +108,24 @@ fn spooled_events_use_the_current_settings() {
                 id: None,
             });
         }
-        Request::of(chunk)
+        Request::from_chunk(chunk)
     };
     let (a, b) = (r#"{"tool":"a","n":1}"#, r#"{"tool":"b","n":1}"#);
     // The first release's format holds the rendered URL and headers.
     let old = chunk("http://a/x%20y\nu=1\n", &[a]);
     assert_eq!(
-        filled(&old, "http://b/{user}", "{user}"),
+        rendered(&old, "http://b/{user}", "{user}"),
         Ok(("http://a/x%20y".to_owned(), "u=1".to_owned()))
     );
     // A newly configured field is read from the events; the request is split if they differ.
     let new = "http://b/{tool.name}/{user}";
-    assert_eq!(filled(&chunk("user=1", &[a]), new, "{n}"), Ok(("http://b/a/1".to_owned(), "1".to_owned())));
+    assert_eq!(rendered(&chunk("user=1", &[a]), new, "{n}"), Ok(("http://b/a/1".to_owned(), "1".to_owned())));
     assert!(matches!(
-        filled(&chunk("user=1", &[a, b]), new, "x"),
+        rendered(&chunk("user=1", &[a, b]), new, "x"),
         Err(RequestError::Refused { status: None, .. })
     ));
     assert_eq!(
-        filled(&chunk("", &[a, b]), "http://b/{none}", "{n}"),
+        rendered(&chunk("", &[a, b]), "http://b/{none}", "{n}"),
         Ok(("http://b/".to_owned(), "1".to_owned()))
     );
 }

@@ -25,10 +25,10 @@ use crate::telemetry::librdkafka;
 use super::transaction::TransactionState;
 
 /// Delay before enqueuing again when librdkafka's queue is full.
-const FULL: Duration = Duration::from_millis(5);
+const QUEUE_FULL_BACKOFF: Duration = Duration::from_millis(5);
 
 /// Interval between checks for a broker outage while awaiting a delivery report.
-const LOOK: Duration = Duration::from_millis(500);
+const OUTAGE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The producer type of this sink.
 pub type Producer = FutureProducer<ProducerCallbacks>;
@@ -36,29 +36,29 @@ pub type Producer = FutureProducer<ProducerCallbacks>;
 /// Receives librdkafka's log and error callbacks and tracks broker outages.
 #[derive(Clone, Debug, Default)]
 pub struct ProducerCallbacks {
-    down: Arc<Mutex<BrokerOutage>>,
+    outage: Arc<Mutex<BrokerOutage>>,
 }
 
 #[derive(Debug, Default)]
 struct BrokerOutage {
     /// Why the last connection failed.
-    last: Option<String>,
+    last_reason: Option<String>,
     /// Set while all brokers are unreachable or authentication fails.
-    trouble: Option<RequestError>,
+    error: Option<RequestError>,
 }
 
 impl ProducerCallbacks {
     fn lock(&self) -> MutexGuard<'_, BrokerOutage> {
-        self.down.lock().unwrap_or_else(|e| e.into_inner())
+        self.outage.lock().unwrap_or_else(|e| e.into_inner())
     }
 
     /// The known error that blocks all messages, if any.
-    pub fn trouble(&self) -> Option<RequestError> {
-        self.lock().trouble.clone()
+    pub fn outage_error(&self) -> Option<RequestError> {
+        self.lock().error.clone()
     }
 
     /// Clears the outage after a broker has responded.
-    pub fn works(&self) {
+    pub fn clear_outage(&self) {
         *self.lock() = BrokerOutage::default();
     }
 }
@@ -69,27 +69,27 @@ impl ClientContext for ProducerCallbacks {
     }
 
     fn error(&self, error: KafkaError, reason: &str) {
-        let mut down = self.lock();
-        let reason = readable(reason);
+        let mut outage = self.lock();
+        let reason = simplify_reason(reason);
         match error.rdkafka_error_code() {
             Some(RDKafkaErrorCode::AllBrokersDown) => {
-                let reason = down.last.clone().unwrap_or(reason);
+                let reason = outage.last_reason.clone().unwrap_or(reason);
                 // Keep an authentication error: it also closes connections, and is more specific.
-                if !matches!(down.trouble, Some(RequestError::Denied { .. })) {
-                    down.trouble = Some(RequestError::Later { reason, after: None });
+                if !matches!(outage.error, Some(RequestError::Denied { .. })) {
+                    outage.error = Some(RequestError::Later { reason, after: None });
                 }
             }
             Some(RDKafkaErrorCode::Authentication | RDKafkaErrorCode::SaslAuthenticationFailed) => {
-                down.trouble = Some(RequestError::Denied { reason });
+                outage.error = Some(RequestError::Denied { reason });
             }
-            _ => down.last = Some(reason),
+            _ => outage.last_reason = Some(reason),
         }
     }
 }
 
 /// Strips internal names and timings from a librdkafka message such as
 /// `sasl_plaintext://127.0.0.1:1/bootstrap: Connect to … failed: Connection refused (after 0ms in state CONNECT)`.
-fn readable(reason: &str) -> String {
+fn simplify_reason(reason: &str) -> String {
     let reason = reason.split(" (after ").next().unwrap_or(reason);
     let reason = reason
         .split_once("]: ")
@@ -103,7 +103,7 @@ fn readable(reason: &str) -> String {
 
 /// State of a message that an earlier attempt enqueued.
 enum MessageState {
-    UnderWay(DeliveryFuture),
+    InFlight(DeliveryFuture),
     Stored,
 }
 
@@ -112,13 +112,13 @@ pub struct ProducerSession {
     /// The librdkafka producer.
     pub producer: Producer,
     /// Its callbacks, which track broker outages.
-    pub voice: ProducerCallbacks,
+    pub callbacks: ProducerCallbacks,
     /// Messages from abandoned or failed requests, kept for the retry.
-    left: Mutex<HashMap<EventId, MessageState>>,
+    carried_over: Mutex<HashMap<EventId, MessageState>>,
     /// Messages that are not stored yet although later ones are.
     overtaken: Mutex<HashSet<EventId>>,
     /// Held while enqueuing, so that messages keep request order.
-    turn: tokio::sync::Mutex<()>,
+    enqueue_lock: tokio::sync::Mutex<()>,
     /// Transaction state.
     pub transaction: tokio::sync::Mutex<TransactionState>,
     /// `batch.num.messages` is 1, so each record is its own batch.
@@ -131,28 +131,28 @@ pub enum MessageResult {
     /// Stored by the broker.
     Stored,
     /// Permanently rejected.
-    Refused(Rejection),
+    Rejected(Rejection),
     /// The broker rejected the whole batch without naming a record.
-    InBatch {
+    BatchRejected {
         /// The broker's reason.
-        refusal: Rejection,
+        rejection: Rejection,
         /// The batch exceeds the topic's size limit; each record may fit on its own.
-        is_size: bool,
+        too_large: bool,
     },
     /// A transient failure.
     Busy(String),
     /// Fails until settings or permissions change.
     Denied(String),
     /// The producer must be replaced.
-    Over(String),
+    Fatal(String),
 }
 
 impl MessageResult {
     /// The result for the message's frame.
-    pub fn verdict(&self) -> FrameResult {
+    pub fn to_frame_result(&self) -> FrameResult {
         match self {
             MessageResult::Stored => FrameResult::Stored,
-            MessageResult::Refused(refusal) | MessageResult::InBatch { refusal, .. } => {
+            MessageResult::Rejected(refusal) | MessageResult::BatchRejected { rejection: refusal, .. } => {
                 FrameResult::Rejected(refusal.clone())
             }
             _ => FrameResult::Busy,
@@ -160,12 +160,12 @@ impl MessageResult {
     }
 
     /// Classifies a delivery report error, which applies to a whole batch.
-    fn answered(error: &KafkaError, has_single_batches: bool) -> MessageResult {
+    fn from_delivery_error(error: &KafkaError, has_single_batches: bool) -> MessageResult {
         use RDKafkaErrorCode::{MessageBatchTooLarge, MessageSizeTooLarge};
-        match fate(error) {
-            MessageResult::Refused(refusal) if !has_single_batches => {
-                let is_size = matches!(code(error), Some(MessageSizeTooLarge | MessageBatchTooLarge));
-                MessageResult::InBatch { refusal, is_size }
+        match classify_error(error) {
+            MessageResult::Rejected(rejection) if !has_single_batches => {
+                let too_large = matches!(code(error), Some(MessageSizeTooLarge | MessageBatchTooLarge));
+                MessageResult::BatchRejected { rejection, too_large }
             }
             other => other,
         }
@@ -175,21 +175,21 @@ impl MessageResult {
 impl ProducerSession {
     /// Creates a producer, which connects lazily.
     pub fn new(config: &ClientConfig) -> Result<ProducerSession, KafkaError> {
-        let voice = ProducerCallbacks::default();
-        let producer = config.create_with_context(voice.clone())?;
+        let callbacks = ProducerCallbacks::default();
+        let producer = config.create_with_context(callbacks.clone())?;
         Ok(ProducerSession {
             producer,
-            voice,
-            left: Mutex::default(),
+            callbacks,
+            carried_over: Mutex::default(),
             overtaken: Mutex::default(),
-            turn: tokio::sync::Mutex::default(),
+            enqueue_lock: tokio::sync::Mutex::default(),
             transaction: tokio::sync::Mutex::default(),
             has_single_batches: config.get("batch.num.messages") == Some("1"),
         })
     }
 
-    fn left(&self) -> MutexGuard<'_, HashMap<EventId, MessageState>> {
-        self.left.lock().unwrap_or_else(|e| e.into_inner())
+    fn carried_over(&self) -> MutexGuard<'_, HashMap<EventId, MessageState>> {
+        self.carried_over.lock().unwrap_or_else(|e| e.into_inner())
     }
 
     /// Sends records in order and awaits each result. If cancelled, the next call with the same ids takes over the
@@ -199,38 +199,38 @@ impl ProducerSession {
         records: impl Iterator<Item = (EventId, FutureRecord<'r, [u8], [u8]>)>,
     ) -> Result<Vec<MessageResult>, RequestError> {
         let mut waiting = PendingMessages { session: self, all: Vec::new(), ended: false };
-        let turn = self.turn.lock().await;
+        let enqueue_guard = self.enqueue_lock.lock().await;
         for (id, mut record) in records {
-            let left = self.left().remove(&id);
-            let state = match left {
-                Some(MessageState::UnderWay(future)) => SessionState::UnderWay(future),
-                Some(MessageState::Stored) => SessionState::Ended(MessageResult::Stored),
+            let earlier = self.carried_over().remove(&id);
+            let state = match earlier {
+                Some(MessageState::InFlight(future)) => DeliveryState::InFlight(future),
+                Some(MessageState::Stored) => DeliveryState::Done(MessageResult::Stored),
                 None => loop {
                     match self.producer.send_result(record) {
-                        Ok(future) => break SessionState::UnderWay(future),
+                        Ok(future) => break DeliveryState::InFlight(future),
                         Err((error, back)) if code(&error) == Some(RDKafkaErrorCode::QueueFull) => {
                             record = back;
-                            if let Some(trouble) = self.voice.trouble() {
-                                return Err(trouble);
+                            if let Some(error) = self.callbacks.outage_error() {
+                                return Err(error);
                             }
-                            tokio::time::sleep(FULL).await;
+                            tokio::time::sleep(QUEUE_FULL_BACKOFF).await;
                         }
-                        Err((error, _)) => break SessionState::Ended(fate(&error)),
+                        Err((error, _)) => break DeliveryState::Done(classify_error(&error)),
                     }
                 },
             };
             waiting.all.push((id, state));
         }
-        drop(turn);
+        drop(enqueue_guard);
         for at in 0..waiting.all.len() {
             waiting.wait(at).await?;
         }
         waiting.ended = true;
-        let fates = waiting.all.drain(..).map(|(_, state)| match state {
-            SessionState::Ended(fate) => fate,
-            SessionState::UnderWay(_) => unreachable!("every delivery was awaited"),
+        let results = waiting.all.drain(..).map(|(_, state)| match state {
+            DeliveryState::Done(result) => result,
+            DeliveryState::InFlight(_) => unreachable!("every delivery was awaited"),
         });
-        Ok(fates.collect())
+        Ok(results.collect())
     }
 
     fn overtaken(&self) -> MutexGuard<'_, HashSet<EventId>> {
@@ -238,19 +238,19 @@ impl ProducerSession {
     }
 
     /// Records, from a request's results, which messages will be stored after later ones.
-    pub fn note_order(&self, ids: &[EventId], fates: &[MessageResult]) {
-        let in_batches = fates.iter().filter(|fate| matches!(fate, MessageResult::InBatch { .. })).count();
-        let (mut overtaken, mut is_behind) = (self.overtaken(), false);
-        for (id, fate) in ids.iter().zip(fates).rev() {
-            is_behind |= *fate == MessageResult::Stored;
-            let is_final = match fate {
-                MessageResult::Stored | MessageResult::Refused(_) => true,
-                MessageResult::InBatch { .. } => in_batches == 1,
+    pub fn track_overtaken(&self, ids: &[EventId], results: &[MessageResult]) {
+        let in_batches = results.iter().filter(|result| matches!(result, MessageResult::BatchRejected { .. })).count();
+        let (mut overtaken, mut later_stored) = (self.overtaken(), false);
+        for (id, result) in ids.iter().zip(results).rev() {
+            later_stored |= *result == MessageResult::Stored;
+            let is_final = match result {
+                MessageResult::Stored | MessageResult::Rejected(_) => true,
+                MessageResult::BatchRejected { .. } => in_batches == 1,
                 _ => false,
             };
             if is_final {
                 overtaken.remove(id);
-            } else if is_behind {
+            } else if later_stored {
                 overtaken.insert(*id);
             }
         }
@@ -264,23 +264,23 @@ impl ProducerSession {
     /// Takes over the retry state of an earlier producer, which must have no messages in flight.
     pub fn inherit(&self, earlier: &ProducerSession) {
         let stored =
-            earlier.left().drain().filter(|(_, message)| matches!(message, MessageState::Stored)).collect();
-        *self.left() = stored;
+            earlier.carried_over().drain().filter(|(_, message)| matches!(message, MessageState::Stored)).collect();
+        *self.carried_over() = stored;
         *self.overtaken() = std::mem::take(&mut *earlier.overtaken());
     }
 
     /// Remembers the stored messages of a failed request, so that its retry skips them.
-    pub fn remember(&self, stored: impl Iterator<Item = EventId>) {
-        self.left().extend(stored.map(|id| (id, MessageState::Stored)));
+    pub fn remember_stored(&self, stored: impl Iterator<Item = EventId>) {
+        self.carried_over().extend(stored.map(|id| (id, MessageState::Stored)));
     }
 
     /// Forgets carried-over messages after their transaction was aborted.
-    pub fn forget(&self) {
-        self.left().clear();
+    pub fn clear_carried_over(&self) {
+        self.carried_over().clear();
     }
 
     /// The producer's fatal error, if any.
-    pub fn fatal(&self) -> Option<String> {
+    pub fn fatal_error(&self) -> Option<String> {
         self.producer.client().fatal_error().map(|(_, reason)| reason)
     }
 }
@@ -288,35 +288,35 @@ impl ProducerSession {
 /// Messages of a request.
 struct PendingMessages<'s> {
     session: &'s ProducerSession,
-    all: Vec<(EventId, SessionState)>,
+    all: Vec<(EventId, DeliveryState)>,
     ended: bool,
 }
 
-enum SessionState {
-    UnderWay(DeliveryFuture),
-    Ended(MessageResult),
+enum DeliveryState {
+    InFlight(DeliveryFuture),
+    Done(MessageResult),
 }
 
 impl PendingMessages<'_> {
     /// Awaits one delivery report, or fails on a broker outage.
     async fn wait(&mut self, at: usize) -> Result<(), RequestError> {
         loop {
-            let SessionState::UnderWay(future) = &mut self.all[at].1 else { return Ok(()) };
-            let Ok(answer) = tokio::time::timeout(LOOK, Answered(future)).await else {
-                match self.session.voice.trouble() {
-                    Some(trouble) => return Err(trouble),
+            let DeliveryState::InFlight(future) = &mut self.all[at].1 else { return Ok(()) };
+            let Ok(report) = tokio::time::timeout(OUTAGE_POLL_INTERVAL, BorrowedDelivery(future)).await else {
+                match self.session.callbacks.outage_error() {
+                    Some(error) => return Err(error),
                     None => continue,
                 }
             };
-            let fate = match answer {
+            let result = match report {
                 Ok(Ok(_)) => {
-                    self.session.voice.works();
+                    self.session.callbacks.clear_outage();
                     MessageResult::Stored
                 }
-                Ok(Err((error, _))) => MessageResult::answered(&error, self.session.has_single_batches),
-                Err(_) => MessageResult::Over("the producer has shut down".to_owned()),
+                Ok(Err((error, _))) => MessageResult::from_delivery_error(&error, self.session.has_single_batches),
+                Err(_) => MessageResult::Fatal("the producer has shut down".to_owned()),
             };
-            self.all[at].1 = SessionState::Ended(fate);
+            self.all[at].1 = DeliveryState::Done(result);
         }
     }
 }
@@ -326,21 +326,21 @@ impl Drop for PendingMessages<'_> {
         if self.ended {
             return;
         }
-        let mut left = self.session.left();
+        let mut carried_over = self.session.carried_over();
         for (id, state) in self.all.drain(..) {
             match state {
-                SessionState::UnderWay(future) => drop(left.insert(id, MessageState::UnderWay(future))),
-                SessionState::Ended(MessageResult::Stored) => drop(left.insert(id, MessageState::Stored)),
-                SessionState::Ended(_) => {}
+                DeliveryState::InFlight(future) => drop(carried_over.insert(id, MessageState::InFlight(future))),
+                DeliveryState::Done(MessageResult::Stored) => drop(carried_over.insert(id, MessageState::Stored)),
+                DeliveryState::Done(_) => {}
             }
         }
     }
 }
 
 /// Polls a delivery future by reference, so that a timeout does not cancel it.
-struct Answered<'f>(&'f mut DeliveryFuture);
+struct BorrowedDelivery<'f>(&'f mut DeliveryFuture);
 
-impl Future for Answered<'_> {
+impl Future for BorrowedDelivery<'_> {
     type Output = <DeliveryFuture as Future>::Output;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
@@ -353,7 +353,7 @@ fn code(error: &KafkaError) -> Option<RDKafkaErrorCode> {
 }
 
 /// Maps an error to a message result.
-pub fn fate(error: &KafkaError) -> MessageResult {
+pub fn classify_error(error: &KafkaError) -> MessageResult {
     use RDKafkaErrorCode as Code;
     let Some(code) = code(error) else { return MessageResult::Busy(error.to_string()) };
     match code {
@@ -363,7 +363,7 @@ pub fn fate(error: &KafkaError) -> MessageResult {
         | Code::InvalidMessage
         | Code::InvalidRecord
         | Code::InvalidTimestamp
-        | Code::PolicyViolation => MessageResult::Refused(Rejection::because(code.to_string())),
+        | Code::PolicyViolation => MessageResult::Rejected(Rejection::from_reason(code.to_string())),
         Code::UnknownTopicOrPartition
         | Code::UnknownTopic
         | Code::UnknownPartition
@@ -375,7 +375,7 @@ pub fn fate(error: &KafkaError) -> MessageResult {
         | Code::Authentication
         | Code::SaslAuthenticationFailed => MessageResult::Denied(code.to_string()),
         Code::Fatal | Code::ProducerFenced | Code::Fenced | Code::PurgeQueue | Code::PurgeInflight => {
-            MessageResult::Over(code.to_string())
+            MessageResult::Fatal(code.to_string())
         }
         code => MessageResult::Busy(code.to_string()),
     }
@@ -387,25 +387,25 @@ mod tests {
 
     #[test]
     fn errors_are_classified_by_recovery_action() {
-        let of = |code| fate(&KafkaError::MessageProduction(code));
-        assert!(matches!(of(RDKafkaErrorCode::MessageSizeTooLarge), MessageResult::Refused(_)));
+        let of = |code| classify_error(&KafkaError::MessageProduction(code));
+        assert!(matches!(of(RDKafkaErrorCode::MessageSizeTooLarge), MessageResult::Rejected(_)));
         assert!(matches!(of(RDKafkaErrorCode::TopicAuthorizationFailed), MessageResult::Denied(_)));
         assert!(matches!(of(RDKafkaErrorCode::UnknownTopic), MessageResult::Denied(_)));
         assert!(matches!(of(RDKafkaErrorCode::NotLeaderForPartition), MessageResult::Busy(_)));
-        assert!(matches!(of(RDKafkaErrorCode::PurgeQueue), MessageResult::Over(_)));
+        assert!(matches!(of(RDKafkaErrorCode::PurgeQueue), MessageResult::Fatal(_)));
         assert!(matches!(of(RDKafkaErrorCode::QueueFull), MessageResult::Busy(_)));
     }
 
     #[test]
     fn broker_rejections_apply_to_the_whole_batch() {
-        let of = |code| MessageResult::answered(&KafkaError::MessageProduction(code), false);
+        let of = |code| MessageResult::from_delivery_error(&KafkaError::MessageProduction(code), false);
         assert!(matches!(
             of(RDKafkaErrorCode::MessageSizeTooLarge),
-            MessageResult::InBatch { is_size: true, .. }
+            MessageResult::BatchRejected { too_large: true, .. }
         ));
         assert!(matches!(
             of(RDKafkaErrorCode::InvalidTimestamp),
-            MessageResult::InBatch { is_size: false, .. }
+            MessageResult::BatchRejected { too_large: false, .. }
         ));
         // librdkafka reports that another record of the batch was invalid.
         assert!(matches!(of(RDKafkaErrorCode::InvalidDifferentRecord), MessageResult::Busy(_)));
@@ -417,22 +417,22 @@ mod tests {
         let session = ProducerSession::new(config.set("bootstrap.servers", "127.0.0.1:1")).unwrap();
         let ids = [1, 2, 3, 4].map(EventId);
         let refused =
-            || MessageResult::InBatch { refusal: Rejection::because("too large".to_owned()), is_size: true };
+            || MessageResult::BatchRejected { rejection: Rejection::from_reason("too large".to_owned()), too_large: true };
         let overtaken = |session: &ProducerSession| ids.map(|id| session.is_overtaken(id));
-        session.note_order(&ids, &[MessageResult::Stored, refused(), MessageResult::Stored, refused()]);
+        session.track_overtaken(&ids, &[MessageResult::Stored, refused(), MessageResult::Stored, refused()]);
         assert_eq!(overtaken(&session), [false, true, false, false]);
         // It stays overtaken when retried alone.
-        session.note_order(&ids[1..2], &[MessageResult::Busy("no leader".to_owned())]);
+        session.track_overtaken(&ids[1..2], &[MessageResult::Busy("no leader".to_owned())]);
         let next = ProducerSession::new(&config).unwrap();
         next.inherit(&session);
         assert_eq!(overtaken(&next), [false, true, false, false]);
-        next.note_order(&ids[1..2], &[MessageResult::Stored]);
+        next.track_overtaken(&ids[1..2], &[MessageResult::Stored]);
         assert_eq!(overtaken(&next), [false; 4]);
         // A message that becomes a dead letter is forgotten.
-        next.note_order(&ids, &[refused(), refused(), MessageResult::Stored, MessageResult::Stored]);
+        next.track_overtaken(&ids, &[refused(), refused(), MessageResult::Stored, MessageResult::Stored]);
         assert_eq!(overtaken(&next), [true, true, false, false]);
         for id in &ids[..2] {
-            next.note_order(&[*id], &[refused()]);
+            next.track_overtaken(&[*id], &[refused()]);
         }
         assert_eq!(overtaken(&next), [false; 4]);
     }
@@ -450,7 +450,7 @@ mod tests {
             ),
             ("1/1 brokers are down", "1/1 brokers are down"),
         ] {
-            assert_eq!(readable(said), told);
+            assert_eq!(simplify_reason(said), told);
         }
     }
 }

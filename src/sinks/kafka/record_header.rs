@@ -6,10 +6,10 @@
 use crate::event::EventKey;
 
 /// Kafka's length limit for a topic name.
-const TOPIC: usize = 249;
+const MAX_TOPIC_BYTES: usize = 249;
 
 /// Flag: send the sequence number.
-const TOLD: u8 = 1;
+const HAS_SEQUENCE: u8 = 1;
 
 /// The scope of a sequence number: a source partition and its epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,14 +42,14 @@ pub struct HeaderWriter<'o> {
 impl<'o> HeaderWriter<'o> {
     /// Writes the flag, origin and epoch.
     pub fn new(numbering: SequenceSource, out: &'o mut Vec<u8>) -> HeaderWriter<'o> {
-        out.push(if numbering.epoch == 0 { 0 } else { TOLD });
+        out.push(if numbering.epoch == 0 { 0 } else { HAS_SEQUENCE });
         out.extend_from_slice(&numbering.origin.to_le_bytes());
         out.extend_from_slice(&numbering.epoch.to_le_bytes());
         HeaderWriter { length_at: out.len(), out }
     }
 
     /// Writes a length-prefixed field. The order is topic, key, then header names and values.
-    pub fn piece(&mut self, write: impl FnOnce(&mut Vec<u8>)) -> &mut [u8] {
+    pub fn field(&mut self, write: impl FnOnce(&mut Vec<u8>)) -> &mut [u8] {
         self.length_at = self.out.len();
         self.out.extend_from_slice(&[0; 4]);
         write(self.out);
@@ -62,7 +62,7 @@ impl<'o> HeaderWriter<'o> {
     /// Writes the topic, truncated to Kafka's limit. Characters other than letters, digits, `.`, `_` and `-` become
     /// `_`.
     pub fn topic(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
-        let text = self.piece(write);
+        let text = self.field(write);
         for byte in text.iter_mut() {
             if !byte.is_ascii_alphanumeric() && !matches!(byte, b'.' | b'_' | b'-') {
                 *byte = b'_';
@@ -76,7 +76,7 @@ impl<'o> HeaderWriter<'o> {
         if self.out.len() == start {
             self.out.push(b'_');
         }
-        self.out.truncate(start + TOPIC);
+        self.out.truncate(start + MAX_TOPIC_BYTES);
         let length = (self.out.len() - start) as u32;
         self.out[self.length_at..start].copy_from_slice(&length.to_le_bytes());
     }
@@ -84,17 +84,17 @@ impl<'o> HeaderWriter<'o> {
 
 /// Decodes a frame header.
 pub fn read(bytes: &[u8]) -> Option<RecordHeader<'_>> {
-    let (told, rest) = bytes.split_first()?;
+    let (flags, rest) = bytes.split_first()?;
     let (origin, rest) = rest.split_first_chunk::<16>()?;
     let (epoch, mut rest) = rest.split_first_chunk::<8>()?;
     let numbering =
         SequenceSource { origin: u128::from_le_bytes(*origin), epoch: u64::from_le_bytes(*epoch) };
     let mut pieces = Vec::new();
     while !rest.is_empty() {
-        let (length, behind) = rest.split_first_chunk::<4>()?;
-        let (piece, behind) = behind.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+        let (length, after) = rest.split_first_chunk::<4>()?;
+        let (piece, after) = after.split_at_checked(u32::from_le_bytes(*length) as usize)?;
         pieces.push(piece);
-        rest = behind;
+        rest = after;
     }
     let [topic, key, headers @ ..] = &pieces[..] else { return None };
     let pair = |pair: &[&'_ [u8]]| match pair {
@@ -107,7 +107,7 @@ pub fn read(bytes: &[u8]) -> Option<RecordHeader<'_>> {
         read.push((std::str::from_utf8(both[0]).ok()?, both[1]));
     }
     Some(RecordHeader {
-        numbering: (*told == TOLD).then_some(numbering),
+        numbering: (*flags == HAS_SEQUENCE).then_some(numbering),
         topic: std::str::from_utf8(topic).ok()?,
         key,
         headers: read,
@@ -117,11 +117,11 @@ pub fn read(bytes: &[u8]) -> Option<RecordHeader<'_>> {
 /// Clears the sequence flag of events that a lower number may still follow, from `first_pending` (the lowest buffered
 /// key) or from later in the batch, and of late events, which follow higher numbers. `frames` holds each frame's key
 /// and header offset, in order.
-pub fn tell_only_rising(frames: &[(EventKey, usize)], owed: Option<EventKey>, bytes: &mut [u8]) {
-    let mut least = owed;
+pub fn clear_unordered_sequences(frames: &[(EventKey, usize)], first_pending: Option<EventKey>, bytes: &mut [u8]) {
+    let mut least = first_pending;
     for (key, at) in frames.iter().rev() {
         if key.is_late() || least.is_some_and(|least| *key >= least) {
-            bytes[*at] &= !TOLD;
+            bytes[*at] &= !HAS_SEQUENCE;
         } else {
             least = Some(*key);
         }
@@ -138,9 +138,9 @@ mod tests {
         let mut out = b"before".to_vec();
         let mut writer = HeaderWriter::new(NUMBERING, &mut out);
         writer.topic(|out| out.extend_from_slice(topic.as_bytes()));
-        writer.piece(|out| out.extend_from_slice(b"key"));
-        writer.piece(|out| out.extend_from_slice(b"name"));
-        writer.piece(|_| {});
+        writer.field(|out| out.extend_from_slice(b"key"));
+        writer.field(|out| out.extend_from_slice(b"name"));
+        writer.field(|_| {});
         out.split_off(6)
     }
 
@@ -181,9 +181,9 @@ mod tests {
             (&[key(7, 0), key(2, 1).to_late(), key(8, 0)], None, &[true, false, true]),
         ] {
             let frames: Vec<_> = keys.iter().enumerate().map(|(at, key)| (*key, at)).collect();
-            let mut bytes = vec![TOLD; keys.len()];
-            tell_only_rising(&frames, owed, &mut bytes);
-            assert_eq!(bytes.iter().map(|byte| *byte == TOLD).collect::<Vec<_>>(), told, "{keys:?} {owed:?}");
+            let mut bytes = vec![HAS_SEQUENCE; keys.len()];
+            clear_unordered_sequences(&frames, owed, &mut bytes);
+            assert_eq!(bytes.iter().map(|byte| *byte == HAS_SEQUENCE).collect::<Vec<_>>(), told, "{keys:?} {owed:?}");
         }
     }
 }

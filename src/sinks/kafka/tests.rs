@@ -10,24 +10,24 @@ use std::path::Path;
 fn built(text: &str) -> Result<Box<dyn NetworkSink>, Vec<String>> {
     let mut diags = Diags::default();
     let node: Node = parse(text, 0, &mut diags).unwrap();
-    let given = Settings { node: &node, folder: Path::new("/conf") };
+    let given = Settings { node: &node, dir: Path::new("/conf") };
     match build(&given, &mut diags) {
-        Some(AnySink::Remote(remote)) => Ok(remote),
+        Some(AnySink::Network(remote)) => Ok(remote),
         _ => Err(diags.findings.into_iter().map(|finding| finding.message).collect()),
     }
 }
 
 /// Two events as the lane encodes them.
-fn chunk(remote: &dyn NetworkSink, epoch: u64, owed: Option<EventKey>) -> Chunk {
-    let mut sample = TestBatch::of("mcp-a", "");
+fn chunk(sink: &dyn NetworkSink, epoch: u64, first_pending: Option<EventKey>) -> Chunk {
+    let mut sample = TestBatch::for_deployment("mcp-a", "");
     sample.batch.epoch = epoch;
-    sample.say(Level::Warn, "slow").timestamp = TIME;
-    sample.say(Level::Error, "broken");
+    sample.log(Level::Warn, "slow").timestamp = TIME;
+    sample.log(Level::Error, "broken");
     let mut chunk = Chunk::default();
     for index in 0..2 {
-        remote.encode(Event { batch: &sample.batch, index }, &mut chunk);
+        sink.encode(Event { batch: &sample.batch, index }, &mut chunk);
     }
-    remote.seal(&mut chunk, owed);
+    sink.seal(&mut chunk, first_pending);
     chunk
 }
 
@@ -41,8 +41,8 @@ fn headers(record: &FutureRecord<'_, [u8], [u8]>) -> BTreeMap<String, String> {
 fn a_record_has_topic_key_headers_time_and_json() {
     let sink =
         built("{brokers: ['b:1'], topic: 'logs.{deployment}', headers: {team: 'of {level}'}}").unwrap();
-    let request = Request::of(chunk(sink.as_ref(), 5, None));
-    let pieces: Vec<_> = request.pieces().collect();
+    let request = Request::from_chunk(chunk(sink.as_ref(), 5, None));
+    let pieces: Vec<_> = request.iter_frames().collect();
     let first = record(&pieces[0], false).unwrap();
     assert_eq!(
         (first.topic, first.key, first.timestamp),
@@ -70,9 +70,9 @@ fn sequence_numbers_are_sent_only_when_meaningful() {
         (5, Some(EventKey { seq: 2, index: 0 }), [true, false]),
         (5, Some(EventKey { seq: 1, index: 0 }), [false, false]),
     ] {
-        let request = Request::of(chunk(sink.as_ref(), epoch, owed));
+        let request = Request::from_chunk(chunk(sink.as_ref(), epoch, owed));
         let with: Vec<bool> = request
-            .pieces()
+            .iter_frames()
             .map(|piece| headers(&record(&piece, false).unwrap()).contains_key("mcpp-seq"))
             .collect();
         assert_eq!(with, told, "{epoch} {owed:?}");
@@ -82,22 +82,22 @@ fn sequence_numbers_are_sent_only_when_meaningful() {
 #[test]
 fn overtaken_record_has_no_sequence_number() {
     let sink = built("{brokers: ['b:1'], topic: t}").unwrap();
-    let request = Request::of(chunk(sink.as_ref(), 5, None));
+    let request = Request::from_chunk(chunk(sink.as_ref(), 5, None));
     let names: Vec<String> =
-        headers(&record(&request.pieces().next().unwrap(), true).unwrap()).into_keys().collect();
+        headers(&record(&request.iter_frames().next().unwrap(), true).unwrap()).into_keys().collect();
     assert_eq!(names, ["mcpp-id"]);
 }
 
 #[test]
 fn rejected_batch_is_split_until_one_record_remains() {
     let sink = built("{brokers: ['b:1'], topic: t}").unwrap();
-    let request = Request::of(chunk(sink.as_ref(), 5, None));
+    let request = Request::from_chunk(chunk(sink.as_ref(), 5, None));
     let session = ProducerSession::new(ClientConfig::new().set("bootstrap.servers", "127.0.0.1:1")).unwrap();
     let refused =
-        || MessageResult::InBatch { refusal: Rejection::because("too large".to_owned()), is_size: true };
-    let answer = |fates: &[MessageResult]| KafkaSink::answer(&session, &request, fates);
+        || MessageResult::BatchRejected { rejection: Rejection::from_reason("too large".to_owned()), too_large: true };
+    let answer = |fates: &[MessageResult]| KafkaSink::combine_results(&session, &request, fates);
     assert!(matches!(answer(&[refused(), refused()]), Err(RequestError::Refused { .. })));
-    let Ok(SinkResponse::Each { verdicts, .. }) = answer(&[refused(), MessageResult::Stored]) else {
+    let Ok(SinkResponse::Each { results: verdicts, .. }) = answer(&[refused(), MessageResult::Stored]) else {
         panic!("one was alone")
     };
     assert!(matches!(verdicts[..], [FrameResult::Rejected(_), FrameResult::Stored]), "{verdicts:?}");
@@ -127,7 +127,7 @@ fn settings_map_to_librdkafka_options() {
                 tls: {ca: ca.pem}, librdkafka: {linger.ms: 50}}";
     let mut diags = Diags::default();
     let node = parse(text, 0, &mut diags).unwrap();
-    let given = Settings { node: &node, folder: Path::new("/conf") };
+    let given = Settings { node: &node, dir: Path::new("/conf") };
     let config = configure(&given.decode().unwrap(), &given, &mut diags).unwrap();
     for (key, value) in [
         ("bootstrap.servers", "b:1"),

@@ -17,10 +17,10 @@ use tokio::task::JoinHandle;
 use crate::event::EventId;
 use crate::output::network_sink::{RequestError, SinkResponse};
 
-use super::producer::{MessageResult, ProducerSession, fate};
+use super::producer::{MessageResult, ProducerSession, classify_error};
 
 /// Timeout of one blocking call, after which the sink checks for a broker outage.
-const STEP: Duration = Duration::from_secs(1);
+const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A blocking call of the transaction API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ type CallThread = JoinHandle<Result<(), KafkaError>>;
 #[derive(Debug, Default)]
 pub struct TransactionState {
     /// `init_transactions` has succeeded, fencing older producers with the same id.
-    begun: bool,
+    initialized: bool,
     /// A transaction is open.
     open: bool,
     /// The unfinished call, and the thread running it, if any.
@@ -54,54 +54,54 @@ pub async fn send<'r>(
     session: &Arc<ProducerSession>,
     records: impl Iterator<Item = (EventId, FutureRecord<'r, [u8], [u8]>)>,
 ) -> Result<SinkResponse, RequestError> {
-    let mut stage = session.transaction.lock().await;
-    stage.answer(session).await?;
-    if !stage.begun {
-        stage.call(session, BrokerCall::Init).await?;
+    let mut state = session.transaction.lock().await;
+    state.finish_call(session).await?;
+    if !state.initialized {
+        state.call(session, BrokerCall::Init).await?;
     }
-    if stage.open {
-        stage.call(session, BrokerCall::Abort).await?;
+    if state.open {
+        state.call(session, BrokerCall::Abort).await?;
     }
     let (mut ids, mut missing) = (Vec::new(), Vec::new());
     for (id, record) in records {
         ids.push(id);
-        if !stage.committed.contains(&id) {
+        if !state.committed.contains(&id) {
             missing.push((id, record));
         }
     }
     if !missing.is_empty() {
-        stage.call(session, BrokerCall::Begin).await?;
+        state.call(session, BrokerCall::Begin).await?;
         let sent: Vec<EventId> = missing.iter().map(|(id, _)| *id).collect();
-        let fates = session.send(missing.into_iter()).await?;
-        if let Some(failed) = cause(fates) {
-            stage.call(session, BrokerCall::Abort).await?;
+        let results = session.send(missing.into_iter()).await?;
+        if let Some(failed) = root_cause(results) {
+            state.call(session, BrokerCall::Abort).await?;
             return Err(match failed {
                 MessageResult::Denied(reason) => RequestError::Denied { reason },
                 // Splitting the request finds the bad record.
-                MessageResult::Refused(refusal) | MessageResult::InBatch { refusal, .. } => {
+                MessageResult::Rejected(refusal) | MessageResult::BatchRejected { rejection: refusal, .. } => {
                     RequestError::Refused { status: refusal.status, reason: refusal.reason }
                 }
-                MessageResult::Busy(reason) | MessageResult::Over(reason) => {
+                MessageResult::Busy(reason) | MessageResult::Fatal(reason) => {
                     RequestError::Later { reason, after: None }
                 }
                 MessageResult::Stored => unreachable!("only failed messages are selected"),
             });
         }
-        stage.committing = sent;
-        stage.call(session, BrokerCall::Commit).await?;
+        state.committing = sent;
+        state.call(session, BrokerCall::Commit).await?;
     }
     for id in &ids {
-        stage.committed.remove(id);
+        state.committed.remove(id);
     }
     Ok(SinkResponse::AllStored)
 }
 
 /// The root cause of a failed transaction. One rejected record fails the others with secondary errors.
-fn cause(fates: Vec<MessageResult>) -> Option<MessageResult> {
-    let failed = fates.into_iter().filter(|fate| *fate != MessageResult::Stored);
-    failed.min_by_key(|fate| match fate {
+fn root_cause(results: Vec<MessageResult>) -> Option<MessageResult> {
+    let failed = results.into_iter().filter(|result| *result != MessageResult::Stored);
+    failed.min_by_key(|result| match result {
         MessageResult::Denied(_) => 0,
-        MessageResult::Refused(_) | MessageResult::InBatch { .. } => 1,
+        MessageResult::Rejected(_) | MessageResult::BatchRejected { .. } => 1,
         _ => 2,
     })
 }
@@ -109,35 +109,35 @@ fn cause(fates: Vec<MessageResult>) -> Option<MessageResult> {
 impl TransactionState {
     async fn call(&mut self, session: &Arc<ProducerSession>, call: BrokerCall) -> Result<(), RequestError> {
         self.call = Some((call, None));
-        self.answer(session).await
+        self.finish_call(session).await
     }
 
     /// Completes the unfinished call, if any. If cancelled, the next caller resumes it.
-    async fn answer(&mut self, session: &Arc<ProducerSession>) -> Result<(), RequestError> {
+    async fn finish_call(&mut self, session: &Arc<ProducerSession>) -> Result<(), RequestError> {
         while let Some((call, thread)) = &mut self.call {
-            let (call, own) = (*call, session.clone());
-            let waiting = thread.get_or_insert_with(|| tokio::task::spawn_blocking(move || call.make(&own)));
-            let answer = waiting.await;
+            let (call, shared) = (*call, session.clone());
+            let waiting = thread.get_or_insert_with(|| tokio::task::spawn_blocking(move || call.run(&shared)));
+            let result = waiting.await;
             *thread = None;
-            let error = match answer {
+            let error = match result {
                 Ok(Ok(())) => {
                     self.call = None;
-                    self.done(session, call);
+                    self.record_success(session, call);
                     break;
                 }
                 Ok(Err(error)) => error,
                 Err(error) => return Err(RequestError::unreachable(&error)),
             };
-            let trouble = session.voice.trouble();
+            let outage = session.callbacks.outage_error();
             if matches!(&error, KafkaError::Transaction(error) if error.is_retriable()) {
                 let is_slow = error.rdkafka_error_code() == Some(RDKafkaErrorCode::OperationTimedOut);
-                if is_slow && trouble.is_none() {
+                if is_slow && outage.is_none() {
                     continue;
                 }
             } else {
                 self.call = None;
             }
-            return Err(trouble.unwrap_or_else(|| match fate(&error) {
+            return Err(outage.unwrap_or_else(|| match classify_error(&error) {
                 MessageResult::Denied(reason) => RequestError::Denied { reason },
                 _ => RequestError::Later { reason: error.to_string(), after: None },
             }));
@@ -145,13 +145,13 @@ impl TransactionState {
         Ok(())
     }
 
-    fn done(&mut self, session: &ProducerSession, call: BrokerCall) {
+    fn record_success(&mut self, session: &ProducerSession, call: BrokerCall) {
         match call {
-            BrokerCall::Init => self.begun = true,
+            BrokerCall::Init => self.initialized = true,
             BrokerCall::Begin => self.open = true,
             BrokerCall::Abort => {
                 self.open = false;
-                session.forget();
+                session.clear_carried_over();
             }
             BrokerCall::Commit => {
                 self.open = false;
@@ -162,12 +162,12 @@ impl TransactionState {
 }
 
 impl BrokerCall {
-    fn make(self, session: &ProducerSession) -> Result<(), KafkaError> {
+    fn run(self, session: &ProducerSession) -> Result<(), KafkaError> {
         match self {
-            BrokerCall::Init => session.producer.init_transactions(STEP),
+            BrokerCall::Init => session.producer.init_transactions(CALL_TIMEOUT),
             BrokerCall::Begin => session.producer.begin_transaction(),
-            BrokerCall::Abort => session.producer.abort_transaction(STEP),
-            BrokerCall::Commit => session.producer.commit_transaction(STEP),
+            BrokerCall::Abort => session.producer.abort_transaction(CALL_TIMEOUT),
+            BrokerCall::Commit => session.producer.commit_transaction(CALL_TIMEOUT),
         }
     }
 }
@@ -179,10 +179,10 @@ mod tests {
 
     #[test]
     fn rejected_record_is_the_root_cause_not_secondary_failures() {
-        let refused = MessageResult::Refused(Rejection::because("too large"));
-        let others = || MessageResult::Over("purged".to_owned());
-        assert_eq!(cause(vec![MessageResult::Stored, others(), refused.clone(), others()]), Some(refused));
-        assert_eq!(cause(vec![MessageResult::Stored, others()]), Some(others()));
-        assert_eq!(cause(vec![MessageResult::Stored]), None);
+        let refused = MessageResult::Rejected(Rejection::from_reason("too large"));
+        let others = || MessageResult::Fatal("purged".to_owned());
+        assert_eq!(root_cause(vec![MessageResult::Stored, others(), refused.clone(), others()]), Some(refused));
+        assert_eq!(root_cause(vec![MessageResult::Stored, others()]), Some(others()));
+        assert_eq!(root_cause(vec![MessageResult::Stored]), None);
     }
 }

@@ -82,7 +82,7 @@ pub struct PushRequest {
 }
 
 /// Protobuf tag of a structured metadata pair in an entry.
-pub const METADATA: u8 = 0x1a;
+pub const METADATA_TAG: u8 = 0x1a;
 
 /// Appends an entry in the encoding of [`LokiEntry`], without its allocations.
 pub struct EntryWriter<'a> {
@@ -100,21 +100,21 @@ impl<'a> EntryWriter<'a> {
         varint(seconds as u64, out);
         out.push(0x10);
         varint(nanos as u64, out);
-        bytes(0x12, line, out);
+        write_bytes_field(0x12, line, out);
         EntryWriter { out }
     }
 
     /// Adds a name and its value, both UTF-8, to the structured metadata.
     pub fn metadata(&mut self, name: &[u8], value: &[u8]) {
         let part = |text: &[u8]| 1 + varint_len(text.len() as u64) + text.len();
-        self.out.push(METADATA);
+        self.out.push(METADATA_TAG);
         varint((part(name) + part(value)) as u64, self.out);
-        bytes(0x0a, name, self.out);
-        bytes(0x12, value, self.out);
+        write_bytes_field(0x0a, name, self.out);
+        write_bytes_field(0x12, value, self.out);
     }
 }
 
-fn bytes(tag: u8, text: &[u8], out: &mut Vec<u8>) {
+fn write_bytes_field(tag: u8, text: &[u8], out: &mut Vec<u8>) {
     out.push(tag);
     varint(text.len() as u64, out);
     out.extend_from_slice(text);
@@ -135,26 +135,26 @@ fn varint_len(n: u64) -> usize {
 /// Groups a request's frames by stream: each frame header with the indices of its frames.
 pub fn streams(request: &Request) -> Vec<(&[u8], Vec<usize>)> {
     let mut found: Vec<(&[u8], Vec<usize>)> = Vec::new();
-    let mut places: HashMap<&[u8], usize> = HashMap::new();
-    for (at, piece) in request.pieces().enumerate() {
-        let place = *places.entry(piece.head).or_insert_with(|| {
-            found.push((piece.head, Vec::new()));
+    let mut index_by_header: HashMap<&[u8], usize> = HashMap::new();
+    for (at, piece) in request.iter_frames().enumerate() {
+        let index = *index_by_header.entry(piece.header).or_insert_with(|| {
+            found.push((piece.header, Vec::new()));
             found.len() - 1
         });
-        found[place].1.push(at);
+        found[index].1.push(at);
     }
     found
 }
 
 /// Parses the labels in a frame header.
-fn labels(head: &[u8]) -> Map<String, Json> {
-    serde_json::from_slice(head).unwrap_or_default()
+fn labels(header: &[u8]) -> Map<String, Json> {
+    serde_json::from_slice(header).unwrap_or_default()
 }
 
 /// Formats a frame header in Loki's label syntax: `{a="b", c="d"}`.
-pub fn label_text(head: &[u8]) -> String {
+pub fn label_text(header: &[u8]) -> String {
     let mut text = String::from("{");
-    for (name, value) in &labels(head) {
+    for (name, value) in &labels(header) {
         if text.len() > 1 {
             text += ", ";
         }
@@ -181,13 +181,13 @@ pub fn label_text(head: &[u8]) -> String {
 pub fn protobuf(request: &Request, bodies: &[Cow<'_, [u8]>]) -> Vec<u8> {
     let mut out = Vec::with_capacity(request.size() + request.len() * 4);
     let mut stream = Vec::new();
-    for (head, places) in streams(request) {
+    for (header, indices) in streams(request) {
         stream.clear();
-        bytes(0x0a, label_text(head).as_bytes(), &mut stream);
-        for at in places {
-            bytes(0x12, &bodies[at], &mut stream);
+        write_bytes_field(0x0a, label_text(header).as_bytes(), &mut stream);
+        for at in indices {
+            write_bytes_field(0x12, &bodies[at], &mut stream);
         }
-        bytes(0x0a, &stream, &mut out);
+        write_bytes_field(0x0a, &stream, &mut out);
     }
     out
 }
@@ -195,9 +195,9 @@ pub fn protobuf(request: &Request, bodies: &[Cow<'_, [u8]>]) -> Vec<u8> {
 /// Encodes the request as JSON.
 pub fn json(request: &Request, bodies: &[Cow<'_, [u8]>]) -> Result<Vec<u8>, String> {
     let mut all = Vec::new();
-    for (head, places) in streams(request) {
-        let mut values = Vec::with_capacity(places.len());
-        for at in places {
+    for (header, indices) in streams(request) {
+        let mut values = Vec::with_capacity(indices.len());
+        for at in indices {
             let entry = read(&bodies[at])?;
             let mut value = vec![Json::from(entry.time().to_string()), Json::from(entry.line)];
             if !entry.metadata.is_empty() {
@@ -206,7 +206,7 @@ pub fn json(request: &Request, bodies: &[Cow<'_, [u8]>]) -> Result<Vec<u8>, Stri
             }
             values.push(Json::Array(value));
         }
-        all.push(serde_json::json!({ "stream": labels(head), "values": values }));
+        all.push(serde_json::json!({ "stream": labels(header), "values": values }));
     }
     Ok(serde_json::json!({ "streams": all }).to_string().into_bytes())
 }
@@ -217,12 +217,12 @@ pub fn read(body: &[u8]) -> Result<LokiEntry, String> {
 }
 
 /// Renders a frame as JSON for a dead letter, using the export's key names where known.
-pub fn letter<'a>(piece: &RequestFrame<'a>) -> Cow<'a, [u8]> {
+pub fn dead_letter_json<'a>(piece: &RequestFrame<'a>) -> Cow<'a, [u8]> {
     let Ok(entry) = read(piece.body) else { return Cow::Borrowed(b"{}") };
     let mut event = Map::new();
     event.insert("timestamp".to_owned(), time::to_rfc3339(entry.time()).into());
     event.insert("message".to_owned(), entry.line.into());
-    for (name, value) in labels(piece.head) {
+    for (name, value) in labels(piece.header) {
         event.entry(name).or_insert(value);
     }
     for pair in entry.metadata {

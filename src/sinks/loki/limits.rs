@@ -20,10 +20,10 @@ use serde::de::IgnoredAny;
 use super::entry::{self, LokiLabel};
 
 /// Lifetime of learned limits.
-const VALID: Duration = Duration::from_secs(3600);
+const LIMITS_TTL: Duration = Duration::from_secs(3600);
 
 /// Maximum tenants whose limits are cached.
-const MOST_TENANTS: usize = 10_000;
+const MAX_TENANTS: usize = 10_000;
 
 /// Error text of Loki 2.9 and later when structured metadata is disabled.
 pub const DISALLOWED: &str = "includes structured metadata, but this feature is disallowed";
@@ -55,7 +55,7 @@ impl EntryLimits {
     }
 
     /// Applies the limits reported in a response; `None` if it reports none.
-    fn with_answer(mut self, text: &str) -> Option<EntryLimits> {
+    fn with_response(mut self, text: &str) -> Option<EntryLimits> {
         let mut is_limit = text.contains(DISALLOWED);
         if is_limit {
             self.entries = 0;
@@ -87,18 +87,18 @@ impl TenantLimits {
     /// A tenant's learned limits, or the defaults.
     pub fn limits(&self, tenant: &str) -> EntryLimits {
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let valid = known.get(tenant).filter(|(_, since)| since.elapsed() < VALID);
+        let valid = known.get(tenant).filter(|(_, since)| since.elapsed() < LIMITS_TTL);
         valid.map_or_else(EntryLimits::default, |(limits, _)| *limits)
     }
 
     /// Caches the limits reported in a response; returns whether it reported any.
-    pub fn learn(&self, tenant: &str, answer: &str) -> bool {
-        let Some(limits) = self.limits(tenant).with_answer(answer) else { return false };
+    pub fn learn(&self, tenant: &str, response: &str) -> bool {
+        let Some(limits) = self.limits(tenant).with_response(response) else { return false };
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.len() >= MOST_TENANTS {
-            known.retain(|_, (_, since)| since.elapsed() < VALID);
+        if known.len() >= MAX_TENANTS {
+            known.retain(|_, (_, since)| since.elapsed() < LIMITS_TTL);
         }
-        if known.len() < MOST_TENANTS || known.contains_key(tenant) {
+        if known.len() < MAX_TENANTS || known.contains_key(tenant) {
             known.insert(tenant.to_owned(), (limits, Instant::now()));
         }
         true
@@ -148,25 +148,25 @@ fn count_metadata(body: &[u8]) -> usize {
     let (mut rest, mut count) = (body, 0);
     while let Some((tag, mut more)) = rest.split_first() {
         let Ok(length) = prost::encoding::decode_varint(&mut more) else { break };
-        count += usize::from(*tag == entry::METADATA);
+        count += usize::from(*tag == entry::METADATA_TAG);
         rest = usize::try_from(length).ok().and_then(|length| more.get(length..)).unwrap_or_default();
     }
     count
 }
 
 /// Adds fields to a line, keeping it within `max_bytes`.
-fn add_fields(line: &mut String, fields: &[LokiLabel], most: usize) {
+fn add_fields(line: &mut String, fields: &[LokiLabel], max_bytes: usize) {
     // Normalize the keys as `| json` does.
     let members: Option<HashSet<String>> = line
         .starts_with('{')
         .then(|| serde_json::from_str::<HashMap<String, IgnoredAny>>(line).ok())
         .flatten()
-        .map(|members| members.keys().map(|key| super::plain_name(key)).collect());
+        .map(|members| members.keys().map(|key| super::sanitize_name(key)).collect());
     let Some(members) = members else {
         for LokiLabel { name, value } in fields {
             let space = if line.is_empty() { "" } else { " " };
-            let room = most.saturating_sub(line.len());
-            if let Some(field) = shorten(value, room, |value| format!("{space}{name}={}", logfmt(value))) {
+            let capacity = max_bytes.saturating_sub(line.len());
+            if let Some(field) = shorten(value, capacity, |value| format!("{space}{name}={}", logfmt(value))) {
                 line.push_str(&field);
             }
         }
@@ -176,9 +176,9 @@ fn add_fields(line: &mut String, fields: &[LokiLabel], most: usize) {
     let mut added = String::new();
     for LokiLabel { name, value } in fields.iter().filter(|field| !members.contains(&field.name)) {
         let comma = if members.is_empty() && added.is_empty() { "" } else { "," };
-        let room = most.saturating_sub(line.len() + added.len());
+        let capacity = max_bytes.saturating_sub(line.len() + added.len());
         let member = |value: &str| format!("{comma}\"{name}\":{}", serde_json::Value::from(value));
-        if let Some(member) = shorten(value, room, member) {
+        if let Some(member) = shorten(value, capacity, member) {
             added.push_str(&member);
         }
     }
@@ -195,17 +195,17 @@ fn logfmt(value: &str) -> Cow<'_, str> {
 }
 
 /// Formats a value with `write`, truncating it so that the result fits in `capacity` bytes; `None` if no prefix fits.
-fn shorten(value: &str, room: usize, write: impl Fn(&str) -> String) -> Option<String> {
+fn shorten(value: &str, capacity: usize, write: impl Fn(&str) -> String) -> Option<String> {
     let whole = write(value);
-    if whole.len() <= room {
+    if whole.len() <= capacity {
         return Some(whole);
     }
     // Binary search, because the escaping overhead depends on the content.
-    let (mut fitting, mut low, mut high) = (None, 1, room.min(value.len()));
+    let (mut fitting, mut low, mut high) = (None, 1, capacity.min(value.len()));
     while low <= high {
         let length = low.midpoint(high);
         let written = write(&format!("{}…", &value[..value.floor_char_boundary(length)]));
-        if written.len() <= room {
+        if written.len() <= capacity {
             (fitting, low) = (Some(written), length + 1);
         } else {
             high = length - 1;
@@ -291,7 +291,7 @@ mod tests {
         assert!(!tenants.learn("a", "entry for stream '{}' has timestamp too new"));
         assert_eq!(tenants.limits("b"), EntryLimits::default());
         // Learned limits expire, because Loki may have been reconfigured.
-        tenants.0.lock().unwrap().get_mut("a").unwrap().1 = Instant::now().checked_sub(VALID).unwrap();
+        tenants.0.lock().unwrap().get_mut("a").unwrap().1 = Instant::now().checked_sub(LIMITS_TTL).unwrap();
         assert_eq!(tenants.limits("a"), EntryLimits::default());
     }
 }

@@ -52,13 +52,13 @@ pub const KIND: SinkKind = SinkKind {
 };
 
 /// Path of the push API.
-const PUSH: &str = "/loki/api/v1/push";
+const PUSH_PATH: &str = "/loki/api/v1/push";
 
 /// The header that names the tenant.
 const TENANT: HeaderName = HeaderName::from_static("x-scope-orgid");
 
 /// Default stream labels.
-const LABELS: &[(&str, &str)] = &[
+const DEFAULT_LABELS: &[(&str, &str)] = &[
     ("deployment", "{deployment}"),
     ("level", "{level}"),
     ("service_name", "{deployment}"),
@@ -67,7 +67,7 @@ const LABELS: &[(&str, &str)] = &[
 ];
 
 /// Default structured metadata.
-const METADATA: &[(&str, &str)] = &[
+const DEFAULT_METADATA: &[(&str, &str)] = &[
     ("id", "{id}"),
     ("container", "{container}"),
     ("tool", "{tool.name}"),
@@ -82,10 +82,10 @@ const METADATA: &[(&str, &str)] = &[
 
 /// Label for events that have no other, because Loki requires at least one. The value is Loki's own default service
 /// name.
-const NAMELESS: (&str, &str) = ("service_name", "unknown_service");
+const FALLBACK_LABEL: (&str, &str) = ("service_name", "unknown_service");
 
 /// Fields whose value is unique, or nearly, per event.
-const COUNTLESS: [Field; 6] =
+const HIGH_CARDINALITY_FIELDS: [Field; 6] =
     [Field::ID, Field::MESSAGE, Field::RAW, Field::TIMESTAMP, Field::ENGINE_TIME, Field::TOOL_DURATION];
 
 /// Pushes events to Grafana Loki. An entry that Loki ignores (too old, too far behind its stream, too long) becomes a
@@ -176,7 +176,7 @@ struct LabelTemplate {
 pub struct Loki {
     url: Url,
     /// The URL as shown in messages.
-    shown: String,
+    display_url: String,
     tenant: Option<Template>,
     /// Sorted by name.
     labels: Vec<LabelTemplate>,
@@ -186,29 +186,29 @@ pub struct Loki {
     encoding: PushEncoding,
     compression: Compression,
     /// Whether `labels` and `metadata`, respectively, were set explicitly; only then are their fields checked.
-    written: [bool; 2],
+    configured: [bool; 2],
     /// Limits learned from Loki's responses.
     tenants: TenantLimits,
     /// Whether each warning was logged: structured metadata is disabled; an event has too much of it.
     logged: [AtomicBool; 2],
-    wire: HttpClient,
+    client: HttpClient,
 }
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let settings: LokiSettings = settings::read(given, diags)?;
     let before = diags.findings.len();
-    let endpoint = EndpointAddress::read(&settings.url, given.range_at(&["url"]), diags);
-    let tenant = settings.tenant.as_ref().map(|text| template(text, given, &["tenant"], diags));
-    let labels = named_templates(settings.labels.as_ref(), LABELS, "labels", given, diags);
-    let metadata = named_templates(settings.metadata.as_ref(), METADATA, "metadata", given, diags);
-    let line = LineFormat::read(&settings.format, given, "", diags);
-    let mut wrong = |key: &str, message: &str, help: &str| {
+    let endpoint = EndpointAddress::parse(&settings.url, given.range_at(&["url"]), diags);
+    let tenant = settings.tenant.as_ref().map(|text| parse_template(text, given, &["tenant"], diags));
+    let labels = named_templates(settings.labels.as_ref(), DEFAULT_LABELS, "labels", given, diags);
+    let metadata = named_templates(settings.metadata.as_ref(), DEFAULT_METADATA, "metadata", given, diags);
+    let line = LineFormat::parse(&settings.format, given, "", diags);
+    let mut report = |key: &str, message: &str, help: &str| {
         diags.error(given.range_at(&[key]), message, "here", Some(help.to_owned()));
     };
     match (settings.encoding, settings.compression) {
-        (_, Compression::Zstd) => wrong("compression", "Loki does not support Zstandard", "use gzip"),
+        (_, Compression::Zstd) => report("compression", "Loki does not support Zstandard", "use gzip"),
         (PushEncoding::Protobuf, Compression::Gzip) => {
-            wrong(
+            report(
                 "compression",
                 "protobuf is already compressed with snappy",
                 "remove this setting, or use encoding: json",
@@ -222,19 +222,19 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         auth: settings.auth.as_ref(),
         connect_timeout: settings.connect_timeout.0,
     };
-    let wire = HttpClient::read(&connection, given, diags);
+    let client = HttpClient::from_settings(&connection, given, diags);
     if diags.findings[before..].iter().any(|finding| finding.severity == Severity::Error) {
         return None;
     }
-    let (mut endpoint, mut wire, line) = (endpoint?, wire?, line?);
-    wire.adopt(&endpoint);
-    wire.hide_path(&settings.url, given);
+    let (mut endpoint, mut client, line) = (endpoint?, client?, line?);
+    client.use_endpoint(&endpoint);
+    client.mask_path(&settings.url, given);
     if endpoint.url.path() == "/" {
-        endpoint.url.set_path(PUSH);
+        endpoint.url.set_path(PUSH_PATH);
     }
     let holds_all = matches!(line, LineFormat::Json | LineFormat::Raw);
-    Some(AnySink::Remote(Box::new(Loki {
-        shown: wire.shown(&endpoint.url),
+    Some(AnySink::Network(Box::new(Loki {
+        display_url: client.display_url(&endpoint.url),
         url: endpoint.url,
         tenant: tenant.flatten(),
         labels: labels?,
@@ -243,14 +243,14 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         line,
         encoding: settings.encoding,
         compression: settings.compression,
-        written: [settings.labels.is_some(), settings.metadata.is_some()],
+        configured: [settings.labels.is_some(), settings.metadata.is_some()],
         tenants: TenantLimits::default(),
         logged: Default::default(),
-        wire,
+        client,
     })))
 }
 
-fn template(text: &str, given: &Settings<'_>, path: &[&str], diags: &mut Diags) -> Option<Template> {
+fn parse_template(text: &str, given: &Settings<'_>, path: &[&str], diags: &mut Diags) -> Option<Template> {
     match Template::parse(text) {
         Ok(template) => Some(template),
         Err((bytes, message)) => {
@@ -262,30 +262,30 @@ fn template(text: &str, given: &Settings<'_>, path: &[&str], diags: &mut Diags) 
 
 /// Parses name-template pairs, sorted by name, and reports errors.
 fn named_templates(
-    written: Option<&BTreeMap<String, String>>,
+    configured: Option<&BTreeMap<String, String>>,
     default: &[(&str, &str)],
     key: &str,
     given: &Settings<'_>,
     diags: &mut Diags,
 ) -> Option<Vec<LabelTemplate>> {
-    let Some(written) = written else {
+    let Some(configured) = configured else {
         let named = |(name, text): &(&str, &str)| {
             Some(LabelTemplate { name: (*name).to_owned(), template: Template::parse(text).ok()? })
         };
         return default.iter().map(named).collect();
     };
     let mut found = Vec::new();
-    for (name, text) in written {
+    for (name, text) in configured {
         let path = [key, name.as_str()];
-        if !is_name(name) || name.starts_with("__") {
+        if !is_valid_name(name) || name.starts_with("__") {
             let message = format!("invalid Loki label name '{name}'");
             let help = Some("use letters, digits and _; do not start with a digit or __".to_owned());
             diags.error(given.range_at(&path), message, "here", help);
             continue;
         }
-        let Some(template) = template(text, given, &path, diags) else { continue };
+        let Some(template) = parse_template(text, given, &path, diags) else { continue };
         if key == "labels" {
-            for (field, bytes) in template.fields().filter(|(field, _)| COUNTLESS.contains(field)) {
+            for (field, bytes) in template.fields().filter(|(field, _)| HIGH_CARDINALITY_FIELDS.contains(field)) {
                 let message = format!(
                     "'{}' has too many values for a label: each event would create a new stream",
                     field.name()
@@ -299,7 +299,7 @@ fn named_templates(
     Some(found)
 }
 
-fn is_name(name: &str) -> bool {
+fn is_valid_name(name: &str) -> bool {
     !name.is_empty()
         && !name.starts_with(|c: char| c.is_ascii_digit())
         && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_')
@@ -307,19 +307,19 @@ fn is_name(name: &str) -> bool {
 
 impl Loki {
     /// Writes an event's stream labels as a JSON object and adds their names to `taken`.
-    fn head<'s>(&'s self, event: &Event<'_>, taken: &mut Vec<Cow<'s, str>>, out: &mut Vec<u8>) {
+    fn write_labels<'s>(&'s self, event: &Event<'_>, taken: &mut Vec<Cow<'s, str>>, out: &mut Vec<u8>) {
         let start = out.len();
         let mut value = Vec::new();
         for label in &self.labels {
             value.clear();
             label.template.write(event, &mut value);
             if !value.is_empty() {
-                member(&label.name, &value, out);
+                write_member(&label.name, &value, out);
                 taken.push(label.name.as_str().into());
             }
         }
         if out.len() == start {
-            member(NAMELESS.0, NAMELESS.1.as_bytes(), out);
+            write_member(FALLBACK_LABEL.0, FALLBACK_LABEL.1.as_bytes(), out);
         }
         out[start] = b'{';
         out.push(b'}');
@@ -327,7 +327,7 @@ impl Loki {
 }
 
 /// Appends `,"NAME":"VALUE"`.
-fn member(name: &str, value: &[u8], out: &mut Vec<u8>) {
+fn write_member(name: &str, value: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(b",\"");
     out.extend_from_slice(name.as_bytes());
     out.extend_from_slice(b"\":\"");
@@ -336,7 +336,7 @@ fn member(name: &str, value: &[u8], out: &mut Vec<u8>) {
 }
 
 /// Replaces characters that are invalid in a name, as Loki's parsers do.
-fn plain_name(name: &str) -> String {
+fn sanitize_name(name: &str) -> String {
     let mut plain: String = name.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect();
     if plain.is_empty() || plain.starts_with(|c: char| c.is_ascii_digit()) {
         plain.insert(0, '_');
@@ -345,8 +345,8 @@ fn plain_name(name: &str) -> String {
 }
 
 /// Returns a valid name that is not in `taken`.
-fn free_name(name: &str, taken: &[Cow<'_, str>]) -> String {
-    let mut free = plain_name(name);
+fn unique_name(name: &str, taken: &[Cow<'_, str>]) -> String {
+    let mut free = sanitize_name(name);
     if taken.iter().any(|known| *known == free) {
         free.insert_str(0, "record_");
     }
@@ -361,10 +361,10 @@ impl NetworkSink for Loki {
         if let Some(tenant) = &self.tenant {
             tenant.check(input, given, "tenant", diags);
         }
-        for (all, key, written) in
-            [(&self.labels, "labels", self.written[0]), (&self.metadata, "metadata", self.written[1])]
+        for (all, key, configured) in
+            [(&self.labels, "labels", self.configured[0]), (&self.metadata, "metadata", self.configured[1])]
         {
-            for named in all.iter().filter(|_| written) {
+            for named in all.iter().filter(|_| configured) {
                 named.template.check_at(input, given, &[key, &named.name], diags);
             }
         }
@@ -384,8 +384,8 @@ impl NetworkSink for Loki {
         };
         let start = chunk.bytes.len();
         let mut taken = Vec::with_capacity(16);
-        self.head(&event, &mut taken, &mut chunk.bytes);
-        let head = chunk.bytes.len() - start;
+        self.write_labels(&event, &mut taken, &mut chunk.bytes);
+        let header_len = chunk.bytes.len() - start;
         let row = event.row();
         let time = [row.timestamp, row.engine_time]
             .into_iter()
@@ -407,12 +407,12 @@ impl NetworkSink for Loki {
             }
         }
         if self.fields {
-            event_fields::others(&event, |name, found| {
+            event_fields::for_each_custom(&event, |name, found| {
                 value.clear();
                 write_value(found, &mut value);
                 let text = String::from_utf8_lossy(&value);
                 lossy |= matches!(text, Cow::Owned(_));
-                let name = free_name(name, &taken);
+                let name = unique_name(name, &taken);
                 writer.metadata(name.as_bytes(), text.as_bytes());
                 taken.push(name.into());
             });
@@ -424,7 +424,7 @@ impl NetworkSink for Loki {
         }
         drop(line);
         chunk.scratch = scratch;
-        chunk.end_frame_with(&event, Some(id), head, group);
+        chunk.end_frame_with(&event, Some(id), header_len, group);
     }
 
     fn delivery(&self) -> DeliveryOptions {
@@ -450,7 +450,7 @@ impl NetworkSink for Loki {
         Ok(())
     }
 
-    fn finish(&self, request: &Request) -> Result<BoundedBody, String> {
+    fn build_body(&self, request: &Request) -> Result<BoundedBody, String> {
         self.to_body(request)
     }
 
@@ -462,8 +462,8 @@ impl NetworkSink for Loki {
         Box::pin(probe::probe(self))
     }
 
-    fn letter<'a>(&self, piece: &RequestFrame<'a>) -> Cow<'a, [u8]> {
-        entry::letter(piece)
+    fn dead_letter_body<'a>(&self, piece: &RequestFrame<'a>) -> Cow<'a, [u8]> {
+        entry::dead_letter_json(piece)
     }
 }
 

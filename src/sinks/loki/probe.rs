@@ -10,15 +10,15 @@ use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
 
 use crate::event::unix_now;
-use crate::output::http_client::{HttpResponse, SHORT};
+use crate::output::http_client::{HttpResponse, SHORT_RESPONSE_LIMIT};
 use crate::output::network_sink::RequestError;
 use crate::output::template::Template;
 
 use super::limits::{DISALLOWED, EntryLimits};
-use super::{Loki, PUSH, entry};
+use super::{Loki, PUSH_PATH, entry};
 
 /// Read limit for `/config`, which is about 50 kB.
-const CONFIG: usize = 1 << 20;
+const MAX_CONFIG_BYTES: usize = 1 << 20;
 
 /// The stream of the test entry.
 const STREAM: &str = "{service_name=\"mcpp-check\"}";
@@ -27,29 +27,29 @@ const STREAM: &str = "{service_name=\"mcpp-check\"}";
 pub(super) async fn probe(loki: &Loki) -> Result<String, RequestError> {
     let tenant = loki.tenant.as_ref().map_or(Some(""), Template::as_constant);
     let pushed = push(loki, tenant, "application/json", br#"{"streams":[]}"#.to_vec()).await?;
-    let answers = format!("{} answers {}", loki.shown, pushed.status);
+    let answers = format!("{} answers {}", loki.display_url, pushed.status);
     match pushed.status.as_u16() {
         // Loki rejects an empty push with either status.
         400 | 422 => {}
-        401 if tenant.is_none() && pushed.said().contains("no org id") => {
+        401 if tenant.is_none() && pushed.body_excerpt().contains("no org id") => {
             return Ok(format!("{answers}: it requires a tenant, which is set per event"));
         }
-        _ => pushed.check(&loki.shown)?,
+        _ => pushed.check(&loki.display_url)?,
     }
-    let metadata = match configured(loki, tenant).await {
-        Some(true) => Some(MetadataSupport::Taken),
-        Some(false) => Some(MetadataSupport::Refused),
-        None => tried(loki, tenant).await,
+    let metadata = match read_config(loki, tenant).await {
+        Some(true) => Some(MetadataSupport::Enabled),
+        Some(false) => Some(MetadataSupport::Disabled),
+        None => push_test_entry(loki, tenant).await,
     };
     Ok(match metadata {
-        Some(MetadataSupport::Taken) => format!("{answers} and accepts structured metadata"),
+        Some(MetadataSupport::Enabled) => format!("{answers} and accepts structured metadata"),
         Some(MetadataSupport::Stored) => {
             format!(
                 "{answers} and accepts structured metadata: it stored one test entry in the stream {STREAM}"
             )
         }
-        Some(MetadataSupport::Refused) => {
-            format!("{answers} and rejects structured metadata: {}", loki.without_metadata())
+        Some(MetadataSupport::Disabled) => {
+            format!("{answers} and rejects structured metadata: {}", loki.metadata_fallback_hint())
         }
         None => answers,
     })
@@ -57,29 +57,29 @@ pub(super) async fn probe(loki: &Loki) -> Result<String, RequestError> {
 
 /// Whether Loki accepts structured metadata.
 enum MetadataSupport {
-    Taken,
+    Enabled,
     /// Enabled, and the test entry was stored.
     Stored,
-    Refused,
+    Disabled,
 }
 
 async fn push(
     loki: &Loki,
     tenant: Option<&str>,
-    kind: &str,
+    content_type: &str,
     body: Vec<u8>,
 ) -> Result<HttpResponse, RequestError> {
-    let asked = loki.new_request(Method::POST, loki.url.clone(), tenant.unwrap_or_default())?;
-    loki.wire.exchange(asked.header(CONTENT_TYPE, kind).body(body), &loki.shown, SHORT).await
+    let request = loki.new_request(Method::POST, loki.url.clone(), tenant.unwrap_or_default())?;
+    loki.client.send(request.header(CONTENT_TYPE, content_type).body(body), &loki.display_url, SHORT_RESPONSE_LIMIT).await
 }
 
 /// Whether `/config` enables structured metadata, if it can be read.
-async fn configured(loki: &Loki, tenant: Option<&str>) -> Option<bool> {
+async fn read_config(loki: &Loki, tenant: Option<&str>) -> Option<bool> {
     let mut url = loki.url.clone();
-    let path = format!("{}/config", url.path().strip_suffix(PUSH)?);
+    let path = format!("{}/config", url.path().strip_suffix(PUSH_PATH)?);
     url.set_path(&path);
-    let asked = loki.new_request(Method::GET, url, tenant.unwrap_or_default()).ok()?;
-    let reply = loki.wire.exchange(asked, &loki.shown, CONFIG).await.ok()?;
+    let request = loki.new_request(Method::GET, url, tenant.unwrap_or_default()).ok()?;
+    let reply = loki.client.send(request, &loki.display_url, MAX_CONFIG_BYTES).await.ok()?;
     reply.status.is_success().then(|| is_allowed(&String::from_utf8_lossy(&reply.body))).flatten()
 }
 
@@ -92,7 +92,7 @@ fn is_allowed(config: &str) -> Option<bool> {
 }
 
 /// Pushes an entry with too much structured metadata; `None` if the response is inconclusive.
-async fn tried(loki: &Loki, tenant: Option<&str>) -> Option<MetadataSupport> {
+async fn push_test_entry(loki: &Loki, tenant: Option<&str>) -> Option<MetadataSupport> {
     let mut body = Vec::new();
     let line = "sent by mcpp check --connect to find out whether Loki takes structured metadata";
     let mut writer = entry::EntryWriter::new(unix_now(), line.as_bytes(), &mut body);
@@ -101,13 +101,13 @@ async fn tried(loki: &Loki, tenant: Option<&str>) -> Option<MetadataSupport> {
     let entries = entry::read(&body).into_iter().collect();
     let push_request =
         entry::PushRequest { streams: vec![entry::LokiStream { labels: STREAM.to_owned(), entries }] };
-    let packed = snap::raw::Encoder::new().compress_vec(&push_request.encode_to_vec());
-    let reply = push(loki, tenant, "application/x-protobuf", packed.ok()?).await.ok()?;
+    let compressed = snap::raw::Encoder::new().compress_vec(&push_request.encode_to_vec());
+    let reply = push(loki, tenant, "application/x-protobuf", compressed.ok()?).await.ok()?;
     let text = String::from_utf8_lossy(&reply.body);
     match reply.status.as_u16() {
         200 | 204 => Some(MetadataSupport::Stored),
-        400 if text.contains(DISALLOWED) => Some(MetadataSupport::Refused),
-        400 if text.contains("structured metadata") => Some(MetadataSupport::Taken),
+        400 if text.contains(DISALLOWED) => Some(MetadataSupport::Disabled),
+        400 if text.contains("structured metadata") => Some(MetadataSupport::Enabled),
         _ => None,
     }
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderValue};
 use reqwest::{Method, RequestBuilder, Url};
 
-use crate::output::http_client::{BoundedBody, SHORT};
+use crate::output::http_client::{BoundedBody, SHORT_RESPONSE_LIMIT};
 use crate::output::line_format::LineFormat;
 use crate::output::network_sink::{Request, RequestError, SinkResponse};
 
@@ -14,23 +14,23 @@ use super::limits::{self, EntryLimits, Overflow};
 use super::{Loki, PushEncoding, TENANT, entry, response};
 
 /// Maximum times a request is rewritten for newly learned limits: once per limit.
-const ROUNDS: usize = 4;
+const MAX_REWRITES: usize = 4;
 
 impl Loki {
     /// Builds a request body within the known limits.
     pub(super) fn to_body(&self, request: &Request) -> Result<BoundedBody, String> {
         let (limits, overflow) = (self.tenants.limits(request.group()), self.overflow());
         let bodies: Vec<Cow<'_, [u8]>> =
-            request.pieces().map(|piece| limits::fit(piece.body, limits, overflow)).collect();
+            request.iter_frames().map(|piece| limits::fit(piece.body, limits, overflow)).collect();
         if bodies.iter().any(|body| matches!(body, Cow::Owned(_))) {
             self.log_limits(limits);
         }
         match self.encoding {
             PushEncoding::Protobuf => {
-                let packed = snap::raw::Encoder::new().compress_vec(&entry::protobuf(request, &bodies));
-                packed.map(BoundedBody::from).map_err(|error| format!("cannot compress the request body: {error}"))
+                let compressed = snap::raw::Encoder::new().compress_vec(&entry::protobuf(request, &bodies));
+                compressed.map(BoundedBody::from).map_err(|error| format!("cannot compress the request body: {error}"))
             }
-            PushEncoding::Json => self.compression.pack(entry::json(request, &bodies)?),
+            PushEncoding::Json => self.compression.compress(entry::json(request, &bodies)?),
         }
     }
 
@@ -41,7 +41,7 @@ impl Loki {
         url: Url,
         tenant: &str,
     ) -> Result<RequestBuilder, RequestError> {
-        let request = self.wire.request(method, url);
+        let request = self.client.request(method, url);
         if tenant.is_empty() {
             return Ok(request);
         }
@@ -54,35 +54,35 @@ impl Loki {
 
     /// Pushes a request. If Loki reports an exceeded limit, rewrites the request and retries immediately.
     pub(super) async fn send_once(&self, request: &Request) -> Result<SinkResponse, RequestError> {
-        let kind = match self.encoding {
+        let content_type = match self.encoding {
             PushEncoding::Protobuf => "application/x-protobuf",
             PushEncoding::Json => "application/json",
         };
         let mut body = request.body().clone();
         let mut rounds = 0;
         loop {
-            let mut asked = self.new_request(Method::POST, self.url.clone(), request.group())?;
-            asked = asked.header(CONTENT_TYPE, kind);
+            let mut builder = self.new_request(Method::POST, self.url.clone(), request.group())?;
+            builder = builder.header(CONTENT_TYPE, content_type);
             // Snappy is implied by the protobuf encoding and needs no header.
-            if let Some(packed) = self.compression.name() {
-                asked = asked.header(CONTENT_ENCODING, packed);
+            if let Some(encoding) = self.compression.name() {
+                builder = builder.header(CONTENT_ENCODING, encoding);
             }
-            let reply = self.wire.exchange(asked.body(body.clone()), &self.shown, SHORT).await?;
+            let reply = self.client.send(builder.body(body.clone()), &self.display_url, SHORT_RESPONSE_LIMIT).await?;
             rounds += 1;
             // The body may predate limits learned from another response.
             if reply.status.as_u16() == 400
-                && rounds <= ROUNDS
+                && rounds <= MAX_REWRITES
                 && self.tenants.learn(request.group(), &String::from_utf8_lossy(&reply.body))
                 && let Ok(smaller) = self.to_body(request)
-                && smaller.whole() != body.whole()
+                && smaller.to_bytes() != body.to_bytes()
             {
                 body = smaller;
                 continue;
             }
             if reply.status.as_u16() == 415 {
-                reply.check_form(&self.shown, self.compression, "encoding")?;
+                reply.check_with_format_hint(&self.display_url, self.compression, "encoding")?;
             }
-            return response::judge(&reply, request, &self.shown);
+            return response::interpret(&reply, request, &self.display_url);
         }
     }
 
@@ -90,18 +90,18 @@ impl Loki {
     fn overflow(&self) -> Overflow {
         match self.line {
             LineFormat::Raw => Overflow::Dropped,
-            _ => Overflow::Line { id: self.written[1] },
+            _ => Overflow::Line { id: self.configured[1] },
         }
     }
 
     /// Describes the fallback when structured metadata is disabled, and how to enable it.
-    pub(super) fn without_metadata(&self) -> String {
+    pub(super) fn metadata_fallback_hint(&self) -> String {
         let fields = match self.line {
             LineFormat::Raw => {
                 "fields that the raw line does not contain, such as container and tool, are left out"
             }
             LineFormat::Json => "fields are members of the JSON line, where `| json` finds them",
-            LineFormat::Template(_) if self.written[1] => {
+            LineFormat::Template(_) if self.configured[1] => {
                 "fields follow the message in the line as name=value, where `| logfmt` finds them"
             }
             LineFormat::Template(_) => {
@@ -120,18 +120,18 @@ impl Loki {
             return;
         }
         if !limits.has_metadata() {
-            tracing::warn!("{} rejects structured metadata; {}", self.shown, self.without_metadata());
+            tracing::warn!("{} rejects structured metadata; {}", self.display_url, self.metadata_fallback_hint());
             return;
         }
-        let place = match self.overflow() {
+        let outcome = match self.overflow() {
             Overflow::Line { .. } => "are moved into the line",
             Overflow::Dropped => "are left out, because the line is raw",
         };
         tracing::warn!(
-            "{} accepts {} pairs or {} bytes of structured metadata per event; excess fields {place}. To store all of them as \
+            "{} accepts {} pairs or {} bytes of structured metadata per event; excess fields {outcome}. To store all of them as \
              structured metadata, raise `max_structured_metadata_entries_count` and `max_structured_metadata_size` under `limits_config` in \
              Loki",
-            self.shown,
+            self.display_url,
             limits.entries,
             limits.size
         );

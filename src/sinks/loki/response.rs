@@ -20,12 +20,12 @@ use super::limits::number_after;
 const BLOCKED: &str = "ingestion blocked for user";
 
 /// Interprets a response. `to` is the display address.
-pub(super) fn judge(reply: &HttpResponse, request: &Request, to: &str) -> Result<SinkResponse, RequestError> {
+pub(super) fn interpret(reply: &HttpResponse, request: &Request, to: &str) -> Result<SinkResponse, RequestError> {
     match reply.status.as_u16() {
         200 | 204 => return Ok(SinkResponse::AllStored),
         // An operator may configure such a status for blocked tenants; nothing was stored.
         status @ 201..=299 => {
-            let reason = format!("{to} answered {status}, which does not mean stored: {}", reply.said());
+            let reason = format!("{to} answered {status}, which does not mean stored: {}", reply.body_excerpt());
             return Err(RequestError::Denied { reason });
         }
         400 | 429 => {}
@@ -38,20 +38,20 @@ pub(super) fn judge(reply: &HttpResponse, request: &Request, to: &str) -> Result
     let text = String::from_utf8_lossy(&reply.body);
     if text.contains(BLOCKED) {
         return Err(RequestError::Denied {
-            reason: format!("{to} answered {}: {}", reply.status, reply.said()),
+            reason: format!("{to} answered {}: {}", reply.status, reply.body_excerpt()),
         });
     }
-    let verdicts = match of_listed(&text, request, reply) {
-        Some(verdicts) => Some(verdicts),
-        None if status == 400 => of_limit(&text, request, reply),
+    let results = match results_from_ignored_list(&text, request, reply) {
+        Some(results) => Some(results),
+        None if status == 400 => results_from_limits(&text, request, reply),
         None => None,
     };
-    match verdicts {
+    match results {
         // Retry immediately only if this attempt made progress.
-        Some(verdicts) if verdicts.iter().any(|verdict| *verdict != FrameResult::Busy) => {
-            let slow = status == 429;
-            let after = if slow { reply.retry_after() } else { Some(Duration::ZERO) };
-            Ok(SinkResponse::Each { verdicts, after })
+        Some(results) if results.iter().any(|result| *result != FrameResult::Busy) => {
+            let rate_limited = status == 429;
+            let after = if rate_limited { reply.retry_after() } else { Some(Duration::ZERO) };
+            Ok(SinkResponse::Each { results, after })
         }
         _ => Err(reply
             .check(to)
@@ -67,73 +67,73 @@ struct RejectedEntry<'a> {
 }
 
 /// Reads `entry with timestamp T ignored, reason: 'R',` … `total ignored: N out of M for stream: S`.
-fn of_listed(text: &str, request: &Request, reply: &HttpResponse) -> Option<Vec<FrameResult>> {
+fn results_from_ignored_list(text: &str, request: &Request, reply: &HttpResponse) -> Option<Vec<FrameResult>> {
     let mut listed = Vec::new();
     for part in text.split("entry with timestamp ").skip(1) {
         let (at, rest) = part.split_once(" ignored, reason: '")?;
         let reason =
             &rest[..rest.find("',\n").or_else(|| rest.find("' for stream")).or_else(|| rest.rfind('\''))?];
-        listed.push(RejectedEntry { at: go_time(at)?, reason });
+        listed.push(RejectedEntry { at: parse_go_time(at)?, reason });
     }
     let total = text.rsplit_once("total ignored: ")?.1;
     let (ignored, rest) = total.split_once(" out of ")?;
     let ignored: usize = ignored.parse().ok()?;
-    let of: usize = rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()?;
+    let stream_len: usize = rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()?;
     let (_, name) = text.rsplit_once("for stream: ")?;
     let name = name.trim().trim_end_matches(',');
     let streams = entry::streams(request);
-    let places = match streams.iter().find(|(head, _)| entry::label_text(head) == name) {
-        Some((_, places)) => places,
+    let indices = match streams.iter().find(|(head, _)| entry::label_text(head) == name) {
+        Some((_, indices)) => indices,
         // Loki may have added labels of its own.
         None if streams.len() == 1 => &streams[0].1,
         None => return None,
     };
-    let pieces: Vec<_> = request.pieces().collect();
-    let mut verdicts = vec![FrameResult::Busy; pieces.len()];
-    let mut entries = places.iter();
+    let pieces: Vec<_> = request.iter_frames().collect();
+    let mut results = vec![FrameResult::Busy; pieces.len()];
+    let mut entries = indices.iter();
     let mut marked = 0;
     let mut cutoff = None;
-    let whole = places.len() == of;
-    for told in &listed {
+    let count_matches = indices.len() == stream_len;
+    for rejected in &listed {
         // The list is in request order, so entries between listed ones were not ignored.
-        for place in entries.by_ref() {
-            if pieces[*place].frame.time == told.at {
+        for index in entries.by_ref() {
+            if pieces[*index].frame.time == rejected.at {
                 marked += 1;
-                verdicts[*place] = said(told.reason, reply);
+                results[*index] = classify_reason(rejected.reason, reply);
                 break;
             }
-            if whole {
-                verdicts[*place] = FrameResult::Stored;
+            if count_matches {
+                results[*index] = FrameResult::Stored;
             }
         }
-        cutoff = oldest_acceptable(told.reason).map(|oldest| (oldest, told.reason)).or(cutoff);
+        cutoff = oldest_acceptable(rejected.reason).map(|oldest| (oldest, rejected.reason)).or(cutoff);
     }
     if marked < listed.len() || marked > ignored {
         return None;
     }
     // The cutoff never decreases, so subsequent entries older than it were ignored too.
     let rest: Vec<usize> = entries.copied().collect();
-    for place in &rest {
+    for index in &rest {
         if let Some((oldest, reason)) = cutoff
-            && pieces[*place].frame.time < oldest
+            && pieces[*index].frame.time < oldest
             && marked < ignored
         {
             marked += 1;
-            verdicts[*place] = said(reason, reply);
+            results[*index] = classify_reason(reason, reply);
         }
     }
-    if marked == ignored && whole {
-        for place in rest {
-            if verdicts[place] == FrameResult::Busy {
-                verdicts[place] = FrameResult::Stored;
+    if marked == ignored && count_matches {
+        for index in rest {
+            if results[index] == FrameResult::Busy {
+                results[index] = FrameResult::Stored;
             }
         }
     }
-    Some(verdicts)
+    Some(results)
 }
 
 /// Maps Loki's reason to the entry's result.
-fn said(reason: &str, reply: &HttpResponse) -> FrameResult {
+fn classify_reason(reason: &str, reply: &HttpResponse) -> FrameResult {
     if reason.to_ascii_lowercase().contains("rate limit") {
         return FrameResult::Busy;
     }
@@ -143,23 +143,23 @@ fn said(reason: &str, reply: &HttpResponse) -> FrameResult {
 }
 
 /// Parses per-entry limits from the response and rejects the entries that exceed them.
-fn of_limit(text: &str, request: &Request, reply: &HttpResponse) -> Option<Vec<FrameResult>> {
-    let refusal = || FrameResult::Rejected(Rejection { status: Some(400), reason: reply.quote(text) });
+fn results_from_limits(text: &str, request: &Request, reply: &HttpResponse) -> Option<Vec<FrameResult>> {
+    let rejection = || FrameResult::Rejected(Rejection { status: Some(400), reason: reply.quote(text) });
     let lower = text.to_ascii_lowercase();
-    let longest = number_after(&lower, "", "max entry size '");
-    let largest = number_after(&lower, "structured metadata too large", "limit: '");
-    let most = number_after(&lower, "too many structured metadata", "limit: '");
+    let max_line = number_after(&lower, "", "max entry size '");
+    let max_metadata_size = number_after(&lower, "structured metadata too large", "limit: '");
+    let max_pairs = number_after(&lower, "too many structured metadata", "limit: '");
     let oldest = if lower.contains("timestamp too old") { oldest_acceptable(text) } else { None };
-    let mut verdicts = Vec::with_capacity(request.len());
-    for piece in request.pieces() {
+    let mut results = Vec::with_capacity(request.len());
+    for piece in request.iter_frames() {
         let entry = entry::read(piece.body).ok()?;
-        let passes = longest.is_some_and(|limit| entry.line.len() > limit)
-            || largest.is_some_and(|limit| entry.metadata_size() > limit)
-            || most.is_some_and(|limit| entry.metadata.len() > limit)
+        let exceeds = max_line.is_some_and(|limit| entry.line.len() > limit)
+            || max_metadata_size.is_some_and(|limit| entry.metadata_size() > limit)
+            || max_pairs.is_some_and(|limit| entry.metadata.len() > limit)
             || oldest.is_some_and(|oldest| piece.frame.time < oldest);
-        verdicts.push(if passes { refusal() } else { FrameResult::Busy });
+        results.push(if exceeds { rejection() } else { FrameResult::Busy });
     }
-    Some(verdicts)
+    Some(results)
 }
 
 /// Parses the time, in whole seconds, after `oldest acceptable timestamp is: `.
@@ -170,7 +170,7 @@ fn oldest_acceptable(text: &str) -> Option<Nanos> {
 }
 
 /// Parses Go's default time format: `2026-01-27 16:47:30.124550668 +0000 UTC`.
-fn go_time(text: &str) -> Option<Nanos> {
+fn parse_go_time(text: &str) -> Option<Nanos> {
     let mut words = text.split(' ');
     let (day, clock, zone) = (words.next()?, words.next()?, words.next()?);
     let read = chrono::DateTime::parse_from_str(&format!("{day} {clock} {zone}"), "%Y-%m-%d %H:%M:%S%.f %z");
@@ -197,9 +197,9 @@ mod tests {
             entry::EntryWriter::new(time, line.as_bytes(), &mut chunk.bytes).metadata(b"id", b"12345678");
             let end = chunk.bytes.len() as u32;
             let key = EventKey { seq: 0, index: 0 };
-            chunk.frames.push(Frame { end, head, group: 0, time, order: 0, key, id: None });
+            chunk.frames.push(Frame { end, header_len: head, group: 0, time, order: 0, key, id: None });
         }
-        Request::of(chunk)
+        Request::from_chunk(chunk)
     }
 
     fn reply(status: u16, body: &str) -> HttpResponse {
@@ -209,9 +209,9 @@ mod tests {
 
     /// `s`tored, `b`usy or `r`ejected for each entry, or the kind of request error.
     fn read(status: u16, body: &str, request: &Request) -> String {
-        match judge(&reply(status, body), request, "loki") {
+        match interpret(&reply(status, body), request, "loki") {
             Ok(SinkResponse::AllStored) => "all".to_owned(),
-            Ok(SinkResponse::Each { verdicts, .. }) => verdicts
+            Ok(SinkResponse::Each { results: verdicts, .. }) => verdicts
                 .iter()
                 .map(|verdict| match verdict {
                     FrameResult::Stored => 's',
@@ -240,8 +240,8 @@ mod tests {
         assert_eq!(read(400, &format!("{BEHIND}{}", total(2)), &five), "srsrs");
         // More were ignored than can be identified, so unidentified entries after the last listed one are retried.
         assert_eq!(read(400, &format!("{BEHIND}{}", total(3)), &five), "srbrb");
-        let Ok(SinkResponse::Each { verdicts, after }) =
-            judge(&reply(400, &format!("{BEHIND}{}", total(1))), &five, "loki")
+        let Ok(SinkResponse::Each { results: verdicts, after }) =
+            interpret(&reply(400, &format!("{BEHIND}{}", total(1))), &five, "loki")
         else {
             panic!("each has a verdict")
         };

@@ -8,9 +8,9 @@ use crate::output::test_batch::{TIME, TestBatch};
 fn read(text: &str) -> Result<Box<dyn NetworkSink>, Vec<String>> {
     let mut diags = Diags::default();
     let node = document::parse(text, 0, &mut diags).unwrap();
-    let given = Settings { node: &node, folder: std::path::Path::new(".") };
+    let given = Settings { node: &node, dir: std::path::Path::new(".") };
     match build(&given, &mut diags) {
-        Some(AnySink::Remote(remote)) => Ok(remote),
+        Some(AnySink::Network(remote)) => Ok(remote),
         _ => Err(diags.findings.iter().map(|finding| finding.message.clone()).collect()),
     }
 }
@@ -20,11 +20,11 @@ fn request(loki: &dyn NetworkSink, sample: &TestBatch) -> Request {
     for index in 0..sample.batch.rows.len() {
         loki.encode(Event { batch: &sample.batch, index }, &mut chunk);
     }
-    Request::of(chunk)
+    Request::from_chunk(chunk)
 }
 
 fn push(loki: &dyn NetworkSink, sample: &TestBatch) -> entry::PushRequest {
-    let body = loki.finish(&request(loki, sample)).unwrap().whole();
+    let body = loki.build_body(&request(loki, sample)).unwrap().to_bytes();
     let plain = snap::raw::Decoder::new().decompress_vec(&body).unwrap();
     entry::PushRequest::decode(&plain[..]).unwrap()
 }
@@ -36,14 +36,14 @@ fn metadata(entry: &entry::LokiEntry) -> Vec<(&str, &str)> {
 #[test]
 fn events_are_grouped_into_streams_in_order() {
     let loki = read("url: http://loki:3100").unwrap();
-    let mut sample = TestBatch::of("demo", "tools \"x\"");
-    sample.say(Level::Info, "one").timestamp = TIME;
-    sample.say(Level::Error, "two");
+    let mut sample = TestBatch::for_deployment("demo", "tools \"x\"");
+    sample.log(Level::Info, "one").timestamp = TIME;
+    sample.log(Level::Error, "two");
     sample.tool("read_file", true, Some("tool"), Some(1_500_000));
-    sample.say(Level::Info, "three").timestamp = TIME + 1;
-    sample.own("trace.id", "4bf92f35");
-    sample.own("level", "own");
-    sample.own_json("1st", "{\"a\":1}");
+    sample.log(Level::Info, "three").timestamp = TIME + 1;
+    sample.text_field("trace.id", "4bf92f35");
+    sample.text_field("level", "own");
+    sample.json_field("1st", "{\"a\":1}");
     let streams = push(&*loki, &sample).streams;
     let labels = |level| {
         format!(
@@ -91,11 +91,11 @@ fn requests_can_be_encoded_as_json() {
         "{ url: 'http://loki:3100/', encoding: json, labels: { app: '{deployment}-x' }, metadata: {}, format: json }",
     );
     let loki = loki.unwrap();
-    let mut sample = TestBatch::of("demo", "");
-    sample.say(Level::Info, "one").timestamp = TIME;
-    sample.own("user", "7");
+    let mut sample = TestBatch::for_deployment("demo", "");
+    sample.log(Level::Info, "one").timestamp = TIME;
+    sample.text_field("user", "7");
     let body: serde_json::Value =
-        serde_json::from_slice(&loki.finish(&request(&*loki, &sample)).unwrap().whole()).unwrap();
+        serde_json::from_slice(&loki.build_body(&request(&*loki, &sample)).unwrap().to_bytes()).unwrap();
     assert_eq!(body["streams"][0]["stream"], serde_json::json!({ "app": "demo-x" }));
     let value = &body["streams"][0]["values"][0];
     assert_eq!((&value[0], value.as_array().unwrap().len()), (&TIME.to_string().into(), 2));
@@ -106,7 +106,7 @@ fn requests_can_be_encoded_as_json() {
 #[test]
 fn unlabelled_event_gets_a_fallback_label_and_loses_no_bytes() {
     let loki = read("url: http://loki:3100").unwrap();
-    let mut sample = TestBatch::of("", "");
+    let mut sample = TestBatch::for_deployment("", "");
     sample.row(b"caf\xe9").stream = crate::event::OutputStream::None;
     let streams = push(&*loki, &sample).streams;
     assert_eq!(streams[0].labels, "{service_name=\"unknown_service\"}");
@@ -117,10 +117,10 @@ fn unlabelled_event_gets_a_fallback_label_and_loses_no_bytes() {
 #[test]
 fn dead_letter_reconstructs_the_event() {
     let loki = read("url: http://loki:3100").unwrap();
-    let mut sample = TestBatch::of("demo", "");
-    sample.say(Level::Warn, "one").timestamp = TIME;
+    let mut sample = TestBatch::for_deployment("demo", "");
+    sample.log(Level::Warn, "one").timestamp = TIME;
     let request = request(&*loki, &sample);
-    let letter = loki.letter(&request.pieces().next().unwrap());
+    let letter = loki.dead_letter_body(&request.iter_frames().next().unwrap());
     let event: serde_json::Value = serde_json::from_slice(&letter).unwrap();
     assert_eq!(
         (&event["message"], &event["level"], &event["deployment"]),

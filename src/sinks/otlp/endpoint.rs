@@ -19,60 +19,60 @@ use super::OtlpSignal;
 pub(super) struct EndpointUrl {
     pub(super) url: Url,
     /// The URL as shown in messages.
-    pub(super) shown: String,
+    pub(super) display_url: String,
 }
 
 /// A receiver's primary URL and an optional fallback.
 #[derive(Debug)]
 pub(super) struct ReceiverEndpoint {
-    first: EndpointUrl,
-    other: Option<EndpointUrl>,
-    uses_other: AtomicBool,
+    primary: EndpointUrl,
+    fallback: Option<EndpointUrl>,
+    uses_fallback: AtomicBool,
 }
 
 impl ReceiverEndpoint {
     /// An endpoint without a fallback.
-    pub(super) fn only(target: EndpointUrl) -> ReceiverEndpoint {
-        ReceiverEndpoint { first: target, other: None, uses_other: AtomicBool::new(false) }
+    pub(super) fn single(target: EndpointUrl) -> ReceiverEndpoint {
+        ReceiverEndpoint { primary: target, fallback: None, uses_fallback: AtomicBool::new(false) }
     }
 
     /// Resolves the configured URL for a signal.
-    pub(super) fn of(written: Url, signal: OtlpSignal, wire: &HttpClient) -> ReceiverEndpoint {
-        let target = |url: Url| EndpointUrl { shown: wire.shown(&url), url };
-        let path = written.path().trim_end_matches('/').to_owned();
+    pub(super) fn resolve(configured: Url, signal: OtlpSignal, client: &HttpClient) -> ReceiverEndpoint {
+        let target = |url: Url| EndpointUrl { display_url: client.display_url(&url), url };
+        let path = configured.path().trim_end_matches('/').to_owned();
         if path.ends_with(signal.path()) {
-            return ReceiverEndpoint::only(target(written));
+            return ReceiverEndpoint::single(target(configured));
         }
         // Another signal's URL has the same base.
         let others = ["/v1/logs", "/v1/traces", "/v1/metrics"];
         let base = others.iter().find_map(|other| path.strip_suffix(other)).unwrap_or(&path);
-        let mut appended = written.clone();
+        let mut appended = configured.clone();
         appended.set_path(&format!("{base}{}", signal.path()));
-        let other = (!path.is_empty()).then(|| target(written));
-        ReceiverEndpoint { other, ..ReceiverEndpoint::only(target(appended)) }
+        let fallback = (!path.is_empty()).then(|| target(configured));
+        ReceiverEndpoint { fallback, ..ReceiverEndpoint::single(target(appended)) }
     }
 
     /// The address to use, and the one to try if it does not exist.
     pub(super) fn targets(&self) -> (&EndpointUrl, Option<&EndpointUrl>) {
-        match &self.other {
-            Some(other) if self.uses_other.load(Ordering::Relaxed) => (other, Some(&self.first)),
-            other => (&self.first, other.as_ref()),
+        match &self.fallback {
+            Some(other) if self.uses_fallback.load(Ordering::Relaxed) => (other, Some(&self.primary)),
+            other => (&self.primary, other.as_ref()),
         }
     }
 
     /// Uses `target` for subsequent requests.
     pub(super) fn prefer(&self, target: &EndpointUrl) {
-        self.uses_other.store(!std::ptr::eq(target, &self.first), Ordering::Relaxed);
+        self.uses_fallback.store(!std::ptr::eq(target, &self.primary), Ordering::Relaxed);
     }
 }
 
 /// Whether the response means that no receiver is at this URL. Some gateways return 403 for unknown paths.
 pub(super) fn is_missing(reply: &HttpResponse) -> bool {
-    matches!(reply.status.as_u16(), 403 | 404 | 405 | 410) || is_page(reply)
+    matches!(reply.status.as_u16(), 403 | 404 | 405 | 410) || is_html_page(reply)
 }
 
 /// Whether the response is an HTML page. Web applications return one for any path, without storing anything.
-pub(super) fn is_page(reply: &HttpResponse) -> bool {
+pub(super) fn is_html_page(reply: &HttpResponse) -> bool {
     let kind = reply.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
     reply.status.is_success()
         && kind.starts_with("text/html")
@@ -88,10 +88,10 @@ mod tests {
     #[test]
     fn signal_path_is_appended_to_the_url() {
         let node = document::parse("{}", 0, &mut Diags::default()).unwrap();
-        let given = Settings { node: &node, folder: std::path::Path::new(".") };
+        let given = Settings { node: &node, dir: std::path::Path::new(".") };
         let (tls, connect_timeout) = (TlsSettings::default(), std::time::Duration::from_secs(1));
         let connection = ConnectionSettings { tls: &tls, proxy: None, auth: None, connect_timeout };
-        let wire = HttpClient::read(&connection, &given, &mut Diags::default()).unwrap();
+        let wire = HttpClient::from_settings(&connection, &given, &mut Diags::default()).unwrap();
         for (written, signal, first, other) in [
             ("http://a:4318", OtlpSignal::Logs, "http://a:4318/v1/logs", None),
             ("http://a:4318/", OtlpSignal::Traces, "http://a:4318/v1/traces", None),
@@ -106,7 +106,7 @@ mod tests {
             ("http://a/v1/logs/", OtlpSignal::Logs, "http://a/v1/logs/", None),
             ("http://a/v1/logs", OtlpSignal::Traces, "http://a/v1/traces", Some("http://a/v1/logs")),
         ] {
-            let endpoint = ReceiverEndpoint::of(Url::parse(written).unwrap(), signal, &wire);
+            let endpoint = ReceiverEndpoint::resolve(Url::parse(written).unwrap(), signal, &wire);
             let found = endpoint.targets();
             assert_eq!(
                 (found.0.url.as_str(), found.1.map(|other| other.url.as_str())),

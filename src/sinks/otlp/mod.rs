@@ -19,7 +19,7 @@ use crate::event::{BoxFuture, Field, Schema};
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::{
     self, AuthSettings, BoundedBody, Compression, ConnectionSettings, HttpClient, HttpResponse, HttpVersion,
-    SHORT, TlsSettings,
+    SHORT_RESPONSE_LIMIT, TlsSettings,
 };
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
 use crate::output::template::Template;
@@ -62,7 +62,7 @@ impl OtlpSignal {
     }
 
     /// The gRPC method path.
-    fn export(self) -> &'static str {
+    fn grpc_path(self) -> &'static str {
         match self {
             OtlpSignal::Logs => "/opentelemetry.proto.collector.logs.v1.LogsService/Export",
             OtlpSignal::Traces => "/opentelemetry.proto.collector.trace.v1.TraceService/Export",
@@ -70,7 +70,7 @@ impl OtlpSignal {
     }
 
     /// Plural name of the signal's items, for messages.
-    fn words(self) -> &'static str {
+    fn item_name(self) -> &'static str {
         match self {
             OtlpSignal::Logs => "log records",
             OtlpSignal::Traces => "spans",
@@ -164,13 +164,13 @@ pub struct Otlp {
     headers: HeaderMap,
     resource: Vec<(String, Template)>,
     original: bool,
-    wire: HttpClient,
+    client: HttpClient,
 }
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let settings: OtlpSettings = settings::read(given, diags)?;
     let before = diags.findings.len();
-    let endpoint = http_client::EndpointAddress::read(&settings.url, given.range_at(&["url"]), diags);
+    let endpoint = http_client::EndpointAddress::parse(&settings.url, given.range_at(&["url"]), diags);
     let headers = read_headers(&settings.headers, given, diags);
     let mut resource = Vec::new();
     for (name, text) in &settings.resource {
@@ -192,8 +192,8 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         auth: settings.auth.as_ref(),
         connect_timeout: settings.connect_timeout.0,
     };
-    let wire = HttpClient::read_as(
-        if is_grpc { HttpVersion::Two } else { HttpVersion::One },
+    let client = HttpClient::with_version(
+        if is_grpc { HttpVersion::Http2 } else { HttpVersion::Http1 },
         &connection,
         given,
         diags,
@@ -201,22 +201,22 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     if diags.findings[before..].iter().any(|finding| finding.severity == Severity::Error) {
         return None;
     }
-    let (mut endpoint, mut wire) = (endpoint?, wire?);
-    wire.adopt(&endpoint);
-    wire.hide_path(&settings.url, given);
+    let (mut endpoint, mut client) = (endpoint?, client?);
+    client.use_endpoint(&endpoint);
+    client.mask_path(&settings.url, given);
     for (name, value) in &settings.headers {
-        wire.hide_header(name, value, given);
+        client.mask_header(name, value, given);
     }
     let endpoint = if is_grpc {
-        let shown = wire.shown(&endpoint.url);
+        let display_url = client.display_url(&endpoint.url);
         // A configured path is a prefix for the gRPC method path.
-        let path = format!("{}{}", endpoint.url.path().trim_end_matches('/'), settings.signal.export());
+        let path = format!("{}{}", endpoint.url.path().trim_end_matches('/'), settings.signal.grpc_path());
         endpoint.url.set_path(&path);
-        ReceiverEndpoint::only(EndpointUrl { url: endpoint.url, shown })
+        ReceiverEndpoint::single(EndpointUrl { url: endpoint.url, display_url })
     } else {
-        ReceiverEndpoint::of(endpoint.url, settings.signal, &wire)
+        ReceiverEndpoint::resolve(endpoint.url, settings.signal, &client)
     };
-    Some(AnySink::Remote(Box::new(Otlp {
+    Some(AnySink::Network(Box::new(Otlp {
         endpoint,
         signal: settings.signal,
         protocol: settings.protocol,
@@ -224,25 +224,25 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         headers,
         resource,
         original: settings.original,
-        wire,
+        client,
     })))
 }
 
 fn read_headers(all: &BTreeMap<String, String>, given: &Settings<'_>, diags: &mut Diags) -> HeaderMap {
-    const OURS: [&str; 5] = ["connection", "host", "te", "transfer-encoding", "user-agent"];
+    const RESERVED: [&str; 5] = ["connection", "host", "te", "transfer-encoding", "user-agent"];
     let mut headers = HeaderMap::new();
     for (name, value) in all {
-        let mut wrong =
+        let mut report =
             |message: String| diags.error(given.range_at(&["headers", name]), message, "here", None);
         match (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_str(value.trim())) {
-            (Err(_), _) => wrong(format!("`{name}` is not a valid header name")),
-            (_, Err(_)) => wrong(format!("the value of `{name}` must be a single line of plain text")),
+            (Err(_), _) => report(format!("`{name}` is not a valid header name")),
+            (_, Err(_)) => report(format!("the value of `{name}` must be a single line of plain text")),
             (Ok(known), _)
-                if OURS.contains(&known.as_str())
+                if RESERVED.contains(&known.as_str())
                     || known.as_str().starts_with("content-")
                     || known.as_str().starts_with("grpc-") =>
             {
-                wrong(format!("`{name}` is set by mcpp itself"));
+                report(format!("`{name}` is set by mcpp itself"));
             }
             (Ok(known), Ok(mut value)) => {
                 value.set_sensitive(true);
@@ -255,7 +255,7 @@ fn read_headers(all: &BTreeMap<String, String>, given: &Settings<'_>, diags: &mu
 
 impl Otlp {
     /// Converts a protobuf message to JSON if the protocol requires it.
-    fn form(&self, message: Vec<u8>) -> Result<Vec<u8>, String> {
+    fn transcode(&self, message: Vec<u8>) -> Result<Vec<u8>, String> {
         match (self.protocol, self.signal) {
             (OtlpProtocol::Json, OtlpSignal::Logs) => request::json::<ExportLogsServiceRequest>(&message),
             (OtlpProtocol::Json, OtlpSignal::Traces) => request::json::<trace_span::TraceExport>(&message),
@@ -264,13 +264,13 @@ impl Otlp {
     }
 
     /// Compresses a body and, for gRPC, adds the message prefix.
-    fn pack(&self, body: Vec<u8>) -> Result<BoundedBody, String> {
-        let packed = self.compression.pack(body)?;
+    fn compress_and_frame(&self, body: Vec<u8>) -> Result<BoundedBody, String> {
+        let compressed = self.compression.compress(body)?;
         match self.protocol {
             OtlpProtocol::Grpc => {
-                response::frame(self.compression != Compression::None, &packed.whole()).map(BoundedBody::from)
+                response::frame(self.compression != Compression::None, &compressed.to_bytes()).map(BoundedBody::from)
             }
-            _ => Ok(packed),
+            _ => Ok(compressed),
         }
     }
 
@@ -278,75 +278,75 @@ impl Otlp {
     async fn post(&self, body: BoundedBody, count: usize) -> Result<(SinkResponse, &str), RequestError> {
         let (target, other) = self.endpoint.targets();
         if self.protocol == OtlpProtocol::Grpc {
-            return Ok((self.call(target, body, count).await?, &target.shown));
+            return Ok((self.call_grpc(target, body, count).await?, &target.display_url));
         }
         let reply = self.exchange(target, body.clone()).await?;
-        let answer = self.read(&reply, count, target);
+        let result = self.interpret_response(&reply, count, target);
         if let Some(other) = other.filter(|_| endpoint::is_missing(&reply)) {
             // Use the fallback's response only if that URL exists.
             if let Ok(reply) = self.exchange(other, body).await
                 && !endpoint::is_missing(&reply)
             {
                 self.endpoint.prefer(other);
-                return Ok((self.read(&reply, count, other)?, &other.shown));
+                return Ok((self.interpret_response(&reply, count, other)?, &other.display_url));
             }
-            let reason = match answer {
+            let reason = match result {
                 Err(RequestError::Denied { reason }) => reason,
-                answer => return Ok((answer?, &target.shown)),
+                result => return Ok((result?, &target.display_url)),
             };
             return Err(RequestError::Denied {
-                reason: format!("{reason}; {} does not accept {} either", other.shown, self.signal.words()),
+                reason: format!("{reason}; {} does not accept {} either", other.display_url, self.signal.item_name()),
             });
         }
-        Ok((answer?, &target.shown))
+        Ok((result?, &target.display_url))
     }
 
     /// Posts a body over HTTP.
     async fn exchange(&self, target: &EndpointUrl, body: BoundedBody) -> Result<HttpResponse, RequestError> {
-        let kind =
+        let content_type =
             if self.protocol == OtlpProtocol::Json { "application/json" } else { "application/x-protobuf" };
-        let asked = self.wire.request(Method::POST, target.url.clone()).headers(self.headers.clone());
-        let mut asked = asked.header(CONTENT_TYPE, kind).body(body);
-        if let Some(packed) = self.compression.name() {
-            asked = asked.header(CONTENT_ENCODING, packed);
+        let builder = self.client.request(Method::POST, target.url.clone()).headers(self.headers.clone());
+        let mut builder = builder.header(CONTENT_TYPE, content_type).body(body);
+        if let Some(encoding) = self.compression.name() {
+            builder = builder.header(CONTENT_ENCODING, encoding);
         }
-        self.wire.exchange(asked, &target.shown, SHORT).await
+        self.client.send(builder, &target.display_url, SHORT_RESPONSE_LIMIT).await
     }
 
     /// Interprets an HTTP response.
-    fn read(
+    fn interpret_response(
         &self,
         reply: &HttpResponse,
         count: usize,
         target: &EndpointUrl,
     ) -> Result<SinkResponse, RequestError> {
-        if endpoint::is_page(reply) {
+        if endpoint::is_html_page(reply) {
             let reason = format!(
                 "{} answered with a web page; change `url` to the address of an OTLP receiver",
-                target.shown
+                target.display_url
             );
             return Err(RequestError::Denied { reason });
         }
         if reply.status.as_u16() == 415 {
-            reply.check_form(&target.shown, self.compression, "protocol")?;
+            reply.check_with_format_hint(&target.display_url, self.compression, "protocol")?;
         }
-        response::of_http(reply, count, &target.shown)
+        response::from_http(reply, count, &target.display_url)
     }
 
     /// Sends a body over gRPC.
-    async fn call(
+    async fn call_grpc(
         &self,
         target: &EndpointUrl,
         body: BoundedBody,
         count: usize,
     ) -> Result<SinkResponse, RequestError> {
-        let asked = self.wire.request(Method::POST, target.url.clone()).headers(self.headers.clone());
-        let mut asked = asked.header(CONTENT_TYPE, "application/grpc").header(TE, "trailers").body(body);
-        if let Some(packed) = self.compression.name() {
-            asked = asked.header("grpc-encoding", packed);
+        let builder = self.client.request(Method::POST, target.url.clone()).headers(self.headers.clone());
+        let mut builder = builder.header(CONTENT_TYPE, "application/grpc").header(TE, "trailers").body(body);
+        if let Some(encoding) = self.compression.name() {
+            builder = builder.header("grpc-encoding", encoding);
         }
-        let (reply, trailers) = self.wire.call(asked, &target.shown, SHORT).await?;
-        response::of_grpc(&reply, &trailers, count, &target.shown)
+        let (reply, trailers) = self.client.send_with_trailers(builder, &target.display_url, SHORT_RESPONSE_LIMIT).await?;
+        response::from_grpc(&reply, &trailers, count, &target.display_url)
     }
 }
 
@@ -366,8 +366,8 @@ impl NetworkSink for Otlp {
         }
     }
 
-    fn takes(&self, event: &Event<'_>) -> bool {
-        self.signal == OtlpSignal::Logs || trace_span::went(event).is_some()
+    fn accepts(&self, event: &Event<'_>) -> bool {
+        self.signal == OtlpSignal::Logs || trace_span::call_outcome(event).is_some()
     }
 
     fn wants(&self) -> EventInterest {
@@ -380,15 +380,15 @@ impl NetworkSink for Otlp {
         }
         let (id, start) = (event.id(), chunk.bytes.len());
         let resource = record::resource(&event, &self.resource);
-        let span = (self.signal == OtlpSignal::Traces).then(|| trace_span::of(&event).unwrap_or_default());
+        let span = (self.signal == OtlpSignal::Traces).then(|| trace_span::from_event(&event).unwrap_or_default());
         let scope = if span.is_some() { Some(trace_span::scope()) } else { record::scope(&event) };
-        request::write_head(&resource, scope.as_ref(), &mut chunk.bytes);
-        let head = chunk.bytes.len() - start;
+        request::write_header(&resource, scope.as_ref(), &mut chunk.bytes);
+        let header_len = chunk.bytes.len() - start;
         match span {
             Some(span) => request::write_body(&span, &mut chunk.bytes),
             None => request::write_body(&record::record(&event, id, self.original), &mut chunk.bytes),
         }
-        chunk.end_frame_with(&event, Some(id), head, 0);
+        chunk.end_frame_with(&event, Some(id), header_len, 0);
     }
 
     fn delivery(&self) -> DeliveryOptions {
@@ -400,8 +400,8 @@ impl NetworkSink for Otlp {
         Ok(())
     }
 
-    fn finish(&self, request: &Request) -> Result<BoundedBody, String> {
-        self.pack(self.form(request::protobuf(request)?)?)
+    fn build_body(&self, request: &Request) -> Result<BoundedBody, String> {
+        self.compress_and_frame(self.transcode(request::protobuf(request)?)?)
     }
 
     fn send<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<SinkResponse, RequestError>> {
@@ -411,17 +411,17 @@ impl NetworkSink for Otlp {
     fn probe(&self) -> BoxFuture<'_, Result<String, RequestError>> {
         Box::pin(async {
             // Every receiver accepts an empty request.
-            let body = self.form(Vec::new()).and_then(|body| self.pack(body));
+            let body = self.transcode(Vec::new()).and_then(|body| self.compress_and_frame(body));
             let body = body.map_err(|reason| RequestError::Refused { status: None, reason })?;
-            let (_, shown) = self.post(body, 0).await?;
-            Ok(format!("{shown} accepts {}", self.signal.words()))
+            let (_, display_url) = self.post(body, 0).await?;
+            Ok(format!("{display_url} accepts {}", self.signal.item_name()))
         })
     }
 
-    fn letter<'a>(&self, piece: &RequestFrame<'a>) -> std::borrow::Cow<'a, [u8]> {
+    fn dead_letter_body<'a>(&self, piece: &RequestFrame<'a>) -> std::borrow::Cow<'a, [u8]> {
         match self.signal {
-            OtlpSignal::Logs => request::letter(piece),
-            OtlpSignal::Traces => request::letter_of_span(piece),
+            OtlpSignal::Logs => request::log_dead_letter_json(piece),
+            OtlpSignal::Traces => request::span_dead_letter_json(piece),
         }
     }
 }

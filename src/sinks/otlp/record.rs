@@ -53,12 +53,12 @@ pub fn text(text: impl Into<String>) -> AnyValue {
 }
 
 /// Creates an attribute.
-pub fn pair(key: impl Into<String>, value: AnyValue) -> KeyValue {
+pub fn attribute(key: impl Into<String>, value: AnyValue) -> KeyValue {
     KeyValue { key: key.into(), value: Some(value), ..KeyValue::default() }
 }
 
 /// The OTLP name of a built-in field.
-pub fn name(field: Field) -> &'static str {
+pub fn otlp_name(field: Field) -> &'static str {
     field.known().map_or("", |known| known.otlp)
 }
 
@@ -70,44 +70,44 @@ pub fn text_of(event: &Event<'_>, field: Field) -> String {
 }
 
 /// Builds an event's resource. `extra` holds the configured attributes, which take precedence.
-pub fn resource(event: &Event<'_>, more: &[(String, Template)]) -> Resource {
-    let mut attributes = Vec::with_capacity(8 + more.len());
+pub fn resource(event: &Event<'_>, extra: &[(String, Template)]) -> Resource {
+    let mut attributes = Vec::with_capacity(8 + extra.len());
     let deployment = text_of(event, Field::DEPLOYMENT);
     let container = text_of(event, Field::CONTAINER);
     let mut value = Vec::new();
-    for (name, template) in more {
+    for (name, template) in extra {
         value.clear();
         template.write(event, &mut value);
         if !value.is_empty() {
-            attributes.push(pair(name.as_str(), text(String::from_utf8_lossy(&value))));
+            attributes.push(attribute(name.as_str(), text(String::from_utf8_lossy(&value))));
         }
     }
     let mut add = |name: &str, value: String| {
         if !value.is_empty() && !attributes.iter().any(|known| known.key == name) {
-            attributes.push(pair(name, text(value)));
+            attributes.push(attribute(name, text(value)));
         }
     };
     // `service.name` is required; this is OpenTelemetry's default for it.
     let service = if deployment.is_empty() { "unknown_service".to_owned() } else { deployment.clone() };
-    add(name(Field::DEPLOYMENT), service);
+    add(otlp_name(Field::DEPLOYMENT), service);
     if !container.is_empty() {
         let is_id = container.len() >= 12 && container.bytes().all(|byte| byte.is_ascii_hexdigit());
         if is_id {
-            add(name(Field::CONTAINER), container);
+            add(otlp_name(Field::CONTAINER), container);
             add("container.name", deployment);
         } else {
             add("container.name", container);
         }
     }
     for field in RESOURCE {
-        add(name(field), text_of(event, field));
+        add(otlp_name(field), text_of(event, field));
     }
     if let Value::Json(labels) = event_fields::known(event, Field::LABELS)
         && let Ok(labels) = serde_json::from_slice::<serde_json::Map<String, serde_json::Value>>(labels)
     {
         for (label, value) in labels {
             let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-            add(&format!("{}.{label}", name(Field::LABELS)), value);
+            add(&format!("{}.{label}", otlp_name(Field::LABELS)), value);
         }
     }
     Resource { attributes, ..Resource::default() }
@@ -134,62 +134,62 @@ pub fn record(event: &Event<'_>, id: EventId, original: bool) -> LogRecord {
         record.severity_number = severity(level);
         record.severity_text = level.as_str().to_owned();
     }
-    let written = text_of(event, Field::LEVEL_TEXT);
-    if !written.is_empty() {
-        record.severity_text = written;
+    let level_text = text_of(event, Field::LEVEL_TEXT);
+    if !level_text.is_empty() {
+        record.severity_text = level_text;
     }
     let mut lossy = false;
     record.body =
-        Some(any(event_fields::known(event, Field::MESSAGE), &mut lossy).unwrap_or_else(|| text("")));
-    record.attributes.push(pair(name(Field::ID), text(id.to_string())));
+        Some(to_any_value(event_fields::known(event, Field::MESSAGE), &mut lossy).unwrap_or_else(|| text("")));
+    record.attributes.push(attribute(otlp_name(Field::ID), text(id.to_string())));
     for field in RECORD {
-        if let Some(value) = any(event_fields::known(event, field), &mut lossy) {
-            record.attributes.push(pair(name(field), value));
+        if let Some(value) = to_any_value(event_fields::known(event, field), &mut lossy) {
+            record.attributes.push(attribute(otlp_name(field), value));
         }
     }
-    if row.flags.has(RowFlags::CUT) {
-        record.attributes.push(pair("log.record.cut", AnyValue { value: Some(Any::BoolValue(true)) }));
+    if row.flags.has(RowFlags::TRUNCATED) {
+        record.attributes.push(attribute("log.record.cut", AnyValue { value: Some(Any::BoolValue(true)) }));
     }
-    event_fields::others(event, |key, value| {
-        if take_trace(key, value, &mut record) {
+    event_fields::for_each_custom(event, |key, value| {
+        if set_trace_context(key, value, &mut record) {
             return;
         }
-        let Some(value) = any(value, &mut lossy) else { return };
+        let Some(value) = to_any_value(value, &mut lossy) else { return };
         let mut key = key.to_owned();
         while key.is_empty() || record.attributes.iter().any(|known| known.key == key) {
             key.insert_str(0, "record.");
         }
-        record.attributes.push(pair(key, value));
+        record.attributes.push(attribute(key, value));
     });
-    if (lossy || original) && !record.attributes.iter().any(|known| known.key == name(Field::RAW)) {
+    if (lossy || original) && !record.attributes.iter().any(|known| known.key == otlp_name(Field::RAW)) {
         let mut scratch = Vec::new();
         let raw = event.batch.text.plain(row.raw, &mut scratch);
         let value = match std::str::from_utf8(raw) {
             Ok(raw) => Any::StringValue(raw.to_owned()),
             Err(_) => Any::BytesValue(raw.to_vec()),
         };
-        record.attributes.push(pair(name(Field::RAW), AnyValue { value: Some(value) }));
+        record.attributes.push(attribute(otlp_name(Field::RAW), AnyValue { value: Some(value) }));
     }
     record
 }
 
 /// Sets the trace id, span id or trace flags from a record field; returns whether the field was used.
-fn take_trace(key: &str, value: Value<'_>, record: &mut LogRecord) -> bool {
+fn set_trace_context(key: &str, value: Value<'_>, record: &mut LogRecord) -> bool {
     let mut bytes = Vec::new();
     if TRACE_ID.contains(&key) && record.trace_id.is_empty() {
         write_value(value, &mut bytes);
-        record.trace_id = hex(&bytes, 16).unwrap_or_default();
+        record.trace_id = parse_hex(&bytes, 16).unwrap_or_default();
         return !record.trace_id.is_empty();
     }
     if SPAN_ID.contains(&key) && record.span_id.is_empty() {
         write_value(value, &mut bytes);
-        record.span_id = hex(&bytes, 8).unwrap_or_default();
+        record.span_id = parse_hex(&bytes, 8).unwrap_or_default();
         return !record.span_id.is_empty();
     }
     if TRACE_FLAGS.contains(&key) && record.flags == 0 {
         write_value(value, &mut bytes);
         // Two hex digits, as in W3C Trace Context.
-        if let Some(flags) = hex(&bytes, 1) {
+        if let Some(flags) = parse_hex(&bytes, 1) {
             record.flags = u32::from(flags[0]);
             return true;
         }
@@ -198,7 +198,7 @@ fn take_trace(key: &str, value: Value<'_>, record: &mut LogRecord) -> bool {
 }
 
 /// Parses exactly `count` bytes from hex digits. All zeros is invalid unless `count` is 1.
-pub fn hex(digits: &[u8], count: usize) -> Option<Vec<u8>> {
+pub fn parse_hex(digits: &[u8], count: usize) -> Option<Vec<u8>> {
     if digits.len() != count * 2 {
         return None;
     }
@@ -209,7 +209,7 @@ pub fn hex(digits: &[u8], count: usize) -> Option<Vec<u8>> {
 }
 
 /// Converts a value; `None` if it is missing.
-fn any(value: Value<'_>, lossy: &mut bool) -> Option<AnyValue> {
+fn to_any_value(value: Value<'_>, lossy: &mut bool) -> Option<AnyValue> {
     let value = match value {
         Value::Missing | Value::Time(NO_TIME) => return None,
         Value::Text(_) | Value::Escaped(_) => {
@@ -224,7 +224,7 @@ fn any(value: Value<'_>, lossy: &mut bool) -> Option<AnyValue> {
             }
         }
         Value::Json(json) => match serde_json::from_slice(json) {
-            Ok(value) => return of_json(value),
+            Ok(value) => return from_json(value),
             Err(_) => {
                 *lossy |= std::str::from_utf8(json).is_err();
                 Any::StringValue(String::from_utf8_lossy(json).into_owned())
@@ -242,7 +242,7 @@ fn any(value: Value<'_>, lossy: &mut bool) -> Option<AnyValue> {
 }
 
 /// Converts JSON, keeping its types; `None` for null.
-fn of_json(value: serde_json::Value) -> Option<AnyValue> {
+fn from_json(value: serde_json::Value) -> Option<AnyValue> {
     use serde_json::Value as Json;
     let value = match value {
         Json::Null => return None,
@@ -253,11 +253,11 @@ fn of_json(value: serde_json::Value) -> Option<AnyValue> {
         },
         Json::String(text) => Any::StringValue(text),
         Json::Array(values) => {
-            let values = values.into_iter().map(|value| of_json(value).unwrap_or_default()).collect();
+            let values = values.into_iter().map(|value| from_json(value).unwrap_or_default()).collect();
             Any::ArrayValue(ArrayValue { values })
         }
         Json::Object(members) => {
-            let members = members.into_iter().filter_map(|(key, value)| Some(pair(key, of_json(value)?)));
+            let members = members.into_iter().filter_map(|(key, value)| Some(attribute(key, from_json(value)?)));
             Any::KvlistValue(KeyValueList { values: members.collect() })
         }
     };

@@ -21,7 +21,7 @@ use super::record;
 use super::trace_span::{TraceSpan, to_hex};
 
 /// Appends a frame header.
-pub fn write_head(resource: &Resource, scope: Option<&InstrumentationScope>, out: &mut Vec<u8>) {
+pub fn write_header(resource: &Resource, scope: Option<&InstrumentationScope>, out: &mut Vec<u8>) {
     out.extend_from_slice(&(resource.encoded_len() as u32).to_le_bytes());
     append(resource, out);
     if let Some(scope) = scope {
@@ -40,8 +40,8 @@ pub fn write_body(body: &impl prost::Message, out: &mut Vec<u8>) {
 }
 
 /// Splits a frame header into resource and scope.
-fn split(head: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (length, rest) = head.split_first_chunk()?;
+fn split_header(header: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (length, rest) = header.split_first_chunk()?;
     rest.split_at_checked(u32::from_le_bytes(*length) as usize)
 }
 
@@ -52,22 +52,22 @@ type ScopeLogs<'a> = (&'a [u8], Vec<&'a [u8]>);
 type ResourceLogs<'a> = (&'a [u8], Vec<ScopeLogs<'a>>);
 
 /// The records of a request by resource and scope, in order of first appearance.
-fn sorted(request: &Request) -> Result<Vec<ResourceLogs<'_>>, String> {
+fn group_records(request: &Request) -> Result<Vec<ResourceLogs<'_>>, String> {
     let mut found: Vec<ResourceLogs<'_>> = Vec::new();
-    let mut places: HashMap<&[u8], (usize, usize)> = HashMap::new();
+    let mut index_by_header: HashMap<&[u8], (usize, usize)> = HashMap::new();
     let mut resources: HashMap<&[u8], usize> = HashMap::new();
-    for piece in request.pieces() {
-        if let Some(&(resource, scope)) = places.get(piece.head) {
+    for piece in request.iter_frames() {
+        if let Some(&(resource, scope)) = index_by_header.get(piece.header) {
             found[resource].1[scope].1.push(piece.body);
             continue;
         }
-        let (resource, scope) = split(piece.head).ok_or("cannot decode the frame header")?;
+        let (resource, scope) = split_header(piece.header).ok_or("cannot decode the frame header")?;
         let at = *resources.entry(resource).or_insert_with(|| {
             found.push((resource, Vec::new()));
             found.len() - 1
         });
         found[at].1.push((scope, vec![piece.body]));
-        places.insert(piece.head, (at, found[at].1.len() - 1));
+        index_by_header.insert(piece.header, (at, found[at].1.len() - 1));
     }
     Ok(found)
 }
@@ -76,26 +76,26 @@ fn sorted(request: &Request) -> Result<Vec<ResourceLogs<'_>>, String> {
 pub fn protobuf(request: &Request) -> Result<Vec<u8>, String> {
     let mut out = Vec::with_capacity(request.size() + 64);
     let (mut logs, mut records) = (Vec::new(), Vec::new());
-    for (resource, scopes) in sorted(request)? {
+    for (resource, scopes) in group_records(request)? {
         logs.clear();
-        part(0x0a, resource, &mut logs);
+        write_bytes_field(0x0a, resource, &mut logs);
         for (scope, bodies) in scopes {
             records.clear();
             if !scope.is_empty() {
-                part(0x0a, scope, &mut records);
+                write_bytes_field(0x0a, scope, &mut records);
             }
             for body in bodies {
-                part(0x12, body, &mut records);
+                write_bytes_field(0x12, body, &mut records);
             }
-            part(0x12, &records, &mut logs);
+            write_bytes_field(0x12, &records, &mut logs);
         }
-        part(0x0a, &logs, &mut out);
+        write_bytes_field(0x0a, &logs, &mut out);
     }
     Ok(out)
 }
 
 /// Appends a length-delimited protobuf field.
-fn part(tag: u8, bytes: &[u8], out: &mut Vec<u8>) {
+fn write_bytes_field(tag: u8, bytes: &[u8], out: &mut Vec<u8>) {
     out.push(tag);
     prost::encoding::encode_varint(bytes.len() as u64, out);
     out.extend_from_slice(bytes);
@@ -108,14 +108,14 @@ pub fn json<M: prost::Message + Default + serde::Serialize>(message: &[u8]) -> R
 }
 
 /// Maps an OpenTelemetry name to its key in the `mcpp logs` export.
-fn exported(name: &str) -> &str {
+fn export_key(name: &str) -> &str {
     let known = KNOWN.iter().find(|known| known.otlp == name && !known.json.is_empty());
     known.map_or(name, |known| known.json)
 }
 
 /// Renders a span frame as JSON for a dead letter, using the export's keys.
-pub fn letter_of_span<'a>(piece: &RequestFrame<'a>) -> Cow<'a, [u8]> {
-    let resource = split(piece.head).and_then(|(resource, _)| Resource::decode(resource).ok());
+pub fn span_dead_letter_json<'a>(piece: &RequestFrame<'a>) -> Cow<'a, [u8]> {
+    let resource = split_header(piece.header).and_then(|(resource, _)| Resource::decode(resource).ok());
     let Some((resource, span)) = resource.zip(TraceSpan::decode(piece.body).ok()) else {
         return Cow::Borrowed(b"{}");
     };
@@ -124,7 +124,7 @@ pub fn letter_of_span<'a>(piece: &RequestFrame<'a>) -> Cow<'a, [u8]> {
     event.insert("timestamp".to_owned(), time::to_rfc3339(at).into());
     event.insert("message".to_owned(), span.status.map_or(span.name, |status| status.message).into());
     for (name, value) in record::members(&resource.attributes).chain(record::members(&span.attributes)) {
-        event.entry(exported(&name)).or_insert(value);
+        event.entry(export_key(&name)).or_insert(value);
     }
     let took = span.end_time_unix_nano.saturating_sub(span.start_time_unix_nano);
     event.insert("tool_duration_ms".to_owned(), (took as f64 / 1e6).into());
@@ -134,15 +134,15 @@ pub fn letter_of_span<'a>(piece: &RequestFrame<'a>) -> Cow<'a, [u8]> {
 }
 
 /// Renders a log record frame as JSON for a dead letter, using the export's keys.
-pub fn letter<'a>(piece: &RequestFrame<'a>) -> Cow<'a, [u8]> {
-    let parts = split(piece.head).and_then(|(resource, scope)| {
+pub fn log_dead_letter_json<'a>(piece: &RequestFrame<'a>) -> Cow<'a, [u8]> {
+    let parts = split_header(piece.header).and_then(|(resource, scope)| {
         let resource = Resource::decode(resource).ok()?;
         Some((resource, InstrumentationScope::decode(scope).ok()?, LogRecord::decode(piece.body).ok()?))
     });
     let Some((resource, scope, record)) = parts else { return Cow::Borrowed(b"{}") };
     let mut event = Map::new();
     let mut set = |name: &str, value: Json| {
-        event.entry(exported(name)).or_insert(value);
+        event.entry(export_key(name)).or_insert(value);
     };
     if let Ok(at @ 1..) = i64::try_from(record.time_unix_nano) {
         set("time_unix_nano", time::to_rfc3339(at).into());

@@ -57,30 +57,30 @@ pub(super) struct RetryDelay {
 }
 
 /// Cap on the retry delay that a collector can request.
-const LONGEST: Duration = Duration::from_secs(3600);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(3600);
 
 /// Interprets the HTTP response to a request of `sent` records. `to` is the display address.
-pub(super) fn of_http(reply: &HttpResponse, sent: usize, to: &str) -> Result<SinkResponse, RequestError> {
-    let kind = reply.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let is_json = kind.starts_with("application/json");
+pub(super) fn from_http(reply: &HttpResponse, sent: usize, to: &str) -> Result<SinkResponse, RequestError> {
+    let content_type = reply.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let is_json = content_type.starts_with("application/json");
     if !reply.status.is_success() {
         // Loki sends protobuf errors without that content type, and stores attributes as structured metadata.
-        let told = match is_json {
+        let message = match is_json {
             false => RpcStatus::decode(&reply.body[..]).ok().map(|status| status.message),
             true => serde_json::from_slice::<serde_json::Value>(&reply.body)
                 .ok()
                 .and_then(|status| Some(status.get("message")?.as_str()?.to_owned())),
         };
-        let body = told.filter(|told| !told.is_empty()).map_or_else(|| reply.body.clone(), Bytes::from);
+        let body = message.filter(|message| !message.is_empty()).map_or_else(|| reply.body.clone(), Bytes::from);
         let is_disallowed = memchr::memmem::find(&body, DISALLOWED.as_bytes()).is_some();
-        let told = HttpResponse {
+        let decoded = HttpResponse {
             status: reply.status,
             headers: reply.headers.clone(),
             body,
-            is_cut: reply.is_cut,
+            is_truncated: reply.is_truncated,
             secrets: reply.secrets.clone(),
         };
-        return match told.check(to) {
+        return match decoded.check(to) {
             // Every record has attributes, so this is not caused by any one record.
             Err(RequestError::Refused { reason, .. }) if is_disallowed => Err(RequestError::Denied {
                 reason: format!(
@@ -92,26 +92,26 @@ pub(super) fn of_http(reply: &HttpResponse, sent: usize, to: &str) -> Result<Sin
     }
     if is_json {
         // OTLP JSON encodes 64-bit integers as strings, but some servers send numbers.
-        let answer: serde_json::Value = serde_json::from_slice(&reply.body).unwrap_or_default();
-        let partial = &answer["partialSuccess"];
+        let response: serde_json::Value = serde_json::from_slice(&reply.body).unwrap_or_default();
+        let partial = &response["partialSuccess"];
         let rejected = ["rejectedLogRecords", "rejectedSpans"].map(|key| &partial[key]);
         let rejected =
             rejected.into_iter().find_map(|count| count.as_i64().or_else(|| count.as_str()?.parse().ok()));
         let message = reply.quote(partial["errorMessage"].as_str().unwrap_or_default());
-        return Ok(judge(rejected.unwrap_or(0), &message, sent, to));
+        return Ok(from_partial_success(rejected.unwrap_or(0), &message, sent, to));
     }
     // A success status counts as stored even if the body cannot be decoded.
-    Ok(of_response(reply, &reply.body, sent, to).unwrap_or(SinkResponse::AllStored))
+    Ok(from_protobuf(reply, &reply.body, sent, to).unwrap_or(SinkResponse::AllStored))
 }
 
 /// Decodes an export response; traces and logs use the same layout.
-fn of_response(reply: &HttpResponse, body: &[u8], sent: usize, to: &str) -> Option<SinkResponse> {
+fn from_protobuf(reply: &HttpResponse, body: &[u8], sent: usize, to: &str) -> Option<SinkResponse> {
     let partial = ExportLogsServiceResponse::decode(body).ok()?.partial_success.unwrap_or_default();
-    Some(judge(partial.rejected_log_records, &reply.quote(&partial.error_message), sent, to))
+    Some(from_partial_success(partial.rejected_log_records, &reply.quote(&partial.error_message), sent, to))
 }
 
 /// Builds the result for a request of which `rejected` records were rejected.
-fn judge(rejected: i64, message: &str, sent: usize, to: &str) -> SinkResponse {
+fn from_partial_success(rejected: i64, message: &str, sent: usize, to: &str) -> SinkResponse {
     let rejected = usize::try_from(rejected).unwrap_or(0);
     if rejected == 0 {
         if !message.is_empty() {
@@ -119,19 +119,19 @@ fn judge(rejected: i64, message: &str, sent: usize, to: &str) -> SinkResponse {
         }
         return SinkResponse::AllStored;
     }
-    let said = if message.is_empty() { "no reason" } else { message };
+    let detail = if message.is_empty() { "no reason" } else { message };
     let reason = match rejected {
-        all if all >= sent => said.to_owned(),
+        all if all >= sent => detail.to_owned(),
         some => {
-            format!("{some} of {sent} records of this request were rejected, but the receiver did not identify them: {said}")
+            format!("{some} of {sent} records of this request were rejected, but the receiver did not identify them: {detail}")
         }
     };
-    let refusal = FrameResult::Rejected(Rejection { status: None, reason });
-    SinkResponse::Each { verdicts: vec![refusal; sent], after: None }
+    let rejection = FrameResult::Rejected(Rejection { status: None, reason });
+    SinkResponse::Each { results: vec![rejection; sent], after: None }
 }
 
 /// Interprets a gRPC response and its trailers.
-pub(super) fn of_grpc(
+pub(super) fn from_grpc(
     reply: &HttpResponse,
     trailers: &HeaderMap,
     sent: usize,
@@ -139,10 +139,10 @@ pub(super) fn of_grpc(
 ) -> Result<SinkResponse, RequestError> {
     reply.check(to)?;
     // A response without a body has its status in the headers.
-    let of = |name: &str| {
+    let header = |name: &str| {
         trailers.get(name).or_else(|| reply.headers.get(name)).and_then(|value| value.to_str().ok())
     };
-    let Some(code) = of("grpc-status").and_then(|code| code.trim().parse::<u16>().ok()) else {
+    let Some(code) = header("grpc-status").and_then(|code| code.trim().parse::<u16>().ok()) else {
         let reason = format!("{to} answered without a status: it does not speak gRPC, or the response was truncated");
         return Err(RequestError::Later { reason, after: None });
     };
@@ -151,12 +151,12 @@ pub(super) fn of_grpc(
             reason: format!("{to} returned a response that cannot be decoded"),
             after: None,
         })?;
-        return Ok(of_response(reply, message, sent, to).unwrap_or(SinkResponse::AllStored));
+        return Ok(from_protobuf(reply, message, sent, to).unwrap_or(SinkResponse::AllStored));
     }
-    let details = of("grpc-status-details-bin").and_then(status);
+    let details = header("grpc-status-details-bin").and_then(decode_status);
     let after = details.as_ref().and_then(retry_info);
-    let message = reply.quote(&plain(of("grpc-message").unwrap_or_default()));
-    let reason = format!("{to} answered {}: {message}", name(code));
+    let message = reply.quote(&percent_decode(header("grpc-message").unwrap_or_default()));
+    let reason = format!("{to} answered {}: {message}", code_name(code));
     Err(match code {
         8 if message.contains("larger than max") => RequestError::TooLarge { reason },
         8 if after.is_none() => RequestError::Denied { reason },
@@ -175,17 +175,17 @@ fn unframe(body: &[u8]) -> Option<&[u8]> {
 }
 
 /// Prepends the five-byte gRPC prefix to a message.
-pub(super) fn frame(packed: bool, message: &[u8]) -> Result<Bytes, String> {
+pub(super) fn frame(compressed: bool, message: &[u8]) -> Result<Bytes, String> {
     let length = u32::try_from(message.len()).map_err(|_| "the body is too large".to_owned())?;
     let mut out = Vec::with_capacity(message.len() + 5);
-    out.push(u8::from(packed));
+    out.push(u8::from(compressed));
     out.extend_from_slice(&length.to_be_bytes());
     out.extend_from_slice(message);
     Ok(Bytes::from(out))
 }
 
 /// Decodes the `grpc-status-details-bin` header.
-fn status(text: &str) -> Option<RpcStatus> {
+fn decode_status(text: &str) -> Option<RpcStatus> {
     let bytes = STANDARD_NO_PAD.decode(text.trim_end_matches('=')).or_else(|_| STANDARD.decode(text)).ok()?;
     RpcStatus::decode(&bytes[..]).ok()
 }
@@ -195,16 +195,16 @@ fn retry_info(status: &RpcStatus) -> Option<Duration> {
     let found = status.details.iter().find(|detail| detail.type_url.ends_with("/google.rpc.RetryInfo"))?;
     let delay = RetryInfo::decode(&found.value[..]).ok()?.delay?;
     let (seconds, nanos) = (u64::try_from(delay.seconds).ok()?, u32::try_from(delay.nanos).ok()?);
-    Some(Duration::new(seconds.min(LONGEST.as_secs()), nanos.min(999_999_999)))
+    Some(Duration::new(seconds.min(MAX_RETRY_DELAY.as_secs()), nanos.min(999_999_999)))
 }
 
 /// Percent-decodes a `grpc-message` header.
-fn plain(text: &str) -> String {
+fn percent_decode(text: &str) -> String {
     String::from_utf8_lossy(&unescape(text)).into_owned()
 }
 
 /// The name of a gRPC status code.
-fn name(code: u16) -> String {
+fn code_name(code: u16) -> String {
     const NAMES: [&str; 17] = [
         "OK",
         "CANCELLED",
@@ -256,10 +256,10 @@ mod tests {
     }
 
     /// How many are rejected and why.
-    fn rejected(answer: Result<SinkResponse, RequestError>) -> (usize, String) {
-        match answer.unwrap() {
+    fn rejected(response: Result<SinkResponse, RequestError>) -> (usize, String) {
+        match response.unwrap() {
             SinkResponse::AllStored => (0, String::new()),
-            SinkResponse::Each { verdicts, .. } => {
+            SinkResponse::Each { results: verdicts, .. } => {
                 let FrameResult::Rejected(refusal) = &verdicts[0] else { panic!("{verdicts:?}") };
                 (verdicts.len(), refusal.reason.clone())
             }
@@ -296,7 +296,7 @@ mod tests {
             ),
             ("text/plain", b"ok".to_vec(), (0, String::new())),
         ] {
-            assert_eq!(rejected(of_http(&reply(200, kind, body), 5, "http://a")), means, "{kind}");
+            assert_eq!(rejected(from_http(&reply(200, kind, body), 5, "http://a")), means, "{kind}");
         }
     }
 
@@ -313,7 +313,7 @@ mod tests {
                 status: Some(400),
                 reason: "http://a answered 400 Bad Request: bad attribute".to_owned(),
             };
-            assert_eq!(of_http(&reply(400, kind, body), 1, "http://a"), Err(refused), "{kind}");
+            assert_eq!(from_http(&reply(400, kind, body), 1, "http://a"), Err(refused), "{kind}");
         }
     }
 
@@ -330,7 +330,7 @@ mod tests {
                 trailers.insert("grpc-status-details-bin", HeaderValue::from_str(details).unwrap());
             }
             let body = frame(false, &partial(0, "")).unwrap();
-            match of_grpc(&reply(200, "application/grpc", body), &trailers, 1, "a") {
+            match from_grpc(&reply(200, "application/grpc", body), &trailers, 1, "a") {
                 Ok(_) => "ok".to_owned(),
                 Err(RequestError::Later { after, .. }) => {
                     format!("later {:?}", after.map(|after| after.as_secs()))
@@ -361,7 +361,7 @@ mod tests {
     fn incomplete_grpc_response_is_invalid() {
         let ok = headers(&[("grpc-status", "0")]);
         let judge = |body: Vec<u8>, trailers: &HeaderMap| {
-            of_grpc(&reply(200, "application/grpc", body), trailers, 5, "a")
+            from_grpc(&reply(200, "application/grpc", body), trailers, 5, "a")
         };
         let whole = frame(false, &partial(5, "no")).unwrap().to_vec();
         assert_eq!(rejected(judge(whole.clone(), &ok)), (5, "no".to_owned()));

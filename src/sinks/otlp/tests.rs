@@ -13,9 +13,9 @@ use crate::output::test_batch::{TIME, TestBatch};
 fn read(text: &str) -> Result<Box<dyn NetworkSink>, Vec<String>> {
     let mut diags = Diags::default();
     let node = document::parse(text, 0, &mut diags).unwrap();
-    let given = Settings { node: &node, folder: std::path::Path::new(".") };
+    let given = Settings { node: &node, dir: std::path::Path::new(".") };
     match build(&given, &mut diags) {
-        Some(AnySink::Remote(remote)) => Ok(remote),
+        Some(AnySink::Network(remote)) => Ok(remote),
         _ => Err(diags.findings.iter().map(|finding| finding.message.clone()).collect()),
     }
 }
@@ -25,12 +25,12 @@ fn request(otlp: &dyn NetworkSink, sample: &TestBatch) -> Request {
     for index in 0..sample.batch.rows.len() {
         otlp.encode(Event { batch: &sample.batch, index }, &mut chunk);
     }
-    Request::of(chunk)
+    Request::from_chunk(chunk)
 }
 
 fn export(text: &str, sample: &TestBatch) -> ExportLogsServiceRequest {
     let otlp = read(&format!("{{ url: 'http://a', compression: none, {text} }}")).unwrap();
-    let body = otlp.finish(&request(&*otlp, sample)).unwrap().whole();
+    let body = otlp.build_body(&request(&*otlp, sample)).unwrap().to_bytes();
     ExportLogsServiceRequest::decode(&body[..]).unwrap()
 }
 
@@ -41,7 +41,7 @@ fn attributes(pairs: &[opentelemetry_proto::tonic::common::v1::KeyValue]) -> BTr
     map
 }
 
-fn of(record: &LogRecord) -> BTreeMap<String, Json> {
+fn record_attributes(record: &LogRecord) -> BTreeMap<String, Json> {
     attributes(&record.attributes)
 }
 
@@ -51,10 +51,10 @@ fn body(record: &LogRecord) -> Json {
 
 /// An event with every field set.
 fn full() -> TestBatch {
-    let mut sample = TestBatch::of("demo", "tools");
+    let mut sample = TestBatch::for_deployment("demo", "tools");
     let (logger, host, image) = (sample.span("server.app"), sample.span("node1"), sample.span("demo:1"));
     let (labels, warned) = (sample.span(r#"{"team":"a","n":"1"}"#), sample.span("WARNING"));
-    sample.say(Level::Warn, "slow").timestamp = TIME + 5;
+    sample.log(Level::Warn, "slow").timestamp = TIME + 5;
     sample.tool("read_file", true, Some("timeout"), Some(1_500_001));
     for (field, cell) in [
         (Field::LOGGER, Cell::Text(logger)),
@@ -66,12 +66,12 @@ fn full() -> TestBatch {
     ] {
         sample.set(field, cell);
     }
-    sample.own("trace_id", "4BF92F3577B34DA6A3CE929D0E0E4736");
-    sample.own("span_id", "00f067aa0ba902b7");
-    sample.own("trace_flags", "01");
-    sample.own("log.record.uid", "own");
-    sample.own_json("nested", r#"{"a":[1,2.5,true,null,"x"],"b":null}"#);
-    sample.own_json("count", "7");
+    sample.text_field("trace_id", "4BF92F3577B34DA6A3CE929D0E0E4736");
+    sample.text_field("span_id", "00f067aa0ba902b7");
+    sample.text_field("trace_flags", "01");
+    sample.text_field("log.record.uid", "own");
+    sample.json_field("nested", r#"{"a":[1,2.5,true,null,"x"],"b":null}"#);
+    sample.json_field("count", "7");
     sample
 }
 
@@ -100,7 +100,7 @@ fn every_field_is_mapped_with_its_type() {
         "error.type": "timeout", "mcp.tool.duration": 1_500_001, "environment": 3, "record.log.record.uid": "own",
         "nested": { "a": [1, 2.5, true, null, "x"] }, "count": 7,
     });
-    assert_eq!(json!(of(record)), wanted);
+    assert_eq!(json!(record_attributes(record)), wanted);
 }
 
 #[test]
@@ -116,9 +116,9 @@ fn levels_are_the_first_of_their_range() {
 
 #[test]
 fn records_are_grouped_by_resource_and_scope_in_order() {
-    let mut sample = TestBatch::of("demo", "");
+    let mut sample = TestBatch::for_deployment("demo", "");
     for (message, logger) in [("1", "a"), ("2", "b"), ("3", "a"), ("4", "")] {
-        sample.say(Level::Info, message);
+        sample.log(Level::Info, message);
         let logger = sample.span(logger);
         sample.set(Field::LOGGER, Cell::Text(logger));
     }
@@ -138,22 +138,22 @@ fn records_are_grouped_by_resource_and_scope_in_order() {
 
 #[test]
 fn event_without_deployment_gets_a_service_name_and_loses_no_bytes() {
-    let mut sample = TestBatch::of("", "");
+    let mut sample = TestBatch::for_deployment("", "");
     sample.row(b"caf\xe9");
-    sample.own("trace_id", "none");
+    sample.text_field("trace_id", "none");
     let logs = export("", &sample).resource_logs;
     let resource = attributes(&logs[0].resource.as_ref().unwrap().attributes);
     assert_eq!(json!(resource), json!({ "service.name": "unknown_service" }));
     let record = &logs[0].scope_logs[0].log_records[0];
     assert_eq!((body(record), record.severity_number), ("caf\u{fffd}".into(), 0));
-    assert_eq!((&of(record)["trace_id"], record.trace_id.len()), (&"none".into(), 0));
+    assert_eq!((&record_attributes(record)["trace_id"], record.trace_id.len()), (&"none".into(), 0));
     let raw = record.attributes.iter().find(|pair| pair.key == "log.record.original").unwrap();
     let bytes = opentelemetry_proto::tonic::common::v1::any_value::Value::BytesValue(b"caf\xe9".to_vec());
     assert_eq!(raw.value, Some(AnyValue { value: Some(bytes) }));
-    let mut sample = TestBatch::of("", "");
+    let mut sample = TestBatch::for_deployment("", "");
     sample.row(b"plain");
     let logs = export("original: true", &sample).resource_logs;
-    assert_eq!(of(&logs[0].scope_logs[0].log_records[0])["log.record.original"], "plain");
+    assert_eq!(record_attributes(&logs[0].scope_logs[0].log_records[0])["log.record.original"], "plain");
 }
 
 #[test]
@@ -178,7 +178,7 @@ fn json_encoding_follows_otlp() {
     let sample = full();
     let otlp = read("{ url: 'http://a', protocol: http/json, compression: none }").unwrap();
     let body: Json =
-        serde_json::from_slice(&otlp.finish(&request(&*otlp, &sample)).unwrap().whole()).unwrap();
+        serde_json::from_slice(&otlp.build_body(&request(&*otlp, &sample)).unwrap().to_bytes()).unwrap();
     let record = &body["resourceLogs"][0]["scopeLogs"][0]["logRecords"][0];
     assert_eq!(record["timeUnixNano"], (TIME + 5).to_string());
     assert_eq!(record["traceId"].as_str().unwrap().to_lowercase(), "4bf92f3577b34da6a3ce929d0e0e4736");
@@ -190,7 +190,7 @@ fn json_encoding_follows_otlp() {
 #[test]
 fn grpc_puts_five_bytes_before_a_message() {
     let otlp = read("{ url: 'http://a:4317', protocol: grpc, compression: none }").unwrap();
-    let body = otlp.finish(&request(&*otlp, &full())).unwrap().whole();
+    let body = otlp.build_body(&request(&*otlp, &full())).unwrap().to_bytes();
     let (head, message) = body.split_at(5);
     assert_eq!(
         (head[0], u32::from_be_bytes([head[1], head[2], head[3], head[4]]) as usize),
@@ -203,7 +203,7 @@ fn grpc_puts_five_bytes_before_a_message() {
 fn dead_letter_reconstructs_the_event() {
     let (sample, otlp) = (full(), read("url: http://a").unwrap());
     let request = request(&*otlp, &sample);
-    let letter: Json = serde_json::from_slice(&otlp.letter(&request.pieces().next().unwrap())).unwrap();
+    let letter: Json = serde_json::from_slice(&otlp.dead_letter_body(&request.iter_frames().next().unwrap())).unwrap();
     for (name, value) in [
         ("timestamp", json!("2026-01-27T16:47:30.124550673Z")),
         ("level", json!("WARN")),
@@ -242,8 +242,8 @@ fn invalid_settings_fail_validation() {
 /// The span of the only event.
 fn span(sample: &TestBatch) -> trace_span::TraceSpan {
     let otlp = read("{ url: 'http://a', compression: none, signal: traces }").unwrap();
-    assert!(otlp.takes(&Event { batch: &sample.batch, index: 0 }));
-    let body = otlp.finish(&request(&*otlp, sample)).unwrap().whole();
+    assert!(otlp.accepts(&Event { batch: &sample.batch, index: 0 }));
+    let body = otlp.build_body(&request(&*otlp, sample)).unwrap().to_bytes();
     let mut export = trace_span::TraceExport::decode(&body[..]).unwrap();
     export.resource_spans[0].scope_spans[0].spans.remove(0)
 }
@@ -253,7 +253,7 @@ fn span_follows_the_semantic_conventions() {
     let mut sample = full();
     let went = sample.span("timeout");
     sample.set(Field::TOOL_END, Cell::Text(went));
-    sample.own("session_id", "s1");
+    sample.text_field("session_id", "s1");
     let found = span(&sample);
     let id = Event { batch: &sample.batch, index: 0 }.id().to_string();
     let wanted = json!({
@@ -273,9 +273,9 @@ fn span_follows_the_semantic_conventions() {
 #[test]
 fn only_finished_calls_with_a_time_become_spans() {
     let traces = read("{ url: 'http://a', signal: traces }").unwrap();
-    let takes = |sample: &TestBatch| traces.takes(&Event { batch: &sample.batch, index: 0 });
-    let mut sample = TestBatch::of("demo", "");
-    sample.say(Level::Info, "x");
+    let takes = |sample: &TestBatch| traces.accepts(&Event { batch: &sample.batch, index: 0 });
+    let mut sample = TestBatch::for_deployment("demo", "");
+    sample.log(Level::Info, "x");
     sample.tool("a", true, None, None);
     assert!(!takes(&sample), "it has begun");
     let ok = sample.span("ok");

@@ -13,7 +13,7 @@ use crate::event::{Field, NO_TIME, Nanos, RowFlags, Value};
 use crate::output::template::write_value;
 use crate::output::{Event, event_fields};
 
-use super::record::{SPAN_ID, TRACE_ID, hex, name, pair, text, text_of};
+use super::record::{SPAN_ID, TRACE_ID, parse_hex, otlp_name, attribute, text, text_of};
 
 /// Record fields that hold a call's MCP session id.
 const SESSION: [&str; 7] = [
@@ -33,7 +33,7 @@ const SERVER: i32 = 2;
 const ERROR: i32 = 2;
 
 /// Maximum characters of an error message.
-const SHOWN: usize = 1000;
+const MAX_ERROR_CHARS: usize = 1000;
 
 /// The subset of `opentelemetry.proto.trace.v1.Span` used here. The `opentelemetry-proto` crate provides it only
 /// together with the whole SDK.
@@ -145,24 +145,24 @@ fn time_of(event: &Event<'_>) -> Nanos {
 }
 
 /// The outcome of the call that this event ends; `None` if it ends no call or has no time.
-pub fn went(event: &Event<'_>) -> Option<String> {
+pub fn call_outcome(event: &Event<'_>) -> Option<String> {
     if time_of(event) == NO_TIME {
         return None;
     }
-    let said = text_of(event, Field::TOOL_END);
-    if !said.is_empty() {
-        return Some(said);
+    let outcome = text_of(event, Field::TOOL_END);
+    if !outcome.is_empty() {
+        return Some(outcome);
     }
     // An export has only the counted fields; the record with the duration describes a call best.
-    let measures = event.row().flags.has(RowFlags::EXTRACTED)
+    let has_duration = event.row().flags.has(RowFlags::EXTRACTED)
         && event_fields::known(event, Field::TOOL_DURATION) != Value::Missing;
     let error = text_of(event, Field::TOOL_ERROR);
-    measures.then(|| if error.is_empty() { "ok".to_owned() } else { error })
+    has_duration.then(|| if error.is_empty() { "ok".to_owned() } else { error })
 }
 
 /// Builds the span for the call that this event ends.
-pub fn of(event: &Event<'_>) -> Option<TraceSpan> {
-    let went = went(event)?;
+pub fn from_event(event: &Event<'_>) -> Option<TraceSpan> {
+    let outcome = call_outcome(event)?;
     let id = event.id();
     let end = u64::try_from(time_of(event)).unwrap_or(0);
     let took = match event_fields::known(event, Field::TOOL_DURATION) {
@@ -180,13 +180,13 @@ pub fn of(event: &Event<'_>) -> Option<TraceSpan> {
     };
     let mut add = |name: &str, value: &str| {
         if !value.is_empty() {
-            span.attributes.push(pair(name, text(value)));
+            span.attributes.push(attribute(name, text(value)));
         }
     };
     add("mcp.method.name", "tools/call");
     add("gen_ai.operation.name", "execute_tool");
-    add(name(Field::TOOL_NAME), &tool);
-    let own = |names: &[&str]| {
+    add(otlp_name(Field::TOOL_NAME), &tool);
+    let first_field = |names: &[&str]| {
         let mut found = Vec::new();
         for name in names {
             write_value(event.batch.own_value(event.row(), name.as_bytes()), &mut found);
@@ -196,20 +196,20 @@ pub fn of(event: &Event<'_>) -> Option<TraceSpan> {
         }
         found
     };
-    let session = String::from_utf8_lossy(&own(&SESSION)).into_owned();
+    let session = String::from_utf8_lossy(&first_field(&SESSION)).into_owned();
     add("mcp.session.id", &session);
-    if went != "ok" {
+    if outcome != "ok" {
         // The conventions use `tool_error` for a result flagged as an error.
-        add("error.type", if went == "tool" { "tool_error" } else { &went });
-        let told = event_fields::known(event, Field::TOOL_ERROR) != Value::Missing;
-        let message = if told { text_of(event, Field::MESSAGE) } else { String::new() };
-        span.status = Some(SpanStatus { message: message.chars().take(SHOWN).collect(), code: ERROR });
+        add("error.type", if outcome == "tool" { "tool_error" } else { &outcome });
+        let has_error = event_fields::known(event, Field::TOOL_ERROR) != Value::Missing;
+        let message = if has_error { text_of(event, Field::MESSAGE) } else { String::new() };
+        span.status = Some(SpanStatus { message: message.chars().take(MAX_ERROR_CHARS).collect(), code: ERROR });
     }
-    span.attributes.push(pair(name(Field::ID), text(id.to_string())));
+    span.attributes.push(attribute(otlp_name(Field::ID), text(id.to_string())));
     // A trace id in the line takes precedence.
-    if let Some(trace) = hex(&own(&TRACE_ID), 16) {
+    if let Some(trace) = parse_hex(&first_field(&TRACE_ID), 16) {
         span.trace_id = trace;
-        span.parent_span_id = hex(&own(&SPAN_ID), 8).unwrap_or_default();
+        span.parent_span_id = parse_hex(&first_field(&SPAN_ID), 8).unwrap_or_default();
         return Some(span);
     }
     let trace = match session.is_empty() {

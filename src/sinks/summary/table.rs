@@ -22,12 +22,12 @@ struct ToolCoverage {
 }
 
 impl ToolCoverage {
-    fn of(deployment: &DeploymentCounts, tool: &ToolCounts) -> ToolCoverage {
+    fn new(deployment: &DeploymentCounts, tool: &ToolCounts) -> ToolCoverage {
         ToolCoverage {
             calls: tool.calls > 0,
             errors: deployment.shows_outcome
                 || tool.errors > 0
-                || !deployment.is_told && deployment.tools.iter().any(|tool| tool.errors > 0),
+                || !deployment.coverage_reported && deployment.tools.iter().any(|tool| tool.errors > 0),
         }
     }
 }
@@ -60,14 +60,14 @@ pub(super) fn as_table(total: &SummaryCounts, settings: &SummarySettings, colour
         for (deployment, tools) in &all {
             let name = names.get(&deployment.name);
             if tools.is_empty() {
-                rows.push(row_of_nothing(&name));
+                rows.push(unknown_row(&name));
             }
             for tool in tools {
-                rows.push(tool_row(&name, tool, &ToolCoverage::of(deployment, tool)));
+                rows.push(tool_row(&name, tool, &ToolCoverage::new(deployment, tool)));
             }
         }
-        let head = ["deployment", "tool", "calls", "errors", "error %", "p50", "p95", "p99", "max"];
-        table(&head, 2, &rows, colour, &mut out);
+        let header = ["deployment", "tool", "calls", "errors", "error %", "p50", "p95", "p99", "max"];
+        table(&header, 2, &rows, colour, &mut out);
     }
     if settings.levels {
         if settings.tools {
@@ -77,8 +77,8 @@ pub(super) fn as_table(total: &SummaryCounts, settings: &SummarySettings, colour
         let mut columns: Vec<usize> = (1..=Level::ALL.len()).rev().collect();
         columns.push(0);
         columns.retain(|level| all.iter().any(|(deployment, _)| deployment.levels[*level] > 0));
-        let mut head = vec!["deployment"];
-        head.extend(columns.iter().map(|level| level_name(*level)));
+        let mut header = vec!["deployment"];
+        header.extend(columns.iter().map(|level| level_name(*level)));
         let mut rows = Vec::new();
         for (deployment, _) in &all {
             let has_levels = deployment.levels[1..].iter().any(|count| *count > 0);
@@ -91,7 +91,7 @@ pub(super) fn as_table(total: &SummaryCounts, settings: &SummarySettings, colour
             }
             rows.push(row);
         }
-        table(&head, 1, &rows, colour, &mut out);
+        table(&header, 1, &rows, colour, &mut out);
     }
     out
 }
@@ -100,7 +100,7 @@ fn level_name(level: usize) -> &'static str {
     if level == 0 { "no level" } else { Level::ALL[level - 1].as_str() }
 }
 
-fn row_of_nothing(deployment: &str) -> Vec<SummaryCell> {
+fn unknown_row(deployment: &str) -> Vec<SummaryCell> {
     let mut row = vec![(deployment.to_owned(), false)];
     row.resize(9, (UNKNOWN.to_owned(), false));
     row
@@ -169,7 +169,7 @@ pub(super) fn as_json(total: &SummaryCounts, settings: &SummarySettings) -> Stri
     let (mut tools, mut levels) = (Vec::new(), Vec::new());
     for (deployment, own) in sorted(total) {
         for tool in own {
-            let shows = ToolCoverage::of(deployment, tool);
+            let shows = ToolCoverage::new(deployment, tool);
             let mut entry = Map::new();
             entry.insert("deployment".into(), json!(deployment.name));
             if !tool.name.is_empty() {
@@ -184,13 +184,13 @@ pub(super) fn as_json(total: &SummaryCounts, settings: &SummarySettings) -> Stri
             if tool.durations.count() > 0 {
                 entry.insert("durations".into(), json!(tool.durations.count()));
             }
-            let lengths = [
+            let durations = [
                 ("p50_ms", tool.durations.percentile(50.0)),
                 ("p95_ms", tool.durations.percentile(95.0)),
                 ("p99_ms", tool.durations.percentile(99.0)),
                 ("max_ms", tool.durations.max()),
             ];
-            for (key, ns) in lengths {
+            for (key, ns) in durations {
                 if let Some(ns) = ns {
                     entry.insert(key.into(), json!(ns as f64 / 1e6));
                 }

@@ -17,30 +17,30 @@ fn total(batches: &[&TestBatch], settings: SummarySettings) -> (Summary, Summary
 }
 
 fn demo() -> TestBatch {
-    let mut sample = TestBatch::of("mcp-demo-0127-164730-0a1b2c3d", "demo");
+    let mut sample = TestBatch::for_deployment("mcp-demo-0127-164730-0a1b2c3d", "demo");
     for ms in [1, 2, 3, 100] {
-        sample.say(Level::Info, "done");
+        sample.log(Level::Info, "done");
         sample.tool("read_file", true, None, Some(ms * MS));
     }
-    sample.say(Level::Error, "failed");
+    sample.log(Level::Error, "failed");
     sample.tool("read_file", true, Some("tool"), Some(1201 * MS));
-    sample.say(Level::Info, "done");
+    sample.log(Level::Info, "done");
     sample.tool("find", true, None, None);
     sample.row(b"nothing");
-    sample.say(Level::Error, "gone").flags.set(RowFlags::DEAD);
+    sample.log(Level::Error, "gone").flags.set(RowFlags::DEAD);
     sample.tool("read_file", true, Some("tool"), Some(MS));
     sample
 }
 
 fn errors_only() -> TestBatch {
-    let mut sample = TestBatch::of("fastmcp", "");
-    sample.say(Level::Error, "Error calling tool 'broken'");
+    let mut sample = TestBatch::for_deployment("fastmcp", "");
+    sample.log(Level::Error, "Error calling tool 'broken'");
     sample.tool("broken", false, Some("tool"), None);
     sample
 }
 
 fn silent() -> TestBatch {
-    let mut sample = TestBatch::of("node", "");
+    let mut sample = TestBatch::for_deployment("node", "");
     sample.row(b"listening");
     sample
 }
@@ -49,7 +49,7 @@ fn silent() -> TestBatch {
 fn table_shows_a_dash_for_unknown_values() {
     let (summary, total) = total(&[&demo(), &errors_only(), &silent()], SummarySettings::default());
     assert_eq!(
-        summary.text(&total, false),
+        summary.render(&total, false),
         "\
 deployment  tool       calls  errors  error %   p50    p95    p99    max
 fastmcp     broken         –       1        –     –      –      –      –
@@ -67,23 +67,23 @@ node            –     –         1
 
 #[test]
 fn error_count_is_unknown_without_outcomes() {
-    let mut sample = TestBatch::of("calls", "");
+    let mut sample = TestBatch::for_deployment("calls", "");
     sample.row(b"[SERVER] Handler called: call_tool find");
     sample.tool("find", true, None, None);
     let settings = SummarySettings { levels: false, ..SummarySettings::default() };
     let (summary, total) = total(&[&sample], settings);
-    let text = summary.text(&total, false);
+    let text = summary.render(&total, false);
     assert_eq!(text.lines().nth(1).unwrap(), "calls       find      1       –        –    –    –    –    –");
 }
 
 #[test]
 fn call_count_is_unknown_if_only_errors_are_logged() {
     let mut sample = demo();
-    sample.say(Level::Error, "Error calling tool 'broken'");
+    sample.log(Level::Error, "Error calling tool 'broken'");
     sample.tool("broken", false, Some("tool"), None);
     let settings = SummarySettings { levels: false, ..SummarySettings::default() };
     let (summary, total) = total(&[&sample], settings);
-    let text = summary.text(&total, false);
+    let text = summary.render(&total, false);
     assert_eq!(
         text.lines().nth(2).unwrap(),
         "demo        broken         –       1        –     –      –      –      –"
@@ -94,7 +94,7 @@ fn call_count_is_unknown_if_only_errors_are_logged() {
 fn json_omits_unknown_values() {
     let settings = SummarySettings { format: SummaryFormat::Json, ..SummarySettings::default() };
     let (summary, total) = total(&[&demo(), &errors_only(), &silent()], settings);
-    let json: serde_json::Value = serde_json::from_str(&summary.text(&total, false)).unwrap();
+    let json: serde_json::Value = serde_json::from_str(&summary.render(&total, false)).unwrap();
     assert_eq!(
         json,
         json!({
@@ -119,7 +119,7 @@ fn merged_lane_totals_equal_a_single_lane() {
     let (_, mut first) = total(&[&demo()], SummarySettings::default());
     let (_, second) = total(&[&errors_only(), &demo()], SummarySettings::default());
     summary.merge(&mut first, second);
-    assert_eq!(summary.text(&first, false), summary.text(&one, false));
+    assert_eq!(summary.render(&first, false), summary.render(&one, false));
 }
 
 #[test]
@@ -128,22 +128,22 @@ fn a_scratch_that_is_not_committed_counts_nothing() {
     let (mut scratch, mut total) = (SummaryCounts::default(), SummaryCounts::default());
     summary.absorb(&mut scratch, &demo().batch);
     summary.commit(&mut total, &mut scratch);
-    let once = summary.text(&total, false);
+    let once = summary.render(&total, false);
     summary.commit(&mut total, &mut scratch);
-    assert_eq!(summary.text(&total, false), once, "a committed scratch is empty");
+    assert_eq!(summary.render(&total, false), once, "a committed scratch is empty");
 }
 
 #[test]
 fn keys_are_bounded_and_nothing_is_lost() {
-    let mut sample = TestBatch::of("hostile", "");
-    for n in 0..3 * MOST {
+    let mut sample = TestBatch::for_deployment("hostile", "");
+    for n in 0..3 * MAX_ROWS {
         sample.row(b"call");
         sample.tool(&format!("tool{n}"), true, None, None);
     }
-    let many: Vec<TestBatch> = (0..2 * MOST)
+    let many: Vec<TestBatch> = (0..2 * MAX_ROWS)
         .map(|n| {
-            let mut sample = TestBatch::of(&format!("d{n}"), "");
-            sample.say(Level::Info, "x");
+            let mut sample = TestBatch::for_deployment(&format!("d{n}"), "");
+            sample.log(Level::Info, "x");
             sample
         })
         .collect();
@@ -151,17 +151,17 @@ fn keys_are_bounded_and_nothing_is_lost() {
     batches.extend(&many);
     let (_, total) = total(&batches, SummarySettings::default());
     let tools = &total.deployments[0].tools;
-    assert_eq!(tools.len(), MOST + 1);
-    assert_eq!(tools.iter().map(|tool| tool.calls).sum::<u64>(), 3 * MOST as u64);
-    assert_eq!(total.deployments.len(), MOST + 1);
+    assert_eq!(tools.len(), MAX_ROWS + 1);
+    assert_eq!(tools.iter().map(|tool| tool.calls).sum::<u64>(), 3 * MAX_ROWS as u64);
+    assert_eq!(total.deployments.len(), MAX_ROWS + 1);
     let events: u64 = total.deployments.iter().flat_map(|d| d.levels).sum();
-    assert_eq!(events, 5 * MOST as u64);
+    assert_eq!(events, 5 * MAX_ROWS as u64);
 }
 
 #[test]
 fn only_errors_are_red() {
     let (summary, total) = total(&[&demo()], SummarySettings::default());
-    let text = summary.text(&total, true);
+    let text = summary.render(&total, true);
     let red: Vec<&str> =
         text.split("\x1b[31m").skip(1).map(|rest| &rest[..rest.find('\x1b').unwrap()]).collect();
     assert_eq!(red, ["1", "20.0", "1"]);

@@ -18,11 +18,11 @@ pub(super) struct ContainerInfo {
 }
 
 /// Metadata of the container that writes to `path`.
-pub(super) fn of(path: &Path) -> ContainerInfo {
-    if let Some(id) = engine_id(path) {
-        return engine(path, id);
+pub(super) fn from_path(path: &Path) -> ContainerInfo {
+    if let Some(id) = container_id(path) {
+        return from_docker_config(path, id);
     }
-    if let Some(known) = pod(path) {
+    if let Some(known) = from_pod_path(path) {
         return known;
     }
     let key = path.to_string_lossy().into_owned();
@@ -41,13 +41,13 @@ fn is_id(text: &str) -> bool {
 }
 
 /// The container id in the file name (`ID-json.log`) or in the nearest directory name.
-fn engine_id(path: &Path) -> Option<&str> {
+fn container_id(path: &Path) -> Option<&str> {
     let name = path.file_name()?.to_str()?;
     let from_name = name.split(['-', '.']).next().filter(|part| is_id(part));
     from_name.or_else(|| path.iter().rev().filter_map(|part| part.to_str()).find(|part| is_id(part)))
 }
 
-fn engine(path: &Path, id: &str) -> ContainerInfo {
+fn from_docker_config(path: &Path, id: &str) -> ContainerInfo {
     let config = path.with_file_name("config.v2.json");
     let config: Value = match fs::read(&config) {
         Ok(bytes) => serde_json::from_slice(&bytes).unwrap_or_default(),
@@ -80,7 +80,7 @@ fn engine(path: &Path, id: &str) -> ContainerInfo {
 }
 
 /// `…/NAMESPACE_POD_UID/CONTAINER/RESTART.log`
-fn pod(path: &Path) -> Option<ContainerInfo> {
+fn from_pod_path(path: &Path) -> Option<ContainerInfo> {
     let restart = path.file_stem()?.to_str()?;
     let container = path.parent()?.file_name()?.to_str()?;
     let folder = path.parent()?.parent()?.file_name()?.to_str()?;

@@ -3,7 +3,7 @@ use std::path::PathBuf;
 
 use serde_json::json;
 
-use super::metadata::of;
+use super::metadata::from_path;
 use crate::input::file_reader::tests::once;
 
 const ID: &str = "4f1c0f6c0a9a4d3db3c8f7a5d2e1b0c94f1c0f6c0a9a4d3db3c8f7a5d2e1b0c9";
@@ -25,26 +25,26 @@ fn line(text: &str, second: u32) -> String {
 fn reads_name_and_labels_from_docker_config() {
     let dir = tempfile::tempdir().unwrap();
     let path = docker(dir.path(), ID, "mcp-demo-0127-164730-0a1b2c3d", json!({"template": "other", "n": 1}));
-    let known = of(&path);
+    let known = from_path(&path);
     assert_eq!(known.key, ID);
     assert_eq!(known.origin.deployment.as_deref(), Some("mcp-demo-0127-164730-0a1b2c3d"));
     assert_eq!(known.origin.template.as_deref(), Some("other"));
     assert_eq!(known.origin.image.as_deref(), Some("demo:1"));
     assert_eq!(known.origin.labels, [("template".to_owned(), "other".to_owned())]);
     fs::write(path.with_file_name("config.v2.json"), "{").unwrap();
-    assert_eq!(of(&path).origin.deployment.as_deref(), Some(&ID[..12]));
+    assert_eq!(from_path(&path).origin.deployment.as_deref(), Some(&ID[..12]));
 }
 
 #[test]
 fn template_falls_back_to_the_name() {
     let dir = tempfile::tempdir().unwrap();
-    let known = of(&docker(dir.path(), ID, "mcp-demo-0127-164730-0a1b2c3d", json!(null)));
+    let known = from_path(&docker(dir.path(), ID, "mcp-demo-0127-164730-0a1b2c3d", json!(null)));
     assert_eq!(known.origin.template.as_deref(), Some("demo"));
 }
 
 #[test]
 fn derives_pod_metadata_from_path() {
-    let known = of("/var/log/pods/mcp-servers_demo-7d4b9c6f88-x7k2p_0a1b-22/app/3.log".as_ref());
+    let known = from_path("/var/log/pods/mcp-servers_demo-7d4b9c6f88-x7k2p_0a1b-22/app/3.log".as_ref());
     assert_eq!(known.key, "mcp-servers_demo-7d4b9c6f88-x7k2p_0a1b-22/app/3");
     assert_eq!(known.origin.deployment.as_deref(), Some("demo"));
     assert_eq!(known.origin.container.as_deref(), Some("demo-7d4b9c6f88-x7k2p/app"));

@@ -4,28 +4,28 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 /// Upper bounds for the first delay and for all delays.
-const FIRST: Duration = Duration::from_millis(200);
-const LONGEST: Duration = Duration::from_secs(15);
+const INITIAL_DELAY: Duration = Duration::from_millis(200);
+const MAX_DELAY: Duration = Duration::from_secs(15);
 
 /// Backoff with full jitter.
 #[derive(Debug, Default)]
 pub(super) struct Backoff {
-    tries: u32,
+    attempts: u32,
 }
 
 impl Backoff {
     /// Resets the backoff after a success.
     pub(super) fn reset(&mut self) {
-        self.tries = 0;
+        self.attempts = 0;
     }
 
     /// The next delay: random, up to a ceiling that doubles with each attempt.
     pub(super) fn next(&mut self) -> Duration {
-        let most = FIRST.saturating_mul(1 << self.tries.min(10)).min(LONGEST);
-        self.tries += 1;
+        let ceiling = INITIAL_DELAY.saturating_mul(1 << self.attempts.min(10)).min(MAX_DELAY);
+        self.attempts += 1;
         // Each `RandomState` has different keys.
-        let random = RandomState::new().hash_one(self.tries);
-        Duration::from_millis(20) + most.mul_f64(random as f64 / u64::MAX as f64)
+        let random = RandomState::new().hash_one(self.attempts);
+        Duration::from_millis(20) + ceiling.mul_f64(random as f64 / u64::MAX as f64)
     }
 }
 
@@ -37,8 +37,8 @@ mod tests {
     fn delays_are_capped_and_jittered() {
         let mut backoff = Backoff::default();
         let waits: Vec<Duration> = (0..40).map(|_| backoff.next()).collect();
-        assert!(waits[0] <= FIRST + Duration::from_millis(20));
-        assert!(waits.iter().all(|wait| *wait <= LONGEST + Duration::from_millis(20)));
+        assert!(waits[0] <= INITIAL_DELAY + Duration::from_millis(20));
+        assert!(waits.iter().all(|wait| *wait <= MAX_DELAY + Duration::from_millis(20)));
         assert!(waits[20..].iter().max() > waits[..2].iter().max());
         assert!(waits[20..].iter().collect::<std::collections::HashSet<_>>().len() > 1);
     }

@@ -12,22 +12,22 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use notify::{RecommendedWatcher, RecursiveMode, Watcher as _};
 
 /// Maximum number of expected files; each costs an OS watch.
-const MOST: usize = 1024;
+const MAX_FILES: usize = 1024;
 
-type EarlyFile = HashMap<PathBuf, Option<File>>;
+type FilesByPath = HashMap<PathBuf, Option<File>>;
 
 /// Expected log files, with their handles once opened.
 pub(super) struct EarlyFiles {
-    held: Arc<Mutex<EarlyFile>>,
+    held: Arc<Mutex<FilesByPath>>,
     watcher: Option<RecommendedWatcher>,
 }
 
-fn lock(held: &Mutex<EarlyFile>) -> MutexGuard<'_, EarlyFile> {
+fn lock(held: &Mutex<FilesByPath>) -> MutexGuard<'_, FilesByPath> {
     held.lock().unwrap_or_else(|e| e.into_inner())
 }
 
 /// Opens an expected file if it exists.
-fn open(held: &Mutex<EarlyFile>, path: &Path) {
+fn open(held: &Mutex<FilesByPath>, path: &Path) {
     if let Some(file @ None) = lock(held).get_mut(path) {
         *file = File::open(path).ok();
     }
@@ -35,18 +35,18 @@ fn open(held: &Mutex<EarlyFile>, path: &Path) {
 
 impl EarlyFiles {
     /// Creates an empty set. `watch` enables file notifications.
-    pub(super) fn new(told: bool) -> EarlyFiles {
-        let held: Arc<Mutex<EarlyFile>> = Arc::default();
-        let there = held.clone();
-        let watcher = told.then(|| {
+    pub(super) fn new(watch: bool) -> EarlyFiles {
+        let held: Arc<Mutex<FilesByPath>> = Arc::default();
+        let shared = held.clone();
+        let watcher = watch.then(|| {
             notify::recommended_watcher(move |event: notify::Result<notify::Event>| {
                 for path in event.map(|event| event.paths).unwrap_or_default() {
-                    open(&there, &path);
+                    open(&shared, &path);
                 }
             })
         });
-        let watcher = watcher.and_then(|made| {
-            made.inspect_err(|cause| tracing::debug!(%cause, "file notifications are unavailable")).ok()
+        let watcher = watcher.and_then(|result| {
+            result.inspect_err(|cause| tracing::debug!(%cause, "file notifications are unavailable")).ok()
         });
         EarlyFiles { held, watcher }
     }
@@ -56,7 +56,7 @@ impl EarlyFiles {
         let Some(folder) = path.parent() else { return };
         {
             let mut held = lock(&self.held);
-            if held.len() >= MOST || held.contains_key(path) {
+            if held.len() >= MAX_FILES || held.contains_key(path) {
                 return;
             }
             held.insert(path.to_owned(), None);

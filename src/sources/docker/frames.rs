@@ -12,23 +12,23 @@ use memchr::memchr;
 use crate::event::time::TimeReader;
 use crate::event::{NO_TIME, Nanos, OutputStream, SECOND};
 use crate::input::decode::StreamPositions;
-use crate::input::decode::docker_stream::{HEAD, stream_of, time_of};
+use crate::input::decode::docker_stream::{HEADER_LEN, stream_of, time_of};
 use crate::telemetry::read_counters::READ;
 
 /// Allowance for a record's prefix: a timestamp and a space.
-const TIME: usize = 64;
+const MAX_TIMESTAMP_BYTES: usize = 64;
 
 /// Docker splits lines into parts of this size.
-const PART: usize = 16 * 1024;
+const PART_BYTES: usize = 16 * 1024;
 
 /// Larger buffers are swapped instead of copied, and freed when idle.
-const MUCH: usize = 4 * PART;
+const LARGE_BUFFER_BYTES: usize = 4 * PART_BYTES;
 
 /// The stream that carries the engine's own errors. In unframed responses, they are lines with this prefix and no
 /// timestamp.
-const ENGINE: u8 = 3;
-const COMPLAINS: &[u8] = b"Error grabbing logs: ";
-const LONGEST_WORDS: usize = 512;
+const ENGINE_ERROR_STREAM: u8 = 3;
+const ENGINE_ERROR_PREFIX: &[u8] = b"Error grabbing logs: ";
+const MAX_ERROR_BYTES: usize = 512;
 
 /// Tracks delivered records and skips duplicates in overlapping responses.
 #[derive(Debug, Default)]
@@ -36,18 +36,18 @@ pub(super) struct ReplayCursor {
     /// The last delivered record of each stream.
     pub(super) streams: StreamPositions,
     /// The value of `streams` when this response began.
-    known: StreamPositions,
+    resume_from: StreamPositions,
     /// The last record of each stream in this response.
     window: StreamPositions,
     skipping: [bool; 3],
     /// Streams whose last delivered record has reappeared in this response.
-    met_last: [bool; 3],
+    saw_last: [bool; 3],
     /// This response contained a record with the resume position's timestamp.
-    met: bool,
+    overlaps: bool,
     /// Streams with records delivered from this response.
     delivering: [bool; 3],
     /// The response jumped backwards; the rest of it is skipped.
-    astray: bool,
+    desynced: bool,
     /// Records delivered from this response.
     delivered: u64,
     /// When counting omitted lines: how many records after `base` this response should repeat. `repeated` is the actual
@@ -58,19 +58,19 @@ pub(super) struct ReplayCursor {
     /// Time of the first record delivered from this response.
     first: Option<Nanos>,
     /// The engine's error message in this response.
-    complaint: Option<String>,
+    engine_error: Option<String>,
     /// Per stream, the latest time before a desync.
-    high: [Option<Nanos>; 3],
+    latest_before_desync: [Option<Nanos>; 3],
     /// The stream of the last record in this response.
     stream: OutputStream,
     /// Set while searching a standby for the end of the previous response.
     join: Option<ResponseOverlap>,
     /// Standby records skipped beyond the transport buffer.
-    behind: u64,
+    standby_lag: u64,
     /// A time between the container's previous run and its latest one.
-    turn: Option<Nanos>,
+    run_boundary: Option<Nanos>,
     /// The next record starts a new run.
-    turned: bool,
+    at_run_boundary: bool,
     clock: TimeReader,
 }
 
@@ -81,29 +81,29 @@ impl ReplayCursor {
     }
 
     /// Sets the time that separates two runs of the container.
-    pub(super) fn with_turn(self, turn: Option<Nanos>) -> ReplayCursor {
-        ReplayCursor { turn, ..self }
+    pub(super) fn with_run_boundary(self, run_boundary: Option<Nanos>) -> ReplayCursor {
+        ReplayCursor { run_boundary, ..self }
     }
 
     /// Whether the cursor has reached the boundary between two runs. Returns `true` only once.
-    pub(super) fn take_turn(&mut self) -> bool {
-        std::mem::take(&mut self.turned)
+    pub(super) fn take_run_boundary(&mut self) -> bool {
+        std::mem::take(&mut self.at_run_boundary)
     }
 
     /// Starts a new response. With `repeats`, it starts before the last delivered record. With `counts`, it also covers
     /// the whole previous response, so that omitted records can be counted.
     pub(super) fn begin(&mut self, repeats: bool, counts: bool) {
         self.expected = counts.then_some(self.delivered);
-        (self.base, self.known) = (self.known, self.streams);
+        (self.base, self.resume_from) = (self.resume_from, self.streams);
         self.window = StreamPositions::default();
         self.skipping = [repeats; 3];
-        self.met = !repeats;
-        self.met_last = [false; 3];
+        self.overlaps = !repeats;
+        self.saw_last = [false; 3];
         self.delivering = [false; 3];
-        self.astray = false;
+        self.desynced = false;
         (self.delivered, self.repeated) = (0, 0);
         self.first = None;
-        self.complaint = None;
+        self.engine_error = None;
         self.join = None;
     }
 
@@ -116,15 +116,15 @@ impl ReplayCursor {
             last: (time != NO_TIME).then_some((self.stream, time, ordinal)),
             since: since.unwrap_or(NO_TIME),
             window: StreamPositions::default(),
-            lost: false,
+            failed: false,
             ahead,
         });
-        self.behind = 0;
+        self.standby_lag = 0;
     }
 
     /// Standby records skipped beyond the transport buffer.
-    pub(super) fn was_behind(&self) -> u64 {
-        self.behind
+    pub(super) fn standby_lag(&self) -> u64 {
+        self.standby_lag
     }
 
     /// Whether the standby has yet to reach the previous response's last record.
@@ -133,23 +133,23 @@ impl ReplayCursor {
     }
 
     /// Whether the record to join at is missing from the standby or ambiguous.
-    pub(super) fn is_lost(&self) -> bool {
-        self.join.as_ref().is_some_and(|join| join.lost)
+    pub(super) fn join_failed(&self) -> bool {
+        self.join.as_ref().is_some_and(|join| join.failed)
     }
 
-    fn complain(&mut self, words: &[u8]) {
-        let words = String::from_utf8_lossy(&words[..words.len().min(LONGEST_WORDS)]);
-        self.complaint.get_or_insert_with(|| words.trim().to_owned());
+    fn set_engine_error(&mut self, message: &[u8]) {
+        let message = String::from_utf8_lossy(&message[..message.len().min(MAX_ERROR_BYTES)]);
+        self.engine_error.get_or_insert_with(|| message.trim().to_owned());
     }
 
     /// Takes the engine's message about why it cannot read the log, if this response had one.
-    pub(super) fn take_complaint(&mut self) -> Option<String> {
-        self.complaint.take()
+    pub(super) fn take_engine_error(&mut self) -> Option<String> {
+        self.engine_error.take()
     }
 
     /// Time of the last record delivered before this response.
-    pub(super) fn known(&self) -> Nanos {
-        self.known.latest
+    pub(super) fn resume_time(&self) -> Nanos {
+        self.resume_from.latest
     }
 
     /// Number of records delivered from this response.
@@ -158,50 +158,50 @@ impl ReplayCursor {
     }
 
     /// Whether this response overlaps the resume position, which proves that the log still exists.
-    pub(super) fn has_met(&self) -> bool {
-        self.met
+    pub(super) fn overlaps(&self) -> bool {
+        self.overlaps
     }
 
     /// Takes the number of records that the previous response omitted, if counted and non-zero. Call at the end of the
     /// response.
-    pub(super) fn take_left_out(&mut self) -> Option<u64> {
-        let left_out = self.repeated.saturating_sub(self.expected.take()?);
-        (left_out > 0).then_some(left_out)
+    pub(super) fn take_omitted(&mut self) -> Option<u64> {
+        let omitted = self.repeated.saturating_sub(self.expected.take()?);
+        (omitted > 0).then_some(omitted)
     }
 
     /// Takes the bounds of a gap: the time of the expected record and of the first delivered one. There is a gap if the
     /// resume record is missing, or the log's first record when reading from the start.
     pub(super) fn take_gap(&mut self) -> Option<(Nanos, Nanos)> {
-        let first = self.first.filter(|_| !self.met)?;
-        self.met = true;
-        let last = if self.known.latest == NO_TIME { self.streams.first } else { self.known.latest };
+        let first = self.first.filter(|_| !self.overlaps)?;
+        self.overlaps = true;
+        let last = if self.resume_from.latest == NO_TIME { self.streams.first } else { self.resume_from.latest };
         Some((last, first))
     }
 
     /// Whether the response has jumped backwards. An engine following a log through rotations may rewind to the start
     /// of a file or stall at the end of an old one. A new request returns the log in order.
-    pub(super) fn is_astray(&self) -> bool {
-        self.astray
+    pub(super) fn is_desynced(&self) -> bool {
+        self.desynced
     }
 
-    fn take(&mut self, stream: OutputStream, record: &[u8]) -> RecordResult {
-        if self.astray {
+    fn advance(&mut self, stream: OutputStream, record: &[u8]) -> RecordResult {
+        if self.desynced {
             return RecordResult::Skip;
         }
         let time = time_of(&mut self.clock, record);
-        if let Some(turn) = self.turn
-            && time.is_some_and(|time| time > turn)
+        if let Some(boundary) = self.run_boundary
+            && time.is_some_and(|time| time > boundary)
         {
-            self.turn = None;
-            self.turned = self.streams.latest != NO_TIME && self.streams.latest <= turn;
-            if self.turned {
+            self.run_boundary = None;
+            self.at_run_boundary = self.streams.latest != NO_TIME && self.streams.latest <= boundary;
+            if self.at_run_boundary {
                 return RecordResult::Wait;
             }
         }
         if let Some(join) = &mut self.join {
             let Some(time) = time else { return RecordResult::Skip };
-            let (is_known, is_over) = join.take(stream, time);
-            self.behind += u64::from(join.ahead == 0);
+            let (is_known, is_over) = join.advance(stream, time);
+            self.standby_lag += u64::from(join.ahead == 0);
             join.ahead = join.ahead.saturating_sub(record.len() as u64);
             if is_over {
                 self.join = None;
@@ -213,35 +213,35 @@ impl ReplayCursor {
         let Some(time) = time else { return RecordResult::Deliver };
         let at = stream as usize;
         self.stream = stream;
-        let ordinal = self.window.take(stream, time);
-        self.met |= time == self.known.latest;
+        let ordinal = self.window.advance(stream, time);
+        self.overlaps |= time == self.resume_from.latest;
         if self.skipping[at] {
-            let (last, last_ordinal) = self.known.last[at];
+            let (last, last_ordinal) = self.resume_from.last[at];
             // All records of a previously unread stream are new.
-            if last != NO_TIME && self.known.covers(stream, time, ordinal) {
+            if last != NO_TIME && self.resume_from.covers(stream, time, ordinal) {
                 self.repeated += u64::from(!self.base.covers(stream, time, ordinal));
-                self.met_last[at] |= (time, ordinal) == (last, last_ordinal);
+                self.saw_last[at] |= (time, ordinal) == (last, last_ordinal);
                 self.stop_skipping();
                 return RecordResult::Skip;
             }
             // Records from before a clock step are dated after the resume position, but were already delivered.
-            if self.high[at].is_some_and(|high| time <= high) && !self.known.covers(stream, time, 0) {
+            if self.latest_before_desync[at].is_some_and(|high| time <= high) && !self.resume_from.covers(stream, time, 0) {
                 return RecordResult::Skip;
             }
             self.skipping[at] = false;
         }
         // Past the resume position, timestamps decrease only if the clock was set back.
         if self.delivering[at] && time < self.streams.last[at].0 {
-            self.astray = true;
-            self.high[at] = self.high[at].max(Some(self.streams.last[at].0));
+            self.desynced = true;
+            self.latest_before_desync[at] = self.latest_before_desync[at].max(Some(self.streams.last[at].0));
             return RecordResult::Skip;
         }
         self.delivering[at] = true;
         self.delivered += 1;
         self.first.get_or_insert(time);
         if self.streams.latest == NO_TIME {
-            self.met = matches!(self.streams.first, NO_TIME) || self.streams.first == time;
-            self.streams.first = if self.met { time } else { self.streams.first };
+            self.overlaps = matches!(self.streams.first, NO_TIME) || self.streams.first == time;
+            self.streams.first = if self.overlaps { time } else { self.streams.first };
         }
         self.streams.last[at] = (time, ordinal);
         self.streams.latest = time;
@@ -250,8 +250,8 @@ impl ReplayCursor {
 
     /// Every record after the overall last delivered one is new, regardless of its time.
     fn stop_skipping(&mut self) {
-        let last = |at: usize| self.known.last[at].0 == self.known.latest;
-        if (0..3).all(|at| !last(at) || self.met_last[at]) {
+        let last = |at: usize| self.resume_from.last[at].0 == self.resume_from.latest;
+        if (0..3).all(|at| !last(at) || self.saw_last[at]) {
             self.skipping = [false; 3];
         }
     }
@@ -265,24 +265,24 @@ struct ResponseOverlap {
     since: Nanos,
     /// The last record of each stream in the standby.
     window: StreamPositions,
-    lost: bool,
+    failed: bool,
     /// Bytes remaining before records count as lag.
     ahead: u64,
 }
 
 impl ResponseOverlap {
     /// Returns whether the record is a duplicate, and whether all following records are new.
-    fn take(&mut self, stream: OutputStream, time: Nanos) -> (bool, bool) {
+    fn advance(&mut self, stream: OutputStream, time: Nanos) -> (bool, bool) {
         let (before, _) = self.window.last[stream as usize];
-        let ordinal = self.window.take(stream, time);
+        let ordinal = self.window.advance(stream, time);
         let Some((last_stream, last, last_ordinal)) = self.last else {
             return (time < self.since, time >= self.since);
         };
         let is_late = if stream == last_stream { time > last } else { time > last.saturating_add(SECOND) };
         // Parts of a long line share a timestamp. If the standby starts among them, their ordinals are unknown.
-        let is_unclear = (stream, time) == (last_stream, last) && before == NO_TIME && last_ordinal > 0;
-        self.lost |= is_late || is_unclear;
-        (true, !self.lost && (stream, time, ordinal) == (last_stream, last, last_ordinal))
+        let is_ambiguous = (stream, time) == (last_stream, last) && before == NO_TIME && last_ordinal > 0;
+        self.failed |= is_late || is_ambiguous;
+        (true, !self.failed && (stream, time, ordinal) == (last_stream, last, last_ordinal))
     }
 }
 
@@ -299,44 +299,44 @@ enum RecordResult {
 #[derive(Debug)]
 pub(super) struct RecordSplitter {
     terminal: bool,
-    longest: usize,
-    held: Vec<u8>,
+    max_record_bytes: usize,
+    buffer: Vec<u8>,
     /// Bytes at the start of `buffer` that have been processed.
-    done: usize,
+    consumed: usize,
     /// Trailing consumed bytes that hold records not yet moved to the output.
-    run: usize,
+    pending: usize,
     /// Bytes of a frame that are still to be skipped.
     skip: usize,
     /// The rest of a line is to be skipped.
     skip_line: bool,
     /// How much of the first line has been searched for its end.
-    looked: usize,
+    scanned: usize,
 }
 
 impl RecordSplitter {
     /// Creates a splitter for a container with or without a TTY. Records over `max_line_bytes` are truncated.
-    pub(super) fn new(terminal: bool, longest: usize) -> RecordSplitter {
+    pub(super) fn new(terminal: bool, max_line_bytes: usize) -> RecordSplitter {
         RecordSplitter {
             terminal,
-            longest: longest + TIME,
-            held: Vec::new(),
-            done: 0,
-            run: 0,
+            max_record_bytes: max_line_bytes + MAX_TIMESTAMP_BYTES,
+            buffer: Vec::new(),
+            consumed: 0,
+            pending: 0,
             skip: 0,
             skip_line: false,
-            looked: 0,
+            scanned: 0,
         }
     }
 
     /// The buffer to append response data to. Unless data is expected `soon`, frees a large empty buffer so that idle
     /// containers use little memory.
     pub(super) fn buffer(&mut self, soon: bool) -> &mut Vec<u8> {
-        self.held.drain(..self.done);
-        self.done = 0;
-        if !soon && self.held.is_empty() && self.held.capacity() > MUCH {
-            self.held = Vec::new();
+        self.buffer.drain(..self.consumed);
+        self.consumed = 0;
+        if !soon && self.buffer.is_empty() && self.buffer.capacity() > LARGE_BUFFER_BYTES {
+            self.buffer = Vec::new();
         }
-        &mut self.held
+        &mut self.buffer
     }
 
     /// Skips the rest of a truncated record. Returns `false` if it extends beyond the buffer.
@@ -344,111 +344,111 @@ impl RecordSplitter {
         if self.skip == 0 && !self.skip_line {
             return true;
         }
-        let held = &self.held[self.done..];
-        let end = if self.skip_line { memchr(b'\n', held).map(|at| at + 1) } else { Some(self.skip) };
-        let skipped = end.unwrap_or(held.len()).min(held.len());
+        let unread = &self.buffer[self.consumed..];
+        let end = if self.skip_line { memchr(b'\n', unread).map(|at| at + 1) } else { Some(self.skip) };
+        let skipped = end.unwrap_or(unread.len()).min(unread.len());
         self.skip -= if self.skip_line { 0 } else { skipped };
         self.skip_line &= end.is_none();
-        self.done += skipped;
+        self.consumed += skipped;
         READ.skipped.add(skipped as u64);
         self.skip == 0 && !self.skip_line
     }
 
     /// Buffered bytes not yet processed.
-    pub(super) fn waiting(&self) -> usize {
-        self.held.len() - self.done
+    pub(super) fn buffered_len(&self) -> usize {
+        self.buffer.len() - self.consumed
     }
 
     /// Moves complete records to `out`, up to `limit` bytes or the end of a container run. Returns `false` if none are
     /// left.
-    pub(super) fn take(&mut self, out: &mut Vec<u8>, limit: usize, cursor: &mut ReplayCursor) -> bool {
+    pub(super) fn drain_into(&mut self, out: &mut Vec<u8>, limit: usize, cursor: &mut ReplayCursor) -> bool {
         let mut more = true;
-        while more && !cursor.turned && out.len() + self.run < limit {
+        while more && !cursor.at_run_boundary && out.len() + self.pending < limit {
             more = self.skip_rest()
                 && if self.terminal { self.take_line(out, cursor) } else { self.take_frame(out, cursor) };
         }
-        self.take_run(out);
+        self.flush_pending(out);
         more
     }
 
     /// Moves pending records to `out` unchanged. If they make up most of the buffer, swaps the buffers and copies only
     /// the remainder.
-    fn take_run(&mut self, out: &mut Vec<u8>) {
-        let run = self.done - std::mem::take(&mut self.run)..self.done;
-        if out.is_empty() && run.start == 0 && run.len() > MUCH.max(self.waiting()) {
-            std::mem::swap(out, &mut self.held);
-            self.held.extend_from_slice(&out[run.end..]);
-            self.done = 0;
-            out.truncate(run.end);
+    fn flush_pending(&mut self, out: &mut Vec<u8>) {
+        let range = self.consumed - std::mem::take(&mut self.pending)..self.consumed;
+        if out.is_empty() && range.start == 0 && range.len() > LARGE_BUFFER_BYTES.max(self.buffered_len()) {
+            std::mem::swap(out, &mut self.buffer);
+            self.buffer.extend_from_slice(&out[range.end..]);
+            self.consumed = 0;
+            out.truncate(range.end);
         } else {
-            out.extend_from_slice(&self.held[run]);
+            out.extend_from_slice(&self.buffer[range]);
         }
     }
 
     fn take_frame(&mut self, out: &mut Vec<u8>, cursor: &mut ReplayCursor) -> bool {
-        let held = &self.held[self.done..];
-        let Some(head) = held.first_chunk::<HEAD>() else { return false };
-        let length = u32::from_be_bytes([head[4], head[5], head[6], head[7]]) as usize;
-        let kept = length.min(self.longest);
-        let Some(record) = held.get(HEAD..HEAD + kept) else { return false };
-        let (stream, whole) = (head[0], kept == length);
-        let delivers = if stream == ENGINE {
-            cursor.complain(record);
+        let unread = &self.buffer[self.consumed..];
+        let Some(header) = unread.first_chunk::<HEADER_LEN>() else { return false };
+        let length = u32::from_be_bytes([header[4], header[5], header[6], header[7]]) as usize;
+        let kept = length.min(self.max_record_bytes);
+        let Some(record) = unread.get(HEADER_LEN..HEADER_LEN + kept) else { return false };
+        let (stream, whole) = (header[0], kept == length);
+        let delivers = if stream == ENGINE_ERROR_STREAM {
+            cursor.set_engine_error(record);
             false
         } else {
-            match cursor.take(stream_of(stream), record) {
+            match cursor.advance(stream_of(stream), record) {
                 RecordResult::Wait => return true,
-                fate => fate == RecordResult::Deliver,
+                result => result == RecordResult::Deliver,
             }
         };
         if delivers && whole {
-            self.run += HEAD + kept;
-            self.done += HEAD + kept;
+            self.pending += HEADER_LEN + kept;
+            self.consumed += HEADER_LEN + kept;
             return true;
         }
-        self.take_run(out);
+        self.flush_pending(out);
         if delivers {
-            let from = self.done + HEAD;
-            push_frame(out, stream, &self.held[from..from + kept]);
+            let from = self.consumed + HEADER_LEN;
+            push_frame(out, stream, &self.buffer[from..from + kept]);
         }
         if !whole {
-            READ.cut.add(1);
+            READ.truncated_lines.add(1);
         }
         self.skip = length - kept;
-        self.done += HEAD + kept;
+        self.consumed += HEADER_LEN + kept;
         true
     }
 
     fn take_line(&mut self, out: &mut Vec<u8>, cursor: &mut ReplayCursor) -> bool {
-        let held = &self.held[self.done..];
-        let found = memchr(b'\n', &held[self.looked.min(held.len())..]).map(|at| self.looked + at + 1);
-        self.looked = held.len();
+        let unread = &self.buffer[self.consumed..];
+        let found = memchr(b'\n', &unread[self.scanned.min(unread.len())..]).map(|at| self.scanned + at + 1);
+        self.scanned = unread.len();
         let (mut length, mut cut) = match found {
-            Some(length) if length <= self.longest => (length, false),
-            None if held.len() <= self.longest => return false,
-            _ => (self.longest, true),
+            Some(length) if length <= self.max_record_bytes => (length, false),
+            None if unread.len() <= self.max_record_bytes => return false,
+            _ => (self.max_record_bytes, true),
         };
         // Parts of a long line follow each other without a newline, each with the same time.
-        if let Some(space) = memchr(b' ', &held[..length.min(TIME)]) {
-            let next = space + 1 + PART;
-            if held[..length].get(next..next + space + 1) == Some(&held[..=space]) {
+        if let Some(space) = memchr(b' ', &unread[..length.min(MAX_TIMESTAMP_BYTES)]) {
+            let next = space + 1 + PART_BYTES;
+            if unread[..length].get(next..next + space + 1) == Some(&unread[..=space]) {
                 (length, cut) = (next, false);
             }
         }
-        let line = &held[..length];
-        self.looked = 0;
-        if line.starts_with(COMPLAINS) {
-            cursor.complain(line);
+        let line = &unread[..length];
+        self.scanned = 0;
+        if line.starts_with(ENGINE_ERROR_PREFIX) {
+            cursor.set_engine_error(line);
         } else {
-            match cursor.take(OutputStream::Stdout, line) {
+            match cursor.advance(OutputStream::Stdout, line) {
                 RecordResult::Deliver => push_frame(out, 1, line),
                 RecordResult::Skip => {}
                 RecordResult::Wait => return true,
             }
         }
-        self.done += length;
+        self.consumed += length;
         if cut {
-            READ.cut.add(1);
+            READ.truncated_lines.add(1);
             self.skip_line = true;
         }
         true
@@ -456,14 +456,14 @@ impl RecordSplitter {
 
     /// Ends a complete response: a trailing partial line is a record, a partial frame is discarded.
     pub(super) fn finish(&mut self, out: &mut Vec<u8>, cursor: &mut ReplayCursor) {
-        let held = &self.held[self.done..];
-        if self.terminal && !held.is_empty() {
-            let mut fate = cursor.take(OutputStream::Stdout, held);
-            if fate == RecordResult::Wait {
-                fate = cursor.take(OutputStream::Stdout, held);
+        let unread = &self.buffer[self.consumed..];
+        if self.terminal && !unread.is_empty() {
+            let mut result = cursor.advance(OutputStream::Stdout, unread);
+            if result == RecordResult::Wait {
+                result = cursor.advance(OutputStream::Stdout, unread);
             }
-            if fate == RecordResult::Deliver {
-                push_frame(out, 1, held);
+            if result == RecordResult::Deliver {
+                push_frame(out, 1, unread);
             }
         }
         self.clear();
@@ -471,8 +471,8 @@ impl RecordSplitter {
 
     /// Discards the buffer after a truncated response. A partial record will be read again.
     pub(super) fn clear(&mut self) {
-        self.held = Vec::new();
-        (self.done, self.skip, self.skip_line, self.looked) = (0, 0, false, 0);
+        self.buffer = Vec::new();
+        (self.consumed, self.skip, self.skip_line, self.scanned) = (0, 0, false, 0);
     }
 }
 

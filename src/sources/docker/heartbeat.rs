@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::position::by_api;
+use super::position::api_position;
 use super::reader_context::ReaderContext;
 use crate::event::FlushReason;
 use crate::event::unix_now;
@@ -13,85 +13,85 @@ use crate::input::idle_timer::IdleTimer;
 use crate::input::{PartitionSender, Shutdown};
 
 /// Shortened heartbeat delay if there is nothing to read, so that a quiet container does not delay others.
-const FRESH: Duration = Duration::from_millis(400);
+const FIRST_HEARTBEAT_DELAY: Duration = Duration::from_millis(400);
 
 /// How long other partitions wait for the container engine's first response.
-const SLOW: Duration = Duration::from_secs(5);
+const FIRST_RESPONSE_GRACE: Duration = Duration::from_secs(5);
 
 /// A partition sender that sends control messages while idle.
 pub(super) struct HeartbeatSender {
-    pub(super) outlet: PartitionSender,
+    pub(super) inner: PartitionSender,
     pub(super) seed: u128,
     /// The container has exited and its log is fully read.
     pub(super) ended: bool,
-    quiet: IdleTimer,
+    idle: IdleTimer,
     pub(super) shutdown: Shutdown,
     /// Read to the end without heartbeats: a slow engine still has data to send.
     once: bool,
-    answered: bool,
+    has_response: bool,
 }
 
 impl HeartbeatSender {
     /// Wraps a partition sender. In `once` mode it sends no heartbeats.
-    pub(super) fn new(outlet: PartitionSender, seed: u128, shared: &ReaderContext) -> HeartbeatSender {
-        let (shutdown, quiet) = (shared.shutdown.clone(), IdleTimer::new(shared.live));
-        let mut way = HeartbeatSender {
-            outlet,
+    pub(super) fn new(inner: PartitionSender, seed: u128, shared: &ReaderContext) -> HeartbeatSender {
+        let (shutdown, idle) = (shared.shutdown.clone(), IdleTimer::new(shared.live));
+        let mut sender = HeartbeatSender {
+            inner,
             seed,
             ended: false,
-            quiet,
+            idle,
             shutdown,
             once: shared.once,
-            answered: false,
+            has_response: false,
         };
-        if !way.once {
-            way.quiet.heard();
-            way.quiet.hurry(SLOW);
+        if !sender.once {
+            sender.idle.reset();
+            sender.idle.reschedule(FIRST_RESPONSE_GRACE);
         }
-        way
+        sender
     }
 
     /// Records that the engine has started sending the log.
-    pub(super) fn answered(&mut self) {
-        if !std::mem::replace(&mut self.answered, true) {
-            self.heard(true);
+    pub(super) fn on_response(&mut self) {
+        if !std::mem::replace(&mut self.has_response, true) {
+            self.reset_idle(true);
         }
     }
 
     /// Restarts the idle timer. Set `fresh` if reading is only about to start, to shorten the delay.
-    pub(super) fn heard(&mut self, fresh: bool) {
+    pub(super) fn reset_idle(&mut self, fresh: bool) {
         if self.once {
             return;
         }
-        self.quiet.heard();
+        self.idle.reset();
         if fresh {
-            self.quiet.hurry(FRESH);
+            self.idle.reschedule(FIRST_HEARTBEAT_DELAY);
         }
     }
 
     /// Sends a flush marker. Returns `false` if the pipeline has closed.
-    pub(super) fn say(&mut self, streams: &StreamPositions, end: FlushReason) -> bool {
-        self.outlet.send_marker(unix_now(), by_api(streams, self.ended), end)
+    pub(super) fn send_marker(&mut self, streams: &StreamPositions, reason: FlushReason) -> bool {
+        self.inner.send_marker(unix_now(), api_position(streams, self.ended), reason)
     }
 
     /// Awaits a future, sending heartbeats meanwhile. Returns `None` if the reader must stop.
-    pub(super) async fn during<T>(
+    pub(super) async fn with_heartbeats<T>(
         &mut self,
         streams: &StreamPositions,
         what: impl Future<Output = T>,
     ) -> Option<T> {
         tokio::pin!(what);
         loop {
-            let due = self.quiet.due().map(Instant::from_std);
+            let due = self.idle.due().map(Instant::from_std);
             let far = Instant::now() + Duration::from_secs(86_400);
             tokio::select! {
                 biased;
                 done = &mut what => return Some(done),
                 _ = self.shutdown.wait_for(|stop| *stop) => return None,
                 () = tokio::time::sleep_until(due.unwrap_or(far)), if due.is_some() => {
-                    let end = self.quiet.say(Instant::now().into_std());
-                    let position = by_api(streams, self.ended);
-                    if end.is_some_and(|end| !self.outlet.send_marker(unix_now(), position, end)) {
+                    let end = self.idle.poll(Instant::now().into_std());
+                    let position = api_position(streams, self.ended);
+                    if end.is_some_and(|end| !self.inner.send_marker(unix_now(), position, end)) {
                         return None;
                     }
                 }

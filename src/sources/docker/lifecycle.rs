@@ -32,7 +32,7 @@ struct LifecycleRecord {
 }
 
 /// Key of a container's lifecycle partition.
-pub(super) fn life_of(id: &str) -> String {
+pub(super) fn lifecycle_key(id: &str) -> String {
     format!("{id}/life")
 }
 
@@ -43,10 +43,10 @@ pub(super) struct LifecycleSender {
 }
 
 /// An event's kind, level and message; `None` if the action is not reported.
-fn words(happening: &ContainerEvent, name: &str) -> Option<(&'static str, &'static str, String)> {
-    let told = match &happening.action {
+fn describe(event: &ContainerEvent, name: &str) -> Option<(&'static str, &'static str, String)> {
+    let description = match &event.action {
         ContainerAction::Start => ("container_start", "INFO", format!("{name} started")),
-        ContainerAction::Die => match happening.exit_code() {
+        ContainerAction::Die => match event.exit_code() {
             Some(0) => ("container_exit", "INFO", format!("{name} exited with code 0")),
             Some(code) => ("container_exit", "WARN", format!("{name} exited with code {code}")),
             None => ("container_exit", "INFO", format!("{name} exited")),
@@ -60,26 +60,26 @@ fn words(happening: &ContainerEvent, name: &str) -> Option<(&'static str, &'stat
         }
         _ => return None,
     };
-    Some(told)
+    Some(description)
 }
 
 /// An event's time and JSON line.
-fn line_of(happening: &ContainerEvent, name: &str) -> Option<(Nanos, Value)> {
-    let (kind, level, text) = words(happening, name)?;
-    let time = happening.time.unwrap_or_else(unix_now);
+fn to_line(event: &ContainerEvent, name: &str) -> Option<(Nanos, Value)> {
+    let (kind, level, text) = describe(event, name)?;
+    let time = event.time.unwrap_or_else(unix_now);
     Some((time, json!({ "time": time, "kind": kind, "level": level, "text": text })))
 }
 
 impl LifecycleSender {
     /// Spawns a task that forwards events to `source`. It ends when the last clone is dropped.
-    pub(super) fn new(emit: Arc<SourceSender>) -> LifecycleSender {
-        let (sender, mut told) = mpsc::unbounded_channel::<LifecycleRecord>();
+    pub(super) fn new(source: Arc<SourceSender>) -> LifecycleSender {
+        let (sender, mut receiver) = mpsc::unbounded_channel::<LifecycleRecord>();
         tokio::spawn(async move {
             let mut open: HashMap<String, (PartitionSender, Nanos)> = HashMap::new();
-            while let Some(told) = told.recv().await {
-                let id = told.id.clone();
-                let last = told.last;
-                if !tell(&emit, &mut open, told).await {
+            while let Some(record) = receiver.recv().await {
+                let id = record.id.clone();
+                let last = record.last;
+                if !forward(&source, &mut open, record).await {
                     return;
                 }
                 if last {
@@ -91,28 +91,28 @@ impl LifecycleSender {
     }
 
     /// Queues a container event.
-    pub(super) fn tell(&self, happening: &ContainerEvent, name: &str, origin: Origin) {
-        let Some(line) = line_of(happening, name) else { return };
-        let (id, name) = (happening.id.clone(), name.to_owned());
-        let (lines, last) = (vec![line], happening.action == ContainerAction::Destroy);
+    pub(super) fn send(&self, event: &ContainerEvent, name: &str, origin: Origin) {
+        let Some(line) = to_line(event, name) else { return };
+        let (id, name) = (event.id.clone(), name.to_owned());
+        let (lines, last) = (vec![line], event.action == ContainerAction::Destroy);
         // Sending fails only if the pipeline has closed.
         drop(self.sender.send(LifecycleRecord { id, name, lines, origin: Some(origin), last, _done: None }));
     }
 
     /// Sends a container's past events and waits until they are in flight. `last` closes the partition afterwards.
-    pub(super) async fn tell_past(&self, container: &Deployment, past: &[ContainerEvent], last: bool) {
-        let lines: Vec<_> = past.iter().filter_map(|one| line_of(one, &container.name)).collect();
+    pub(super) async fn send_past(&self, container: &Deployment, past: &[ContainerEvent], last: bool) {
+        let lines: Vec<_> = past.iter().filter_map(|one| to_line(one, &container.name)).collect();
         if lines.is_empty() {
             return;
         }
         let (id, name, origin) = (container.id.clone(), container.name.clone(), Some(container.to_origin()));
-        let (done, told) = oneshot::channel();
+        let (done, sent) = oneshot::channel();
         drop(self.sender.send(LifecycleRecord { id, name, lines, origin, last, _done: Some(done) }));
-        drop(told.await);
+        drop(sent.await);
     }
 
     /// Queues a gap event.
-    pub(super) fn gap(&self, id: &str, name: &str, origin: Option<Origin>, text: String) {
+    pub(super) fn send_gap(&self, id: &str, name: &str, origin: Option<Origin>, text: String) {
         let time = unix_now();
         let line = json!({ "time": time, "kind": "gap", "level": "WARN", "text": text });
         let (id, name, lines) = (id.to_owned(), name.to_owned(), vec![(time, line)]);
@@ -121,8 +121,8 @@ impl LifecycleSender {
 }
 
 /// Counts and logs a gap, and emits a gap event if lifecycle events are enabled.
-pub(super) fn lost(
-    lives: Option<&LifecycleSender>,
+pub(super) fn report_gap(
+    lifecycle: Option<&LifecycleSender>,
     id: &str,
     name: &str,
     origin: Option<Origin>,
@@ -130,37 +130,37 @@ pub(super) fn lost(
 ) {
     READ.gaps.add(1);
     tracing::warn!(container = name, gaps = READ.gaps.get(), "{text}");
-    if let Some(lives) = lives {
-        lives.gap(id, name, origin, text);
+    if let Some(lifecycle) = lifecycle {
+        lifecycle.send_gap(id, name, origin, text);
     }
 }
 
-async fn tell(
-    emit: &SourceSender,
+async fn forward(
+    source: &SourceSender,
     open: &mut HashMap<String, (PartitionSender, Nanos)>,
-    told: LifecycleRecord,
+    record: LifecycleRecord,
 ) -> bool {
-    let (outlet, last) = match open.remove(&told.id) {
+    let (sender, last) = match open.remove(&record.id) {
         Some(open) => open,
         None => {
-            let key = life_of(&told.id);
-            let saved = emit.resume(&key);
+            let key = lifecycle_key(&record.id);
+            let saved = source.resume(&key);
             let last = saved.as_ref().and_then(|saved| saved.position["life"].as_i64()).unwrap_or(i64::MIN);
             let seq = saved.as_ref().map_or(0, |saved| saved.seq);
-            let origin = told.origin.clone().unwrap_or_else(|| Origin {
-                deployment: Some(told.name.clone()),
-                container: Some(told.id.clone()),
+            let origin = record.origin.clone().unwrap_or_else(|| Origin {
+                deployment: Some(record.name.clone()),
+                container: Some(record.id.clone()),
                 ..Origin::default()
             });
             let partition = PartitionId {
                 key,
-                name: format!("{} (life)", told.name),
+                name: format!("{} (life)", record.name),
                 identity: Identity::Container,
                 origin: SharedOrigin::new(origin),
             };
             let start = json!({ "life": i64::MIN });
             (
-                emit.open(
+                source.open(
                     partition,
                     PartitionStart { decoder: Arc::new(LifecycleDecoder), saved, seq, start },
                 ),
@@ -168,10 +168,10 @@ async fn tell(
             )
         }
     };
-    let mut outlet = outlet;
+    let mut sender = sender;
     let mut last = last;
     let mut text = String::new();
-    for (time, line) in &told.lines {
+    for (time, line) in &record.lines {
         // The container engine replays past events after mcpp restarts.
         if *time > last {
             text += &format!("{line}\n");
@@ -179,19 +179,19 @@ async fn tell(
         }
     }
     if !text.is_empty() {
-        let mut room = outlet.room(text.len()).await;
-        room.memory.clear();
-        room.memory.extend_from_slice(text.as_bytes());
-        let seed = container_seed(&life_of(&told.id));
+        let mut permit = sender.acquire(text.len()).await;
+        permit.buffer.clear();
+        permit.buffer.extend_from_slice(text.as_bytes());
+        let seed = container_seed(&lifecycle_key(&record.id));
         failpoint::point("docker-before-life");
-        if !outlet.send(room, seed, 0, unix_now(), json!({ "life": last }), None) {
+        if !sender.send(permit, seed, 0, unix_now(), json!({ "life": last }), None) {
             return false;
         }
         // Flush immediately: these events have no continuation lines.
-        if !outlet.send_marker(unix_now(), json!({ "life": last }), crate::event::FlushReason::Life) {
+        if !sender.send_marker(unix_now(), json!({ "life": last }), crate::event::FlushReason::ContainerExit) {
             return false;
         }
     }
-    open.insert(told.id, (outlet, last));
+    open.insert(record.id, (sender, last));
     true
 }

@@ -18,7 +18,7 @@ use crate::input::file_reader::{
 use crate::platform::Deployment;
 
 /// Bytes read to detect a file's format.
-const HEAD: usize = 64 * 1024;
+const SNIFF_BYTES: usize = 64 * 1024;
 
 /// The files to read, shared by the supervisor and the file reader.
 #[derive(Clone, Default)]
@@ -28,25 +28,25 @@ pub(super) struct LogFiles {
 
 #[derive(Default)]
 struct LogFilesState {
-    paths: Mutex<BTreeMap<PathBuf, SharedLogFiles>>,
+    paths: Mutex<BTreeMap<PathBuf, LogFileEntry>>,
     waker: Mutex<Option<Waker>>,
-    new: AtomicBool,
+    has_new: AtomicBool,
     since: Option<Nanos>,
     gaps: Option<UnboundedSender<MissingText>>,
 }
 
-struct SharedLogFiles {
+struct LogFileEntry {
     id: String,
     name: String,
     origin: Origin,
     /// An open handle, if the file may be deleted before the reader opens it.
     held: Option<Arc<File>>,
     rotates_at: Option<u64>,
-    lives: Arc<RunBoundaries>,
+    run_boundaries: Arc<RunBoundaries>,
     /// The file reader has picked up this entry.
     described: bool,
     /// The container was removed.
-    leaving: bool,
+    removed: bool,
 }
 
 impl LogFiles {
@@ -55,24 +55,24 @@ impl LogFiles {
         LogFiles { inner: Arc::new(LogFilesState { since, gaps, ..LogFilesState::default() }) }
     }
 
-    fn paths(&self) -> MutexGuard<'_, BTreeMap<PathBuf, SharedLogFiles>> {
+    fn paths(&self) -> MutexGuard<'_, BTreeMap<PathBuf, LogFileEntry>> {
         self.inner.paths.lock().unwrap_or_else(|e| e.into_inner())
     }
 
     /// Adds a container's log, with its handle if already open.
     pub(super) fn add(&self, path: &Path, container: &Deployment, held: Option<File>) {
-        let boxed = SharedLogFiles {
+        let entry = LogFileEntry {
             id: container.id.clone(),
             name: container.name.clone(),
             origin: container.to_origin(),
             held: held.map(Arc::new),
             rotates_at: container.details.as_ref().and_then(|details| details.log_rotates_at),
-            lives: Arc::default(),
+            run_boundaries: Arc::default(),
             described: false,
-            leaving: false,
+            removed: false,
         };
-        self.paths().insert(path.to_owned(), boxed);
-        self.inner.new.store(true, Ordering::Release);
+        self.paths().insert(path.to_owned(), entry);
+        self.inner.has_new.store(true, Ordering::Release);
         self.wake();
     }
 
@@ -83,26 +83,26 @@ impl LogFiles {
     }
 
     /// Notifies the file reader that a container started or exited.
-    pub(super) fn tell(&self, id: &str, turn: RunBoundary) {
-        let lives = self.paths().values().find(|boxed| boxed.id == id).map(|boxed| boxed.lives.clone());
-        if let Some(lives) = lives {
-            lives.tell(turn);
+    pub(super) fn add_run_boundary(&self, id: &str, boundary: RunBoundary) {
+        let boundaries = self.paths().values().find(|boxed| boxed.id == id).map(|boxed| boxed.run_boundaries.clone());
+        if let Some(boundaries) = boundaries {
+            boundaries.push(boundary);
             self.wake();
         }
     }
 
     /// Updates a container's name, in case the file reader has not picked it up yet.
     pub(super) fn rename(&self, container: &Deployment) {
-        if let Some(boxed) = self.paths().values_mut().find(|boxed| boxed.id == container.id) {
-            (boxed.name, boxed.origin) = (container.name.clone(), container.to_origin());
+        if let Some(entry) = self.paths().values_mut().find(|entry| entry.id == container.id) {
+            (entry.name, entry.origin) = (container.name.clone(), container.to_origin());
         }
     }
 
     /// Removes a container. Its log is still read to the end.
     pub(super) fn remove(&self, id: &str) {
-        self.paths().retain(|_, boxed| {
-            boxed.leaving |= boxed.id == id;
-            !boxed.leaving || !boxed.described
+        self.paths().retain(|_, entry| {
+            entry.removed |= entry.id == id;
+            !entry.removed || !entry.described
         });
     }
 
@@ -120,9 +120,9 @@ pub(super) fn open_log(path: &Path) -> std::io::Result<Option<File>> {
 
 /// Whether an open file is a container log.
 pub(super) fn is_log(file: &File, path: &Path) -> std::io::Result<bool> {
-    let mut head = vec![0; HEAD];
+    let mut head = vec![0; SNIFF_BYTES];
     let mut have = 0;
-    while have < HEAD {
+    while have < SNIFF_BYTES {
         match file.read_at(&mut head[have..], have as u64)? {
             0 => break,
             more => have += more,
@@ -132,7 +132,7 @@ pub(super) fn is_log(file: &File, path: &Path) -> std::io::Result<bool> {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         return Ok(name.ends_with("-json.log") || name == "ctr.log");
     }
-    Ok(sniff(&head[..have]).is_engine())
+    Ok(sniff(&head[..have]).has_engine_time())
 }
 
 impl PathsProvider for LogFiles {
@@ -140,35 +140,35 @@ impl PathsProvider for LogFiles {
         let paths = LogFiles::paths(self);
         paths
             .iter()
-            .filter(|(path, boxed)| boxed.held.is_some() || path.exists())
+            .filter(|(path, entry)| entry.held.is_some() || path.exists())
             .map(|(path, _)| path.clone())
             .collect()
     }
 
-    fn wants(&self, path: &Path) -> bool {
+    fn matches_path(&self, path: &Path) -> bool {
         LogFiles::paths(self).contains_key(path)
     }
 
     fn describe(&mut self, path: &Path, _backlog: Vec<PathBuf>) -> Option<FileTarget> {
         let mut paths = LogFiles::paths(self);
-        let boxed = paths.get_mut(path)?;
-        boxed.described = true;
+        let entry = paths.get_mut(path)?;
+        entry.described = true;
         let found = FileTarget {
             path: path.to_owned(),
-            name: boxed.name.clone(),
-            container_seed: Some(container_seed(&boxed.id)),
-            key: boxed.id.clone(),
-            origin: boxed.origin.clone(),
-            held: boxed.held.take(),
-            lives: Some(boxed.lives.clone()),
+            name: entry.name.clone(),
+            container_seed: Some(container_seed(&entry.id)),
+            key: entry.id.clone(),
+            origin: entry.origin.clone(),
+            preopened: entry.held.take(),
+            runs: Some(entry.run_boundaries.clone()),
             backlog: None,
-            ends_when_gone: true,
-            tracked: true,
+            ends_on_removal: true,
+            tracks_streams: true,
             since: self.inner.since,
-            rotates_at: boxed.rotates_at,
+            rotates_at: entry.rotates_at,
             gaps: self.inner.gaps.clone(),
         };
-        if boxed.leaving {
+        if entry.removed {
             paths.remove(path);
         }
         Some(found)
@@ -178,11 +178,11 @@ impl PathsProvider for LogFiles {
         FilePosition::path_of(position)
     }
 
-    fn take_waker(&mut self, waker: Waker) {
+    fn set_waker(&mut self, waker: Waker) {
         *self.inner.waker.lock().unwrap_or_else(|e| e.into_inner()) = Some(waker);
     }
 
     fn has_new(&self) -> bool {
-        self.inner.new.swap(false, Ordering::AcqRel)
+        self.inner.has_new.swap(false, Ordering::AcqRel)
     }
 }

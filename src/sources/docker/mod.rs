@@ -27,11 +27,11 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::config::units::{Size, parse_when};
+use crate::config::units::{Size, parse_time_bound};
 use crate::config::{Diags, Settings};
 use crate::event::unix_now;
 use crate::event::{BoxFuture, Field, Nanos, Presence, Schema};
-use crate::input::path_patterns::{longest, read_longest};
+use crate::input::path_patterns::{longest, validate_line_limit};
 use crate::input::{RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, text_schema};
 use crate::platform::EngineProduct;
 use crate::platform::discovery::EngineChoice;
@@ -105,12 +105,12 @@ impl Default for LabelFilters {
 
 impl LabelFilters {
     fn to_labels(&self) -> Vec<LabelFilter> {
-        let of_pair = |(key, value): (&String, &String)| LabelFilter {
+        let from_pair = |(key, value): (&String, &String)| LabelFilter {
             key: key.clone(),
             value: (!value.is_empty()).then(|| value.clone()),
         };
         match self {
-            LabelFilters::Values(values) => values.iter().map(of_pair).collect(),
+            LabelFilters::Values(values) => values.iter().map(from_pair).collect(),
             LabelFilters::List(list) => LabelFilter::parse_all(list),
         }
     }
@@ -147,10 +147,10 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
             return None;
         }
     };
-    let longest = read_longest(given, diags, settings.longest_line);
+    let longest = validate_line_limit(given, diags, settings.longest_line);
     let mut since = None;
     if let Some(text) = &settings.since {
-        match parse_when(text, unix_now(), false) {
+        match parse_time_bound(text, unix_now(), false) {
             Ok(time) => since = Some(time),
             Err(why) => {
                 diags.error(given.range_at(&["since"]), why, "invalid time", None);
@@ -164,7 +164,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
         labels: settings.labels.to_labels(),
         projects: settings.projects,
         exclude: settings.exclude,
-        later: true,
+        allow_unmatched_globs: true,
     };
     selection.all |= selection.is_empty();
     let product = settings.backend.map(|backend| match backend {
@@ -173,11 +173,11 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
     });
     Some(Box::new(Docker {
         selection,
-        wanted: EngineChoice { host: settings.host, product },
+        engine: EngineChoice { host: settings.host, product },
         events: settings.events,
         read: settings.read,
         since,
-        longest: longest?,
+        max_line_bytes: longest?,
     }))
 }
 
@@ -185,11 +185,11 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
 #[derive(Debug)]
 pub struct Docker {
     selection: Selection,
-    wanted: EngineChoice,
+    engine: EngineChoice,
     events: bool,
     read: ReadMethod,
     since: Option<Nanos>,
-    longest: usize,
+    max_line_bytes: usize,
 }
 
 impl Source for Docker {
@@ -207,15 +207,15 @@ impl Source for Docker {
     }
 
     fn containers(&self) -> Option<(&EngineChoice, &Selection)> {
-        Some((&self.wanted, &self.selection))
+        Some((&self.engine, &self.selection))
     }
 
     fn run(
         self: Box<Self>,
-        emit: SourceSender,
+        sender: SourceSender,
         mode: RunMode,
         shutdown: Shutdown,
     ) -> BoxFuture<'static, Result<(), SourceError>> {
-        Box::pin(supervisor::run(*self, emit, mode, shutdown))
+        Box::pin(supervisor::run(*self, sender, mode, shutdown))
     }
 }

@@ -17,14 +17,14 @@ pub(super) struct SavedPosition {
 
 impl SavedPosition {
     /// Parses a saved position.
-    pub(super) fn read(saved: &Value) -> SavedPosition {
+    pub(super) fn parse(saved: &Value) -> SavedPosition {
         let streams = serde_json::from_value(saved["streams"].clone()).ok();
         SavedPosition { streams, by_file: saved.get("inode").is_some(), ended: saved["ended"] == true }
     }
 }
 
 /// Builds the API reader's position. For `ended`, see [`SavedPosition::ended`].
-pub(super) fn by_api(streams: &StreamPositions, ended: bool) -> Value {
+pub(super) fn api_position(streams: &StreamPositions, ended: bool) -> Value {
     let mut position = json!({ "reader": "api", "streams": streams });
     if ended {
         position["ended"] = true.into();

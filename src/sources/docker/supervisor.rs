@@ -18,7 +18,7 @@ use super::backoff::Backoff;
 use super::early_open::EarlyFiles;
 use super::lifecycle::LifecycleSender;
 use super::log_files::LogFiles;
-use super::reader_context::{KEPT, ReaderContext, TURNS};
+use super::reader_context::{MAX_STANDBY_CONTAINERS, ReaderContext, MAX_CONCURRENT_READS};
 use super::{Docker, ReadMethod};
 use crate::event::Nanos;
 use crate::input::file_reader::{self, MissingText};
@@ -35,30 +35,30 @@ mod removed_containers;
 
 use containers::KnownContainer;
 
-const AT_ONCE: usize = 16;
+const MAX_CONCURRENT_INSPECTS: usize = 16;
 
 /// Reads until shutdown, or (`once`) to the end of all logs.
 pub(super) async fn run(
     source: Docker,
-    emit: SourceSender,
+    sender: SourceSender,
     mode: RunMode,
     mut shutdown: Shutdown,
 ) -> Result<(), SourceError> {
-    let emit = Arc::new(emit);
+    let sender = Arc::new(sender);
     let mut backoff = Backoff::default();
     let mut lost = false;
     let client = loop {
-        let not = match find(&source.wanted, &Environment::here()).await {
+        let error = match find(&source.engine, &Environment::current()).await {
             Ok(client) => break client,
-            Err(not) => not,
+            Err(error) => error,
         };
         if mode.once {
-            return Err(SourceError::Nothing(not.to_string()));
+            return Err(SourceError::Nothing(error.to_string()));
         }
-        emit.ready();
+        sender.ready();
         if !std::mem::replace(&mut lost, true) {
-            tracing::warn!("{not}\n  waiting for it");
-            FOLLOW.note(FollowNotice::EngineLost(not.to_string()));
+            tracing::warn!("{error}\n  waiting for it");
+            FOLLOW.push_notice(FollowNotice::EngineLost(error.to_string()));
         }
         tokio::select! {
             () = tokio::time::sleep(backoff.next()) => {}
@@ -66,108 +66,108 @@ pub(super) async fn run(
         }
     };
     if lost {
-        back();
+        report_reconnect();
     }
-    let lives = source.events.then(|| LifecycleSender::new(emit.clone()));
+    let lifecycle = source.events.then(|| LifecycleSender::new(sender.clone()));
     let shared = Arc::new(ReaderContext {
         client: Mutex::new(client),
         shutdown: shutdown.clone(),
         once: mode.once,
         live: mode.live,
-        longest: source.longest,
+        max_line_bytes: source.max_line_bytes,
         since: source.since,
-        lives: lives.clone(),
-        emit: emit.clone(),
-        turns: Semaphore::new(TURNS),
-        kept: Arc::new(Semaphore::new(KEPT)),
+        lifecycle: lifecycle.clone(),
+        sender: sender.clone(),
+        read_permits: Semaphore::new(MAX_CONCURRENT_READS),
+        standby_permits: Arc::new(Semaphore::new(MAX_STANDBY_CONTAINERS)),
         delivered: AtomicU64::new(0),
     });
-    let (gaps, gone) = mpsc::unbounded_channel();
-    let mut engine = Supervisor {
-        gone,
-        asked: JoinSet::new(),
-        others: HashSet::new(),
-        holds: EarlyFiles::new(!mode.once && source.read != ReadMethod::Api),
-        folder: None,
-        choice: source.selection.to_choice(),
+    let (gaps, gap_receiver) = mpsc::unbounded_channel();
+    let mut supervisor = Supervisor {
+        gap_receiver,
+        inspections: JoinSet::new(),
+        unselected: HashSet::new(),
+        early_files: EarlyFiles::new(!mode.once && source.read != ReadMethod::Api),
+        log_dir: None,
+        selection: source.selection.to_matcher(),
         files: LogFiles::new(source.since, Some(gaps)),
         known: HashMap::new(),
         readers: JoinSet::new(),
-        pool: None,
-        told: lives.as_ref().and_then(|_| last_told(&emit)),
+        file_reader: None,
+        last_event_time: lifecycle.as_ref().and_then(|_| last_saved_event_time(&sender)),
         chosen: 0,
         read: 0,
         unreadable: Vec::new(),
         source,
         mode,
-        lives,
+        lifecycle,
         shared,
     };
     if mode.once {
-        return engine.once().await;
+        return supervisor.once().await;
     }
     tokio::select! {
-        () = engine.follow() => {}
+        () = supervisor.follow() => {}
         _ = shutdown.wait_for(|stop| *stop) => {}
     }
-    engine.stop().await
+    supervisor.stop().await
 }
 
-fn back() {
+fn report_reconnect() {
     tracing::info!("the container engine is reachable again");
     FOLLOW.reconnects.add(1);
-    FOLLOW.note(FollowNotice::EngineBack);
+    FOLLOW.push_notice(FollowNotice::EngineBack);
 }
 
 /// Time of the latest lifecycle event in the saved positions.
-fn last_told(emit: &SourceSender) -> Option<Nanos> {
-    let keys = emit.unclaimed();
-    let lives = keys.iter().filter(|key| key.ends_with("/life"));
-    lives.filter_map(|key| emit.peek(key)?["life"].as_i64()).filter(|time| *time > 0).max()
+fn last_saved_event_time(sender: &SourceSender) -> Option<Nanos> {
+    let keys = sender.unclaimed();
+    let lifecycle_keys = keys.iter().filter(|key| key.ends_with("/life"));
+    lifecycle_keys.filter_map(|key| sender.peek(key)?["life"].as_i64()).filter(|time| *time > 0).max()
 }
 
 struct Supervisor {
     source: Docker,
-    choice: ResolvedSelection,
+    selection: ResolvedSelection,
     shared: Arc<ReaderContext>,
     mode: RunMode,
     files: LogFiles,
     known: HashMap<String, KnownContainer>,
     readers: JoinSet<ReadOutcome>,
-    pool: Option<JoinHandle<Result<(), SourceError>>>,
-    lives: Option<LifecycleSender>,
+    file_reader: Option<JoinHandle<Result<(), SourceError>>>,
+    lifecycle: Option<LifecycleSender>,
     /// Time of the latest container event.
-    told: Option<Nanos>,
+    last_event_time: Option<Nanos>,
     chosen: usize,
     read: usize,
     unreadable: Vec<String>,
     /// In-flight inspect requests for new containers.
-    asked: JoinSet<(String, Result<Deployment, ClientError>)>,
+    inspections: JoinSet<(String, Result<Deployment, ClientError>)>,
     /// Containers that do not match the selection.
-    others: HashSet<String>,
+    unselected: HashSet<String>,
     /// The log files of new containers.
-    holds: EarlyFiles,
+    early_files: EarlyFiles,
     /// The container engine's log directory, if it is on this machine.
-    folder: Option<PathBuf>,
+    log_dir: Option<PathBuf>,
     /// Gaps reported by the file reader.
-    gone: mpsc::UnboundedReceiver<MissingText>,
+    gap_receiver: mpsc::UnboundedReceiver<MissingText>,
 }
 
 impl Supervisor {
     /// Reads the existing logs to their end.
     async fn once(mut self) -> Result<(), SourceError> {
         let nothing = |error: ClientError| SourceError::Nothing(error.to_string());
-        self.look(true).await.map_err(nothing)?;
-        self.tell_past().await;
+        self.sync_containers(true).await.map_err(nothing)?;
+        self.emit_past_events().await;
         if !self.files.is_empty() {
-            self.start_files();
+            self.start_file_reader();
         } else {
-            self.shared.emit.ready();
+            self.shared.sender.ready();
         }
         while let Some(done) = self.readers.join_next().await {
-            self.finished(done);
+            self.on_reader_finished(done);
         }
-        let by_file = match self.pool.take() {
+        let by_file = match self.file_reader.take() {
             Some(pool) => match pool.await {
                 Ok(Ok(())) => 1,
                 Ok(Err(error)) => {
@@ -190,15 +190,15 @@ impl Supervisor {
         let mut backoff = Backoff::default();
         let mut first = true;
         loop {
-            let ended = self.session(&mut first, &mut backoff).await;
+            let ended = self.watch(&mut first, &mut backoff).await;
             let why = match ended {
                 Ok(()) => "it has closed the connection".to_owned(),
                 Err(error) => error.to_string(),
             };
             tracing::warn!(why, "lost the connection to the container engine; waiting for it");
-            FOLLOW.note(FollowNotice::EngineLost(why));
+            FOLLOW.push_notice(FollowNotice::EngineLost(why));
             // The connection may have failed before the first listing; do not keep the pipeline waiting.
-            self.shared.emit.ready();
+            self.shared.sender.ready();
             let client = loop {
                 tokio::time::sleep(backoff.next()).await;
                 let address = self.shared.client().address().clone();
@@ -208,43 +208,43 @@ impl Supervisor {
                 }
             };
             *self.shared.client.lock().unwrap_or_else(|e| e.into_inner()) = client;
-            back();
+            report_reconnect();
             failpoint::point("docker-engine-back");
         }
     }
 
     /// Lists containers, then handles events until the connection is lost.
-    async fn session(&mut self, first: &mut bool, backoff: &mut Backoff) -> Result<(), ClientError> {
-        let mut events = self.shared.client().events(self.told, None).await?;
-        self.asked.abort_all();
-        self.others.clear();
-        self.folder = self.logs().await;
-        self.look(*first).await?;
+    async fn watch(&mut self, first: &mut bool, backoff: &mut Backoff) -> Result<(), ClientError> {
+        let mut events = self.shared.client().events(self.last_event_time, None).await?;
+        self.inspections.abort_all();
+        self.unselected.clear();
+        self.log_dir = self.find_log_dir().await;
+        self.sync_containers(*first).await?;
         backoff.reset();
         if std::mem::take(first) {
-            self.tell_past().await;
-            self.start_files();
+            self.emit_past_events().await;
+            self.start_file_reader();
             failpoint::point("docker-listed");
         }
         loop {
             tokio::select! {
-                happening = events.next() => match happening? {
-                    Some(happening) => self.take(happening),
+                event = events.next() => match event? {
+                    Some(event) => self.on_event(event),
                     None => return Ok(()),
                 },
-                Some(done) = self.readers.join_next(), if !self.readers.is_empty() => self.finished(done),
-                Some(answer) = self.asked.join_next(), if !self.asked.is_empty() => match answer {
-                    Ok((id, answer)) => self.answered(&id, answer)?,
+                Some(done) = self.readers.join_next(), if !self.readers.is_empty() => self.on_reader_finished(done),
+                Some(joined) = self.inspections.join_next(), if !self.inspections.is_empty() => match joined {
+                    Ok((id, result)) => self.on_inspected(&id, result)?,
                     Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
                     Err(_) => {}
                 },
-                Some(lost) = self.gone.recv() => self.tell_lost(lost),
+                Some(lost) = self.gap_receiver.recv() => self.report_file_gap(lost),
             }
         }
     }
 
     /// The container log directory, if it is local and readable.
-    async fn logs(&self) -> Option<PathBuf> {
+    async fn find_log_dir(&self) -> Option<PathBuf> {
         let client = self.shared.client();
         if self.source.read == ReadMethod::Api || client.product() == EngineProduct::Podman {
             return None;
@@ -253,16 +253,16 @@ impl Supervisor {
         Some(Path::new(&folder).join("containers")).filter(|folder| folder.read_dir().is_ok())
     }
 
-    fn tell_lost(&self, lost: MissingText) {
-        let Some(lives) = &self.lives else { return };
+    fn report_file_gap(&self, lost: MissingText) {
+        let Some(lifecycle) = &self.lifecycle else { return };
         let MissingText { key, name, origin, gap } = lost;
         let known = self.known.get(&key).map(|known| &known.deployment);
         let (name, origin) = known.map_or((name, origin), |one| (one.name.clone(), one.to_origin()));
-        let text = format!("text of {name} was deleted before it could be read{}", gap.to_words());
-        lives.gap(&key, &name, Some(origin), text);
+        let text = format!("text of {name} was deleted before it could be read{}", gap.to_message_suffix());
+        lifecycle.send_gap(&key, &name, Some(origin), text);
     }
 
-    fn finished(&mut self, done: Result<ReadOutcome, tokio::task::JoinError>) {
+    fn on_reader_finished(&mut self, done: Result<ReadOutcome, tokio::task::JoinError>) {
         match done {
             Ok(ReadOutcome::Read) => self.read += 1,
             Ok(ReadOutcome::Unreadable(name)) => self.unreadable.push(name),
@@ -271,20 +271,20 @@ impl Supervisor {
         }
     }
 
-    fn start_files(&mut self) {
+    fn start_file_reader(&mut self) {
         if self.source.read == ReadMethod::Api {
-            self.shared.emit.ready();
+            self.shared.sender.ready();
             return;
         }
         let (files, shared, mode) = (self.files.clone(), self.shared.clone(), self.mode);
         let handle = Handle::current();
-        self.pool = Some(tokio::task::spawn_blocking(move || {
+        self.file_reader = Some(tokio::task::spawn_blocking(move || {
             let shutdown = shared.shutdown.clone();
             file_reader::run(
                 Box::new(files),
                 "the containers' log files",
-                shared.longest,
-                &shared.emit,
+                shared.max_line_bytes,
+                &shared.sender,
                 mode,
                 shutdown,
                 &handle,
@@ -295,12 +295,12 @@ impl Supervisor {
     /// Waits for the readers to finish after the shutdown signal.
     async fn stop(mut self) -> Result<(), SourceError> {
         for known in self.known.values_mut() {
-            known.count(false);
+            known.set_followed(false);
         }
         while let Some(done) = self.readers.join_next().await {
-            self.finished(done);
+            self.on_reader_finished(done);
         }
-        match self.pool.take() {
+        match self.file_reader.take() {
             Some(pool) => match pool.await {
                 Ok(result) => result,
                 Err(error) => std::panic::resume_unwind(error.into_panic()),

@@ -21,7 +21,7 @@ pub(super) enum ContentEncoding {
 
 impl ContentEncoding {
     /// Parses `Content-Encoding`; `None` if unsupported.
-    pub(super) fn read(header: &[u8]) -> Option<ContentEncoding> {
+    pub(super) fn parse(header: &[u8]) -> Option<ContentEncoding> {
         match header.trim_ascii().to_ascii_lowercase().as_slice() {
             b"" | b"identity" => Some(ContentEncoding::None),
             b"gzip" | b"x-gzip" => Some(ContentEncoding::Gzip),
@@ -39,12 +39,12 @@ pub(super) enum ContentType {
     /// Plain text: no JSON detection.
     Text,
     /// Missing or unrecognised: JSON is detected automatically.
-    Nothing,
+    Unknown,
 }
 
 impl ContentType {
     /// Parses `Content-Type`.
-    pub(super) fn read(header: &[u8]) -> ContentType {
+    pub(super) fn parse(header: &[u8]) -> ContentType {
         let header = header.to_ascii_lowercase();
         let holds = |part: &[u8]| memchr::memmem::find(&header, part).is_some();
         if holds(b"json") {
@@ -52,7 +52,7 @@ impl ContentType {
         } else if holds(b"text/plain") {
             ContentType::Text
         } else {
-            ContentType::Nothing
+            ContentType::Unknown
         }
     }
 }
@@ -63,9 +63,9 @@ pub(super) enum BodyError {
     /// The body exceeds the size limit.
     TooLarge,
     /// The body does not match its declared encoding.
-    Broken(io::Error),
+    Corrupt(io::Error),
     /// A JSON array ends after this many bytes without its closing bracket.
-    Open(usize),
+    UnclosedArray(usize),
 }
 
 /// The lines of a request, each with its newline.
@@ -78,44 +78,44 @@ pub(super) struct BodyLines {
 }
 
 /// Decompresses a body to at most `limit` bytes and splits it into lines.
-pub(super) fn lines_of(
+pub(super) fn to_lines(
     body: &[u8],
-    packing: ContentEncoding,
-    says: ContentType,
-    most: usize,
+    encoding: ContentEncoding,
+    content_type: ContentType,
+    limit: usize,
 ) -> Result<BodyLines, BodyError> {
     let mut plain;
-    let text = match packing {
+    let text = match encoding {
         ContentEncoding::None => body,
         ContentEncoding::Gzip | ContentEncoding::Zstd => {
-            let reader: Box<dyn Read + '_> = match packing {
+            let reader: Box<dyn Read + '_> = match encoding {
                 ContentEncoding::Gzip => Box::new(flate2::read::MultiGzDecoder::new(body)),
-                _ => Box::new(zstd::Decoder::with_buffer(body).map_err(BodyError::Broken)?),
+                _ => Box::new(zstd::Decoder::with_buffer(body).map_err(BodyError::Corrupt)?),
             };
             plain = Vec::new();
-            reader.take(most as u64 + 1).read_to_end(&mut plain).map_err(BodyError::Broken)?;
+            reader.take(limit as u64 + 1).read_to_end(&mut plain).map_err(BodyError::Corrupt)?;
             plain.as_slice()
         }
     };
-    if text.len() > most {
+    if text.len() > limit {
         return Err(BodyError::TooLarge);
     }
     let mut lines = BodyLines::default();
     lines.text.reserve(text.len() + 1);
-    if says == ContentType::Text {
+    if content_type == ContentType::Text {
         lines.add_all(text, false);
     } else if is_document(text) {
         let one: Vec<u8> =
             text.trim_ascii().iter().map(|b| if matches!(b, b'\n' | b'\r') { b' ' } else { *b }).collect();
         lines.add_all(&one, false);
     } else {
-        let mut made = Vec::with_capacity(text.len());
-        let mut array = ArrayReader::if_array(text);
-        array.read_to_end(&mut made).map_err(BodyError::Broken)?;
+        let mut flattened = Vec::with_capacity(text.len());
+        let mut array = ArrayReader::new(text);
+        array.read_to_end(&mut flattened).map_err(BodyError::Corrupt)?;
         if array.is_open() {
-            return Err(BodyError::Open(text.len()));
+            return Err(BodyError::UnclosedArray(text.len()));
         }
-        lines.add_all(&made, says == ContentType::Json);
+        lines.add_all(&flattened, content_type == ContentType::Json);
     }
     Ok(lines)
 }
@@ -133,13 +133,13 @@ fn is_json(text: &[u8]) -> bool {
 }
 
 impl BodyLines {
-    fn add_all(&mut self, text: &[u8], look: bool) {
+    fn add_all(&mut self, text: &[u8], validate_json: bool) {
         for line in text.split(|byte| *byte == b'\n') {
             if line.trim_ascii().is_empty() {
                 continue;
             }
             self.count += 1;
-            self.not_json += u64::from(look && !is_json(line));
+            self.not_json += u64::from(validate_json && !is_json(line));
             self.text.extend_from_slice(line);
             self.text.push(b'\n');
         }
@@ -152,22 +152,22 @@ mod tests {
 
     use super::*;
 
-    fn lines(body: &str, says: ContentType) -> (String, u64, u64) {
-        let lines = lines_of(body.as_bytes(), ContentEncoding::None, says, 1 << 20).unwrap();
+    fn lines(body: &str, content_type: ContentType) -> (String, u64, u64) {
+        let lines = to_lines(body.as_bytes(), ContentEncoding::None, content_type, 1 << 20).unwrap();
         (String::from_utf8(lines.text).unwrap(), lines.count, lines.not_json)
     }
 
     #[test]
     fn every_shape_of_body_becomes_lines() {
         for (body, says, text, not_json) in [
-            ("a\nb", ContentType::Nothing, "a\nb\n", 0),
+            ("a\nb", ContentType::Unknown, "a\nb\n", 0),
             ("a\r\n\n  \nb\n", ContentType::Text, "a\r\nb\n", 0),
             ("{\"a\":1}\n{\"b\":2}\n", ContentType::Json, "{\"a\":1}\n{\"b\":2}\n", 0),
             ("{\"a\":1}\nnot {\n{\"b\"", ContentType::Json, "{\"a\":1}\nnot {\n{\"b\"\n", 2),
             ("[ {\"a\":\n1}, {\"b\":[2]} ]", ContentType::Json, "{\"a\": 1}\n{\"b\":[2]}\n", 0),
             ("[{\"a\":1}]", ContentType::Text, "[{\"a\":1}]\n", 0),
-            ("[12:00] hello", ContentType::Nothing, "[12:00] hello\n", 0),
-            ("{\n  \"a\": \"x\\ny\"\n}\n", ContentType::Nothing, "{   \"a\": \"x\\ny\" }\n", 0),
+            ("[12:00] hello", ContentType::Unknown, "[12:00] hello\n", 0),
+            ("{\n  \"a\": \"x\\ny\"\n}\n", ContentType::Unknown, "{   \"a\": \"x\\ny\" }\n", 0),
             ("", ContentType::Json, "", 0),
             ("[]", ContentType::Json, "[]\n", 0),
         ] {
@@ -178,9 +178,9 @@ mod tests {
 
     #[test]
     fn truncated_array_is_rejected() {
-        for says in [ContentType::Json, ContentType::Nothing] {
-            let cut = lines_of(br#"[{"msg":"a1"},{"msg""#, ContentEncoding::None, says, 1 << 20);
-            assert!(matches!(cut, Err(BodyError::Open(20))), "{cut:?}");
+        for says in [ContentType::Json, ContentType::Unknown] {
+            let cut = to_lines(br#"[{"msg":"a1"},{"msg""#, ContentEncoding::None, says, 1 << 20);
+            assert!(matches!(cut, Err(BodyError::UnclosedArray(20))), "{cut:?}");
         }
     }
 
@@ -194,21 +194,21 @@ mod tests {
             (ContentEncoding::Zstd, zstd::encode_all(text.as_bytes(), 1).unwrap()),
         ];
         for (packing, body) in packed {
-            let lines = lines_of(&body, packing, ContentType::Nothing, 5000).unwrap();
+            let lines = to_lines(&body, packing, ContentType::Unknown, 5000).unwrap();
             assert_eq!(lines.text.len(), 5001);
-            assert!(matches!(lines_of(&body, packing, ContentType::Nothing, 4999), Err(BodyError::TooLarge)));
-            assert!(matches!(lines_of(b"no", packing, ContentType::Nothing, 9), Err(BodyError::Broken(_))));
+            assert!(matches!(to_lines(&body, packing, ContentType::Unknown, 4999), Err(BodyError::TooLarge)));
+            assert!(matches!(to_lines(b"no", packing, ContentType::Unknown, 9), Err(BodyError::Corrupt(_))));
             let half = &body[..body.len() / 2];
-            assert!(matches!(lines_of(half, packing, ContentType::Nothing, 5000), Err(BodyError::Broken(_))));
+            assert!(matches!(to_lines(half, packing, ContentType::Unknown, 5000), Err(BodyError::Corrupt(_))));
         }
     }
 
     #[test]
     fn headers_are_parsed_leniently_and_unknown_encoding_is_rejected() {
-        assert_eq!(ContentEncoding::read(b" GZIP "), Some(ContentEncoding::Gzip));
-        assert_eq!(ContentEncoding::read(b"br"), None);
-        assert_eq!(ContentEncoding::read(b"gzip, gzip"), None);
-        assert_eq!(ContentType::read(b"application/x-ndjson; charset=utf-8"), ContentType::Json);
-        assert_eq!(ContentType::read(b"application/x-www-form-urlencoded"), ContentType::Nothing);
+        assert_eq!(ContentEncoding::parse(b" GZIP "), Some(ContentEncoding::Gzip));
+        assert_eq!(ContentEncoding::parse(b"br"), None);
+        assert_eq!(ContentEncoding::parse(b"gzip, gzip"), None);
+        assert_eq!(ContentType::parse(b"application/x-ndjson; charset=utf-8"), ContentType::Json);
+        assert_eq!(ContentType::parse(b"application/x-www-form-urlencoded"), ContentType::Unknown);
     }
 }

@@ -11,8 +11,8 @@ pub(super) struct RequestDecoder(LineDecoder);
 
 impl RequestDecoder {
     /// Creates a decoder that truncates lines at `max_line_bytes`.
-    pub(super) fn new(longest: usize) -> RequestDecoder {
-        RequestDecoder(LineDecoder::plain(longest))
+    pub(super) fn new(max_line_bytes: usize) -> RequestDecoder {
+        RequestDecoder(LineDecoder::plain(max_line_bytes))
     }
 }
 
@@ -23,12 +23,12 @@ impl Decoder for RequestDecoder {
         self.0.start()
     }
 
-    fn decode(&self, memory: &mut LineState, batch: &mut Batch, seq: u64) -> u64 {
+    fn decode(&self, state: &mut LineState, batch: &mut Batch, seq: u64) -> u64 {
         let before = batch.rows.len();
-        let seq = self.0.decode(memory, batch, seq);
+        let seq = self.0.decode(state, batch, seq);
         let (offset, read_at) = (batch.offset, batch.read_at);
         for (number, row) in batch.rows[before..].iter_mut().enumerate() {
-            row.place = offset + number as u64;
+            row.position = offset + number as u64;
             if row.timestamp == NO_TIME {
                 row.timestamp = read_at;
             }
@@ -36,7 +36,7 @@ impl Decoder for RequestDecoder {
         seq
     }
 
-    fn release(&self, memory: &mut LineState, batch: &mut Batch, now: Nanos, end: FlushReason) {
-        self.0.release(memory, batch, now, end);
+    fn flush(&self, state: &mut LineState, batch: &mut Batch, now: Nanos, end: FlushReason) {
+        self.0.flush(state, batch, now, end);
     }
 }

@@ -7,19 +7,19 @@ use std::time::Instant;
 #[derive(Debug)]
 pub(super) struct RateLimit {
     per_second: f64,
-    left: Mutex<(f64, Instant)>,
+    tokens: Mutex<(f64, Instant)>,
 }
 
 impl RateLimit {
     /// A full bucket.
     pub(super) fn new(per_second: u32, now: Instant) -> RateLimit {
         let per_second = f64::from(per_second.max(1));
-        RateLimit { per_second, left: Mutex::new((per_second, now)) }
+        RateLimit { per_second, tokens: Mutex::new((per_second, now)) }
     }
 
     /// Takes a token if one is available.
-    pub(super) fn allows(&self, now: Instant) -> bool {
-        let mut left = self.left.lock().unwrap_or_else(|e| e.into_inner());
+    pub(super) fn try_acquire(&self, now: Instant) -> bool {
+        let mut left = self.tokens.lock().unwrap_or_else(|e| e.into_inner());
         let since = now.saturating_duration_since(left.1).as_secs_f64();
         *left = ((left.0 + since * self.per_second).min(self.per_second), now);
         if left.0 < 1.0 {
@@ -40,7 +40,7 @@ mod tests {
     fn refills_at_the_configured_rate() {
         let start = Instant::now();
         let rate = RateLimit::new(2, start);
-        let asked = |ms| rate.allows(start + Duration::from_millis(ms));
+        let asked = |ms| rate.try_acquire(start + Duration::from_millis(ms));
         assert_eq!([0, 0, 0, 400, 600, 601].map(asked), [true, true, false, false, true, false]);
         assert_eq!([9000, 9000, 9000].map(asked), [true, true, false]);
     }

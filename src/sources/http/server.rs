@@ -24,18 +24,18 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 
-use super::body::{BodyError, BodyLines, ContentEncoding, ContentType, lines_of};
+use super::body::{BodyError, BodyLines, ContentEncoding, ContentType, to_lines};
 use super::{RequestResult, ServerState};
 use crate::input::Shutdown;
 use crate::telemetry::receive_counters::RECEIVE;
 
 /// Further connections wait in the listen backlog.
-const CONNECTIONS: usize = 1024;
+const MAX_CONNECTIONS: usize = 1024;
 
-const HEADER: usize = 32 << 10;
+const MAX_HEADER_BYTES: usize = 32 << 10;
 
 /// Delay after a failed `accept`.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 type ServerResponse = Response<Full<Bytes>>;
 
@@ -46,26 +46,26 @@ pub(super) async fn run(
     server: Arc<ServerState>,
     mut shutdown: Shutdown,
 ) {
-    let room = Arc::new(Semaphore::new(CONNECTIONS));
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let mut connections = JoinSet::new();
     loop {
         let accepted = tokio::select! {
             biased;
             () = stopped(&mut shutdown) => break,
             Some(_) = connections.join_next(), if !connections.is_empty() => continue,
-            accepted = accept(&listener, &room) => accepted,
+            accepted = accept(&listener, &permits) => accepted,
         };
         match accepted {
-            Ok((stream, peer, place)) => {
+            Ok((stream, peer, permit)) => {
                 let (server, shutdown, tls) = (server.clone(), shutdown.clone(), tls.clone());
                 connections.spawn(async move {
-                    let _place = place;
+                    let _permit = permit;
                     let _ = stream.set_nodelay(true);
                     match tls {
                         None => connection(stream, peer, server, shutdown).await,
                         Some(tls) => {
-                            let patience = server.settings.read_timeout.0;
-                            match tokio::time::timeout(patience, tls.accept(stream)).await {
+                            let timeout = server.settings.read_timeout.0;
+                            match tokio::time::timeout(timeout, tls.accept(stream)).await {
                                 Ok(Ok(stream)) => connection(stream, peer, server, shutdown).await,
                                 _ => tracing::debug!(%peer, "TLS handshake failed"),
                             }
@@ -75,7 +75,7 @@ pub(super) async fn run(
             }
             Err(error) => {
                 tracing::warn!("cannot accept a connection: {error}");
-                tokio::time::sleep(ACCEPT_AGAIN).await;
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             }
         }
     }
@@ -90,11 +90,11 @@ async fn stopped(shutdown: &mut Shutdown) {
 
 async fn accept(
     listener: &TcpListener,
-    room: &Arc<Semaphore>,
+    permits: &Arc<Semaphore>,
 ) -> std::io::Result<(tokio::net::TcpStream, SocketAddr, OwnedSemaphorePermit)> {
-    let place = room.clone().acquire_owned().await.map_err(std::io::Error::other)?;
+    let permit = permits.clone().acquire_owned().await.map_err(std::io::Error::other)?;
     let (stream, peer) = listener.accept().await?;
-    Ok((stream, peer, place))
+    Ok((stream, peer, permit))
 }
 
 /// Serves one connection until the client, a timeout or shutdown ends it.
@@ -104,15 +104,15 @@ async fn connection(
     server: Arc<ServerState>,
     mut shutdown: Shutdown,
 ) {
-    let patience = server.settings.read_timeout.0;
+    let timeout = server.settings.read_timeout.0;
     let service = service_fn(move |request| {
         let server = server.clone();
-        async move { Ok::<_, Infallible>(server.answer(peer.ip(), request).await) }
+        async move { Ok::<_, Infallible>(server.handle(peer.ip(), request).await) }
     });
     let serving = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(patience)
-        .max_header_size(HEADER)
+        .header_read_timeout(timeout)
+        .max_header_size(MAX_HEADER_BYTES)
         .serve_connection(TokioIo::new(stream), service);
     let mut serving = std::pin::pin!(serving);
     let ended = tokio::select! {
@@ -134,70 +134,70 @@ async fn connection(
 /// A fully read request that passed all checks.
 struct AcceptedRequest {
     body: Vec<u8>,
-    packing: ContentEncoding,
-    says: ContentType,
+    encoding: ContentEncoding,
+    content_type: ContentType,
     key: Option<HeaderValue>,
     /// Its share of the body budget.
     _share: OwnedSemaphorePermit,
 }
 
 impl ServerState {
-    async fn answer(&self, from: IpAddr, request: Request<Incoming>) -> ServerResponse {
+    async fn handle(&self, from: IpAddr, request: Request<Incoming>) -> ServerResponse {
         RECEIVE.requests.add(1);
-        let Ok(_place) = self.requests.clone().try_acquire_owned() else {
+        let Ok(_permit) = self.requests.clone().try_acquire_owned() else {
             RECEIVE.busy.add(1);
             return closing(busy("too many concurrent requests"));
         };
         let read = match self.read(request).await {
             Ok(read) => read,
             // The rest of the body is unread, so the connection cannot be reused.
-            Err(answer) => return closing(answer),
+            Err(response) => return closing(response),
         };
-        let (packing, says, most) = (read.packing, read.says, self.max_body);
+        let (encoding, content_type, limit) = (read.encoding, read.content_type, self.max_body);
         // Reserve separate budget for the output, then decompress on a blocking thread.
         let Ok(share) =
-            self.held.clone().try_acquire_many_owned(grains(if packing == ContentEncoding::None {
+            self.body_budget.clone().try_acquire_many_owned(permits_for(if encoding == ContentEncoding::None {
                 read.body.len()
             } else {
-                most
+                limit
             }))
         else {
             RECEIVE.busy.add(1);
             return busy("request buffer is full");
         };
         let body = read.body;
-        let made = tokio::task::spawn_blocking(move || lines_of(&body, packing, says, most)).await;
-        let lines = match made {
+        let decoded = tokio::task::spawn_blocking(move || to_lines(&body, encoding, content_type, limit)).await;
+        let lines = match decoded {
             Ok(Ok(lines)) => lines,
             Ok(Err(BodyError::TooLarge)) => {
                 RECEIVE.too_large.add(1);
-                return said(StatusCode::PAYLOAD_TOO_LARGE, &self.too_large());
+                return error_response(StatusCode::PAYLOAD_TOO_LARGE, &self.too_large());
             }
-            Ok(Err(BodyError::Broken(error))) => {
+            Ok(Err(BodyError::Corrupt(error))) => {
                 RECEIVE.unreadable.add(1);
-                return said(StatusCode::BAD_REQUEST, &format!("the body cannot be decompressed: {error}"));
+                return error_response(StatusCode::BAD_REQUEST, &format!("the body cannot be decompressed: {error}"));
             }
-            Ok(Err(BodyError::Open(bytes))) => {
+            Ok(Err(BodyError::UnclosedArray(bytes))) => {
                 RECEIVE.unreadable.add(1);
                 let why = format!("the JSON array ends after {bytes} bytes without its closing bracket");
-                return said(StatusCode::BAD_REQUEST, &why);
+                return error_response(StatusCode::BAD_REQUEST, &why);
             }
-            Err(_) => return said(StatusCode::INTERNAL_SERVER_ERROR, "the body cannot be read"),
+            Err(_) => return error_response(StatusCode::INTERNAL_SERVER_ERROR, "the body cannot be read"),
         };
-        let answer = self.deliver(from, read.key.as_ref(), &lines).await;
+        let response = self.deliver(from, read.key.as_ref(), &lines).await;
         drop(share);
-        answer
+        response
     }
 
     /// Sends the lines and responds once they are acknowledged.
     async fn deliver(&self, from: IpAddr, key: Option<&HeaderValue>, lines: &BodyLines) -> ServerResponse {
         RECEIVE.not_json.add(lines.not_json);
-        let taken = match lines.count {
-            0 => RequestResult::Safe,
-            _ => self.take(from, key.map(HeaderValue::as_bytes), &lines.text).await,
+        let result = match lines.count {
+            0 => RequestResult::Acked,
+            _ => self.send_and_wait(from, key.map(HeaderValue::as_bytes), &lines.text).await,
         };
-        match taken {
-            RequestResult::Safe => {
+        match result {
+            RequestResult::Acked => {
                 RECEIVE.events.add(lines.count);
                 let mut text = serde_json::json!({ "events": lines.count });
                 if lines.not_json > 0 {
@@ -205,15 +205,15 @@ impl ServerState {
                 }
                 with_body(StatusCode::OK, &text)
             }
-            RequestResult::Unsure | RequestResult::Gone => {
-                RECEIVE.unsure.add(1);
-                let why = match taken {
-                    RequestResult::Gone => "the pipeline has ended",
+            RequestResult::Unconfirmed | RequestResult::PipelineClosed => {
+                RECEIVE.unacknowledged.add(1);
+                let why = match result {
+                    RequestResult::PipelineClosed => "the pipeline has ended",
                     _ => "not delivered in time; send it again",
                 };
-                let mut answer = said(StatusCode::SERVICE_UNAVAILABLE, why);
-                answer.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("5"));
-                answer
+                let mut response = error_response(StatusCode::SERVICE_UNAVAILABLE, why);
+                response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("5"));
+                response
             }
         }
     }
@@ -225,43 +225,43 @@ impl ServerState {
             && !is_allowed(&head.headers, token)
         {
             RECEIVE.unauthorized.add(1);
-            let mut answer = said(StatusCode::UNAUTHORIZED, "a token is needed: Authorization: Bearer TOKEN");
-            answer.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
-            return Err(answer);
+            let mut response = error_response(StatusCode::UNAUTHORIZED, "a token is needed: Authorization: Bearer TOKEN");
+            response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+            return Err(response);
         }
         if head.uri.path() != self.settings.path {
             let hint = format!("send events to {}", self.settings.path);
-            return Err(said(StatusCode::NOT_FOUND, &hint));
+            return Err(error_response(StatusCode::NOT_FOUND, &hint));
         }
         if !matches!(head.method, Method::POST | Method::PUT) {
-            let mut answer = said(StatusCode::METHOD_NOT_ALLOWED, "send events with POST");
-            answer.headers_mut().insert(ALLOW, HeaderValue::from_static("POST, PUT"));
-            return Err(answer);
+            let mut response = error_response(StatusCode::METHOD_NOT_ALLOWED, "send events with POST");
+            response.headers_mut().insert(ALLOW, HeaderValue::from_static("POST, PUT"));
+            return Err(response);
         }
-        if self.rate.as_ref().is_some_and(|rate| !rate.allows(Instant::now())) {
+        if self.rate.as_ref().is_some_and(|rate| !rate.try_acquire(Instant::now())) {
             RECEIVE.busy.add(1);
             return Err(busy("too many requests per second"));
         }
         let header = |name| head.headers.get(name).map_or(&b""[..], HeaderValue::as_bytes);
-        let Some(packing) = ContentEncoding::read(header(CONTENT_ENCODING)) else {
+        let Some(encoding) = ContentEncoding::parse(header(CONTENT_ENCODING)) else {
             RECEIVE.unreadable.add(1);
             let why = "Content-Encoding may be identity, gzip or zstd";
-            return Err(said(StatusCode::UNSUPPORTED_MEDIA_TYPE, why));
+            return Err(error_response(StatusCode::UNSUPPORTED_MEDIA_TYPE, why));
         };
         if body.size_hint().lower() > self.max_body as u64 {
             RECEIVE.too_large.add(1);
-            return Err(said(StatusCode::PAYLOAD_TOO_LARGE, &self.too_large()));
+            return Err(error_response(StatusCode::PAYLOAD_TOO_LARGE, &self.too_large()));
         }
-        let patience = self.settings.read_timeout.0;
-        let Ok(read) = tokio::time::timeout(patience, self.read_body(&mut body)).await else {
+        let timeout = self.settings.read_timeout.0;
+        let Ok(read) = tokio::time::timeout(timeout, self.read_body(&mut body)).await else {
             RECEIVE.unreadable.add(1);
-            return Err(said(StatusCode::REQUEST_TIMEOUT, "timed out reading the body"));
+            return Err(error_response(StatusCode::REQUEST_TIMEOUT, "timed out reading the body"));
         };
         let (body, share) = read?;
         Ok(AcceptedRequest {
             body,
-            packing,
-            says: ContentType::read(header(CONTENT_TYPE)),
+            encoding,
+            content_type: ContentType::parse(header(CONTENT_TYPE)),
             key: head.headers.get("idempotency-key").filter(|key| !key.is_empty()).cloned(),
             _share: share,
         })
@@ -278,14 +278,14 @@ impl ServerState {
                 Some(Ok(frame)) => frame,
                 Some(Err(error)) => {
                     RECEIVE.unreadable.add(1);
-                    return Err(said(StatusCode::BAD_REQUEST, &format!("the body cannot be read: {error}")));
+                    return Err(error_response(StatusCode::BAD_REQUEST, &format!("the body cannot be read: {error}")));
                 }
                 None => break,
             };
             let Ok(data) = frame.into_data() else { continue };
             if bytes.len() + data.len() > self.max_body {
                 RECEIVE.too_large.add(1);
-                return Err(said(StatusCode::PAYLOAD_TOO_LARGE, &self.too_large()));
+                return Err(error_response(StatusCode::PAYLOAD_TOO_LARGE, &self.too_large()));
             }
             bytes.extend_from_slice(&data);
             if !self.grow(&mut share, bytes.len()) {
@@ -302,11 +302,11 @@ impl ServerState {
     /// Grows `share` to cover `bytes`. Returns `false` if the body budget is exhausted.
     fn grow(&self, share: &mut Option<OwnedSemaphorePermit>, bytes: usize) -> bool {
         let has = share.as_ref().map_or(0, OwnedSemaphorePermit::num_permits) as u32;
-        let more = grains(bytes).saturating_sub(has);
+        let more = permits_for(bytes).saturating_sub(has);
         if more == 0 {
             return true;
         }
-        let Ok(more) = self.held.clone().try_acquire_many_owned(more) else {
+        let Ok(more) = self.body_budget.clone().try_acquire_many_owned(more) else {
             RECEIVE.busy.add(1);
             return false;
         };
@@ -322,7 +322,7 @@ impl ServerState {
     }
 }
 
-fn grains(bytes: usize) -> u32 {
+fn permits_for(bytes: usize) -> u32 {
     u32::try_from(bytes.div_ceil(1024).max(1)).unwrap_or(u32::MAX)
 }
 
@@ -337,23 +337,23 @@ fn is_allowed(headers: &HeaderMap, token: &str) -> bool {
 }
 
 fn busy(why: &str) -> ServerResponse {
-    let mut answer = said(StatusCode::TOO_MANY_REQUESTS, why);
-    answer.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
-    answer
+    let mut response = error_response(StatusCode::TOO_MANY_REQUESTS, why);
+    response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
+    response
 }
 
-fn closing(mut answer: ServerResponse) -> ServerResponse {
-    answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-    answer
+fn closing(mut response: ServerResponse) -> ServerResponse {
+    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    response
 }
 
-fn said(status: StatusCode, why: &str) -> ServerResponse {
+fn error_response(status: StatusCode, why: &str) -> ServerResponse {
     with_body(status, &serde_json::json!({ "error": why }))
 }
 
 fn with_body(status: StatusCode, text: &serde_json::Value) -> ServerResponse {
-    let mut answer = Response::new(Full::new(Bytes::from(format!("{text}\n"))));
-    *answer.status_mut() = status;
-    answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    answer
+    let mut response = Response::new(Full::new(Bytes::from(format!("{text}\n"))));
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response
 }

@@ -9,6 +9,6 @@ fn pieces_are_whole_lines() {
         ("aaaaaa\nb\n", 3, "aaaaaa\n"),
         ("aaaaaa", 3, "aaaaaa"),
     ] {
-        assert_eq!(&text[..piece_of(text.as_bytes(), most)], piece, "{text:?} {most}");
+        assert_eq!(&text[..next_piece_len(text.as_bytes(), most)], piece, "{text:?} {most}");
     }
 }

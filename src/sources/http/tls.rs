@@ -11,14 +11,14 @@ use super::ServerTlsSettings;
 use crate::config::{Diags, Settings};
 
 /// Loads the certificate and key. Errors point to their location in the pipeline file.
-pub(super) fn read(tls: &ServerTlsSettings, given: &Settings<'_>, diags: &mut Diags) -> Option<TlsAcceptor> {
-    let mut wrong = |key: &str, why: String| {
+pub(super) fn load(tls: &ServerTlsSettings, given: &Settings<'_>, diags: &mut Diags) -> Option<TlsAcceptor> {
+    let mut report = |key: &str, why: String| {
         diags.error(given.range_at(&["tls", key]), why, "this", None);
     };
     let mut file = |key: &str, path: &str| match given.read_file(path) {
         Ok(bytes) => Some(bytes),
         Err(why) => {
-            wrong(key, why);
+            report(key, why);
             None
         }
     };
@@ -28,18 +28,18 @@ pub(super) fn read(tls: &ServerTlsSettings, given: &Settings<'_>, diags: &mut Di
     let chain = match chain {
         Ok(chain) if !chain.is_empty() => chain,
         Ok(_) => {
-            wrong("certificate", "the file contains no certificate".to_owned());
+            report("certificate", "the file contains no certificate".to_owned());
             return None;
         }
         Err(error) => {
-            wrong("certificate", format!("not readable as PEM: {error}"));
+            report("certificate", format!("not readable as PEM: {error}"));
             return None;
         }
     };
     let key = match PrivateKeyDer::from_pem_slice(&key) {
         Ok(key) => key,
         Err(error) => {
-            wrong("key", format!("no private key can be read: {error}"));
+            report("key", format!("no private key can be read: {error}"));
             return None;
         }
     };
@@ -51,7 +51,7 @@ pub(super) fn read(tls: &ServerTlsSettings, given: &Settings<'_>, diags: &mut Di
     match config {
         Ok(config) => Some(TlsAcceptor::from(Arc::new(config))),
         Err(error) => {
-            wrong("certificate", format!("invalid certificate or key: {error}"));
+            report("certificate", format!("invalid certificate or key: {error}"));
             None
         }
     }

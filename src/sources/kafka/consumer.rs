@@ -21,8 +21,8 @@ use rdkafka::{Offset, TopicPartitionList};
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::context::{AssignmentChange, ConsumerCallbacks, TopicPartition, assign, list, unassign};
-use super::record_codec::{KafkaRecord, ProducerSequence, RecordDecoder, time_of};
+use super::context::{AssignmentChange, ConsumerCallbacks, TopicPartition, assign, partition_list, unassign};
+use super::record_codec::{KafkaRecord, ProducerSequence, RecordDecoder, timestamp_nanos};
 use crate::event::unix_now;
 use crate::event::{EventId, FlushReason, Identity, PartitionId, SharedOrigin};
 use crate::input::sender::CommittedOffset;
@@ -30,7 +30,7 @@ use crate::input::{PartitionSender, PartitionStart, RunMode, Shutdown, SourceErr
 use crate::telemetry::failpoint;
 
 /// How long a poll waits when no records are pending.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// Maximum time to fill a batch while records keep arriving.
 const LINGER: Duration = Duration::from_millis(50);
@@ -39,41 +39,41 @@ const LINGER: Duration = Duration::from_millis(50);
 const BURST: usize = 256;
 
 /// Each record needs its own id seed, and a batch has at most 65,536.
-const RECORDS: usize = 8 * 1024;
+const MAX_BATCH_RECORDS: usize = 8 * 1024;
 
 /// How often offsets are committed.
-const COMMIT: Duration = Duration::from_secs(1);
+const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long to wait for a revoked partition's in-flight batches.
-const FINISH: Duration = Duration::from_secs(10);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Timeout for broker requests.
-const ANSWER: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long `once` mode waits for an assignment; other members may own all partitions.
-const NOTHING: Duration = Duration::from_secs(60);
+const ASSIGNMENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Minimum interval between identical warnings.
-const TELL: Duration = Duration::from_secs(60);
+const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Idle time before the first and the last clock marker. In between, one is sent every second.
-const QUIET_FIRST: Duration = Duration::from_millis(1200);
-const QUIET_LAST: Duration = Duration::from_secs(35);
+const FIRST_IDLE_MARKER: Duration = Duration::from_millis(1200);
+const LAST_IDLE_MARKER: Duration = Duration::from_secs(35);
 
 /// A consumer group member.
 pub struct GroupMember {
     pub(super) consumer: BaseConsumer<ConsumerCallbacks>,
-    pub(super) emit: SourceSender,
+    pub(super) sender: SourceSender,
     pub(super) mode: RunMode,
     pub(super) shutdown: Shutdown,
     /// Cluster id, used in partition keys and event ids.
     pub(super) cluster: String,
     pub(super) origin: Arc<SharedOrigin>,
-    pub(super) longest: usize,
-    pub(super) reading: HashMap<TopicPartition, AssignedPartition>,
+    pub(super) max_record_bytes: usize,
+    pub(super) assigned: HashMap<TopicPartition, AssignedPartition>,
     /// The rebalance in progress.
     pub(super) change: Option<PendingChange>,
-    pub(super) told: HashMap<String, Instant>,
+    pub(super) warned_at: HashMap<String, Instant>,
     pub(super) committed_at: Instant,
     /// An assignment has been received.
     pub(super) joined: bool,
@@ -85,14 +85,14 @@ pub enum PendingChange {
     /// Assigned partitions to open.
     Open(Vec<TopicPartition>),
     /// Revoked partitions being drained, and the deadline.
-    Finish(Vec<TopicPartition>, Instant),
+    Drain(Vec<TopicPartition>, Instant),
 }
 
 /// Read state of an assigned partition.
 pub struct AssignedPartition {
     /// `None` once the partition is draining.
-    outlet: Option<PartitionSender>,
-    safe: Arc<CommittedOffset>,
+    sender: Option<PartitionSender>,
+    committable: Arc<CommittedOffset>,
     /// Encoded records for the next batch.
     pending: Vec<u8>,
     records: usize,
@@ -104,8 +104,8 @@ pub struct AssignedPartition {
     /// In `once` mode, the high watermark at assignment.
     end: Option<u64>,
     /// When the last record arrived, and when the next clock marker is due.
-    last: Instant,
-    notice: Option<Instant>,
+    last_record_at: Instant,
+    next_marker_at: Option<Instant>,
 }
 
 fn position(offset: u64) -> Value {
@@ -131,14 +131,14 @@ impl GroupMember {
 
     /// One iteration: poll, send, rebalance, commit.
     fn step(&mut self) -> Result<(), SourceError> {
-        if self.mode.once && !self.joined && self.began.elapsed() >= NOTHING {
+        if self.mode.once && !self.joined && self.began.elapsed() >= ASSIGNMENT_TIMEOUT {
             let why = "kafka: no partitions assigned: other members own all of them, or the group coordinator is not responding";
             return Err(SourceError::Nothing(why.to_owned()));
         }
-        let wait = if self.reading.values().any(|reading| !reading.pending.is_empty()) {
+        let wait = if self.assigned.values().any(|reading| !reading.pending.is_empty()) {
             Duration::from_millis(1)
         } else {
-            LOOK
+            POLL_TIMEOUT
         };
         let mut quiet = false;
         for turn in 0..BURST {
@@ -149,7 +149,7 @@ impl GroupMember {
                     break;
                 }
                 Some(Ok(message)) => {
-                    take(&mut self.reading, &self.cluster, &message);
+                    buffer_message(&mut self.assigned, &self.cluster, &message);
                     continue;
                 }
                 Some(Err(error)) => error,
@@ -157,25 +157,25 @@ impl GroupMember {
             if let KafkaError::MessageConsumptionFatal(code) = failed {
                 return Err(SourceError::Nothing(format!("kafka: {code}")));
             }
-            self.tell(failed.to_string());
+            self.warn_throttled(failed.to_string());
             break;
         }
-        if let Some(trouble) = self.consumer.context().trouble() {
-            self.tell(trouble);
+        if let Some(error) = self.consumer.context().take_broker_error() {
+            self.warn_throttled(error);
         }
-        self.hand_over(quiet);
-        self.answer();
-        if self.committed_at.elapsed() >= COMMIT {
+        self.send_pending(quiet);
+        self.advance_rebalance();
+        if self.committed_at.elapsed() >= COMMIT_INTERVAL {
             self.commit(None, CommitMode::Async);
             self.committed_at = Instant::now();
         }
         Ok(())
     }
 
-    fn tell(&mut self, text: String) {
+    fn warn_throttled(&mut self, text: String) {
         let now = Instant::now();
-        self.told.retain(|_, at| now.duration_since(*at) < TELL);
-        if let Entry::Vacant(new) = self.told.entry(text) {
+        self.warned_at.retain(|_, at| now.duration_since(*at) < WARN_INTERVAL);
+        if let Entry::Vacant(new) = self.warned_at.entry(text) {
             tracing::warn!(source = "kafka", "{}", new.key());
             new.insert(now);
         }
@@ -183,48 +183,48 @@ impl GroupMember {
 
     /// In `once` mode, whether every partition has reached its initial high watermark.
     fn is_done(&self) -> bool {
-        let at_end = |(part, reading): (&TopicPartition, &AssignedPartition)| {
-            let is_read = |end| reading.next >= end || self.consumer.context().has_read(part, end);
-            reading.end.is_some_and(is_read) && reading.pending.is_empty()
+        let at_end = |(part, state): (&TopicPartition, &AssignedPartition)| {
+            let is_read = |end| state.next >= end || self.consumer.context().has_read(part, end);
+            state.end.is_some_and(is_read) && state.pending.is_empty()
         };
-        self.mode.once && self.joined && self.change.is_none() && self.reading.iter().all(at_end)
+        self.mode.once && self.joined && self.change.is_none() && self.assigned.iter().all(at_end)
     }
 
     /// Sends pending records. Pauses partitions under backpressure and resumes them when there is capacity.
-    fn hand_over(&mut self, quiet: bool) {
+    fn send_pending(&mut self, quiet: bool) {
         let now = Instant::now();
-        for (part, reading) in &mut self.reading {
-            let Some(outlet) = &mut reading.outlet else { continue };
-            if reading.pending.is_empty() {
-                if let Some(due) = reading.notice
+        for (part, state) in &mut self.assigned {
+            let Some(sender) = &mut state.sender else { continue };
+            if state.pending.is_empty() {
+                if let Some(due) = state.next_marker_at
                     && now >= due
                 {
-                    outlet.send_marker(unix_now(), position(reading.next), FlushReason::Clock);
+                    sender.send_marker(unix_now(), position(state.next), FlushReason::Idle);
                     let next = due + Duration::from_secs(1);
-                    reading.notice = (next.duration_since(reading.last) <= QUIET_LAST).then_some(next);
+                    state.next_marker_at = (next.duration_since(state.last_record_at) <= LAST_IDLE_MARKER).then_some(next);
                 }
                 continue;
             }
-            let full = reading.pending.len() >= outlet.batch_size() || reading.records >= RECORDS;
-            if !full && !quiet && reading.since.elapsed() < LINGER {
+            let full = state.pending.len() >= sender.batch_size() || state.records >= MAX_BATCH_RECORDS;
+            if !full && !quiet && state.since.elapsed() < LINGER {
                 continue;
             }
-            match outlet.try_room(reading.pending.len()) {
-                Some(mut room) => {
-                    room.memory.clear();
-                    room.memory.extend_from_slice(&reading.pending);
-                    reading.pending.clear();
-                    reading.records = 0;
-                    outlet.send(room, 0, 0, unix_now(), position(reading.next), None);
+            match sender.try_acquire(state.pending.len()) {
+                Some(mut permit) => {
+                    permit.buffer.clear();
+                    permit.buffer.extend_from_slice(&state.pending);
+                    state.pending.clear();
+                    state.records = 0;
+                    sender.send(permit, 0, 0, unix_now(), position(state.next), None);
                     failpoint::point("kafka-handed-over");
-                    if std::mem::take(&mut reading.paused)
-                        && let Err(error) = self.consumer.resume(&list(std::slice::from_ref(part)))
+                    if std::mem::take(&mut state.paused)
+                        && let Err(error) = self.consumer.resume(&partition_list(std::slice::from_ref(part)))
                     {
                         tracing::warn!(source = "kafka", "cannot resume {}[{}]: {error}", part.0, part.1);
                     }
                 }
-                None if full && !reading.paused => {
-                    reading.paused = self.consumer.pause(&list(std::slice::from_ref(part))).is_ok();
+                None if full && !state.paused => {
+                    state.paused = self.consumer.pause(&partition_list(std::slice::from_ref(part))).is_ok();
                 }
                 None => {}
             }
@@ -232,64 +232,64 @@ impl GroupMember {
     }
 
     /// Advances the pending assignment change, or starts the next one.
-    fn answer(&mut self) {
+    fn advance_rebalance(&mut self) {
         match self.change.take() {
-            None => match self.consumer.context().change() {
+            None => match self.consumer.context().next_change() {
                 None => {}
                 Some(AssignmentChange::Assign(parts)) => self.change = Some(PendingChange::Open(parts)),
                 Some(AssignmentChange::Revoke(parts)) => {
-                    self.finish(&parts);
-                    self.change = Some(PendingChange::Finish(parts, Instant::now() + FINISH));
+                    self.start_drain(&parts);
+                    self.change = Some(PendingChange::Drain(parts, Instant::now() + DRAIN_TIMEOUT));
                 }
             },
             Some(PendingChange::Open(parts)) => match self.open(&parts) {
                 Ok(()) => {
                     self.joined = true;
-                    self.emit.ready();
+                    self.sender.ready();
                 }
                 Err(error) => {
-                    self.tell(format!("cannot open assigned partitions: {error}"));
+                    self.warn_throttled(format!("cannot open assigned partitions: {error}"));
                     self.change = Some(PendingChange::Open(parts));
                 }
             },
-            Some(PendingChange::Finish(parts, until)) => {
+            Some(PendingChange::Drain(parts, until)) => {
                 let lost = self.consumer.assignment_lost();
-                if !lost && !self.is_finished(&parts) && Instant::now() < until {
-                    self.change = Some(PendingChange::Finish(parts, until));
+                if !lost && !self.is_drained(&parts) && Instant::now() < until {
+                    self.change = Some(PendingChange::Drain(parts, until));
                     return;
                 }
-                self.let_go(&parts, lost);
+                self.commit_and_unassign(&parts, lost);
             }
         }
     }
 
     /// Stops reading partitions; in-flight batches continue.
-    fn finish(&mut self, parts: &[TopicPartition]) {
-        if let Err(error) = self.consumer.pause(&list(parts)) {
+    fn start_drain(&mut self, parts: &[TopicPartition]) {
+        if let Err(error) = self.consumer.pause(&partition_list(parts)) {
             tracing::debug!("kafka: pausing: {error}");
         }
         for part in parts {
-            if let Some(reading) = self.reading.get_mut(part) {
-                reading.pending = Vec::new();
-                reading.outlet = None;
+            if let Some(state) = self.assigned.get_mut(part) {
+                state.pending = Vec::new();
+                state.sender = None;
             }
         }
     }
 
-    fn is_finished(&self, parts: &[TopicPartition]) -> bool {
-        parts.iter().filter_map(|part| self.reading.get(part)).all(|reading| reading.safe.is_settled())
+    fn is_drained(&self, parts: &[TopicPartition]) -> bool {
+        parts.iter().filter_map(|part| self.assigned.get(part)).all(|reading| reading.committable.is_drained())
     }
 
-    fn let_go(&mut self, parts: &[TopicPartition], lost: bool) {
+    fn commit_and_unassign(&mut self, parts: &[TopicPartition], lost: bool) {
         if !lost {
             failpoint::point("kafka-before-commit");
             self.commit(Some(parts), CommitMode::Sync);
             failpoint::point("kafka-committed");
         }
         for part in parts {
-            self.reading.remove(part);
+            self.assigned.remove(part);
         }
-        if let Err(error) = unassign(&self.consumer, &list(parts)) {
+        if let Err(error) = unassign(&self.consumer, &partition_list(parts)) {
             tracing::warn!(source = "kafka", "cannot unassign partitions: {error}");
         }
         tracing::info!(source = "kafka", partitions = parts.len(), lost, "partitions revoked");
@@ -297,27 +297,27 @@ impl GroupMember {
 
     /// Opens partitions at their resume offsets.
     fn open(&mut self, parts: &[TopicPartition]) -> KafkaResult<()> {
-        let committed = self.consumer.committed_offsets(list(parts), ANSWER)?;
-        let mut places = TopicPartitionList::with_capacity(parts.len());
+        let committed = self.consumer.committed_offsets(partition_list(parts), REQUEST_TIMEOUT)?;
+        let mut offsets = TopicPartitionList::with_capacity(parts.len());
         let mut all = Vec::with_capacity(parts.len());
         for part in parts {
             let offset = match committed.find_partition(&part.0, part.1).map(|found| found.offset()) {
                 Some(Offset::Offset(offset)) => u64::try_from(offset).ok(),
                 _ => None,
             };
-            let (low, high) = self.consumer.fetch_watermarks(&part.0, part.1, ANSWER)?;
+            let (low, high) = self.consumer.fetch_watermarks(&part.0, part.1, REQUEST_TIMEOUT)?;
             let unsigned = |offset: i64| u64::try_from(offset).unwrap_or(0);
             all.push((part, offset, unsigned(low), unsigned(high)));
         }
         for (part, offset, low, high) in all {
-            let reading = self.open_one(part, offset, low, high);
-            let next = i64::try_from(reading.next).unwrap_or(i64::MAX);
-            places.add_partition_offset(&part.0, part.1, Offset::Offset(next))?;
-            self.reading.insert(part.clone(), reading);
+            let state = self.open_one(part, offset, low, high);
+            let next = i64::try_from(state.next).unwrap_or(i64::MAX);
+            offsets.add_partition_offset(&part.0, part.1, Offset::Offset(next))?;
+            self.assigned.insert(part.clone(), state);
         }
-        assign(&self.consumer, &places)?;
+        assign(&self.consumer, &offsets)?;
         // A previously owned partition is still paused.
-        self.consumer.resume(&list(parts))?;
+        self.consumer.resume(&partition_list(parts))?;
         if !parts.is_empty() {
             tracing::info!(source = "kafka", partitions = parts.len(), "partitions assigned");
         }
@@ -333,7 +333,7 @@ impl GroupMember {
     ) -> AssignedPartition {
         let key = format!("{}/{}/{}", self.cluster, part.0, part.1);
         let name = format!("{}[{}]", part.0, part.1);
-        let saved = self.emit.resume(&key);
+        let saved = self.sender.resume(&key);
         let offset = saved.as_ref().and_then(|saved| saved.position["offset"].as_u64());
         // If the group's offset is past the saved one, another member has read on and the saved state is stale.
         let own =
@@ -346,24 +346,24 @@ impl GroupMember {
         let saved = match own {
             Some(_) => saved,
             None => {
-                self.emit.forget(&key);
+                self.sender.forget(&key);
                 None
             }
         };
         let partition = PartitionId { key, name, identity: Identity::Record, origin: self.origin.clone() };
         let opened = PartitionStart {
-            decoder: Arc::new(RecordDecoder::new(self.longest)),
+            decoder: Arc::new(RecordDecoder::new(self.max_record_bytes)),
             saved,
             seq: next,
             start: position(next),
         };
-        let mut outlet = self.emit.open(partition, opened);
+        let mut sender = self.sender.open(partition, opened);
         // Restored state may buffer records after the group's offset, which advances only once they are flushed.
-        let safe = outlet.keep_elsewhere(committed.unwrap_or(next));
+        let committable = sender.track_committed_offset(committed.unwrap_or(next));
         let now = Instant::now();
         AssignedPartition {
-            outlet: Some(outlet),
-            safe,
+            sender: Some(sender),
+            committable,
             pending: Vec::new(),
             records: 0,
             since: now,
@@ -371,23 +371,23 @@ impl GroupMember {
             committed,
             paused: false,
             end: self.mode.once.then_some(high),
-            last: now,
+            last_record_at: now,
             // Records buffered before a restart need a clock marker to be flushed.
-            notice: Some(now + QUIET_FIRST),
+            next_marker_at: Some(now + FIRST_IDLE_MARKER),
         }
     }
 
     /// Commits acknowledged offsets for `parts`, or for all partitions.
     fn commit(&mut self, parts: Option<&[TopicPartition]>, mode: CommitMode) {
         let mut offsets = TopicPartitionList::new();
-        for (part, reading) in &mut self.reading {
-            let safe = reading.safe.offset();
-            if parts.is_some_and(|parts| !parts.contains(part)) || reading.committed == Some(safe) {
+        for (part, state) in &mut self.assigned {
+            let acked = state.committable.offset();
+            if parts.is_some_and(|parts| !parts.contains(part)) || state.committed == Some(acked) {
                 continue;
             }
-            let offset = Offset::Offset(i64::try_from(safe).unwrap_or(i64::MAX));
+            let offset = Offset::Offset(i64::try_from(acked).unwrap_or(i64::MAX));
             if offsets.add_partition_offset(&part.0, part.1, offset).is_ok() {
-                reading.committed = Some(safe);
+                state.committed = Some(acked);
             }
         }
         if offsets.count() == 0 {
@@ -396,61 +396,61 @@ impl GroupMember {
         match self.consumer.commit(&offsets, mode) {
             Ok(()) | Err(KafkaError::ConsumerCommit(RDKafkaErrorCode::NoOffset)) => {}
             Err(error) => {
-                self.tell(format!("cannot commit: {error}; re-read records keep their ids"));
-                self.reading.values_mut().for_each(|reading| reading.committed = None);
+                self.warn_throttled(format!("cannot commit: {error}; re-read records keep their ids"));
+                self.assigned.values_mut().for_each(|reading| reading.committed = None);
             }
         }
     }
 
     /// Drains all partitions, commits and leaves the group.
     fn leave(&mut self) {
-        let parts: Vec<TopicPartition> = self.reading.keys().cloned().collect();
+        let parts: Vec<TopicPartition> = self.assigned.keys().cloned().collect();
         if self.mode.once {
-            for reading in self.reading.values_mut() {
-                if let Some(outlet) = &mut reading.outlet {
-                    outlet.send_marker(unix_now(), position(reading.next), FlushReason::Input);
+            for state in self.assigned.values_mut() {
+                if let Some(sender) = &mut state.sender {
+                    sender.send_marker(unix_now(), position(state.next), FlushReason::EndOfInput);
                 }
             }
         }
-        self.finish(&parts);
-        let until = Instant::now() + FINISH;
-        while !self.is_finished(&parts) && Instant::now() < until {
+        self.start_drain(&parts);
+        let until = Instant::now() + DRAIN_TIMEOUT;
+        while !self.is_drained(&parts) && Instant::now() < until {
             // Poll to stay in the group; paused partitions yield no records.
-            drop(self.consumer.poll(LOOK));
+            drop(self.consumer.poll(POLL_TIMEOUT));
         }
         failpoint::point("kafka-before-commit");
         self.commit(None, CommitMode::Sync);
         failpoint::point("kafka-committed");
         self.consumer.context().closing.store(true, Ordering::Relaxed);
         // The consumer cannot close until every rebalance is completed.
-        let mut change = self.change.take().map(|answer| match answer {
+        let mut change = self.change.take().map(|pending| match pending {
             PendingChange::Open(parts) => AssignmentChange::Assign(parts),
-            PendingChange::Finish(parts, _) => AssignmentChange::Revoke(parts),
+            PendingChange::Drain(parts, _) => AssignmentChange::Revoke(parts),
         });
         while let Some(open) = change {
-            let answered = match open {
+            let result = match open {
                 AssignmentChange::Assign(_) => assign(&self.consumer, &TopicPartitionList::new()),
-                AssignmentChange::Revoke(parts) => unassign(&self.consumer, &list(&parts)),
+                AssignmentChange::Revoke(parts) => unassign(&self.consumer, &partition_list(&parts)),
             };
-            if let Err(error) = answered {
+            if let Err(error) = result {
                 tracing::debug!("kafka: leaving the group: {error}");
             }
-            change = self.consumer.context().change();
+            change = self.consumer.context().next_change();
         }
     }
 }
 
 /// Appends a message to its partition's pending batch.
-fn take(
-    reading: &mut HashMap<TopicPartition, AssignedPartition>,
+fn buffer_message(
+    assigned: &mut HashMap<TopicPartition, AssignedPartition>,
     cluster: &str,
     message: &BorrowedMessage<'_>,
 ) {
     let part = (message.topic().to_owned(), message.partition());
-    let Some(reading) = reading.get_mut(&part) else { return };
+    let Some(reading) = assigned.get_mut(&part) else { return };
     let offset = u64::try_from(message.offset()).unwrap_or(0);
     // Drop messages prefetched before a revocation or a seek.
-    if reading.outlet.is_none() || offset < reading.next {
+    if reading.sender.is_none() || offset < reading.next {
         return;
     }
     let (mut id, mut origin, mut epoch, mut seq) = (None, None, None, None);
@@ -471,10 +471,10 @@ fn take(
     let number = origin
         .zip(epoch)
         .zip(seq)
-        .and_then(|((origin, epoch), seq)| ProducerSequence::read(origin, epoch, seq));
+        .and_then(|((origin, epoch), seq)| ProducerSequence::parse(origin, epoch, seq));
     let record = KafkaRecord {
         offset,
-        time: time_of(message.timestamp().to_millis()),
+        time: timestamp_nanos(message.timestamp().to_millis()),
         id,
         number,
         value: message.payload().unwrap_or_default(),
@@ -485,6 +485,6 @@ fn take(
     record.write(&mut reading.pending);
     reading.records += 1;
     reading.next = offset + 1;
-    reading.last = Instant::now();
-    reading.notice = Some(reading.last + QUIET_FIRST);
+    reading.last_record_at = Instant::now();
+    reading.next_marker_at = Some(reading.last_record_at + FIRST_IDLE_MARKER);
 }

@@ -32,7 +32,7 @@ pub enum AssignmentChange {
 pub struct ConsumerCallbacks {
     changes: Mutex<VecDeque<AssignmentChange>>,
     /// The latest unreported connection or authentication error.
-    trouble: Mutex<Option<String>>,
+    broker_error: Mutex<Option<String>>,
     /// Per partition: the next fetch offset, and how many consecutive reports showed it unchanged with an empty queue.
     fetched: Mutex<HashMap<TopicPartition, (i64, u32)>>,
     /// The consumer is closing, so rebalances complete immediately.
@@ -45,7 +45,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl ConsumerCallbacks {
     /// The next change, in order.
-    pub fn change(&self) -> Option<AssignmentChange> {
+    pub fn next_change(&self) -> Option<AssignmentChange> {
         lock(&self.changes).pop_front()
     }
 
@@ -58,13 +58,13 @@ impl ConsumerCallbacks {
     }
 
     /// Takes the latest connection or authentication error.
-    pub fn trouble(&self) -> Option<String> {
-        lock(&self.trouble).take()
+    pub fn take_broker_error(&self) -> Option<String> {
+        lock(&self.broker_error).take()
     }
 }
 
 /// Converts partitions to a librdkafka list.
-pub fn list(parts: &[TopicPartition]) -> TopicPartitionList {
+pub fn partition_list(parts: &[TopicPartition]) -> TopicPartitionList {
     let mut list = TopicPartitionList::with_capacity(parts.len());
     for (topic, partition) in parts {
         list.add_partition(topic, *partition);
@@ -114,7 +114,7 @@ impl ClientContext for ConsumerCallbacks {
             )
         );
         if serious {
-            *lock(&self.trouble) = Some(reason.to_owned());
+            *lock(&self.broker_error) = Some(reason.to_owned());
         } else {
             tracing::debug!("kafka: {error}: {reason}");
         }
@@ -125,17 +125,17 @@ impl ConsumerContext for ConsumerCallbacks {
     fn rebalance(&self, consumer: &BaseConsumer<Self>, err: RDKafkaRespErr, tpl: &mut TopicPartitionList) {
         let parts: Vec<TopicPartition> =
             tpl.elements().iter().map(|part| (part.topic().to_owned(), part.partition())).collect();
-        let comes = err == RDKafkaRespErr::RD_KAFKA_RESP_ERR__ASSIGN_PARTITIONS;
+        let is_assign = err == RDKafkaRespErr::RD_KAFKA_RESP_ERR__ASSIGN_PARTITIONS;
         if self.closing.load(Ordering::Relaxed) {
             // Reading has stopped, so accept no partitions.
-            let answered =
-                if comes { assign(consumer, &TopicPartitionList::new()) } else { unassign(consumer, tpl) };
-            if let Err(error) = answered {
+            let result =
+                if is_assign { assign(consumer, &TopicPartitionList::new()) } else { unassign(consumer, tpl) };
+            if let Err(error) = result {
                 tracing::debug!("kafka: leaving the group: {error}");
             }
             return;
         }
-        let change = if comes { AssignmentChange::Assign(parts) } else { AssignmentChange::Revoke(parts) };
+        let change = if is_assign { AssignmentChange::Assign(parts) } else { AssignmentChange::Revoke(parts) };
         lock(&self.changes).push_back(change);
     }
 

@@ -15,13 +15,13 @@ use crate::event::{
     Batch, EventKey, FlushReason, NO_TIME, Nanos, OutputStream, Row, RowFlags, Span, StageState,
 };
 use crate::input::Decoder;
-use crate::input::decode::cut_at;
+use crate::input::decode::truncated_len;
 
 /// Beyond this many origins, the least recently seen is evicted and its duplicates pass.
-const ORIGINS: usize = 1024;
+const MAX_ORIGINS: usize = 1024;
 
 /// Bytes before a record's value.
-const HEAD: usize = 4 + 8 + 8 + 16 + 1 + 16 + 8 + 8 + 4;
+const HEADER_BYTES: usize = 4 + 8 + 8 + 16 + 1 + 16 + 8 + 8 + 4;
 
 /// The sequence number that the producer assigned to an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ pub struct ProducerSequence {
 
 impl ProducerSequence {
     /// Parses the three headers; `None` unless they are in the format of mcpp's Kafka sink.
-    pub fn read(origin: &[u8], epoch: &[u8], seq: &[u8]) -> Option<ProducerSequence> {
+    pub fn parse(origin: &[u8], epoch: &[u8], seq: &[u8]) -> Option<ProducerSequence> {
         let text = |bytes| std::str::from_utf8(bytes).ok();
         let (seq, index) = text(seq)?.split_once('.')?;
         Some(ProducerSequence {
@@ -67,7 +67,7 @@ impl KafkaRecord<'_> {
     pub fn write(&self, out: &mut Vec<u8>) {
         let number =
             self.number.unwrap_or(ProducerSequence { origin: 0, epoch: 0, key: EventKey::default() });
-        out.extend_from_slice(&((HEAD + self.value.len()) as u32).to_le_bytes());
+        out.extend_from_slice(&((HEADER_BYTES + self.value.len()) as u32).to_le_bytes());
         out.extend_from_slice(&self.offset.to_le_bytes());
         out.extend_from_slice(&self.time.to_le_bytes());
         out.extend_from_slice(&self.id.to_le_bytes());
@@ -86,8 +86,8 @@ fn read(bytes: &[u8]) -> Option<(usize, KafkaRecord<'_>)> {
     let own = bytes.get(..length)?;
     let mut rest = &own[4..];
     fn take<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {
-        let (first, behind) = rest.split_first_chunk::<N>()?;
-        *rest = behind;
+        let (first, tail) = rest.split_first_chunk::<N>()?;
+        *rest = tail;
         Some(*first)
     }
     let offset = u64::from_le_bytes(take(&mut rest)?);
@@ -105,13 +105,13 @@ fn read(bytes: &[u8]) -> Option<(usize, KafkaRecord<'_>)> {
 /// Decodes records.
 #[derive(Debug)]
 pub struct RecordDecoder {
-    longest: usize,
+    max_record_bytes: usize,
 }
 
 impl RecordDecoder {
     /// Creates a decoder that truncates values at `max_record_bytes`.
-    pub fn new(longest: usize) -> RecordDecoder {
-        RecordDecoder { longest }
+    pub fn new(max_record_bytes: usize) -> RecordDecoder {
+        RecordDecoder { max_record_bytes }
     }
 }
 
@@ -127,7 +127,7 @@ struct LastSequence {
     epoch: u64,
     key: EventKey,
     /// The record count when this origin was last seen.
-    heard: u64,
+    seen_at: u64,
 }
 
 impl RecordState {
@@ -135,15 +135,15 @@ impl RecordState {
     fn is_repeated(&mut self, number: ProducerSequence) -> bool {
         self.records += 1;
         let last = Arc::make_mut(&mut self.last);
-        let now = LastSequence { epoch: number.epoch, key: number.key, heard: self.records };
+        let now = LastSequence { epoch: number.epoch, key: number.key, seen_at: self.records };
         if let Some(known) = last.get_mut(&number.origin) {
             let repeated = known.epoch == number.epoch && number.key <= known.key;
             *known = LastSequence { key: if repeated { known.key } else { number.key }, ..now };
             return repeated;
         }
-        if last.len() >= ORIGINS {
-            let silent = last.iter().min_by_key(|(_, last)| last.heard).map(|(origin, _)| *origin);
-            silent.map(|origin| last.remove(&origin));
+        if last.len() >= MAX_ORIGINS {
+            let oldest = last.iter().min_by_key(|(_, last)| last.seen_at).map(|(origin, _)| *origin);
+            oldest.map(|origin| last.remove(&origin));
         }
         last.insert(number.origin, now);
         false
@@ -157,17 +157,17 @@ impl Decoder for RecordDecoder {
         RecordState::default()
     }
 
-    fn decode(&self, memory: &mut RecordState, batch: &mut Batch, mut seq: u64) -> u64 {
+    fn decode(&self, state: &mut RecordState, batch: &mut Batch, mut seq: u64) -> u64 {
         let text = std::mem::take(&mut batch.text);
         let buf = text.buf();
         let mut at = 0;
         batch.seeds.clear();
         while let Some((length, record)) = read(&buf[at..]) {
             let end = at + length;
-            batch.tally.unused += record.offset.saturating_sub(seq);
+            batch.counts.unused += record.offset.saturating_sub(seq);
             seq = record.offset + 1;
-            if record.number.is_some_and(|number| memory.is_repeated(number)) {
-                batch.tally.replayed += 1;
+            if record.number.is_some_and(|number| state.is_repeated(number)) {
+                batch.counts.replayed += 1;
                 at = end;
                 continue;
             }
@@ -176,10 +176,10 @@ impl Decoder for RecordDecoder {
             let value = value.strip_suffix(b"\r").unwrap_or(value);
             let mut length = value.len();
             let mut flags = RowFlags::default();
-            if length > self.longest {
-                length = cut_at(value, self.longest);
-                flags.set(RowFlags::CUT);
-                batch.tally.cut += 1;
+            if length > self.max_record_bytes {
+                length = truncated_len(value, self.max_record_bytes);
+                flags.set(RowFlags::TRUNCATED);
+                batch.counts.truncated += 1;
             }
             let start = end - record.value.len();
             let span = Span::in_buf(start, start + length);
@@ -190,7 +190,7 @@ impl Decoder for RecordDecoder {
                 engine_time: record.time,
                 timestamp: record.time,
                 key: EventKey { seq, index: 0 },
-                place: record.offset,
+                position: record.offset,
                 records: 1,
                 seed: (batch.seeds.len() - 1) as u16,
                 stream: OutputStream::None,
@@ -207,21 +207,21 @@ impl Decoder for RecordDecoder {
         seq
     }
 
-    fn release(&self, _memory: &mut RecordState, _batch: &mut Batch, _now: Nanos, _end: FlushReason) {}
+    fn flush(&self, _state: &mut RecordState, _batch: &mut Batch, _now: Nanos, _end: FlushReason) {}
 
-    fn first_record(&self, bytes: &[u8]) -> usize {
+    fn first_record_len(&self, bytes: &[u8]) -> usize {
         read(bytes).map_or(bytes.len(), |(length, _)| length)
     }
 }
 
 impl StageState for RecordState {
-    fn owed(&self) -> Vec<EventKey> {
+    fn pending_keys(&self) -> Vec<EventKey> {
         Vec::new()
     }
 
     fn save(&self) -> Value {
         let mut last: Vec<_> = self.last.iter().collect();
-        last.sort_unstable_by_key(|(_, last)| last.heard);
+        last.sort_unstable_by_key(|(_, last)| last.seen_at);
         let entry = |(origin, last): (&u128, &LastSequence)| {
             json!([format!("{origin:x}"), last.epoch, last.key.seq, last.key.index])
         };
@@ -232,7 +232,7 @@ impl StageState for RecordState {
         if saved["version"] != 1 {
             return Err(format!("unknown version {} of the decoder state", saved["version"]));
         }
-        let mut memory = RecordState::default();
+        let mut state = RecordState::default();
         let entries = saved["last"].as_array().ok_or("invalid decoder state")?;
         for entry in entries {
             let number = || {
@@ -241,14 +241,14 @@ impl StageState for RecordState {
                     EventKey { seq: entry[2].as_u64()?, index: u32::try_from(entry[3].as_u64()?).ok()? };
                 Some(ProducerSequence { origin, epoch: entry[1].as_u64()?, key })
             };
-            memory.is_repeated(number().ok_or("invalid decoder state")?);
+            state.is_repeated(number().ok_or("invalid decoder state")?);
         }
-        Ok(memory)
+        Ok(state)
     }
 }
 
 /// Converts a Kafka timestamp to ns.
-pub fn time_of(milliseconds: Option<i64>) -> Nanos {
+pub fn timestamp_nanos(milliseconds: Option<i64>) -> Nanos {
     milliseconds.filter(|ms| *ms > 0).and_then(|ms| ms.checked_mul(1_000_000)).unwrap_or(NO_TIME)
 }
 
@@ -261,7 +261,7 @@ mod tests {
         Some(ProducerSequence { origin: 5, epoch, key: EventKey { seq, index } })
     }
 
-    fn decode(memory: &mut RecordState, records: &[KafkaRecord<'_>], seq: u64) -> (Batch, u64) {
+    fn decode(state: &mut RecordState, records: &[KafkaRecord<'_>], seq: u64) -> (Batch, u64) {
         let mut bytes = Vec::new();
         records.iter().for_each(|record| record.write(&mut bytes));
         let partition = PartitionId {
@@ -272,7 +272,7 @@ mod tests {
         };
         let text = Text::new(Buffer { bytes, lease: None });
         let mut batch = Batch::new(Arc::new(partition), text);
-        let seq = RecordDecoder::new(1 << 20).decode(memory, &mut batch, seq);
+        let seq = RecordDecoder::new(1 << 20).decode(state, &mut batch, seq);
         (batch, seq)
     }
 
@@ -285,10 +285,10 @@ mod tests {
         let mut memory = RecordState::default();
         let records = [record(3, None, b"a\nb\r\n"), record(4, None, b""), record(9, None, b"c")];
         let (batch, seq) = decode(&mut memory, &records, 2);
-        assert_eq!((seq, batch.tally.unused), (10, 1 + 4));
+        assert_eq!((seq, batch.counts.unused), (10, 1 + 4));
         let texts: Vec<&[u8]> = batch.rows.iter().map(|row| batch.text.stored(row.raw)).collect();
         assert_eq!(texts, [&b"a\nb"[..], b"", b"c"]);
-        let ids: Vec<u128> = batch.rows.iter().map(|row| EventId::of(&batch, row).0).collect();
+        let ids: Vec<u128> = batch.rows.iter().map(|row| EventId::from_row(&batch, row).0).collect();
         assert_eq!(ids, [103, 104, 109]);
         assert_eq!(batch.rows.iter().map(|row| row.key.seq).collect::<Vec<_>>(), [4, 5, 10]);
     }
@@ -321,17 +321,17 @@ mod tests {
             epoch: 1,
             key: EventKey { seq: 1, index: 0 },
         };
-        for origin in 0..=ORIGINS {
+        for origin in 0..=MAX_ORIGINS {
             assert!(!memory.is_repeated(of(origin)));
         }
-        assert_eq!(memory.last.len(), ORIGINS);
+        assert_eq!(memory.last.len(), MAX_ORIGINS);
         assert!(memory.is_repeated(of(1)) && !memory.is_repeated(of(0)));
     }
 
     #[test]
     fn parses_sequence_headers_written_by_the_sink() {
         let read = |origin: &str, epoch: &str, seq: &str| {
-            ProducerSequence::read(origin.as_bytes(), epoch.as_bytes(), seq.as_bytes())
+            ProducerSequence::parse(origin.as_bytes(), epoch.as_bytes(), seq.as_bytes())
         };
         assert_eq!(read("5", "0000000000000001", "7.2"), number(1, 7, 2));
         for (origin, epoch, seq) in [("", "1", "7.2"), ("5", "x", "7.2"), ("5", "1", "7"), ("5", "1", "-7.2")]

@@ -5,7 +5,7 @@ use std::path::Path;
 fn configured(text: &str) -> Result<ClientConfig, String> {
     let mut diags = Diags::default();
     let node = parse(text, 0, &mut diags).unwrap();
-    let given = Settings { node: &node, folder: Path::new("/conf") };
+    let given = Settings { node: &node, dir: Path::new("/conf") };
     let built = build(&given, &mut diags);
     let said: Vec<String> = diags.findings.iter().map(|finding| finding.message.clone()).collect();
     built.map(|_| configure(&given.decode().unwrap(), &given, &mut diags).unwrap()).ok_or(said.join("; "))

@@ -1,8 +1,8 @@
 use super::*;
 use crate::input::file_reader::tests::run_with;
 
-fn read(input: &'static [u8], id: Option<&str>) -> crate::input::file_reader::tests::Seen {
-    let stdin = Stdin { id: id.map(str::to_owned), deployment: Some("demo".to_owned()), longest: 128 << 10 };
+fn read(input: &'static [u8], id: Option<&str>) -> crate::input::file_reader::tests::Observed {
+    let stdin = Stdin { id: id.map(str::to_owned), deployment: Some("demo".to_owned()), max_line_bytes: 128 << 10 };
     run_with(move |emit, shutdown, handle| stdin.read(input, emit, false, &shutdown, &handle))
 }
 
@@ -12,7 +12,7 @@ fn input_is_read_to_its_end() {
     let texts: Vec<_> = seen.records.iter().map(|r| (r.text.as_str(), r.seq)).collect();
     assert_eq!(texts, [("one", 1), ("two", 2), ("last", 3)]);
     assert!(seen.records.iter().all(|r| r.deployment.as_deref() == Some("demo")));
-    assert_eq!(seen.ends.last().unwrap().1, FlushReason::Input);
+    assert_eq!(seen.ends.last().unwrap().1, FlushReason::EndOfInput);
 }
 
 #[test]
@@ -55,8 +55,8 @@ fn different_input_with_same_name_has_different_ids() {
 
 #[test]
 fn ids_are_independent_of_read_sizes() {
-    struct Slowly(&'static [u8]);
-    impl Read for Slowly {
+    struct SlowReader(&'static [u8]);
+    impl Read for SlowReader {
         fn read(&mut self, buf: &mut [u8]) -> std::io::Result<usize> {
             std::thread::sleep(Duration::from_millis(30));
             let got = self.0.len().min(5).min(buf.len());
@@ -66,11 +66,11 @@ fn ids_are_independent_of_read_sizes() {
         }
     }
     let text = b"one\ntwo\nthree\nthree\nfour\nfive\nsix\n";
-    let stdin = Stdin { id: Some("x".to_owned()), deployment: Some("demo".to_owned()), longest: 128 << 10 };
+    let stdin = Stdin { id: Some("x".to_owned()), deployment: Some("demo".to_owned()), max_line_bytes: 128 << 10 };
     let slowly =
-        run_with(move |emit, shutdown, handle| stdin.read(Slowly(text), emit, false, &shutdown, &handle));
+        run_with(move |emit, shutdown, handle| stdin.read(SlowReader(text), emit, false, &shutdown, &handle));
     let ids =
-        |seen: crate::input::file_reader::tests::Seen| seen.records.iter().map(|r| r.id).collect::<Vec<_>>();
+        |seen: crate::input::file_reader::tests::Observed| seen.records.iter().map(|r| r.id).collect::<Vec<_>>();
     assert_eq!(ids(slowly), ids(read(text, Some("x"))));
 }
 

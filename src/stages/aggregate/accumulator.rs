@@ -16,7 +16,7 @@ use crate::metrics::ExactSum;
 use crate::stages::aggregator::OwnedValue;
 
 /// Maximum number of distinct values whose frequencies are exact.
-const MOST: usize = 1_000;
+const MAX_TOP_VALUES: usize = 1_000;
 
 /// The kind of accumulator that a function needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -127,17 +127,17 @@ fn is_less(a: &OwnedValue, b: &OwnedValue) -> bool {
 
 impl Accumulator {
     /// Adds a value. Returns `false` if this accumulator cannot use it.
-    pub fn add(&mut self, moment: EventOrder, value: &OwnedValue) -> bool {
+    pub fn add(&mut self, order: EventOrder, value: &OwnedValue) -> bool {
         match self {
             Accumulator::Count(count) => *count += 1,
             Accumulator::Sum { sum, count, unit } => {
-                let Some((n, of)) = number(value) else { return false };
+                let Some((n, value_unit)) = number(value) else { return false };
                 match value {
                     OwnedValue::Duration(ns) => sum.add_nanos(*ns),
                     _ => sum.add_number(n),
                 }
                 *count += 1;
-                *unit = of.max(*unit);
+                *unit = value_unit.max(*unit);
             }
             Accumulator::Least(least) => {
                 if number(value).is_none() && !matches!(value, OwnedValue::Time(_)) {
@@ -156,31 +156,31 @@ impl Accumulator {
                 }
             }
             Accumulator::First(first) => {
-                if first.as_ref().is_none_or(|first| is_before((moment, value), (first.0, &first.1))) {
-                    *first = Some((moment, value.clone()));
+                if first.as_ref().is_none_or(|first| is_before((order, value), (first.0, &first.1))) {
+                    *first = Some((order, value.clone()));
                 }
             }
             Accumulator::Last(last) => {
-                if last.as_ref().is_none_or(|last| is_before((last.0, &last.1), (moment, value))) {
-                    *last = Some((moment, value.clone()));
+                if last.as_ref().is_none_or(|last| is_before((last.0, &last.1), (order, value))) {
+                    *last = Some((order, value.clone()));
                 }
             }
             Accumulator::Different(different) => different.add(xxh3_64(text(value).as_bytes())),
             Accumulator::Often(counts) => {
                 *counts.entry(text(value)).or_default() += 1;
-                shorten(counts);
+                prune(counts);
             }
             Accumulator::Percentiles { values, unit } => {
-                let Some((n, of)) = number(value) else { return false };
+                let Some((n, value_unit)) = number(value) else { return false };
                 values.add(n);
-                *unit = of.max(*unit);
+                *unit = value_unit.max(*unit);
             }
         }
         true
     }
 
     /// Merges another accumulator into this one.
-    pub fn take(&mut self, from: Accumulator) {
+    pub fn merge(&mut self, from: Accumulator) {
         match (self, from) {
             (Accumulator::Count(mine), Accumulator::Count(theirs)) => *mine += theirs,
             (
@@ -203,18 +203,18 @@ impl Accumulator {
             ) => {
                 mine.add(at, &value);
             }
-            (Accumulator::Different(mine), Accumulator::Different(theirs)) => mine.take(theirs),
+            (Accumulator::Different(mine), Accumulator::Different(theirs)) => mine.merge(theirs),
             (Accumulator::Often(mine), Accumulator::Often(theirs)) => {
                 for (text, count) in theirs {
                     *mine.entry(text).or_default() += count;
                 }
-                shorten(mine);
+                prune(mine);
             }
             (
                 Accumulator::Percentiles { values, unit },
                 Accumulator::Percentiles { values: more, unit: of },
             ) => {
-                values.take(more);
+                values.merge(more);
                 *unit = of.max(*unit);
             }
             _ => {}
@@ -239,11 +239,11 @@ impl Accumulator {
     }
 
     /// Restores a saved accumulator of the given kind.
-    pub fn from_json(keep: AccumulatorKind, saved: &Json) -> Option<Accumulator> {
+    pub fn from_json(kind: AccumulatorKind, saved: &Json) -> Option<Accumulator> {
         fn read<T: serde::de::DeserializeOwned>(saved: &Json) -> Option<T> {
             T::deserialize(saved).ok()
         }
-        Some(match keep {
+        Some(match kind {
             AccumulatorKind::Count => Accumulator::Count(saved.as_u64()?),
             AccumulatorKind::Sum => Accumulator::Sum {
                 sum: ExactSum::from_json(&saved[0])?,
@@ -276,11 +276,11 @@ pub fn in_unit(number: f64, unit: ValueUnit) -> OwnedValue {
 }
 
 /// Returns the most frequent values and their counts as an array of objects.
-pub fn most_often(counts: &HashMap<String, u64>, most: usize) -> OwnedValue {
+pub fn top_values(counts: &HashMap<String, u64>, limit: usize) -> OwnedValue {
     let mut counts: Vec<_> = counts.iter().collect();
     counts.sort_unstable_by(|a, b| b.1.cmp(a.1).then(a.0.cmp(b.0)));
     let one = |(value, count): &(&String, &u64)| format!("{{\"value\":{},\"count\":{count}}}", json!(value));
-    OwnedValue::Json(format!("[{}]", counts.iter().take(most).map(one).collect::<Vec<_>>().join(",")))
+    OwnedValue::Json(format!("[{}]", counts.iter().take(limit).map(one).collect::<Vec<_>>().join(",")))
 }
 
 /// Returns a string that identifies the value.
@@ -296,13 +296,13 @@ fn text(value: &OwnedValue) -> String {
 
 /// Misra-Gries pruning: at twice the limit, subtracts the count of the first value beyond the limit from all counts.
 /// The remaining counts are too low by at most that amount.
-fn shorten(counts: &mut HashMap<String, u64>) {
-    if counts.len() < 2 * MOST {
+fn prune(counts: &mut HashMap<String, u64>) {
+    if counts.len() < 2 * MAX_TOP_VALUES {
         return;
     }
     let mut all: Vec<u64> = counts.values().copied().collect();
     all.sort_unstable_by(|a, b| b.cmp(a));
-    let less = all[MOST];
+    let less = all[MAX_TOP_VALUES];
     counts.retain(|_, count| {
         *count = count.saturating_sub(less);
         *count > 0
@@ -326,8 +326,8 @@ mod tests {
         AccumulatorKind::Percentiles,
     ];
 
-    fn of(keep: AccumulatorKind, values: &[(i64, OwnedValue)], from: usize) -> Accumulator {
-        let mut cell = keep.empty();
+    fn accumulate(kind: AccumulatorKind, values: &[(i64, OwnedValue)], from: usize) -> Accumulator {
+        let mut cell = kind.empty();
         for (at, (time, value)) in values.iter().enumerate() {
             cell.add((*time, (from + at) as u64), value);
         }
@@ -351,9 +351,9 @@ mod tests {
         ) {
             let cut = cut.min(values.len());
             for keep in ALL {
-                let all = of(keep, &values, 0);
-                let (first, mut second) = (of(keep, &values[..cut], 0), of(keep, &values[cut..], cut));
-                second.take(first);
+                let all = accumulate(keep, &values, 0);
+                let (first, mut second) = (accumulate(keep, &values[..cut], 0), accumulate(keep, &values[cut..], cut));
+                second.merge(first);
                 prop_assert_eq!(second.to_json(), all.to_json());
                 let saved = Accumulator::from_json(keep, &all.to_json()).unwrap();
                 prop_assert_eq!(saved.to_json(), all.to_json());
@@ -369,8 +369,8 @@ mod tests {
             cell.add((0, 0), &OwnedValue::Text(text));
         }
         let Accumulator::Often(counts) = &cell else { panic!() };
-        assert!(counts.len() <= 2 * MOST);
-        let OwnedValue::Json(top) = most_often(counts, 1) else { panic!() };
+        assert!(counts.len() <= 2 * MAX_TOP_VALUES);
+        let OwnedValue::Json(top) = top_values(counts, 1) else { panic!() };
         let top: Json = serde_json::from_str(&top).unwrap();
         assert_eq!(top[0]["value"], "often");
         let count = top[0]["count"].as_u64().unwrap();
@@ -380,15 +380,15 @@ mod tests {
     #[test]
     fn numbers_keep_their_unit() {
         let durations = [(0, OwnedValue::Duration(1_500_000)), (1, OwnedValue::Duration(500_000))];
-        let Accumulator::Sum { sum, unit, .. } = of(AccumulatorKind::Sum, &durations, 0) else { panic!() };
+        let Accumulator::Sum { sum, unit, .. } = accumulate(AccumulatorKind::Sum, &durations, 0) else { panic!() };
         assert_eq!((sum.get(), unit), (0.002, ValueUnit::Duration));
-        let Accumulator::Percentiles { values, unit } = of(AccumulatorKind::Percentiles, &durations, 0)
+        let Accumulator::Percentiles { values, unit } = accumulate(AccumulatorKind::Percentiles, &durations, 0)
         else {
             panic!()
         };
         assert_eq!((values.percentile(95.0), unit), (Some(1_500_000.0), ValueUnit::Duration));
         let Accumulator::Percentiles { values, unit } =
-            of(AccumulatorKind::Percentiles, &[(0, OwnedValue::Float(0.25))], 0)
+            accumulate(AccumulatorKind::Percentiles, &[(0, OwnedValue::Float(0.25))], 0)
         else {
             panic!()
         };

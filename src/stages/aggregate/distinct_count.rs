@@ -10,33 +10,33 @@ use serde::Deserialize as _;
 use serde_json::{Value as Json, json};
 
 /// Maximum number of distinct values that are counted exactly.
-const FEW: usize = 512;
+const MAX_EXACT: usize = 512;
 
 /// The sketch has 4,096 registers, which gives an error of 1.6 %.
 const BITS: u32 = 12;
 const REGISTERS: usize = 1 << BITS;
 
 /// Hash bits that remain after the register index.
-const REST: usize = 64 - BITS as usize;
+const RANK_BITS: usize = 64 - BITS as usize;
 
 /// Counts distinct values by their hashes.
 #[derive(Clone, Debug)]
 pub enum DistinctCounter {
     /// All hashes seen.
-    Few(FxHashSet<u64>),
+    Exact(FxHashSet<u64>),
     /// For each hash prefix, the longest run of zeros after it, plus one.
-    Many(Box<[u8; REGISTERS]>),
+    Sketch(Box<[u8; REGISTERS]>),
 }
 
 impl Default for DistinctCounter {
     fn default() -> DistinctCounter {
-        DistinctCounter::Few(FxHashSet::default())
+        DistinctCounter::Exact(FxHashSet::default())
     }
 }
 
-fn note(registers: &mut [u8; REGISTERS], hash: u64) {
-    let zeros = (hash << BITS).leading_zeros().min(REST as u32);
-    let register = &mut registers[(hash >> REST) as usize];
+fn update_register(registers: &mut [u8; REGISTERS], hash: u64) {
+    let zeros = (hash << BITS).leading_zeros().min(RANK_BITS as u32);
+    let register = &mut registers[(hash >> RANK_BITS) as usize];
     *register = (*register).max(zeros as u8 + 1);
 }
 
@@ -44,28 +44,28 @@ impl DistinctCounter {
     /// Adds a value by its hash.
     pub fn add(&mut self, hash: u64) {
         match self {
-            DistinctCounter::Many(many) => note(many, hash),
-            DistinctCounter::Few(few) => {
+            DistinctCounter::Sketch(many) => update_register(many, hash),
+            DistinctCounter::Exact(few) => {
                 few.insert(hash);
-                if few.len() > FEW {
+                if few.len() > MAX_EXACT {
                     let mut many = Box::new([0; REGISTERS]);
-                    few.iter().for_each(|hash| note(&mut many, *hash));
-                    *self = DistinctCounter::Many(many);
+                    few.iter().for_each(|hash| update_register(&mut many, *hash));
+                    *self = DistinctCounter::Sketch(many);
                 }
             }
         }
     }
 
     /// Merges another counter into this one.
-    pub fn take(&mut self, from: DistinctCounter) {
+    pub fn merge(&mut self, from: DistinctCounter) {
         match (&mut *self, from) {
-            (_, DistinctCounter::Few(few)) => few.into_iter().for_each(|hash| self.add(hash)),
-            (DistinctCounter::Many(mine), DistinctCounter::Many(theirs)) => {
+            (_, DistinctCounter::Exact(few)) => few.into_iter().for_each(|hash| self.add(hash)),
+            (DistinctCounter::Sketch(mine), DistinctCounter::Sketch(theirs)) => {
                 mine.iter_mut().zip(theirs.iter()).for_each(|(mine, theirs)| *mine = (*mine).max(*theirs));
             }
-            (DistinctCounter::Few(few), DistinctCounter::Many(mut theirs)) => {
-                few.iter().for_each(|hash| note(&mut theirs, *hash));
-                *self = DistinctCounter::Many(theirs);
+            (DistinctCounter::Exact(few), DistinctCounter::Sketch(mut theirs)) => {
+                few.iter().for_each(|hash| update_register(&mut theirs, *hash));
+                *self = DistinctCounter::Sketch(theirs);
             }
         }
     }
@@ -73,48 +73,48 @@ impl DistinctCounter {
     /// Returns the number of distinct values.
     pub fn count(&self) -> i64 {
         match self {
-            DistinctCounter::Few(few) => few.len() as i64,
-            DistinctCounter::Many(many) => estimate(many).round() as i64,
+            DistinctCounter::Exact(few) => few.len() as i64,
+            DistinctCounter::Sketch(many) => estimate(many).round() as i64,
         }
     }
 
     /// Serializes the counter deterministically for the checkpoint.
     pub fn to_json(&self) -> Json {
         match self {
-            DistinctCounter::Few(hashes) => {
+            DistinctCounter::Exact(hashes) => {
                 let mut hashes: Vec<_> = hashes.iter().collect();
                 hashes.sort_unstable();
                 json!(hashes)
             }
-            DistinctCounter::Many(many) => STANDARD.encode(&many[..]).into(),
+            DistinctCounter::Sketch(many) => STANDARD.encode(&many[..]).into(),
         }
     }
 
     /// Restores a saved counter.
     pub fn from_json(saved: &Json) -> Option<DistinctCounter> {
         let Some(text) = saved.as_str() else {
-            return FxHashSet::deserialize(saved).ok().map(DistinctCounter::Few);
+            return FxHashSet::deserialize(saved).ok().map(DistinctCounter::Exact);
         };
         let registers: Box<[u8]> = STANDARD.decode(text).ok()?.into();
         let many: Box<[u8; REGISTERS]> = registers.try_into().ok()?;
-        many.iter().all(|most| usize::from(*most) <= REST + 1).then_some(DistinctCounter::Many(many))
+        many.iter().all(|most| usize::from(*most) <= RANK_BITS + 1).then_some(DistinctCounter::Sketch(many))
     }
 }
 
 fn estimate(registers: &[u8; REGISTERS]) -> f64 {
-    let mut counts = [0.0; REST + 2];
+    let mut counts = [0.0; RANK_BITS + 2];
     registers.iter().for_each(|most| counts[usize::from(*most)] += 1.0);
     let all = REGISTERS as f64;
-    let mut sum = all * full(1.0 - counts[REST + 1] / all);
-    for count in counts[1..=REST].iter().rev() {
+    let mut sum = all * tau(1.0 - counts[RANK_BITS + 1] / all);
+    for count in counts[1..=RANK_BITS].iter().rev() {
         sum = 0.5 * (sum + count);
     }
-    sum += all * empty(counts[0] / all);
+    sum += all * sigma(counts[0] / all);
     all * all / (2.0 * std::f64::consts::LN_2 * sum)
 }
 
 /// Ertl's correction for empty registers; `share` is their fraction.
-fn empty(mut share: f64) -> f64 {
+fn sigma(mut share: f64) -> f64 {
     if share == 1.0 {
         return f64::INFINITY;
     }
@@ -131,7 +131,7 @@ fn empty(mut share: f64) -> f64 {
 }
 
 /// Ertl's correction for saturated registers; `share` is the fraction of unsaturated ones.
-fn full(mut share: f64) -> f64 {
+fn tau(mut share: f64) -> f64 {
     if share == 0.0 || share == 1.0 {
         return 0.0;
     }
@@ -169,9 +169,9 @@ mod tests {
                     one.add(hash);
                     if n % 2 == 0 { &mut one } else { &mut other }.add(hash);
                 }
-                one.take(other);
+                one.merge(other);
                 let found = DistinctCounter::from_json(&one.to_json()).unwrap().count();
-                let allowed = if count <= FEW as u64 { 0.0 } else { 0.05 };
+                let allowed = if count <= MAX_EXACT as u64 { 0.0 } else { 0.05 };
                 let error = (found as f64 - count as f64).abs() / (count as f64).max(1.0);
                 assert!(error <= allowed, "{count} such as {}: {found}", text(7));
             }

@@ -5,7 +5,7 @@ use crate::config::units;
 use crate::event::{Field, FieldType, Nanos, Schema};
 use crate::stages::aggregator::OwnedValue;
 
-use super::accumulator::{Accumulator, AccumulatorKind, ValueUnit, in_unit, most_often};
+use super::accumulator::{Accumulator, AccumulatorKind, ValueUnit, in_unit, top_values};
 
 /// Each function's name, its accumulator and whether it needs a field. A trailing `#` is a placeholder for a number.
 const FUNCTIONS: [(&str, AccumulatorKind, bool); 12] = [
@@ -34,7 +34,7 @@ pub struct AggregateFunction {
     /// The N of `topN`, or the percentile.
     number: f64,
     /// The accumulator that the function needs.
-    pub keep: AccumulatorKind,
+    pub accumulator: AccumulatorKind,
 }
 
 impl AggregateFunction {
@@ -45,8 +45,8 @@ impl AggregateFunction {
             None => (text, None),
             Some((called, rest)) => match rest.split_once(')') {
                 Some((field, "")) => (called.trim_end(), Some(field.trim())),
-                Some((field, behind)) => {
-                    let message = format!("unexpected `{behind}` after the function");
+                Some((field, trailing)) => {
+                    let message = format!("unexpected `{trailing}` after the function");
                     let help = format!("write `{called}({field})` and do the arithmetic in the destination");
                     return Err((message, Some(help)));
                 }
@@ -62,7 +62,7 @@ impl AggregateFunction {
             Some(name) => name == letters && !digits.is_empty(),
             None => name == called,
         };
-        let Some((function, keep, needs)) = FUNCTIONS.iter().find(|(name, ..)| is_called(name)) else {
+        let Some((function, accumulator, needs_field)) = FUNCTIONS.iter().find(|(name, ..)| is_called(name)) else {
             let message = format!("unknown aggregate function `{called}`");
             let names = FUNCTIONS.iter().map(|(name, ..)| match *name {
                 "p#" => "p95",
@@ -71,30 +71,30 @@ impl AggregateFunction {
             });
             return Err((message, help(called, names)));
         };
-        if field.is_some_and(str::is_empty) || (field.is_none() && *needs) {
+        if field.is_some_and(str::is_empty) || (field.is_none() && *needs_field) {
             return Err((
                 format!("`{text}` names no field"),
                 Some(format!("write `{called}(tool.duration)`")),
             ));
         }
-        if let Some(field) = field.filter(|field| *field == "*" || units::nanos_of(field).is_some()) {
-            let help = match *needs {
+        if let Some(field) = field.filter(|field| *field == "*" || units::parse_duration_nanos(field).is_some()) {
+            let help = match *needs_field {
                 false => format!("write `{called}` alone: it covers all events in the window"),
                 true => format!("write `{called}(tool.duration)`"),
             };
             return Err((format!("`{field}` is not a field"), Some(help)));
         }
-        let (number, most) = match *function {
+        let (number, max) = match *function {
             "p#" => (digits.parse().unwrap_or(f64::NAN), 100.0),
             "top#" => (digits.parse::<u16>().map_or(f64::NAN, f64::from), 1000.0),
             _ => (50.0, 100.0),
         };
-        if !(0.0..=most).contains(&number) {
-            let message = format!("`{called}` needs a number up to {most}");
+        if !(0.0..=max).contains(&number) {
+            let message = format!("`{called}` needs a number up to {max}");
             return Err((message, Some(format!("write `{letters}5`, for example"))));
         }
         let field = field.map(str::to_owned);
-        Ok(AggregateFunction { name: name.to_owned(), function, field, number, keep: *keep })
+        Ok(AggregateFunction { name: name.to_owned(), function, field, number, accumulator: *accumulator })
     }
 
     /// Checks the type of the input field and returns the output type.
@@ -103,8 +103,8 @@ impl AggregateFunction {
         let is_number =
             !matches!(ty, Some(FieldType::Text | FieldType::Bool | FieldType::Level | FieldType::Time));
         let is_time = ty == Some(FieldType::Time)
-            && matches!(self.keep, AccumulatorKind::Least | AccumulatorKind::Greatest);
-        if self.keep.wants_numbers() && !is_number && !is_time {
+            && matches!(self.accumulator, AccumulatorKind::Least | AccumulatorKind::Greatest);
+        if self.accumulator.wants_numbers() && !is_number && !is_time {
             let ty = ty.map(|ty| ty.to_string()).unwrap_or_default();
             return Err(format!(
                 "`{}` is of type {ty}, and `{}` needs numbers",
@@ -112,17 +112,17 @@ impl AggregateFunction {
                 self.function
             ));
         }
-        let of_number = match ty {
+        let number_type = match ty {
             Some(ty @ (FieldType::Int | FieldType::Duration | FieldType::Bytes | FieldType::Time)) => ty,
             _ => FieldType::Float,
         };
-        Ok(match (self.function, self.keep) {
+        Ok(match (self.function, self.accumulator) {
             ("rate", _) => FieldType::Float,
             (_, AccumulatorKind::Count | AccumulatorKind::Different) => FieldType::Int,
-            ("avg" | "median", _) if of_number == FieldType::Int => FieldType::Float,
+            ("avg" | "median", _) if number_type == FieldType::Int => FieldType::Float,
             (_, AccumulatorKind::First | AccumulatorKind::Last) => ty.unwrap_or(FieldType::Json),
             (_, AccumulatorKind::Often) => FieldType::Json,
-            _ => of_number,
+            _ => number_type,
         })
     }
 
@@ -152,7 +152,7 @@ impl AggregateFunction {
                 value.as_ref().map(|(_, value)| value.clone())
             }
             (Accumulator::Different(different), _) => Some(OwnedValue::Int(different.count())),
-            (Accumulator::Often(counts), _) => Some(most_often(counts, self.number as usize)),
+            (Accumulator::Often(counts), _) => Some(top_values(counts, self.number as usize)),
             // The median may fall between two integers.
             (Accumulator::Percentiles { values, unit: ValueUnit::Int }, "median") => {
                 values.median().map(OwnedValue::Float)

@@ -6,10 +6,10 @@ use crate::config::units;
 use crate::event::escape::{escape_into, unescape_into};
 use crate::event::{Batch, Field, Value, json};
 use crate::stages::aggregator::OwnedValue;
-use crate::stages::metrics::{LONGEST, cut};
+use crate::stages::metrics::{MAX_VALUE_BYTES, truncate};
 
 /// The value of every field in the overflow group.
-pub const REST: &str = "__other__";
+pub const OVERFLOW_VALUE: &str = "__other__";
 
 /// The fields that events are grouped by.
 #[derive(Clone, Debug)]
@@ -28,7 +28,7 @@ impl GroupKey {
     }
 
     /// Returns the key in which every field has `value`.
-    pub fn all(&self, value: &str) -> String {
+    pub fn filled_with(&self, value: &str) -> String {
         Json::from(vec![value; self.fields.len()]).to_string()
     }
 
@@ -53,8 +53,8 @@ impl GroupKey {
     /// Decodes a key into field names and values, omitting missing fields.
     pub fn values(&self, key: &str) -> Vec<(String, OwnedValue)> {
         let values: Vec<Json> = serde_json::from_str(key).unwrap_or_default();
-        let given = |((_, name), value): (&(Field, &'static str), Json)| {
-            let given = match value {
+        let decode = |((_, name), value): (&(Field, &'static str), Json)| {
+            let decoded = match value {
                 Json::Null => return None,
                 Json::String(text) => OwnedValue::Text(text),
                 Json::Bool(yes) => OwnedValue::Bool(yes),
@@ -66,9 +66,9 @@ impl GroupKey {
                 },
                 other => OwnedValue::Json(other.to_string()),
             };
-            Some(((*name).to_owned(), given))
+            Some(((*name).to_owned(), decoded))
         };
-        self.fields.iter().zip(values).filter_map(given).collect()
+        self.fields.iter().zip(values).filter_map(decode).collect()
     }
 }
 
@@ -84,7 +84,7 @@ fn write_value(value: Value<'_>, out: &mut Vec<u8>) {
         Value::Float(n) => return out.extend_from_slice(Json::from(n).to_string().as_bytes()),
         Value::Level(level) => level.as_str().as_bytes(),
         // Numbers and booleans keep their type.
-        Value::Json(text) if text.len() <= LONGEST && !text.starts_with(b"{") && !text.starts_with(b"[") => {
+        Value::Json(text) if text.len() <= MAX_VALUE_BYTES && !text.starts_with(b"{") && !text.starts_with(b"[") => {
             return out.extend_from_slice(text);
         }
         Value::Text(text) | Value::Json(text) => text,
@@ -95,13 +95,13 @@ fn write_value(value: Value<'_>, out: &mut Vec<u8>) {
         }
     };
     out.push(b'"');
-    escape_into(cut(text), out);
+    escape_into(truncate(text), out);
     out.push(b'"');
 }
 
 /// Copies a value out of its batch, truncating very long strings.
-pub fn given(value: Value<'_>) -> Option<OwnedValue> {
-    let text = |text: &[u8]| String::from_utf8_lossy(cut(text)).into_owned();
+pub fn owned_value(value: Value<'_>) -> Option<OwnedValue> {
+    let text = |text: &[u8]| String::from_utf8_lossy(truncate(text)).into_owned();
     Some(match value {
         Value::Missing => return None,
         // JSON cannot represent NaN or infinity.
@@ -122,7 +122,7 @@ pub fn given(value: Value<'_>) -> Option<OwnedValue> {
                 _ => OwnedValue::Json(text(json)),
             }
         }
-        Value::Json(json) if json.len() <= LONGEST => OwnedValue::Json(text(json)),
+        Value::Json(json) if json.len() <= MAX_VALUE_BYTES => OwnedValue::Json(text(json)),
         Value::Json(json) | Value::Text(json) => OwnedValue::Text(text(json)),
         Value::Escaped(escaped) => {
             let mut plain = Vec::new();
@@ -142,7 +142,7 @@ pub fn as_number(value: OwnedValue) -> OwnedValue {
     if let Some(number) = text.parse().ok().filter(|number: &f64| number.is_finite()) {
         return OwnedValue::Float(number);
     }
-    match (units::nanos_of(text).and_then(|ns| i64::try_from(ns).ok()), units::bytes_of(text)) {
+    match (units::parse_duration_nanos(text).and_then(|ns| i64::try_from(ns).ok()), units::parse_size_bytes(text)) {
         (Some(ns), _) => OwnedValue::Duration(ns),
         (_, Some(bytes)) => OwnedValue::Bytes(bytes),
         _ => value,

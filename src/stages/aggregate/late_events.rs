@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use crate::event::{NO_TIME, Nanos, SECOND};
 
 /// How far a bound is ahead of the watermark. A delta is added after a second or two.
-const AHEAD: Nanos = 3 * SECOND;
+const BOUND_LEAD: Nanos = 3 * SECOND;
 
 /// Windows that end up to this time may close before the current delta is added.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,8 +20,8 @@ pub struct LatenessBound(Nanos);
 
 impl LatenessBound {
     /// Whether a window that closes at the given time may close before the event is added.
-    pub fn may_miss(&self, over: Nanos) -> bool {
-        over <= self.0
+    pub fn may_miss(&self, closes_at: Nanos) -> bool {
+        closes_at <= self.0
     }
 }
 
@@ -51,23 +51,23 @@ impl LatenessBounds {
     }
 
     /// Returns the time up to which windows may close, at most `wanted`, and creates the next bound.
-    pub fn reach(&self, wanted: Nanos) -> Nanos {
-        let mut lines = self.lock();
+    pub fn advance(&self, wanted: Nanos) -> Nanos {
+        let mut bounds = self.lock();
         // Only the newest bound can gain new holders.
-        while lines.len() > 1 && Arc::strong_count(&lines[0]) == 1 {
-            lines.pop_front();
+        while bounds.len() > 1 && Arc::strong_count(&bounds[0]) == 1 {
+            bounds.pop_front();
         }
-        let most = lines[0].0;
-        let next = LatenessBound(wanted.saturating_add(AHEAD));
-        if lines.back().is_none_or(|last| **last < next) {
-            lines.push_back(Arc::new(next));
+        let limit = bounds[0].0;
+        let next = LatenessBound(wanted.saturating_add(BOUND_LEAD));
+        if bounds.back().is_none_or(|last| **last < next) {
+            bounds.push_back(Arc::new(next));
         }
-        wanted.min(most)
+        wanted.min(limit)
     }
 }
 
 /// Returns the earlier of two bounds.
-pub fn nearer(a: Option<Arc<LatenessBound>>, b: Option<Arc<LatenessBound>>) -> Option<Arc<LatenessBound>> {
+pub fn min_bound(a: Option<Arc<LatenessBound>>, b: Option<Arc<LatenessBound>>) -> Option<Arc<LatenessBound>> {
     match (a, b) {
         (Some(a), Some(b)) => Some(a.min(b)),
         (a, b) => a.or(b),
@@ -82,15 +82,15 @@ mod tests {
     fn no_window_closes_past_the_bound_of_an_in_flight_delta() {
         let lines = LatenessBounds::default();
         let old = lines.newest();
-        assert_eq!(lines.reach(10), NO_TIME);
+        assert_eq!(lines.advance(10), NO_TIME);
         let new = lines.newest();
-        assert!(new.may_miss(10 + AHEAD) && !new.may_miss(11 + AHEAD) && !old.may_miss(10));
-        assert_eq!(lines.reach(20), NO_TIME);
-        drop(nearer(Some(new), Some(old)));
-        assert_eq!(lines.reach(30), 30);
+        assert!(new.may_miss(10 + BOUND_LEAD) && !new.may_miss(11 + BOUND_LEAD) && !old.may_miss(10));
+        assert_eq!(lines.advance(20), NO_TIME);
+        drop(min_bound(Some(new), Some(old)));
+        assert_eq!(lines.advance(30), 30);
         let held = lines.newest();
-        assert_eq!(lines.reach(100 * SECOND), 30 + AHEAD);
+        assert_eq!(lines.advance(100 * SECOND), 30 + BOUND_LEAD);
         drop(held);
-        assert_eq!(lines.reach(100 * SECOND), 100 * SECOND);
+        assert_eq!(lines.advance(100 * SECOND), 100 * SECOND);
     }
 }

@@ -28,8 +28,8 @@ mod window;
 
 use accumulator::AccumulatorKind;
 use function::AggregateFunction;
-use group_key::{GroupKey, as_number, given};
-use late_events::{LatenessBound, LatenessBounds, nearer};
+use group_key::{GroupKey, as_number, owned_value};
+use late_events::{LatenessBound, LatenessBounds, min_bound};
 use settings::{AggregateSettings, LatePolicy};
 use window::{Window, WindowKind, WindowRules, Windows};
 
@@ -42,20 +42,20 @@ pub const KIND: StageKind = StageKind {
 };
 
 /// Fields that emitted events may have in addition to the configured ones.
-const OWN: [&str; 2] = ["window.end", "late"];
+const RESERVED_FIELDS: [&str; 2] = ["window.end", "late"];
 
 /// A delta with more panes than this is added to the total immediately.
-const LARGE: usize = 20_000;
+const MAX_DELTA_PANES: usize = 20_000;
 
 /// The same threshold for bytes of retained events.
-const LARGE_WHOLE: usize = 1 << 20;
+const MAX_DELTA_RETAINED_BYTES: usize = 1 << 20;
 
 /// Plausible event times: 1970 to 2116.
-const TIMES: std::ops::Range<Nanos> = 0..1 << 62;
+const VALID_TIMES: std::ops::Range<Nanos> = 0..1 << 62;
 
 /// How far an event may be ahead of the wall clock; this allows for a missing time zone. An event dated years ahead
 /// would occupy a group slot until then, or close the current windows.
-const AHEAD: Nanos = 24 * 3_600 * SECOND;
+const MAX_AHEAD: Nanos = 24 * 3_600 * SECOND;
 
 /// Format version of the saved state.
 const VERSION: u64 = 2;
@@ -68,31 +68,31 @@ pub struct Aggregate {
     names: Option<FieldNames>,
     columns: Vec<AggregateFunction>,
     /// The input field of each accumulator; `None` counts events.
-    sources: Vec<Option<(Field, &'static str)>>,
+    inputs: Vec<Option<(Field, &'static str)>>,
     lateness: Nanos,
     late: LatePolicy,
     idle: Nanos,
     /// Decides which events to retain if late events go to another sink.
-    lines: LatenessBounds,
+    bounds: LatenessBounds,
 }
 
 /// Returns the accumulators that the columns need. Columns may share one.
-fn keeps_of(columns: &[AggregateFunction]) -> Vec<(AccumulatorKind, Option<(Field, &'static str)>)> {
-    let mut keeps = Vec::new();
+fn accumulators_for(columns: &[AggregateFunction]) -> Vec<(AccumulatorKind, Option<(Field, &'static str)>)> {
+    let mut accumulators = Vec::new();
     for column in columns {
-        let keep = kept_for(column);
-        if !keeps.contains(&keep) {
-            keeps.push(keep);
+        let accumulator = accumulator_for(column);
+        if !accumulators.contains(&accumulator) {
+            accumulators.push(accumulator);
         }
     }
     // Sorted so that the saved state does not depend on the output field names.
-    keeps.sort_by_cached_key(|keep| format!("{keep:?}"));
-    keeps
+    accumulators.sort_by_cached_key(|keep| format!("{keep:?}"));
+    accumulators
 }
 
-fn kept_for(column: &AggregateFunction) -> (AccumulatorKind, Option<(Field, &'static str)>) {
+fn accumulator_for(column: &AggregateFunction) -> (AccumulatorKind, Option<(Field, &'static str)>) {
     let field = column.field.as_ref().map(|name| Field::named(name));
-    (column.keep, field.map(|field| (field, field.name())))
+    (column.accumulator, field.map(|field| (field, field.name())))
 }
 
 /// The delta contributed by some events.
@@ -101,11 +101,11 @@ pub struct PartialAggregate {
     windows: Windows,
     /// Events that are late according to their own partition's watermark.
     late: Windows,
-    refused: u64,
+    rejected: u64,
     /// The lateness bound that the delta started with.
-    line: Option<Arc<LatenessBound>>,
+    bound: Option<Arc<LatenessBound>>,
     /// Size of the retained events.
-    whole: usize,
+    retained_bytes: usize,
 }
 
 /// All open windows.
@@ -117,42 +117,42 @@ pub struct OpenWindows {
     /// Late events to be emitted as separate aggregates.
     late: Windows,
     /// How many times late aggregates were emitted.
-    made_late: u64,
+    late_emissions: u64,
     /// Late events to forward. Drained before every save.
-    whole: Vec<LateEvent>,
-    troubles: AggregationProblems,
+    retained: Vec<LateEvent>,
+    problems: AggregationProblems,
 }
 
 impl Aggregate {
     /// Identifies the settings that saved windows must match to be restored.
-    fn shape(&self) -> String {
-        let WindowRules { shape, keeps, rest, .. } = &self.rules;
+    fn fingerprint(&self) -> String {
+        let WindowRules { kind: shape, accumulators: keeps, overflow_key: rest, .. } = &self.rules;
         format!(
             "{shape:?} {keeps:?} of {:?} by {rest} {:?}",
-            self.sources,
+            self.inputs,
             self.names.as_ref().map(FieldNames::as_slice)
         )
     }
 
     /// Whether the partition's own watermark has passed the window's close time. This makes results independent of how
     /// the input was read. Always false for sliding and session windows, which accept events as long as they are open.
-    fn has_passed(&self, reached: Nanos, over: Nanos) -> bool {
-        let shape = self.rules.shape;
-        let is_apart = matches!(shape, WindowKind::Grid { .. }) && !shape.overlaps();
-        is_apart && reached != NO_TIME && over <= reached.saturating_sub(self.lateness)
+    fn has_passed(&self, watermark: Nanos, closes_at: Nanos) -> bool {
+        let shape = self.rules.kind;
+        let is_tumbling = matches!(shape, WindowKind::Grid { .. }) && !shape.overlaps();
+        is_tumbling && watermark != NO_TIME && closes_at <= watermark.saturating_sub(self.lateness)
     }
 
     fn event(&self, key: &str, window: &Window, late: Option<u64>) -> EmittedEvent {
         let mut fields = self.by.values(key);
         let length = window.end - window.start;
         for column in &self.columns {
-            let keep = kept_for(column);
+            let accumulator = accumulator_for(column);
             let at = self
                 .rules
-                .keeps
+                .accumulators
                 .iter()
-                .zip(&self.sources)
-                .position(|(kept, source)| (*kept, *source) == keep);
+                .zip(&self.inputs)
+                .position(|(kept, source)| (*kept, *source) == accumulator);
             if let Some(value) = at.and_then(|at| column.compute(&window.cells[at], length)) {
                 fields.push((column.name.clone(), value));
             }
@@ -175,14 +175,14 @@ fn time_of(row: &Row) -> Nanos {
 
 /// The time for events that have no timestamp and follow none in this run: the last time of an earlier run, else the
 /// next timestamp in the batch, else the read time.
-fn first_time(batch: &Batch) -> Nanos {
-    let is_said = |time: &Nanos| *time != NO_TIME && (batch.read_at == NO_TIME || *time <= batch.read_at);
-    let next = || batch.rows.iter().map(time_of).find(is_said);
-    Some(batch.before).filter(is_said).or_else(next).unwrap_or(batch.read_at)
+fn fallback_time(batch: &Batch) -> Nanos {
+    let is_valid = |time: &Nanos| *time != NO_TIME && (batch.read_at == NO_TIME || *time <= batch.read_at);
+    let next = || batch.rows.iter().map(time_of).find(is_valid);
+    Some(batch.previous_time).filter(is_valid).or_else(next).unwrap_or(batch.read_at)
 }
 
 impl Aggregator for Aggregate {
-    type Part = PartialAggregate;
+    type Delta = PartialAggregate;
     type Total = OpenWindows;
 
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
@@ -228,80 +228,80 @@ impl Aggregator for Aggregate {
         output
     }
 
-    fn pushdown_hint(&self, _input: &Schema, _made_by: StageLiterals<'_>) -> PushdownHint {
+    fn pushdown_hint(&self, _input: &Schema, _stage_literals: StageLiterals<'_>) -> PushdownHint {
         PushdownHint::Opaque("it counts every event")
     }
 
-    fn absorb(&self, part: &mut PartialAggregate, batch: &Batch) {
+    fn absorb(&self, delta: &mut PartialAggregate, batch: &Batch) {
         let mut key = String::new();
-        let line = self.late.sends().then(|| self.lines.newest());
-        let mut reading =
-            PartitionWatermark { latest: batch.reached, ahead: batch.ahead, ..PartitionWatermark::default() };
+        let bound = self.late.forwards().then(|| self.bounds.newest());
+        let mut watermark =
+            PartitionWatermark { latest: batch.watermark, ahead: batch.unconfirmed_times, ..PartitionWatermark::default() };
         let mut first = None;
         for (at, row) in batch.rows.iter().enumerate() {
-            reading.see(row, batch.read_at);
+            watermark.observe(row, batch.read_at);
             if !row.alive() {
                 continue;
             }
-            let time = match (time_of(row), reading.nearest(batch.read_at)) {
-                (NO_TIME, NO_TIME) => *first.get_or_insert_with(|| first_time(batch)),
+            let time = match (time_of(row), watermark.inferred_time(batch.read_at)) {
+                (NO_TIME, NO_TIME) => *first.get_or_insert_with(|| fallback_time(batch)),
                 (NO_TIME, nearest) => nearest,
                 (said, _) => said,
             };
-            if !TIMES.contains(&time) {
-                part.refused += 1;
+            if !VALID_TIMES.contains(&time) {
+                delta.rejected += 1;
                 continue;
             }
             self.by.write(batch, at, &mut key);
-            let over = self.rules.shape.over_for(time);
-            let is_late = self.has_passed(reading.passed(batch.read_at), over);
-            let windows = if is_late { &mut part.late } else { &mut part.windows };
-            let piece = windows.piece(&self.rules, time, &key);
-            piece.events += 1;
-            if line.as_ref().is_some_and(|line| is_late || line.may_miss(over)) {
-                let whole = LateEvent::of(batch, at);
-                part.whole += whole.event.size();
-                piece.whole.push(whole);
+            let closes_at = self.rules.kind.close_time_for(time);
+            let is_late = self.has_passed(watermark.late_cutoff(batch.read_at), closes_at);
+            let windows = if is_late { &mut delta.late } else { &mut delta.windows };
+            let pane = windows.pane_mut(&self.rules, time, &key);
+            pane.events += 1;
+            if bound.as_ref().is_some_and(|line| is_late || line.may_miss(closes_at)) {
+                let retained = LateEvent::from_row(batch, at);
+                delta.retained_bytes += retained.event.size();
+                pane.retained.push(retained);
             }
-            let mut refused = false;
-            for ((keep, cell), source) in self.rules.keeps.iter().zip(&mut piece.cells).zip(&self.sources) {
+            let mut rejected = false;
+            for ((kind, cell), source) in self.rules.accumulators.iter().zip(&mut pane.cells).zip(&self.inputs) {
                 let value = match source {
                     // A synthetic event only adds detail to one that was already counted.
-                    None if row.flags.has(RowFlags::MADE) => continue,
+                    None if row.flags.has(RowFlags::EMITTED) => continue,
                     None => OwnedValue::Int(1),
-                    Some((field, name)) => match given(batch.value_named(at, *field, name)) {
-                        Some(value) if keep.wants_numbers() => as_number(value),
+                    Some((field, name)) => match owned_value(batch.value_named(at, *field, name)) {
+                        Some(value) if kind.wants_numbers() => as_number(value),
                         Some(value) => value,
                         None => continue,
                     },
                 };
-                refused |= !cell.add((time, row.key.seq), &value);
+                rejected |= !cell.add((time, row.key.seq), &value);
             }
-            part.refused += u64::from(refused);
+            delta.rejected += u64::from(rejected);
         }
-        part.line = nearer(part.line.take(), line);
+        delta.bound = min_bound(delta.bound.take(), bound);
     }
 
     fn merge(&self, into: &mut PartialAggregate, from: &mut PartialAggregate) {
-        into.refused += std::mem::take(&mut from.refused);
-        into.whole += std::mem::take(&mut from.whole);
-        into.line = nearer(into.line.take(), from.line.take());
-        into.windows.take(&self.rules, std::mem::take(&mut from.windows), None);
-        into.late.take(&self.rules, std::mem::take(&mut from.late), None);
+        into.rejected += std::mem::take(&mut from.rejected);
+        into.retained_bytes += std::mem::take(&mut from.retained_bytes);
+        into.bound = min_bound(into.bound.take(), from.bound.take());
+        into.windows.merge(&self.rules, std::mem::take(&mut from.windows), None);
+        into.late.merge(&self.rules, std::mem::take(&mut from.late), None);
     }
 
-    fn is_large(&self, part: &PartialAggregate) -> bool {
-        part.windows.len() + part.late.len() > LARGE || part.whole > LARGE_WHOLE
+    fn is_large(&self, delta: &PartialAggregate) -> bool {
+        delta.windows.len() + delta.late.len() > MAX_DELTA_PANES || delta.retained_bytes > MAX_DELTA_RETAINED_BYTES
     }
 
-    fn start(&self, saved: Option<&Json>) -> OpenWindows {
+    fn restore(&self, saved: Option<&Json>) -> OpenWindows {
         let none = || OpenWindows {
             windows: Windows::default(),
             closed: NO_TIME,
             late: Windows::default(),
-            made_late: 0,
-            whole: Vec::new(),
-            troubles: AggregationProblems::default(),
+            late_emissions: 0,
+            retained: Vec::new(),
+            problems: AggregationProblems::default(),
         };
         let Some(saved) = saved else { return none() };
         let read = || {
@@ -310,15 +310,15 @@ impl Aggregator for Aggregate {
                 windows: windows("open")?,
                 closed: saved["closed"].as_i64()?,
                 late: windows("late")?,
-                made_late: saved["made_late"].as_u64()?,
-                whole: Vec::new(),
-                troubles: AggregationProblems::default(),
+                late_emissions: saved["made_late"].as_u64()?,
+                retained: Vec::new(),
+                problems: AggregationProblems::default(),
             })
         };
-        let is_ours = saved["version"] == VERSION && saved["shape"] == self.shape();
-        match is_ours.then(read).flatten() {
+        let is_compatible = saved["version"] == VERSION && saved["shape"] == self.fingerprint();
+        match is_compatible.then(read).flatten() {
             Some(open) => {
-                self.lines.start(open.closed);
+                self.bounds.start(open.closed);
                 open
             }
             None => {
@@ -329,84 +329,84 @@ impl Aggregator for Aggregate {
                 );
                 // Closed windows stay closed, because their events were already emitted.
                 let closed = saved["closed"].as_i64().unwrap_or(NO_TIME);
-                self.lines.start(closed);
+                self.bounds.start(closed);
                 OpenWindows { closed, ..none() }
             }
         }
     }
 
-    fn add(&self, total: &mut OpenWindows, part: PartialAggregate) {
-        total.troubles.refused += part.refused;
+    fn add(&self, total: &mut OpenWindows, delta: PartialAggregate) {
+        total.problems.rejected += delta.rejected;
         if self.late.keeps() {
-            total.late.take(&self.rules, part.windows.partly_late(&self.rules, total.closed), None);
+            total.late.merge(&self.rules, delta.windows.partly_late(&self.rules, total.closed), None);
         }
-        let mut late = total.windows.take(&self.rules, part.windows, Some(total.closed));
-        late.take(&self.rules, part.late, None);
-        total.troubles.over += std::mem::take(&mut total.windows.over);
-        total.troubles.late += late.events();
+        let mut late = total.windows.merge(&self.rules, delta.windows, Some(total.closed));
+        late.merge(&self.rules, delta.late, None);
+        total.problems.overflowed += std::mem::take(&mut total.windows.overflowed);
+        total.problems.late += late.events();
         if self.late.keeps() {
-            total.late.take(&self.rules, late, None);
-        } else if self.late.sends() {
-            total.whole.extend(late.into_whole());
+            total.late.merge(&self.rules, late, None);
+        } else if self.late.forwards() {
+            total.retained.extend(late.into_retained());
         }
     }
 
     fn take_late(&self, total: &mut OpenWindows) -> Vec<LateEvent> {
-        let mut late = std::mem::take(&mut total.whole);
+        let mut late = std::mem::take(&mut total.retained);
         late.sort_by_key(|whole| (whole.event.timestamp, whole.id));
         late
     }
 
-    fn take_due(&self, total: &mut OpenWindows, clock: &Watermark<'_>) -> Vec<EmittedEvent> {
-        let ahead = total.windows.drop_from(clock.now.saturating_add(AHEAD));
+    fn take_due(&self, total: &mut OpenWindows, watermark: &Watermark<'_>) -> Vec<EmittedEvent> {
+        let ahead = total.windows.drop_from(watermark.now.saturating_add(MAX_AHEAD));
         if ahead > 0 {
-            total.troubles.refused += ahead;
+            total.problems.rejected += ahead;
             tracing::warn!("{ahead} events are dated more than a day ahead: they are not counted in any window");
         }
         let mut due = Vec::new();
         if total.late.len() > 0 {
-            total.made_late += 1;
+            total.late_emissions += 1;
             // Emit a correction for each closed window that missed events. Open windows have counted theirs.
-            let missed = match self.rules.shape {
+            let missed = match self.rules.kind {
                 shape if shape.overlaps() => total.closed,
                 _ => Nanos::MAX,
             };
             let mut late = std::mem::take(&mut total.late);
             let late = late.close(&self.rules, missed, false, &mut NO_TIME.clone());
-            due.extend(late.iter().map(|(key, window)| self.event(key, window, Some(total.made_late))));
+            due.extend(late.iter().map(|(key, window)| self.event(key, window, Some(total.late_emissions))));
         }
-        let reached = match clock.reached(self.idle) {
+        let reached = match watermark.current(self.idle) {
             known @ (NO_TIME | Nanos::MAX) => known,
             reached => reached.saturating_sub(self.lateness),
         };
-        let mut reached = reached.max(total.windows.too_many(&self.rules));
-        if self.late.sends() && !clock.ended {
-            reached = self.lines.reach(reached);
+        let mut reached = reached.max(total.windows.forced_watermark(&self.rules));
+        if self.late.forwards() && !watermark.ended {
+            reached = self.bounds.advance(reached);
         }
         // A watermark based only on the wall clock must not make older events late.
-        let late = !clock.ended && clock.is_told();
-        let over = total.windows.close(&self.rules, reached, late, &mut total.closed);
-        due.extend(over.iter().map(|(key, window)| self.event(key, window, None)));
-        if clock.ended && !clock.goes_on {
+        let is_event_time = !watermark.ended && watermark.has_event_time();
+        let finished = total.windows.close(&self.rules, reached, is_event_time, &mut total.closed);
+        due.extend(finished.iter().map(|(key, window)| self.event(key, window, None)));
+        if watermark.ended && !watermark.resumable {
             // The next run reads unrelated input, which must not count as late.
             total.closed = NO_TIME;
         }
         due
     }
 
-    fn troubles(&self, total: &OpenWindows) -> AggregationProblems {
-        total.troubles
+    fn problems(&self, total: &OpenWindows) -> AggregationProblems {
+        total.problems
     }
 
     fn save(&self, total: &OpenWindows) -> Json {
         json!({
             "version": VERSION,
-            "shape": self.shape(),
+            "shape": self.fingerprint(),
             "open": total.windows.to_json(),
             "events": total.windows.events(),
             "closed": total.closed,
             "late": total.late.to_json(),
-            "made_late": total.made_late,
+            "made_late": total.late_emissions,
         })
     }
 }

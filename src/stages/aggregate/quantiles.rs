@@ -24,9 +24,9 @@ impl Quantiles {
     }
 
     /// Merges another set into this one.
-    pub fn take(&mut self, from: Quantiles) {
+    pub fn merge(&mut self, from: Quantiles) {
         for (key, mut theirs) in from.0 {
-            self.0.entry(key).or_default().take(&mut theirs);
+            self.0.entry(key).or_default().merge(&mut theirs);
         }
     }
 
@@ -56,7 +56,7 @@ impl Quantiles {
             }
             // For negative numbers, a greater magnitude is a smaller value.
             let rank = if *key < 0 { part.count() + 1 - rank } else { rank };
-            let size = part.at(rank)? as f64 / RANGES[usize::from(key.unsigned_abs()) - 1].1;
+            let size = part.at_rank(rank)? as f64 / RANGES[usize::from(key.unsigned_abs()) - 1].1;
             return Some(if *key < 0 { -size } else { size });
         }
         None
@@ -82,7 +82,7 @@ impl Quantiles {
 mod tests {
     use super::*;
 
-    fn of(numbers: impl IntoIterator<Item = f64>) -> Quantiles {
+    fn quantiles_of(numbers: impl IntoIterator<Item = f64>) -> Quantiles {
         let mut ranks = Quantiles::default();
         numbers.into_iter().for_each(|number| ranks.add(number));
         Quantiles::from_json(&ranks.to_json()).unwrap()
@@ -90,26 +90,26 @@ mod tests {
 
     #[test]
     fn numbers_of_every_magnitude_are_ranked_correctly() {
-        let all = of([-5.0, 1.0, -3.0]);
+        let all = quantiles_of([-5.0, 1.0, -3.0]);
         assert_eq!(
             (all.median(), all.percentile(1.0), all.percentile(100.0)),
             (Some(-3.0), Some(-5.0), Some(1.0))
         );
-        let all = of([0.25, 5e12, -2e10, 0.5]);
+        let all = quantiles_of([0.25, 5e12, -2e10, 0.5]);
         assert_eq!((all.median(), all.percentile(25.0)), (Some(0.375), Some(-2e10)));
         assert_eq!((all.percentile(75.0), all.percentile(76.0)), (Some(0.5), Some(5e12)));
         assert_eq!(Quantiles::default().median(), None);
         for number in
             [0.0, 1.5e-7, -4e-10, 0.1, 0.3, 7.0, 144_960_123.0, 66_000_000.0, 1_769_532_450_123.0, 2.5e19]
         {
-            assert_eq!(of([number]).median(), Some(number));
+            assert_eq!(quantiles_of([number]).median(), Some(number));
         }
     }
 
     #[test]
     fn percentiles_of_many_large_numbers_are_accurate() {
         for sign in [1.0, -1.0] {
-            let all = of((0..5_000).map(|n| sign * (5e12 + f64::from(n) * 1e9)));
+            let all = quantiles_of((0..5_000).map(|n| sign * (5e12 + f64::from(n) * 1e9)));
             let error = all.median().unwrap() / (sign * 7.5e12) - 1.0;
             assert!(error.abs() < 0.01, "{error}");
         }

@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use super::Aggregate;
 use super::function::AggregateFunction;
-use super::group_key::{GroupKey, REST};
+use super::group_key::{GroupKey, OVERFLOW_VALUE};
 use super::late_events::LatenessBounds;
 use super::window::{WindowKind, WindowRules};
 use crate::config::units::Interval;
@@ -18,10 +18,10 @@ use crate::stages::Stage;
 use crate::stages::field_refs::{self, FieldNames};
 
 /// Maximum window length in nanoseconds.
-const LONGEST: Nanos = 3650 * 24 * 60 * 60 * 1_000_000_000;
+const MAX_WINDOW: Nanos = 3650 * 24 * 60 * 60 * 1_000_000_000;
 
 /// Maximum number of windows that one event can belong to.
-const MOST_OVERLAP: i64 = 1_440;
+const MAX_OVERLAP: i64 = 1_440;
 
 /// Aggregates events into one event per time window and group, for example
 /// `aggregate: { window: 1m, by: [deployment, tool.name], fields: { calls: count(tool.call), p95: p95(tool.duration) } }`.
@@ -133,7 +133,7 @@ impl LatePolicy {
     }
 
     /// Whether late events are forwarded to another sink.
-    pub fn sends(&self) -> bool {
+    pub fn forwards(&self) -> bool {
         matches!(self, LatePolicy::There(_))
     }
 }
@@ -160,18 +160,18 @@ fn nanos(interval: Interval) -> Nanos {
 
 /// Builds the stage from its settings.
 pub fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
-    let read: AggregateSettings = field_refs::read(settings, diags)?;
+    let config: AggregateSettings = field_refs::decode_settings(settings, diags)?;
     let before = diags.findings.len();
-    let shape = shape_of(&read, settings, diags);
+    let shape = window_kind(&config, settings, diags);
     let mut columns = Vec::new();
-    for (name, text) in &read.fields {
+    for (name, text) in &config.fields {
         let range = settings.range_at(&["fields", name]);
         match AggregateFunction::parse(name, text) {
             Ok(column) => columns.push(column),
             Err((message, help)) => diags.error(range.clone(), message, "this function", help),
         }
-        let taken = read.by.as_ref().is_some_and(|by| by.as_slice().contains(name));
-        if taken || Field::named(name).known().is_some() || super::OWN.contains(&name.as_str()) {
+        let taken = config.by.as_ref().is_some_and(|by| by.as_slice().contains(name));
+        if taken || Field::named(name).known().is_some() || super::RESERVED_FIELDS.contains(&name.as_str()) {
             let message = format!("`{name}` is already a field of the emitted events");
             diags.error(
                 range,
@@ -181,7 +181,7 @@ pub fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
             );
         }
     }
-    if read.fields.is_empty() {
+    if config.fields.is_empty() {
         diags.error(
             settings.range_at(&["fields"]),
             "no fields to compute",
@@ -189,37 +189,37 @@ pub fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
             Some("write `count: count`".into()),
         );
     }
-    let by = GroupKey::new(read.by.as_ref().map(FieldNames::as_slice).unwrap_or_default());
-    let rest = by.all(REST).into();
-    let (lateness, idle) = (nanos(read.lateness), nanos(read.idle));
-    let keeps = super::keeps_of(&columns);
+    let by = GroupKey::new(config.by.as_ref().map(FieldNames::as_slice).unwrap_or_default());
+    let overflow_key = by.filled_with(OVERFLOW_VALUE).into();
+    let (lateness, idle) = (nanos(config.lateness), nanos(config.idle));
+    let accumulators = super::accumulators_for(&columns);
     let rules = WindowRules {
-        shape: shape?,
-        keeps: keeps.iter().map(|(keep, _)| *keep).collect(),
-        most: read.max_groups.max(1),
-        rest,
+        kind: shape?,
+        accumulators: accumulators.iter().map(|(keep, _)| *keep).collect(),
+        max_groups: config.max_groups.max(1),
+        overflow_key,
     };
-    let sources = keeps.into_iter().map(|(_, field)| field).collect();
+    let inputs = accumulators.into_iter().map(|(_, field)| field).collect();
     let aggregate = Aggregate {
         rules,
         by,
-        names: read.by,
+        names: config.by,
         columns,
-        sources,
+        inputs,
         lateness,
-        late: read.late,
+        late: config.late,
         idle,
-        lines: LatenessBounds::default(),
+        bounds: LatenessBounds::default(),
     };
-    (diags.findings.len() == before).then(|| Stage::Fold(Box::new(aggregate)))
+    (diags.findings.len() == before).then(|| Stage::Aggregator(Box::new(aggregate)))
 }
 
-fn shape_of(read: &AggregateSettings, settings: &Settings<'_>, diags: &mut Diags) -> Option<WindowKind> {
-    let mut wrong = |key: &str, message: &str, help: &str| {
+fn window_kind(config: &AggregateSettings, settings: &Settings<'_>, diags: &mut Diags) -> Option<WindowKind> {
+    let mut reject = |key: &str, message: &str, help: &str| {
         diags.error(settings.range_at(&[key]), message, "here", Some(help.to_owned()));
         None
     };
-    match (read.window, read.every, read.session) {
+    match (config.window, config.every, config.session) {
         (None, None, None) => {
             diags.error(
                 settings.range(),
@@ -230,27 +230,27 @@ fn shape_of(read: &AggregateSettings, settings: &Settings<'_>, diags: &mut Diags
             None
         }
         (Some(_), _, Some(_)) => {
-            wrong("session", "`session` cannot be combined with `window`", "write `window` or `session`")
+            reject("session", "`session` cannot be combined with `window`", "write `window` or `session`")
         }
         (None, Some(_), _) => {
-            wrong("every", "`every` requires a fixed window length", "add `window`")
+            reject("every", "`every` requires a fixed window length", "add `window`")
         }
         (None, None, Some(pause)) if nanos(pause) == 0 => {
-            wrong("session", "a timeout of 0 closes every session immediately", "write `session: 30s`")
+            reject("session", "a timeout of 0 closes every session immediately", "write `session: 30s`")
         }
         (None, None, Some(pause)) => Some(WindowKind::Session { pause: nanos(pause) }),
         (Some(window), every, None) => {
             let (length, every) = (nanos(window), nanos(every.unwrap_or(window)));
-            if !(1_000_000..=LONGEST).contains(&length) {
-                return wrong("window", "`window` must be between 1ms and 3650d", "write `window: 1m`");
+            if !(1_000_000..=MAX_WINDOW).contains(&length) {
+                return reject("window", "`window` must be between 1ms and 3650d", "write `window: 1m`");
             }
-            if every > 0 && length / every > MOST_OVERLAP {
-                let help = format!("write at least a {MOST_OVERLAP}th of {window}");
-                return wrong("every", "an event would be in too many windows", &help);
+            if every > 0 && length / every > MAX_OVERLAP {
+                let help = format!("write at least a {MAX_OVERLAP}th of {window}");
+                return reject("every", "an event would be in too many windows", &help);
             }
             if every == 0 || length % every != 0 {
                 let help = format!("write a divisor of {window}, such as half of it");
-                return wrong(
+                return reject(
                     "every",
                     "`window` must be a multiple of `every`",
                     &help,

@@ -9,8 +9,8 @@ use crate::stages::Stage;
 use crate::stages::aggregator::{AnyAggregate, DynAggregator, PartitionWatermark};
 use crate::stages::testing::{json_batch, stage};
 
-fn fold(settings: Json) -> Box<dyn DynAggregator> {
-    let Stage::Fold(fold) = stage("aggregate", settings).unwrap() else { panic!("no fold") };
+fn aggregator(settings: Json) -> Box<dyn DynAggregator> {
+    let Stage::Aggregator(fold) = stage("aggregate", settings).unwrap() else { panic!("no fold") };
     fold
 }
 
@@ -23,25 +23,25 @@ fn records(from: i64, lines: &[&str]) -> Batch {
     batch
 }
 
-fn add(fold: &dyn DynAggregator, total: &mut AnyAggregate, batches: &[Batch]) {
-    let mut part = fold.part();
+fn add(aggregator: &dyn DynAggregator, total: &mut AnyAggregate, batches: &[Batch]) {
+    let mut part = aggregator.new_delta();
     for batch in batches {
-        fold.absorb(&mut part, batch);
+        aggregator.absorb(&mut part, batch);
     }
-    fold.add(total, part);
+    aggregator.add(total, part);
 }
 
 /// Returns the events that are due with the watermark at `second`; `None` means end of input.
-fn due(fold: &dyn DynAggregator, total: &mut AnyAggregate, second: Option<i64>) -> Vec<String> {
+fn due(aggregator: &dyn DynAggregator, total: &mut AnyAggregate, second: Option<i64>) -> Vec<String> {
     let reading =
         PartitionWatermark { latest: second.unwrap_or(0) * SECOND, ..PartitionWatermark::default() };
     let readings = HashMap::from([(1, reading)]);
     let clock = Watermark {
         now: i64::MAX / 2,
-        readings: &readings,
+        partitions: &readings,
         ready: true,
         ended: second.is_none(),
-        goes_on: false,
+        resumable: false,
     };
     let shown = |made: &EmittedEvent| {
         let fields: Vec<String> = made
@@ -59,12 +59,12 @@ fn due(fold: &dyn DynAggregator, total: &mut AnyAggregate, second: Option<i64>) 
             .collect();
         format!("{} {}", made.time / SECOND, fields.join(" "))
     };
-    fold.take_due(total, &clock).iter().map(shown).collect()
+    aggregator.take_due(total, &clock).iter().map(shown).collect()
 }
 
 #[test]
 fn every_function_gives_its_value_for_each_window_and_group() {
-    let fold = fold(json!({
+    let aggregator = aggregator(json!({
         "window": "10s", "by": "user", "lateness": "0s",
         "fields": {
             "n": "count", "with": "count(took)", "per_s": "rate", "sum": "sum(took)", "avg": "avg(took)", "min": "min(took)",
@@ -72,7 +72,7 @@ fn every_function_gives_its_value_for_each_window_and_group() {
             "mid": "median(took)", "p90": "p90(took)",
         }
     }));
-    let mut total = fold.start(None);
+    let mut total = aggregator.restore(None);
     let lines = [
         r#"{"user":"a","took":4,"kind":"x"}"#,
         r#"{"user":"a","took":1,"kind":"y"}"#,
@@ -80,71 +80,71 @@ fn every_function_gives_its_value_for_each_window_and_group() {
         r#"{"user":"a","took":"2","kind":"y"}"#,
         r#"{"took":1.5}"#,
     ];
-    add(&*fold, &mut total, &[records(100, &lines), records(110, &lines[..1])]);
-    assert_eq!(due(&*fold, &mut total, Some(109)), Vec::<String>::new());
+    add(&*aggregator, &mut total, &[records(100, &lines), records(110, &lines[..1])]);
+    assert_eq!(due(&*aggregator, &mut total, Some(109)), Vec::<String>::new());
     assert_eq!(
-        due(&*fold, &mut total, Some(110)),
+        due(&*aggregator, &mut total, Some(110)),
         [
             "100 user=a avg=2.3333333333333335 first=4 kinds=2 last=2 max=4 mid=2.0 min=1 n=3 often=[{\"value\":\"y\",\"count\":2}] p90=4 per_s=0.3 sum=7 with=3 window.end=110",
             "100 user=b kinds=0 n=1 often=[] per_s=0.1 with=0 window.end=110",
             "100 avg=1.5 first=1.5 kinds=0 last=1.5 max=1.5 mid=1.5 min=1.5 n=1 often=[] p90=1.5 per_s=0.1 sum=1.5 with=1 window.end=110",
         ]
     );
-    assert_eq!(due(&*fold, &mut total, None).len(), 1);
+    assert_eq!(due(&*aggregator, &mut total, None).len(), 1);
 }
 
 #[test]
 fn non_finite_numbers_are_ignored() {
     let settings = json!({ "window": "10s", "fields": { "first": "first(n)", "last": "last(n)" } });
-    let fold = fold(settings);
-    let mut total = fold.start(None);
-    add(&*fold, &mut total, &[records(1, &[r#"{"n":1e999}"#, r#"{"n":2}"#, r#"{"n":-1e999}"#])]);
-    let mut next = fold.start(Some(&fold.save(&total)));
-    assert_eq!(due(&*fold, &mut next, None), ["0 first=2 last=2 window.end=10"]);
+    let aggregator = aggregator(settings);
+    let mut total = aggregator.restore(None);
+    add(&*aggregator, &mut total, &[records(1, &[r#"{"n":1e999}"#, r#"{"n":2}"#, r#"{"n":-1e999}"#])]);
+    let mut next = aggregator.restore(Some(&aggregator.save(&total)));
+    assert_eq!(due(&*aggregator, &mut next, None), ["0 first=2 last=2 window.end=10"]);
 }
 
 #[test]
 fn next_run_has_no_late_events_without_saved_positions() {
-    let fold = fold(json!({ "window": "10s" }));
-    let mut total = fold.start(None);
-    add(&*fold, &mut total, &[records(5, &["{}"])]);
-    assert_eq!(due(&*fold, &mut total, None), ["0 count=1 window.end=10"]);
-    let mut next = fold.start(Some(&fold.save(&total)));
-    add(&*fold, &mut next, &[records(6, &["{}"])]);
-    assert_eq!(due(&*fold, &mut next, None), ["0 count=1 window.end=10"]);
+    let aggregator = aggregator(json!({ "window": "10s" }));
+    let mut total = aggregator.restore(None);
+    add(&*aggregator, &mut total, &[records(5, &["{}"])]);
+    assert_eq!(due(&*aggregator, &mut total, None), ["0 count=1 window.end=10"]);
+    let mut next = aggregator.restore(Some(&aggregator.save(&total)));
+    add(&*aggregator, &mut next, &[records(6, &["{}"])]);
+    assert_eq!(due(&*aggregator, &mut next, None), ["0 count=1 window.end=10"]);
 }
 
 #[test]
 fn saved_windows_are_restored_and_emitted_once() {
     let settings = json!({ "window": "10s", "lateness": "0s" });
-    let fold = fold(settings.clone());
-    let mut total = fold.start(None);
-    add(&*fold, &mut total, &[records(5, &["{}"; 10])]);
-    assert_eq!(due(&*fold, &mut total, Some(12)), ["0 count=5 window.end=10"]);
-    let saved = fold.save(&total);
-    let mut next = self::fold(settings).start(Some(&saved));
-    assert_eq!(due(&*fold, &mut next, Some(12)), Vec::<String>::new());
-    add(&*fold, &mut next, &[records(15, &["{}"])]);
-    assert_eq!(due(&*fold, &mut next, None), ["10 count=6 window.end=20"]);
+    let aggregator = aggregator(settings.clone());
+    let mut total = aggregator.restore(None);
+    add(&*aggregator, &mut total, &[records(5, &["{}"; 10])]);
+    assert_eq!(due(&*aggregator, &mut total, Some(12)), ["0 count=5 window.end=10"]);
+    let saved = aggregator.save(&total);
+    let mut next = self::aggregator(settings).restore(Some(&saved));
+    assert_eq!(due(&*aggregator, &mut next, Some(12)), Vec::<String>::new());
+    add(&*aggregator, &mut next, &[records(15, &["{}"])]);
+    assert_eq!(due(&*aggregator, &mut next, None), ["10 count=6 window.end=20"]);
     // Compatible settings restore the windows.
-    let same = self::fold(json!({
+    let same = self::aggregator(json!({
         "window": "10s", "lateness": "9s", "idle": "1m", "late": "keep", "max_groups": 5, "fields": { "lines": "count" }
     }));
-    assert_eq!(due(&*same, &mut same.start(Some(&saved)), None), ["10 lines=5 window.end=20"]);
+    assert_eq!(due(&*same, &mut same.restore(Some(&saved)), None), ["10 lines=5 window.end=20"]);
     // Incompatible settings discard them.
-    let other = self::fold(json!({ "window": "20s" }));
-    assert_eq!(due(&*other, &mut other.start(Some(&saved)), None), Vec::<String>::new());
+    let other = self::aggregator(json!({ "window": "20s" }));
+    assert_eq!(due(&*other, &mut other.restore(Some(&saved)), None), Vec::<String>::new());
 }
 
 #[test]
 fn renamed_output_fields_keep_their_saved_state() {
     let of = |a: &str, b: &str| {
-        fold(json!({ "window": "10s", "fields": { a: "sum(n)", b: "max(n)", "c": "count", "d": "rate" } }))
+        aggregator(json!({ "window": "10s", "fields": { a: "sum(n)", b: "max(n)", "c": "count", "d": "rate" } }))
     };
     let (fold, other) = (of("a", "b"), of("b", "a"));
-    let mut total = fold.start(None);
+    let mut total = fold.restore(None);
     add(&*fold, &mut total, &[records(1, &[r#"{"n":2}"#, r#"{"n":3}"#])]);
-    let mut next = other.start(Some(&fold.save(&total)));
+    let mut next = other.restore(Some(&fold.save(&total)));
     assert_eq!(due(&*other, &mut next, None), ["0 a=3 b=5 c=2 d=0.2 window.end=10"]);
 }
 
@@ -154,27 +154,27 @@ fn late_events_are_counted_and_optionally_kept() {
         ("drop", vec!["10 count=1 window.end=20"]),
         ("keep", vec!["0 count=2 window.end=10 late=true", "10 count=1 window.end=20"]),
     ] {
-        let fold = fold(json!({ "window": "10s", "lateness": "2s", "late": late }));
-        let mut total = fold.start(None);
-        add(&*fold, &mut total, &[records(5, &["{}"])]);
-        assert_eq!(due(&*fold, &mut total, Some(11)), Vec::<String>::new());
-        assert_eq!(due(&*fold, &mut total, Some(12)), ["0 count=1 window.end=10"]);
-        add(&*fold, &mut total, &[records(8, &["{}"; 3])]);
-        assert_eq!(due(&*fold, &mut total, None), expected);
-        assert_eq!(fold.troubles(&total).late, 2);
+        let aggregator = aggregator(json!({ "window": "10s", "lateness": "2s", "late": late }));
+        let mut total = aggregator.restore(None);
+        add(&*aggregator, &mut total, &[records(5, &["{}"])]);
+        assert_eq!(due(&*aggregator, &mut total, Some(11)), Vec::<String>::new());
+        assert_eq!(due(&*aggregator, &mut total, Some(12)), ["0 count=1 window.end=10"]);
+        add(&*aggregator, &mut total, &[records(8, &["{}"; 3])]);
+        assert_eq!(due(&*aggregator, &mut total, None), expected);
+        assert_eq!(aggregator.problems(&total).late, 2);
     }
 }
 
 #[test]
 fn each_sliding_window_that_missed_an_event_is_corrected() {
-    let fold = fold(json!({ "window": "30s", "every": "10s", "lateness": "0s", "late": "keep" }));
-    let mut total = fold.start(None);
-    add(&*fold, &mut total, &[records(5, &["{}"])]);
-    assert_eq!(due(&*fold, &mut total, Some(20)), ["-20 count=1 window.end=10", "-10 count=1 window.end=20"]);
+    let aggregator = aggregator(json!({ "window": "30s", "every": "10s", "lateness": "0s", "late": "keep" }));
+    let mut total = aggregator.restore(None);
+    add(&*aggregator, &mut total, &[records(5, &["{}"])]);
+    assert_eq!(due(&*aggregator, &mut total, Some(20)), ["-20 count=1 window.end=10", "-10 count=1 window.end=20"]);
     // Late for the same two windows, and in time for the third.
-    add(&*fold, &mut total, &[records(8, &["{}"])]);
+    add(&*aggregator, &mut total, &[records(8, &["{}"])]);
     assert_eq!(
-        due(&*fold, &mut total, Some(30)),
+        due(&*aggregator, &mut total, Some(30)),
         [
             "-20 count=1 window.end=10 late=true",
             "-10 count=1 window.end=20 late=true",
@@ -182,40 +182,40 @@ fn each_sliding_window_that_missed_an_event_is_corrected() {
         ]
     );
     // Late for all.
-    add(&*fold, &mut total, &[records(9, &["{}"])]);
+    add(&*aggregator, &mut total, &[records(9, &["{}"])]);
     let late = ["-20 count=1 window.end=10", "-10 count=1 window.end=20", "0 count=1 window.end=30"];
-    assert_eq!(due(&*fold, &mut total, None), late.map(|row| format!("{row} late=true")));
-    assert_eq!(fold.troubles(&total).late, 1);
+    assert_eq!(due(&*aggregator, &mut total, None), late.map(|row| format!("{row} late=true")));
+    assert_eq!(aggregator.problems(&total).late, 1);
 }
 
 #[test]
 fn which_events_are_late_does_not_depend_on_how_they_were_read() {
-    let fold = fold(json!({ "window": "10s", "lateness": "2s" }));
+    let aggregator = aggregator(json!({ "window": "10s", "lateness": "2s" }));
     let times = [5, 12, 8, 25, 9, 21, 14, 40, 29];
     for size in 1..=times.len() {
-        let mut total = fold.start(None);
+        let mut total = aggregator.restore(None);
         let (mut rows, mut reached) = (Vec::new(), NO_TIME);
         for times in times.chunks(size) {
             let mut batch = records(0, &vec!["{}"; times.len()]);
             for (row, time) in batch.rows.iter_mut().zip(times) {
                 row.timestamp = time * SECOND;
             }
-            (batch.reached, batch.read_at) = (reached, 90 * SECOND);
+            (batch.watermark, batch.read_at) = (reached, 90 * SECOND);
             reached = reached.max(times.iter().max().unwrap() * SECOND);
-            add(&*fold, &mut total, &[batch]);
+            add(&*aggregator, &mut total, &[batch]);
             // Collect some windows immediately and others later.
             if size % 2 == 0 {
-                rows.extend(due(&*fold, &mut total, Some(reached / SECOND)));
+                rows.extend(due(&*aggregator, &mut total, Some(reached / SECOND)));
             }
         }
-        rows.extend(due(&*fold, &mut total, None));
+        rows.extend(due(&*aggregator, &mut total, None));
         let expected = ["0 count=1 window.end=10", "10 count=1 window.end=20", "20 count=2 window.end=30"];
         assert_eq!(
             (&rows[..3], &*rows[3]),
             (&expected.map(String::from)[..], "40 count=1 window.end=50"),
             "{size}"
         );
-        assert_eq!(fold.troubles(&total).late, 4, "{size}");
+        assert_eq!(aggregator.problems(&total).late, 4, "{size}");
     }
 }
 
@@ -224,21 +224,21 @@ proptest! {
     fn jumps_give_the_same_windows_however_batches_are_cut(
         times in proptest::collection::vec((0..3i64, 0..150i64), 1..40), cuts in proptest::collection::vec(1..6usize, 40)
     ) {
-        let fold = fold(json!({ "window": "10m", "lateness": "1m", "late": "keep" }));
+        let aggregator = aggregator(json!({ "window": "10m", "lateness": "1m", "late": "keep" }));
         let run = |cuts: &[usize]| {
-            let (mut total, mut reading, mut rest) = (fold.start(None), PartitionWatermark::default(), &times[..]);
+            let (mut total, mut reading, mut rest) = (aggregator.restore(None), PartitionWatermark::default(), &times[..]);
             for size in cuts {
                 let (now, later) = rest.split_at(rest.len().min(*size));
                 let mut batch = records(0, &vec!["{}"; now.len()]);
-                (batch.reached, batch.ahead, batch.read_at) = (reading.latest, reading.ahead, 90 * 86_400 * SECOND);
+                (batch.watermark, batch.unconfirmed_times, batch.read_at) = (reading.latest, reading.ahead, 90 * 86_400 * SECOND);
                 for (row, (day, minute)) in batch.rows.iter_mut().zip(now) {
                     row.timestamp = (day * 1_440 + minute + 1) * 60 * SECOND;
-                    reading.see(row, batch.read_at);
+                    reading.observe(row, batch.read_at);
                 }
-                add(&*fold, &mut total, &[batch]);
+                add(&*aggregator, &mut total, &[batch]);
                 rest = later;
             }
-            due(&*fold, &mut total, None)
+            due(&*aggregator, &mut total, None)
         };
         prop_assert_eq!(run(&cuts), run(&[times.len()]));
     }
@@ -246,7 +246,7 @@ proptest! {
 
 #[test]
 fn an_event_without_a_time_is_counted_with_its_neighbours() {
-    let fold = fold(json!({ "window": "10s", "lateness": "1m" }));
+    let aggregator = aggregator(json!({ "window": "10s", "lateness": "1m" }));
     for (before, read_at, times, expected) in [
         // Counted with the previous event, even across batches. An older event in between has no effect.
         (15, 90, &[None, Some(25), Some(5), None][..], &[(0, 1), (10, 1), (20, 2)][..]),
@@ -256,31 +256,31 @@ fn an_event_without_a_time_is_counted_with_its_neighbours() {
         (-1, 90, &[None, None], &[(90, 2)]),
         (-1, 90, &[Some(95), None], &[(90, 2)]),
     ] {
-        let mut total = fold.start(None);
+        let mut total = aggregator.restore(None);
         let mut batch = records(0, &vec!["{}"; times.len()]);
         for (row, time) in batch.rows.iter_mut().zip(times) {
             row.timestamp = time.map_or(NO_TIME, |time| time * SECOND);
         }
-        batch.before = if before < 0 { NO_TIME } else { before * SECOND };
+        batch.previous_time = if before < 0 { NO_TIME } else { before * SECOND };
         batch.read_at = read_at * SECOND;
-        add(&*fold, &mut total, &[batch]);
+        add(&*aggregator, &mut total, &[batch]);
         let row = |(start, count): &(i64, u64)| format!("{start} count={count} window.end={}", start + 10);
         let expected: Vec<String> = expected.iter().map(row).collect();
-        assert_eq!(due(&*fold, &mut total, None), expected);
-        assert_eq!(fold.troubles(&total).refused, 0);
+        assert_eq!(due(&*aggregator, &mut total, None), expected);
+        assert_eq!(aggregator.problems(&total).rejected, 0);
     }
 }
 
 #[test]
 fn event_with_an_invalid_time_is_rejected_and_counted() {
-    let fold = fold(json!({ "window": "10s", "fields": { "sum": "sum(n)" } }));
-    let mut total = fold.start(None);
+    let aggregator = aggregator(json!({ "window": "10s", "fields": { "sum": "sum(n)" } }));
+    let mut total = aggregator.restore(None);
     let mut batch = records(1, &[r#"{"n":"many"}"#, r#"{"n":2}"#, r#"{"n":3}"#, "{}", "{}"]);
     batch.rows[3].timestamp = Nanos::MAX - 1;
     batch.rows[4].timestamp = -1;
-    add(&*fold, &mut total, &[batch]);
-    assert_eq!(fold.troubles(&total).refused, 3);
-    assert_eq!(due(&*fold, &mut total, None), ["0 sum=5 window.end=10"]);
+    add(&*aggregator, &mut total, &[batch]);
+    assert_eq!(aggregator.problems(&total).rejected, 3);
+    assert_eq!(due(&*aggregator, &mut total, None), ["0 sum=5 window.end=10"]);
 }
 
 #[test]
@@ -310,21 +310,21 @@ fn invalid_settings_are_rejected() {
 #[test]
 fn late_events_are_forwarded_with_their_ids_and_fields() {
     let settings = json!({ "window": "10s", "lateness": "0s", "late": { "to": "other" } });
-    let fold = fold(settings.clone());
-    let mut total = fold.start(None);
-    add(&*fold, &mut total, &[records(5, &["{}"; 20])]);
+    let aggregator = aggregator(settings.clone());
+    let mut total = aggregator.restore(None);
+    add(&*aggregator, &mut total, &[records(5, &["{}"; 20])]);
     // Windows close only once the bound has advanced for the next delta.
-    assert_eq!(due(&*fold, &mut total, Some(24)), Vec::<String>::new());
-    assert_eq!(due(&*fold, &mut total, Some(24)).len(), 2);
+    assert_eq!(due(&*aggregator, &mut total, Some(24)), Vec::<String>::new());
+    assert_eq!(due(&*aggregator, &mut total, Some(24)).len(), 2);
     let batch = records(8, &[r#"{"n":1}"#, r#"{"n":2}"#, r#"{"n":3}"#]);
-    add(&*fold, &mut total, &[batch.clone(), records(25, &["{}"])]);
-    let late = fold.take_late(&mut total);
-    let ids: Vec<EventId> = batch.rows.iter().map(|row| EventId::of(&batch, row)).collect();
+    add(&*aggregator, &mut total, &[batch.clone(), records(25, &["{}"])]);
+    let late = aggregator.take_late(&mut total);
+    let ids: Vec<EventId> = batch.rows.iter().map(|row| EventId::from_row(&batch, row)).collect();
     assert_eq!(late.iter().map(|whole| whole.id).collect::<Vec<_>>(), ids);
-    assert_eq!((fold.troubles(&total).late, fold.take_late(&mut total).len()), (3, 0));
+    assert_eq!((aggregator.problems(&total).late, aggregator.take_late(&mut total).len()), (3, 0));
     // The next run knows immediately which windows are closed.
-    let next = self::fold(settings);
-    let mut total = next.start(Some(&fold.save(&total)));
+    let next = self::aggregator(settings);
+    let mut total = next.restore(Some(&aggregator.save(&total)));
     add(&*next, &mut total, &[batch]);
     assert_eq!(next.take_late(&mut total).len(), 3);
 }
@@ -335,9 +335,9 @@ proptest! {
         steps in proptest::collection::vec((0..4usize, 0..3usize, 0..100i64, 1..4usize), 1..120), session in any::<bool>()
     ) {
         let shape = if session { "session" } else { "window" };
-        let fold = fold(json!({ shape: "10s", "lateness": "0s", "late": { "to": "other" } }));
-        let mut total = fold.start(None);
-        let mut under_way: Vec<AnyAggregate> = (0..3).map(|_| fold.part()).collect();
+        let aggregator = aggregator(json!({ shape: "10s", "lateness": "0s", "late": { "to": "other" } }));
+        let mut total = aggregator.restore(None);
+        let mut under_way: Vec<AnyAggregate> = (0..3).map(|_| aggregator.new_delta()).collect();
         let (mut all, mut counted, mut late, mut reached) = (0, 0, 0, 0);
         let count = |rows: Vec<String>| -> usize {
             let counts = rows.iter().map(|row| row.split("count=").nth(1).unwrap().split(' ').next().unwrap().to_owned());
@@ -346,22 +346,22 @@ proptest! {
         for (what, partition, second, events) in steps {
             match what {
                 0 | 1 => {
-                    let mut scratch = fold.part();
-                    fold.absorb(&mut scratch, &records(second, &vec!["{}"; events]));
-                    fold.merge(&mut under_way[partition], &mut scratch);
+                    let mut scratch = aggregator.new_delta();
+                    aggregator.absorb(&mut scratch, &records(second, &vec!["{}"; events]));
+                    aggregator.merge(&mut under_way[partition], &mut scratch);
                     all += events;
                 }
-                2 => fold.add(&mut total, std::mem::replace(&mut under_way[partition], fold.part())),
+                2 => aggregator.add(&mut total, std::mem::replace(&mut under_way[partition], aggregator.new_delta())),
                 _ => {
                     reached = second.max(reached);
-                    counted += count(due(&*fold, &mut total, Some(reached)));
+                    counted += count(due(&*aggregator, &mut total, Some(reached)));
                 }
             }
-            late += fold.take_late(&mut total).len();
+            late += aggregator.take_late(&mut total).len();
         }
-        under_way.into_iter().for_each(|part| fold.add(&mut total, part));
-        late += fold.take_late(&mut total).len();
-        counted += count(due(&*fold, &mut total, None));
-        prop_assert_eq!((counted + late, late as u64), (all, fold.troubles(&total).late));
+        under_way.into_iter().for_each(|part| aggregator.add(&mut total, part));
+        late += aggregator.take_late(&mut total).len();
+        counted += count(due(&*aggregator, &mut total, None));
+        prop_assert_eq!((counted + late, late as u64), (all, aggregator.problems(&total).late));
     }
 }

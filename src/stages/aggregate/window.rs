@@ -16,7 +16,7 @@ use crate::event::{NO_TIME, Nanos};
 use crate::stages::aggregator::LateEvent;
 
 /// Maximum number of open panes. Above it, the oldest windows close early.
-const MOST_PIECES: usize = 200_000;
+const MAX_PANES: usize = 200_000;
 
 /// The windowing strategy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub enum WindowKind {
 
 impl WindowKind {
     /// Returns the span of the pane that an event at `time` belongs to or starts.
-    fn piece(self, time: Nanos) -> (Nanos, Nanos) {
+    fn pane_span(self, time: Nanos) -> (Nanos, Nanos) {
         match self {
             WindowKind::Grid { every, .. } => {
                 let start = time.div_euclid(every).saturating_mul(every);
@@ -40,12 +40,12 @@ impl WindowKind {
     }
 
     /// When the last window containing an event at `time` closes, unless another event extends it.
-    pub fn over_for(self, time: Nanos) -> Nanos {
-        self.over(self.piece(time))
+    pub fn close_time_for(self, time: Nanos) -> Nanos {
+        self.close_time(self.pane_span(time))
     }
 
     /// Whether two panes must be merged.
-    fn meet(self, a: (Nanos, Nanos), b: (Nanos, Nanos)) -> bool {
+    fn should_merge(self, a: (Nanos, Nanos), b: (Nanos, Nanos)) -> bool {
         match self {
             WindowKind::Grid { .. } => a.0 == b.0,
             WindowKind::Session { pause } => {
@@ -55,11 +55,11 @@ impl WindowKind {
     }
 
     /// Returns the range of a group's sorted, disjoint panes that merge with `span`.
-    fn meeting(self, pieces: &[Window], span: (Nanos, Nanos)) -> Range<usize> {
-        let at = pieces.partition_point(|other| other.start < span.0);
-        let meets = |other: &&Window| self.meet(other.span(), span);
-        let (before, behind) = pieces.split_at(at);
-        at - before.iter().rev().take_while(meets).count()..at + behind.iter().take_while(meets).count()
+    fn merge_range(self, panes: &[Window], span: (Nanos, Nanos)) -> Range<usize> {
+        let at = panes.partition_point(|other| other.start < span.0);
+        let meets = |other: &&Window| self.should_merge(other.span(), span);
+        let (before, after) = panes.split_at(at);
+        at - before.iter().rev().take_while(meets).count()..at + after.iter().take_while(meets).count()
     }
 
     /// Whether an event is in several windows.
@@ -68,7 +68,7 @@ impl WindowKind {
     }
 
     /// When the last window containing this pane closes.
-    fn over(self, (start, end): (Nanos, Nanos)) -> Nanos {
+    fn close_time(self, (start, end): (Nanos, Nanos)) -> Nanos {
         match self {
             WindowKind::Grid { length, .. } => start.saturating_add(length),
             WindowKind::Session { pause } => end.saturating_add(pause),
@@ -80,13 +80,13 @@ impl WindowKind {
 #[derive(Clone, Debug)]
 pub struct WindowRules {
     /// The windowing strategy.
-    pub shape: WindowKind,
+    pub kind: WindowKind,
     /// The accumulators of each group.
-    pub keeps: Vec<AccumulatorKind>,
+    pub accumulators: Vec<AccumulatorKind>,
     /// Maximum number of groups per window, or of groups with open sessions.
-    pub most: usize,
+    pub max_groups: usize,
     /// Key of the group that collects events beyond the limit.
-    pub rest: Arc<str>,
+    pub overflow_key: Arc<str>,
 }
 
 /// The state of one group from `start` to `end`.
@@ -101,24 +101,24 @@ pub struct Window {
     /// One for each of [`WindowRules::accumulators`].
     pub cells: Vec<Accumulator>,
     /// Copies of events that may be late. Cleared once they are known to be on time.
-    pub whole: Vec<LateEvent>,
+    pub retained: Vec<LateEvent>,
 }
 
 impl Window {
     fn new(rules: &WindowRules, (start, end): (Nanos, Nanos)) -> Window {
-        let cells = rules.keeps.iter().map(|keep| keep.empty()).collect();
-        Window { start, end, events: 0, cells, whole: Vec::new() }
+        let cells = rules.accumulators.iter().map(|keep| keep.empty()).collect();
+        Window { start, end, events: 0, cells, retained: Vec::new() }
     }
 
     fn span(&self) -> (Nanos, Nanos) {
         (self.start, self.end)
     }
 
-    fn take(&mut self, from: Window) {
+    fn merge(&mut self, from: Window) {
         (self.start, self.end) = (self.start.min(from.start), self.end.max(from.end));
         self.events += from.events;
-        self.cells.iter_mut().zip(from.cells).for_each(|(mine, theirs)| mine.take(theirs));
-        self.whole.extend(from.whole);
+        self.cells.iter_mut().zip(from.cells).for_each(|(mine, theirs)| mine.merge(theirs));
+        self.retained.extend(from.retained);
     }
 }
 
@@ -126,17 +126,17 @@ impl Window {
 #[derive(Clone, Debug, Default)]
 pub struct Windows {
     groups: FxHashMap<Arc<str>, Vec<Window>>,
-    pieces: usize,
+    panes: usize,
     /// Number of groups per pane start time. Unused for sessions.
-    crowd: FxHashMap<Nanos, usize>,
+    group_counts: FxHashMap<Nanos, usize>,
     /// Number of events counted in the overflow group.
-    pub over: u64,
+    pub overflowed: u64,
 }
 
 impl Windows {
     /// Number of panes across all groups.
     pub fn len(&self) -> usize {
-        self.pieces
+        self.panes
     }
 
     /// Number of events in all windows. An event in several windows counts once.
@@ -145,79 +145,79 @@ impl Windows {
     }
 
     /// Returns the pane for an event's time and group, creating it if needed.
-    pub fn piece(&mut self, rules: &WindowRules, time: Nanos, key: &str) -> &mut Window {
-        let span = rules.shape.piece(time);
-        let key = self.room(rules, key, span.0, 1);
-        let is_one = |pieces: &Vec<Window>| {
-            let meets = |at: usize| rules.shape.meet(pieces[at].span(), span);
+    pub fn pane_mut(&mut self, rules: &WindowRules, time: Nanos, key: &str) -> &mut Window {
+        let span = rules.kind.pane_span(time);
+        let key = self.key_or_overflow(rules, key, span.0, 1);
+        let matches_one_pane = |panes: &Vec<Window>| {
+            let meets = |at: usize| rules.kind.should_merge(panes[at].span(), span);
             // Most events arrive in order, and sessions rarely merge.
-            let last = (pieces.len().saturating_sub(4)..pieces.len()).rev().find(|at| meets(*at));
+            let last = (panes.len().saturating_sub(4)..panes.len()).rev().find(|at| meets(*at));
             last.is_some_and(|at| at == 0 || !meets(at - 1))
         };
-        if !self.groups.get(key).is_some_and(is_one) {
-            self.put(rules, key, Window::new(rules, span));
+        if !self.groups.get(key).is_some_and(matches_one_pane) {
+            self.insert(rules, key, Window::new(rules, span));
         }
-        let pieces = self.groups.get_mut(key).expect("the group was inserted above");
-        let piece = pieces.iter_mut().rfind(|piece| rules.shape.meet(piece.span(), span));
-        let piece = piece.expect("the pane was inserted above");
-        (piece.start, piece.end) = (piece.start.min(span.0), piece.end.max(span.1));
-        piece
+        let panes = self.groups.get_mut(key).expect("the group was inserted above");
+        let pane = panes.iter_mut().rfind(|pane| rules.kind.should_merge(pane.span(), span));
+        let pane = pane.expect("the pane was inserted above");
+        (pane.start, pane.end) = (pane.start.min(span.0), pane.end.max(span.1));
+        pane
     }
 
     /// Returns `key`, or the overflow key if the pane at `start` has reached the group limit.
-    fn room<'a>(&mut self, rules: &'a WindowRules, key: &'a str, start: Nanos, events: u64) -> &'a str {
-        let has_room = || match (rules.shape, self.groups.get(key)) {
+    fn key_or_overflow<'a>(&mut self, rules: &'a WindowRules, key: &'a str, start: Nanos, events: u64) -> &'a str {
+        let has_capacity = || match (rules.kind, self.groups.get(key)) {
             (WindowKind::Session { .. }, known) => known.is_some(),
-            (WindowKind::Grid { .. }, Some(pieces))
-                if pieces.binary_search_by_key(&start, |piece| piece.start).is_ok() =>
+            (WindowKind::Grid { .. }, Some(panes))
+                if panes.binary_search_by_key(&start, |piece| piece.start).is_ok() =>
             {
                 true
             }
-            (WindowKind::Grid { .. }, _) => self.crowd.get(&start).is_none_or(|groups| *groups < rules.most),
+            (WindowKind::Grid { .. }, _) => self.group_counts.get(&start).is_none_or(|groups| *groups < rules.max_groups),
         };
-        if self.groups.len() < rules.most || *key == *rules.rest || has_room() {
+        if self.groups.len() < rules.max_groups || *key == *rules.overflow_key || has_capacity() {
             return key;
         }
-        self.over += events;
-        &rules.rest
+        self.overflowed += events;
+        &rules.overflow_key
     }
 
     /// Inserts a pane, merging it with the panes that it touches.
-    fn put(&mut self, rules: &WindowRules, key: &str, mut piece: Window) {
-        let pieces = match self.groups.get_mut(key) {
+    fn insert(&mut self, rules: &WindowRules, key: &str, mut pane: Window) {
+        let panes = match self.groups.get_mut(key) {
             Some(pieces) => pieces,
             None => self.groups.entry(key.into()).or_default(),
         };
-        let (before, met) = (pieces.len(), rules.shape.meeting(pieces, piece.span()));
+        let (before, met) = (panes.len(), rules.kind.merge_range(panes, pane.span()));
         let at = met.start;
-        for other in pieces.drain(met.clone()) {
+        for other in panes.drain(met.clone()) {
             // The merged pane cannot touch further panes, because a group's sessions are disjoint.
-            piece.take(other);
+            pane.merge(other);
         }
-        if met.is_empty() && matches!(rules.shape, WindowKind::Grid { .. }) && *key != *rules.rest {
-            *self.crowd.entry(piece.start).or_default() += 1;
+        if met.is_empty() && matches!(rules.kind, WindowKind::Grid { .. }) && *key != *rules.overflow_key {
+            *self.group_counts.entry(pane.start).or_default() += 1;
         }
-        pieces.insert(at, piece);
-        self.pieces = self.pieces + pieces.len() - before;
+        panes.insert(at, pane);
+        self.panes = self.panes + panes.len() - before;
     }
 
     /// Returns the retained events.
-    pub fn into_whole(self) -> impl Iterator<Item = LateEvent> {
-        let pieces = self.groups.into_values().flatten();
-        pieces.flat_map(|piece| {
-            debug_assert_eq!(piece.whole.len() as u64, piece.events, "a late event was not retained");
-            piece.whole
+    pub fn into_retained(self) -> impl Iterator<Item = LateEvent> {
+        let panes = self.groups.into_values().flatten();
+        panes.flat_map(|pane| {
+            debug_assert_eq!(pane.retained.len() as u64, pane.events, "a late event was not retained");
+            pane.retained
         })
     }
 
     /// For sliding windows, returns the panes that belong to both closed and open windows at `closed`.
     pub fn partly_late(&self, rules: &WindowRules, closed: Nanos) -> Windows {
         let mut late = Windows::default();
-        for (key, pieces) in &self.groups {
-            for piece in pieces {
-                let is_partly = piece.end <= closed && rules.shape.over(piece.span()) > closed;
-                if is_partly && rules.shape.overlaps() {
-                    late.put(rules, key, piece.clone());
+        for (key, panes) in &self.groups {
+            for pane in panes {
+                let is_partly = pane.end <= closed && rules.kind.close_time(pane.span()) > closed;
+                if is_partly && rules.kind.overlaps() {
+                    late.insert(rules, key, pane.clone());
                 }
             }
         }
@@ -225,22 +225,22 @@ impl Windows {
     }
 
     /// Merges `from` into these windows. Panes whose windows have all closed at `closed` are returned instead.
-    pub fn take(&mut self, rules: &WindowRules, from: Windows, closed: Option<Nanos>) -> Windows {
-        self.over += from.over;
+    pub fn merge(&mut self, rules: &WindowRules, from: Windows, closed: Option<Nanos>) -> Windows {
+        self.overflowed += from.overflowed;
         let mut late = Windows::default();
-        for (key, pieces) in from.groups {
-            for mut piece in pieces {
-                let is_open = |open: &Vec<Window>| !rules.shape.meeting(open, piece.span()).is_empty();
+        for (key, panes) in from.groups {
+            for mut pane in panes {
+                let is_open = |open: &Vec<Window>| !rules.kind.merge_range(open, pane.span()).is_empty();
                 if let Some(closed) = closed {
-                    if rules.shape.over(piece.span()) <= closed && !self.groups.get(&key).is_some_and(is_open)
+                    if rules.kind.close_time(pane.span()) <= closed && !self.groups.get(&key).is_some_and(is_open)
                     {
-                        late.put(rules, &key, piece);
+                        late.insert(rules, &key, pane);
                         continue;
                     }
-                    piece.whole = Vec::new();
+                    pane.retained = Vec::new();
                 }
-                let key = self.room(rules, &key, piece.start, piece.events);
-                self.put(rules, key, piece);
+                let key = self.key_or_overflow(rules, &key, pane.start, pane.events);
+                self.insert(rules, key, pane);
             }
         }
         late
@@ -249,11 +249,11 @@ impl Windows {
     /// Drops the panes that start at or after `time` and returns their event count.
     pub fn drop_from(&mut self, time: Nanos) -> u64 {
         let mut events = 0;
-        self.crowd.retain(|start, _| *start < time);
-        for pieces in self.groups.values_mut() {
-            for piece in pieces.drain(pieces.partition_point(|piece| piece.start < time)..) {
-                events += piece.events;
-                self.pieces -= 1;
+        self.group_counts.retain(|start, _| *start < time);
+        for panes in self.groups.values_mut() {
+            for pane in panes.drain(panes.partition_point(|pane| pane.start < time)..) {
+                events += pane.events;
+                self.panes -= 1;
             }
         }
         self.groups.retain(|_, pieces| !pieces.is_empty());
@@ -261,13 +261,13 @@ impl Windows {
     }
 
     /// If too many panes are open, returns a watermark that closes the oldest ones early.
-    pub fn too_many(&self, rules: &WindowRules) -> Nanos {
-        if self.pieces <= MOST_PIECES {
+    pub fn forced_watermark(&self, rules: &WindowRules) -> Nanos {
+        if self.panes <= MAX_PANES {
             return NO_TIME;
         }
         let mut ends: Vec<Nanos> =
-            self.groups.values().flatten().map(|piece| rules.shape.over(piece.span())).collect();
-        *ends.select_nth_unstable(self.pieces - MOST_PIECES / 2).1
+            self.groups.values().flatten().map(|piece| rules.kind.close_time(piece.span())).collect();
+        *ends.select_nth_unstable(self.panes - MAX_PANES / 2).1
     }
 
     /// Removes and returns, in order, the windows that end after `closed` and are complete at `watermark`. Advances
@@ -275,35 +275,35 @@ impl Windows {
     pub fn close(
         &mut self,
         rules: &WindowRules,
-        reached: Nanos,
-        late: bool,
+        watermark: Nanos,
+        is_event_time: bool,
         closed: &mut Nanos,
     ) -> Vec<(Arc<str>, Window)> {
-        let mut over = Vec::new();
-        if reached <= *closed {
-            return over;
+        let mut finished = Vec::new();
+        if watermark <= *closed {
+            return finished;
         }
-        for (key, pieces) in &mut self.groups {
-            if let WindowKind::Grid { length, every } = rules.shape
+        for (key, panes) in &mut self.groups {
+            if let WindowKind::Grid { length, every } = rules.kind
                 && length > every
             {
-                overlapping(pieces, length, every, (*closed, reached), |window| {
-                    over.push((key.clone(), window))
+                for_each_sliding_window(panes, length, every, (*closed, watermark), |window| {
+                    finished.push((key.clone(), window))
                 });
             }
-            for piece in pieces.extract_if(.., |piece| rules.shape.over(piece.span()) <= reached) {
-                self.pieces -= 1;
-                if !rules.shape.overlaps() {
-                    over.push((key.clone(), piece));
+            for pane in panes.extract_if(.., |pane| rules.kind.close_time(pane.span()) <= watermark) {
+                self.panes -= 1;
+                if !rules.kind.overlaps() {
+                    finished.push((key.clone(), pane));
                 }
             }
         }
         self.groups.retain(|_, pieces| !pieces.is_empty());
-        self.crowd.retain(|start, _| rules.shape.over_for(*start) > reached);
-        let last = over.iter().map(|(_, window)| window.end).max().unwrap_or(*closed);
-        *closed = if late { reached } else { last.max(*closed) };
-        over.sort_by(|a, b| (a.1.start, a.1.end, &a.0).cmp(&(b.1.start, b.1.end, &b.0)));
-        over
+        self.group_counts.retain(|start, _| rules.kind.close_time_for(*start) > watermark);
+        let last = finished.iter().map(|(_, window)| window.end).max().unwrap_or(*closed);
+        *closed = if is_event_time { watermark } else { last.max(*closed) };
+        finished.sort_by(|a, b| (a.1.start, a.1.end, &a.0).cmp(&(b.1.start, b.1.end, &b.0)));
+        finished
     }
 
     /// Serializes the windows for the checkpoint.
@@ -322,13 +322,13 @@ impl Windows {
     /// Restores windows that were saved with the same rules.
     pub fn from_json(rules: &WindowRules, saved: &Json) -> Option<Windows> {
         let mut windows = Windows::default();
-        for (key, pieces) in saved.as_object()? {
-            for piece in pieces.as_array()? {
-                let cells = rules.keeps.iter().zip(piece[3].as_array()?);
+        for (key, panes) in saved.as_object()? {
+            for pane in panes.as_array()? {
+                let cells = rules.accumulators.iter().zip(pane[3].as_array()?);
                 let cells: Option<Vec<Accumulator>> =
                     cells.map(|(keep, saved)| Accumulator::from_json(*keep, saved)).collect();
-                let (start, end, events) = (piece[0].as_i64()?, piece[1].as_i64()?, piece[2].as_u64()?);
-                windows.put(rules, key, Window { start, end, events, cells: cells?, whole: Vec::new() });
+                let (start, end, events) = (pane[0].as_i64()?, pane[1].as_i64()?, pane[2].as_u64()?);
+                windows.insert(rules, key, Window { start, end, events, cells: cells?, retained: Vec::new() });
             }
         }
         Some(windows)
@@ -336,27 +336,27 @@ impl Windows {
 }
 
 /// Calls `f` for each sliding window of a group that ends after `closed` and not after `watermark`.
-fn overlapping(
-    pieces: &[Window],
+fn for_each_sliding_window(
+    panes: &[Window],
     length: Nanos,
     every: Nanos,
-    (closed, reached): (Nanos, Nanos),
+    (closed, watermark): (Nanos, Nanos),
     mut f: impl FnMut(Window),
 ) {
     let mut done = NO_TIME;
-    for (at, piece) in pieces.iter().enumerate() {
+    for (at, pane) in panes.iter().enumerate() {
         // A pane's windows end at or after its end. Skip those already emitted for earlier panes.
-        let mut end = piece.end.max(done);
+        let mut end = pane.end.max(done);
         if closed >= end {
             end += (closed - end).div_euclid(every).saturating_add(1).saturating_mul(every);
         }
-        while end <= reached.min(piece.start.saturating_add(length)) {
+        while end <= watermark.min(pane.start.saturating_add(length)) {
             let start = end - length;
-            let first = pieces[..=at].partition_point(|other| other.start < start);
-            let mut inside = pieces[first..].iter().take_while(|other| other.end <= end);
+            let first = panes[..=at].partition_point(|other| other.start < start);
+            let mut inside = panes[first..].iter().take_while(|other| other.end <= end);
             if let Some(first) = inside.next() {
                 let mut window = first.clone();
-                inside.cloned().for_each(|other| window.take(other));
+                inside.cloned().for_each(|other| window.merge(other));
                 f(Window { start, end, ..window });
             }
             end += every;

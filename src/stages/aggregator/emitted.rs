@@ -27,8 +27,8 @@ pub struct LateEvent {
 
 impl LateEvent {
     /// Copies a row out of its batch.
-    pub fn of(batch: &Batch, at: usize) -> LateEvent {
-        LateEvent { id: EventId::of(batch, &batch.rows[at]), event: OwnedEvent::to_move(batch, at) }
+    pub fn from_row(batch: &Batch, at: usize) -> LateEvent {
+        LateEvent { id: EventId::from_row(batch, &batch.rows[at]), event: OwnedEvent::from_row_with_origin(batch, at) }
     }
 }
 

@@ -18,7 +18,7 @@ use crate::event::{NO_TIME, Nanos, Row, SECOND};
 
 /// How far one event can advance its partition's watermark. Events from different threads and hosts are rarely further
 /// apart.
-const JUMP: Nanos = 3_600 * SECOND;
+const MAX_JUMP: Nanos = 3_600 * SECOND;
 
 /// Number of later records needed to confirm a longer jump.
 pub const CONFIRMATIONS: usize = 3;
@@ -34,13 +34,13 @@ pub struct PartitionWatermark {
     /// Unconfirmed record times more than [`MAX_JUMP`] after `latest`, in ascending order.
     pub ahead: [Nanos; CONFIRMATIONS],
     /// When the record that set `latest` was read.
-    pub read: Nanos,
+    pub read_at: Nanos,
     /// Delay between that record's timestamp and the container engine's time, if known.
-    pub behind: Option<Nanos>,
+    pub clock_lag: Option<Nanos>,
     /// When the source found no more input; `None` while it is reading.
-    pub quiet: Option<Nanos>,
+    pub idle_since: Option<Nanos>,
     /// Since when events have been arriving with no timestamp in any of them.
-    pub timeless: Option<Nanos>,
+    pub untimed_since: Option<Nanos>,
 }
 
 impl Default for PartitionWatermark {
@@ -49,10 +49,10 @@ impl Default for PartitionWatermark {
         PartitionWatermark {
             latest: NO_TIME,
             ahead: [NONE; CONFIRMATIONS],
-            read: NO_TIME,
-            behind: None,
-            quiet: None,
-            timeless: None,
+            read_at: NO_TIME,
+            clock_lag: None,
+            idle_since: None,
+            untimed_since: None,
         }
     }
 }
@@ -60,26 +60,26 @@ impl Default for PartitionWatermark {
 /// How one partition constrains the overall watermark.
 enum WatermarkBound {
     /// The partition may still produce events from this time on; [`NO_TIME`] means any time.
-    Here(Nanos),
+    Active(Nanos),
     /// The partition does not block the watermark. Holds its own time, if any.
-    Quiet(Nanos),
+    Idle(Nanos),
 }
 
 /// For ascending times, returns the last one before the first gap of more than [`MAX_JUMP`], and the count up to it.
 fn first_run(times: &[Nanos]) -> (Nanos, usize) {
-    let steps = times.windows(2).take_while(|pair| pair[1] <= pair[0].saturating_add(JUMP)).count();
+    let steps = times.windows(2).take_while(|pair| pair[1] <= pair[0].saturating_add(MAX_JUMP)).count();
     (times[steps], steps + 1)
 }
 
 impl PartitionWatermark {
     /// Updates the watermark with an event.
-    pub fn see(&mut self, row: &Row, read_at: Nanos) {
+    pub fn observe(&mut self, row: &Row, read_at: Nanos) {
         let time = row.timestamp;
-        if time == NO_TIME || time >= NONE - JUMP {
+        if time == NO_TIME || time >= NONE - MAX_JUMP {
             return;
         }
-        let confirmed = if self.latest != NO_TIME && time <= self.latest.saturating_add(JUMP) {
-            if time > self.latest.saturating_sub(JUMP) {
+        let confirmed = if self.latest != NO_TIME && time <= self.latest.saturating_add(MAX_JUMP) {
+            if time > self.latest.saturating_sub(MAX_JUMP) {
                 // The log has not jumped, so discard the candidate that is furthest ahead.
                 if let Some(last) = self.ahead.iter_mut().rfind(|time| **time != NONE) {
                     *last = NONE;
@@ -90,17 +90,17 @@ impl PartitionWatermark {
             match self.confirm(time) {
                 Some(time) => time,
                 None if self.latest != NO_TIME => return,
-                None => return self.read = read_at,
+                None => return self.read_at = read_at,
             }
         } else {
             // Derived from a record that was already counted.
             return;
         };
         if confirmed > self.latest {
-            self.latest = self.latest.max(confirmed.min(most(read_at)));
-            self.read = read_at;
-            self.behind = (row.engine_time != NO_TIME).then(|| row.engine_time.saturating_sub(time));
-            self.timeless = None;
+            self.latest = self.latest.max(confirmed.min(max_event_time(read_at)));
+            self.read_at = read_at;
+            self.clock_lag = (row.engine_time != NO_TIME).then(|| row.engine_time.saturating_sub(time));
+            self.untimed_since = None;
         }
     }
 
@@ -120,22 +120,22 @@ impl PartitionWatermark {
     }
 
     /// The time that decides which events of this partition are late. Uses the first records until a time is confirmed.
-    pub fn passed(&self, read_at: Nanos) -> Nanos {
+    pub fn late_cutoff(&self, read_at: Nanos) -> Nanos {
         match (self.latest, first_run(&self.ahead).0) {
             (NO_TIME, NONE) => NO_TIME,
-            (NO_TIME, first) => first.min(most(read_at)),
+            (NO_TIME, first) => first.min(max_event_time(read_at)),
             (latest, _) => latest,
         }
     }
 
     /// The time for an event without a timestamp: that of the preceding events, ignoring any dated after the read time.
-    pub fn nearest(&self, read_at: Nanos) -> Nanos {
-        let said = |time: &&Nanos| **time != NONE && **time <= most(read_at);
-        self.ahead.iter().rfind(said).copied().unwrap_or(self.latest)
+    pub fn inferred_time(&self, read_at: Nanos) -> Nanos {
+        let is_valid = |time: &&Nanos| **time != NONE && **time <= max_event_time(read_at);
+        self.ahead.iter().rfind(is_valid).copied().unwrap_or(self.latest)
     }
 
     /// Whether any event had a timestamp.
-    fn is_told(&self) -> bool {
+    fn has_event_time(&self) -> bool {
         self.latest != NO_TIME || self.ahead[0] != NONE
     }
 
@@ -144,30 +144,30 @@ impl PartitionWatermark {
     fn time(&self, now: Nanos) -> Nanos {
         let next = first_run(&self.ahead).0;
         let is_likely = match self.latest {
-            NO_TIME => self.quiet.is_some(),
-            _ => now.saturating_sub(self.read) > JUMP,
+            NO_TIME => self.idle_since.is_some(),
+            _ => now.saturating_sub(self.read_at) > MAX_JUMP,
         };
         if is_likely && next <= now { next } else { self.latest }
     }
 
-    fn at(&self, now: Nanos, pause: Nanos) -> WatermarkBound {
-        let is_silent = self.quiet.is_some_and(|since| now.saturating_sub(since) > pause);
-        let is_timeless = self.timeless.is_some_and(|since| now.saturating_sub(since) > pause);
-        let (time, now) = (self.time(now), now.saturating_sub(pause));
-        match self.behind {
-            _ if is_timeless && !self.is_told() => WatermarkBound::Quiet(NO_TIME),
-            _ if !is_silent => WatermarkBound::Here(time),
-            Some(behind) => WatermarkBound::Here(time.max(now.saturating_sub(behind.max(0)))),
-            None if time == NO_TIME => WatermarkBound::Quiet(NO_TIME),
+    fn bound(&self, now: Nanos, idle_timeout: Nanos) -> WatermarkBound {
+        let is_idle = self.idle_since.is_some_and(|since| now.saturating_sub(since) > idle_timeout);
+        let is_timeless = self.untimed_since.is_some_and(|since| now.saturating_sub(since) > idle_timeout);
+        let (time, now) = (self.time(now), now.saturating_sub(idle_timeout));
+        match self.clock_lag {
+            _ if is_timeless && !self.has_event_time() => WatermarkBound::Idle(NO_TIME),
+            _ if !is_idle => WatermarkBound::Active(time),
+            Some(lag) => WatermarkBound::Active(time.max(now.saturating_sub(lag.max(0)))),
+            None if time == NO_TIME => WatermarkBound::Idle(NO_TIME),
             None => {
-                WatermarkBound::Quiet(time.saturating_add(now.saturating_sub(self.read)).min(now.max(time)))
+                WatermarkBound::Idle(time.saturating_add(now.saturating_sub(self.read_at)).min(now.max(time)))
             }
         }
     }
 
     /// Serializes the watermark for the checkpoint, so that a restart does not change which events are late.
     pub fn save(&self) -> Value {
-        json!({ "latest": self.latest, "read": self.read, "behind": self.behind, "ahead": self.ahead })
+        json!({ "latest": self.latest, "read": self.read_at, "behind": self.clock_lag, "ahead": self.ahead })
     }
 
     /// Restores the output of [`PartitionWatermark::save`]. Invalid input gives the default.
@@ -181,8 +181,8 @@ impl PartitionWatermark {
             let (latest, read) = (saved["latest"].as_i64()?, saved["read"].as_i64()?);
             Some(PartitionWatermark {
                 latest,
-                read,
-                behind: saved["behind"].as_i64(),
+                read_at: read,
+                clock_lag: saved["behind"].as_i64(),
                 ahead,
                 ..PartitionWatermark::default()
             })
@@ -192,7 +192,7 @@ impl PartitionWatermark {
 }
 
 /// Upper limit for event times: the read time, if known.
-fn most(read_at: Nanos) -> Nanos {
+fn max_event_time(read_at: Nanos) -> Nanos {
     if read_at == NO_TIME { Nanos::MAX } else { read_at }
 }
 
@@ -202,40 +202,40 @@ pub struct Watermark<'a> {
     /// The wall-clock time.
     pub now: Nanos,
     /// The watermark of each open partition, by partition number.
-    pub readings: &'a HashMap<usize, PartitionWatermark>,
+    pub partitions: &'a HashMap<usize, PartitionWatermark>,
     /// Every source has opened its known partitions.
     pub ready: bool,
     /// The input of this run has ended.
     pub ended: bool,
     /// The next run resumes from the saved state.
-    pub goes_on: bool,
+    pub resumable: bool,
 }
 
 impl Watermark<'_> {
     /// Whether any event had a timestamp.
-    pub fn is_told(&self) -> bool {
-        self.readings.values().any(PartitionWatermark::is_told)
+    pub fn has_event_time(&self) -> bool {
+        self.partitions.values().any(PartitionWatermark::has_event_time)
     }
 
     /// Returns the time before which all events except late ones have been read: [`NO_TIME`] if unknown, `Nanos::MAX`
     /// if no input will follow. A partition that is idle for `idle_timeout` advances with the wall clock.
-    pub fn reached(&self, pause: Nanos) -> Nanos {
+    pub fn current(&self, idle_timeout: Nanos) -> Nanos {
         if self.ended {
             // The next run may still read events from the present on.
-            return if self.goes_on { self.now } else { Nanos::MAX };
+            return if self.resumable { self.now } else { Nanos::MAX };
         }
         if !self.ready {
             return NO_TIME;
         }
         let (mut least, mut furthest) = (Nanos::MAX, NO_TIME);
-        for reading in self.readings.values() {
-            match reading.at(self.now, pause) {
-                WatermarkBound::Here(time) => least = least.min(time),
-                WatermarkBound::Quiet(time) => furthest = furthest.max(time),
+        for partition in self.partitions.values() {
+            match partition.bound(self.now, idle_timeout) {
+                WatermarkBound::Active(time) => least = least.min(time),
+                WatermarkBound::Idle(time) => furthest = furthest.max(time),
             }
         }
         match (least, furthest) {
-            (Nanos::MAX, NO_TIME) => self.now.saturating_sub(pause),
+            (Nanos::MAX, NO_TIME) => self.now.saturating_sub(idle_timeout),
             (Nanos::MAX, furthest) => furthest,
             (least, _) => least,
         }
@@ -248,17 +248,17 @@ mod tests {
 
     use super::*;
 
-    fn reached(readings: &[PartitionWatermark], now: Nanos) -> Nanos {
-        let readings = readings.iter().copied().enumerate().collect();
-        Watermark { now, readings: &readings, ready: true, ended: false, goes_on: true }.reached(10)
+    fn reached(partitions: &[PartitionWatermark], now: Nanos) -> Nanos {
+        let readings = partitions.iter().copied().enumerate().collect();
+        Watermark { now, partitions: &readings, ready: true, ended: false, resumable: true }.current(10)
     }
 
     #[test]
     fn slowest_partition_decides_and_idle_ones_do_not_block() {
         let reads = |latest| PartitionWatermark { latest, ..PartitionWatermark::default() };
-        let quiet = |latest, since| PartitionWatermark { quiet: Some(since), read: since, ..reads(latest) };
+        let quiet = |latest, since| PartitionWatermark { idle_since: Some(since), read_at: since, ..reads(latest) };
         let boxed =
-            |reading: PartitionWatermark, behind| PartitionWatermark { behind: Some(behind), ..reading };
+            |reading: PartitionWatermark, behind| PartitionWatermark { clock_lag: Some(behind), ..reading };
         assert_eq!(reached(&[reads(50), reads(70)], 1000), 50);
         // One partition has not been read yet.
         assert_eq!(reached(&[reads(50), PartitionWatermark::default()], 1000), NO_TIME);
@@ -267,7 +267,7 @@ mod tests {
         assert_eq!(reached(&[reads(950), quiet(100, 1000)], 1011), 950);
         assert_eq!(reached(&[reads(950), quiet(NO_TIME, 1000)], 1011), 950);
         // One partition keeps producing events without timestamps.
-        let timeless = |since| PartitionWatermark { timeless: Some(since), ..PartitionWatermark::default() };
+        let timeless = |since| PartitionWatermark { untimed_since: Some(since), ..PartitionWatermark::default() };
         assert_eq!(reached(&[reads(950), timeless(1000)], 1010), NO_TIME);
         assert_eq!(reached(&[reads(950), timeless(1000)], 1011), 950);
         // All partitions are idle: the watermark follows the wall clock.
@@ -282,10 +282,10 @@ mod tests {
     const DAY: Nanos = 1_440 * MINUTE;
 
     /// Observes records with these times, read one second apart starting at `read`.
-    fn see(reading: &mut PartitionWatermark, read: Nanos, times: &[Nanos]) {
+    fn observe(watermark: &mut PartitionWatermark, read: Nanos, times: &[Nanos]) {
         for (at, time) in (0..).zip(times) {
             let row = Row { timestamp: *time, ..Row::default() };
-            reading.see(&row, read + at * SECOND);
+            watermark.observe(&row, read + at * SECOND);
         }
     }
 
@@ -316,7 +316,7 @@ mod tests {
             (&[log(-900), log(0), log(-900), log(1), log(2), log(-900), log(3), log(4)], log(4)),
         ] {
             let mut reading = PartitionWatermark::default();
-            see(&mut reading, now, times);
+            observe(&mut reading, now, times);
             assert_eq!((reading.latest - start) / MINUTE, (latest - start) / MINUTE, "{times:?}");
         }
     }
@@ -324,10 +324,10 @@ mod tests {
     #[test]
     fn derived_events_do_not_confirm_a_jump() {
         let mut reading = PartitionWatermark::default();
-        see(&mut reading, 1_000 * DAY, &[DAY, DAY, DAY, DAY]);
+        observe(&mut reading, 1_000 * DAY, &[DAY, DAY, DAY, DAY]);
         for index in 0..9 {
             let key = crate::event::EventKey { seq: 5, index };
-            reading.see(&Row { timestamp: 9 * DAY, key, ..Row::default() }, 1_000 * DAY);
+            reading.observe(&Row { timestamp: 9 * DAY, key, ..Row::default() }, 1_000 * DAY);
         }
         assert_eq!(reading.latest, DAY);
     }
@@ -337,7 +337,7 @@ mod tests {
         let mut reading = PartitionWatermark::default();
         let now = 10 * DAY;
         for second in 0..20 {
-            see(&mut reading, now + second * SECOND, &[now + 120 * MINUTE + second * SECOND]);
+            observe(&mut reading, now + second * SECOND, &[now + 120 * MINUTE + second * SECOND]);
         }
         let behind = now + 19 * SECOND - reading.latest;
         assert!((0..=3 * SECOND).contains(&behind), "{behind}");
@@ -347,24 +347,24 @@ mod tests {
     fn first_records_after_a_pause_close_windows_without_confirmation() {
         let of = |reading: PartitionWatermark, now| {
             let readings = HashMap::from([(1, reading)]);
-            Watermark { now, readings: &readings, ready: true, ended: false, goes_on: true }
-                .reached(10 * SECOND)
+            Watermark { now, partitions: &readings, ready: true, ended: false, resumable: true }
+                .current(10 * SECOND)
         };
-        let quiet = |reading, since| PartitionWatermark { quiet: Some(since), ..reading };
+        let quiet = |reading, since| PartitionWatermark { idle_since: Some(since), ..reading };
         let mut reading = PartitionWatermark::default();
         // A file whose only record is current.
-        see(&mut reading, 10 * DAY, &[10 * DAY]);
+        observe(&mut reading, 10 * DAY, &[10 * DAY]);
         assert_eq!(of(reading, 10 * DAY), NO_TIME);
         assert_eq!(of(quiet(reading, 10 * DAY), 10 * DAY + SECOND), 10 * DAY);
         assert_eq!(of(quiet(reading, 10 * DAY), 10 * DAY + 70 * SECOND), 10 * DAY + 60 * SECOND);
         // A file that resumes after a day of wall-clock time.
-        see(&mut reading, 10 * DAY, &[10 * DAY; 3]);
-        see(&mut reading, 11 * DAY, &[11 * DAY]);
+        observe(&mut reading, 10 * DAY, &[10 * DAY; 3]);
+        observe(&mut reading, 11 * DAY, &[11 * DAY]);
         assert_eq!(of(reading, 11 * DAY), 11 * DAY);
         assert_eq!(of(quiet(reading, 11 * DAY), 11 * DAY + 70 * SECOND), 11 * DAY + 60 * SECOND);
         // While an old log is read, a line that is a day ahead closes nothing.
         let mut reading = PartitionWatermark::default();
-        see(&mut reading, 100 * DAY, &[10 * DAY, 10 * DAY, 10 * DAY, 10 * DAY, 11 * DAY]);
+        observe(&mut reading, 100 * DAY, &[10 * DAY, 10 * DAY, 10 * DAY, 10 * DAY, 11 * DAY]);
         assert_eq!(of(reading, 100 * DAY + SECOND), 10 * DAY);
     }
 
@@ -374,11 +374,11 @@ mod tests {
             let times: Vec<Nanos> = times.iter().map(|(day, minute)| day * DAY + minute * MINUTE).collect();
             let cut = cut.min(times.len());
             let mut whole = PartitionWatermark::default();
-            see(&mut whole, 9 * DAY, &times);
+            observe(&mut whole, 9 * DAY, &times);
             let mut first = PartitionWatermark::default();
-            see(&mut first, 9 * DAY, &times[..cut]);
+            observe(&mut first, 9 * DAY, &times[..cut]);
             let mut next = PartitionWatermark::restore(&first.save());
-            see(&mut next, 9 * DAY + cut as i64 * SECOND, &times[cut..]);
+            observe(&mut next, 9 * DAY + cut as i64 * SECOND, &times[cut..]);
             prop_assert_eq!(next, whole);
         }
     }
@@ -395,9 +395,9 @@ mod tests {
     #[test]
     fn end_of_input_closes_all_windows_unless_resumable() {
         let readings = HashMap::new();
-        let clock = Watermark { now: 7, readings: &readings, ready: true, ended: true, goes_on: false };
-        assert_eq!(clock.reached(10), Nanos::MAX);
-        assert_eq!(Watermark { goes_on: true, ..clock }.reached(10), 7);
-        assert_eq!(Watermark { ready: false, ended: false, ..clock }.reached(10), NO_TIME);
+        let clock = Watermark { now: 7, partitions: &readings, ready: true, ended: true, resumable: false };
+        assert_eq!(clock.current(10), Nanos::MAX);
+        assert_eq!(Watermark { resumable: true, ..clock }.current(10), 7);
+        assert_eq!(Watermark { ready: false, ended: false, ..clock }.current(10), NO_TIME);
     }
 }

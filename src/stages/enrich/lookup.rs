@@ -48,7 +48,7 @@ struct TableRows {
 impl LookupTable {
     /// Reads the configured file. Errors in the file or the settings are reported to `diags`.
     pub fn read(lookup: &TableSettings, settings: &Settings<'_>, diags: &mut Diags) -> Option<LookupTable> {
-        let place = |name: &str| settings.range_at(&["lookup", name]);
+        let location = |name: &str| settings.range_at(&["lookup", name]);
         let lines = settings.read_file(&lookup.file).and_then(|bytes| {
             let text = String::from_utf8(bytes).map_err(|_| format!("{} is not UTF-8", lookup.file))?;
             read_lines(text.trim_start_matches('\u{feff}')).map_err(|e| format!("{}: {e}", lookup.file))
@@ -56,7 +56,7 @@ impl LookupTable {
         let lines = match lines {
             Ok(lines) => lines,
             Err(reason) => {
-                diags.error(place("file"), reason, "this file", None);
+                diags.error(location("file"), reason, "this file", None);
                 return None;
             }
         };
@@ -67,7 +67,7 @@ impl LookupTable {
         };
         let Some(on) = on else {
             let name = lookup.on.as_deref().unwrap_or(&lookup.key);
-            report_column(place("on"), name, &lines.names, diags);
+            report_column(location("on"), name, &lines.names, diags);
             return None;
         };
         let mut wanted = Vec::new();
@@ -93,12 +93,12 @@ impl LookupTable {
             if super::is_core(field) || matches!(name.as_str(), "deployment" | "template" | "container") {
                 let message = format!("`{name}` of {} cannot be added", lookup.file);
                 let help = Some("name the columns to add with `fields`".to_owned());
-                diags.error(place("fields"), message, "the source sets that field", help);
+                diags.error(location("fields"), message, "the source sets that field", help);
             } else if let Some(known) = field.known()
                 && known.ty != ty
             {
                 let message = format!("`{name}` is {}, the file has {ty}", known.ty);
-                diags.error(place("file"), message, "type mismatch", None);
+                diags.error(location("file"), message, "type mismatch", None);
             }
             columns.push((field, ty));
         }
@@ -109,23 +109,23 @@ impl LookupTable {
             rows: FxHashMap::default(),
             values: Vec::new(),
         };
-        let mut twice = None;
+        let mut duplicate = None;
         for line in lines.lines {
             let Some(key) = line[on].as_ref() else { continue };
             let mut text = Vec::new();
             write_text(key.as_value(), &mut text);
             let values = wanted.iter().map(|column| line[*column].clone()).collect();
             if let Some(old) = table.rows.get(text.as_slice()) {
-                twice.get_or_insert_with(|| String::from_utf8_lossy(&text).into_owned());
+                duplicate.get_or_insert_with(|| String::from_utf8_lossy(&text).into_owned());
                 table.values[*old as usize] = values;
             } else {
                 table.rows.insert(text.into(), table.values.len() as u32);
                 table.values.push(values);
             }
         }
-        if let Some(key) = twice {
+        if let Some(key) = duplicate {
             let message = format!("{} has `{key}` more than once; the last entry is used", lookup.file);
-            diags.warning(place("file"), message, "this file", None);
+            diags.warning(location("file"), message, "this file", None);
         }
         Some(table)
     }
@@ -140,7 +140,7 @@ impl LookupTable {
 
     /// Adds the values of the matching table entry to each row.
     pub fn apply(&self, batch: &mut Batch) {
-        let mut made: FxHashMap<u32, Vec<Cell>> = FxHashMap::default();
+        let mut cache: FxHashMap<u32, Vec<Cell>> = FxHashMap::default();
         let mut text = Vec::new();
         for row in 0..batch.rows.len() {
             if !batch.rows[row].alive() {
@@ -151,7 +151,7 @@ impl LookupTable {
                 continue;
             }
             let Some(&line) = self.rows.get(text.as_slice()) else { continue };
-            let cells = made.entry(line).or_insert_with(|| {
+            let cells = cache.entry(line).or_insert_with(|| {
                 let values = self.values[line as usize].iter();
                 values.map(|value| value.as_ref().map_or(Cell::Missing, |c| cell(batch, c))).collect()
             });

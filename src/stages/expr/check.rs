@@ -6,7 +6,7 @@ use super::{CompareOp, Comparison, Expr, ExprError, ExprNode, FieldRef, Literal,
 use crate::config::diagnostic::Severity;
 use crate::config::suggest;
 use crate::event::{Field, FieldType, Level, Schema};
-use crate::stages::field_refs::doubt;
+use crate::stages::field_refs::unknown_field_warning;
 
 impl Expr {
     /// Returns the errors and warnings for events of this schema.
@@ -60,7 +60,7 @@ fn type_of(name: &FieldRef, schema: &Schema, problems: &mut Vec<ExprError>) -> O
         return (found.ty != FieldType::Json).then_some(found.ty);
     }
     if schema.open
-        && let Some((message, help)) = schema.removed_by(&name.text).and_then(|_| doubt(&name.text, schema))
+        && let Some((message, help)) = schema.removed_by(&name.text).and_then(|_| unknown_field_warning(&name.text, schema))
     {
         let (range, label) = (name.range.clone(), "no event has it".to_owned());
         problems.push(ExprError { severity: Severity::Warning, range, message, label, help: Some(help) });
@@ -83,7 +83,7 @@ fn type_of(name: &FieldRef, schema: &Schema, problems: &mut Vec<ExprError>) -> O
     }
     let (range, label) = (name.range.clone(), "unknown field".to_owned());
     if schema.open {
-        if let Some((message, help)) = doubt(&name.text, schema) {
+        if let Some((message, help)) = unknown_field_warning(&name.text, schema) {
             let severity = Severity::Warning;
             problems.push(ExprError { severity, range, message, label, help: Some(help) });
         }

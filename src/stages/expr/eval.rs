@@ -15,22 +15,22 @@ pub struct EvalScratch {
 impl Expr {
     /// Whether a row satisfies the condition.
     pub fn eval(&self, batch: &Batch, row: usize, scratch: &mut EvalScratch) -> bool {
-        holds(&self.root, batch, row, scratch)
+        eval_node(&self.root, batch, row, scratch)
     }
 }
 
-fn holds(node: &ExprNode, batch: &Batch, row: usize, scratch: &mut EvalScratch) -> bool {
+fn eval_node(node: &ExprNode, batch: &Batch, row: usize, scratch: &mut EvalScratch) -> bool {
     match node {
-        ExprNode::Or(nodes) => nodes.iter().any(|node| holds(node, batch, row, scratch)),
-        ExprNode::And(nodes) => nodes.iter().all(|node| holds(node, batch, row, scratch)),
-        ExprNode::Not(node) => !holds(node, batch, row, scratch),
+        ExprNode::Or(nodes) => nodes.iter().any(|node| eval_node(node, batch, row, scratch)),
+        ExprNode::And(nodes) => nodes.iter().all(|node| eval_node(node, batch, row, scratch)),
+        ExprNode::Not(node) => !eval_node(node, batch, row, scratch),
         ExprNode::Exists(name) => value_of(name, batch, row) != Value::Missing,
         ExprNode::Is(name) => match value_of(name, batch, row) {
             Value::Bool(is) => is,
             Value::Text(text) | Value::Escaped(text) => text == b"true",
             _ => false,
         },
-        ExprNode::Compare(compare) => compares(value_of(&compare.name, batch, row), compare, scratch),
+        ExprNode::Compare(compare) => eval_comparison(value_of(&compare.name, batch, row), compare, scratch),
         ExprNode::Bad => false,
     }
 }
@@ -39,7 +39,7 @@ fn value_of<'a>(name: &FieldRef, batch: &'a Batch, row: usize) -> Value<'a> {
     batch.value_named(row, name.field, &name.text)
 }
 
-fn compares(value: Value<'_>, compare: &Comparison, scratch: &mut EvalScratch) -> bool {
+fn eval_comparison(value: Value<'_>, compare: &Comparison, scratch: &mut EvalScratch) -> bool {
     let value = match value {
         Value::Missing => return false,
         Value::Escaped(text) if memchr::memchr(b'\\', text).is_some() => {
@@ -54,7 +54,7 @@ fn compares(value: Value<'_>, compare: &Comparison, scratch: &mut EvalScratch) -
         let (Value::Text(text) | Value::Json(text)) = value else {
             return false;
         };
-        return inside(text, compare);
+        return matches_text(text, compare);
     }
     let mut orders = compare.literals.iter().map(|literal| order(value, literal));
     match compare.op {
@@ -75,7 +75,7 @@ fn compares(value: Value<'_>, compare: &Comparison, scratch: &mut EvalScratch) -
     }
 }
 
-fn inside(text: &[u8], compare: &Comparison) -> bool {
+fn matches_text(text: &[u8], compare: &Comparison) -> bool {
     if let Some(finder) = &compare.finder {
         return finder.find(text).is_some();
     }
@@ -142,8 +142,8 @@ fn order_text(text: &[u8], literal: &LiteralValue) -> Option<Ordering> {
         },
         LiteralValue::Float(b) => text.parse::<f64>().ok()?.partial_cmp(b),
         LiteralValue::Bool(b) => Some(text.parse::<bool>().ok()?.cmp(b)),
-        LiteralValue::Duration(b) => Some(i64::try_from(units::nanos_of(text)?).ok()?.cmp(b)),
-        LiteralValue::Size(b) => Some(text.parse().ok().or_else(|| units::bytes_of(text))?.cmp(b)),
+        LiteralValue::Duration(b) => Some(i64::try_from(units::parse_duration_nanos(text)?).ok()?.cmp(b)),
+        LiteralValue::Size(b) => Some(text.parse().ok().or_else(|| units::parse_size_bytes(text))?.cmp(b)),
         _ => None,
     }
 }

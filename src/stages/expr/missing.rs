@@ -12,7 +12,7 @@ use crate::event::{Field, Presence, Schema};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum PartialResult {
     No,
-    Open,
+    Unknown,
     Yes,
 }
 
@@ -28,13 +28,13 @@ impl Expr {
             if !is_negative || !may_be_missing(&compare.name, schema) || self.is_narrowed(field, schema) {
                 continue;
             }
-            let answer = |as_meant| {
-                let also = also.map_or(PartialResult::No, |also| without(&also.root, field, as_meant));
-                without(&self.root, field, as_meant).max(also)
+            let result = |as_intended| {
+                let also = also.map_or(PartialResult::No, |also| eval_without(&also.root, field, as_intended));
+                eval_without(&self.root, field, as_intended).max(also)
             };
             // With `or`, some of these events may still pass.
-            let drops_all = without(&self.root, field, false) == PartialResult::No;
-            if drops_all && answer(false) < answer(true) {
+            let drops_all = eval_without(&self.root, field, false) == PartialResult::No;
+            if drops_all && result(false) < result(true) {
                 problems.push(self.problem(compare));
             }
         }
@@ -45,21 +45,21 @@ impl Expr {
     pub fn required(&self) -> Vec<Field> {
         let mut names = Vec::new();
         collect_names(&self.root, &mut names);
-        names.retain(|field| without(&self.root, *field, false) == PartialResult::No);
+        names.retain(|field| eval_without(&self.root, *field, false) == PartialResult::No);
         names
     }
 
     /// Whether the input is already narrowed to one kind of record. For example, a record with `method` also has
     /// `path`.
     fn is_narrowed(&self, field: Field, schema: &Schema) -> bool {
-        let tells = |other: &Field| {
+        let narrows = |other: &Field| {
             *other != field && (other.known().is_none() && !other.is_label() || *other == Field::LOGGER)
         };
         let mut names = Vec::new();
         collect_names(&self.root, &mut names);
-        let asks = |other: &Field| without(&self.root, *other, true) == PartialResult::No;
+        let is_required = |other: &Field| eval_without(&self.root, *other, true) == PartialResult::No;
         field.known().is_none()
-            && (schema.required().iter().any(tells) || names.iter().filter(|name| tells(name)).any(asks))
+            && (schema.required().iter().any(narrows) || names.iter().filter(|name| narrows(name)).any(is_required))
     }
 
     fn problem(&self, compare: &Comparison) -> ExprError {
@@ -69,7 +69,7 @@ impl Expr {
             [only] => &self.text[only.range.clone()],
             [] => "",
         };
-        let kept = match compare.op {
+        let suggestion = match compare.op {
             CompareOp::NotIn => format!("not {name} in [{literals}]"),
             _ => format!("not {name} == {literals}"),
         };
@@ -78,7 +78,7 @@ impl Expr {
             range: compare.name.range.start..compare.op_range.end,
             message: format!("this drops every event without `{}`", compare.name.text),
             label: "false if the field is missing".to_owned(),
-            help: Some(format!("write `{kept}` to keep them, or add `exists({name}) and` to drop them explicitly")),
+            help: Some(format!("write `{suggestion}` to keep them, or add `exists({name}) and` to drop them explicitly")),
         }
     }
 }
@@ -86,8 +86,8 @@ impl Expr {
 /// Whether input events may lack the field. Fields that are never set are reported elsewhere.
 fn may_be_missing(name: &FieldRef, schema: &Schema) -> bool {
     // Container output always has these fields.
-    let of_container = matches!(name.field, Field::DEPLOYMENT | Field::CONTAINER | Field::STREAM);
-    if of_container || schema.required().contains(&name.field) {
+    let is_container_field = matches!(name.field, Field::DEPLOYMENT | Field::CONTAINER | Field::STREAM);
+    if is_container_field || schema.required().contains(&name.field) {
         return false;
     }
     match schema.get(name.field) {
@@ -97,30 +97,30 @@ fn may_be_missing(name: &FieldRef, schema: &Schema) -> bool {
 }
 
 /// Evaluates the node for events that lack `field`. With `as_intended`, a missing value is unequal to everything.
-fn without(node: &ExprNode, field: Field, as_meant: bool) -> PartialResult {
-    let of = |name: &FieldRef| if name.field == field { PartialResult::No } else { PartialResult::Open };
+fn eval_without(node: &ExprNode, field: Field, as_intended: bool) -> PartialResult {
+    let result_for = |name: &FieldRef| if name.field == field { PartialResult::No } else { PartialResult::Unknown };
     match node {
         ExprNode::Or(nodes) => {
-            nodes.iter().map(|node| without(node, field, as_meant)).max().unwrap_or(PartialResult::No)
+            nodes.iter().map(|node| eval_without(node, field, as_intended)).max().unwrap_or(PartialResult::No)
         }
         ExprNode::And(nodes) => {
-            nodes.iter().map(|node| without(node, field, as_meant)).min().unwrap_or(PartialResult::Yes)
+            nodes.iter().map(|node| eval_without(node, field, as_intended)).min().unwrap_or(PartialResult::Yes)
         }
-        ExprNode::Not(node) => match without(node, field, as_meant) {
+        ExprNode::Not(node) => match eval_without(node, field, as_intended) {
             PartialResult::No => PartialResult::Yes,
-            PartialResult::Open => PartialResult::Open,
+            PartialResult::Unknown => PartialResult::Unknown,
             PartialResult::Yes => PartialResult::No,
         },
-        ExprNode::Exists(name) | ExprNode::Is(name) => of(name),
-        ExprNode::Compare(compare) if as_meant && matches!(compare.op, CompareOp::Ne | CompareOp::NotIn) => {
+        ExprNode::Exists(name) | ExprNode::Is(name) => result_for(name),
+        ExprNode::Compare(compare) if as_intended && matches!(compare.op, CompareOp::Ne | CompareOp::NotIn) => {
             if compare.name.field == field {
                 PartialResult::Yes
             } else {
-                PartialResult::Open
+                PartialResult::Unknown
             }
         }
-        ExprNode::Compare(compare) => of(&compare.name),
-        ExprNode::Bad => PartialResult::Open,
+        ExprNode::Compare(compare) => result_for(&compare.name),
+        ExprNode::Bad => PartialResult::Unknown,
     }
 }
 
@@ -162,7 +162,7 @@ mod tests {
     }
 
     /// Returns the suggested replacement for each reported comparison.
-    fn instead(text: &str, also: Option<&str>, schema: &Schema) -> Vec<String> {
+    fn suggestions(text: &str, also: Option<&str>, schema: &Schema) -> Vec<String> {
         let also = also.map(|also| Expr::parse(also).unwrap());
         let help = |problem: ExprError| {
             let help = problem.help.unwrap();
@@ -193,10 +193,10 @@ mod tests {
             ("logger == 'uvicorn.access' and path != 'x'", vec![]),
             ("method == 'GET' and tool.error != 'lost'", vec!["not tool.error == 'lost'"]),
         ] {
-            assert_eq!(instead(text, None, &schema()), expected, "{text}");
+            assert_eq!(suggestions(text, None, &schema()), expected, "{text}");
         }
-        assert!(instead("path != 'x'", Some("not exists(path)"), &schema()).is_empty());
-        assert_eq!(instead("path != 'x'", Some("level >= ERROR"), &schema()).len(), 1);
+        assert!(suggestions("path != 'x'", Some("not exists(path)"), &schema()).is_empty());
+        assert_eq!(suggestions("path != 'x'", Some("level >= ERROR"), &schema()).len(), 1);
     }
 
     #[test]
@@ -208,7 +208,7 @@ mod tests {
             for field in Expr::parse(before).unwrap().required() {
                 schema.require(field);
             }
-            assert_eq!(!instead("path != 'x'", None, &schema).is_empty(), reported, "{before}");
+            assert_eq!(!suggestions("path != 'x'", None, &schema).is_empty(), reported, "{before}");
         }
     }
 }

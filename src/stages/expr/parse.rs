@@ -26,25 +26,25 @@ use crate::config::diagnostic::{Severity, regex_error};
 use crate::config::suggest;
 
 /// Maximum nesting depth of parentheses and `not`.
-const DEPTH: usize = 64;
+const MAX_DEPTH: usize = 64;
 
 type ParseResult<'a, T> = IResult<&'a str, T>;
 
 /// Parses an expression and collects all errors.
 pub(super) fn parse(text: &str) -> (ExprNode, Vec<ExprError>) {
-    let reader = ExprParser { whole: text, problems: RefCell::default(), depth: Cell::new(0) };
+    let parser = ExprParser { source: text, problems: RefCell::default(), depth: Cell::new(0) };
     let mut nodes = Vec::new();
     let mut rest = text;
     loop {
-        let (after, node) = reader.chain(rest);
+        let (after, node) = parser.chain(rest);
         nodes.push(node);
         rest = after;
         if rest.is_empty() {
             break;
         }
         // Only an unmatched `)` ends a chain early.
-        reader.problem(rest, 1, "`)` without `(`", "unmatched", Some("remove it".into()));
-        rest = blank(&rest[1..]);
+        parser.report(rest, 1, "`)` without `(`", "unmatched", Some("remove it".into()));
+        rest = skip_space(&rest[1..]);
         if let Ok((after, _)) = alt((keyword("and"), keyword("or"))).parse(rest) {
             rest = after;
         } else if rest.is_empty() {
@@ -52,16 +52,16 @@ pub(super) fn parse(text: &str) -> (ExprNode, Vec<ExprError>) {
         }
     }
     let root = if nodes.len() == 1 { nodes.remove(0) } else { ExprNode::Bad };
-    (root, reader.problems.into_inner())
+    (root, parser.problems.into_inner())
 }
 
 pub(super) struct ExprParser<'a> {
-    pub(super) whole: &'a str,
+    pub(super) source: &'a str,
     problems: RefCell<Vec<ExprError>>,
     depth: Cell<usize>,
 }
 
-pub(super) fn blank(i: &str) -> &str {
+pub(super) fn skip_space(i: &str) -> &str {
     i.trim_start()
 }
 
@@ -70,7 +70,7 @@ pub(super) fn is_word(c: char) -> bool {
 }
 
 fn word(i: &str) -> ParseResult<'_, &str> {
-    recognize(pair(satisfy(|c| is_word(c) && c != '-' && c != '.'), take_while(is_word))).parse(blank(i))
+    recognize(pair(satisfy(|c| is_word(c) && c != '-' && c != '.'), take_while(is_word))).parse(skip_space(i))
 }
 
 fn keyword<'a>(name: &'static str) -> impl Parser<&'a str, Output = (), Error = nom::error::Error<&'a str>> {
@@ -85,16 +85,16 @@ fn fail<T>(i: &str) -> ParseResult<'_, T> {
 }
 
 impl<'a> ExprParser<'a> {
-    pub(super) fn at(&self, rest: &str) -> usize {
-        self.whole.len() - rest.len()
+    pub(super) fn offset(&self, rest: &str) -> usize {
+        self.source.len() - rest.len()
     }
 
     pub(super) fn range(&self, from: &str, to: &str) -> Range<usize> {
-        let (start, end) = (self.at(from), self.at(to));
-        start..start + self.whole[start..end].trim_end().len()
+        let (start, end) = (self.offset(from), self.offset(to));
+        start..start + self.source[start..end].trim_end().len()
     }
 
-    pub(super) fn problem(
+    pub(super) fn report(
         &self,
         rest: &str,
         len: usize,
@@ -102,7 +102,7 @@ impl<'a> ExprParser<'a> {
         label: &str,
         help: Option<String>,
     ) {
-        let start = self.at(rest);
+        let start = self.offset(rest);
         let range = start..start + len;
         let (message, label) = (message.into(), label.to_owned());
         self.problems.borrow_mut().push(ExprError { severity: Severity::Error, range, message, label, help });
@@ -117,7 +117,7 @@ impl<'a> ExprParser<'a> {
         help: Option<String>,
     ) -> (&'a str, ExprNode) {
         let rest = recover(i);
-        self.problem(i, self.range(i, rest).len(), message, label, help);
+        self.report(i, self.range(i, rest).len(), message, label, help);
         (rest, ExprNode::Bad)
     }
 
@@ -125,7 +125,7 @@ impl<'a> ExprParser<'a> {
     fn chain(&self, i: &'a str) -> (&'a str, ExprNode) {
         let (mut i, mut node) = self.or(i);
         loop {
-            i = blank(i);
+            i = skip_space(i);
             if i.is_empty() || i.starts_with(')') {
                 return (i, node);
             }
@@ -133,7 +133,7 @@ impl<'a> ExprParser<'a> {
                 self.skip(i, "unexpected input", "expected `and`, `or` or the end", None);
             node = ExprNode::Bad;
             i = rest;
-            if let Ok((rest, _)) = alt((|i| self.joiner("and", i), |i| self.joiner("or", i))).parse(i) {
+            if let Ok((rest, _)) = alt((|i| self.logical_op("and", i), |i| self.logical_op("or", i))).parse(i) {
                 i = self.or(rest).0;
             }
         }
@@ -141,21 +141,21 @@ impl<'a> ExprParser<'a> {
 
     fn or(&self, i: &'a str) -> (&'a str, ExprNode) {
         let read: ParseResult<'a, Vec<ExprNode>> =
-            separated_list1(|i| self.joiner("or", i), |i| Ok(self.and(i))).parse(i);
+            separated_list1(|i| self.logical_op("or", i), |i| Ok(self.and(i))).parse(i);
         let (i, mut nodes) = read.expect("invalid conditions parse as `Bad`");
         (i, if nodes.len() == 1 { nodes.remove(0) } else { ExprNode::Or(nodes) })
     }
 
     fn and(&self, i: &'a str) -> (&'a str, ExprNode) {
         let read: ParseResult<'a, Vec<ExprNode>> =
-            separated_list1(|i| self.joiner("and", i), |i| Ok(self.negation(i))).parse(i);
+            separated_list1(|i| self.logical_op("and", i), |i| Ok(self.negation(i))).parse(i);
         let (i, mut nodes) = read.expect("invalid conditions parse as `Bad`");
         (i, if nodes.len() == 1 { nodes.remove(0) } else { ExprNode::And(nodes) })
     }
 
     /// `and` or `or`; other spellings are reported.
-    fn joiner(&self, name: &'static str, i: &'a str) -> ParseResult<'a, ()> {
-        let start = blank(i);
+    fn logical_op(&self, name: &'static str, i: &'a str) -> ParseResult<'a, ()> {
+        let start = skip_space(i);
         if let Ok(read) = keyword(name).parse(start) {
             return Ok(read);
         }
@@ -166,37 +166,37 @@ impl<'a> ExprParser<'a> {
             return fail(i);
         }
         let help = Some(format!("write `{name}`"));
-        self.problem(start, found.len(), format!("`{found}` is not an operator"), "unknown operator", help);
+        self.report(start, found.len(), format!("`{found}` is not an operator"), "unknown operator", help);
         Ok((rest, ()))
     }
 
     fn negation(&self, i: &'a str) -> (&'a str, ExprNode) {
-        let i = blank(i);
+        let i = skip_space(i);
         let sign: ParseResult<'a, ()> = alt((keyword("not"), value((), keyword("NOT")))).parse(i);
         let rest = match sign {
             Ok((rest, ())) if i.starts_with("not") => rest,
             Ok((rest, ())) => {
-                self.problem(i, 3, "`NOT` is not an operator", "unknown operator", Some("write `not`".into()));
+                self.report(i, 3, "`NOT` is not an operator", "unknown operator", Some("write `not`".into()));
                 rest
             }
             Err(_) if i.starts_with('!') => {
-                self.problem(i, 1, "`!` is not an operator", "unknown operator", Some("write `not`".into()));
+                self.report(i, 1, "`!` is not an operator", "unknown operator", Some("write `not`".into()));
                 &i[1..]
             }
             Err(_) => return self.condition(i),
         };
-        let Some((rest, node)) = self.deeper(rest, |i| self.negation(i)) else {
+        let Some((rest, node)) = self.nested(rest, |i| self.negation(i)) else {
             return self.skip(i, "too deeply nested", "here", None);
         };
         (rest, ExprNode::Not(Box::new(node)))
     }
 
-    fn deeper(
+    fn nested(
         &self,
         i: &'a str,
         f: impl FnOnce(&'a str) -> (&'a str, ExprNode),
     ) -> Option<(&'a str, ExprNode)> {
-        if self.depth.get() == DEPTH {
+        if self.depth.get() == MAX_DEPTH {
             return None;
         }
         self.depth.set(self.depth.get() + 1);
@@ -206,10 +206,10 @@ impl<'a> ExprParser<'a> {
     }
 
     fn condition(&self, i: &'a str) -> (&'a str, ExprNode) {
-        let i = blank(i);
+        let i = skip_space(i);
         if let Some(inside) = i.strip_prefix('(') {
             let before = self.problems.borrow().len();
-            let Some((rest, node)) = self.deeper(inside, |i| self.chain(i)) else {
+            let Some((rest, node)) = self.nested(inside, |i| self.chain(i)) else {
                 return self.skip(i, "too deeply nested", "here", None);
             };
             if let Some(rest) = rest.strip_prefix(')') {
@@ -217,19 +217,19 @@ impl<'a> ExprParser<'a> {
             }
             // Error recovery may have skipped the closing parenthesis.
             if self.problems.borrow().len() == before {
-                self.problem(i, 1, "`(` is not closed", "opened here", Some("close it".into()));
+                self.report(i, 1, "`(` is not closed", "opened here", Some("close it".into()));
             }
             return (rest, ExprNode::Bad);
         }
         if let Ok((rest, ())) = keyword("exists").parse(i) {
             let read: ParseResult<'a, FieldRef> =
-                delimited(|i| char('(')(blank(i)), |i| self.name(i), |i| char(')')(blank(i))).parse(rest);
+                delimited(|i| char('(')(skip_space(i)), |i| self.name(i), |i| char(')')(skip_space(i))).parse(rest);
             return match read {
                 Ok((rest, name)) => (rest, ExprNode::Exists(name)),
                 Err(_) => {
                     let past = rest.find(')').map_or(recover(rest), |end| &rest[end + 1..]);
                     let len = self.range(i, past).len();
-                    self.problem(
+                    self.report(
                         i,
                         len,
                         "`exists` takes one field",
@@ -243,10 +243,10 @@ impl<'a> ExprParser<'a> {
         match self.name(i) {
             Ok((rest, name)) if !is_keyword(&name.text) || i.starts_with('`') => self.comparison(rest, name),
             _ if recover(i) == i => {
-                let start = if i.is_empty() { &self.whole[self.whole.trim_end().len()..] } else { i };
+                let start = if i.is_empty() { &self.source[self.source.trim_end().len()..] } else { i };
                 let help = Some("a condition is `field op value`, such as level >= WARN".into());
                 let len = self.name(i).map_or(0, |(_, name)| name.text.len());
-                self.problem(start, len, "a condition is missing", "expected here", help);
+                self.report(start, len, "a condition is missing", "expected here", help);
                 (i, ExprNode::Bad)
             }
             _ => {
@@ -258,18 +258,18 @@ impl<'a> ExprParser<'a> {
 
     /// Parses a field name: a dotted word, or any text in backticks.
     fn name(&self, i: &'a str) -> ParseResult<'a, FieldRef> {
-        let i = blank(i);
+        let i = skip_space(i);
         let quoted = delimited(char('`'), take_while1(|c| c != '`'), char('`'));
         let (rest, text) = alt((quoted, word)).parse(i)?;
         if text.starts_with(|c: char| c.is_ascii_digit()) && !i.starts_with('`') {
             return fail(i);
         }
-        let range = self.at(i)..self.at(rest);
+        let range = self.offset(i)..self.offset(rest);
         Ok((rest, FieldRef::new(text, range)))
     }
 
     fn comparison(&self, i: &'a str, name: FieldRef) -> (&'a str, ExprNode) {
-        let i = blank(i);
+        let i = skip_space(i);
         let Ok((rest, op)) = self.op(i) else {
             return (i, ExprNode::Is(name));
         };
@@ -277,7 +277,7 @@ impl<'a> ExprParser<'a> {
         let Some(op) = op else {
             return (recover(rest), ExprNode::Bad);
         };
-        let rest = blank(rest);
+        let rest = skip_space(rest);
         let (after, literals) = match op {
             CompareOp::In | CompareOp::NotIn => self.list(rest),
             _ => {
@@ -308,9 +308,9 @@ impl<'a> ExprParser<'a> {
             match regex::bytes::Regex::new(&String::from_utf8_lossy(text)) {
                 Ok(regex) => compare.regex = Some(regex),
                 Err(error) => {
-                    let start = &self.whole[literal.range.start..];
+                    let start = &self.source[literal.range.start..];
                     let (message, help) = regex_error(&error);
-                    self.problem(start, literal.range.len(), message, "this pattern", help);
+                    self.report(start, literal.range.len(), message, "this pattern", help);
                     return false;
                 }
             }
@@ -343,7 +343,7 @@ impl<'a> ExprParser<'a> {
         let sign: ParseResult<'a, &str> = take_while1(|c| "=!<>~^*+%:".contains(c)).parse(i);
         if let Ok((rest, sign)) = sign {
             let help = if sign.contains('~') { "write `matches`" } else { "write == != < <= > >=" };
-            self.problem(i, sign.len(), format!("`{sign}` is not an operator"), "unknown operator", Some(help.into()));
+            self.report(i, sign.len(), format!("`{sign}` is not an operator"), "unknown operator", Some(help.into()));
             return Ok((rest, None));
         }
         let (rest, found) = word(i)?;
@@ -356,7 +356,7 @@ impl<'a> ExprParser<'a> {
             "is" | "eq" | "equals" => Some("write ==".into()),
             _ => suggest::help(found, known),
         };
-        self.problem(i, found.len(), format!("`{found}` is not an operator"), "unknown operator", help);
+        self.report(i, found.len(), format!("`{found}` is not an operator"), "unknown operator", help);
         Ok((rest, None))
     }
 }

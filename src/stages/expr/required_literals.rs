@@ -14,21 +14,21 @@ impl Expr {
     /// Returns literals of which every matching record contains at least one, or the reason why there are none.
     ///
     /// `schema` names the stage that sets each field, and `stage_literals` returns that stage's required literals.
-    pub fn literals(&self, schema: &Schema, made_by: StageLiterals<'_>) -> Result<RequiredLiterals, Reason> {
-        literals(&self.root, schema, made_by)
+    pub fn literals(&self, schema: &Schema, stage_literals: StageLiterals<'_>) -> Result<RequiredLiterals, Reason> {
+        literals(&self.root, schema, stage_literals)
     }
 }
 
 fn literals(
     node: &ExprNode,
     schema: &Schema,
-    made_by: StageLiterals<'_>,
+    stage_literals: StageLiterals<'_>,
 ) -> Result<RequiredLiterals, Reason> {
     match node {
         ExprNode::Or(nodes) => {
             let mut all = RequiredLiterals::default();
             for node in nodes {
-                all.or(&literals(node, schema, made_by)?);
+                all.or(&literals(node, schema, stage_literals)?);
             }
             Ok(all)
         }
@@ -36,8 +36,8 @@ fn literals(
             // Every operand must match, so use the most selective one.
             let mut best: Result<RequiredLiterals, Reason> = Err(String::new());
             for node in nodes {
-                match (literals(node, schema, made_by), &mut best) {
-                    (Ok(found), Ok(old)) if found.worth() <= old.worth() => {}
+                match (literals(node, schema, stage_literals), &mut best) {
+                    (Ok(found), Ok(old)) if found.selectivity() <= old.selectivity() => {}
                     (Ok(found), best) => *best = Ok(found),
                     (Err(reason), Err(reasons)) if reasons.is_empty() => *reasons = reason,
                     (Err(reason), Err(reasons)) => *reasons = format!("{reasons}; {reason}"),
@@ -51,29 +51,29 @@ fn literals(
             if name.field == Field::LEVEL {
                 return Ok(RequiredLiterals::levels(Level::ALL));
             }
-            made(name, schema, made_by)
+            producer_literals(name, schema, stage_literals)
         }
-        ExprNode::Compare(compare) => of_compare(compare, schema, made_by),
+        ExprNode::Compare(compare) => comparison_literals(compare, schema, stage_literals),
         ExprNode::Bad => Err("the condition is invalid".into()),
     }
 }
 
 /// For a field that is not in the line's text, returns the required literals of the stage that sets it.
-fn made(name: &FieldRef, schema: &Schema, made_by: StageLiterals<'_>) -> Result<RequiredLiterals, Reason> {
+fn producer_literals(name: &FieldRef, schema: &Schema, stage_literals: StageLiterals<'_>) -> Result<RequiredLiterals, Reason> {
     if name.field.is_label() {
         return Err(format!("`{}` comes from the container, not from the text", name.text));
     }
     let Some(known) = schema.get(name.field) else {
         return Err(format!("`{}` may be a field of any record", name.text));
     };
-    made_by(&known.from)
+    stage_literals(&known.from)
         .ok_or_else(|| format!("`{}` comes from `{}`, not from the text", name.text, known.from))
 }
 
-fn of_compare(
+fn comparison_literals(
     compare: &Comparison,
     schema: &Schema,
-    made_by: StageLiterals<'_>,
+    stage_literals: StageLiterals<'_>,
 ) -> Result<RequiredLiterals, Reason> {
     let (name, op) = (&compare.name, compare.op);
     if name.field == Field::LEVEL {
@@ -81,10 +81,10 @@ fn of_compare(
             Level::ALL.into_iter().filter(|level| level_passes(*level, compare)),
         ));
     }
-    if !is_written(name, schema) {
-        return made(name, schema, made_by);
+    if !is_verbatim(name, schema) {
+        return producer_literals(name, schema, stage_literals);
     }
-    if matches!(name.field.read_as(), Some(Field::LEVEL | Field::TIMESTAMP)) {
+    if matches!(name.field.alias_target(), Some(Field::LEVEL | Field::TIMESTAMP)) {
         return Err(format!("`{}` can be written in many ways", name.text));
     }
     match op {
@@ -92,7 +92,7 @@ fn of_compare(
             let Some(regex) = &compare.regex else {
                 return Err("the pattern is invalid".into());
             };
-            of_pattern(regex.as_str())
+            pattern_literals(regex.as_str())
         }
         CompareOp::Eq | CompareOp::In | CompareOp::Contains | CompareOp::StartsWith | CompareOp::EndsWith => {
             let mut all = RequiredLiterals::default();
@@ -137,7 +137,7 @@ fn level_passes(level: Level, compare: &Comparison) -> bool {
 }
 
 /// Whether a field's value appears verbatim in the record's text.
-fn is_written(name: &FieldRef, schema: &Schema) -> bool {
+fn is_verbatim(name: &FieldRef, schema: &Schema) -> bool {
     match schema.get(name.field) {
         _ if name.field.is_label() => false,
         _ if matches!(name.field, Field::MESSAGE | Field::RAW | Field::LEVEL_TEXT | Field::LOGGER) => true,
@@ -148,52 +148,52 @@ fn is_written(name: &FieldRef, schema: &Schema) -> bool {
 }
 
 /// Returns the required literals of a regular expression: every match contains one of them.
-pub fn of_pattern(pattern: &str) -> Result<RequiredLiterals, Reason> {
+pub fn pattern_literals(pattern: &str) -> Result<RequiredLiterals, Reason> {
     let hir =
         regex_syntax::ParserBuilder::new().utf8(false).build().parse(pattern).map_err(|e| e.to_string())?;
     let why = || format!("no literal is in every match of `{pattern}`");
-    needles_of(&hir).ok_or_else(why)
+    hir_literals(&hir).ok_or_else(why)
 }
 
 /// Returns the most selective of the prefix, suffix and inner literals.
-fn needles_of(hir: &Hir) -> Option<RequiredLiterals> {
+fn hir_literals(hir: &Hir) -> Option<RequiredLiterals> {
     use regex_syntax::hir::HirKind;
     let mut best: Option<RequiredLiterals> = None;
     let mut offer = |found: Option<RequiredLiterals>| {
         if let Some(found) = found
-            && best.as_ref().is_none_or(|old| old.worth() < found.worth())
+            && best.as_ref().is_none_or(|old| old.selectivity() < found.selectivity())
         {
             best = Some(found);
         }
     };
     for kind in [ExtractKind::Prefix, ExtractKind::Suffix] {
-        offer(of_sequence(&Extractor::new().kind(kind).extract(hir)));
+        offer(sequence_literals(&Extractor::new().kind(kind).extract(hir)));
     }
     match hir.kind() {
         HirKind::Concat(parts) => {
             for part in parts {
-                offer(needles_of(part));
+                offer(hir_literals(part));
             }
         }
         HirKind::Alternation(parts) => {
             let mut all = RequiredLiterals::default();
             let mut whole = true;
             for part in parts {
-                match needles_of(part) {
+                match hir_literals(part) {
                     Some(found) => all.or(&found),
                     None => whole = false,
                 }
             }
             offer((whole && !all.is_empty()).then_some(all));
         }
-        HirKind::Capture(capture) => offer(needles_of(&capture.sub)),
-        HirKind::Repetition(repetition) if repetition.min > 0 => offer(needles_of(&repetition.sub)),
+        HirKind::Capture(capture) => offer(hir_literals(&capture.sub)),
+        HirKind::Repetition(repetition) if repetition.min > 0 => offer(hir_literals(&repetition.sub)),
         _ => {}
     }
     best
 }
 
-fn of_sequence(sequence: &Seq) -> Option<RequiredLiterals> {
+fn sequence_literals(sequence: &Seq) -> Option<RequiredLiterals> {
     let mut all = RequiredLiterals::default();
     for literal in sequence.literals()? {
         all.or(&RequiredLiterals::text(literal.as_bytes())?);

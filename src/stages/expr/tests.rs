@@ -49,7 +49,7 @@ fn batch() -> Batch {
         message,
         level: Some(Level::Warn),
         timestamp: 1_769_532_420_000_000_000,
-        rest_len: 5,
+        fields_len: 5,
         ..Row::default()
     };
     batch.rows.push(row);

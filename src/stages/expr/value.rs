@@ -5,7 +5,7 @@ use nom::character::complete::{char, digit1};
 use nom::combinator::{opt, peek, recognize};
 use nom::{IResult, Parser};
 
-use super::parse::{ExprParser, blank, is_word, recover};
+use super::parse::{ExprParser, skip_space, is_word, recover};
 use super::{CompareOp, FieldRef, Literal, LiteralValue};
 use crate::config::variables::SettingValues;
 use crate::config::{suggest, units};
@@ -18,18 +18,18 @@ impl<'a> ExprParser<'a> {
         let help = || Some("write a list, as in level in [WARN, ERROR]".to_owned());
         let Some(mut rest) = i.strip_prefix('[') else {
             let len = self.range(i, recover(i)).len();
-            self.problem(i, len, "`in` takes a list", "expected `[`", help());
+            self.report(i, len, "`in` takes a list", "expected `[`", help());
             return (recover(i), None);
         };
         let name = FieldRef::new("message", 0..0);
         let (mut literals, mut good) = (Vec::new(), true);
         loop {
-            rest = blank(rest);
+            rest = skip_space(rest);
             if let (Some(after), false) = (rest.strip_prefix(']'), literals.is_empty()) {
                 return (after, good.then_some(literals));
             }
             if rest.is_empty() || rest.starts_with([']', ',']) {
-                self.problem(rest, 0, "a value is missing", "expected here", help());
+                self.report(rest, 0, "a value is missing", "expected here", help());
                 return (rest.strip_prefix(']').unwrap_or(recover(rest)), None);
             }
             let (after, literal) = self.literal(rest, &name, CompareOp::In);
@@ -37,13 +37,13 @@ impl<'a> ExprParser<'a> {
                 Some(literal) => literals.push(literal),
                 None => good = false,
             }
-            rest = blank(after);
+            rest = skip_space(after);
             match rest.chars().next() {
                 Some(',') => rest = &rest[1..],
                 Some(']') if !good => return (&rest[1..], None),
                 Some(']') => {}
                 _ => {
-                    self.problem(i, 1, "`[` is not closed", "opened here", help());
+                    self.report(i, 1, "`[` is not closed", "opened here", help());
                     return (recover(rest), None);
                 }
             }
@@ -54,10 +54,10 @@ impl<'a> ExprParser<'a> {
     pub(super) fn literal(&self, i: &'a str, name: &FieldRef, op: CompareOp) -> (&'a str, Option<Literal>) {
         if let Some(quote @ ('"' | '\'')) = i.chars().next() {
             // A variable substituted inside quotes is literal text, even if it contains quotes or backslashes.
-            let (given, start) = (SettingValues::of(self.whole), self.at(i));
-            let is_text = |at| given.contains(start + at) && !given.contains(start);
+            let (substituted, start) = (SettingValues::lookup(self.source), self.offset(i));
+            let is_text = |at| substituted.contains(start + at) && !substituted.contains(start);
             let Some((rest, text)) = quoted(i, quote, is_text) else {
-                self.problem(
+                self.report(
                     i,
                     i.trim_end().len(),
                     "a quote is not closed",
@@ -66,7 +66,7 @@ impl<'a> ExprParser<'a> {
                 );
                 return ("", None);
             };
-            let range = self.at(i)..self.at(rest);
+            let range = self.offset(i)..self.offset(rest);
             return (rest, Some(Literal { value: LiteralValue::text(text), range }));
         }
         let bare: ValueResult<'a, &str> =
@@ -75,16 +75,16 @@ impl<'a> ExprParser<'a> {
             if i.starts_with('[') {
                 let past = i.find(']').map_or("", |end| &i[end + 1..]);
                 let len = self.range(i, past).len();
-                self.problem(i, len, "a list is only allowed after `in`", "here", Some("write `in`".into()));
+                self.report(i, len, "a list is only allowed after `in`", "here", Some("write `in`".into()));
                 return (past, None);
             }
             let len = self.range(i, recover(i)).len();
-            let start = if i.is_empty() { &self.whole[self.whole.trim_end().len()..] } else { i };
+            let start = if i.is_empty() { &self.source[self.source.trim_end().len()..] } else { i };
             let help = Some("write text in quotes, or a number, level, duration, size or time".into());
-            self.problem(start, len, "a value is missing", "expected here", help);
+            self.report(start, len, "a value is missing", "expected here", help);
             return (recover(i), None);
         };
-        let range = self.at(i)..self.at(rest);
+        let range = self.offset(i)..self.offset(rest);
         match self.bare(bare, name, op) {
             Ok(value) => (rest, Some(Literal { value, range })),
             Err((message, help)) => {
@@ -92,7 +92,7 @@ impl<'a> ExprParser<'a> {
                 let len = self.range(i, past).len();
                 let whole = &i[..len];
                 let help = help.unwrap_or_else(|| format!("quote it: \"{whole}\""));
-                self.problem(i, len, message, "invalid value", Some(help));
+                self.report(i, len, message, "invalid value", Some(help));
                 (past, None)
             }
         }

@@ -15,9 +15,9 @@ use rustc_hash::FxHashMap;
 
 use crate::event::{NO_TIME, Nanos, SECOND, SharedOrigin};
 
-use super::json_rpc::is_answer;
+use super::json_rpc::is_outbound;
 use super::observation::{CallFormat, CallPhase, ErrorClass, Observation};
-use super::tool_call::{NAMELESS, RecordRef, ToolCall, between};
+use super::tool_call::{NAMELESS, RecordRef, ToolCall, elapsed};
 
 mod lookup;
 mod precedence;
@@ -25,23 +25,23 @@ mod timeout;
 pub mod unnamed_call;
 
 /// How long a started call waits for its end before it is counted anyway.
-pub const LIMIT: Nanos = 30 * SECOND;
+pub const START_TIMEOUT: Nanos = 30 * SECOND;
 
 /// The timeout in records, used if neither the container engine nor the line provides a time.
-pub const LIMIT_RECORDS: u64 = 10_000;
+pub const START_TIMEOUT_RECORDS: u64 = 10_000;
 
 /// Maximum time between two lines about the same phase of a call. One process prints them in succession.
-const MOMENT: Nanos = 2 * SECOND;
+const MAX_LINE_GAP: Nanos = 2 * SECOND;
 
 /// How long a counted call waits for its end. The end of a longer call counts as a separate call.
 const RETENTION: Nanos = 3600 * SECOND;
 
 /// Number of finished calls retained to match later, more complete lines. Lines about one call are adjacent, so a few
 /// dozen entries cover the concurrent calls.
-const DONE: usize = 64;
+const MAX_DONE: usize = 64;
 
 /// Maximum number of counted open calls if no end was ever seen, as when a server logs requests but not responses.
-const ENDLESS: usize = 256;
+const MAX_ENDLESS: usize = 256;
 
 /// The counted signals. Each has its own format precedence.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -66,13 +66,13 @@ pub struct RecordOutcome {
     /// The tool's interned name.
     pub name: u32,
     /// The call's outcome, if this record finishes it.
-    pub over: Option<CallOutcome>,
+    pub finished: Option<CallOutcome>,
 }
 
 impl RecordOutcome {
     /// An outcome for the given tool that counts nothing.
-    pub fn of(name: u32) -> RecordOutcome {
-        RecordOutcome { call: false, error: None, duration: None, name, over: None }
+    pub fn uncounted(name: u32) -> RecordOutcome {
+        RecordOutcome { call: false, error: None, duration: None, name, finished: None }
     }
 }
 
@@ -80,9 +80,9 @@ impl RecordOutcome {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CallOutcome {
     /// No failure was reported.
-    Well,
+    Success,
     /// The call failed.
-    Badly(ErrorClass),
+    Failure(ErrorClass),
 }
 
 /// The correlation state of one container.
@@ -93,9 +93,9 @@ pub struct ContainerCalls {
     /// The origin of the container's lines.
     pub origin: Arc<SharedOrigin>,
     /// Sequence number of the last tool record, for LRU eviction.
-    pub used: u64,
+    pub last_used: u64,
     /// Rank of the most complete format seen, per [`CallSignal`]; 255 if none.
-    pub authority: [u8; 3],
+    pub best_rank: [u8; 3],
     /// The best ranks among lines without a tool name.
     pub nameless: [u8; 3],
     /// The best ranks per tool.
@@ -103,15 +103,15 @@ pub struct ContainerCalls {
     /// How often a more complete format took precedence.
     pub changes: u64,
     /// Bit set of the formats seen.
-    pub told: u16,
+    pub formats_seen: u16,
     /// Formats that have reported call ends.
-    pub ended: u16,
+    pub end_formats: u16,
     /// Formats that have reported durations on separate lines.
-    pub timed: u16,
+    pub duration_formats: u16,
     /// Whether structured records have reported call starts explicitly in their messages.
-    pub worded: bool,
+    pub explicit_starts: bool,
     /// Whether a call has already waited for its name.
-    pub unnamed: bool,
+    pub waited_for_name: bool,
     /// Unfinished calls, oldest first.
     pub open: VecDeque<ToolCall>,
     /// Finished calls and errors without a call, oldest first.
@@ -131,33 +131,33 @@ impl ContainerCalls {
         ContainerCalls {
             key,
             origin,
-            used: 0,
-            authority: [u8::MAX; 3],
+            last_used: 0,
+            best_rank: [u8::MAX; 3],
             nameless: [u8::MAX; 3],
             tools: Arc::default(),
             changes: 0,
-            told: 0,
-            ended: 0,
-            timed: 0,
-            worded: false,
-            unnamed: false,
+            formats_seen: 0,
+            end_formats: 0,
+            duration_formats: 0,
+            explicit_starts: false,
+            waited_for_name: false,
             open: VecDeque::new(),
             done: VecDeque::new(),
         }
     }
 
     /// Applies a record's observation and returns its contribution to the counts.
-    pub fn note(&mut self, seen: &Observation, name: u32, place: &RecordRef) -> RecordOutcome {
-        self.used = place.key.seq;
+    pub fn observe(&mut self, seen: &Observation, name: u32, record: &RecordRef) -> RecordOutcome {
+        self.last_used = record.key.seq;
         let outcome = match seen.phase {
-            CallPhase::Call => self.call(seen, name, place),
-            CallPhase::Start => self.start(seen, name, place),
-            CallPhase::Middle => self.middle(seen, name, place),
-            CallPhase::End => self.end(seen, name, place),
-            CallPhase::Error => self.error(seen, name, place),
-            CallPhase::Duration => self.duration(seen, name, place),
+            CallPhase::Call => self.on_call(seen, name, record),
+            CallPhase::Start => self.on_start(seen, name, record),
+            CallPhase::Middle => self.on_middle(seen, name, record),
+            CallPhase::End => self.on_end(seen, name, record),
+            CallPhase::Error => self.on_error(seen, name, record),
+            CallPhase::Duration => self.on_duration(seen, name, record),
         };
-        self.told |= seen.notation.bit();
+        self.formats_seen |= seen.format.bit();
         outcome
     }
 
@@ -171,102 +171,102 @@ impl ContainerCalls {
     // Inlined so that the call is constructed in place instead of copied.
     #[inline(always)]
     fn finish(&mut self, call: ToolCall) {
-        if self.done.len() == DONE {
+        if self.done.len() == MAX_DONE {
             self.done.pop_front();
         }
         self.done.push_back(call);
     }
 
-    fn call(&mut self, seen: &Observation, name: u32, place: &RecordRef) -> RecordOutcome {
-        let may = self.may(seen.notation, CallSignal::Calls, name);
-        let goes_on = self.goes_on(seen.notation);
-        let mut outcome = RecordOutcome::of(name);
+    fn on_call(&mut self, seen: &Observation, name: u32, record: &RecordRef) -> RecordOutcome {
+        let may_count = self.claim_signal(seen.format, CallSignal::Calls, name);
+        let expects_more = self.expects_more_lines(seen.format);
+        let mut outcome = RecordOutcome::uncounted(name);
         let found =
-            if self.told & !seen.notation.bit() == 0 { None } else { self.beginning(seen, name, place) };
+            if self.formats_seen & !seen.format.bit() == 0 { None } else { self.find_started(seen, name, record) };
         if let Some(slot) = found {
             let call = self.slot(slot);
-            outcome.call = may && !call.counted;
-            call.counted |= may;
-            meet(call, seen, name, place);
-            call.starts |= seen.notation.bit();
+            outcome.call = may_count && !call.counted;
+            call.counted |= may_count;
+            update_call(call, seen, name, record);
+            call.starts |= seen.format.bit();
             outcome.name = call.name;
-            if outcome.call && !goes_on {
-                outcome.over = call.close();
+            if outcome.call && !expects_more {
+                outcome.finished = call.close();
             }
             return outcome;
         }
-        if may {
+        if may_count {
             outcome.call = true;
-            let mut call = ToolCall::new(*place, name);
+            let mut call = ToolCall::new(*record, name);
             call.counted = true;
-            if !goes_on {
-                outcome.over = call.close();
+            if !expects_more {
+                outcome.finished = call.close();
             }
-            call.starts = seen.notation.bit();
+            call.starts = seen.format.bit();
             call.id = seen.id;
-            call.views.0 = seen.view;
+            call.views.0 = seen.wording;
             self.finish(call);
         }
         outcome
     }
 
     /// Whether this format reports a call's end or duration on a later line.
-    fn goes_on(&self, notation: CallFormat) -> bool {
-        (self.ended | self.timed) & notation.bit() != 0
+    fn expects_more_lines(&self, format: CallFormat) -> bool {
+        (self.end_formats | self.duration_formats) & format.bit() != 0
     }
 
-    fn start(&mut self, seen: &Observation, name: u32, place: &RecordRef) -> RecordOutcome {
-        let bit = seen.notation.bit();
-        let rank = seen.notation.rank();
-        let may = self.may(seen.notation, CallSignal::Calls, name);
-        let mut outcome = RecordOutcome::of(name);
-        if seen.notation == CallFormat::Record {
-            self.worded = true;
+    fn on_start(&mut self, seen: &Observation, name: u32, record: &RecordRef) -> RecordOutcome {
+        let bit = seen.format.bit();
+        let rank = seen.format.rank();
+        let may_count = self.claim_signal(seen.format, CallSignal::Calls, name);
+        let mut outcome = RecordOutcome::uncounted(name);
+        if seen.format == CallFormat::Record {
+            self.explicit_starts = true;
         }
-        if seen.notation.always_ends() {
-            self.ended |= bit;
+        if seen.format.always_ends() {
+            self.end_formats |= bit;
         }
-        let others = self.told & !bit != 0 || seen.id != 0;
-        if let Some(slot) = if others { self.beginning(seen, name, place) } else { None } {
+        let others = self.formats_seen & !bit != 0 || seen.id != 0;
+        if let Some(slot) = if others { self.find_started(seen, name, record) } else { None } {
             let call = self.slot(slot);
             // A more complete format claims a call that a less complete one started.
-            let claims = rank < call.best();
-            outcome.call = may && claims && !call.counted;
+            let claims = rank < call.best_rank();
+            outcome.call = may_count && claims && !call.counted;
             call.counted |= outcome.call;
-            meet(call, seen, name, place);
+            update_call(call, seen, name, record);
             call.starts |= bit;
             if call.id == 0 {
                 call.id = seen.id;
             }
             if claims {
-                call.views.0 = seen.view;
+                call.views.0 = seen.wording;
             }
             outcome.name = call.name;
             return outcome;
         }
-        if !may && CallFormat::ALL[usize::from(self.best(CallSignal::Calls, name))].is_whole() {
+        if !may_count && CallFormat::ALL[usize::from(self.best_rank_for(CallSignal::Calls, name))].is_self_contained() {
             return outcome;
         }
         // A JSON-RPC request has the highest precedence, so it is counted immediately.
-        outcome.call = may && seen.notation == CallFormat::Rpc;
-        let mut call = ToolCall::new(*place, name);
+        outcome.call = may_count && seen.format == CallFormat::Rpc;
+        let mut call = ToolCall::new(*record, name);
         call.counted = outcome.call;
-        if outcome.call && !self.goes_on(seen.notation) {
-            outcome.over = call.close();
+        if outcome.call && !self.expects_more_lines(seen.format) {
+            outcome.finished = call.close();
         }
         call.starts = bit;
         call.id = seen.id;
-        call.views.0 = seen.view;
+        call.views.0 = seen.wording;
         self.open.push_back(call);
-        self.drop_endless(place);
+        self.drop_endless(record);
         outcome
     }
 
     /// Drops counted calls that are too old or whose ends are never logged, so that they do not accumulate.
-    fn drop_endless(&mut self, place: &RecordRef) {
+    fn drop_endless(&mut self, record: &RecordRef) {
         while let Some(call) = self.open.front() {
-            let endless = self.ended & call.starts == 0 && self.open.len() > ENDLESS;
-            let old = between(call.place.clock(), place.clock()).is_some_and(|age| age > RETENTION);
+            let endless = self.end_formats & call.starts == 0 && self.open.len() > MAX_ENDLESS;
+            let old = elapsed(call.place.clock(), record.clock()).is_some_and(|age| age > RETENTION);
             if !call.counted || !(endless || old) {
                 break;
             }
@@ -274,98 +274,98 @@ impl ContainerCalls {
         }
     }
 
-    fn middle(&mut self, seen: &Observation, name: u32, place: &RecordRef) -> RecordOutcome {
+    fn on_middle(&mut self, seen: &Observation, name: u32, record: &RecordRef) -> RecordOutcome {
         let running = self.open.iter().any(|call| {
-            call.name == name && call.starts & seen.notation.bit() != 0 && call.views.0 != seen.view
+            call.name == name && call.starts & seen.format.bit() != 0 && call.views.0 != seen.wording
         });
-        if running || self.worded || self.ended & seen.notation.bit() != 0 {
-            return RecordOutcome::of(name);
+        if running || self.explicit_starts || self.end_formats & seen.format.bit() != 0 {
+            return RecordOutcome::uncounted(name);
         }
-        let outcome = self.start(seen, name, place);
-        self.worded = false;
+        let outcome = self.on_start(seen, name, record);
+        self.explicit_starts = false;
         outcome
     }
 
-    fn end(&mut self, seen: &Observation, name: u32, place: &RecordRef) -> RecordOutcome {
-        let bit = seen.notation.bit();
-        let rank = seen.notation.rank();
-        let mut outcome = RecordOutcome::of(name);
-        let running = self.running(seen, name, place);
-        if (seen.weak || seen.vague && self.worded)
+    fn on_end(&mut self, seen: &Observation, name: u32, record: &RecordRef) -> RecordOutcome {
+        let bit = seen.format.bit();
+        let rank = seen.format.rank();
+        let mut outcome = RecordOutcome::uncounted(name);
+        let running = self.find_open(seen, name, record);
+        if (seen.weak || seen.vague && self.explicit_starts)
             && let Some(CallSlot::Open(at)) = running
             && self.open[at].starts & bit != 0
         {
             return outcome;
         }
-        let found = running.or_else(|| self.over(seen, name, place));
-        let paired = by_id(seen);
+        let found = running.or_else(|| self.find_finished(seen, name, record));
+        let paired = needs_id_match(seen);
         if found.is_none() && paired {
             // A response to another request. It still shows that the server logs responses, including those to calls.
-            if seen.notation == CallFormat::Rpc && is_answer(seen.view) {
-                self.ended |= bit;
+            if seen.format == CallFormat::Rpc && is_outbound(seen.wording) {
+                self.end_formats |= bit;
             }
             return outcome;
         }
-        self.ended |= bit;
+        self.end_formats |= bit;
         let duration = seen.duration.or_else(|| match found {
-            Some(CallSlot::Open(at)) if paired => own_duration(&self.open[at].place, place),
+            Some(CallSlot::Open(at)) if paired => timestamp_duration(&self.open[at].place, record),
             _ => None,
         });
         let mut call = match found {
             Some(CallSlot::Open(at)) => self.open[at],
             Some(CallSlot::Done(at)) => self.done[at],
-            None => ToolCall::new(*place, name),
+            None => ToolCall::new(*record, name),
         };
         let known = if name == NAMELESS { call.name } else { name };
-        let may_call = self.may(seen.notation, CallSignal::Calls, known);
-        let best = if call.starts | call.ends == 0 { rank } else { call.best() };
+        let may_call = self.claim_signal(seen.format, CallSignal::Calls, known);
+        let best = if call.starts | call.ends == 0 { rank } else { call.best_rank() };
         if seen.error.is_some()
             && let Some(CallSlot::Open(_)) = found
-            && let Some(told) = self.take_error(&call, seen, name, place)
+            && let Some(stub) = self.take_error(&call, seen, name, record)
         {
-            call.name = told.name;
-            call.failed |= told.failed;
-            call.errors |= told.errors;
+            call.name = stub.name;
+            call.failed |= stub.failed;
+            call.errors |= stub.errors;
         }
         let class = seen.error.or(if call.stub { call.class } else { None });
-        meet(&mut call, seen, name, place);
+        update_call(&mut call, seen, name, record);
         call.ends |= bit;
-        call.views.1 = seen.view;
+        call.views.1 = seen.wording;
         if call.id == 0 {
             call.id = seen.id;
         }
         if call.parent == 0 {
             call.parent = seen.parent;
         }
-        if !call.counted && rank.min(best) <= self.best(CallSignal::Calls, known) {
+        if !call.counted && rank.min(best) <= self.best_rank_for(CallSignal::Calls, known) {
             outcome.call = true;
             call.counted = true;
         }
         call.stub &= !call.counted;
-        if seen.outcome || class.is_some() {
-            let may = self.may(seen.notation, CallSignal::Errors, known);
+        if seen.has_outcome || class.is_some() {
+            let may_count = self.claim_signal(seen.format, CallSignal::Errors, known);
             if let Some(class) = class {
-                outcome.error = (may && !call.failed).then_some(class);
+                outcome.error = (may_count && !call.failed).then_some(class);
                 call.failed |= outcome.error.is_some();
                 call.class = Some(class);
                 call.errors |= bit;
             }
         }
         if let Some(ns) = duration {
-            let may = self.may(seen.notation, CallSignal::Durations, known);
-            outcome.duration = (may && !call.measured).then_some(ns);
+            let may_count = self.claim_signal(seen.format, CallSignal::Durations, known);
+            outcome.duration = (may_count && !call.measured).then_some(ns);
             call.measured |= outcome.duration.is_some();
             call.duration = call.duration.or(Some(ns));
             call.durations |= bit;
         }
-        outcome.name = if name == NAMELESS && !seen.adopts { NAMELESS } else { call.name };
+        outcome.name = if name == NAMELESS && !seen.inherits_name { NAMELESS } else { call.name };
         // The line with the duration finishes the call. If no handler ran, no duration will follow.
-        let durations = self.best(CallSignal::Durations, known);
+        let durations = self.best_rank_for(CallSignal::Durations, known);
         let ran = !matches!(call.class, Some(ErrorClass::UnknownTool | ErrorClass::InvalidParams));
         if call.counted && (durations == u8::MAX || durations == rank || !ran) {
-            outcome.over = call.close();
+            outcome.finished = call.close();
         }
-        if self.waits_for_name(seen, found, &call, place, &mut outcome) {
+        if self.defer_until_named(seen, found, &call, record, &mut outcome) {
             return outcome;
         }
         match found {
@@ -383,68 +383,68 @@ impl ContainerCalls {
         outcome
     }
 
-    fn error(&mut self, seen: &Observation, name: u32, place: &RecordRef) -> RecordOutcome {
-        let bit = seen.notation.bit();
+    fn on_error(&mut self, seen: &Observation, name: u32, record: &RecordRef) -> RecordOutcome {
+        let bit = seen.format.bit();
         let class = seen.error.unwrap_or(ErrorClass::Tool);
-        let may = !seen.deferred && self.may(seen.notation, CallSignal::Errors, name);
-        let mut outcome = RecordOutcome::of(name);
+        let may_count = !seen.deferred && self.claim_signal(seen.format, CallSignal::Errors, name);
+        let mut outcome = RecordOutcome::uncounted(name);
         let same = |call: &ToolCall| call.name == name && name != NAMELESS && call.errors & bit == 0;
         let found = if seen.deferred {
             None
         } else {
-            let running = |call: &ToolCall| same(call) || call.is_unnamed_failure(name, place);
+            let running = |call: &ToolCall| same(call) || call.is_unnamed_failure(name, record);
             self.open.iter().position(running).map(CallSlot::Open).or_else(|| {
-                let over = |call: &ToolCall| {
-                    let told = call.may_be(name) && call.errors & bit == 0;
-                    if call.stub && call.views.0 != seen.view && call.name == name && call.errors == bit {
-                        return call.is_near(place, MOMENT);
+                let matches_finished = |call: &ToolCall| {
+                    let is_candidate = call.matches_name(name) && call.errors & bit == 0;
+                    if call.stub && call.views.0 != seen.wording && call.name == name && call.errors == bit {
+                        return call.is_near(record, MAX_LINE_GAP);
                     }
                     let own = same(call) && call.starts & bit != 0 && call.ends == 0;
-                    own || told && call.class.is_some() && call.is_near(place, MOMENT + SECOND)
+                    own || is_candidate && call.class.is_some() && call.is_near(record, MAX_LINE_GAP + SECOND)
                 };
-                self.done.iter().rposition(over).map(CallSlot::Done)
+                self.done.iter().rposition(matches_finished).map(CallSlot::Done)
             })
         };
         let Some(slot) = found else {
-            let mut stub = ToolCall::new(*place, name);
+            let mut stub = ToolCall::new(*record, name);
             stub.stub = true;
             stub.class = Some(class);
             stub.errors = bit;
-            stub.views.0 = seen.view;
-            stub.failed = may;
-            outcome.error = may.then_some(class);
+            stub.views.0 = seen.wording;
+            stub.failed = may_count;
+            outcome.error = may_count.then_some(class);
             self.finish(stub);
             return outcome;
         };
         let call = self.slot(slot);
-        outcome.error = (may && !call.failed).then_some(class);
-        call.failed |= may;
+        outcome.error = (may_count && !call.failed).then_some(class);
+        call.failed |= may_count;
         call.class = call.class.or(Some(class));
-        meet(call, seen, name, place);
+        update_call(call, seen, name, record);
         call.errors |= bit;
         outcome.name = call.name;
         outcome
     }
 
-    fn duration(&mut self, seen: &Observation, name: u32, place: &RecordRef) -> RecordOutcome {
-        let bit = seen.notation.bit();
-        let may = self.may(seen.notation, CallSignal::Durations, name);
-        self.timed |= bit;
+    fn on_duration(&mut self, seen: &Observation, name: u32, record: &RecordRef) -> RecordOutcome {
+        let bit = seen.format.bit();
+        let may_count = self.claim_signal(seen.format, CallSignal::Durations, name);
+        self.duration_formats |= bit;
         let mut outcome =
-            RecordOutcome { duration: seen.duration.filter(|_| may), ..RecordOutcome::of(name) };
+            RecordOutcome { duration: seen.duration.filter(|_| may_count), ..RecordOutcome::uncounted(name) };
         // `&` gives a single branch per call, because the match is unpredictable.
         let same = |call: &ToolCall| (call.name == name) & !call.stub & (call.durations & bit == 0);
         let found = self.open.iter().position(same).map(CallSlot::Open);
         let Some(slot) = found.or_else(|| self.done.iter().position(same).map(CallSlot::Done)) else {
-            outcome.over = outcome.duration.map(|_| CallOutcome::Well);
+            outcome.finished = outcome.duration.map(|_| CallOutcome::Success);
             return outcome;
         };
         let call = self.slot(slot);
-        if call.measured && call.is_near(place, MOMENT) {
+        if call.measured && call.is_near(record, MAX_LINE_GAP) {
             outcome.duration = None;
         }
         if outcome.duration.is_some() {
-            outcome.over = call.close();
+            outcome.finished = call.close();
         }
         call.measured |= outcome.duration.is_some();
         call.durations |= bit;
@@ -453,29 +453,29 @@ impl ContainerCalls {
 }
 
 /// Whether an end can be matched only by request id, because responses to other requests look the same.
-fn by_id(seen: &Observation) -> bool {
-    seen.notation == CallFormat::Rpc
-        || (seen.notation == CallFormat::Library && seen.id != 0 && seen.parent == 0)
+fn needs_id_match(seen: &Observation) -> bool {
+    seen.format == CallFormat::Rpc
+        || (seen.format == CallFormat::Library && seen.id != 0 && seen.parent == 0)
 }
 
 /// Updates a call with the name and time from another line about it.
-fn meet(call: &mut ToolCall, seen: &Observation, name: u32, place: &RecordRef) {
+fn update_call(call: &mut ToolCall, seen: &Observation, name: u32, record: &RecordRef) {
     if call.name == NAMELESS && name != NAMELESS {
         call.name = name;
     }
     if seen.phase == CallPhase::End || call.ends == 0 {
-        call.last = place.when();
-        call.last_seq = place.key.seq;
+        call.last = record.event_time();
+        call.last_seq = record.key.seq;
     }
 }
 
 /// Whether a second end in the same format describes the same call: it repeats the duration in different wording, adds
 /// a missing duration, or is the call's enclosing span.
-fn again(call: &ToolCall, seen: &Observation, name: u32, place: &RecordRef) -> bool {
+fn is_repeated_end(call: &ToolCall, seen: &Observation, name: u32, record: &RecordRef) -> bool {
     if seen.parent != 0 || call.parent != 0 {
         return seen.id != 0 && (call.parent == seen.id || call.id == seen.parent);
     }
-    if call.name != name || call.views.1 == seen.view || !call.is_near(place, MOMENT) {
+    if call.name != name || call.views.1 == seen.wording || !call.is_near(record, MAX_LINE_GAP) {
         return false;
     }
     if seen.id != 0 && call.id != 0 {
@@ -484,8 +484,8 @@ fn again(call: &ToolCall, seen: &Observation, name: u32, place: &RecordRef) -> b
     match (call.duration, seen.duration) {
         // Many short calls take the same number of milliseconds, so only a precise or long duration identifies a call.
         (Some(a), Some(b)) => {
-            let telling = a % 1_000_000 != 0 || a >= SECOND / 10;
-            a == b && telling && call.failed == seen.error.is_some()
+            let is_distinctive = a % 1_000_000 != 0 || a >= SECOND / 10;
+            a == b && is_distinctive && call.failed == seen.error.is_some()
         }
         (None, Some(_)) | (Some(_), None) => call.failed == seen.error.is_some(),
         (None, None) => false,
@@ -493,9 +493,9 @@ fn again(call: &ToolCall, seen: &Observation, name: u32, place: &RecordRef) -> b
 }
 
 /// The difference between two lines' timestamps. `None` if both are whole seconds, which is too coarse.
-fn own_duration(from: &RecordRef, to: &RecordRef) -> Option<i64> {
-    let (start, end) = (from.own(), to.own());
-    let gap = between(start, end).filter(|gap| (0..RETENTION).contains(gap))?;
+fn timestamp_duration(from: &RecordRef, to: &RecordRef) -> Option<i64> {
+    let (start, end) = (from.logged_time(), to.logged_time());
+    let gap = elapsed(start, end).filter(|gap| (0..RETENTION).contains(gap))?;
     let coarse = start % SECOND == 0 && end % SECOND == 0;
     (!coarse && start != NO_TIME).then_some(gap)
 }

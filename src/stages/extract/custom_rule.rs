@@ -58,9 +58,9 @@ pub struct ExtractRule {
     /// The group index, and whether `true` means failure.
     outcome: Option<(usize, bool)>,
     /// Literals of which every matching line contains one.
-    pub needles: Option<RequiredLiterals>,
+    pub required_literals: Option<RequiredLiterals>,
     /// Whether the warning about an invalid duration was logged.
-    told: AtomicBool,
+    warned: AtomicBool,
 }
 
 /// A rule error: byte range in the expression, message and hint.
@@ -83,8 +83,8 @@ impl ExtractRule {
             error: None,
             duration: None,
             outcome: None,
-            needles: crate::stages::expr::required_literals::of_pattern(&pattern).ok(),
-            told: AtomicBool::new(false),
+            required_literals: crate::stages::expr::required_literals::pattern_literals(&pattern).ok(),
+            warned: AtomicBool::new(false),
         };
         let mut number = 0;
         let names: Vec<Option<String>> =
@@ -93,7 +93,7 @@ impl ExtractRule {
             let Some(name) = name else { continue };
             let (range, ty) = groups.get(number).cloned().unwrap_or((0..text.len(), String::new()));
             number += 1;
-            rule.take_group(name, &ty, at, range)?;
+            rule.register_group(name, &ty, at, range)?;
         }
         let ends = rule.duration.is_some() || rule.error.is_some() || rule.outcome.is_some();
         rule.phase = match settings.kind {
@@ -116,7 +116,7 @@ impl ExtractRule {
         Ok(rule)
     }
 
-    fn take_group(
+    fn register_group(
         &mut self,
         name: &str,
         ty: &str,
@@ -156,7 +156,7 @@ impl ExtractRule {
     }
 
     /// Tries the rule on the message, then on the whole line. Returns whether it matched.
-    pub fn read(&self, message: &[u8], line: &[u8], found: &mut Observations<'_>) -> bool {
+    pub fn try_match(&self, message: &[u8], line: &[u8], found: &mut Observations<'_>) -> bool {
         let Some(captures) = self
             .regex
             .captures(message)
@@ -164,15 +164,15 @@ impl ExtractRule {
         else {
             return false;
         };
-        self.take(&captures, found);
+        self.add_observation(&captures, found);
         true
     }
 
-    fn take(&self, captures: &Captures<'_>, found: &mut Observations<'_>) {
+    fn add_observation(&self, captures: &Captures<'_>, found: &mut Observations<'_>) {
         let group = |at: usize| captures.get(at).map(|m| m.as_bytes());
         let mut seen = Observation::new(CallFormat::Rule, self.phase);
         if let Some(text) = self.error.and_then(group).filter(|text| !text.is_empty()) {
-            seen.error = Some(ErrorClass::parse(text).unwrap_or_else(|| ErrorClass::of_text(text)));
+            seen.error = Some(ErrorClass::parse(text).unwrap_or_else(|| ErrorClass::from_text(text)));
         }
         if let Some((at, inverse)) = self.outcome
             && let Some(word) = group(at)
@@ -189,19 +189,19 @@ impl ExtractRule {
                 seen.error = Some(ErrorClass::parse(&word).unwrap_or(ErrorClass::Tool));
             }
         }
-        seen.outcome = self.error.is_some() || self.outcome.is_some();
+        seen.has_outcome = self.error.is_some() || self.outcome.is_some();
         if let Some((at, unit)) = self.duration {
             let text = group(at).unwrap_or_default();
             seen.duration = duration::parse(text, unit);
-            if seen.duration.is_none() && !text.is_empty() && !self.told.swap(true, Ordering::Relaxed) {
-                self.complain(text, unit);
+            if seen.duration.is_none() && !text.is_empty() && !self.warned.swap(true, Ordering::Relaxed) {
+                self.warn_invalid_duration(text, unit);
             }
         }
         if let Some(id) = self.id.and_then(group) {
             seen.id = hash(id);
         }
         if self.phase == CallPhase::Error && seen.error.is_none() {
-            seen.error = Some(ErrorClass::of_text(captures.get(0).map_or(b"", |m| m.as_bytes())));
+            seen.error = Some(ErrorClass::from_text(captures.get(0).map_or(b"", |m| m.as_bytes())));
         }
         found.add(seen, self.tool.and_then(group).unwrap_or_default());
     }
@@ -209,7 +209,7 @@ impl ExtractRule {
 
 impl ExtractRule {
     /// Warns that a captured value is not a duration. Called once per rule.
-    fn complain(&self, text: &[u8], unit: Option<DurationUnit>) {
+    fn warn_invalid_duration(&self, text: &[u8], unit: Option<DurationUnit>) {
         let text = String::from_utf8_lossy(&text[..text.len().min(60)]);
         let help = match text.trim().parse::<f64>() {
             Ok(_) if unit.is_none() => "a number needs a unit: write (?<duration:ms>…) in the rule",

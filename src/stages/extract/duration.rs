@@ -49,7 +49,7 @@ impl DurationUnit {
 }
 
 /// Converts `count` units to nanoseconds. `None` if negative, not finite or over 292 years.
-pub fn of(count: f64, unit: DurationUnit) -> Option<i64> {
+pub fn to_nanos(count: f64, unit: DurationUnit) -> Option<i64> {
     let ns = count * unit.nanos();
     (ns.is_finite() && (0.0..9.2e18).contains(&ns)).then_some(ns.round() as i64)
 }
@@ -80,7 +80,7 @@ fn number(text: &[u8]) -> Option<(f64, usize)> {
             at = digits(at + 1 + sign);
         }
     } else if whole > 0
-        && let Some(number) = short(&text[..whole], fraction)
+        && let Some(number) = parse_short(&text[..whole], fraction)
     {
         return Some((number, at));
     }
@@ -91,7 +91,7 @@ fn number(text: &[u8]) -> Option<(f64, usize)> {
 
 /// Fast path for at most 15 digits, which covers nearly all durations. The digits and the power of ten are exact, so
 /// their quotient is the correctly rounded float (Clinger, "How to Read Floating Point Numbers Accurately").
-fn short(whole: &[u8], fraction: &[u8]) -> Option<f64> {
+fn parse_short(whole: &[u8], fraction: &[u8]) -> Option<f64> {
     const TENS: [f64; 16] =
         [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15];
     let digits = whole.iter().chain(fraction).map(|digit| u64::from(digit - b'0'));
@@ -102,29 +102,29 @@ fn short(whole: &[u8], fraction: &[u8]) -> Option<f64> {
 /// Parses a leading duration and returns it with its end offset: `1.2s`, `941ns`, `54.9µs`, `1m2.5s`, `1m 30s`, `3 ms`.
 /// A number without a unit needs `default_unit`.
 #[inline(always)]
-pub fn take(text: &[u8], bare: Option<DurationUnit>) -> Option<(i64, usize)> {
+pub fn parse_prefix(text: &[u8], default_unit: Option<DurationUnit>) -> Option<(i64, usize)> {
     let (count, digits) = number(text)?;
-    let Some((mut unit, mut end)) = unit_behind(text, digits) else {
-        let goes_on = text.get(digits).is_some_and(|b| b.is_ascii_alphanumeric() || *b == b':');
-        return Some((of(count, bare.filter(|_| !goes_on)?)?, digits));
+    let Some((mut unit, mut end)) = unit_at(text, digits) else {
+        let has_suffix = text.get(digits).is_some_and(|b| b.is_ascii_alphanumeric() || *b == b':');
+        return Some((to_nanos(count, default_unit.filter(|_| !has_suffix)?)?, digits));
     };
-    let mut total = of(count, unit)?;
+    let mut total = to_nanos(count, unit)?;
     // Go writes compound durations without spaces, others with them: 1h2m3.5s, 1m 30s.
     while matches!(unit, DurationUnit::H | DurationUnit::M) {
         let start = end + usize::from(text.get(end) == Some(&b' '));
         let Some((count, digits)) = number(&text[start..]) else { break };
-        let Some((next, behind)) = unit_behind(text, start + digits) else { break };
+        let Some((next, next_end)) = unit_at(text, start + digits) else { break };
         if next.nanos() >= unit.nanos() {
             break;
         }
-        total = total.checked_add(of(count, next)?)?;
-        (unit, end) = (next, behind);
+        total = total.checked_add(to_nanos(count, next)?)?;
+        (unit, end) = (next, next_end);
     }
     Some((total, end))
 }
 
 /// Parses the unit at `at`, after an optional space, and returns it with its end offset.
-fn unit_behind(text: &[u8], at: usize) -> Option<(DurationUnit, usize)> {
+fn unit_at(text: &[u8], at: usize) -> Option<(DurationUnit, usize)> {
     let at = at + usize::from(text.get(at) == Some(&b' '));
     unit_word(text.get(at..)?).map(|(unit, length)| (unit, at + length))
 }
@@ -139,30 +139,30 @@ fn unit_word(text: &[u8]) -> Option<(DurationUnit, usize)> {
 }
 
 /// Parses all of `text` as a duration.
-pub fn parse(text: &[u8], bare: Option<DurationUnit>) -> Option<i64> {
+pub fn parse(text: &[u8], default_unit: Option<DurationUnit>) -> Option<i64> {
     let text = text.trim_ascii();
-    take(text, bare).and_then(|(ns, end)| (end == text.len()).then_some(ns))
+    parse_prefix(text, default_unit).and_then(|(ns, end)| (end == text.len()).then_some(ns))
 }
 
 /// Converts a field value to a duration. A number without a unit needs `default_unit`.
-pub fn of_value(value: Value<'_>, bare: Option<DurationUnit>) -> Option<i64> {
+pub fn from_value(value: Value<'_>, default_unit: Option<DurationUnit>) -> Option<i64> {
     match value {
         Value::Duration(ns) => Some(ns),
-        Value::Int(n) => of(n as f64, bare?),
-        Value::Float(n) => of(n, bare?),
+        Value::Int(n) => to_nanos(n as f64, default_unit?),
+        Value::Float(n) => to_nanos(n, default_unit?),
         // `µ` may be escaped in JSON.
         Value::Escaped(text) if memchr::memchr(b'\\', text).is_some() => {
             let mut plain = Vec::new();
             crate::event::escape::unescape_into(text, &mut plain);
-            parse(&plain, bare)
+            parse(&plain, default_unit)
         }
-        Value::Text(text) | Value::Escaped(text) => parse(text, bare),
+        Value::Text(text) | Value::Escaped(text) => parse(text, default_unit),
         _ => None,
     }
 }
 
 /// For the name of a duration field, returns the unit given by its suffix, if any. `None` for other fields.
-pub fn of_key(key: &[u8]) -> Option<Option<DurationUnit>> {
+pub fn unit_of_key(key: &[u8]) -> Option<Option<DurationUnit>> {
     let mut buf = [0u8; 48];
     if key.len() > buf.len() {
         return None;
@@ -275,7 +275,7 @@ mod tests {
             let digits = format!("{number:015}");
             let text = format!("{}.{}", &digits[..point + 1], &digits[point + 1..]);
             let (whole, fraction) = (&digits.as_bytes()[..point + 1], &digits.as_bytes()[point + 1..]);
-            assert_eq!(short(whole, fraction), text.parse().ok(), "{text}");
+            assert_eq!(parse_short(whole, fraction), text.parse().ok(), "{text}");
         }
     }
 
@@ -297,7 +297,7 @@ mod tests {
             ("start_time_ms", None),
             ("status", None),
         ] {
-            assert_eq!(of_key(key.as_bytes()), unit, "{key}");
+            assert_eq!(unit_of_key(key.as_bytes()), unit, "{key}");
         }
     }
 }

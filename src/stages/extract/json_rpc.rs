@@ -13,13 +13,13 @@ use super::observation::{CallFormat, CallPhase, ErrorClass, Observation, Observa
 use super::record::RecordView;
 
 /// Maximum number of opening braces tried as the start of a message. Real log lines have fewer.
-const TRIES: usize = 48;
+const MAX_ATTEMPTS: usize = 48;
 
 /// Maximum number of messages read from one record.
-const MESSAGES: usize = 100;
+const MAX_MESSAGES: usize = 100;
 
 /// The word that every message contains.
-pub const WORD: &[u8] = b"jsonrpc";
+pub const MARKER: &[u8] = b"jsonrpc";
 
 /// Finds the messages in a record.
 pub fn messages(record: &RecordView<'_>, found: &mut Observations<'_>) {
@@ -28,7 +28,7 @@ pub fn messages(record: &RecordView<'_>, found: &mut Observations<'_>) {
     }
     let mut plain = Vec::new();
     let mut any = false;
-    for pair in record.batch.rest(record.row) {
+    for pair in record.batch.record_fields(record.row) {
         match pair.value {
             Cell::Text(span) => {
                 let stored = record.batch.text.stored(span);
@@ -55,13 +55,13 @@ pub fn messages(record: &RecordView<'_>, found: &mut Observations<'_>) {
 }
 
 fn contains(text: &[u8]) -> bool {
-    memmem::find(text, WORD).is_some()
+    memmem::find(text, MARKER).is_some()
 }
 
 /// Finds messages in unescaped text, including those with one more level of escaping.
 fn scan(text: &[u8], found: &mut Observations<'_>) {
-    let Some(word) = memmem::find(text, WORD) else { return };
-    if text[word + WORD.len()..].starts_with(b"='") && python(text, found) {
+    let Some(word) = memmem::find(text, MARKER) else { return };
+    if text[word + MARKER.len()..].starts_with(b"='") && parse_python_repr(text, found) {
         return;
     }
     // A field that is still quoted: `data="{\"jsonrpc\":…"`.
@@ -69,7 +69,7 @@ fn scan(text: &[u8], found: &mut Observations<'_>) {
         let from = memchr::memchr(b'{', text).unwrap_or(0);
         let mut plain = text[..from].to_vec();
         escape::unescape_into(&text[from..], &mut plain);
-        if memmem::find(&plain, WORD).is_some_and(|at| !plain[..at].ends_with(b"\\\"")) {
+        if memmem::find(&plain, MARKER).is_some_and(|at| !plain[..at].ends_with(b"\\\"")) {
             return messages_in(&plain, found);
         }
         return;
@@ -80,23 +80,23 @@ fn scan(text: &[u8], found: &mut Observations<'_>) {
 fn messages_in(text: &[u8], found: &mut Observations<'_>) {
     let head = &text[..memchr::memchr2(b'{', b'[', text).unwrap_or(0)];
     let view = wording(CallFormat::Rpc, head) << 2 | direction(head);
-    let (mut from, mut tries, mut count) = (0, 0, 0);
+    let (mut from, mut attempts, mut count) = (0, 0, 0);
     while let Some(at) = memchr::memchr(b'{', &text[from..]).map(|at| from + at) {
-        let Some(word) = memmem::find(&text[at..], WORD) else { return };
-        tries += 1;
-        if tries > TRIES || count > MESSAGES {
+        let Some(word) = memmem::find(&text[at..], MARKER) else { return };
+        attempts += 1;
+        if attempts > MAX_ATTEMPTS || count > MAX_MESSAGES {
             return;
         }
         // The message is the object with a direct `jsonrpc` member. Outer objects are wrappers.
         let mut message = RpcMessage::default();
-        let end = json::members(&text[at..], |member| message.take(&text[at..], member));
+        let end = json::members(&text[at..], |member| message.add_member(&text[at..], member));
         if message.is_rpc && end.is_some() {
             message.add(view, found);
             from = at + end.unwrap_or(1);
-            (tries, count) = (0, count + 1);
+            (attempts, count) = (0, count + 1);
             continue;
         }
-        if end.is_none() && word < 400 && message.add_cut(&text[at..], view, found) {
+        if end.is_none() && word < 400 && message.add_truncated(&text[at..], view, found) {
             return;
         }
         if let Some(end) = end.filter(|end| *end <= word) {
@@ -123,18 +123,18 @@ fn direction(head: &[u8]) -> u32 {
 }
 
 /// Whether the directions allow a response to belong to a request.
-pub fn may_answer(request: u32, response: u32) -> bool {
+pub fn directions_match(request: u32, response: u32) -> bool {
     request & 3 == 0 || request & 3 != response & 3
 }
 
 /// Whether a response is known to be sent by the server.
-pub fn is_answer(response: u32) -> bool {
+pub fn is_outbound(response: u32) -> bool {
     response & 3 == 2
 }
 
 /// Parses the Python `repr` of a message:
 /// `JSONRPCRequest(method='tools/call', params={'name': 'x'}, jsonrpc='2.0', id=4)`.
-fn python(text: &[u8], found: &mut Observations<'_>) -> bool {
+fn parse_python_repr(text: &[u8], found: &mut Observations<'_>) -> bool {
     let has = |word: &str| memmem::find(text, word.as_bytes());
     let id = memmem::find_iter(text, b"id=").find_map(|at| {
         let own = at == 0 || !text[at - 1].is_ascii_alphanumeric() && text[at - 1] != b'_';
@@ -145,7 +145,7 @@ fn python(text: &[u8], found: &mut Observations<'_>) -> bool {
     let Some(id) = id else { return false };
     let mut seen = Observation::new(CallFormat::Rpc, CallPhase::End);
     let head = &text[..memmem::find(text, b"JSONRPC").unwrap_or(0)];
-    (seen.id, seen.view) = (id, wording(CallFormat::Rpc, head) << 2 | direction(head));
+    (seen.id, seen.wording) = (id, wording(CallFormat::Rpc, head) << 2 | direction(head));
     if has("JSONRPCRequest(").is_some() {
         if has("method='tools/call'").is_none() {
             return true;
@@ -159,7 +159,7 @@ fn python(text: &[u8], found: &mut Observations<'_>) -> bool {
     } else if has("JSONRPCResponse(").is_some() {
         let failed = has("'isError': True")
             .or_else(|| has("isError=True"))
-            .map(|at| ErrorClass::of_text(&text[at.saturating_sub(400)..at]));
+            .map(|at| ErrorClass::from_text(&text[at.saturating_sub(400)..at]));
         found.add(seen.with_outcome(failed), b"");
     } else if let Some(at) = has("JSONRPCError(") {
         let code = has("code=").and_then(|at| {
@@ -167,7 +167,7 @@ fn python(text: &[u8], found: &mut Observations<'_>) -> bool {
             let end = rest.iter().position(|b| !(b.is_ascii_digit() || *b == b'-'))?;
             std::str::from_utf8(&rest[..end]).ok()?.parse().ok()
         });
-        found.add(seen.with_outcome(Some(ErrorClass::of_code(code.unwrap_or(0), &text[at..]))), b"");
+        found.add(seen.with_outcome(Some(ErrorClass::from_code(code.unwrap_or(0), &text[at..]))), b"");
     } else {
         return false;
     }
@@ -186,7 +186,7 @@ struct RpcMessage<'a> {
 }
 
 impl<'a> RpcMessage<'a> {
-    fn take(&mut self, text: &'a [u8], member: json::JsonMember) {
+    fn add_member(&mut self, text: &'a [u8], member: json::JsonMember) {
         let value = &text[member.value.0..member.value.1];
         match (&text[member.key.0..member.key.1], member.kind) {
             (b"jsonrpc", _) => self.is_rpc = true,
@@ -205,8 +205,8 @@ impl<'a> RpcMessage<'a> {
         }
         if matches!(self.method, b"tools/call" | br"tools\/call") {
             let mut seen = Observation::new(CallFormat::Rpc, CallPhase::Start);
-            (seen.id, seen.view) = (self.id, view);
-            let Value::Escaped(name) = json::walk(self.params, b"name") else {
+            (seen.id, seen.wording) = (self.id, view);
+            let Value::Escaped(name) = json::get_path(self.params, b"name") else {
                 return found.add(seen, b"");
             };
             let mut plain = Vec::new();
@@ -217,21 +217,21 @@ impl<'a> RpcMessage<'a> {
             return;
         }
         let mut seen = Observation::new(CallFormat::Rpc, CallPhase::End);
-        (seen.id, seen.view, seen.outcome) = (self.id, view, true);
+        (seen.id, seen.wording, seen.has_outcome) = (self.id, view, true);
         if !self.error.is_empty() {
-            let code = match json::walk(self.error, b"code") {
+            let code = match json::get_path(self.error, b"code") {
                 Value::Int(code) => code,
                 _ => 0,
             };
-            seen.error = Some(ErrorClass::of_code(code, self.error));
-        } else if json::walk(self.result, b"isError") == Value::Bool(true) {
-            seen.error = Some(ErrorClass::of_text(&self.result[..self.result.len().min(600)]));
+            seen.error = Some(ErrorClass::from_code(code, self.error));
+        } else if json::get_path(self.result, b"isError") == Value::Bool(true) {
+            seen.error = Some(ErrorClass::from_text(&self.result[..self.result.len().min(600)]));
         }
         found.add(seen, b"");
     }
 
     /// Adds a truncated request if the remaining text names the tool.
-    fn add_cut(&mut self, text: &[u8], view: u32, found: &mut Observations<'_>) -> bool {
+    fn add_truncated(&mut self, text: &[u8], view: u32, found: &mut Observations<'_>) -> bool {
         if !self.is_rpc || self.method != b"tools/call" || self.id == 0 {
             return false;
         }
@@ -243,7 +243,7 @@ impl<'a> RpcMessage<'a> {
         let Some(rest) = rest.strip_prefix(b":").map(<[u8]>::trim_ascii_start) else { return false };
         let Some(end) = json::string(rest, 0) else { return false };
         let mut seen = Observation::new(CallFormat::Rpc, CallPhase::Start);
-        (seen.id, seen.view) = (self.id, view);
+        (seen.id, seen.wording) = (self.id, view);
         found.add(seen, &rest[1..end - 1]);
         true
     }

@@ -35,7 +35,7 @@ pub use prefilter::LITERALS;
 use prefilter::{FamilySearch, FormatFamilies};
 use record::RecordView;
 use settings::{ExtractSettings, build};
-use state::{ExtractState, OPEN, ToolNames, is_due};
+use state::{ExtractState, MAX_OPEN_CALLS, ToolNames, is_due};
 use synthetic_events::{OutcomeWriter, SyntheticEvent};
 use tool_call::{NAMELESS, RecordRef, ToolCall, clock};
 
@@ -59,7 +59,7 @@ pub struct Extract {
 #[derive(Default)]
 struct BatchWalk {
     scratch: RecognizerScratch,
-    made: Vec<SyntheticEvent>,
+    synthetic: Vec<SyntheticEvent>,
     /// The container index for each origin index of the batch.
     containers: Vec<Option<usize>>,
     /// Writes tool names and counts to rows.
@@ -69,8 +69,8 @@ struct BatchWalk {
 impl Extract {
     /// Creates the stage with custom `rules` and, if `tools` is set, the built-in formats.
     pub fn new(tools: bool, rules: Vec<ExtractRule>) -> Extract {
-        let all = rules.iter().any(|rule| rule.needles.is_none());
-        let texts = rules.iter().filter_map(|rule| rule.needles.as_ref()).flat_map(|needles| &needles.texts);
+        let all = rules.iter().any(|rule| rule.required_literals.is_none());
+        let texts = rules.iter().filter_map(|rule| rule.required_literals.as_ref()).flat_map(|needles| &needles.texts);
         let texts: Vec<String> = texts.map(|text| text.to_string()).collect();
         let search = FamilySearch::new(tools, &texts, all);
         Extract { tools, rules, search }
@@ -82,13 +82,13 @@ impl Extract {
     }
 
     /// Literals of which a relevant record must contain one; `None` if a rule has none.
-    pub fn needles(&self) -> Option<RequiredLiterals> {
-        let mut needles =
+    pub fn required_literals(&self) -> Option<RequiredLiterals> {
+        let mut literals =
             if self.tools { RequiredLiterals::texts(LITERALS) } else { RequiredLiterals::default() };
         for rule in &self.rules {
-            needles.or(rule.needles.as_ref()?);
+            literals.or(rule.required_literals.as_ref()?);
         }
-        Some(needles)
+        Some(literals)
     }
 
     /// Fast path for the documented `tool_call:` format, which most relevant records use.
@@ -102,7 +102,7 @@ impl Extract {
 
     /// Runs the recognisers on a record and stores the observations in `scratch`.
     fn recognise(&self, batch: &Batch, row: &Row, scratch: &mut RecognizerScratch) {
-        let RecognizerScratch { text, more, names, seen } = scratch;
+        let RecognizerScratch { text, unescaped: more, names, seen } = scratch;
         let mut found = Observations { names, seen };
         text.clear();
         let plain = batch.text.plain(row.message, more);
@@ -115,48 +115,48 @@ impl Extract {
             return;
         }
         let record = RecordView { batch, row, text };
-        let is = self.search.families(batch, row);
-        if is.any(FormatFamilies::DOCUMENT) {
+        let families = self.search.families(batch, row);
+        if families.intersects(FormatFamilies::DOCUMENT) {
             phrases::document(text, &mut found);
             if !found.seen.is_empty() {
                 return;
             }
         }
         // Checked first, because its error text may resemble a framework line.
-        if is.any(FormatFamilies::METHOD) && structured::middleware(&record, &mut found) {
+        if families.intersects(FormatFamilies::METHOD) && structured::middleware(&record, &mut found) {
             return;
         }
-        if is.any(FormatFamilies::FRAMEWORK) && phrases::framework(text, &mut found) {
+        if families.intersects(FormatFamilies::FRAMEWORK) && phrases::framework(text, &mut found) {
             return;
         }
-        if is.any(FormatFamilies::RPC) {
+        if families.intersects(FormatFamilies::RPC) {
             json_rpc::messages(&record, &mut found);
             if !found.seen.is_empty() {
                 return;
             }
         }
-        if is.any(FormatFamilies::METHOD.and(FormatFamilies::FIELD))
+        if families.intersects(FormatFamilies::METHOD.union(FormatFamilies::FIELD))
             && structured::mcp_go(&record, &mut found)
         {
             return;
         }
-        if is.any(FormatFamilies::RMCP) && rust_tracing::rmcp(&record, &mut found) {
+        if families.intersects(FormatFamilies::RMCP) && rust_tracing::rmcp(&record, &mut found) {
             return;
         }
-        if is.any(FormatFamilies::SPAN) && rust_tracing::spans(&record, &mut found) {
+        if families.intersects(FormatFamilies::SPAN) && rust_tracing::spans(&record, &mut found) {
             return;
         }
-        if is.any(FormatFamilies::OTEL) && otel::spans(&record, &mut found) {
+        if families.intersects(FormatFamilies::OTEL) && otel::spans(&record, &mut found) {
             return;
         }
-        if is.any(FormatFamilies::GATEWAY) {
+        if families.intersects(FormatFamilies::GATEWAY) {
             phrases::gateway(text, &mut found);
             phrases::spring(text, &mut found);
             if !found.seen.is_empty() {
                 return;
             }
         }
-        if is.any(FormatFamilies::FIELD.and(FormatFamilies::METHOD)) {
+        if families.intersects(FormatFamilies::FIELD.union(FormatFamilies::METHOD)) {
             structured::record(&record, &mut found);
         }
     }
@@ -182,57 +182,57 @@ impl Extract {
             line
         };
         let line = if line == text { &[] } else { line };
-        let matched = self.rules.iter().any(|rule| rule.read(text, line, found));
+        let matched = self.rules.iter().any(|rule| rule.try_match(text, line, found));
         *more = plain;
         matched
     }
 
     /// Correlates a record's observations and writes the outcomes to its row or to synthetic events.
-    fn note(&self, memory: &mut ExtractState, batch: &mut Batch, at: usize, walk: &mut BatchWalk) {
+    fn correlate(&self, state: &mut ExtractState, batch: &mut Batch, at: usize, walk: &mut BatchWalk) {
         let row = batch.rows[at];
-        let Some(container) = self.container(memory, batch, &row, at, walk) else { return };
-        let mut place = RecordRef::of(batch, &row);
+        let Some(container) = self.container(state, batch, &row, at, walk) else { return };
+        let mut record = RecordRef::from_row(batch, &row);
         let mut used = false;
         for seen in &walk.scratch.seen {
             let name = match &seen.name {
-                Some(range) => ToolNames::number(&mut memory.names, &walk.scratch.names[range.clone()]),
+                Some(range) => ToolNames::intern(&mut state.names, &walk.scratch.names[range.clone()]),
                 None => NAMELESS,
             };
-            let before = memory.containers[container].open.len();
-            let outcome = memory.containers[container].note(seen, name, &place);
-            let after = memory.containers[container].open.len();
-            memory.open = memory.open + after - before;
-            let open = &memory.containers[container].open;
-            let waits = match seen.phase {
-                CallPhase::Start | CallPhase::Middle => Some(ToolCall::new(place, name)),
+            let before = state.containers[container].open.len();
+            let outcome = state.containers[container].observe(seen, name, &record);
+            let after = state.containers[container].open.len();
+            state.open = state.open + after - before;
+            let open = &state.containers[container].open;
+            let pending = match seen.phase {
+                CallPhase::Start | CallPhase::Middle => Some(ToolCall::new(record, name)),
                 CallPhase::End => open.front().copied().filter(|call| call.unnamed.is_some()),
                 _ => None,
             };
-            if let Some(call) = waits {
-                memory.wait_for(&call);
+            if let Some(call) = pending {
+                state.schedule_timeout(&call);
             }
             if seen.error.is_some() && row.level.is_none() && !seen.deferred {
                 batch.rows[at].level = Some(Level::Error);
             }
             let counts = outcome.call || outcome.error.is_some() || outcome.duration.is_some();
             if !used {
-                walk.writer.write(batch, at, &outcome, &memory.names);
+                walk.writer.write(batch, at, &outcome, &state.names);
             } else if counts {
-                let origin = memory.containers[container].origin.clone();
-                walk.made.push(SyntheticEvent { before: at + 1, place, origin, outcome });
+                let origin = state.containers[container].origin.clone();
+                walk.synthetic.push(SyntheticEvent { before: at + 1, record, origin, outcome });
             }
             used |= counts;
-            place.key.index += 1;
+            record.key.index += 1;
         }
-        while memory.open > OPEN {
-            self.evict(memory, batch, at, walk);
+        while state.open > MAX_OPEN_CALLS {
+            self.evict(state, batch, at, walk);
         }
     }
 
     /// Returns the index of a row's container, adding it and evicting another if needed.
     fn container(
         &self,
-        memory: &mut ExtractState,
+        state: &mut ExtractState,
         batch: &mut Batch,
         row: &Row,
         at: usize,
@@ -243,17 +243,17 @@ impl Extract {
             return Some(*known);
         }
         let shared = batch.origins.get(origin)?.clone();
-        let found = match memory.find(&shared.origin) {
+        let found = match state.find(&shared.origin) {
             Some(found) => found,
             None => {
-                if let Some(oldest) = memory.longest_unused() {
-                    self.settle(memory, oldest, false, |_| true, at, &mut walk.made);
-                    memory.containers.remove(oldest);
-                    batch.tally.evicted += 1;
+                if let Some(oldest) = state.eviction_candidate() {
+                    self.flush_container(state, oldest, false, |_| true, at, &mut walk.synthetic);
+                    state.containers.remove(oldest);
+                    batch.counts.evicted += 1;
                     walk.containers.clear();
-                    memory.refresh();
+                    state.refresh();
                 }
-                memory.add(&shared)
+                state.add(&shared)
             }
         };
         if walk.containers.len() <= origin {
@@ -263,46 +263,46 @@ impl Extract {
         Some(found)
     }
 
-    fn evict(&self, memory: &mut ExtractState, batch: &mut Batch, at: usize, walk: &mut BatchWalk) {
-        let Some(container) = memory.containers.iter_mut().max_by_key(|c| c.open.len()) else { return };
+    fn evict(&self, state: &mut ExtractState, batch: &mut Batch, at: usize, walk: &mut BatchWalk) {
+        let Some(container) = state.containers.iter_mut().max_by_key(|c| c.open.len()) else { return };
         let origin = container.origin.clone();
-        let made = &mut walk.made;
-        container.evict(|call, outcome| made.push(SyntheticEvent::call(at, &origin, call, outcome)));
-        memory.open = memory.open.saturating_sub(1);
-        batch.tally.evicted += 1;
+        let synthetic = &mut walk.synthetic;
+        container.evict(|call, outcome| synthetic.push(SyntheticEvent::call(at, &origin, call, outcome)));
+        state.open = state.open.saturating_sub(1);
+        batch.counts.evicted += 1;
     }
 
-    fn settle(
+    fn flush_container(
         &self,
-        memory: &mut ExtractState,
+        state: &mut ExtractState,
         container: usize,
         lost: bool,
         due: impl Fn(&tool_call::ToolCall) -> bool,
         before: usize,
-        made: &mut Vec<SyntheticEvent>,
+        synthetic: &mut Vec<SyntheticEvent>,
     ) {
-        let container = &mut memory.containers[container];
+        let container = &mut state.containers[container];
         let origin = container.origin.clone();
-        container.settle(lost, due, |call, outcome| {
-            made.push(SyntheticEvent::call(before, &origin, call, outcome))
+        container.flush_due(lost, due, |call, outcome| {
+            synthetic.push(SyntheticEvent::call(before, &origin, call, outcome))
         });
     }
 
     /// Flushes the timed-out calls as events before row `at`.
     fn expire(
         &self,
-        memory: &mut ExtractState,
+        state: &mut ExtractState,
         time: Nanos,
         seq: u64,
         at: usize,
-        made: &mut Vec<SyntheticEvent>,
+        synthetic: &mut Vec<SyntheticEvent>,
     ) {
-        let first = made.len();
-        for container in 0..memory.containers.len() {
-            self.settle(memory, container, false, |call| is_due(call, time, seq), at, made);
+        let first = synthetic.len();
+        for container in 0..state.containers.len() {
+            self.flush_container(state, container, false, |call| is_due(call, time, seq), at, synthetic);
         }
-        made[first..].sort_by_key(|made| made.place.key);
-        memory.refresh();
+        synthetic[first..].sort_by_key(|made| made.record.key);
+        state.refresh();
     }
 }
 
@@ -337,27 +337,27 @@ impl Scan for Extract {
         schema
     }
 
-    fn start(&self) -> ExtractState {
+    fn new_state(&self) -> ExtractState {
         ExtractState::default()
     }
 
-    fn apply(&self, memory: &mut ExtractState, batch: &mut Batch, _now: Nanos) {
-        memory.tidy();
+    fn apply(&self, state: &mut ExtractState, batch: &mut Batch, _now: Nanos) {
+        state.compact_names();
         let mut walk = BatchWalk::default();
         let mut hits = self.search.hits();
         for at in 0..batch.rows.len() {
-            if !batch.rows[at].alive() || batch.rows[at].flags.has(RowFlags::MADE) {
+            if !batch.rows[at].alive() || batch.rows[at].flags.has(RowFlags::EMITTED) {
                 continue;
             }
             let row = batch.rows[at];
             let is_extracted = row.flags.has(RowFlags::EXTRACTED);
-            if is_extracted && !memory.exported && own_export::tells(batch, at) {
-                memory.be_exported(&batch.partition.origin.origin);
+            if is_extracted && !state.exported && own_export::implies_export(batch, at) {
+                state.mark_exported(&batch.partition.origin.origin);
                 walk.containers.clear();
             }
             let time = clock(row.engine_time, row.timestamp);
-            if (time != NO_TIME && time >= memory.due) || row.key.seq >= memory.due_seq {
-                self.expire(memory, time, row.key.seq, at, &mut walk.made);
+            if (time != NO_TIME && time >= state.due) || row.key.seq >= state.due_seq {
+                self.expire(state, time, row.key.seq, at, &mut walk.synthetic);
             }
             if is_extracted {
                 continue;
@@ -369,59 +369,59 @@ impl Scan for Extract {
                 }
                 self.recognise(batch, &row, &mut walk.scratch);
             }
-            if walk.scratch.seen.is_empty() || memory.exported && own_export::take(batch, at) {
+            if walk.scratch.seen.is_empty() || state.exported && own_export::mark_if_exported(batch, at) {
                 continue;
             }
-            self.note(memory, batch, at, &mut walk);
+            self.correlate(state, batch, at, &mut walk);
         }
         for (origin, container) in walk.containers.iter().enumerate() {
-            if let Some(container) = container.and_then(|at| memory.containers.get(at)) {
-                batch.calls.push(synthetic_events::calls_of(origin, container, &memory.names));
+            if let Some(container) = container.and_then(|at| state.containers.get(at)) {
+                batch.calls.push(synthetic_events::call_coverage(origin, container, &state.names));
             }
         }
-        synthetic_events::insert(batch, walk.made, &mut walk.writer, &memory.names);
+        synthetic_events::insert(batch, walk.synthetic, &mut walk.writer, &state.names);
     }
 
-    fn release(&self, memory: &mut ExtractState, batch: &mut Batch, now: Nanos, end: FlushReason) {
-        let mut made = Vec::new();
+    fn flush(&self, state: &mut ExtractState, batch: &mut Batch, now: Nanos, reason: FlushReason) {
+        let mut synthetic = Vec::new();
         let at = batch.rows.len();
-        memory.exported &= matches!(end, FlushReason::Clock | FlushReason::Pause);
-        for container in 0..memory.containers.len() {
-            match end {
+        state.exported &= matches!(reason, FlushReason::Idle | FlushReason::LivePause);
+        for container in 0..state.containers.len() {
+            match reason {
                 // Only the container engine's time is comparable with the clock; a line's timestamp may be arbitrary.
-                FlushReason::Clock => self.settle(
-                    memory,
+                FlushReason::Idle => self.flush_container(
+                    state,
                     container,
                     false,
                     |call| call.place.engine_time != NO_TIME && is_due(call, now, 0),
                     at,
-                    &mut made,
+                    &mut synthetic,
                 ),
-                FlushReason::Pause | FlushReason::Text => {}
-                FlushReason::Input => self.settle(memory, container, false, |_| true, at, &mut made),
-                FlushReason::Life => {
-                    let origin = synthetic_events::origin_of(batch, &memory.containers[container].origin);
+                FlushReason::LivePause | FlushReason::EndOfText => {}
+                FlushReason::EndOfInput => self.flush_container(state, container, false, |_| true, at, &mut synthetic),
+                FlushReason::ContainerExit => {
+                    let origin = synthetic_events::origin_index(batch, &state.containers[container].origin);
                     let mut calls =
-                        synthetic_events::calls_of(origin, &memory.containers[container], &memory.names);
+                        synthetic_events::call_coverage(origin, &state.containers[container], &state.names);
                     // No call is running after the container exits.
                     calls.running.iter_mut().for_each(Vec::clear);
                     batch.calls.push(calls);
-                    self.settle(memory, container, true, |_| true, at, &mut made);
-                    memory.containers[container].forget();
+                    self.flush_container(state, container, true, |_| true, at, &mut synthetic);
+                    state.containers[container].reset();
                 }
             }
         }
-        if matches!(end, FlushReason::Clock | FlushReason::Pause | FlushReason::Text) && made.is_empty() {
+        if matches!(reason, FlushReason::Idle | FlushReason::LivePause | FlushReason::EndOfText) && synthetic.is_empty() {
             return;
         }
-        made.sort_by_key(|made| made.place.key);
-        memory.refresh();
-        synthetic_events::insert(batch, made, &mut OutcomeWriter::default(), &memory.names);
+        synthetic.sort_by_key(|made| made.record.key);
+        state.refresh();
+        synthetic_events::insert(batch, synthetic, &mut OutcomeWriter::default(), &state.names);
     }
 
     fn pushdown_hint(&self, _input: &Schema) -> PushdownHint {
-        match self.needles() {
-            Some(needles) => PushdownHint::Passes(needles),
+        match self.required_literals() {
+            Some(literals) => PushdownHint::Passes(literals),
             None => PushdownHint::Opaque("a rule of `extract` has no required literal"),
         }
     }

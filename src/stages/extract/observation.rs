@@ -70,7 +70,7 @@ impl CallFormat {
     }
 
     /// Whether one line fully reports each call, so that less complete formats add nothing.
-    pub fn is_whole(self) -> bool {
+    pub fn is_self_contained(self) -> bool {
         matches!(self, CallFormat::Timing | CallFormat::Request)
     }
 
@@ -132,16 +132,16 @@ impl ErrorClass {
     }
 
     /// Classifies an error by its text.
-    pub fn of_text(text: &[u8]) -> ErrorClass {
+    pub fn from_text(text: &[u8]) -> ErrorClass {
         // The cause is at the start; the rest is arguments and stack traces.
         let head = &text[..text.len().min(400)];
-        let mut says = [false; 4];
-        for found in TELLING.get_or_init(telling).find_overlapping_iter(head) {
+        let mut matched = [false; 4];
+        for found in ERROR_PHRASES.get_or_init(build_error_phrases).find_overlapping_iter(head) {
             let word = found.pattern().as_usize();
             let kind = ENDS.iter().position(|end| word < *end).unwrap_or(0);
-            says[kind] = true;
+            matched[kind] = true;
         }
-        let [unknown, not_found, invalid, timeout] = says;
+        let [unknown, not_found, invalid, timeout] = matched;
         let is_tool = || memchr::memmem::find(&head.to_ascii_lowercase(), b"tool").is_some();
         if unknown || not_found && is_tool() {
             ErrorClass::UnknownTool
@@ -156,8 +156,8 @@ impl ErrorClass {
 
     /// Classifies a JSON-RPC error by its code and text. MCP also uses -32602 for unknown tools, and -32001 for
     /// timeouts.
-    pub fn of_code(code: i64, text: &[u8]) -> ErrorClass {
-        match (code, ErrorClass::of_text(text)) {
+    pub fn from_code(code: i64, text: &[u8]) -> ErrorClass {
+        match (code, ErrorClass::from_text(text)) {
             (_, ErrorClass::UnknownTool) | (-32601, _) => ErrorClass::UnknownTool,
             (-32602, _) => ErrorClass::InvalidParams,
             (-32001, _) => ErrorClass::Timeout,
@@ -206,9 +206,9 @@ const ENDS: [usize; 4] = {
 };
 
 /// Searches for all phrases at once; most texts contain none.
-static TELLING: OnceLock<AhoCorasick> = OnceLock::new();
+static ERROR_PHRASES: OnceLock<AhoCorasick> = OnceLock::new();
 
-fn telling() -> AhoCorasick {
+fn build_error_phrases() -> AhoCorasick {
     let words = [&UNKNOWN[..], &NOT_FOUND, &INVALID, &TIMEOUT].concat();
     let search =
         AhoCorasick::builder().ascii_case_insensitive(true).kind(Some(AhoCorasickKind::DFA)).build(words);
@@ -236,12 +236,12 @@ pub enum CallPhase {
 #[derive(Clone, Debug)]
 pub struct Observation {
     /// The log format.
-    pub notation: CallFormat,
+    pub format: CallFormat,
     /// The reported phase.
     pub phase: CallPhase,
     /// Hash of the record's wording. Within a format, different wordings describe the same call, and a repeated wording
     /// a new one.
-    pub view: u32,
+    pub wording: u32,
     /// Range of the tool name in the scratch buffer `names`.
     pub name: Option<Range<usize>>,
     /// Hash of the request's id; 0 if there is none.
@@ -249,11 +249,11 @@ pub struct Observation {
     /// The error class, if the call failed.
     pub error: Option<ErrorClass>,
     /// Whether the record reports an outcome, so that no error means success.
-    pub outcome: bool,
+    pub has_outcome: bool,
     /// The duration in nanoseconds.
     pub duration: Option<i64>,
     /// Whether an end without a name inherits the name of its matching start.
-    pub adopts: bool,
+    pub inherits_name: bool,
     /// Whether the error is counted only at the line that ends its call.
     pub deferred: bool,
     /// Only the level indicates failure. During an open call, this is treated as the tool's own logging.
@@ -266,17 +266,17 @@ pub struct Observation {
 
 impl Observation {
     /// Creates an observation without details.
-    pub fn new(notation: CallFormat, phase: CallPhase) -> Observation {
+    pub fn new(format: CallFormat, phase: CallPhase) -> Observation {
         Observation {
-            notation,
+            format,
             phase,
-            view: notation as u32,
+            wording: format as u32,
             name: None,
             id: 0,
             error: None,
-            outcome: false,
+            has_outcome: false,
             duration: None,
-            adopts: true,
+            inherits_name: true,
             deferred: false,
             weak: false,
             vague: false,
@@ -287,7 +287,7 @@ impl Observation {
     /// Sets the outcome: an error, or `None` for success.
     pub fn with_outcome(mut self, error: Option<ErrorClass>) -> Observation {
         self.error = error;
-        self.outcome = true;
+        self.has_outcome = true;
         self
     }
 
@@ -304,7 +304,7 @@ pub struct RecognizerScratch {
     /// The record's message without escapes and colours.
     pub text: Vec<u8>,
     /// A second buffer for unescaped text.
-    pub more: Vec<u8>,
+    pub unescaped: Vec<u8>,
     /// Names of tools found.
     pub names: Vec<u8>,
     /// The observations of the current record.
@@ -408,8 +408,8 @@ pub fn hash(bytes: &[u8]) -> u64 {
 }
 
 /// Hashes a record's wording, ignoring digits.
-pub fn wording(notation: CallFormat, text: &[u8]) -> u32 {
-    let mut h = notation as u32 ^ 0x9e37_79b9;
+pub fn wording(format: CallFormat, text: &[u8]) -> u32 {
+    let mut h = format as u32 ^ 0x9e37_79b9;
     for &b in text.iter().take(80) {
         if !b.is_ascii_digit() {
             h = (h ^ u32::from(b)).wrapping_mul(0x0100_0193);
@@ -454,7 +454,7 @@ mod tests {
             ("Request timed out", ErrorClass::Timeout),
             ("file not found", ErrorClass::Tool),
         ] {
-            assert_eq!(ErrorClass::of_text(text.as_bytes()), class, "{text}");
+            assert_eq!(ErrorClass::from_text(text.as_bytes()), class, "{text}");
         }
     }
 }

@@ -12,7 +12,7 @@ use super::observation::{CallFormat, CallPhase, ErrorClass, Observation, Observa
 use super::record::RecordView;
 
 /// Maximum number of spans read from one record.
-const SPANS: usize = 100;
+const MAX_SPANS: usize = 100;
 
 /// Looks for spans in a record that mentions a tool.
 pub fn spans(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
@@ -36,7 +36,7 @@ pub fn spans(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
     let Some(at) = memchr::memchr(b'{', text) else { return false };
     let mut documents = serde_json::Deserializer::from_slice(&text[at..]).into_iter::<Value>();
     let Some(Ok(document)) = documents.next() else { return false };
-    let mut left = SPANS;
+    let mut left = MAX_SPANS;
     walk(&document, &mut left, found);
     true
 }
@@ -79,13 +79,13 @@ fn span(span: &Value, found: &mut Observations<'_>) {
     let end = time(span, &["end_time", "EndTime", "endTimeUnixNano", "end_time_unix_nano", "endTime"]);
     let took = start.zip(end).and_then(|(start, end)| end.checked_sub(start)).filter(|took| *took >= 0);
     let mut seen = Observation::new(CallFormat::Library, CallPhase::End).with_duration(took);
-    seen.outcome = true;
-    let status = status(span);
+    seen.has_outcome = true;
+    let status = has_error_status(span);
     let kind = attribute(span, &["error.type", "exception.type"]);
     if status || !kind.is_empty() {
         let description =
             ["status", "Status"].iter().find_map(|key| span.get(key)).map_or(String::new(), Value::to_string);
-        let class = ErrorClass::of_text(format!("{kind} {description}").as_bytes());
+        let class = ErrorClass::from_text(format!("{kind} {description}").as_bytes());
         seen.error = Some(class);
     }
     let ids = ["context", "SpanContext"].iter().find_map(|key| span.get(key)).unwrap_or(span);
@@ -156,7 +156,7 @@ fn time(span: &Value, keys: &[&str]) -> Option<i64> {
 }
 
 /// Whether the status is an error: Python `ERROR`, Go `Error`, OTLP 2 or `STATUS_CODE_ERROR`.
-fn status(span: &Value) -> bool {
+fn has_error_status(span: &Value) -> bool {
     let Some(status) = ["status", "Status"].iter().find_map(|key| span.get(key)) else { return false };
     let Some(code) = ["status_code", "Code", "code"].iter().find_map(|key| status.get(key)) else {
         return false;

@@ -8,18 +8,18 @@ use crate::event::{Batch, Cell, Field, Identity, RowFlags};
 use crate::stages::parse::may_be_export;
 
 /// Whether a record that `parse` flagged as exported implies that others in its partition may be too.
-pub(super) fn tells(batch: &Batch, at: usize) -> bool {
+pub(super) fn implies_export(batch: &Batch, at: usize) -> bool {
     batch.partition.identity != Identity::Container && may_be_export(batch.text.stored(batch.rows[at].raw))
 }
 
 /// Marks a record as exported if it has the export's shape, and returns whether it did.
-pub(super) fn take(batch: &mut Batch, at: usize) -> bool {
+pub(super) fn mark_if_exported(batch: &mut Batch, at: usize) -> bool {
     let row = batch.rows[at];
     if !row.flags.has(RowFlags::JSON) || !may_be_export(batch.text.stored(row.raw)) {
         return false;
     }
     batch.rows[at].flags.set(RowFlags::EXTRACTED);
-    let named = batch.rest(&row).iter().find(|pair| batch.text.stored(pair.key) == b"tool");
+    let named = batch.record_fields(&row).iter().find(|pair| batch.text.stored(pair.key) == b"tool");
     if let Some(cell @ Cell::Text(_)) = named.map(|pair| pair.value) {
         batch.set(at, Field::TOOL_NAME, cell);
     }

@@ -56,18 +56,18 @@ pub fn begins_with_phrase(line: &[u8]) -> bool {
 
 /// Returns the text after `phrase` if the phrase starts the message or follows a header (`INFO: `, `[x] `,
 /// `logger - `).
-fn said<'a>(text: &'a [u8], phrase: &Phrase) -> Option<&'a [u8]> {
+fn after_phrase<'a>(text: &'a [u8], phrase: &Phrase) -> Option<&'a [u8]> {
     let line = &text[..memchr::memchr(b'\n', text).unwrap_or(text.len())];
     let at = phrase.find(line)?;
-    let head = &line[..at];
-    let fits = match head.trim_ascii_end().last() {
+    let header = &line[..at];
+    let fits = match header.trim_ascii_end().last() {
         None => true,
-        Some(b':' | b']' | b')' | b'-' | b'|' | b'>') => head.ends_with(b" ") || head.ends_with(b":"),
+        Some(b':' | b']' | b')' | b'-' | b'|' | b'>') => header.ends_with(b" ") || header.ends_with(b":"),
         _ => false,
     };
     // `ToolError: Error calling tool 'x'` quotes an error.
-    let quotes = memmem::find(head, b"Error").is_some() || memmem::find(head, b"Exception").is_some();
-    (fits && !quotes && head.len() <= 200).then(|| &text[at + phrase.text.len()..])
+    let quotes = memmem::find(header, b"Error").is_some() || memmem::find(header, b"Exception").is_some();
+    (fits && !quotes && header.len() <= 200).then(|| &text[at + phrase.text.len()..])
 }
 
 /// `'NAME'` at the start of the text, and what follows.
@@ -112,7 +112,7 @@ pub fn document_line(phase: CallPhase, rest: &[u8], found: &mut Observations<'_>
     let rest = &rest[end..];
     let mut seen = Observation::new(CallFormat::Document, phase);
     match phase {
-        CallPhase::Error => seen.error = Some(ErrorClass::of_text(rest)),
+        CallPhase::Error => seen.error = Some(ErrorClass::from_text(rest)),
         CallPhase::Duration => {
             let rest = rest.trim_ascii_start();
             let rest = rest
@@ -122,7 +122,7 @@ pub fn document_line(phase: CallPhase, rest: &[u8], found: &mut Observations<'_>
                 .trim_ascii_start();
             let rest = rest.strip_prefix(b"\"").or_else(|| rest.strip_prefix(b"'")).unwrap_or(rest);
             let rest = rest.strip_prefix(b"duration=").unwrap_or(rest);
-            seen.duration = duration::take(rest, Some(DurationUnit::S)).map(|(ns, _)| ns);
+            seen.duration = duration::parse_prefix(rest, Some(DurationUnit::S)).map(|(ns, _)| ns);
             if seen.duration.is_none() {
                 return false;
             }
@@ -137,37 +137,37 @@ pub fn document_line(phase: CallPhase, rest: &[u8], found: &mut Observations<'_>
 /// `Processing request of type …`. Returns whether one was found.
 pub fn framework(text: &[u8], found: &mut Observations<'_>) -> bool {
     let before = found.seen.len();
-    if let Some((name, rest)) = said(text, &TOOL).and_then(quoted) {
+    if let Some((name, rest)) = after_phrase(text, &TOOL).and_then(quoted) {
         tool_quoted(name, rest, found);
-    } else if let Some(rest) = said(text, &REQUEST_TOOLS_CALL) {
+    } else if let Some(rest) = after_phrase(text, &REQUEST_TOOLS_CALL) {
         request_timing(rest, found);
-    } else if let Some((name, rest)) = said(text, &ERROR_CALLING).and_then(quoted) {
+    } else if let Some((name, rest)) = after_phrase(text, &ERROR_CALLING).and_then(quoted) {
         if matches!(rest.first(), None | Some(b':' | b'\n' | b' ' | b'\r')) {
-            failure(ErrorClass::of_text(rest), name, found);
+            failure(ErrorClass::from_text(rest), name, found);
         }
-    } else if let Some((name, rest)) = said(text, &INVALID_ARGUMENTS).and_then(quoted) {
+    } else if let Some((name, rest)) = after_phrase(text, &INVALID_ARGUMENTS).and_then(quoted) {
         if matches!(rest.first(), None | Some(b':' | b'\n' | b' ' | b'\r')) {
             failure(ErrorClass::InvalidParams, name, found);
         }
-    } else if let Some(rest) = said(text, &ERROR_IN_CALL) {
+    } else if let Some(rest) = after_phrase(text, &ERROR_IN_CALL) {
         let mut seen = Observation::new(CallFormat::Middleware, CallPhase::Error);
-        seen.error = Some(ErrorClass::of_text(first_line(rest)));
+        seen.error = Some(ErrorClass::from_text(first_line(rest)));
         found.add(seen, name_in_error(rest).unwrap_or_default());
-    } else if let Some(rest) = said(text, &HANDLER_CALLED) {
+    } else if let Some(rest) = after_phrase(text, &HANDLER_CALLED) {
         if let Some((name, end)) = take_name(rest)
             && rest[end..].starts_with(b" with ")
         {
             found.add(Observation::new(CallFormat::Handler, CallPhase::Start), name);
         }
-    } else if let Some(rest) = said(text, &PROCESSING) {
+    } else if let Some(rest) = after_phrase(text, &PROCESSING) {
         if !rest.first().is_some_and(|b| b.is_ascii_alphanumeric()) {
             found.add(Observation::new(CallFormat::Bare, CallPhase::Start), b"");
         }
-    } else if let Some(rest) = said(text, &ERROR_EXECUTING)
+    } else if let Some(rest) = after_phrase(text, &ERROR_EXECUTING)
         && let Some((name, end)) = take_name(rest)
         && matches!(rest.get(end), None | Some(b':' | b'\n'))
     {
-        failure(ErrorClass::of_text(rest), name, found);
+        failure(ErrorClass::from_text(rest), name, found);
     }
     found.seen.len() > before
 }
@@ -180,24 +180,24 @@ fn failure(class: ErrorClass, name: &[u8], found: &mut Observations<'_>) {
 
 fn tool_quoted(name: &[u8], rest: &[u8], found: &mut Observations<'_>) {
     if let Some(rest) = rest.strip_prefix(b" completed in ") {
-        let took = duration::take(rest, None).map(|(ns, _)| ns);
+        let took = duration::parse_prefix(rest, None).map(|(ns, _)| ns);
         found.add(
             Observation::new(CallFormat::Timing, CallPhase::End).with_outcome(None).with_duration(took),
             name,
         );
     } else if let Some(rest) = rest.strip_prefix(b" failed after ") {
-        let took = duration::take(rest, None);
-        let class = ErrorClass::of_text(took.map_or(rest, |(_, end)| &rest[end..]));
+        let took = duration::parse_prefix(rest, None);
+        let class = ErrorClass::from_text(took.map_or(rest, |(_, end)| &rest[end..]));
         let seen = Observation::new(CallFormat::Timing, CallPhase::End).with_outcome(Some(class));
         found.add(seen.with_duration(took.map(|(ns, _)| ns)), name);
     } else if rest.starts_with(b" raised an unexpected exception") {
         // Another line may report the same failure.
         failure(ErrorClass::Tool, name, found);
         if let Some(seen) = found.seen.last_mut() {
-            seen.view = u32::MAX;
+            seen.wording = u32::MAX;
         }
     } else if let Some(rest) = rest.strip_prefix(b" failed: ") {
-        failure(ErrorClass::of_text(rest), name, found);
+        failure(ErrorClass::from_text(rest), name, found);
     } else if rest.starts_with(b" rejected arguments") {
         failure(ErrorClass::InvalidParams, name, found);
     } else if rest.starts_with(b" not listed") {
@@ -208,12 +208,12 @@ fn tool_quoted(name: &[u8], rest: &[u8], found: &mut Observations<'_>) {
 fn request_timing(rest: &[u8], found: &mut Observations<'_>) {
     let seen = Observation::new(CallFormat::Request, CallPhase::End);
     if let Some(rest) = rest.strip_prefix(b"completed in ") {
-        let took = duration::take(rest, None).map(|(ns, _)| ns);
+        let took = duration::parse_prefix(rest, None).map(|(ns, _)| ns);
         found.add(seen.with_outcome(None).with_duration(took), b"");
     } else if let Some(rest) = rest.strip_prefix(b"failed after ") {
-        let took = duration::take(rest, None);
+        let took = duration::parse_prefix(rest, None);
         let text = took.map_or(rest, |(_, end)| &rest[end..]);
-        let seen = seen.with_outcome(Some(ErrorClass::of_text(text))).with_duration(took.map(|(ns, _)| ns));
+        let seen = seen.with_outcome(Some(ErrorClass::from_text(text))).with_duration(took.map(|(ns, _)| ns));
         found.add(seen, name_in_error(text).unwrap_or_default());
     }
 }
@@ -221,7 +221,7 @@ fn request_timing(rest: &[u8], found: &mut Observations<'_>) {
 /// Spring AI: `Starting execution of tool: NAME`, `Successful execution of tool: NAME`; a failure has no line.
 pub fn spring(text: &[u8], found: &mut Observations<'_>) {
     for (phrase, phase) in [(&STARTING, CallPhase::Start), (&SUCCESSFUL, CallPhase::End)] {
-        if let Some((name, _)) = said(text, phrase).and_then(take_name) {
+        if let Some((name, _)) = after_phrase(text, phrase).and_then(take_name) {
             return found.add(Observation::new(CallFormat::Gateway, phase), name);
         }
     }
@@ -229,11 +229,11 @@ pub fn spring(text: &[u8], found: &mut Observations<'_>) {
 
 /// Gateways: `- Calling tool NAME with arguments: {…}`, `> Calling tool NAME took: 1.2s`.
 pub fn gateway(text: &[u8], found: &mut Observations<'_>) {
-    let Some(rest) = said(text, &CALLING) else { return };
+    let Some(rest) = after_phrase(text, &CALLING) else { return };
     let Some((name, end)) = take_name(rest) else { return };
     let rest = &rest[end..];
     if let Some(rest) = rest.strip_prefix(b" took: ").or_else(|| rest.strip_prefix(b" took ")) {
-        let took = duration::take(rest, None).map(|(ns, _)| ns);
+        let took = duration::parse_prefix(rest, None).map(|(ns, _)| ns);
         found.add(Observation::new(CallFormat::Gateway, CallPhase::End).with_duration(took), name);
     } else if rest.starts_with(b" with arguments") {
         found.add(Observation::new(CallFormat::Gateway, CallPhase::Start), name);

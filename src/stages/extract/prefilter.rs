@@ -35,7 +35,7 @@ pub const LITERALS: &[&str] = &[
 ];
 
 /// Escapes that may hide a literal: colour codes inside `tool=`, and quotes as Unicode escapes.
-const DOUBTS: &[&str] = &["ool\u{1b}", "ool\\u001b", "ool\\u001B", "u0022", "u0027"];
+const ESCAPED_FORMS: &[&str] = &["ool\u{1b}", "ool\\u001b", "ool\\u001B", "u0022", "u0027"];
 
 /// The set of format families that a record may belong to, based on its literals.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,34 +63,34 @@ impl FormatFamilies {
     /// All families.
     pub const ALL: FormatFamilies = FormatFamilies(u16::MAX);
 
-    fn of(literal: &str) -> FormatFamilies {
+    fn from_literal(literal: &str) -> FormatFamilies {
         match literal {
             "onrpc" => FormatFamilies::RPC,
-            "s/call" => FormatFamilies::METHOD.and(FormatFamilies::FRAMEWORK).and(FormatFamilies::OTEL),
+            "s/call" => FormatFamilies::METHOD.union(FormatFamilies::FRAMEWORK).union(FormatFamilies::OTEL),
             "ool '" | "l_tool " | "uting tool" => FormatFamilies::FRAMEWORK,
-            "ool_" => FormatFamilies::DOCUMENT.and(FormatFamilies::FIELD),
-            "ool:" => FormatFamilies::FIELD.and(FormatFamilies::GATEWAY),
-            "ool.name" => FormatFamilies::FIELD.and(FormatFamilies::OTEL),
+            "ool_" => FormatFamilies::DOCUMENT.union(FormatFamilies::FIELD),
+            "ool:" => FormatFamilies::FIELD.union(FormatFamilies::GATEWAY),
+            "ool.name" => FormatFamilies::FIELD.union(FormatFamilies::OTEL),
             "\"tool" | "'tool" | "ool=" | "oolName" | ".tool" | "pTool" => FormatFamilies::FIELD,
             "Processing requ" => FormatFamilies::FRAMEWORK,
             "lToolRequest(" | "lToolResult" => FormatFamilies::RMCP,
             "alling tool" => {
-                FormatFamilies::GATEWAY.and(FormatFamilies::FIELD).and(FormatFamilies::FRAMEWORK)
+                FormatFamilies::GATEWAY.union(FormatFamilies::FIELD).union(FormatFamilies::FRAMEWORK)
             }
             "nse error" => FormatFamilies::RMCP,
-            "te_tool" => FormatFamilies::OTEL.and(FormatFamilies::SPAN),
+            "te_tool" => FormatFamilies::OTEL.union(FormatFamilies::SPAN),
             ".busy" | "_inner" => FormatFamilies::SPAN,
             _ => FormatFamilies::ALL,
         }
     }
 
     /// Returns the union of both sets.
-    pub fn and(self, other: FormatFamilies) -> FormatFamilies {
+    pub fn union(self, other: FormatFamilies) -> FormatFamilies {
         FormatFamilies(self.0 | other.0)
     }
 
     /// Whether the sets have a family in common.
-    pub fn any(self, other: FormatFamilies) -> bool {
+    pub fn intersects(self, other: FormatFamilies) -> bool {
         self.0 & other.0 != 0
     }
 }
@@ -101,7 +101,7 @@ pub struct FamilySearch {
     /// Finds the next literal.
     first: AhoCorasick,
     /// Finds all literals in a record; its patterns are parallel to `families`.
-    sort: AhoCorasick,
+    classifier: AhoCorasick,
     families: Vec<FormatFamilies>,
     /// Every record is a candidate, because a rule has no required literal.
     all: bool,
@@ -110,7 +110,7 @@ pub struct FamilySearch {
 impl FamilySearch {
     /// Builds a search for the rules' literals and, if `tools` is set, the built-in ones.
     pub fn new(tools: bool, rules: &[String], all: bool) -> FamilySearch {
-        let known = || LITERALS.iter().chain(DOUBTS).copied();
+        let known = || LITERALS.iter().chain(ESCAPED_FORMS).copied();
         let mut literals: Vec<&str> = rules.iter().map(String::as_str).collect();
         if tools {
             literals.extend(known());
@@ -119,8 +119,8 @@ impl FamilySearch {
         let first = AhoCorasick::builder().match_kind(MatchKind::LeftmostFirst).build(&literals);
         FamilySearch {
             first: first.expect("a few short literals make an automaton"),
-            sort: AhoCorasick::new(known()).expect("a few short literals make an automaton"),
-            families: known().map(FormatFamilies::of).collect(),
+            classifier: AhoCorasick::new(known()).expect("a few short literals make an automaton"),
+            families: known().map(FormatFamilies::from_literal).collect(),
             all,
         }
     }
@@ -135,16 +135,16 @@ impl FamilySearch {
         if self.all {
             return FormatFamilies::ALL;
         }
-        let mut is = FormatFamilies(0);
+        let mut families = FormatFamilies(0);
         for span in [row.raw, row.message] {
-            for found in self.sort.find_overlapping_iter(batch.text.stored(span)) {
-                is = is.and(self.families[found.pattern().as_usize()]);
+            for found in self.classifier.find_overlapping_iter(batch.text.stored(span)) {
+                families = families.union(self.families[found.pattern().as_usize()]);
             }
-            if is_part(row.message, row.raw) {
+            if is_within(row.message, row.raw) {
                 break;
             }
         }
-        is
+        families
     }
 }
 
@@ -162,7 +162,7 @@ impl LiteralHits<'_> {
         if self.search.all || self.span(batch, row.raw) {
             return true;
         }
-        !is_part(row.message, row.raw) && self.search.first.is_match(batch.text.stored(row.message))
+        !is_within(row.message, row.raw) && self.search.first.is_match(batch.text.stored(row.message))
     }
 
     fn span(&mut self, batch: &Batch, span: Span) -> bool {
@@ -180,7 +180,7 @@ impl LiteralHits<'_> {
 }
 
 /// Whether one span is contained in another.
-fn is_part(part: Span, whole: Span) -> bool {
+fn is_within(part: Span, whole: Span) -> bool {
     part.is_side() == whole.is_side()
         && part.start() >= whole.start()
         && part.start() + part.len() <= whole.start() + whole.len()

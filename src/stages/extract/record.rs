@@ -4,7 +4,7 @@ use crate::event::json::{self, JsonType};
 use crate::event::{Batch, Cell, Row, Value, escape};
 
 /// Maximum object nesting depth searched for fields.
-const DEPTH: usize = 4;
+const MAX_DEPTH: usize = 4;
 
 /// A record.
 #[derive(Clone, Copy)]
@@ -50,17 +50,17 @@ impl<'a> RecordView<'a> {
     }
 
     /// Calls `f` with every field: the parsed ones, those of a JSON document in the message, `key=value` in its first line.
-    pub fn each(&self, f: &mut dyn FnMut(&[u8], Value<'a>)) {
+    pub fn for_each_field(&self, f: &mut dyn FnMut(&[u8], Value<'a>)) {
         let mut key = Vec::new();
-        for pair in self.batch.rest(self.row) {
+        for pair in self.batch.record_fields(self.row) {
             let name = self.batch.text.plain(pair.key, &mut key);
             match pair.value {
-                Cell::Json(span) => nested(name, self.batch.text.stored(span), DEPTH, f),
+                Cell::Json(span) => nested(name, self.batch.text.stored(span), MAX_DEPTH, f),
                 cell => f(name, self.batch.cell_value(cell)),
             }
         }
-        if let Some((at, end)) = document(self.text) {
-            object(b"", &self.text[at..end], DEPTH, f);
+        if let Some((at, end)) = trailing_object(self.text) {
+            object(b"", &self.text[at..end], MAX_DEPTH, f);
             pairs(&self.text[..at], f);
         } else if let Some(at) = python_dict(self.text) {
             dict(&self.text[at..], f);
@@ -68,7 +68,7 @@ impl<'a> RecordView<'a> {
         } else {
             pairs(self.text, f);
         }
-        below(self.text, f);
+        indented_fields(self.text, f);
     }
 
     /// Returns the value of the first of `names` that exists. `a.b` matches nested fields.
@@ -90,7 +90,7 @@ impl<'a> RecordView<'a> {
 }
 
 /// Returns the range of a JSON object that ends the message.
-fn document(text: &[u8]) -> Option<(usize, usize)> {
+fn trailing_object(text: &[u8]) -> Option<(usize, usize)> {
     let end = text.trim_ascii_end().len();
     if end == 0 || text[end - 1] != b'}' {
         return None;
@@ -204,7 +204,7 @@ fn quote_end(text: &[u8], at: usize, quote: u8) -> Option<usize> {
 }
 
 /// Calls `f` for every indented `key: value` below the first line, as pino-pretty writes fields.
-fn below<'a>(text: &'a [u8], f: &mut dyn FnMut(&[u8], Value<'a>)) {
+fn indented_fields<'a>(text: &'a [u8], f: &mut dyn FnMut(&[u8], Value<'a>)) {
     for line in text.split(|b| *b == b'\n').skip(1).take(40) {
         let inner = line.trim_ascii();
         let indent = line.len() - line.trim_ascii_start().len();

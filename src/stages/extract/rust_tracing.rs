@@ -51,13 +51,13 @@ pub fn rmcp(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
         let Some(at) = debug("CallToolRequest(") else { return true };
         let name = memmem::find(&body[at..], b"name: \"").map(|n| &body[at + n + 7..]);
         let name = name.and_then(|rest| rest.get(..memchr::memchr(b'"', rest)?)).unwrap_or_default();
-        seen.view = hash(&body[at..]) as u32;
+        seen.wording = hash(&body[at..]) as u32;
         found.add(seen, name);
     } else if text.starts_with(b"response error") {
         let code = debug("ErrorCode(").and_then(|at| number(&body[at + 10..])).unwrap_or(0);
-        found.add(seen.with_outcome(Some(ErrorClass::of_code(code, body))), b"");
+        found.add(seen.with_outcome(Some(ErrorClass::from_code(code, body))), b"");
     } else if debug("CallToolResult").is_some() {
-        let failed = debug("is_error: Some(true)").map(|_| ErrorClass::of_text(body));
+        let failed = debug("is_error: Some(true)").map(|_| ErrorClass::from_text(body));
         found.add(seen.with_outcome(failed), b"");
     }
     true
@@ -100,7 +100,7 @@ struct TracingSpan {
 }
 
 impl TracingSpan {
-    fn take(&mut self, key: &[u8], value: Value<'_>, scratch: &mut Vec<u8>) {
+    fn add_field(&mut self, key: &[u8], value: Value<'_>, scratch: &mut Vec<u8>) {
         let text = plain(value, scratch);
         match key {
             b"tool" | b"tool_name" | b"tool.name" | b"mcp.tool.name" | b"gen_ai.tool.name" => {
@@ -137,11 +137,11 @@ impl TracingSpan {
         {
             return Some(tool);
         }
-        let own = self.parent == b"serve_inner"
+        let is_handler = self.parent == b"serve_inner"
             && self.target != b"rmcp"
             && !self.target.starts_with(b"rmcp::")
             && !HANDLERS.contains(&&*self.name);
-        own.then_some(&self.name)
+        is_handler.then_some(&self.name)
     }
 }
 
@@ -156,7 +156,7 @@ pub fn spans(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
     let mut scratch = Vec::new();
     let read = |key: &[u8], nested: &[u8], scratch: &mut Vec<u8>| {
         let value = record.field(&[key, nested]);
-        duration::of_value(value, None).or_else(|| duration::parse(plain(value, scratch), None))
+        duration::from_value(value, None).or_else(|| duration::parse(plain(value, scratch), None))
     };
     let busy = if closes { read(b"time.busy", b"fields.time.busy", &mut scratch) } else { None };
     let idle = if closes { read(b"time.idle", b"fields.time.idle", &mut scratch) } else { None };
@@ -168,7 +168,7 @@ pub fn spans(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
         let Some(tool) = span.tool() else { return true };
         let took = busy.zip(idle).and_then(|(busy, idle)| busy.checked_add(idle));
         let mut seen = Observation::new(CallFormat::Library, CallPhase::End).with_duration(took);
-        seen.outcome = span.failed.is_some();
+        seen.has_outcome = span.failed.is_some();
         seen.error = (span.failed == Some(true)).then_some(ErrorClass::Tool);
         found.add(seen, tool);
         return true;
@@ -185,7 +185,7 @@ pub fn spans(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
         let mut seen = Observation::new(CallFormat::Library, CallPhase::Error);
         seen.deferred = true;
         seen.error =
-            Some(ErrorClass::of_text(plain(record.field(&[b"error", b"fields.error"]), &mut scratch)));
+            Some(ErrorClass::from_text(plain(record.field(&[b"error", b"fields.error"]), &mut scratch)));
         found.add(seen, tool);
         return true;
     }
@@ -202,7 +202,7 @@ fn span_of(record: &RecordView<'_>) -> Option<TracingSpan> {
             if key == b"name" {
                 span.name = plain(value, &mut scratch).to_vec();
             } else {
-                span.take(key, value, &mut scratch);
+                span.add_field(key, value, &mut scratch);
             }
         });
         span.parent = parent_in(record, &span.name);
@@ -212,7 +212,7 @@ fn span_of(record: &RecordView<'_>) -> Option<TracingSpan> {
     let mut raw = Vec::new();
     let line = record.batch.text.plain(record.row.raw, &mut scratch);
     strip_colours(&line[..memchr::memchr(b'\n', line).unwrap_or(line.len())], &mut raw);
-    path(&raw, &mut span).then_some(span)
+    parse_span_path(&raw, &mut span).then_some(span)
 }
 
 fn target(record: &RecordView<'_>) -> Vec<u8> {
@@ -245,7 +245,7 @@ fn parent_in(record: &RecordView<'_>, name: &[u8]) -> Vec<u8> {
 }
 
 /// Reads `… LEVEL outer:inner{a=1 b="x"}: target: message`.
-fn path(line: &[u8], span: &mut TracingSpan) -> bool {
+fn parse_span_path(line: &[u8], span: &mut TracingSpan) -> bool {
     const LEVELS: [&[u8]; 5] = [b"TRACE ", b"DEBUG ", b"INFO ", b"WARN ", b"ERROR "];
     let Some(mut at) = LEVELS
         .iter()
@@ -290,10 +290,10 @@ fn path(line: &[u8], span: &mut TracingSpan) -> bool {
     let rest = &line[at..];
     span.target = rest[..memmem::find(rest, b": ").unwrap_or(0)].to_vec();
     let mut scratch = Vec::new();
-    pairs(fields, &mut |key, value| span.take(key, value, &mut scratch));
+    pairs(fields, &mut |key, value| span.add_field(key, value, &mut scratch));
     if fields.is_empty() {
         // The compact format writes span fields after the message.
-        pairs(rest, &mut |key, value| span.take(key, value, &mut scratch));
+        pairs(rest, &mut |key, value| span.add_field(key, value, &mut scratch));
     }
     true
 }

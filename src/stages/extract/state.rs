@@ -10,18 +10,18 @@ use serde_json::{Value, json};
 
 use crate::event::{EventKey, NO_TIME, Nanos, Origin, SharedOrigin, StageState};
 
-use super::correlation::{CallSignal, ContainerCalls, LIMIT_RECORDS};
+use super::correlation::{CallSignal, ContainerCalls, START_TIMEOUT_RECORDS};
 use super::observation::CallFormat;
 use super::tool_call::{NAMELESS, ToolCall};
 
 /// Maximum number of open calls per partition.
-pub const OPEN: usize = 10_000;
+pub const MAX_OPEN_CALLS: usize = 10_000;
 
 /// Maximum number of containers per partition. Input such as `docker compose logs` has several.
-pub const CONTAINERS: usize = 1_000;
+pub const MAX_CONTAINERS: usize = 1_000;
 
 /// Number of tool names above which unused ones are removed.
-pub const NAMES: usize = 16_384;
+pub const MAX_NAMES: usize = 16_384;
 
 /// Format version of the saved state.
 const VERSION: u64 = 1;
@@ -46,7 +46,7 @@ impl ToolNames {
 
     /// Returns the number of a name, adding it if it is new. Invalid UTF-8 counts as no name.
     #[inline(always)]
-    pub fn number(this: &mut Arc<ToolNames>, name: &[u8]) -> u32 {
+    pub fn intern(this: &mut Arc<ToolNames>, name: &[u8]) -> u32 {
         if let Some(number) = this.numbers.get(name) {
             return *number;
         }
@@ -76,7 +76,7 @@ pub struct ExtractState {
     /// Whether the partition contains mcpp's own export; see `own_export.rs`.
     pub exported: bool,
     /// Number of names that triggers the next compaction.
-    room: usize,
+    compact_at: usize,
 }
 
 impl Default for ExtractState {
@@ -88,7 +88,7 @@ impl Default for ExtractState {
             due: Nanos::MAX,
             due_seq: u64::MAX,
             exported: false,
-            room: NAMES,
+            compact_at: MAX_NAMES,
         }
     }
 }
@@ -99,9 +99,9 @@ pub fn container_key(origin: &Origin) -> &str {
 }
 
 /// Returns a call's deadline: a time or, if it has none, a record sequence number.
-fn limits(call: &ToolCall) -> (Nanos, u64) {
+fn deadline(call: &ToolCall) -> (Nanos, u64) {
     match call.due() {
-        NO_TIME => (Nanos::MAX, call.place.key.seq.saturating_add(LIMIT_RECORDS)),
+        NO_TIME => (Nanos::MAX, call.place.key.seq.saturating_add(START_TIMEOUT_RECORDS)),
         at => (at, u64::MAX),
     }
 }
@@ -109,7 +109,7 @@ fn limits(call: &ToolCall) -> (Nanos, u64) {
 /// Whether a pending call has timed out at this time and sequence number.
 pub fn is_due(call: &ToolCall, clock: Nanos, seq: u64) -> bool {
     match call.due() {
-        NO_TIME => seq.saturating_sub(call.place.key.seq) >= LIMIT_RECORDS,
+        NO_TIME => seq.saturating_sub(call.place.key.seq) >= START_TIMEOUT_RECORDS,
         at => clock != NO_TIME && clock >= at,
     }
 }
@@ -117,16 +117,16 @@ pub fn is_due(call: &ToolCall, clock: Nanos, seq: u64) -> bool {
 impl ContainerCalls {
     /// Which signals the container's output reports: calls, errors, durations. The others are unknown, not zero.
     pub fn covers(&self) -> [bool; 3] {
-        let mut covers = self.authority.map(|best| best != u8::MAX);
+        let mut covers = self.best_rank.map(|best| best != u8::MAX);
         // Tracebacks cover only some failures, and which ones depends on the version.
         covers[CallSignal::Errors as usize] &=
-            self.authority[CallSignal::Errors as usize] != CallFormat::Error.rank();
+            self.best_rank[CallSignal::Errors as usize] != CallFormat::Error.rank();
         covers
     }
 
     /// The unfinished calls, if the output reports both starts and ends.
     pub fn in_flight(&self) -> Option<impl Iterator<Item = &ToolCall>> {
-        let shows = |call: &&ToolCall| self.ended & call.starts != 0 && call.unnamed.is_none();
+        let shows = |call: &&ToolCall| self.end_formats & call.starts != 0 && call.unnamed.is_none();
         let known = self.open.iter().chain(&self.done).any(|call| shows(&call));
         known.then(|| self.open.iter().filter(shows))
     }
@@ -146,15 +146,15 @@ impl ExtractState {
     }
 
     /// Returns the least recently used container if the limit is reached.
-    pub fn longest_unused(&self) -> Option<usize> {
-        if self.containers.len() < CONTAINERS {
+    pub fn eviction_candidate(&self) -> Option<usize> {
+        if self.containers.len() < MAX_CONTAINERS {
             return None;
         }
-        (0..self.containers.len()).min_by_key(|at| self.containers[*at].used)
+        (0..self.containers.len()).min_by_key(|at| self.containers[*at].last_used)
     }
 
     /// Marks the partition as an export, and discards calls extracted from its earlier, unflagged records.
-    pub fn be_exported(&mut self, origin: &Origin) {
+    pub fn mark_exported(&mut self, origin: &Origin) {
         self.exported = true;
         if let Some(at) = self.find(origin) {
             self.containers.remove(at);
@@ -169,21 +169,21 @@ impl ExtractState {
         self.open = 0;
         for container in &self.containers {
             self.open += container.open.len();
-            let Some(call) = container.waiting() else { continue };
-            let (time, seq) = limits(call);
+            let Some(call) = container.first_pending() else { continue };
+            let (time, seq) = deadline(call);
             (self.due, self.due_seq) = (self.due.min(time), self.due_seq.min(seq));
         }
     }
 
     /// Registers a pending call's deadline.
-    pub fn wait_for(&mut self, call: &ToolCall) {
-        let (time, seq) = limits(call);
+    pub fn schedule_timeout(&mut self, call: &ToolCall) {
+        let (time, seq) = deadline(call);
         (self.due, self.due_seq) = (self.due.min(time), self.due_seq.min(seq));
     }
 
     /// Removes unused names once there are many. This renumbers them, so call it only between batches.
-    pub fn tidy(&mut self) {
-        if self.names.list.len() <= self.room {
+    pub fn compact_names(&mut self) {
+        if self.names.list.len() <= self.compact_at {
             return;
         }
         let old = std::mem::take(&mut self.names);
@@ -192,16 +192,16 @@ impl ExtractState {
             for call in container.open.iter_mut().chain(container.done.iter_mut()) {
                 call.name = old
                     .get(call.name)
-                    .map_or(NAMELESS, |name| ToolNames::number(&mut names, name.as_bytes()));
+                    .map_or(NAMELESS, |name| ToolNames::intern(&mut names, name.as_bytes()));
             }
             let tools = container.tools.iter().filter_map(|(name, best)| {
                 let name = old.get(*name)?;
-                Some((ToolNames::number(&mut names, name.as_bytes()), *best))
+                Some((ToolNames::intern(&mut names, name.as_bytes()), *best))
             });
             container.tools = Arc::new(tools.collect());
         }
         // Postpone the next compaction if most names are in use.
-        self.room = NAMES.max(2 * names.list.len());
+        self.compact_at = MAX_NAMES.max(2 * names.list.len());
         self.names = names;
     }
 
@@ -211,20 +211,20 @@ impl ExtractState {
     }
 
     /// How often a more complete format took precedence for a signal.
-    pub fn authority_changes(&self) -> u64 {
+    pub fn precedence_changes(&self) -> u64 {
         self.containers.iter().map(|container| container.changes).sum()
     }
 }
 
 impl StageState for ExtractState {
-    fn owed(&self) -> Vec<EventKey> {
+    fn pending_keys(&self) -> Vec<EventKey> {
         let mut keys = Vec::new();
         for container in &self.containers {
-            let waits = |call: &&ToolCall| {
-                !call.counted && call.best() <= container.best(CallSignal::Calls, call.name)
+            let is_pending = |call: &&ToolCall| {
+                !call.counted && call.best_rank() <= container.best_rank_for(CallSignal::Calls, call.name)
             };
-            keys.extend(container.open.iter().filter(waits).map(|call| call.place.key));
-            let may_be_lost = |call: &&ToolCall| call.counted && container.misses(call);
+            keys.extend(container.open.iter().filter(is_pending).map(|call| call.place.key));
+            let may_be_lost = |call: &&ToolCall| call.counted && container.lacks_end(call);
             keys.extend(container.open.iter().filter(may_be_lost).map(|call| call.place.key.to_late()));
         }
         keys.sort_unstable();
@@ -243,9 +243,9 @@ impl StageState for ExtractState {
                         "deployment": origin.deployment, "template": origin.template,
                         "container": origin.container, "image": origin.image, "labels": origin.labels,
                     },
-                    "used": c.used, "authority": c.authority, "nameless": c.nameless, "tools": &*c.tools,
-                    "changes": c.changes, "told": c.told,
-                    "ended": c.ended, "timed": c.timed, "worded": c.worded, "unnamed": c.unnamed, "open": c.open, "done": c.done,
+                    "used": c.last_used, "authority": c.best_rank, "nameless": c.nameless, "tools": &*c.tools,
+                    "changes": c.changes, "told": c.formats_seen,
+                    "ended": c.end_formats, "timed": c.duration_formats, "worded": c.explicit_starts, "unnamed": c.waited_for_name, "open": c.open, "done": c.done,
                 })
             })
             .collect();
@@ -295,31 +295,31 @@ impl StageState for ExtractState {
             version => return Err(format!("tool calls saved as version {version:?}, not {VERSION}")),
         }
         let saved = <Saved as serde::Deserialize>::deserialize(saved).map_err(|e| e.to_string())?;
-        let mut memory = ExtractState { exported: saved.exported, ..ExtractState::default() };
+        let mut state = ExtractState { exported: saved.exported, ..ExtractState::default() };
         for name in &saved.names {
-            ToolNames::number(&mut memory.names, name.as_bytes());
+            ToolNames::intern(&mut state.names, name.as_bytes());
         }
         for c in saved.containers {
             let SavedOrigin { deployment, template, container, image, labels } = c.origin;
             let origin = SharedOrigin::new(Origin { deployment, template, container, image, labels });
-            memory.containers.push(ContainerCalls {
+            state.containers.push(ContainerCalls {
                 key: c.key.into(),
                 origin,
-                used: c.used,
-                authority: c.authority,
+                last_used: c.used,
+                best_rank: c.authority,
                 nameless: c.nameless.unwrap_or(c.authority),
                 tools: Arc::new(c.tools),
                 changes: c.changes,
-                told: c.told,
-                ended: c.ended,
-                timed: c.timed,
-                worded: c.worded,
-                unnamed: c.unnamed,
+                formats_seen: c.told,
+                end_formats: c.ended,
+                duration_formats: c.timed,
+                explicit_starts: c.worded,
+                waited_for_name: c.unnamed,
                 open: c.open,
                 done: c.done,
             });
         }
-        memory.refresh();
-        Ok(memory)
+        state.refresh();
+        Ok(state)
     }
 }

@@ -27,15 +27,15 @@ struct RecordFacts<'a> {
     error: Option<ErrorClass>,
     error_name: Vec<u8>,
     /// The outcome that the fields report.
-    went: Option<FieldOutcome>,
+    outcome: Option<FieldOutcome>,
     logger: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum FieldOutcome {
-    Well,
-    Badly,
-    On,
+    Success,
+    Failure,
+    InProgress,
 }
 
 fn tool_key(key: &[u8]) -> bool {
@@ -82,14 +82,14 @@ fn id_key(key: &[u8]) -> bool {
 }
 
 impl<'a> RecordFacts<'a> {
-    fn of(record: &RecordView<'a>) -> RecordFacts<'a> {
+    fn from_record(record: &RecordView<'a>) -> RecordFacts<'a> {
         let mut facts = RecordFacts::default();
         let mut scratch = Vec::new();
-        record.each(&mut |key, value| facts.take(key, value, &mut scratch));
+        record.for_each_field(&mut |key, value| facts.add_field(key, value, &mut scratch));
         facts
     }
 
-    fn take(&mut self, key: &[u8], value: Value<'a>, scratch: &mut Vec<u8>) {
+    fn add_field(&mut self, key: &[u8], value: Value<'a>, scratch: &mut Vec<u8>) {
         if tool_key(key) {
             if self.tool.is_empty() && matches!(value, Value::Text(_) | Value::Escaped(_)) {
                 self.tool.extend_from_slice(plain(value, scratch));
@@ -114,24 +114,24 @@ impl<'a> RecordFacts<'a> {
                 self.method |= plain(value, scratch) == b"tools/call";
             }
             b"error" | b"err" | b"exception" | b"error.type" | b"error_type" | b"error_message"
-            | b"errorMessage" | b"error.message" => self.take_error(value, scratch),
-            b"isError" | b"is_error" | b"iserror" | b"failed" => self.take_flag(value, scratch, false),
-            b"success" | b"ok" | b"succeeded" => self.take_flag(value, scratch, true),
+            | b"errorMessage" | b"error.message" => self.add_error(value, scratch),
+            b"isError" | b"is_error" | b"iserror" | b"failed" => self.add_flag(value, scratch, false),
+            b"success" | b"ok" | b"succeeded" => self.add_flag(value, scratch, true),
             b"status" if matches!(value, Value::Int(200..=599)) => {
-                let went =
-                    if matches!(value, Value::Int(400..)) { FieldOutcome::Badly } else { FieldOutcome::Well };
-                self.went = Some(self.went.filter(|old| *old == FieldOutcome::Badly).unwrap_or(went));
+                let outcome =
+                    if matches!(value, Value::Int(400..)) { FieldOutcome::Failure } else { FieldOutcome::Success };
+                self.outcome = Some(self.outcome.filter(|old| *old == FieldOutcome::Failure).unwrap_or(outcome));
             }
             b"outcome" | b"status" | b"result" | b"state" | b"phase" => {
-                if let Some(went) = outcome_word(plain(value, scratch)) {
-                    self.went = Some(self.went.filter(|old| *old == FieldOutcome::Badly).unwrap_or(went));
+                if let Some(outcome) = outcome_word(plain(value, scratch)) {
+                    self.outcome = Some(self.outcome.filter(|old| *old == FieldOutcome::Failure).unwrap_or(outcome));
                 }
             }
             _ => {
                 let scalar = !matches!(value, Value::Json(_) | Value::Missing | Value::Bool(_));
                 if scalar
                     && self.duration.is_none()
-                    && let Some(unit) = duration::of_key(key)
+                    && let Some(unit) = duration::unit_of_key(key)
                 {
                     self.duration = Some((unit, value));
                 }
@@ -139,7 +139,7 @@ impl<'a> RecordFacts<'a> {
         }
     }
 
-    fn take_error(&mut self, value: Value<'a>, scratch: &mut Vec<u8>) {
+    fn add_error(&mut self, value: Value<'a>, scratch: &mut Vec<u8>) {
         let class = match value {
             Value::Bool(true) => ErrorClass::Tool,
             Value::Int(n) if n != 0 => ErrorClass::Tool,
@@ -155,7 +155,7 @@ impl<'a> RecordFacts<'a> {
                 if self.error_name.is_empty() {
                     self.error_name.extend_from_slice(name_in_error(text).unwrap_or_default());
                 }
-                ErrorClass::parse(text).unwrap_or_else(|| ErrorClass::of_text(text))
+                ErrorClass::parse(text).unwrap_or_else(|| ErrorClass::from_text(text))
             }
         };
         if matches!(self.error, None | Some(ErrorClass::Tool)) {
@@ -163,7 +163,7 @@ impl<'a> RecordFacts<'a> {
         }
     }
 
-    fn take_flag(&mut self, value: Value<'a>, scratch: &mut Vec<u8>, good: bool) {
+    fn add_flag(&mut self, value: Value<'a>, scratch: &mut Vec<u8>, means_success: bool) {
         let yes = match value {
             Value::Bool(yes) => yes,
             value => match plain(value, scratch) {
@@ -172,8 +172,8 @@ impl<'a> RecordFacts<'a> {
                 _ => return,
             },
         };
-        let went = if yes == good { FieldOutcome::Well } else { FieldOutcome::Badly };
-        self.went = Some(self.went.filter(|old| *old == FieldOutcome::Badly).unwrap_or(went));
+        let outcome = if yes == means_success { FieldOutcome::Success } else { FieldOutcome::Failure };
+        self.outcome = Some(self.outcome.filter(|old| *old == FieldOutcome::Failure).unwrap_or(outcome));
     }
 }
 
@@ -184,19 +184,19 @@ fn outcome_word(word: &[u8]) -> Option<FieldOutcome> {
     lower.make_ascii_lowercase();
     Some(match &*lower {
         b"ok" | b"success" | b"succeeded" | b"successful" | b"completed" | b"complete" | b"done"
-        | b"finished" => FieldOutcome::Well,
+        | b"finished" => FieldOutcome::Success,
         b"error" | b"error_result" | b"failed" | b"failure" | b"fail" | b"exception" | b"timeout"
         | b"timed_out" | b"cancelled" | b"canceled" | b"aborted" | b"denied" | b"rejected" | b"invalid" => {
-            FieldOutcome::Badly
+            FieldOutcome::Failure
         }
         b"started" | b"start" | b"starting" | b"running" | b"pending" | b"begin" | b"in_progress"
-        | b"called" => FieldOutcome::On,
+        | b"called" => FieldOutcome::InProgress,
         _ => return None,
     })
 }
 
 /// Infers the call phase from a message's words, ignoring a trailing JSON document.
-fn words(text: &[u8]) -> Option<CallPhase> {
+fn phase_from_message(text: &[u8]) -> Option<CallPhase> {
     let head = &text[..text.len().min(80)];
     // If the message is itself a document, search the document.
     let end = head.iter().skip(1).position(|b| *b == b'{').filter(|_| head[0] != b'{');
@@ -230,7 +230,7 @@ fn words(text: &[u8]) -> Option<CallPhase> {
 /// Recognises FastMCP's logging middleware, as JSON or `key=value`: `request_start`, `request_success` and
 /// `request_error` for `tools/call`. Returns whether the record is such an event, for any method.
 pub fn middleware(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
-    let mut facts = RecordFacts::of(record);
+    let mut facts = RecordFacts::from_record(record);
     let event = if facts.event.is_empty() { record.text.to_vec() } else { std::mem::take(&mut facts.event) };
     let word = &event[..event.iter().position(|b| *b == b' ').unwrap_or(event.len())];
     let phase = match word {
@@ -248,11 +248,11 @@ pub fn middleware(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool
         found.add(seen, &name);
         return true;
     }
-    seen.duration = facts.duration.and_then(|(unit, value)| duration::of_value(value, unit));
+    seen.duration = facts.duration.and_then(|(unit, value)| duration::from_value(value, unit));
     if !json && let Some(at) = memmem::find(record.text, b" error=") {
         // The error is unquoted and last, so it extends to the end of the message.
         let text = &record.text[at + 7..];
-        facts.error = Some(ErrorClass::of_text(text));
+        facts.error = Some(ErrorClass::from_text(text));
         facts.error_name = name_in_error(text).unwrap_or_default().to_vec();
     }
     let failed = (word == b"request_error").then_some(facts.error.unwrap_or(ErrorClass::Tool));
@@ -280,9 +280,9 @@ pub fn mcp_go(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
     if !matches!(word, b"mcp.tool" | b"mcp.request") {
         return false;
     }
-    let facts = RecordFacts::of(record);
-    let took = facts.duration.and_then(|(unit, value)| duration::of_value(value, unit));
-    let failed = (facts.went == Some(FieldOutcome::Badly)).then_some(facts.error.unwrap_or(ErrorClass::Tool));
+    let facts = RecordFacts::from_record(record);
+    let took = facts.duration.and_then(|(unit, value)| duration::from_value(value, unit));
+    let failed = (facts.outcome == Some(FieldOutcome::Failure)).then_some(facts.error.unwrap_or(ErrorClass::Tool));
     if word == b"mcp.tool" {
         let seen =
             Observation::new(CallFormat::Library, CallPhase::End).with_outcome(failed).with_duration(took);
@@ -303,7 +303,7 @@ pub fn mcp_go(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
 }
 
 /// Words for tool operations other than calls, such as registering, listing and disabling.
-const ABOUT: [&str; 12] = [
+const NON_CALL_WORDS: [&str; 12] = [
     "regist",
     "loaded",
     "loading",
@@ -319,7 +319,7 @@ const ABOUT: [&str; 12] = [
 ];
 
 /// Whether the message text reports a failure, regardless of its level.
-fn says_failed(text: &[u8]) -> bool {
+fn mentions_failure(text: &[u8]) -> bool {
     let head = text[..text.len().min(80)].to_ascii_lowercase();
     let has = |word: &str| memmem::find(&head, word.as_bytes()).is_some();
     ["failed", "timed out", "timeout"].iter().any(|word| has(word)) && !has("not failed") && !has(" 0 ")
@@ -327,32 +327,32 @@ fn says_failed(text: &[u8]) -> bool {
 
 /// A record that names a tool in a field, or `tools/call` as its method.
 pub fn record(record: &RecordView<'_>, found: &mut Observations<'_>) {
-    let facts = RecordFacts::of(record);
-    let says = words(record.text);
+    let facts = RecordFacts::from_record(record);
+    let phase = phase_from_message(record.text);
     let prose = &record.text[..record.text.iter().take(80).position(|b| *b == b'{').unwrap_or(0)];
     let is_document = record.raw().trim_ascii_start().first() == Some(&b'{');
     // A document in a message that mentions no call is just data, such as a loaded file or a quoted response.
-    if says.is_none() && !is_document && prose.iter().any(u8::is_ascii_alphabetic) {
+    if phase.is_none() && !is_document && prose.iter().any(u8::is_ascii_alphabetic) {
         return;
     }
-    let says_calling = matches!(record.text.trim_ascii(), b"Calling tool" | b"calling tool");
+    let is_calling = matches!(record.text.trim_ascii(), b"Calling tool" | b"calling tool");
     let mut scratch = Vec::new();
     let tool: &[u8] = match facts.name {
         _ if !facts.tool.is_empty() => &facts.tool,
         // slog's `msg="Calling tool" name=read_file`; elsewhere `name` is the logger's.
-        Some(name) if says_calling && !facts.logger => plain(name, &mut scratch),
+        Some(name) if is_calling && !facts.logger => plain(name, &mut scratch),
         _ => b"",
     };
     let level_failed = record.row.level.is_some_and(|level| level >= Level::Error);
-    let in_words = facts.went.is_none() && says == Some(CallPhase::Error) && says_failed(record.text);
-    let told_failed = facts.went == Some(FieldOutcome::Badly) || facts.error.is_some() || in_words;
-    let class = facts.error.filter(|_| told_failed || level_failed);
+    let message_failed = facts.outcome.is_none() && phase == Some(CallPhase::Error) && mentions_failure(record.text);
+    let explicit_failure = facts.outcome == Some(FieldOutcome::Failure) || facts.error.is_some() || message_failed;
+    let class = facts.error.filter(|_| explicit_failure || level_failed);
     let failed =
-        (told_failed || level_failed).then(|| class.unwrap_or_else(|| ErrorClass::of_text(record.text)));
+        (explicit_failure || level_failed).then(|| class.unwrap_or_else(|| ErrorClass::from_text(record.text)));
     let took = facts
         .duration
-        .and_then(|(unit, value)| duration::of_value(value, unit.or_else(|| family_unit(record, value))));
-    let ended = facts.duration.is_some() || failed.is_some() || facts.went == Some(FieldOutcome::Well);
+        .and_then(|(unit, value)| duration::from_value(value, unit.or_else(|| family_unit(record, value))));
+    let ended = facts.duration.is_some() || failed.is_some() || facts.outcome == Some(FieldOutcome::Success);
     if !is_name(tool) {
         if facts.method {
             method_only(record, &facts, ended, failed, took, found);
@@ -361,29 +361,29 @@ pub fn record(record: &RecordView<'_>, found: &mut Observations<'_>) {
     }
     let mut seen = Observation::new(CallFormat::Record, CallPhase::Start);
     seen.id = facts.id;
-    seen.view = wording(CallFormat::Record, record.text);
-    let is_vague = says.is_none() && facts.went.is_none() && !level_failed;
+    seen.wording = wording(CallFormat::Record, record.text);
+    let is_vague = phase.is_none() && facts.outcome.is_none() && !level_failed;
     let lower = record.text[..record.text.len().min(80)].to_ascii_lowercase();
-    if is_vague && ABOUT.iter().any(|word| memmem::find(&lower, word.as_bytes()).is_some()) {
+    if is_vague && NON_CALL_WORDS.iter().any(|word| memmem::find(&lower, word.as_bytes()).is_some()) {
         return;
     }
     seen.vague = is_vague;
     if ended {
         seen.phase = CallPhase::End;
         seen.error = failed;
-        seen.outcome = facts.went.is_some() || failed.is_some();
+        seen.has_outcome = facts.outcome.is_some() || failed.is_some();
         seen.duration = took;
-        seen.weak = !told_failed
-            && facts.went.is_none()
+        seen.weak = !explicit_failure
+            && facts.outcome.is_none()
             && facts.duration.is_none()
-            && says != Some(CallPhase::Error);
-    } else if facts.went == Some(FieldOutcome::On) {
+            && phase != Some(CallPhase::Error);
+    } else if facts.outcome == Some(FieldOutcome::InProgress) {
         seen.phase = CallPhase::Start;
     } else {
-        match says {
+        match phase {
             Some(CallPhase::Error) => {
                 seen.phase = CallPhase::End;
-                seen = seen.with_outcome(Some(ErrorClass::of_text(record.text)));
+                seen = seen.with_outcome(Some(ErrorClass::from_text(record.text)));
             }
             Some(CallPhase::End) => seen.phase = CallPhase::End,
             Some(_) => seen.phase = CallPhase::Start,
@@ -404,10 +404,10 @@ fn method_only(
 ) {
     if ended {
         let mut seen = Observation::new(CallFormat::Request, CallPhase::End).with_duration(took);
-        (seen.error, seen.outcome) = (failed, failed.is_some());
-        seen.adopts = false;
+        (seen.error, seen.has_outcome) = (failed, failed.is_some());
+        seen.inherits_name = false;
         found.add(seen, &facts.error_name);
-    } else if words(record.text) == Some(CallPhase::Start) {
+    } else if phase_from_message(record.text) == Some(CallPhase::Start) {
         found.add(Observation::new(CallFormat::Bare, CallPhase::Start), b"");
     }
 }
@@ -448,11 +448,11 @@ fn family_unit(record: &RecordView<'_>, value: Value<'_>) -> Option<DurationUnit
 fn unit_by_order(raw: &[u8], value: Value<'_>) -> Option<DurationUnit> {
     let at = |key: &[u8]| memmem::find(raw, key).unwrap_or(usize::MAX);
     let (level, time, message) = (at(b"level"), at(b"time"), at(b"\"msg"));
-    let said = raw[level + 5..].iter().find(|b| b.is_ascii_alphanumeric());
-    if said.is_some_and(u8::is_ascii_digit) || level < time && time < message {
+    let level_start = raw[level + 5..].iter().find(|b| b.is_ascii_alphanumeric());
+    if level_start.is_some_and(u8::is_ascii_digit) || level < time && time < message {
         return Some(DurationUnit::Ms);
     }
-    let is_go = said.is_some_and(u8::is_ascii_uppercase) || level < message && message < time;
+    let is_go = level_start.is_some_and(u8::is_ascii_uppercase) || level < message && message < time;
     (is_go && matches!(value, Value::Int(_))).then_some(DurationUnit::Ns)
 }
 
@@ -480,11 +480,11 @@ fn console_unit(raw: &[u8]) -> Option<DurationUnit> {
 /// Whether a JSON text (or one that is escaped once more) has a member of this name.
 fn has_key(raw: &[u8], key: &str) -> bool {
     memmem::find_iter(raw, key.as_bytes()).any(|at| {
-        let behind = &raw[at + key.len()..];
-        let behind = behind.strip_prefix(b"\\").unwrap_or(behind);
+        let after = &raw[at + key.len()..];
+        let after = after.strip_prefix(b"\\").unwrap_or(after);
         at > 0
             && raw[at - 1] == b'"'
-            && behind.strip_prefix(b"\"").is_some_and(|b| b.trim_ascii_start().first() == Some(&b':'))
+            && after.strip_prefix(b"\"").is_some_and(|b| b.trim_ascii_start().first() == Some(&b':'))
     })
 }
 

@@ -19,7 +19,7 @@ pub struct SyntheticEvent {
     /// Index of the row to insert it before.
     pub before: usize,
     /// The record that provides its key and times.
-    pub place: RecordRef,
+    pub record: RecordRef,
     /// The origin of that record.
     pub origin: Arc<SharedOrigin>,
     /// Its contribution to the counts.
@@ -34,12 +34,12 @@ impl SyntheticEvent {
         call: &ToolCall,
         outcome: RecordOutcome,
     ) -> SyntheticEvent {
-        let mut place = call.place;
+        let mut record = call.place;
         if call.counted {
             // The event that counted the call already uses this key.
-            place.key = place.key.to_late();
+            record.key = record.key.to_late();
         }
-        SyntheticEvent { before, place, origin: origin.clone(), outcome }
+        SyntheticEvent { before, record, origin: origin.clone(), outcome }
     }
 }
 
@@ -75,10 +75,10 @@ impl OutcomeWriter {
             let word = self.word(batch, class.as_str());
             batch.set(row, Field::TOOL_ERROR, Cell::Text(word));
         }
-        if let Some(went) = outcome.over {
-            let word = match went {
-                CallOutcome::Well => "ok",
-                CallOutcome::Badly(class) => class.as_str(),
+        if let Some(result) = outcome.finished {
+            let word = match result {
+                CallOutcome::Success => "ok",
+                CallOutcome::Failure(class) => class.as_str(),
             };
             let word = self.word(batch, word);
             batch.set(row, Field::TOOL_END, Cell::Text(word));
@@ -101,30 +101,30 @@ impl OutcomeWriter {
 /// Inserts each event before its target row, preserving their order.
 pub fn insert(
     batch: &mut Batch,
-    mut made: Vec<SyntheticEvent>,
+    mut synthetic: Vec<SyntheticEvent>,
     writer: &mut OutcomeWriter,
     names: &ToolNames,
 ) {
-    if made.is_empty() {
+    if synthetic.is_empty() {
         return;
     }
-    made.sort_by_key(|made| made.before);
+    synthetic.sort_by_key(|made| made.before);
     let old = std::mem::take(&mut batch.rows);
-    let mut rows = Vec::with_capacity(old.len() + made.len());
+    let mut rows = Vec::with_capacity(old.len() + synthetic.len());
     // Each existing row shifts by the number of events inserted before it.
-    let shift = |row: u32| made.partition_point(|m| m.before <= row as usize) as u32;
+    let shift = |row: u32| synthetic.partition_point(|m| m.before <= row as usize) as u32;
     batch.renumber(|row| Some(row + shift(row)));
-    let mut events = made.iter().peekable();
-    let mut written = Vec::with_capacity(made.len());
+    let mut events = synthetic.iter().peekable();
+    let mut written = Vec::with_capacity(synthetic.len());
     for at in 0..=old.len() {
         while let Some(event) = events.next_if(|event| event.before <= at) {
             written.push((rows.len(), event));
-            rows.push(row_of(batch, event));
+            rows.push(build_row(batch, event));
         }
         rows.extend(old.get(at));
     }
     batch.rows = rows;
-    batch.tally.made += written.len() as u64;
+    batch.counts.emitted += written.len() as u64;
     for (row, event) in written {
         let kind = *writer.kind.get_or_insert_with(|| batch.text.push(TOOL_CALL.as_bytes()));
         batch.set(row, Field::EVENT_KIND, Cell::Text(kind));
@@ -133,18 +133,18 @@ pub fn insert(
 }
 
 /// Returns a container's current signal coverage and in-flight calls.
-pub fn calls_of(origin: usize, container: &ContainerCalls, names: &ToolNames) -> ToolCallCoverage {
-    let running = |call: &ToolCall| CallInFlight { tool: names.shared(call.name), since: call.place.when() };
+pub fn call_coverage(origin: usize, container: &ContainerCalls, names: &ToolNames) -> ToolCallCoverage {
+    let running = |call: &ToolCall| CallInFlight { tool: names.shared(call.name), since: call.place.event_time() };
     ToolCallCoverage {
         origin: u16::try_from(origin).unwrap_or(0),
         shows: container.covers(),
-        notations: container.authority,
+        formats: container.best_rank,
         running: container.in_flight().map(|calls| calls.map(running).collect()),
     }
 }
 
 /// Returns the index of an origin in a batch, adding it if missing.
-pub fn origin_of(batch: &mut Batch, origin: &Arc<SharedOrigin>) -> usize {
+pub fn origin_index(batch: &mut Batch, origin: &Arc<SharedOrigin>) -> usize {
     let same = |o: &Arc<SharedOrigin>| Arc::ptr_eq(o, origin) || o.origin == origin.origin;
     batch.origins.iter().position(same).unwrap_or_else(|| {
         batch.origins.push(origin.clone());
@@ -152,27 +152,27 @@ pub fn origin_of(batch: &mut Batch, origin: &Arc<SharedOrigin>) -> usize {
     })
 }
 
-fn row_of(batch: &mut Batch, made: &SyntheticEvent) -> Row {
-    let origin = origin_of(batch, &made.origin);
-    let seed = match batch.seeds.iter().position(|seed| *seed == made.place.seed) {
+fn build_row(batch: &mut Batch, event: &SyntheticEvent) -> Row {
+    let origin = origin_index(batch, &event.origin);
+    let seed = match batch.seeds.iter().position(|seed| *seed == event.record.seed) {
         Some(seed) => seed,
         None => {
-            batch.seeds.push(made.place.seed);
+            batch.seeds.push(event.record.seed);
             batch.seeds.len() - 1
         }
     };
     let mut row = Row {
-        engine_time: made.place.engine_time,
-        timestamp: made.place.timestamp,
-        key: EventKey { ..made.place.key },
-        place: made.place.place,
-        records: made.place.records,
-        stream: made.place.stream,
+        engine_time: event.record.engine_time,
+        timestamp: event.record.timestamp,
+        key: EventKey { ..event.record.key },
+        position: event.record.place,
+        records: event.record.records,
+        stream: event.record.stream,
         origin: u16::try_from(origin).unwrap_or(0),
         seed: u16::try_from(seed).unwrap_or(0),
-        level: made.outcome.error.map(|_| Level::Error),
+        level: event.outcome.error.map(|_| Level::Error),
         ..Row::default()
     };
-    row.flags.set(RowFlags::MADE);
+    row.flags.set(RowFlags::EMITTED);
     row
 }

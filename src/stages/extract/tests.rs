@@ -11,7 +11,7 @@ struct Lines {
 }
 
 impl Lines {
-    fn of(text: &str) -> Lines {
+    fn untimed(text: &str) -> Lines {
         Lines { rows: text.lines().map(|line| (None, line.to_owned())).collect(), engine: false }
     }
 
@@ -43,7 +43,7 @@ impl Lines {
                 engine_time: if self.engine { time } else { NO_TIME },
                 timestamp: time,
                 key: EventKey { seq: at as u64 + 1, index: 0 },
-                place: at as u64,
+                position: at as u64,
                 records: 1,
                 ..Row::default()
             });
@@ -53,7 +53,7 @@ impl Lines {
 }
 
 /// Summarizes each event's counts: `3 call read_file`, or `5+1 …` for a synthetic event.
-fn shown(batch: &Batch) -> Vec<String> {
+fn summarize(batch: &Batch) -> Vec<String> {
     let mut out = Vec::new();
     for at in 0..batch.rows.len() {
         let text = |field| match batch.value(at, field) {
@@ -75,7 +75,7 @@ fn shown(batch: &Batch) -> Vec<String> {
             continue;
         }
         let key = batch.rows[at].key;
-        let made = match batch.rows[at].flags.has(RowFlags::MADE) {
+        let made = match batch.rows[at].flags.has(RowFlags::EMITTED) {
             true if key.is_late() => format!("+late {}", key.index - EventKey::LATE),
             true => format!("+{}", key.index),
             false => String::new(),
@@ -87,24 +87,24 @@ fn shown(batch: &Batch) -> Vec<String> {
 }
 
 fn run_with(stage: &Extract, lines: &Lines, cuts: &[usize]) -> Vec<String> {
-    run_until(stage, lines, cuts, FlushReason::Input)
+    run_until(stage, lines, cuts, FlushReason::EndOfInput)
 }
 
 fn run_until(stage: &Extract, lines: &Lines, cuts: &[usize], end: FlushReason) -> Vec<String> {
-    let mut memory = stage.start();
+    let mut state = stage.new_state();
     let mut out = Vec::new();
     let mut from = 0;
     for to in cuts.iter().copied().chain([lines.rows.len()]) {
         let mut batch = lines.batch(from, to);
-        stage.apply(&mut memory, &mut batch, 0);
-        out.extend(shown(&batch));
-        let saved = memory.save();
-        memory = ExtractState::restore(&saved).expect("what was saved is restored");
+        stage.apply(&mut state, &mut batch, 0);
+        out.extend(summarize(&batch));
+        let saved = state.save();
+        state = ExtractState::restore(&saved).expect("what was saved is restored");
         from = to;
     }
     let mut batch = lines.batch(from, from);
-    stage.release(&mut memory, &mut batch, 0, end);
-    out.extend(shown(&batch));
+    stage.flush(&mut state, &mut batch, 0, end);
+    out.extend(summarize(&batch));
     out
 }
 
@@ -142,13 +142,13 @@ fn phrases_inside_an_error_text_are_ignored() {
 {"event": "request_success", "method": "tools/call", "duration_ms": 5.0}
 {"event": "request_start", "method": "tools/call"}
 {"event": "request_error", "method": "tools/call", "duration_ms": 195.63, "error": "Invalid params: Error calling tool 'fail': bad q"}"#;
-    let found = run(&Lines::of(text));
+    let found = run(&Lines::untimed(text));
     assert!(found.contains(&"4 call invalid_params 195630us fail".to_owned()), "{found:?}");
 }
 
 #[test]
 fn documented_format_counts_every_line() {
-    let lines = Lines::of(
+    let lines = Lines::untimed(
         "tool_call: read_file {\"path\":\"/x\"}\n\
          x - tool_call: read_file\n\
          tool_error: read_file ENOENT\n\
@@ -176,7 +176,7 @@ fn documented_format_counts_every_line() {
 
 #[test]
 fn a_timing_line_is_a_call() {
-    let lines = Lines::of(
+    let lines = Lines::untimed(
         "Tool 'read_file' completed in 1201.57ms\n\
          Tool 'broken' failed after 66.21ms: Unknown tool: 'broken'",
     );
@@ -252,23 +252,23 @@ fn start_without_an_end_counts_on_timeout() {
     );
     assert_eq!(run(&lines), ["1+1 call a", "2+1 call b"]);
     let stage = Extract::tools();
-    let mut memory = stage.start();
+    let mut state = stage.new_state();
     let mut batch = lines.batch(0, 4);
-    stage.apply(&mut memory, &mut batch, 0);
+    stage.apply(&mut state, &mut batch, 0);
     assert_eq!(
         batch.rows[3].key,
         EventKey { seq: 1, index: 1 },
         "before the row whose time is past the limit"
     );
     assert_eq!(batch.rows[3].engine_time, batch.rows[0].engine_time);
-    assert_eq!(memory.owed(), [EventKey { seq: 2, index: 1 }]);
+    assert_eq!(state.pending_keys(), [EventKey { seq: 2, index: 1 }]);
     let mut made = lines.batch(0, 0);
-    let late = batch.rows[1].engine_time + correlation::LIMIT;
-    stage.release(&mut memory, &mut made, late - 1, FlushReason::Clock);
+    let late = batch.rows[1].engine_time + correlation::START_TIMEOUT;
+    stage.flush(&mut state, &mut made, late - 1, FlushReason::Idle);
     assert!(made.rows.is_empty());
-    stage.release(&mut memory, &mut made, late, FlushReason::Clock);
-    assert_eq!(shown(&made), ["2+1 call b"]);
-    assert!(memory.owed().is_empty());
+    stage.flush(&mut state, &mut made, late, FlushReason::Idle);
+    assert_eq!(summarize(&made), ["2+1 call b"]);
+    assert!(state.pending_keys().is_empty());
 }
 
 #[test]
@@ -294,7 +294,7 @@ fn requests_and_responses_pair_by_id() {
 
 #[test]
 fn prose_and_unrelated_errors_are_ignored() {
-    let lines = Lines::of(
+    let lines = Lines::untimed(
         "processing request of type CallToolRequest id=1\n\
          Error in standalone SSE writer\n\
          Cancel 0 running task(s), timeout graceful shutdown exceeded\n\
@@ -371,7 +371,7 @@ fn single_lines_are_recognised() {
         (r#"{"duration":3,"level":"info","event":"end","timestamp":"t","tool":"a"}"#, "1 call a"),
         (r#"{"duration":3,"levelname":"INFO","message":"end","asctime":"t","tool":"a"}"#, "1 call a"),
     ] {
-        assert_eq!(run(&Lines::of(line)).join("; "), found, "{line}");
+        assert_eq!(run(&Lines::untimed(line)).join("; "), found, "{line}");
     }
 }
 
@@ -398,7 +398,7 @@ fn call_logged_twice_by_mcp_go_counts_once() {
             format!("5 call tool 250000us {name}"),
             "7 call unknown_tool b".to_owned(),
         ];
-        assert_eq!(run(&Lines::of(&text)), expected);
+        assert_eq!(run(&Lines::untimed(&text)), expected);
     }
 }
 
@@ -407,23 +407,23 @@ fn opentelemetry_spans_are_calls() {
     let python = r#"{"name": "tools/call a", "context": {"trace_id": "0x1", "span_id": "0x2"}, "kind": "SpanKind.SERVER", "parent_id": null, "start_time": "2026-01-01T00:00:00.000000Z", "end_time": "2026-01-01T00:00:00.250000Z", "status": {"status_code": "ERROR", "description": "boom"}, "attributes": {"mcp.method.name": "tools/call", "gen_ai.tool.name": "a"}}"#;
     let inner = r#"{"name": "tools/call a", "context": {"trace_id": "0x1", "span_id": "0x3"}, "parent_id": "0x2", "start_time": "2026-01-01T00:00:00.010000Z", "end_time": "2026-01-01T00:00:00.240000Z", "status": {"status_code": "UNSET"}, "attributes": {"mcp.method.name": "tools/call", "gen_ai.tool.name": "a"}}"#;
     let other = r#"{"name": "tools/list", "context": {"span_id": "0x4"}, "parent_id": null, "start_time": "2026-01-01T00:00:00Z", "end_time": "2026-01-01T00:00:01Z", "status": {"status_code": "UNSET"}, "attributes": {"mcp.method.name": "tools/list", "gen_ai.tool.name": ""}}"#;
-    assert_eq!(run(&Lines::of(python)), ["1 call tool 250000us a"]);
-    assert_eq!(run(&Lines::of(other)), [] as [&str; 0]);
-    assert_eq!(run(&Lines::of(&format!("{inner}\n{python}"))), ["1 call 230000us a", "2 tool a"]);
+    assert_eq!(run(&Lines::untimed(python)), ["1 call tool 250000us a"]);
+    assert_eq!(run(&Lines::untimed(other)), [] as [&str; 0]);
+    assert_eq!(run(&Lines::untimed(&format!("{inner}\n{python}"))), ["1 call 230000us a", "2 tool a"]);
     let go = r#"{"Name":"tools/call a","SpanContext":{"TraceID":"1","SpanID":"2"},"Parent":{"SpanID":"0000000000000000"},"SpanKind":2,"StartTime":"2026-01-01T00:00:00Z","EndTime":"2026-01-01T00:00:00.5Z","Attributes":[{"Key":"mcp.method.name","Value":{"Type":"STRING","Value":"tools/call"}}],"Status":{"Code":"Unset","Description":""}}"#;
-    assert_eq!(run(&Lines::of(go)), ["1 call 500000us a"]);
+    assert_eq!(run(&Lines::untimed(go)), ["1 call 500000us a"]);
     let span = |id: u32| {
         format!(
             r#"{{"name":"tools/call","spanId":"{id}","startTimeUnixNano":"1700000000000000000","endTimeUnixNano":"1700000000100000000","attributes":[{{"key":"mcp.method.name","value":{{"stringValue":"tools/call"}}}},{{"key":"gen_ai.tool.name","value":{{"stringValue":"t{id}"}}}}],"status":{{"code":2}}}}"#
         )
     };
     let otlp = format!(r#"{{"resourceSpans":[{{"scopeSpans":[{{"spans":[{},{}]}}]}}]}}"#, span(1), span(2));
-    assert_eq!(run(&Lines::of(&otlp)), ["1 call tool 100000us t1", "1+2 call tool 100000us t2"]);
+    assert_eq!(run(&Lines::untimed(&otlp)), ["1 call tool 100000us t1", "1+2 call tool 100000us t2"]);
 }
 
 #[test]
 fn spans_that_close_are_calls() {
-    let lines = Lines::of(
+    let lines = Lines::untimed(
         "2026-01-01T00:00:00Z  INFO tools/call{tool=a}:a{x=\"}\"}: srv: close time.busy=1.00ms time.idle=2.00ms\n\
          2026-01-01T00:00:00Z  INFO tools/call{tool=a status=\"ok\"}: srv: close time.busy=164µs time.idle=31.4µs\n\
          2026-01-01T00:00:00Z  INFO tools/call{tool=\"b\" status=\"error\"}: srv: close time.busy=1s time.idle=1s\n\
@@ -432,20 +432,20 @@ fn spans_that_close_are_calls() {
          2026-01-01T00:00:00Z  INFO serve_inner:list_tools: srv: close time.busy=1s time.idle=1s",
     );
     // Without `parse` the header is part of the message; only the text after it matters.
-    let mut memory = ExtractState::default();
+    let mut state = ExtractState::default();
     let mut batch = lines.batch(0, lines.rows.len());
     for row in &mut batch.rows {
         let text = batch.text.stored(row.raw);
         let at = memchr::memmem::find(text, b"close").unwrap();
         row.message = row.raw.slice(at, text.len());
     }
-    Extract::tools().apply(&mut memory, &mut batch, 0);
-    assert_eq!(shown(&batch), ["2 call 195us a", "3 call tool 2000000us b", "5 call 2000000us c"]);
+    Extract::tools().apply(&mut state, &mut batch, 0);
+    assert_eq!(summarize(&batch), ["2 call 195us a", "3 call tool 2000000us b", "5 call 2000000us c"]);
 }
 
 #[test]
 fn structured_starts_and_ends_pair_by_id_else_by_name() {
-    let lines = Lines::of(
+    let lines = Lines::untimed(
         "tool call started tool=a request_id=1\n\
          tool call started tool=a request_id=2\n\
          cache missed tool=a request_id=2\n\
@@ -473,7 +473,7 @@ fn custom_rules_take_precedence() {
     ];
     let rules = rules.iter().map(|r| ExtractRule::new(r).unwrap()).collect();
     let stage = Extract::new(true, rules);
-    let lines = Lines::of(
+    let lines = Lines::untimed(
         "a finished in 12\n\
          run b #1\n\
          b went wrong: Request timed out\n\
@@ -500,21 +500,21 @@ fn rule_errors_are_reported_with_their_location() {
 
 #[test]
 fn open_calls_are_lost_when_the_container_exits() {
-    let lines = Lines::of(
+    let lines = Lines::untimed(
         "tool call started tool=a\n\
          tool call finished tool=a duration_ms=5\n\
          tool call started tool=b\n\
          [demo] Handler called: call_tool c with {}",
     );
     let stage = Extract::tools();
-    let mut memory = stage.start();
+    let mut state = stage.new_state();
     let mut batch = lines.batch(0, 4);
-    stage.apply(&mut memory, &mut batch, 0);
+    stage.apply(&mut state, &mut batch, 0);
     let mut end = lines.batch(0, 0);
-    stage.release(&mut memory, &mut end, 0, FlushReason::Life);
-    assert_eq!(shown(&end), ["3+1 call lost b", "4+1 call c"]);
-    assert_eq!(end.tally.made, 2);
-    assert_eq!(memory.coverage(&batch.origins[0].origin), [false; 3], "a new life shows anew what it can");
+    stage.flush(&mut state, &mut end, 0, FlushReason::ContainerExit);
+    assert_eq!(summarize(&end), ["3+1 call lost b", "4+1 call c"]);
+    assert_eq!(end.counts.emitted, 2);
+    assert_eq!(state.coverage(&batch.origins[0].origin), [false; 3], "a new life shows anew what it can");
 }
 
 #[test]
@@ -525,10 +525,10 @@ fn losing_a_counted_call_emits_a_separate_event() {
     // The first call of a run is counted on timeout, long before the container exits.
     let lines = Lines::clocked(&format!("0 {}\n40000 noise", structured("a")));
     assert_eq!(
-        run_until(&Extract::tools(), &lines, &[1], FlushReason::Life),
+        run_until(&Extract::tools(), &lines, &[1], FlushReason::ContainerExit),
         ["1+1 call a", "1+late 1 lost a"]
     );
-    assert_eq!(run_until(&Extract::tools(), &lines, &[], FlushReason::Input), ["1+1 call a"]);
+    assert_eq!(run_until(&Extract::tools(), &lines, &[], FlushReason::EndOfInput), ["1+1 call a"]);
     // A request is counted immediately. This server logs its responses, so a missing one means a lost call.
     let rpc = r#"read: {"jsonrpc":"2.0","id":2,"method":"tools/call","params":{"name":"a"}}"#;
     let answer = r#"{"jsonrpc":"2.0","id":1,"result":{}}"#;
@@ -537,58 +537,58 @@ fn losing_a_counted_call_emits_a_separate_event() {
         (format!("read: {answer}"), &["2 call a"]),
         ("no answer is ever printed".to_owned(), &["2 call a"]),
     ] {
-        let lines = Lines::of(&format!("{before}\n{rpc}"));
+        let lines = Lines::untimed(&format!("{before}\n{rpc}"));
         for cuts in [&[][..], &[1], &[1, 2]] {
-            assert_eq!(run_until(&Extract::tools(), &lines, cuts, FlushReason::Life), found, "{before}");
+            assert_eq!(run_until(&Extract::tools(), &lines, cuts, FlushReason::ContainerExit), found, "{before}");
         }
     }
 }
 
 #[test]
 fn call_that_may_be_lost_is_pending_but_does_not_block() {
-    let lines = Lines::of(
+    let lines = Lines::untimed(
         "write: {\"jsonrpc\":\"2.0\",\"id\":1,\"result\":{}}\n\
          read: {\"jsonrpc\":\"2.0\",\"id\":2,\"method\":\"tools/call\",\"params\":{\"name\":\"a\"}}\n\
          write: {\"jsonrpc\":\"2.0\",\"id\":2,\"result\":{}}",
     );
     let stage = Extract::tools();
-    let mut memory = stage.start();
-    stage.apply(&mut memory, &mut lines.batch(0, 2), 0);
-    assert_eq!(memory.owed(), [EventKey { seq: 2, index: 1 }.to_late()]);
-    stage.apply(&mut memory, &mut lines.batch(2, 3), 0);
-    assert_eq!(memory.owed(), []);
+    let mut state = stage.new_state();
+    stage.apply(&mut state, &mut lines.batch(0, 2), 0);
+    assert_eq!(state.pending_keys(), [EventKey { seq: 2, index: 1 }.to_late()]);
+    stage.apply(&mut state, &mut lines.batch(2, 3), 0);
+    assert_eq!(state.pending_keys(), []);
 }
 
 #[test]
 fn exited_container_has_no_calls_in_flight() {
-    let lines = Lines::of("tool call finished tool=a duration_ms=5\ntool call started tool=b");
+    let lines = Lines::untimed("tool call finished tool=a duration_ms=5\ntool call started tool=b");
     let stage = Extract::tools();
-    let mut memory = stage.start();
+    let mut state = stage.new_state();
     let mut batch = lines.batch(0, 2);
-    stage.apply(&mut memory, &mut batch, 0);
+    stage.apply(&mut state, &mut batch, 0);
     let running = |batch: &Batch| batch.calls.last().unwrap().running.as_ref().map(Vec::len);
     assert_eq!(running(&batch), Some(1));
     let mut end = lines.batch(0, 0);
-    stage.release(&mut memory, &mut end, 0, FlushReason::Life);
+    stage.flush(&mut state, &mut end, 0, FlushReason::ContainerExit);
     assert_eq!(running(&end), Some(0));
-    assert_eq!((shown(&end), end.rows[0].level), (vec!["2+1 call lost b".to_owned()], Some(Level::Error)));
+    assert_eq!((summarize(&end), end.rows[0].level), (vec!["2+1 call lost b".to_owned()], Some(Level::Error)));
 }
 
 #[test]
 fn python_repr_messages_are_correlated() {
     let text = "Received message: root=JSONRPCRequest(method='tools/call', params={'name': 'a'}, jsonrpc='2.0', id=4)\n\
                 Sending message: root=JSONRPCResponse(jsonrpc='2.0', id=4, result={'isError': True})";
-    assert_eq!(run(&Lines::of(text)), ["1 call a", "2 tool a"]);
+    assert_eq!(run(&Lines::untimed(text)), ["1 call a", "2 tool a"]);
 }
 
 /// Returns the records that finish calls, with their outcomes.
-fn over(lines: &Lines, end: FlushReason) -> Vec<String> {
+fn finished_calls(lines: &Lines, end: FlushReason) -> Vec<String> {
     let stage = Extract::tools();
-    let (mut memory, mut out) = (stage.start(), Vec::new());
+    let (mut memory, mut out) = (stage.new_state(), Vec::new());
     for at in 0..=lines.rows.len() {
         let mut batch = lines.batch(at, (at + 1).min(lines.rows.len()));
         match at == lines.rows.len() {
-            true => stage.release(&mut memory, &mut batch, 0, end),
+            true => stage.flush(&mut memory, &mut batch, 0, end),
             false => stage.apply(&mut memory, &mut batch, 0),
         }
         for row in 0..batch.rows.len() {
@@ -609,64 +609,64 @@ fn call_finishes_once_on_its_most_complete_end_line() {
         )
     };
     for (text, end, found) in [
-        ("1 Tool 'a' completed in 5ms\n2 Tool 'a' failed after 5ms: x".to_owned(), FlushReason::Input, "1 ok, 2 tool"),
+        ("1 Tool 'a' completed in 5ms\n2 Tool 'a' failed after 5ms: x".to_owned(), FlushReason::EndOfInput, "1 ok, 2 tool"),
         // The first response shows that the server logs responses.
-        (rpc(1) + &rpc(2), FlushReason::Input, "1 ok, 4 tool"),
-        (rpc(1) + rpc(2).lines().next().unwrap(), FlushReason::Life, "1 ok, 3 lost"),
-        (rpc(1) + rpc(2).lines().next().unwrap(), FlushReason::Input, "1 ok"),
+        (rpc(1) + &rpc(2), FlushReason::EndOfInput, "1 ok, 4 tool"),
+        (rpc(1) + rpc(2).lines().next().unwrap(), FlushReason::ContainerExit, "1 ok, 3 lost"),
+        (rpc(1) + rpc(2).lines().next().unwrap(), FlushReason::EndOfInput, "1 ok"),
         // The same applies to durations.
         (
             "1 tool_call: a\n2 tool_duration: a 3ms\n3 tool_call: a\n4 tool_error: a x\n5 tool_duration: a 3ms".to_owned(),
-            FlushReason::Input,
+            FlushReason::EndOfInput,
             "1 ok, 5 tool",
         ),
-        ("1 Handler called: call_tool a with {}".to_owned(), FlushReason::Input, "1 ok"),
-        ("1 Error calling tool 'a'".to_owned(), FlushReason::Input, ""),
+        ("1 Handler called: call_tool a with {}".to_owned(), FlushReason::EndOfInput, "1 ok"),
+        ("1 Error calling tool 'a'".to_owned(), FlushReason::EndOfInput, ""),
     ] {
-        assert_eq!(over(&Lines::timed(&text), end).join(", "), found, "{text}");
+        assert_eq!(finished_calls(&Lines::timed(&text), end).join(", "), found, "{text}");
     }
 }
 
 #[test]
 fn oldest_open_call_is_evicted_at_the_limit() {
     let mut text = String::new();
-    for n in 0..OPEN + 2 {
+    for n in 0..MAX_OPEN_CALLS + 2 {
         text.push_str(&format!("5 [demo] Handler called: call_tool t{n} with {{}}\n"));
     }
     let lines = Lines::clocked(&text);
     let stage = Extract::tools();
-    let mut memory = stage.start();
+    let mut state = stage.new_state();
     let mut batch = lines.batch(0, lines.rows.len());
-    stage.apply(&mut memory, &mut batch, 0);
-    assert_eq!(batch.tally.evicted, 2);
-    assert_eq!(memory.open, OPEN);
-    let found = shown(&batch);
+    stage.apply(&mut state, &mut batch, 0);
+    assert_eq!(batch.counts.evicted, 2);
+    assert_eq!(state.open, MAX_OPEN_CALLS);
+    let found = summarize(&batch);
     assert_eq!(found[..2], ["1+1 call t0", "2+1 call t1"]);
 }
 
 #[test]
 fn unused_names_are_removed() {
     let stage = Extract::tools();
-    let mut memory = stage.start();
+    let mut state = stage.new_state();
     for round in 0..4 {
-        let text: Vec<String> = (0..state::NAMES).map(|n| format!("tool_call: t{round}x{n}")).collect();
-        let lines = Lines::of(&text.join("\n"));
+        let text: Vec<String> = (0..state::MAX_NAMES).map(|n| format!("tool_call: t{round}x{n}")).collect();
+        let lines = Lines::untimed(&text.join("\n"));
         let mut batch = lines.batch(0, lines.rows.len());
-        stage.apply(&mut memory, &mut batch, 0);
+        stage.apply(&mut state, &mut batch, 0);
         assert_eq!(
-            shown(&batch).last(),
-            Some(&format!("{0} call t{round}x{1}", state::NAMES, state::NAMES - 1))
+            summarize(&batch).last(),
+            Some(&format!("{0} call t{round}x{1}", state::MAX_NAMES, state::MAX_NAMES - 1))
         );
     }
-    let saved = memory.save();
-    assert!(saved["names"].as_array().unwrap().len() <= 2 * state::NAMES);
+    let saved = state.save();
+    assert!(saved["names"].as_array().unwrap().len() <= 2 * state::MAX_NAMES);
 }
 
 #[test]
 fn calls_correlate_across_streams_but_not_containers() {
     let stage = Extract::tools();
-    let mut memory = stage.start();
-    let lines = Lines::of(
+    let mut state = stage.new_state();
+    let lines = Lines::untimed(
         "Handler called: call_tool a with {}\nTool 'a' completed in 5ms\nTool 'a' completed in 5ms",
     );
     let mut batch = lines.batch(0, 3);
@@ -674,31 +674,31 @@ fn calls_correlate_across_streams_but_not_containers() {
     batch.origins.push(other);
     batch.rows[0].stream = crate::event::OutputStream::Stderr;
     batch.rows[1].origin = 1;
-    stage.apply(&mut memory, &mut batch, 0);
-    assert_eq!(shown(&batch), ["2 call 5000us a", "3 call 5000us a"]);
-    assert_eq!(memory.containers.len(), 2);
-    assert_eq!(memory.containers[1].open.len() + memory.containers[0].open.len(), 0);
-    assert_eq!(memory.coverage(&batch.origins[1].origin), [true; 3]);
-    assert_eq!(memory.authority_changes(), 1);
+    stage.apply(&mut state, &mut batch, 0);
+    assert_eq!(summarize(&batch), ["2 call 5000us a", "3 call 5000us a"]);
+    assert_eq!(state.containers.len(), 2);
+    assert_eq!(state.containers[1].open.len() + state.containers[0].open.len(), 0);
+    assert_eq!(state.coverage(&batch.origins[1].origin), [true; 3]);
+    assert_eq!(state.precedence_changes(), 1);
 }
 
 #[test]
 fn exported_records_are_left_unchanged() {
-    let lines = Lines::of("tool_call: a");
+    let lines = Lines::untimed("tool_call: a");
     let stage = Extract::tools();
     let mut batch = lines.batch(0, 1);
     batch.rows[0].flags.set(RowFlags::EXTRACTED);
-    stage.apply(&mut stage.start(), &mut batch, 0);
-    assert_eq!(shown(&batch), [] as [&str; 0]);
+    stage.apply(&mut stage.new_state(), &mut batch, 0);
+    assert_eq!(summarize(&batch), [] as [&str; 0]);
 }
 
 #[test]
 fn errors_without_a_level_get_level_error() {
-    let lines = Lines::of("Error calling tool 'a'\ntool_error: a x\nTool 'a' completed in 1ms");
+    let lines = Lines::untimed("Error calling tool 'a'\ntool_error: a x\nTool 'a' completed in 1ms");
     let stage = Extract::tools();
     let mut batch = lines.batch(0, 3);
     batch.rows[1].level = Some(Level::Info);
-    stage.apply(&mut stage.start(), &mut batch, 0);
+    stage.apply(&mut stage.new_state(), &mut batch, 0);
     let levels: Vec<_> = batch.rows.iter().map(|row| row.level).collect();
     assert_eq!(levels, [Some(Level::Error), Some(Level::Info), None]);
 }
@@ -733,7 +733,7 @@ proptest::proptest! {
         let lines = Lines::clocked(&text.join("\n"));
         let stage = Extract::tools();
         let cut = cut.min(lines.rows.len());
-        for end in [FlushReason::Input, FlushReason::Life] {
+        for end in [FlushReason::EndOfInput, FlushReason::ContainerExit] {
             let whole = run_until(&stage, &lines, &[], end);
             proptest::prop_assert_eq!(run_until(&stage, &lines, &[cut], end), whole);
         }
@@ -742,7 +742,7 @@ proptest::proptest! {
     #[test]
     fn arbitrary_input_does_not_panic(line in "\\PC*tool.{0,9}[{}\"'=:]\\PC*|.*jsonrpc.*|\\PC*CallTool\\PC*") {
         for prefix in ["", "tool_call:", "tool_duration: a ", "Tool '", "{\"tool\":", "{\"jsonrpc\":", "{'tool': "] {
-            run_with(&Extract::tools(), &Lines::of(&format!("{prefix}{line}").replace('\n', " ")), &[]);
+            run_with(&Extract::tools(), &Lines::untimed(&format!("{prefix}{line}").replace('\n', " ")), &[]);
         }
     }
 }
@@ -757,7 +757,7 @@ fn a_line_about_one_tool_does_not_silence_the_others() {
     ] {
         let text = [&[search; 5][..], &[other], &[search; 20]].concat().join("\n");
         let mut calls = BTreeMap::new();
-        for line in run(&Lines::of(&text)).iter().filter(|line| line.contains("call")) {
+        for line in run(&Lines::untimed(&text)).iter().filter(|line| line.contains("call")) {
             *calls.entry(line.rsplit(' ').next().unwrap().to_owned()).or_insert(0) += 1;
         }
         assert_eq!(calls, BTreeMap::from([("foo".to_owned(), 1), ("search".to_owned(), 25)]), "{other}");

@@ -2,7 +2,7 @@
 
 use crate::event::{Batch, EventKey, NO_TIME, Nanos, OutputStream, Row};
 
-use super::correlation::{CallOutcome, LIMIT, unnamed_call};
+use super::correlation::{CallOutcome, START_TIMEOUT, unnamed_call};
 use super::observation::{CallFormat, ErrorClass};
 
 /// The name number of a call whose tool is unknown.
@@ -30,12 +30,12 @@ pub struct RecordRef {
 
 impl RecordRef {
     /// Captures the metadata of a row.
-    pub fn of(batch: &Batch, row: &Row) -> RecordRef {
+    pub fn from_row(batch: &Batch, row: &Row) -> RecordRef {
         RecordRef {
             key: EventKey { seq: row.key.seq, index: row.key.index + 1 },
             engine_time: row.engine_time,
             timestamp: row.timestamp,
-            place: row.place,
+            place: row.position,
             records: row.records,
             seed: batch.seeds.get(usize::from(row.seed)).copied().unwrap_or(0),
             stream: row.stream,
@@ -48,12 +48,12 @@ impl RecordRef {
     }
 
     /// The time compared with durations: the line's timestamp, else the container engine's.
-    pub fn when(&self) -> Nanos {
+    pub fn event_time(&self) -> Nanos {
         if self.timestamp != NO_TIME { self.timestamp } else { self.engine_time }
     }
 
     /// The timestamp written in the line itself, if any.
-    pub fn own(&self) -> Nanos {
+    pub fn logged_time(&self) -> Nanos {
         if self.timestamp == self.engine_time { NO_TIME } else { self.timestamp }
     }
 }
@@ -64,7 +64,7 @@ pub fn clock(engine_time: Nanos, timestamp: Nanos) -> Nanos {
 }
 
 /// Time from `from` to `to`, if both are known.
-pub fn between(from: Nanos, to: Nanos) -> Option<i64> {
+pub fn elapsed(from: Nanos, to: Nanos) -> Option<i64> {
     (from != NO_TIME && to != NO_TIME).then(|| to.saturating_sub(from))
 }
 
@@ -131,7 +131,7 @@ impl ToolCall {
     pub fn new(place: RecordRef, name: u32) -> ToolCall {
         ToolCall {
             place,
-            last: place.when(),
+            last: place.event_time(),
             last_seq: place.key.seq,
             name,
             id: 0,
@@ -156,37 +156,37 @@ impl ToolCall {
     pub fn due(&self) -> Nanos {
         match (self.unnamed, self.place.clock()) {
             (Some(NO_TIME), _) | (None, NO_TIME) => NO_TIME,
-            (Some(at), _) => at.saturating_add(unnamed_call::WAIT),
-            (None, at) => at.saturating_add(LIMIT),
+            (Some(at), _) => at.saturating_add(unnamed_call::NAME_TIMEOUT),
+            (None, at) => at.saturating_add(START_TIMEOUT),
         }
     }
 
     /// Marks the call as finished and returns its outcome; `None` if it was already finished.
     pub fn close(&mut self) -> Option<CallOutcome> {
-        let went = self.class.map_or(CallOutcome::Well, CallOutcome::Badly);
-        (!std::mem::replace(&mut self.over, true)).then_some(went)
+        let outcome = self.class.map_or(CallOutcome::Success, CallOutcome::Failure);
+        (!std::mem::replace(&mut self.over, true)).then_some(outcome)
     }
 
     /// Rank of the most complete format that reported its start or end.
-    pub fn best(&self) -> u8 {
+    pub fn best_rank(&self) -> u8 {
         (self.starts | self.ends).trailing_zeros() as u8
     }
 
     /// Whether this format has reported anything about the call.
-    pub fn told_by(&self, notation: CallFormat) -> bool {
-        (self.starts | self.ends | self.errors | self.durations) & notation.bit() != 0
+    pub fn reported_by(&self, format: CallFormat) -> bool {
+        (self.starts | self.ends | self.errors | self.durations) & format.bit() != 0
     }
 
     /// Whether the names are equal or either is unknown.
-    pub fn may_be(&self, name: u32) -> bool {
+    pub fn matches_name(&self, name: u32) -> bool {
         self.name == name || self.name == NAMELESS || name == NAMELESS
     }
 
     /// Whether `record` is close to the call's last record: in time or, without times, in sequence.
-    pub fn is_near(&self, place: &RecordRef, within: Nanos) -> bool {
-        match between(self.last, place.when()) {
+    pub fn is_near(&self, record: &RecordRef, within: Nanos) -> bool {
+        match elapsed(self.last, record.event_time()) {
             Some(gap) => gap.abs() <= within,
-            None => place.key.seq.abs_diff(self.last_seq) <= 500,
+            None => record.key.seq.abs_diff(self.last_seq) <= 500,
         }
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use super::owned_event::{self, OwnedEvent, WaitingEvents};
+use super::owned_event::{self, OwnedEvent, BufferedEvents};
 use super::{Filter, FilterScratch};
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, DropReason, EventKey, FlushReason, Nanos, Schema, StageState};
@@ -16,7 +16,7 @@ use crate::stages::prefilter::PushdownHint;
 use crate::stages::{Map, Scan};
 
 /// Maximum buffered bytes per partition. The oldest events are dropped first.
-pub const BYTES: usize = 1 << 20;
+pub const MAX_BUFFERED_BYTES: usize = 1 << 20;
 
 /// Format version of the saved state.
 const VERSION: u64 = 1;
@@ -35,18 +35,18 @@ pub struct ContextFilter {
 /// The buffered events, and how many events still pass after the last match.
 #[derive(Clone, Debug, Default)]
 pub struct ContextState {
-    waiting: WaitingEvents,
-    left: usize,
+    buffered: BufferedEvents,
+    after_remaining: usize,
 }
 
 impl StageState for ContextState {
-    fn owed(&self) -> Vec<EventKey> {
-        self.waiting.iter().map(|kept| kept.key).collect()
+    fn pending_keys(&self) -> Vec<EventKey> {
+        self.buffered.iter().map(|event| event.key).collect()
     }
 
     fn save(&self) -> Value {
-        let waiting: Vec<&OwnedEvent> = self.waiting.iter().map(|kept| &**kept).collect();
-        json!({ "version": VERSION, "left": self.left, "waiting": waiting })
+        let waiting: Vec<&OwnedEvent> = self.buffered.iter().map(|event| &**event).collect();
+        json!({ "version": VERSION, "left": self.after_remaining, "waiting": waiting })
     }
 
     fn restore(saved: &Value) -> Result<ContextState, String> {
@@ -56,11 +56,11 @@ impl StageState for ContextState {
         }
         let waiting: Vec<OwnedEvent> =
             serde_json::from_value(saved["waiting"].clone()).map_err(|e| format!("filter: {e}"))?;
-        if !waiting.iter().all(OwnedEvent::is_sound) {
+        if !waiting.iter().all(OwnedEvent::is_valid) {
             return Err("filter: saved state is corrupt".to_owned());
         }
         let left = saved["left"].as_u64().and_then(|left| usize::try_from(left).ok()).unwrap_or(0);
-        Ok(ContextState { waiting: waiting.into_iter().map(Arc::new).collect(), left })
+        Ok(ContextState { buffered: waiting.into_iter().map(Arc::new).collect(), after_remaining: left })
     }
 }
 
@@ -70,43 +70,43 @@ impl Scan for ContextFilter {
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
         Map::check(&self.filter, input, settings, diags);
         // Context events may lack the fields that the condition requires.
-        input.to_sifted()
+        input.to_filtered()
     }
 
-    fn start(&self) -> ContextState {
+    fn new_state(&self) -> ContextState {
         ContextState::default()
     }
 
-    fn apply(&self, memory: &mut ContextState, batch: &mut Batch, _now: Nanos) {
+    fn apply(&self, state: &mut ContextState, batch: &mut Batch, _now: Nanos) {
         let mut scratch = FilterScratch::default();
         // Events buffered from earlier batches precede all rows of this one.
-        let mut back: Vec<Arc<OwnedEvent>> = Vec::new();
+        let mut flushed: Vec<Arc<OwnedEvent>> = Vec::new();
         let mut pending: std::collections::VecDeque<usize> = std::collections::VecDeque::new();
         for row in 0..batch.rows.len() {
             if !batch.rows[row].alive() {
                 continue;
             }
             if self.filter.keeps(batch, row, &mut scratch) {
-                back.extend(memory.waiting.drain(..));
+                flushed.extend(state.buffered.drain(..));
                 pending.clear();
-                memory.left = self.after;
-            } else if memory.left > 0 {
-                memory.left -= 1;
+                state.after_remaining = self.after;
+            } else if state.after_remaining > 0 {
+                state.after_remaining -= 1;
             } else {
                 pending.push_back(row);
-                if memory.waiting.len() + pending.len() > self.before {
-                    self.let_oldest_go(memory, &mut pending, batch);
+                if state.buffered.len() + pending.len() > self.before {
+                    self.drop_oldest(state, &mut pending, batch);
                 }
             }
         }
-        self.hold(memory, pending, batch);
-        owned_event::put_in_front(&back, batch);
+        self.buffer(state, pending, batch);
+        owned_event::prepend(&flushed, batch);
     }
 
-    fn release(&self, memory: &mut ContextState, batch: &mut Batch, _now: Nanos, end: FlushReason) {
-        if matches!(end, FlushReason::Input | FlushReason::Text) {
-            batch.tally.dropped[DropReason::Filtered as usize] += memory.waiting.len() as u64;
-            memory.waiting.clear();
+    fn flush(&self, state: &mut ContextState, batch: &mut Batch, _now: Nanos, reason: FlushReason) {
+        if matches!(reason, FlushReason::EndOfInput | FlushReason::EndOfText) {
+            batch.counts.dropped[DropReason::Filtered as usize] += state.buffered.len() as u64;
+            state.buffered.clear();
         }
     }
 
@@ -116,32 +116,32 @@ impl Scan for ContextFilter {
 }
 
 impl ContextFilter {
-    fn let_oldest_go(
+    fn drop_oldest(
         &self,
-        memory: &mut ContextState,
+        state: &mut ContextState,
         pending: &mut std::collections::VecDeque<usize>,
         batch: &mut Batch,
     ) {
-        if memory.waiting.pop_front().is_some() {
-            batch.tally.dropped[DropReason::Filtered as usize] += 1;
+        if state.buffered.pop_front().is_some() {
+            batch.counts.dropped[DropReason::Filtered as usize] += 1;
         } else if let Some(row) = pending.pop_front() {
             batch.drop_row(row, DropReason::Filtered);
         }
     }
 
     /// Moves the rows that are still pending at the end of a batch into the state.
-    fn hold(&self, memory: &mut ContextState, pending: std::collections::VecDeque<usize>, batch: &mut Batch) {
+    fn buffer(&self, state: &mut ContextState, pending: std::collections::VecDeque<usize>, batch: &mut Batch) {
         if pending.is_empty() {
             return;
         }
-        memory.waiting.extend(owned_event::take_out(batch, &pending));
-        let mut bytes: usize = memory.waiting.iter().map(|kept| kept.size()).sum();
-        while bytes > BYTES
-            && let Some(oldest) = memory.waiting.pop_front()
+        state.buffered.extend(owned_event::remove_rows(batch, &pending));
+        let mut bytes: usize = state.buffered.iter().map(|event| event.size()).sum();
+        while bytes > MAX_BUFFERED_BYTES
+            && let Some(oldest) = state.buffered.pop_front()
         {
             bytes -= oldest.size();
-            batch.tally.dropped[DropReason::Filtered as usize] += 1;
-            batch.tally.evicted += 1;
+            batch.counts.dropped[DropReason::Filtered as usize] += 1;
+            batch.counts.evicted += 1;
         }
     }
 }
@@ -163,7 +163,7 @@ mod tests {
     /// Runs lines through a stage, cut into batches; after each the state is saved and restored.
     fn run(stage: &Stage, lines: &[String], cuts: &[usize]) -> (Vec<String>, u64) {
         let Stage::Scan(scan) = stage else { panic!("not a Scan") };
-        let mut memory: Box<dyn DynStageState> = scan.start();
+        let mut state: Box<dyn DynStageState> = scan.new_state();
         let (mut shown, mut dropped, mut at) = (Vec::new(), 0, 0);
         let mut cuts: Vec<usize> =
             cuts.iter().map(|cut| cut % (lines.len() + 1)).chain([lines.len()]).collect();
@@ -176,16 +176,16 @@ mod tests {
                 batch.set(row, Field::LOGGER, Cell::Text(text));
             }
             at = cut;
-            scan.apply(&mut *memory, &mut batch, 0);
+            scan.apply(&mut *state, &mut batch, 0);
             show(&batch, &mut shown);
-            dropped += batch.tally.dropped[0];
-            memory = scan.restore(&memory.save()).unwrap();
+            dropped += batch.counts.dropped[0];
+            state = scan.restore(&state.save()).unwrap();
         }
         let mut batch = testing::batch::<&str>(&[]);
-        scan.release(&mut *memory, &mut batch, 0, FlushReason::Input);
+        scan.flush(&mut *state, &mut batch, 0, FlushReason::EndOfInput);
         show(&batch, &mut shown);
-        assert_eq!(memory.owed(), []);
-        (shown, dropped + batch.tally.dropped[0])
+        assert_eq!(state.pending_keys(), []);
+        (shown, dropped + batch.counts.dropped[0])
     }
 
     fn show(batch: &Batch, shown: &mut Vec<String>) {
@@ -236,10 +236,10 @@ mod tests {
     fn context_buffer_is_bounded() {
         let lines: Vec<String> = (0..50).map(|n| format!("{n} {}", "x".repeat(100_000))).collect();
         let Stage::Scan(scan) = stage(1000, 0) else { panic!() };
-        let mut memory = scan.start();
+        let mut state = scan.new_state();
         let mut batch = testing::batch(&lines);
-        scan.apply(&mut *memory, &mut batch, 0);
-        assert!(memory.owed().len() < 10);
-        assert_eq!(batch.tally.dropped[0] as usize + memory.owed().len(), lines.len());
+        scan.apply(&mut *state, &mut batch, 0);
+        assert!(state.pending_keys().len() < 10);
+        assert_eq!(batch.counts.dropped[0] as usize + state.pending_keys().len(), lines.len());
     }
 }

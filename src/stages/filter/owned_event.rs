@@ -76,10 +76,10 @@ mod text {
 
 impl OwnedEvent {
     /// Copies a row out of its batch.
-    pub fn of(batch: &Batch, at: usize) -> OwnedEvent {
+    pub fn from_row(batch: &Batch, at: usize) -> OwnedEvent {
         let row = &batch.rows[at];
         let mut bytes = Vec::new();
-        let mut piece = |cell: Cell| match cell {
+        let mut own_cell = |cell: Cell| match cell {
             Cell::Missing => OwnedCell::Missing,
             Cell::Text(span) => {
                 let (start, end) = copy(batch.text.stored(span), &mut bytes);
@@ -97,16 +97,16 @@ impl OwnedEvent {
             Cell::Duration(d) => OwnedCell::Duration(d),
             Cell::Bytes(n) => OwnedCell::Bytes(n),
         };
-        let (raw, message) = (piece(Cell::Text(row.raw)), piece(Cell::Text(row.message)));
+        let (raw, message) = (own_cell(Cell::Text(row.raw)), own_cell(Cell::Text(row.message)));
         let pairs =
-            batch.rest(row).iter().map(|pair| (piece(Cell::Text(pair.key)), piece(pair.value))).collect();
+            batch.record_fields(row).iter().map(|pair| (own_cell(Cell::Text(pair.key)), own_cell(pair.value))).collect();
         let mut columns = Vec::new();
         let mut constants = Vec::new();
         for (field, column) in batch.columns() {
             match column {
                 Column::Sparse(cells) => {
                     if let Ok(found) = cells.binary_search_by_key(&(at as u32), |(row, _)| *row) {
-                        columns.push((field.name().to_owned(), piece(cells[found].1)));
+                        columns.push((field.name().to_owned(), own_cell(cells[found].1)));
                     }
                 }
                 Column::All(constant) => constants.push((field.name().to_owned(), constant)),
@@ -136,23 +136,23 @@ impl OwnedEvent {
             engine_time: row.engine_time,
             timestamp: row.timestamp,
             key: row.key,
-            place: row.place,
+            place: row.position,
             records: row.records,
             flags: row.flags.bits(),
             stream: row.stream,
             level: row.level,
             seed: ((seed >> 64) as u64, seed as u64),
-            origin: (row.origin > 0).then(|| SavedOrigin::of(&batch.origin(row).origin)),
+            origin: (row.origin > 0).then(|| SavedOrigin::from_origin(&batch.origin(row).origin)),
             pairs,
             columns,
         }
     }
 
     /// Like [`OwnedEvent::from_row`], but always stores the origin, for use in another partition.
-    pub fn to_move(batch: &Batch, at: usize) -> OwnedEvent {
+    pub fn from_row_with_origin(batch: &Batch, at: usize) -> OwnedEvent {
         let origin = &batch.origin(&batch.rows[at]).origin;
-        let origin = (*origin != Origin::default()).then(|| SavedOrigin::of(origin));
-        OwnedEvent { origin, ..OwnedEvent::of(batch, at) }
+        let origin = (*origin != Origin::default()).then(|| SavedOrigin::from_origin(origin));
+        OwnedEvent { origin, ..OwnedEvent::from_row(batch, at) }
     }
 
     /// Approximate size in bytes.
@@ -161,7 +161,7 @@ impl OwnedEvent {
     }
 
     /// Whether a restored event has the invariants that [`OwnedEvent::from_row`] guarantees.
-    pub fn is_sound(&self) -> bool {
+    pub fn is_valid(&self) -> bool {
         let fits = |piece: &OwnedCell| match piece {
             OwnedCell::Text(start, end, _) | OwnedCell::Json(start, end, _) => {
                 start <= end && *end as usize <= self.text.len()
@@ -177,7 +177,7 @@ impl OwnedEvent {
     }
 
     /// Copies the event's data into a batch for row `at`. The caller inserts the returned row at that index.
-    pub fn put(&self, batch: &mut Batch, at: usize) -> Row {
+    pub fn insert_into(&self, batch: &mut Batch, at: usize) -> Row {
         let base = batch.text.push(&self.text).start();
         let span = |start: u32, end: u32, escaped| {
             Span::in_side(base + start as usize, base + end as usize).escaped(escaped)
@@ -205,8 +205,8 @@ impl OwnedEvent {
         for (name, piece) in &self.columns {
             let field = Field::named(name);
             // A stage that sets a constant column has set it for this batch too.
-            let given = batch.columns().iter().any(|(f, c)| *f == field && matches!(c, Column::All(_)));
-            if !given {
+            let is_constant = batch.columns().iter().any(|(f, c)| *f == field && matches!(c, Column::All(_)));
+            if !is_constant {
                 batch.set(at, field, cell(*piece));
             }
         }
@@ -216,10 +216,10 @@ impl OwnedEvent {
             engine_time: self.engine_time,
             timestamp: self.timestamp,
             key: self.key,
-            place: self.place,
+            position: self.place,
             records: self.records,
-            rest_at,
-            rest_len: self.pairs.len() as u16,
+            fields_start: rest_at,
+            fields_len: self.pairs.len() as u16,
             flags: RowFlags::from_bits(self.flags),
             origin: self.origin_in(batch),
             seed: self.seed_in(batch),
@@ -243,7 +243,7 @@ impl OwnedEvent {
 
     fn origin_in(&self, batch: &mut Batch) -> u16 {
         let Some(saved) = &self.origin else { return 0 };
-        let origin = saved.back();
+        let origin = saved.to_origin();
         if let Some(at) = batch.origins.iter().position(|o| o.origin == origin) {
             return at as u16;
         }
@@ -254,19 +254,19 @@ impl OwnedEvent {
 }
 
 impl SavedOrigin {
-    fn of(origin: &Origin) -> SavedOrigin {
+    fn from_origin(origin: &Origin) -> SavedOrigin {
         let Origin { deployment, template, container, image, labels } = origin.clone();
         SavedOrigin { deployment, template, container, image, labels }
     }
 
-    fn back(&self) -> Origin {
+    fn to_origin(&self) -> Origin {
         let SavedOrigin { deployment, template, container, image, labels } = self.clone();
         Origin { deployment, template, container, image, labels }
     }
 }
 
 /// Buffered events, oldest first.
-pub type WaitingEvents = VecDeque<Arc<OwnedEvent>>;
+pub type BufferedEvents = VecDeque<Arc<OwnedEvent>>;
 
 fn copy(from: &[u8], to: &mut Vec<u8>) -> (u32, u32) {
     let start = to.len() as u32;
@@ -275,15 +275,15 @@ fn copy(from: &[u8], to: &mut Vec<u8>) -> (u32, u32) {
 }
 
 /// Removes `rows`, which must be ascending, from a batch and returns them.
-pub fn take_out(batch: &mut Batch, rows: &VecDeque<usize>) -> Vec<Arc<OwnedEvent>> {
-    let kept = rows.iter().map(|&row| Arc::new(OwnedEvent::of(batch, row))).collect();
+pub fn remove_rows(batch: &mut Batch, rows: &VecDeque<usize>) -> Vec<Arc<OwnedEvent>> {
+    let events = rows.iter().map(|&row| Arc::new(OwnedEvent::from_row(batch, row))).collect();
     let mut new_numbers = Vec::with_capacity(batch.rows.len());
     let mut next = 0;
     let mut out = rows.iter().peekable();
     for row in 0..batch.rows.len() {
-        let goes = out.next_if(|gone| **gone == row).is_some();
-        new_numbers.push((!goes).then_some(next));
-        next += u32::from(!goes);
+        let is_removed = out.next_if(|index| **index == row).is_some();
+        new_numbers.push((!is_removed).then_some(next));
+        next += u32::from(!is_removed);
     }
     let mut row = 0;
     batch.rows.retain(|_| {
@@ -291,19 +291,19 @@ pub fn take_out(batch: &mut Batch, rows: &VecDeque<usize>) -> Vec<Arc<OwnedEvent
         new_numbers[row - 1].is_some()
     });
     batch.renumber(|old| new_numbers.get(old as usize).copied().flatten());
-    kept
+    events
 }
 
 /// Inserts buffered events before a batch's rows.
-pub fn put_in_front(back: &[Arc<OwnedEvent>], batch: &mut Batch) {
-    if back.is_empty() {
+pub fn prepend(events: &[Arc<OwnedEvent>], batch: &mut Batch) {
+    if events.is_empty() {
         return;
     }
-    let by = back.len() as u32;
+    let by = events.len() as u32;
     batch.renumber(|old| Some(old + by));
-    let mut rows = Vec::with_capacity(back.len() + batch.rows.len());
-    for (at, kept) in back.iter().enumerate() {
-        rows.push(kept.put(batch, at));
+    let mut rows = Vec::with_capacity(events.len() + batch.rows.len());
+    for (at, event) in events.iter().enumerate() {
+        rows.push(event.insert_into(batch, at));
     }
     rows.append(&mut batch.rows);
     batch.rows = rows;

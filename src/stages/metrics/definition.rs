@@ -3,7 +3,7 @@
 use std::io::Write as _;
 use std::sync::Arc;
 
-use super::series::{END, SeriesRow, SeriesTable, SeriesValue, set_last};
+use super::series::{TERMINATOR, SeriesRow, SeriesTable, SeriesValue, set_last};
 use crate::config::units;
 use crate::event::escape::unescape_into;
 use crate::event::{
@@ -12,13 +12,13 @@ use crate::event::{
 use crate::metrics::{ExactSum, Exemplar, Histogram, MetricLabel, MetricType, unit_of};
 
 /// Maximum length of a label value in bytes. Longer values are truncated.
-pub const LONGEST: usize = 256;
+pub const MAX_VALUE_BYTES: usize = 256;
 
 /// Minimum event time between two exemplars of a series.
-const EXAMPLE_EVERY: Nanos = 10 * crate::event::SECOND;
+const EXEMPLAR_INTERVAL: Nanos = 10 * crate::event::SECOND;
 
 /// Record fields that identify a request.
-const REQUESTS: [&[u8]; 6] =
+const REQUEST_ID_FIELDS: [&[u8]; 6] =
     [b"trace_id", b"traceId", b"request_id", b"requestId", b"req_id", b"correlation_id"];
 
 /// Metrics with the same labels.
@@ -27,7 +27,7 @@ pub struct LabelSet {
     /// Each label's name and the field that provides its value.
     pub labels: Vec<(Arc<str>, Field)>,
     /// The metrics.
-    pub meters: Vec<MetricDefinition>,
+    pub metrics: Vec<MetricDefinition>,
     /// The initial values of a new series row.
     pub empty: Vec<SeriesValue>,
     /// Index of the deployment label.
@@ -45,7 +45,7 @@ pub struct MetricDefinition {
     pub unit: &'static str,
     /// Counter, gauge or histogram.
     pub kind: MetricType,
-    what: MetricSource,
+    source: MetricSource,
     bounds: Arc<[f64]>,
 }
 
@@ -73,11 +73,11 @@ impl MetricDefinition {
         name: &str,
         help: &str,
         kind: MetricType,
-        what: MetricSource,
+        source: MetricSource,
         bounds: &[f64],
     ) -> MetricDefinition {
         let unit = unit_of(name);
-        MetricDefinition { name: name.into(), help: help.into(), unit, kind, what, bounds: bounds.into() }
+        MetricDefinition { name: name.into(), help: help.into(), unit, kind, source, bounds: bounds.into() }
     }
 
     fn empty(&self) -> SeriesValue {
@@ -89,24 +89,24 @@ impl MetricDefinition {
     }
 
     /// Identifies the definition that saved values must match to be restored.
-    fn shape(&self) -> String {
-        format!("{} {:?} {:?} {:?}", self.name, self.kind, self.what, self.bounds)
+    fn fingerprint(&self) -> String {
+        format!("{} {:?} {:?} {:?}", self.name, self.kind, self.source, self.bounds)
     }
 }
 
 impl LabelSet {
     /// Groups metrics that share `labels`.
-    pub fn new(labels: Vec<(Arc<str>, Field)>, meters: Vec<MetricDefinition>) -> LabelSet {
-        let empty = meters.iter().map(MetricDefinition::empty).collect();
+    pub fn new(labels: Vec<(Arc<str>, Field)>, metrics: Vec<MetricDefinition>) -> LabelSet {
+        let empty = metrics.iter().map(MetricDefinition::empty).collect();
         let deployment = labels.iter().position(|(_, field)| *field == Field::DEPLOYMENT);
-        LabelSet { labels, meters, empty, deployment }
+        LabelSet { labels, metrics, empty, deployment }
     }
 
     /// Identifies the definitions that saved values must match to be restored.
-    pub fn shape(&self) -> String {
+    pub fn fingerprint(&self) -> String {
         let labels: Vec<&str> = self.labels.iter().map(|(_, field)| field.name()).collect();
-        let meters: Vec<String> = self.meters.iter().map(MetricDefinition::shape).collect();
-        format!("{} by {}", meters.join(", "), labels.join(", "))
+        let metrics: Vec<String> = self.metrics.iter().map(MetricDefinition::fingerprint).collect();
+        format!("{} by {}", metrics.join(", "), labels.join(", "))
     }
 
     /// Counts a batch. Returns the number of rejected values: non-numeric, or negative for a counter or histogram.
@@ -118,43 +118,43 @@ impl LabelSet {
             cursors: Vec::new(),
             key: Vec::new(),
             value: Vec::new(),
-            known: [None; 1 << KNOWN],
+            cache: [None; 1 << CACHE_BITS],
         };
-        let mut refused = 0;
-        for (at, meter) in self.meters.iter().enumerate() {
+        let mut rejected = 0;
+        for (at, metric) in self.metrics.iter().enumerate() {
             keys.cursors.clone_from(&cursors);
             let mut add = |number: usize, row: &Row, value: Value<'_>| {
-                let amount = match meter.what {
+                let amount = match metric.source {
                     MetricSource::Events | MetricSource::Having(_) => Amount::One,
-                    MetricSource::Numbers(_) => match amount(value).filter(|amount| fits(amount, meter.kind))
+                    MetricSource::Numbers(_) => match amount(value).filter(|amount| fits(amount, metric.kind))
                     {
                         Some(amount) => amount,
                         // `false` is valid and adds nothing.
-                        None => return refused += u64::from(value != Value::Bool(false)),
+                        None => return rejected += u64::from(value != Value::Bool(false)),
                     },
                 };
-                let line = keys.find(table, number, row);
-                let line = table.line(line);
-                line.cells[at].add(&amount, row);
-                if meter.kind != MetricType::Gauge && row.rest_len > 0 {
-                    exemplify(line, batch, row, &amount);
+                let index = keys.find(table, number, row);
+                let series = table.touch(index);
+                series.cells[at].add(&amount, row);
+                if metric.kind != MetricType::Gauge && row.fields_len > 0 {
+                    update_exemplar(series, batch, row, &amount);
                 }
             };
-            match meter.what {
+            match metric.source {
                 MetricSource::Events => {
-                    for number in batch.alive().filter(|at| !batch.rows[*at].flags.has(RowFlags::MADE)) {
+                    for number in batch.alive().filter(|at| !batch.rows[*at].flags.has(RowFlags::EMITTED)) {
                         add(number, &batch.rows[number], Value::Missing);
                     }
                 }
-                MetricSource::Having(field) | MetricSource::Numbers(field) => each(batch, field, add),
+                MetricSource::Having(field) | MetricSource::Numbers(field) => for_each_value(batch, field, add),
             }
         }
-        refused
+        rejected
     }
 }
 
 /// Calls `f` for every live row that has the field.
-fn each(batch: &Batch, field: Field, mut f: impl FnMut(usize, &Row, Value<'_>)) {
+fn for_each_value(batch: &Batch, field: Field, mut f: impl FnMut(usize, &Row, Value<'_>)) {
     if field.known().is_some_and(|known| known.from == "extract") {
         // Few rows have this field, and it is always stored in the column.
         let column = batch.columns().iter().find(|(name, _)| *name == field);
@@ -190,9 +190,9 @@ fn amount(value: Value<'_>) -> Option<Amount> {
             let text = std::str::from_utf8(text).ok()?.trim();
             match text.parse() {
                 Ok(number) => number,
-                Err(_) => match units::nanos_of(text) {
+                Err(_) => match units::parse_duration_nanos(text) {
                     Some(ns) => return i64::try_from(ns).ok().map(Amount::Nanos),
-                    None => units::bytes_of(text)? as f64,
+                    None => units::parse_size_bytes(text)? as f64,
                 },
             }
         }
@@ -241,14 +241,14 @@ fn time_of(row: &Row) -> Nanos {
 }
 
 /// Makes the event the series' exemplar if it has a request id and the previous exemplar is old enough.
-fn exemplify(line: &mut SeriesRow, batch: &Batch, row: &Row, amount: &Amount) {
+fn update_exemplar(series: &mut SeriesRow, batch: &Batch, row: &Row, amount: &Amount) {
     let time = time_of(row);
-    if line.exemplar.as_ref().is_some_and(|last| time < last.time.saturating_add(EXAMPLE_EVERY)) {
+    if series.exemplar.as_ref().is_some_and(|last| time < last.time.saturating_add(EXEMPLAR_INTERVAL)) {
         return;
     }
     let mut scratch = Vec::new();
-    for pair in batch.rest(row) {
-        let Some(name) = REQUESTS.iter().find(|name| **name == batch.text.plain(pair.key, &mut scratch))
+    for pair in batch.record_fields(row) {
+        let Some(name) = REQUEST_ID_FIELDS.iter().find(|name| **name == batch.text.plain(pair.key, &mut scratch))
         else {
             continue;
         };
@@ -256,17 +256,17 @@ fn exemplify(line: &mut SeriesRow, batch: &Batch, row: &Row, amount: &Amount) {
         write_label(batch.cell_value(pair.value), &mut value);
         if !value.is_empty() {
             let label = MetricLabel::new(&String::from_utf8_lossy(name), &String::from_utf8_lossy(&value));
-            line.exemplar = Some(Arc::new(Exemplar { labels: vec![label], value: amount.get(), time }));
+            series.exemplar = Some(Arc::new(Exemplar { labels: vec![label], value: amount.get(), time }));
             return;
         }
     }
 }
 
 /// Size of the per-batch series cache, as a power of two.
-const KNOWN: u32 = 6;
+const CACHE_BITS: u32 = 6;
 
 /// Maximum number of labels in a cache key, besides the deployment.
-const NAMES: usize = 2;
+const MAX_CACHED_LABELS: usize = 2;
 
 /// Maps events to series rows.
 struct SeriesKeys<'a> {
@@ -278,56 +278,56 @@ struct SeriesKeys<'a> {
     value: Vec<u8>,
     /// Series rows by origin and label spans. Stages store each name once per batch, so its span identifies it and
     /// selects the cache slot.
-    known: [Option<(u16, [Span; NAMES], usize)>; 1 << KNOWN],
+    cache: [Option<(u16, [Span; MAX_CACHED_LABELS], usize)>; 1 << CACHE_BITS],
 }
 
 impl SeriesKeys<'_> {
     /// Returns the index of an event's series row.
     fn find(&mut self, table: &mut SeriesTable, number: usize, row: &Row) -> usize {
         let empty = &self.group.empty;
-        let Some(names) = self.names(number) else { return table.find(self.of(number, row), empty) };
-        let place = names[0].place(KNOWN);
-        if let Some((origin, known, line)) = &self.known[place]
+        let Some(names) = self.label_spans(number) else { return table.find_or_insert(self.build_key(number, row), empty) };
+        let slot = names[0].cache_slot(CACHE_BITS);
+        if let Some((origin, known, index)) = &self.cache[slot]
             && (origin, known) == (&row.origin, &names)
         {
-            return *line;
+            return *index;
         }
-        let line = table.find(self.of(number, row), empty);
-        self.known[place] = Some((row.origin, names, line));
-        line
+        let index = table.find_or_insert(self.build_key(number, row), empty);
+        self.cache[slot] = Some((row.origin, names, index));
+        index
     }
 
     /// Returns the spans of the labels other than the deployment. `None` if there are too many, or one is not text set
     /// by a stage.
-    fn names(&mut self, number: usize) -> Option<[Span; NAMES]> {
-        let mut names = [Span::EMPTY; NAMES];
-        let mut places = names.iter_mut();
+    fn label_spans(&mut self, number: usize) -> Option<[Span; MAX_CACHED_LABELS]> {
+        let mut names = [Span::EMPTY; MAX_CACHED_LABELS];
+        let mut slots = names.iter_mut();
         for ((_, field), cursor) in self.group.labels.iter().zip(&mut self.cursors) {
             if *field != Field::DEPLOYMENT {
                 let Stored::Text(name) = cursor.at(number as u32) else { return None };
-                *places.next()? = name;
+                *slots.next()? = name;
             }
         }
         Some(names)
     }
 
-    fn of(&mut self, number: usize, row: &Row) -> &[u8] {
+    fn build_key(&mut self, number: usize, row: &Row) -> &[u8] {
         self.key.clear();
         for ((_, field), cursor) in self.group.labels.iter().zip(&mut self.cursors) {
             if *field == Field::DEPLOYMENT {
                 self.key
-                    .extend_from_slice(cut(deployment_of(self.batch, usize::from(row.origin)).as_bytes()));
+                    .extend_from_slice(truncate(deployment_of(self.batch, usize::from(row.origin)).as_bytes()));
             } else {
                 self.value.clear();
-                write_label(self.batch.value_by(cursor, number, *field), &mut self.value);
+                write_label(self.batch.value_with_cursor(cursor, number, *field), &mut self.value);
                 match std::str::from_utf8(&self.value) {
-                    Ok(_) => self.key.extend_from_slice(cut(&self.value)),
+                    Ok(_) => self.key.extend_from_slice(truncate(&self.value)),
                     Err(_) => {
-                        self.key.extend_from_slice(cut(String::from_utf8_lossy(&self.value).as_bytes()));
+                        self.key.extend_from_slice(truncate(String::from_utf8_lossy(&self.value).as_bytes()));
                     }
                 }
             }
-            self.key.push(END);
+            self.key.push(TERMINATOR);
         }
         &self.key
     }
@@ -339,12 +339,12 @@ pub fn deployment_of(batch: &Batch, origin: usize) -> &str {
 }
 
 /// Truncates UTF-8 text to the value limit at a character boundary.
-pub fn cut(text: &[u8]) -> &[u8] {
-    if text.len() <= LONGEST {
+pub fn truncate(text: &[u8]) -> &[u8] {
+    if text.len() <= MAX_VALUE_BYTES {
         return text;
     }
     let inside = |at: &usize| text[*at] & 0xc0 != 0x80;
-    &text[..(0..=LONGEST).rev().find(inside).unwrap_or(0)]
+    &text[..(0..=MAX_VALUE_BYTES).rev().find(inside).unwrap_or(0)]
 }
 
 fn write_label(value: Value<'_>, out: &mut Vec<u8>) {

@@ -11,7 +11,7 @@ use crate::stages::aggregator::{EmittedEvent, OwnedValue};
 const PERCENTILES: [(&str, f64); 3] = [("p50", 0.5), ("p95", 0.95), ("p99", 0.99)];
 
 /// Converts a snapshot to events, sorted by labels.
-pub fn of(snapshot: &MetricsSnapshot, time: Nanos) -> Vec<EmittedEvent> {
+pub fn from_snapshot(snapshot: &MetricsSnapshot, time: Nanos) -> Vec<EmittedEvent> {
     let mut events: BTreeMap<String, Vec<(String, OwnedValue)>> = BTreeMap::new();
     for family in &snapshot.families {
         for series in &family.series {

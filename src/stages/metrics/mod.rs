@@ -16,7 +16,7 @@ use super::aggregator::{Aggregator, EmittedEvent, Watermark};
 use super::prefilter::{PushdownHint, StageLiterals};
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Field, FieldType, NO_TIME, Nanos, Presence, Schema};
-use crate::metrics::catalog::{MetricInfo, known};
+use crate::metrics::catalog::{MetricInfo, lookup};
 use crate::metrics::{MetricFamily, MetricLabel, MetricValue, MetricsSnapshot, Series};
 
 mod definition;
@@ -26,7 +26,7 @@ mod settings;
 mod tool_metrics;
 
 use definition::LabelSet;
-pub(super) use definition::{LONGEST, cut};
+pub(super) use definition::{MAX_VALUE_BYTES, truncate};
 use series::{OTHER, SeriesRow, SeriesTable, SeriesValue, values};
 use settings::{MeterSettings, MetricsSettings};
 use tool_metrics::{DeploymentTools, SIGNALS};
@@ -40,7 +40,7 @@ pub const KIND: StageKind = StageKind {
 };
 
 /// Maximum number of series rows that a lane keeps allocated for the next batch.
-const KEPT: usize = 1_000;
+const MAX_REUSED_ROWS: usize = 1_000;
 
 /// Format version of the saved state.
 const VERSION: u64 = 1;
@@ -51,15 +51,15 @@ pub struct Metrics {
     groups: Vec<LabelSet>,
     /// Whether the first group contains the tool metrics.
     tools: bool,
-    own: Vec<MeterSettings>,
+    custom: Vec<MeterSettings>,
     /// Maximum number of series per metric.
-    most: usize,
+    max_series: usize,
     /// How long an idle deployment's series are kept.
     idle: Nanos,
     /// Interval at which an event sink receives the values.
     every: Nanos,
     /// Whether an earlier stage drops events. Copied from the [`Schema`] during `check`.
-    sifted: AtomicBool,
+    filtered: AtomicBool,
 }
 
 /// The values of all series.
@@ -70,37 +70,37 @@ pub struct SeriesCounts {
     /// Keyed by deployment name.
     deployments: BTreeMap<Arc<str>, DeploymentTools>,
     /// Number of non-numeric or negative values per group.
-    refused: Vec<u64>,
+    rejected: Vec<u64>,
     /// When events were last emitted; [`NO_TIME`] in a new run.
-    made: Nanos,
+    last_emitted: Nanos,
 }
 
 impl Default for SeriesCounts {
     fn default() -> SeriesCounts {
-        SeriesCounts { tables: Vec::new(), deployments: BTreeMap::new(), refused: Vec::new(), made: NO_TIME }
+        SeriesCounts { tables: Vec::new(), deployments: BTreeMap::new(), rejected: Vec::new(), last_emitted: NO_TIME }
     }
 }
 
 impl Metrics {
-    fn sized(&self, counts: &mut SeriesCounts) {
+    fn ensure_tables(&self, counts: &mut SeriesCounts) {
         if counts.tables.len() < self.groups.len() {
             counts.tables.resize_with(self.groups.len(), SeriesTable::default);
-            counts.refused.resize(self.groups.len(), 0);
+            counts.rejected.resize(self.groups.len(), 0);
         }
     }
 
-    fn take(&self, into: &mut SeriesCounts, from: &mut SeriesCounts) {
-        self.sized(into);
-        self.sized(from);
+    fn merge_counts(&self, into: &mut SeriesCounts, from: &mut SeriesCounts) {
+        self.ensure_tables(into);
+        self.ensure_tables(from);
         for (at, group) in self.groups.iter().enumerate() {
-            into.tables[at].take(&mut from.tables[at], &group.empty, self.most, KEPT);
-            into.refused[at] += std::mem::take(&mut from.refused[at]);
+            into.tables[at].merge(&mut from.tables[at], &group.empty, self.max_series, MAX_REUSED_ROWS);
+            into.rejected[at] += std::mem::take(&mut from.rejected[at]);
         }
         for (name, theirs) in std::mem::take(&mut from.deployments) {
-            if into.deployments.len() >= self.most && !into.deployments.contains_key(&name) {
+            if into.deployments.len() >= self.max_series && !into.deployments.contains_key(&name) {
                 continue;
             }
-            into.deployments.entry(name).or_default().take(theirs);
+            into.deployments.entry(name).or_default().merge(theirs);
         }
     }
 
@@ -108,34 +108,34 @@ impl Metrics {
     fn family(
         &self,
         counts: &SeriesCounts,
-        lines: &[&SeriesRow],
+        rows: &[&SeriesRow],
         group: usize,
         meter: usize,
     ) -> MetricFamily {
-        let (own, is_tools) = (&self.groups[group], self.tools && group == 0);
-        let series = lines.iter().filter_map(|line| {
+        let (label_set, is_tools) = (&self.groups[group], self.tools && group == 0);
+        let series = rows.iter().filter_map(|row| {
             let covered = || {
-                let deployment = values(&line.key).next().and_then(|name| counts.deployments.get(name));
+                let deployment = values(&row.key).next().and_then(|name| counts.deployments.get(name));
                 // A tool with errors or durations was called, so its call count is unknown rather than 0.
-                let is_told = || line.cells[1..].iter().any(|cell| !cell.is_nothing());
-                deployment.is_some_and(|deployment| deployment.shows[meter]) && (meter > 0 || !is_told())
+                let has_other_signals = || row.cells[1..].iter().any(|cell| !cell.is_empty());
+                deployment.is_some_and(|deployment| deployment.covered[meter]) && (meter > 0 || !has_other_signals())
             };
-            let nothing = line.cells[meter].is_nothing();
-            let value = match &line.cells[meter] {
+            let is_empty = row.cells[meter].is_empty();
+            let value = match &row.cells[meter] {
                 SeriesValue::Sum(sum) => MetricValue::Number(sum.get()),
                 SeriesValue::Last(last) => MetricValue::Number(last.as_ref()?.1),
                 SeriesValue::Values(values) => MetricValue::Histogram((**values.as_ref()?).clone()),
             };
-            if nothing && is_tools && !covered() {
+            if is_empty && is_tools && !covered() {
                 return None;
             }
-            let names = own.labels.iter().map(|(name, _)| name);
-            let labels = names.zip(values(&line.key)).filter(|(_, value)| !value.is_empty());
+            let names = label_set.labels.iter().map(|(name, _)| name);
+            let labels = names.zip(values(&row.key)).filter(|(_, value)| !value.is_empty());
             let labels = labels.map(|(name, value)| MetricLabel { name: name.clone(), value: value.into() });
-            let exemplar = line.exemplar.as_deref().filter(|_| !nothing).cloned();
+            let exemplar = row.exemplar.as_deref().filter(|_| !is_empty).cloned();
             Some(Series { labels: labels.collect(), value, exemplar })
         });
-        let meter = &own.meters[meter];
+        let meter = &label_set.metrics[meter];
         MetricFamily {
             name: meter.name.clone(),
             help: meter.help.clone(),
@@ -155,9 +155,9 @@ impl Metrics {
                 exemplar: None,
             };
             // Metrics with the same labels share their series.
-            group.meters.iter().take(1).map(move |meter| series(&meter.name))
+            group.metrics.iter().take(1).map(move |meter| series(&meter.name))
         });
-        metric.with(series.collect())
+        metric.with_series(series.collect())
     }
 }
 
@@ -169,35 +169,35 @@ pub fn saved_tools(saved: &Json) -> Option<MetricsSnapshot> {
         return None;
     }
     let groups = vec![tool_metrics::group()];
-    saved["groups"].get(groups[0].shape())?;
+    saved["groups"].get(groups[0].fingerprint())?;
     let tools = Metrics {
         groups,
         tools: true,
-        own: Vec::new(),
-        most: usize::MAX,
+        custom: Vec::new(),
+        max_series: usize::MAX,
         idle: Nanos::MAX,
         every: Nanos::MAX,
-        sifted: AtomicBool::default(),
+        filtered: AtomicBool::default(),
     };
-    Some(tools.snapshot(&tools.start(Some(saved))))
+    Some(tools.snapshot(&tools.restore(Some(saved))))
 }
 
 impl Aggregator for Metrics {
-    type Part = SeriesCounts;
+    type Delta = SeriesCounts;
     type Total = SeriesCounts;
 
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
-        self.sifted.store(input.sifted, Ordering::Relaxed);
+        self.filtered.store(input.filtered, Ordering::Relaxed);
         let has = |field| input.get(field).is_some();
         if self.tools && !has(Field::TOOL_CALL) && !has(Field::TOOL_ERROR) {
-            let help = match self.own.is_empty() {
+            let help = match self.custom.is_empty() {
                 true => "put the stage `extract: tools` before it",
                 false => "put the stage `extract: tools` before it, or write `tools: false`",
             };
             let message = "no event has tool fields here";
             diags.error(settings.range(), message, "counts nothing", Some(help.to_owned()));
         }
-        for (at, meter) in self.own.iter().enumerate() {
+        for (at, meter) in self.custom.iter().enumerate() {
             meter.check(at, input, settings, diags);
         }
         let mut output = Schema::default();
@@ -210,50 +210,50 @@ impl Aggregator for Metrics {
         output
     }
 
-    fn makes_metrics(&self) -> bool {
+    fn emits_metrics(&self) -> bool {
         true
     }
 
-    fn pushdown_hint(&self, _input: &Schema, made_by: StageLiterals<'_>) -> PushdownHint {
-        if !self.own.is_empty() {
+    fn pushdown_hint(&self, _input: &Schema, stage_literals: StageLiterals<'_>) -> PushdownHint {
+        if !self.custom.is_empty() {
             return PushdownHint::Opaque("it counts every event");
         }
         // Only `extract` sets the fields that are counted here.
-        let tools = made_by("extract");
+        let tools = stage_literals("extract");
         PushdownHint::Drops(tools.ok_or_else(|| "the required literals of `extract` are unknown".to_owned()))
     }
 
-    fn absorb(&self, part: &mut SeriesCounts, batch: &Batch) {
-        self.sized(part);
+    fn absorb(&self, delta: &mut SeriesCounts, batch: &Batch) {
+        self.ensure_tables(delta);
         for (at, group) in self.groups.iter().enumerate() {
-            part.refused[at] += group.absorb(&mut part.tables[at], batch);
+            delta.rejected[at] += group.absorb(&mut delta.tables[at], batch);
         }
-        tool_metrics::look(batch, |name, found| {
-            let name = std::str::from_utf8(cut(name.as_bytes())).unwrap_or_default();
-            match part.deployments.get_mut(name) {
-                Some(known) => known.take(found),
-                None => drop(part.deployments.insert(name.into(), found)),
+        tool_metrics::for_each_deployment(batch, |name, found| {
+            let name = std::str::from_utf8(truncate(name.as_bytes())).unwrap_or_default();
+            match delta.deployments.get_mut(name) {
+                Some(known) => known.merge(found),
+                None => drop(delta.deployments.insert(name.into(), found)),
             }
         });
     }
 
     fn merge(&self, into: &mut SeriesCounts, from: &mut SeriesCounts) {
-        self.take(into, from);
+        self.merge_counts(into, from);
     }
 
-    fn start(&self, saved: Option<&Json>) -> SeriesCounts {
+    fn restore(&self, saved: Option<&Json>) -> SeriesCounts {
         let mut counts = SeriesCounts::default();
-        self.sized(&mut counts);
+        self.ensure_tables(&mut counts);
         let Some(saved) = saved.filter(|saved| saved["version"] == VERSION) else { return counts };
         for (at, group) in self.groups.iter().enumerate() {
-            let found = &saved["groups"][group.shape()];
+            let found = &saved["groups"][group.fingerprint()];
             match SeriesTable::from_json(found, &group.empty) {
                 Some(table) => {
                     counts.tables[at] = table;
-                    counts.refused[at] = found["refused"].as_u64().unwrap_or(0);
+                    counts.rejected[at] = found["refused"].as_u64().unwrap_or(0);
                 }
                 None => {
-                    let name = &group.meters[0].name;
+                    let name = &group.metrics[0].name;
                     tracing::warn!(metric = %name, "metric is new or its definition changed: starting at 0");
                 }
             }
@@ -264,29 +264,29 @@ impl Aggregator for Metrics {
         counts
     }
 
-    fn add(&self, total: &mut SeriesCounts, mut part: SeriesCounts) {
-        self.take(total, &mut part);
+    fn add(&self, total: &mut SeriesCounts, mut delta: SeriesCounts) {
+        self.merge_counts(total, &mut delta);
     }
 
-    fn take_due(&self, total: &mut SeriesCounts, clock: &Watermark<'_>) -> Vec<EmittedEvent> {
-        let due = clock.now.div_euclid(self.every).saturating_mul(self.every);
-        let time = if clock.ended { clock.now } else { due };
-        if time <= total.made {
+    fn take_due(&self, total: &mut SeriesCounts, watermark: &Watermark<'_>) -> Vec<EmittedEvent> {
+        let due = watermark.now.div_euclid(self.every).saturating_mul(self.every);
+        let time = if watermark.ended { watermark.now } else { due };
+        if time <= total.last_emitted {
             return Vec::new();
         }
         // Skip the first interval, because a new run has not caught up yet. Emit the final values only once.
-        let made = if clock.ended { Nanos::MAX } else { time };
-        let first = std::mem::replace(&mut total.made, made) == NO_TIME && !clock.ended;
-        if first { Vec::new() } else { events::of(&self.snapshot(total), time) }
+        let emitted_at = if watermark.ended { Nanos::MAX } else { time };
+        let first = std::mem::replace(&mut total.last_emitted, emitted_at) == NO_TIME && !watermark.ended;
+        if first { Vec::new() } else { events::from_snapshot(&self.snapshot(total), time) }
     }
 
-    fn tidy(&self, total: &mut SeriesCounts, now: Nanos) -> bool {
+    fn expire(&self, total: &mut SeriesCounts, now: Nanos) -> bool {
         // A timestamp far in the future would freeze a gauge until then.
-        total.tables.iter_mut().for_each(|table| table.end_at(now));
+        total.tables.iter_mut().for_each(|table| table.clamp_gauge_times(now));
         // A deployment restored from the last run may still be read, so start its idle timer here.
-        total.deployments.values_mut().filter(|one| one.read == NO_TIME).for_each(|one| one.read = now);
+        total.deployments.values_mut().filter(|one| one.idle_since == NO_TIME).for_each(|one| one.idle_since = now);
         let before = total.deployments.len();
-        total.deployments.retain(|_, one| now.saturating_sub(one.read) < self.idle);
+        total.deployments.retain(|_, one| now.saturating_sub(one.idle_since) < self.idle);
         if total.deployments.len() == before {
             return false;
         }
@@ -304,33 +304,33 @@ impl Aggregator for Metrics {
         let mut groups = serde_json::Map::new();
         for (at, group) in self.groups.iter().enumerate() {
             let mut table = total.tables[at].to_json();
-            table["refused"] = total.refused[at].into();
-            groups.insert(group.shape(), table);
+            table["refused"] = total.rejected[at].into();
+            groups.insert(group.fingerprint(), table);
         }
         let deployments = total.deployments.iter().map(|(name, one)| (name.to_string(), one.to_json()));
         let deployments: serde_json::Map<String, Json> = deployments.collect();
-        let sifted = self.sifted.load(Ordering::Relaxed);
+        let sifted = self.filtered.load(Ordering::Relaxed);
         json!({ "version": VERSION, "groups": groups, "deployments": deployments, "sifted": sifted })
     }
 
     fn snapshot(&self, total: &SeriesCounts) -> MetricsSnapshot {
         let mut families = Vec::new();
         for (at, group) in self.groups.iter().enumerate() {
-            let mut lines: Vec<&SeriesRow> = total.tables[at].lines.iter().collect();
-            lines.sort_unstable_by(|a, b| a.key.cmp(&b.key));
-            families.extend((0..group.meters.len()).map(|meter| self.family(total, &lines, at, meter)));
+            let mut rows: Vec<&SeriesRow> = total.tables[at].rows.iter().collect();
+            rows.sort_unstable_by(|a, b| a.key.cmp(&b.key));
+            families.extend((0..group.metrics.len()).map(|meter| self.family(total, &rows, at, meter)));
         }
         if self.tools {
-            let lines = total.tables[0].lines.iter().map(|line| {
-                let mut values = values(&line.key);
+            let rows = total.tables[0].rows.iter().map(|row| {
+                let mut values = values(&row.key);
                 (values.next().unwrap_or_default(), values.next().unwrap_or_default())
             });
             families.extend(tool_metrics::in_flight(
                 total.deployments.iter().map(|(name, one)| (&**name, one)),
-                lines,
+                rows,
             ));
             let series = total.deployments.iter().flat_map(|(name, one)| {
-                SIGNALS.iter().zip(one.shows).map(|(signal, shows)| Series {
+                SIGNALS.iter().zip(one.covered).map(|(signal, shows)| Series {
                     labels: vec![
                         MetricLabel { name: "deployment".into(), value: name.clone() },
                         MetricLabel::new("signal", signal),
@@ -339,12 +339,12 @@ impl Aggregator for Metrics {
                     exemplar: None,
                 })
             });
-            families.push(const { known("mcpp_extract_coverage") }.with(series.collect()));
+            families.push(const { lookup("mcpp_extract_coverage") }.with_series(series.collect()));
         }
-        let overflow = const { known("mcpp_metrics_overflow_total") };
-        families.push(self.by_metric(overflow, |at| total.tables[at].over));
-        let refused = const { known("mcpp_metrics_refused_total") };
-        families.push(self.by_metric(refused, |at| total.refused[at]));
+        let overflow = const { lookup("mcpp_metrics_overflow_total") };
+        families.push(self.by_metric(overflow, |at| total.tables[at].overflowed));
+        let refused = const { lookup("mcpp_metrics_refused_total") };
+        families.push(self.by_metric(refused, |at| total.rejected[at]));
         MetricsSnapshot { families }
     }
 }

@@ -15,7 +15,7 @@ use crate::metrics::{ExactSum, Exemplar, Histogram};
 pub const OTHER: &str = "__other__";
 
 /// Terminates each label value in a key. It never occurs in UTF-8.
-pub const END: u8 = 0xff;
+pub const TERMINATOR: u8 = 0xff;
 
 /// The value of one metric in a row.
 #[derive(Clone, Debug, PartialEq)]
@@ -30,7 +30,7 @@ pub enum SeriesValue {
 
 impl SeriesValue {
     /// Whether nothing was counted here.
-    pub(super) fn is_nothing(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         match self {
             SeriesValue::Sum(sum) => sum.is_zero(),
             SeriesValue::Last(last) => last.is_none(),
@@ -38,7 +38,7 @@ impl SeriesValue {
         }
     }
 
-    fn take(&mut self, from: &mut SeriesValue) {
+    fn merge(&mut self, from: &mut SeriesValue) {
         match (self, from) {
             (SeriesValue::Sum(mine), SeriesValue::Sum(theirs)) => mine.add(std::mem::take(theirs)),
             (SeriesValue::Last(mine), SeriesValue::Last(theirs)) => {
@@ -47,7 +47,7 @@ impl SeriesValue {
                 }
             }
             (SeriesValue::Values(mine), SeriesValue::Values(Some(theirs))) if theirs.count() > 0 => {
-                mine.get_or_insert_with(|| Box::new(theirs.to_empty())).take(theirs);
+                mine.get_or_insert_with(|| Box::new(theirs.to_empty())).merge(theirs);
             }
             _ => {}
         }
@@ -74,25 +74,25 @@ pub struct SeriesRow {
     /// Number of values added since the row was last drained.
     pub added: u64,
     /// Cached index of this row in the table that it was last merged into.
-    place: usize,
+    target_index: usize,
 }
 
 /// The series rows of one label set.
 #[derive(Debug, Default)]
 pub struct SeriesTable {
     /// The rows, in insertion order.
-    pub lines: Vec<SeriesRow>,
+    pub rows: Vec<SeriesRow>,
     index: FxHashMap<Arc<[u8]>, usize>,
     /// Rows changed since the table was last drained.
     touched: Vec<usize>,
     /// Number of values counted in the overflow row.
-    pub over: u64,
+    pub overflowed: u64,
 }
 
 impl SeriesTable {
     /// Caps the timestamp of every gauge at `now`.
-    pub fn end_at(&mut self, now: Nanos) {
-        for cell in self.lines.iter_mut().flat_map(|line| &mut line.cells) {
+    pub fn clamp_gauge_times(&mut self, now: Nanos) {
+        for cell in self.rows.iter_mut().flat_map(|row| &mut row.cells) {
             if let SeriesValue::Last(Some((time, _))) = cell {
                 *time = (*time).min(now);
             }
@@ -100,7 +100,7 @@ impl SeriesTable {
     }
 
     /// Returns the index of the row for `key`, creating it if missing.
-    pub fn find(&mut self, key: &[u8], empty: &[SeriesValue]) -> usize {
+    pub fn find_or_insert(&mut self, key: &[u8], empty: &[SeriesValue]) -> usize {
         match self.index.get(key) {
             Some(at) => *at,
             None => self.push(key.into(), empty.to_vec()),
@@ -108,50 +108,50 @@ impl SeriesTable {
     }
 
     /// Returns the row at this index and records that one value is being added.
-    pub fn line(&mut self, at: usize) -> &mut SeriesRow {
-        let line = &mut self.lines[at];
-        if line.added == 0 {
+    pub fn touch(&mut self, at: usize) -> &mut SeriesRow {
+        let row = &mut self.rows[at];
+        if row.added == 0 {
             self.touched.push(at);
         }
-        line.added += 1;
-        line
+        row.added += 1;
+        row
     }
 
     /// Appends a new row.
     fn push(&mut self, key: Arc<[u8]>, cells: Vec<SeriesValue>) -> usize {
-        let at = self.lines.len();
-        self.lines.push(SeriesRow { key: key.clone(), cells, exemplar: None, added: 0, place: 0 });
+        let at = self.rows.len();
+        self.rows.push(SeriesRow { key: key.clone(), cells, exemplar: None, added: 0, target_index: 0 });
         self.index.insert(key, at);
         at
     }
 
     /// Merges `from` into this table and drains it. Its rows stay allocated for the next batch, unless there are more
     /// than `max_reused`.
-    pub fn take(&mut self, from: &mut SeriesTable, empty: &[SeriesValue], most: usize, keeps: usize) {
-        self.over += std::mem::take(&mut from.over);
+    pub fn merge(&mut self, from: &mut SeriesTable, empty: &[SeriesValue], max_series: usize, max_reused: usize) {
+        self.overflowed += std::mem::take(&mut from.overflowed);
         for at in from.touched.drain(..) {
-            let theirs = &mut from.lines[at];
-            let place = match self.lines.get(theirs.place) {
-                Some(mine) if mine.key == theirs.key => theirs.place,
+            let theirs = &mut from.rows[at];
+            let target = match self.rows.get(theirs.target_index) {
+                Some(mine) if mine.key == theirs.key => theirs.target_index,
                 _ => match self.index.get(&theirs.key) {
                     Some(at) => *at,
-                    None if self.lines.len() >= most => {
-                        if theirs.key != other(&theirs.key) {
-                            self.over += theirs.added;
+                    None if self.rows.len() >= max_series => {
+                        if theirs.key != overflow_key(&theirs.key) {
+                            self.overflowed += theirs.added;
                         }
-                        self.rest(&theirs.key, empty)
+                        self.overflow_row(&theirs.key, empty)
                     }
                     None => self.push(theirs.key.clone(), empty.to_vec()),
                 },
             };
-            theirs.place = place;
-            let mine = &mut self.lines[place];
+            theirs.target_index = target;
+            let mine = &mut self.rows[target];
             if mine.added == 0 {
-                self.touched.push(place);
+                self.touched.push(target);
             }
             mine.added += std::mem::take(&mut theirs.added);
             for (mine, theirs) in mine.cells.iter_mut().zip(&mut theirs.cells) {
-                mine.take(theirs);
+                mine.merge(theirs);
             }
             if let Some(theirs) = &theirs.exemplar
                 && mine.exemplar.as_ref().is_none_or(|mine| mine.time <= theirs.time)
@@ -159,14 +159,14 @@ impl SeriesTable {
                 mine.exemplar = Some(theirs.clone());
             }
         }
-        if from.lines.len() > keeps {
+        if from.rows.len() > max_reused {
             *from = SeriesTable::default();
         }
     }
 
     /// Returns the index of the overflow row.
-    fn rest(&mut self, like: &[u8], empty: &[SeriesValue]) -> usize {
-        let key = other(like);
+    fn overflow_row(&mut self, like: &[u8], empty: &[SeriesValue]) -> usize {
+        let key = overflow_key(like);
         match self.index.get(&key) {
             Some(at) => *at,
             None => self.push(key, empty.to_vec()),
@@ -174,15 +174,15 @@ impl SeriesTable {
     }
 
     /// Removes the rows that fail `keep` and returns whether there were any.
-    pub fn retain(&mut self, stays: impl Fn(&[u8]) -> bool) -> bool {
-        let before = self.lines.len();
-        self.lines.retain(|line| stays(&line.key));
-        if self.lines.len() == before {
+    pub fn retain(&mut self, keep: impl Fn(&[u8]) -> bool) -> bool {
+        let before = self.rows.len();
+        self.rows.retain(|row| keep(&row.key));
+        if self.rows.len() == before {
             return false;
         }
-        self.index = self.lines.iter().enumerate().map(|(at, line)| (line.key.clone(), at)).collect();
+        self.index = self.rows.iter().enumerate().map(|(at, row)| (row.key.clone(), at)).collect();
         self.touched.clear();
-        self.lines.iter_mut().for_each(|line| line.added = 0);
+        self.rows.iter_mut().for_each(|row| row.added = 0);
         true
     }
 
@@ -193,17 +193,17 @@ impl SeriesTable {
             let cells: Vec<Value> = line.cells.iter().map(cell_to_json).collect();
             json!([values, cells])
         };
-        json!({ "over": self.over, "lines": self.lines.iter().map(line).collect::<Vec<_>>() })
+        json!({ "over": self.overflowed, "lines": self.rows.iter().map(line).collect::<Vec<_>>() })
     }
 
     /// Restores a table that was saved with the same metrics.
     pub fn from_json(saved: &Value, empty: &[SeriesValue]) -> Option<SeriesTable> {
-        let mut table = SeriesTable { over: saved["over"].as_u64()?, ..SeriesTable::default() };
+        let mut table = SeriesTable { overflowed: saved["over"].as_u64()?, ..SeriesTable::default() };
         for line in saved["lines"].as_array()? {
             let mut key = Vec::new();
             for value in line[0].as_array()? {
                 key.extend_from_slice(value.as_str()?.as_bytes());
-                key.push(END);
+                key.push(TERMINATOR);
             }
             let cells = line[1].as_array()?.iter().zip(empty);
             let cells: Option<Vec<SeriesValue>> =
@@ -216,17 +216,17 @@ impl SeriesTable {
 
 /// Splits a key into its label values. An empty key has none.
 pub fn values(key: &[u8]) -> impl Iterator<Item = &str> {
-    let values = key.split_inclusive(|b| *b == END);
-    values.map(|value| std::str::from_utf8(value.strip_suffix(&[END]).unwrap_or(value)).unwrap_or_default())
+    let values = key.split_inclusive(|b| *b == TERMINATOR);
+    values.map(|value| std::str::from_utf8(value.strip_suffix(&[TERMINATOR]).unwrap_or(value)).unwrap_or_default())
 }
 
 /// Returns the overflow key with as many labels as `like`.
-fn other(like: &[u8]) -> Arc<[u8]> {
-    let labels = like.iter().filter(|b| **b == END).count();
+fn overflow_key(like: &[u8]) -> Arc<[u8]> {
+    let labels = like.iter().filter(|b| **b == TERMINATOR).count();
     let mut key = Vec::new();
     for _ in 0..labels {
         key.extend_from_slice(OTHER.as_bytes());
-        key.push(END);
+        key.push(TERMINATOR);
     }
     key.into()
 }

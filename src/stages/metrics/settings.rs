@@ -12,9 +12,9 @@ use super::{Metrics, tool_metrics};
 use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
 use crate::event::{Field, FieldType, SECOND, Schema};
-use crate::metrics::{MetricType, histogram, is_label, is_name};
+use crate::metrics::{MetricType, histogram, is_label_name, is_metric_name};
 use crate::stages::Stage;
-use crate::stages::field_refs::read;
+use crate::stages::field_refs::decode_settings;
 use crate::stages::field_refs::{self, FieldNames, check_field};
 
 /// Counts events for metrics sinks. `metrics: tools` counts the tool calls, errors and durations that `extract: tools`
@@ -101,47 +101,47 @@ pub struct MeterSettings {
 
 /// Builds the stage from its settings.
 pub fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
-    let own = match read(settings, diags)? {
+    let config = match decode_settings(settings, diags)? {
         MetricsSettings::What(BuiltinMetrics::Tools) => OwnSettings::default(),
         MetricsSettings::Own(own) => own,
     };
-    if !own.tools && own.own.is_empty() {
+    if !config.tools && config.own.is_empty() {
         let help = Some("write `metrics: tools`, or add `own:`".to_owned());
         diags.error(settings.range(), "this stage counts nothing", "no tools, no metrics", help);
         return None;
     }
     let before = diags.findings.len();
     let mut groups = Vec::new();
-    if own.tools {
+    if config.tools {
         groups.push(tool_metrics::group());
     }
     let mut names: HashSet<String> =
-        groups.iter().flat_map(|group| &group.meters).flat_map(samples).collect();
-    for (at, meter) in own.own.iter().enumerate() {
-        let place = MetricRef { settings, at: at.to_string() };
-        let Some(group) = group_of(meter, &place, diags) else { continue };
-        if let Some(taken) = samples(&group.meters[0]).iter().find(|name| !names.insert((*name).clone())) {
+        groups.iter().flat_map(|group| &group.metrics).flat_map(sample_names).collect();
+    for (at, meter) in config.own.iter().enumerate() {
+        let location = MetricRef { settings, at: at.to_string() };
+        let Some(group) = build_label_set(meter, &location, diags) else { continue };
+        if let Some(taken) = sample_names(&group.metrics[0]).iter().find(|name| !names.insert((*name).clone())) {
             let message = format!("another metric already uses the name `{taken}`");
-            diags.error(place.of(meter.key()), message, "duplicate", Some("give it another name".into()));
+            diags.error(location.range_of(meter.key()), message, "duplicate", Some("give it another name".into()));
         }
         groups.push(group);
     }
     let nanos = |interval: Interval| i64::try_from(interval.0.as_nanos()).unwrap_or(i64::MAX);
-    let (idle, every) = (nanos(own.idle), nanos(own.every));
+    let (idle, every) = (nanos(config.idle), nanos(config.every));
     if every < SECOND {
         let help = Some("write at least 1s".to_owned());
         diags.error(settings.range_at(&["every"]), "the interval is too short", "under a second", help);
     }
     let metrics = Metrics {
         groups,
-        tools: own.tools,
-        own: own.own,
-        most: own.max_series.max(1),
+        tools: config.tools,
+        custom: config.own,
+        max_series: config.max_series.max(1),
         idle,
         every,
-        sifted: AtomicBool::default(),
+        filtered: AtomicBool::default(),
     };
-    (diags.findings.len() == before).then(|| Stage::Fold(Box::new(metrics)))
+    (diags.findings.len() == before).then(|| Stage::Aggregator(Box::new(metrics)))
 }
 
 /// The location of a custom metric in the settings.
@@ -151,7 +151,7 @@ struct MetricRef<'a> {
 }
 
 impl MetricRef<'_> {
-    fn of(&self, key: &str) -> std::ops::Range<usize> {
+    fn range_of(&self, key: &str) -> std::ops::Range<usize> {
         self.settings.range_at(&["own", &self.at, key])
     }
 }
@@ -168,7 +168,7 @@ impl MeterSettings {
 }
 
 /// The sample names that a metric occupies.
-fn samples(meter: &MetricDefinition) -> Vec<String> {
+fn sample_names(meter: &MetricDefinition) -> Vec<String> {
     match meter.kind {
         MetricType::Gauge => vec![meter.name.to_string()],
         // In OpenMetrics, the family name omits the sample's `_total` suffix.
@@ -182,55 +182,55 @@ fn samples(meter: &MetricDefinition) -> Vec<String> {
     }
 }
 
-fn group_of(given: &MeterSettings, place: &MetricRef<'_>, diags: &mut Diags) -> Option<LabelSet> {
+fn build_label_set(config: &MeterSettings, location: &MetricRef<'_>, diags: &mut Diags) -> Option<LabelSet> {
     let before = diags.findings.len();
-    let (name, kind) = match (&given.counter, &given.gauge, &given.histogram) {
+    let (name, kind) = match (&config.counter, &config.gauge, &config.histogram) {
         (Some(name), None, None) => (name, MetricType::Counter),
         (None, Some(name), None) => (name, MetricType::Gauge),
         (None, None, Some(name)) => (name, MetricType::Histogram),
         _ => {
             let help = Some("write one of `counter: NAME`, `gauge: NAME` and `histogram: NAME`".into());
-            diags.error(place.of(""), "a metric must have exactly one kind", "none, or several", help);
+            diags.error(location.range_of(""), "a metric must have exactly one kind", "none, or several", help);
             return None;
         }
     };
-    let mut wrong = |key: &str, message: String, help: &str| {
-        diags.error(place.of(key), message, "here", Some(help.to_owned()));
+    let mut reject = |key: &str, message: String, help: &str| {
+        diags.error(location.range_of(key), message, "here", Some(help.to_owned()));
     };
-    if !is_name(name) {
-        wrong(given.key(), format!("`{name}` is not a valid metric name"), "use letters, digits and `_`");
+    if !is_metric_name(name) {
+        reject(config.key(), format!("`{name}` is not a valid metric name"), "use letters, digits and `_`");
     } else if (kind == MetricType::Counter) != name.ends_with("_total") {
         let help = match kind {
             MetricType::Counter => format!("write `{name}_total`"),
             _ => "remove the `_total` suffix".to_owned(),
         };
-        wrong(given.key(), "counter names must end in `_total`, and other names must not".to_owned(), &help);
+        reject(config.key(), "counter names must end in `_total`, and other names must not".to_owned(), &help);
     }
-    if given.field.is_none() && kind != MetricType::Counter {
+    if config.field.is_none() && kind != MetricType::Counter {
         let message = format!("a {} needs a numeric field", kind.as_str());
-        wrong(given.key(), message, "write `field: NAME`");
+        reject(config.key(), message, "write `field: NAME`");
     }
-    let bounds = given.buckets.as_deref().unwrap_or(histogram::SECONDS);
-    if given.buckets.is_some() && kind != MetricType::Histogram {
-        wrong("buckets", format!("a {} has no buckets", kind.as_str()), "remove `buckets`");
+    let bounds = config.buckets.as_deref().unwrap_or(histogram::DURATION_BOUNDS);
+    if config.buckets.is_some() && kind != MetricType::Histogram {
+        reject("buckets", format!("a {} has no buckets", kind.as_str()), "remove `buckets`");
     }
     if !bounds.iter().all(|bound| bound.is_finite() && *bound >= 0.0)
         || !bounds.is_sorted_by(|a, b| a < b)
         || bounds.len() > 200
     {
-        wrong(
+        reject(
             "buckets",
             "invalid bucket bounds".to_owned(),
             "write at most 200 non-negative numbers in strictly ascending order",
         );
     }
     let mut labels: Vec<(Arc<str>, Field)> = Vec::new();
-    for (at, field) in given.labels.iter().flat_map(FieldNames::as_slice).enumerate() {
+    for (at, field) in config.labels.iter().flat_map(FieldNames::as_slice).enumerate() {
         let label = label_of(field);
         let range =
-            given.labels.as_ref().map(|names| names.range(place.settings, &["own", &place.at, "labels"], at));
+            config.labels.as_ref().map(|names| names.range(location.settings, &["own", &location.at, "labels"], at));
         let taken = labels.iter().any(|(other, _)| **other == *label);
-        if taken || !is_label(&label) || (kind == MetricType::Histogram && label == "le") {
+        if taken || !is_label_name(&label) || (kind == MetricType::Histogram && label == "le") {
             let message = match taken {
                 true => format!("duplicate label `{label}`"),
                 false => format!("`{label}` is not a valid label name"),
@@ -240,23 +240,23 @@ fn group_of(given: &MeterSettings, place: &MetricRef<'_>, diags: &mut Diags) -> 
         }
         labels.push((label.into(), Field::named(field)));
     }
-    let what = match &given.field {
+    let source = match &config.field {
         None => MetricSource::Events,
         Some(field) => MetricSource::Numbers(Field::named(field)),
     };
-    let help = given.help.clone().unwrap_or_else(|| match &given.field {
+    let help = config.help.clone().unwrap_or_else(|| match &config.field {
         None => "Events counted by mcpp.".to_owned(),
         Some(field) => format!("`{field}` of events, read by mcpp."),
     });
-    let meter = MetricDefinition::new(name, &help, kind, what, bounds);
+    let meter = MetricDefinition::new(name, &help, kind, source, bounds);
     (diags.findings.len() == before).then(|| LabelSet::new(labels, vec![meter]))
 }
 
 /// A field's label name: its exported name, with invalid characters replaced by `_`.
 fn label_of(field: &str) -> String {
     let known = Field::named(field).known().map(|known| known.json).filter(|json| !json.is_empty());
-    let sign = |c: char| if c.is_ascii_alphanumeric() { c } else { '_' };
-    known.unwrap_or(field).chars().map(sign).collect()
+    let sanitize = |c: char| if c.is_ascii_alphanumeric() { c } else { '_' };
+    known.unwrap_or(field).chars().map(sanitize).collect()
 }
 
 impl MeterSettings {

@@ -7,8 +7,8 @@ use crate::stages::Stage;
 use crate::stages::aggregator::{AnyAggregate, DynAggregator};
 use crate::stages::testing::{apply, batch, json_batch, open_schema, stage_in};
 
-fn fold(settings: Json) -> Box<dyn DynAggregator> {
-    let Stage::Fold(fold) = built(settings).unwrap() else { panic!("no fold") };
+fn aggregator(settings: Json) -> Box<dyn DynAggregator> {
+    let Stage::Aggregator(fold) = built(settings).unwrap() else { panic!("no fold") };
     fold
 }
 
@@ -27,29 +27,29 @@ fn extracted(lines: &[&str]) -> Batch {
     batch
 }
 
-fn add(fold: &dyn DynAggregator, total: &mut AnyAggregate, batches: &[Batch]) {
-    let (mut part, mut scratch) = (fold.part(), fold.part());
+fn add(aggregator: &dyn DynAggregator, total: &mut AnyAggregate, batches: &[Batch]) {
+    let (mut part, mut scratch) = (aggregator.new_delta(), aggregator.new_delta());
     for batch in batches {
-        fold.absorb(&mut scratch, batch);
-        fold.merge(&mut part, &mut scratch);
+        aggregator.absorb(&mut scratch, batch);
+        aggregator.merge(&mut part, &mut scratch);
     }
-    fold.add(total, part);
+    aggregator.add(total, part);
 }
 
 /// The exposed samples, without HELP and TYPE lines.
-fn shown(fold: &dyn DynAggregator, total: &AnyAggregate) -> Vec<String> {
-    let text = String::from_utf8(ExpositionFormat::Text.encode(&fold.snapshot(total))).unwrap();
+fn exposition(aggregator: &dyn DynAggregator, total: &AnyAggregate) -> Vec<String> {
+    let text = String::from_utf8(ExpositionFormat::Text.encode(&aggregator.snapshot(total))).unwrap();
     text.lines().filter(|line| !line.starts_with('#')).map(str::to_owned).collect()
 }
 
-fn count(fold: &dyn DynAggregator, batches: &[Batch]) -> Vec<String> {
-    let mut total = fold.start(None);
-    add(fold, &mut total, batches);
-    shown(fold, &total)
+fn count(aggregator: &dyn DynAggregator, batches: &[Batch]) -> Vec<String> {
+    let mut total = aggregator.restore(None);
+    add(aggregator, &mut total, batches);
+    exposition(aggregator, &total)
 }
 
 /// A metric's samples, without buckets and without the deployment label.
-fn of(shown: &[String], name: &str) -> Vec<String> {
+fn samples_of(shown: &[String], name: &str) -> Vec<String> {
     let lines = shown.iter().filter(|line| line.starts_with(name) && !line.contains("_bucket"));
     lines.map(|line| line.replace("deployment=\"mcp-demo-0127-164730-abcdef12\",", "")).collect()
 }
@@ -65,19 +65,19 @@ const LINES: &[&str] = &[
 
 #[test]
 fn call_count_is_unknown_for_a_tool_with_only_errors() {
-    let found = count(&*fold(json!("tools")), &[extracted(&["tool_call: a", "tool_error: b it broke"])]);
-    assert_eq!(of(&found, "mcp_tool_calls_total"), ["mcp_tool_calls_total{tool=\"a\"} 1"]);
+    let found = count(&*aggregator(json!("tools")), &[extracted(&["tool_call: a", "tool_error: b it broke"])]);
+    assert_eq!(samples_of(&found, "mcp_tool_calls_total"), ["mcp_tool_calls_total{tool=\"a\"} 1"]);
     assert_eq!(
-        of(&found, "mcp_tool_errors_total"),
+        samples_of(&found, "mcp_tool_errors_total"),
         ["mcp_tool_errors_total{tool=\"a\"} 0", "mcp_tool_errors_total{tool=\"b\"} 1"]
     );
 }
 
 #[test]
 fn tool_metrics_have_the_documented_names() {
-    let found = count(&*fold(json!("tools")), &[extracted(LINES)]);
+    let found = count(&*aggregator(json!("tools")), &[extracted(LINES)]);
     assert_eq!(
-        of(&found, "mcp_tool"),
+        samples_of(&found, "mcp_tool"),
         [
             "mcp_tool_calls_total{tool=\"a\"} 1",
             "mcp_tool_calls_total{tool=\"read_file\"} 2",
@@ -91,7 +91,7 @@ fn tool_metrics_have_the_documented_names() {
     );
     assert!(found.iter().any(|line| line.contains("tool=\"read_file\",le=\"0.25\"} 1")), "{found:#?}");
     assert_eq!(
-        of(&found, "mcpp_extract_coverage"),
+        samples_of(&found, "mcpp_extract_coverage"),
         ["calls", "errors", "duration"]
             .map(|signal| format!("mcpp_extract_coverage{{signal=\"{signal}\"}} 1"))
     );
@@ -115,22 +115,22 @@ fn uncovered_signals_are_absent_instead_of_zero() {
             ],
         ),
     ] {
-        let found = count(&*fold(json!("tools")), &[extracted(lines)]);
-        let coverage: Vec<String> = of(&found, "mcpp_extract_coverage");
+        let found = count(&*aggregator(json!("tools")), &[extracted(lines)]);
+        let coverage: Vec<String> = samples_of(&found, "mcpp_extract_coverage");
         let wanted = ["calls", "errors", "duration"].iter().zip(covered);
         let wanted =
             wanted.map(|(signal, yes)| format!("mcpp_extract_coverage{{signal=\"{signal}\"}} {yes}"));
         assert_eq!(coverage, wanted.collect::<Vec<_>>(), "{lines:?}");
-        assert_eq!(of(&found, "mcp_tool"), series, "{lines:?}");
+        assert_eq!(samples_of(&found, "mcp_tool"), series, "{lines:?}");
     }
 }
 
 #[test]
 fn calls_in_flight_are_exposed_if_starts_and_ends_are_logged() {
     let stage = crate::stages::testing::stage("extract", json!("tools")).unwrap();
-    let mut memory = crate::stages::testing::start(&stage);
-    let fold = fold(json!("tools"));
-    let mut total = fold.start(None);
+    let mut state = crate::stages::testing::start(&stage);
+    let aggregator = aggregator(json!("tools"));
+    let mut total = aggregator.restore(None);
     let start = |name: &str| {
         format!(
             r#"{{"event": "request_start", "method": "tools/call", "payload": "{{\"name\":\"{name}\"}}"}}"#
@@ -147,22 +147,22 @@ fn calls_in_flight_are_exposed_if_starts_and_ends_are_logged() {
     ] {
         let mut batch = batch(&lines);
         batch.rows.iter_mut().for_each(|row| row.engine_time = 7_000_000_000);
-        crate::stages::testing::apply_with(&stage, &mut memory, &mut batch);
-        add(&*fold, &mut total, &[batch]);
+        crate::stages::testing::apply_with(&stage, &mut state, &mut batch);
+        add(&*aggregator, &mut total, &[batch]);
         // The values survive a save and restore.
-        total = fold.start(Some(&fold.save(&total)));
-        let found = of(&shown(&*fold, &total), "mcp_tool_calls_in_flight");
+        total = aggregator.restore(Some(&aggregator.save(&total)));
+        let found = samples_of(&exposition(&*aggregator, &total), "mcp_tool_calls_in_flight");
         let wanted =
             flight.iter().map(|(tool, count)| format!("mcp_tool_calls_in_flight{{tool=\"{tool}\"}} {count}"));
         assert_eq!(found, wanted.collect::<Vec<_>>(), "{lines:?}");
     }
-    let since = of(&shown(&*fold, &total), "mcp_tool_oldest_call");
+    let since = samples_of(&exposition(&*aggregator, &total), "mcp_tool_oldest_call");
     assert_eq!(since, ["mcp_tool_oldest_call_start_time_seconds{tool=\"b\"} 7"]);
 }
 
 #[test]
 fn custom_metrics_count_events_and_fields() {
-    let fold = fold(json!({ "tools": false, "own": [
+    let aggregator = aggregator(json!({ "tools": false, "own": [
         { "counter": "events_total", "labels": ["level", "user.id"] },
         { "counter": "sent_bytes_total", "field": "bytes" },
         { "gauge": "load", "field": "load" },
@@ -176,7 +176,7 @@ fn custom_metrics_count_events_and_fields() {
         json_batch(&[r#"{"level":"warn","bytes":"x","wait":1e999}"#, r#"{"bytes":11.5,"wait":-0.1}"#]),
     ];
     assert_eq!(
-        count(&*fold, &batches),
+        count(&*aggregator, &batches),
         [
             "events_total{level=\"INFO\",user_id=\"7\"} 2",
             "events_total{level=\"WARN\"} 1",
@@ -204,23 +204,23 @@ fn custom_metrics_count_events_and_fields() {
 fn negative_durations_are_rejected_and_counted() {
     let mut batch = extracted(&["Tool 'x' completed in 2ms", "Tool 'x' completed in 3ms"]);
     batch.set(1, Field::TOOL_DURATION, Value::Duration(-5));
-    let found = count(&*fold(json!("tools")), &[batch]);
+    let found = count(&*aggregator(json!("tools")), &[batch]);
     assert!(found.contains(&"mcpp_metrics_refused_total{metric=\"mcp_tool_calls_total\"} 1".to_owned()));
-    assert!(of(&found, "mcp_tool").contains(&"mcp_tool_duration_seconds_count{tool=\"x\"} 1".to_owned()));
+    assert!(samples_of(&found, "mcp_tool").contains(&"mcp_tool_duration_seconds_count{tool=\"x\"} 1".to_owned()));
 }
 
 #[test]
 fn series_beyond_the_limit_share_the_overflow_series() {
-    let fold = fold(json!({ "max_series": 3, "own": [] }));
+    let aggregator = aggregator(json!({ "max_series": 3, "own": [] }));
     let lines: Vec<String> = (0..10).map(|n| format!("tool_call: t{n}")).collect();
     let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
-    let mut total = fold.start(None);
+    let mut total = aggregator.restore(None);
     for _ in 0..2 {
-        add(&*fold, &mut total, &[extracted(&lines[..5]), extracted(&lines[5..])]);
+        add(&*aggregator, &mut total, &[extracted(&lines[..5]), extracted(&lines[5..])]);
     }
-    let found = shown(&*fold, &total);
+    let found = exposition(&*aggregator, &total);
     assert_eq!(
-        of(&found, "mcp_tool_calls_total"),
+        samples_of(&found, "mcp_tool_calls_total"),
         [
             "mcp_tool_calls_total{deployment=\"__other__\",tool=\"__other__\"} 14",
             "mcp_tool_calls_total{tool=\"t0\"} 2",
@@ -233,10 +233,10 @@ fn series_beyond_the_limit_share_the_overflow_series() {
 
 #[test]
 fn labels_are_truncated_to_valid_utf_8() {
-    let fold = fold(json!({ "tools": false, "own": [{ "counter": "a_total", "labels": ["message"] }] }));
+    let aggregator = aggregator(json!({ "tools": false, "own": [{ "counter": "a_total", "labels": ["message"] }] }));
     let mut lines = batch(&[b"x\xff\xfe\"\n".as_slice(), "ä".repeat(200).as_bytes(), &[b'y'; 2_000_000]]);
     lines.read_at = 1;
-    let found = count(&*fold, &[lines]);
+    let found = count(&*aggregator, &[lines]);
     assert_eq!(found[0], "a_total{message=\"x\u{fffd}\u{fffd}\\\"\\n\"} 1");
     assert_eq!(found[1], format!("a_total{{message=\"{}\"}} 1", "y".repeat(256)));
     assert_eq!(found[2], format!("a_total{{message=\"{}\"}} 1", "ä".repeat(128)));
@@ -251,80 +251,80 @@ fn saved_values_are_restored_unless_the_definition_changed() {
             { "histogram": "wait", "field": "load", "buckets": buckets },
         ] })
     };
-    let before = fold(settings(json!([1, 2])));
+    let before = aggregator(settings(json!([1, 2])));
     let batches = || [extracted(LINES), json_batch(&[r#"{"load":1.5}"#])];
-    let mut total = before.start(None);
+    let mut total = before.restore(None);
     add(&*before, &mut total, &batches());
     let saved = before.save(&total);
-    let again = before.start(Some(&saved));
+    let again = before.restore(Some(&saved));
     assert_eq!(before.save(&again), saved);
-    assert_eq!(shown(&*before, &again), shown(&*before, &total));
-    let after = fold(settings(json!([1, 3])));
-    let found = shown(&*after, &after.start(Some(&saved)));
+    assert_eq!(exposition(&*before, &again), exposition(&*before, &total));
+    let after = aggregator(settings(json!([1, 3])));
+    let found = exposition(&*after, &after.restore(Some(&saved)));
     assert!(found.contains(&"events_total 7".to_owned()) && found.contains(&"load 1.5".to_owned()));
     assert!(!found.iter().any(|line| line.starts_with("wait")), "{found:#?}");
-    assert_eq!(of(&found, "mcp_tool_calls_total").len(), 2);
+    assert_eq!(samples_of(&found, "mcp_tool_calls_total").len(), 2);
 }
 
 #[test]
 fn future_timestamp_does_not_freeze_a_gauge() {
-    let fold = fold(json!({ "tools": false, "own": [{ "gauge": "load", "field": "load" }] }));
-    let mut total = fold.start(None);
+    let aggregator = aggregator(json!({ "tools": false, "own": [{ "gauge": "load", "field": "load" }] }));
+    let mut total = aggregator.restore(None);
     let at = |time: i64, load: i64| {
         let mut batch = json_batch(&[&format!(r#"{{"load":{load}}}"#)]);
         batch.rows[0].timestamp = time;
         batch
     };
-    add(&*fold, &mut total, &[at(1 << 61, 7)]);
-    fold.tidy(&mut total, 1_000);
-    add(&*fold, &mut total, &[at(1_001, 109)]);
-    assert!(shown(&*fold, &total).contains(&"load 109".to_owned()));
+    add(&*aggregator, &mut total, &[at(1 << 61, 7)]);
+    aggregator.expire(&mut total, 1_000);
+    add(&*aggregator, &mut total, &[at(1_001, 109)]);
+    assert!(exposition(&*aggregator, &total).contains(&"load 109".to_owned()));
 }
 
 #[test]
 fn a_deployment_is_in_use_while_its_old_log_is_read() {
-    let fold = fold(json!({ "idle": "1m" }));
-    let mut total = fold.start(None);
+    let aggregator = aggregator(json!({ "idle": "1m" }));
+    let mut total = aggregator.restore(None);
     let minute = 60 * crate::event::SECOND;
     for now in 10..15 {
         let mut batch = extracted(LINES);
         batch.read_at = 1;
-        add(&*fold, &mut total, &[batch]);
-        assert!(!fold.tidy(&mut total, now * minute));
+        add(&*aggregator, &mut total, &[batch]);
+        assert!(!aggregator.expire(&mut total, now * minute));
     }
-    assert!(fold.tidy(&mut total, 15 * minute));
+    assert!(aggregator.expire(&mut total, 15 * minute));
 }
 
 #[test]
 fn series_of_an_idle_deployment_expire() {
-    let fold = fold(json!({ "idle": "1m", "own": [{ "counter": "all_total" }] }));
-    let mut total = fold.start(None);
-    add(&*fold, &mut total, &[extracted(LINES)]);
+    let aggregator = aggregator(json!({ "idle": "1m", "own": [{ "counter": "all_total" }] }));
+    let mut total = aggregator.restore(None);
+    add(&*aggregator, &mut total, &[extracted(LINES)]);
     // A restored deployment gets a new idle timer, because its backlog may still be read.
-    let mut total = fold.start(Some(&fold.save(&total)));
+    let mut total = aggregator.restore(Some(&aggregator.save(&total)));
     let minute = 60 * crate::event::SECOND;
-    assert!(!fold.tidy(&mut total, 10 * minute));
-    assert!(!fold.tidy(&mut total, 11 * minute - 1));
-    assert_eq!(of(&shown(&*fold, &total), "mcp_tool_calls_total").len(), 2);
-    assert!(fold.tidy(&mut total, 11 * minute));
-    let found = shown(&*fold, &total);
-    assert_eq!(of(&found, "mcp"), found[1..], "{found:#?}");
+    assert!(!aggregator.expire(&mut total, 10 * minute));
+    assert!(!aggregator.expire(&mut total, 11 * minute - 1));
+    assert_eq!(samples_of(&exposition(&*aggregator, &total), "mcp_tool_calls_total").len(), 2);
+    assert!(aggregator.expire(&mut total, 11 * minute));
+    let found = exposition(&*aggregator, &total);
+    assert_eq!(samples_of(&found, "mcp"), found[1..], "{found:#?}");
     assert!(
         found.contains(&"all_total 6".to_owned())
             && !found.iter().any(|line| line.contains("mcp_tool_calls_total{"))
     );
-    add(&*fold, &mut total, &[extracted(LINES)]);
-    assert_eq!(of(&shown(&*fold, &total), "mcp_tool_calls_total").len(), 2);
+    add(&*aggregator, &mut total, &[extracted(LINES)]);
+    assert_eq!(samples_of(&exposition(&*aggregator, &total), "mcp_tool_calls_total").len(), 2);
 }
 
 #[test]
 fn event_with_a_request_id_becomes_an_exemplar() {
-    let fold = fold(json!({ "tools": false, "own": [{ "histogram": "wait", "field": "wait" }] }));
+    let aggregator = aggregator(json!({ "tools": false, "own": [{ "histogram": "wait", "field": "wait" }] }));
     let mut batch = json_batch(&[r#"{"wait":3,"request_id":"r7"}"#, r#"{"wait":4,"request_id":"r8"}"#]);
     batch.rows.iter_mut().for_each(|row: &mut Row| row.timestamp = 5_000_000_000);
-    let mut total = fold.start(None);
-    add(&*fold, &mut total, &[batch]);
-    let text = String::from_utf8(ExpositionFormat::OpenMetrics.encode(&fold.snapshot(&total))).unwrap();
+    let mut total = aggregator.restore(None);
+    add(&*aggregator, &mut total, &[batch]);
+    let text = String::from_utf8(ExpositionFormat::OpenMetrics.encode(&aggregator.snapshot(&total))).unwrap();
     assert!(text.contains("wait_bucket{le=\"5.0\"} 2 # {request_id=\"r7\"} 3 5.000\n"), "{text}");
 }
 
@@ -373,20 +373,20 @@ fn invalid_settings_are_rejected() {
 
 #[test]
 fn tool_metrics_can_be_read_from_saved_state() {
-    let tools = fold(json!({ "own": [{ "counter": "events_total" }], "max_series": 5 }));
-    let mut total = tools.start(None);
+    let tools = aggregator(json!({ "own": [{ "counter": "events_total" }], "max_series": 5 }));
+    let mut total = tools.restore(None);
     add(&*tools, &mut total, &[extracted(LINES)]);
     let found = saved_tools(&tools.save(&total)).unwrap();
     let all = tools.snapshot(&total);
     let of_tools = |family: &&MetricFamily| family.name.starts_with("mcp_tool") && !family.series.is_empty();
     assert_eq!(found.families.iter().filter(of_tools).count(), 3);
     assert!(found.families.iter().filter(of_tools).all(|family| all.families.contains(family)));
-    let others = fold(json!({ "tools": false, "own": [{ "counter": "events_total" }] }));
-    assert_eq!(saved_tools(&others.save(&others.start(None))), None);
+    let others = aggregator(json!({ "tools": false, "own": [{ "counter": "events_total" }] }));
+    assert_eq!(saved_tools(&others.save(&others.restore(None))), None);
     // After a filter, the stage may have missed calls.
-    let (input, folder) = (open_schema().to_sifted(), std::path::Path::new("."));
+    let (input, folder) = (open_schema().to_filtered(), std::path::Path::new("."));
     let (_, input) = stage_in("extract", json!("tools"), folder, &input).unwrap();
-    let Ok((Stage::Fold(sifted), _)) = stage_in("metrics", json!("tools"), folder, &input) else {
+    let Ok((Stage::Aggregator(sifted), _)) = stage_in("metrics", json!("tools"), folder, &input) else {
         panic!("no fold")
     };
     assert_eq!(saved_tools(&sifted.save(&total)), None);

@@ -12,7 +12,7 @@ use serde_json::{Value as Json, json};
 
 use super::definition::{LabelSet, MetricDefinition, MetricSource, deployment_of};
 use crate::event::{Batch, CallInFlight, Column, Field, NO_TIME, Nanos, Value};
-use crate::metrics::catalog::{MetricInfo, known};
+use crate::metrics::catalog::{MetricInfo, lookup};
 use crate::metrics::{MetricFamily, MetricLabel, MetricValue as Number, Series, histogram};
 
 /// The signals, in the order of the group's metrics and of the coverage arrays.
@@ -21,18 +21,18 @@ pub const SIGNALS: [&str; 3] = ["calls", "errors", "duration"];
 /// Returns the definitions of the tool metrics.
 pub fn group() -> LabelSet {
     let labels = vec![("deployment".into(), Field::DEPLOYMENT), ("tool".into(), Field::TOOL_NAME)];
-    let meter = |metric: &MetricInfo, what, bounds| {
-        MetricDefinition::new(metric.name, metric.help, metric.kind, what, bounds)
+    let meter = |metric: &MetricInfo, source, bounds| {
+        MetricDefinition::new(metric.name, metric.help, metric.kind, source, bounds)
     };
     LabelSet::new(
         labels,
         vec![
-            meter(const { known("mcp_tool_calls_total") }, MetricSource::Numbers(Field::TOOL_CALL), &[]),
-            meter(const { known("mcp_tool_errors_total") }, MetricSource::Having(Field::TOOL_ERROR), &[]),
+            meter(const { lookup("mcp_tool_calls_total") }, MetricSource::Numbers(Field::TOOL_CALL), &[]),
+            meter(const { lookup("mcp_tool_errors_total") }, MetricSource::Having(Field::TOOL_ERROR), &[]),
             meter(
-                const { known("mcp_tool_duration_seconds") },
+                const { lookup("mcp_tool_duration_seconds") },
                 MetricSource::Numbers(Field::TOOL_DURATION),
-                histogram::SECONDS,
+                histogram::DURATION_BOUNDS,
             ),
         ],
     )
@@ -42,9 +42,9 @@ pub fn group() -> LabelSet {
 #[derive(Clone, Debug, Default)]
 pub struct DeploymentTools {
     /// Whether the output reports each signal.
-    pub shows: [bool; 3],
+    pub covered: [bool; 3],
     /// When the deployment became idle; [`NO_TIME`] if it had input since the last expiry check.
-    pub read: Nanos,
+    pub idle_since: Nanos,
     /// The calls in flight; `None` if the output does not report them.
     pub running: Option<CallsInFlight>,
 }
@@ -54,36 +54,36 @@ pub type CallsInFlight = BTreeMap<Box<str>, (u64, Nanos)>;
 
 impl DeploymentTools {
     /// Merges a later observation into this one.
-    pub fn take(&mut self, later: DeploymentTools) {
-        self.shows.iter_mut().zip(later.shows).for_each(|(mine, theirs)| *mine |= theirs);
+    pub fn merge(&mut self, later: DeploymentTools) {
+        self.covered.iter_mut().zip(later.covered).for_each(|(mine, theirs)| *mine |= theirs);
         // Any input resets the idle timer, however old its timestamps are.
-        self.read = NO_TIME;
+        self.idle_since = NO_TIME;
         self.running = later.running.or(self.running.take());
     }
 
     /// Serializes the state for the checkpoint.
     pub fn to_json(&self) -> Json {
-        json!([self.shows, self.running])
+        json!([self.covered, self.running])
     }
 
     /// Restores saved state with a new idle timer.
     pub fn from_json(saved: &Json) -> DeploymentTools {
         let shows = serde_json::from_value(saved[0].clone()).unwrap_or_default();
         let running = serde_json::from_value(saved[1].clone()).unwrap_or_default();
-        DeploymentTools { shows, read: NO_TIME, running }
+        DeploymentTools { covered: shows, idle_since: NO_TIME, running }
     }
 }
 
 /// Calls `f` with each deployment of a batch and the state observed for it.
-pub fn look(batch: &Batch, mut f: impl FnMut(&str, DeploymentTools)) {
-    let unseen = DeploymentTools { read: NO_TIME, ..DeploymentTools::default() };
+pub fn for_each_deployment(batch: &Batch, mut f: impl FnMut(&str, DeploymentTools)) {
+    let unseen = DeploymentTools { idle_since: NO_TIME, ..DeploymentTools::default() };
     let mut found = vec![unseen; batch.origins.len()];
-    let mut told = vec![false; batch.origins.len()];
+    let mut has_coverage = vec![false; batch.origins.len()];
     for calls in &batch.calls {
         let Some(found) = found.get_mut(usize::from(calls.origin)) else { continue };
-        told[usize::from(calls.origin)] = true;
-        let running = calls.running.as_ref().map(|running| flight_of(running));
-        found.take(DeploymentTools { shows: calls.shows, read: NO_TIME, running });
+        has_coverage[usize::from(calls.origin)] = true;
+        let running = calls.running.as_ref().map(|running| group_by_tool(running));
+        found.merge(DeploymentTools { covered: calls.shows, idle_since: NO_TIME, running });
     }
     // Exported records have no coverage information, so infer it from their fields.
     for (signal, field) in [Field::TOOL_CALL, Field::TOOL_ERROR, Field::TOOL_DURATION].into_iter().enumerate()
@@ -93,8 +93,8 @@ pub fn look(batch: &Batch, mut f: impl FnMut(&str, DeploymentTools)) {
         };
         for (number, _) in cells {
             let row = &batch.rows[*number as usize];
-            let shows = &mut found[usize::from(row.origin)].shows;
-            if !row.alive() || told[usize::from(row.origin)] || (shows[signal] && (signal != 2 || shows[1])) {
+            let shows = &mut found[usize::from(row.origin)].covered;
+            if !row.alive() || has_coverage[usize::from(row.origin)] || (shows[signal] && (signal != 2 || shows[1])) {
                 continue;
             }
             shows[signal] = true;
@@ -107,7 +107,7 @@ pub fn look(batch: &Batch, mut f: impl FnMut(&str, DeploymentTools)) {
     }
 }
 
-fn flight_of(running: &[CallInFlight]) -> CallsInFlight {
+fn group_by_tool(running: &[CallInFlight]) -> CallsInFlight {
     let mut flight = CallsInFlight::new();
     for call in running {
         let tool = call.tool.as_deref().unwrap_or("");
@@ -121,12 +121,12 @@ fn flight_of(running: &[CallInFlight]) -> CallsInFlight {
 /// Builds the in-flight count and oldest start time metrics. Known tools without running calls have a count of 0.
 pub fn in_flight<'a>(
     deployments: impl Iterator<Item = (&'a str, &'a DeploymentTools)> + Clone,
-    lines: impl Iterator<Item = (&'a str, &'a str)>,
+    known_tools: impl Iterator<Item = (&'a str, &'a str)>,
 ) -> [MetricFamily; 2] {
-    let shown: HashSet<&str> =
+    let covered: HashSet<&str> =
         deployments.clone().filter(|(_, one)| one.running.is_some()).map(|(name, _)| name).collect();
     let mut all: BTreeMap<(&str, &str), (u64, Nanos)> =
-        lines.filter(|(name, _)| shown.contains(name)).map(|key| (key, (0, NO_TIME))).collect();
+        known_tools.filter(|(name, _)| covered.contains(name)).map(|key| (key, (0, NO_TIME))).collect();
     for (name, one) in deployments {
         all.extend(one.running.iter().flatten().map(|(tool, flight)| ((name, &**tool), *flight)));
     }
@@ -139,7 +139,7 @@ pub fn in_flight<'a>(
     let since = since.map(|(key, (_, since))| series(key, *since as f64 / 1e9)).collect();
     let count = all.iter().map(|(key, (count, _))| series(key, *count as f64)).collect();
     [
-        const { known("mcp_tool_calls_in_flight") }.with(count),
-        const { known("mcp_tool_oldest_call_start_time_seconds") }.with(since),
+        const { lookup("mcp_tool_calls_in_flight") }.with_series(count),
+        const { lookup("mcp_tool_oldest_call_start_time_seconds") }.with_series(since),
     ]
 }

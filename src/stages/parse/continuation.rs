@@ -18,8 +18,8 @@ pub use first_line::FirstLine;
 use serde::{Deserialize, Serialize};
 
 use markers::{
-    announces_arguments, armour, is_armour, is_art, is_call, is_class, is_database_note, is_frame,
-    is_group_end, is_monolog_stack, is_pair, is_register, is_strong, jul_second, opens, starts_record,
+    mentions_validation_error, pem_line_budget, is_pem_line, is_ascii_art, is_go_builtin_call, is_java_exception, is_database_note, is_frame,
+    is_group_end, is_monolog_stack, is_pair, is_register, is_strong_continuation, parse_jul_second_line, ends_with_open_bracket, starts_record,
     starts_traceback,
 };
 
@@ -32,13 +32,13 @@ use super::python_rich;
 use crate::event::Level;
 
 /// Maximum number of weak continuation lines.
-const WEAK_LINES: u16 = 200;
+const MAX_WEAK_LINES: u16 = 200;
 
 /// Maximum lines of an exception message after its stack trace, since unrelated output may follow.
-const TEXT_LINES: u16 = 20;
+const MAX_EXCEPTION_LINES: u16 = 20;
 
 /// Phase of a Node crash report after its last line.
-const NODE_OVER: u8 = 9;
+const NODE_PHASE_DONE: u8 = 9;
 
 /// The class of a record, which selects its multiline rules.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -141,8 +141,8 @@ impl ContinuationState {
     ///
     /// `immediate`: the line followed without delay, or the delay is unknown. `first_line` parses the record's first
     /// line.
-    pub fn joins(&mut self, line: &[u8], near: bool, mut about: impl FnMut() -> FirstLine) -> bool {
-        if self.kind == RecordClass::Complete || self.kind == RecordClass::Node && self.phase == NODE_OVER {
+    pub fn joins(&mut self, line: &[u8], immediate: bool, mut first_line: impl FnMut() -> FirstLine) -> bool {
+        if self.kind == RecordClass::Complete || self.kind == RecordClass::Node && self.phase == NODE_PHASE_DONE {
             return false;
         }
         let first = match line.first() {
@@ -156,32 +156,32 @@ impl ContinuationState {
         if self.kind == RecordClass::Blank {
             return self.follow_blank(line);
         }
-        if self.armour > 0 && is_armour(line) {
+        if self.armour > 0 && is_pem_line(line) {
             self.armour = if line.trim_ascii_start().starts_with(b"-----") { 0 } else { self.armour - 1 };
             return true;
         }
-        let yes = match first {
-            b' ' | b'\t' => self.joins_indented(line, &mut about),
-            b'}' | b')' | b']' => self.joins_closer(line),
-            _ => self.joins_margin(line, first, near, &mut about),
+        let joins = match first {
+            b' ' | b'\t' => self.joins_indented(line, &mut first_line),
+            b'}' | b')' | b']' => self.joins_closing_bracket(line),
+            _ => self.joins_unindented(line, first, immediate, &mut first_line),
         };
-        if yes {
-            self.armour = armour(line);
+        if joins {
+            self.armour = pem_line_budget(line);
             self.blanks = 0;
             self.last = if self.width > 0 { python_rich::cells(trim_end(line)) as u16 } else { 0 };
         }
-        yes
+        joins
     }
 
     fn about(&mut self, about: &mut dyn FnMut() -> FirstLine) -> FirstLine {
         *self.about.get_or_insert_with(about)
     }
 
-    fn joins_indented(&mut self, line: &[u8], about: &mut dyn FnMut() -> FirstLine) -> bool {
+    fn joins_indented(&mut self, line: &[u8], first_line: &mut dyn FnMut() -> FirstLine) -> bool {
         let n = indent(line);
         let rest = &line[n..];
         let is_rich = matches!(self.kind, RecordClass::Rich | RecordClass::RichBare);
-        if !is_rich && n >= 8 && python_rich::head(line).is_some() {
+        if !is_rich && n >= 8 && python_rich::parse_header(line).is_some() {
             return false;
         }
         match self.kind {
@@ -191,8 +191,8 @@ impl ContinuationState {
                     return match self.kind {
                         RecordClass::Rich => false,
                         _ => {
-                            let goes_on = python_rich::head(line).is_none_or(|head| head.level.is_none());
-                            goes_on && !self.is_bare_error(rest)
+                            let continues = python_rich::parse_header(line).is_none_or(|head| head.level.is_none());
+                            continues && !self.is_bare_error(rest)
                         }
                     };
                 }
@@ -216,43 +216,43 @@ impl ContinuationState {
                 return true;
             }
             RecordClass::Drawn => return true,
-            RecordClass::Banner => return !self.is_indented_head(line, n, rest),
+            RecordClass::Banner => return !self.is_indented_header(line, n, rest),
             RecordClass::Warning => {
                 self.phase = 1;
                 return true;
             }
             _ => {}
         }
-        if self.is_indented_head(line, n, rest) {
+        if self.is_indented_header(line, n, rest) {
             return false;
         }
         if is_frame(rest) {
             let starts_crash = n == 2 && rest.starts_with(b"File \"");
-            if starts_crash && !self.frames && !self.about(about).may_trace() {
+            if starts_crash && !self.frames && !self.about(first_line).may_have_trace() {
                 return false;
             }
             (self.frames, self.told) = (true, true);
             return true;
         }
-        if starts_traceback(rest) && !self.about(about).may_trace() {
+        if starts_traceback(rest) && !self.about(first_line).may_have_trace() {
             return false;
         }
         if n <= usize::from(self.indent) && !self.opener {
             return false;
         }
-        self.opener |= opens(line);
+        self.opener |= ends_with_open_bracket(line);
         self.texts = self.texts.saturating_add(1);
         true
     }
 
     /// Short Rust log headers are indented by one or two spaces.
-    fn is_indented_head(&self, line: &[u8], n: usize, rest: &[u8]) -> bool {
-        let may = match rest {
+    fn is_indented_header(&self, line: &[u8], n: usize, rest: &[u8]) -> bool {
+        let is_candidate = match rest {
             [b'0'..=b'9', b'0'..=b'9', ..] => n <= 4,
             [b'T' | b'D' | b'I' | b'W' | b'E' | b'F', b'A'..=b'Z', ..] => n <= 2,
             _ => false,
         };
-        may && (formats::is_head(line) || formats::is_head(rest))
+        is_candidate && (formats::has_header(line) || formats::has_header(rest))
     }
 
     /// FastMCP's bare ToolError report. It starts a new record if its first word would have fitted on the previous
@@ -262,7 +262,7 @@ impl ContinuationState {
         text.starts_with(python_rich::BARE_ERROR) && text.ends_with(b"'") && self.last + 6 <= self.width
     }
 
-    fn joins_closer(&mut self, line: &[u8]) -> bool {
+    fn joins_closing_bracket(&mut self, line: &[u8]) -> bool {
         match self.kind {
             RecordClass::Json => {
                 self.kind = RecordClass::Complete;
@@ -271,41 +271,41 @@ impl ContinuationState {
             RecordClass::Node | RecordClass::Crash => true,
             RecordClass::Rich | RecordClass::RichBare | RecordClass::Drawn => false,
             _ if self.opener => {
-                self.opener = opens(line);
+                self.opener = ends_with_open_bracket(line);
                 true
             }
             _ => self.frames && trim_end(line).len() <= 3,
         }
     }
 
-    fn joins_margin(
+    fn joins_unindented(
         &mut self,
         line: &[u8],
         first: u8,
-        near: bool,
-        about: &mut dyn FnMut() -> FirstLine,
+        immediate: bool,
+        first_line: &mut dyn FnMut() -> FirstLine,
     ) -> bool {
         match self.kind {
-            RecordClass::Text => return self.joins_text(line, first, near, about),
-            RecordClass::Traceback => return self.joins_traceback(line, first, near, about),
+            RecordClass::Text => return self.joins_text(line, first, immediate, first_line),
+            RecordClass::Traceback => return self.joins_traceback(line, first, immediate, first_line),
             RecordClass::Rich | RecordClass::RichBare => return false,
             RecordClass::Drawn => return starts_box(line),
-            RecordClass::Banner => return is_art(line) && !formats::is_head(line),
+            RecordClass::Banner => return is_ascii_art(line) && !formats::has_header(line),
             RecordClass::Json => {
                 // An unindented document continues with members and elements.
                 return matches!(first, b'"' | b'{' | b'[');
             }
             RecordClass::Jul => {
-                let Some((level, message)) = jul_second(line) else { return false };
+                let Some((level, message)) = parse_jul_second_line(line) else { return false };
                 self.kind = RecordClass::Text;
-                self.about = Some(FirstLine::read(true, Some(level), message));
+                self.about = Some(FirstLine::new(true, Some(level), message));
                 return true;
             }
             RecordClass::Warning => {
                 if is_exception(line) && self.phase == 1 {
                     return true;
                 }
-                return self.phase == 0 && near && self.joins_weakly(line, first, true);
+                return self.phase == 0 && immediate && self.joins_weakly(line, first, true);
             }
             RecordClass::GoPanic => {
                 if is_goroutine(line) {
@@ -315,11 +315,11 @@ impl ContinuationState {
                 if line.starts_with(b"[signal ")
                     || line.starts_with(b"exit status ")
                     || line.starts_with(b"goroutine ")
-                    || self.frames && (is_go_function(line) || is_call(line) || is_register(line))
+                    || self.frames && (is_go_function(line) || is_go_builtin_call(line) || is_register(line))
                 {
                     return true;
                 }
-                return !self.frames && near && self.joins_weakly(line, first, true);
+                return !self.frames && immediate && self.joins_weakly(line, first, true);
             }
             RecordClass::RustPanic => {
                 if line.starts_with(b"note: ") || line.starts_with(b"stack backtrace:") {
@@ -327,7 +327,7 @@ impl ContinuationState {
                     return true;
                 }
                 // The panic message is on the next line.
-                return near && self.blanks == 0 && self.weak == 0 && self.joins_weakly(line, first, true);
+                return immediate && self.blanks == 0 && self.weak == 0 && self.joins_weakly(line, first, true);
             }
             RecordClass::Node => {
                 if self.phase == 0 {
@@ -335,23 +335,23 @@ impl ContinuationState {
                     return true;
                 }
                 if line.starts_with(b"Node.js v") {
-                    self.phase = NODE_OVER;
+                    self.phase = NODE_PHASE_DONE;
                     return true;
                 }
                 if trim_end(line).iter().all(|b| *b == b'^') {
                     self.phase = 2;
                     return true;
                 }
-                if is_strong(line) {
+                if is_strong_continuation(line) {
                     return true;
                 }
-                return near
+                return immediate
                     && !self.told
                     && !is_tool_line(line)
-                    && (self.phase < 2 || !formats::is_head(line));
+                    && (self.phase < 2 || !formats::has_header(line));
             }
             RecordClass::Crash => {
-                if is_strong(line) || is_exception(line) {
+                if is_strong_continuation(line) || is_exception(line) {
                     self.told = false;
                     self.frames |= starts_traceback(line);
                     if starts_traceback(line) {
@@ -360,7 +360,7 @@ impl ContinuationState {
                     }
                     return true;
                 }
-                return near && self.joins_weakly(line, first, true);
+                return immediate && self.joins_weakly(line, first, true);
             }
             RecordClass::Complete | RecordClass::Blank => {}
         }
@@ -371,8 +371,8 @@ impl ContinuationState {
         &mut self,
         line: &[u8],
         first: u8,
-        near: bool,
-        about: &mut dyn FnMut() -> FirstLine,
+        immediate: bool,
+        read_first_line: &mut dyn FnMut() -> FirstLine,
     ) -> bool {
         if line.starts_with(b"During handling of the above exception")
             || line.starts_with(b"The above exception was the direct cause")
@@ -382,27 +382,27 @@ impl ContinuationState {
         }
         if starts_traceback(line) {
             // Without a chaining line, a second traceback is a separate crash.
-            let yes = self.phase == 2;
+            let is_chained = self.phase == 2;
             self.phase = 0;
-            return yes;
+            return is_chained;
         }
-        let mut about = self.about(about);
+        let mut first_line = self.about(read_first_line);
         if self.phase == 0 {
             if line.starts_with(b"> File ") || starts_box(line) {
                 return true;
             }
-            if is_exception(line) || !formats::is_head(line) {
+            if is_exception(line) || !formats::has_header(line) {
                 self.phase = 1;
-                about.validation |= announces_arguments(line);
-                self.about = Some(about);
+                first_line.validation |= mentions_validation_error(line);
+                self.about = Some(first_line);
                 return true;
             }
             return false;
         }
         // If records have headers, a headerless line is part of the exception message.
-        let is_text = (about.headed || about.validation && !line.contains(&b' ')) && self.texts < TEXT_LINES;
+        let is_text = (first_line.headed || first_line.validation && !line.contains(&b' ')) && self.texts < MAX_EXCEPTION_LINES;
         self.texts += 1;
-        near && (is_database_note(line) && self.blanks <= 1
+        immediate && (is_database_note(line) && self.blanks <= 1
             || self.blanks == 0 && is_text && self.joins_weakly(line, first, true))
     }
 
@@ -410,8 +410,8 @@ impl ContinuationState {
         &mut self,
         line: &[u8],
         first: u8,
-        near: bool,
-        about: &mut dyn FnMut() -> FirstLine,
+        immediate: bool,
+        read_first_line: &mut dyn FnMut() -> FirstLine,
     ) -> bool {
         if is_monolog_stack(line) {
             (self.frames, self.told) = (true, true);
@@ -424,14 +424,14 @@ impl ContinuationState {
         }
         // Most lines start with a date, a JSON document or a bracket.
         if matches!(first, b'0'..=b'9' | b'{' | b'[' | b'<' | b'"' | b'(') {
-            return self.texts == 0 && self.about.is_some_and(|a| a.empty) && !formats::is_head(line);
+            return self.texts == 0 && self.about.is_some_and(|a| a.empty) && !formats::has_header(line);
         }
         if is_tool_line(line) {
             return false;
         }
-        if is_strong(line) {
+        if is_strong_continuation(line) {
             if starts_traceback(line) {
-                if !self.frames && self.weak == 0 && !self.about(about).may_trace() {
+                if !self.frames && self.weak == 0 && !self.about(read_first_line).may_have_trace() {
                     return false;
                 }
                 self.kind = RecordClass::Traceback;
@@ -445,53 +445,53 @@ impl ContinuationState {
             self.weak += 1;
             return true;
         }
-        let about = self.about(about);
+        let first_line = self.about(read_first_line);
         // An error line is immediately followed by its exception, then by the stack trace.
-        let is_error = near && matches!(about.level, Some(Level::Error | Level::Fatal));
-        if about.headed
+        let is_error = immediate && matches!(first_line.level, Some(Level::Error | Level::Fatal));
+        if first_line.headed
             && self.weak == 0
             && (line.contains(&b'.') && is_exception(line)
-                || is_error && (is_exception(line) || line.starts_with(b"Error: ") || is_class(line)))
+                || is_error && (is_exception(line) || line.starts_with(b"Error: ") || is_java_exception(line)))
         {
             self.weak += 1;
             self.frames = true;
             return true;
         }
-        if about.empty {
+        if first_line.empty {
             // An indented message ends at the first unindented line.
-            return self.texts == 0 && !is_pair(line) && !formats::is_head(line);
+            return self.texts == 0 && !is_pair(line) && !formats::has_header(line);
         }
         // zap prints a stack trace, without arguments, after warnings too.
-        let warns = matches!(about.level, Some(Level::Warn | Level::Error | Level::Fatal));
-        let may_follow = about.headed && about.failing() || warns && !line.contains(&b' ');
-        if may_follow && is_go_function(line) && !formats::is_head(line) {
+        let warns = matches!(first_line.level, Some(Level::Warn | Level::Error | Level::Fatal));
+        let may_follow = first_line.headed && first_line.reports_failure() || warns && !line.contains(&b' ');
+        if may_follow && is_go_function(line) && !formats::has_header(line) {
             (self.frames, self.told) = (true, true);
             return true;
         }
-        if !about.failing() {
+        if !first_line.reports_failure() {
             return false;
         }
         if is_exception(line) || first == b'#' && line.get(1).is_some_and(u8::is_ascii_digit) {
             self.told = false;
             return true;
         }
-        if about.validation && !line.contains(&b' ') && !formats::is_head(line) {
+        if first_line.validation && !line.contains(&b' ') && !formats::has_header(line) {
             return true;
         }
         // A new sentence is unrelated output.
-        let goes_on = about.announces || !first.is_ascii_uppercase();
-        near && self.blanks == 0 && !about.caught && goes_on && self.joins_weakly(line, first, about.headed)
+        let continues = first_line.announces || !first.is_ascii_uppercase();
+        immediate && self.blanks == 0 && !first_line.caught && continues && self.joins_weakly(line, first, first_line.headed)
     }
 
-    fn joins_weakly(&mut self, line: &[u8], first: u8, headed: bool) -> bool {
+    fn joins_weakly(&mut self, line: &[u8], first: u8, has_header: bool) -> bool {
         if self.told
-            || self.weak >= WEAK_LINES
+            || self.weak >= MAX_WEAK_LINES
             || matches!(first, b'0'..=b'9' | b'{' | b'[' | b'<')
             || is_tool_line(line)
-            || !headed && is_labelled(line)
+            || !has_header && is_labelled(line)
             || starts_record(line)
             || is_pair(line)
-            || formats::is_head(line)
+            || formats::has_header(line)
         {
             return false;
         }

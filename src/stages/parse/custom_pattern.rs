@@ -24,7 +24,7 @@ enum GroupTarget {
     Level,
     Message,
     Logger,
-    Own(String, GroupReader),
+    Custom(String, GroupReader),
 }
 
 /// The type and unit used to parse a group's text.
@@ -42,7 +42,7 @@ pub struct PatternRule {
     /// Targets by group number, starting at 1.
     groups: Vec<(usize, GroupTarget)>,
     /// Warnings for groups whose matches never parse as their type.
-    doubts: Vec<PatternError>,
+    warnings: Vec<PatternError>,
 }
 
 /// An error in a rule, with its location.
@@ -59,16 +59,16 @@ pub struct PatternError {
 const TYPES: &str =
     "text, int, float, bool, duration, bytes, time, level, or the unit of a bare number, such as ms or KiB";
 
-fn type_of(name: &str) -> Option<GroupReader> {
+fn parse_type_or_unit(name: &str) -> Option<GroupReader> {
     let (ty, unit) = match units::unit(name) {
         Some(Unit::Nanos(by)) => (FieldType::Duration, Some(by)),
         Some(Unit::Bytes(by)) => (FieldType::Bytes, Some(by)),
-        None => (type_named(name)?, None),
+        None => (parse_type(name)?, None),
     };
     Some(GroupReader { ty, unit })
 }
 
-fn type_named(name: &str) -> Option<FieldType> {
+fn parse_type(name: &str) -> Option<FieldType> {
     Some(match name {
         "text" => FieldType::Text,
         "int" => FieldType::Int,
@@ -88,12 +88,12 @@ fn target(name: &str, ty: GroupReader) -> GroupTarget {
         "level" => GroupTarget::Level,
         "message" => GroupTarget::Message,
         "logger" => GroupTarget::Logger,
-        _ => GroupTarget::Own(name.to_owned(), ty),
+        _ => GroupTarget::Custom(name.to_owned(), ty),
     }
 }
 
 /// Parses the name and type of a group or placeholder: `status:int`.
-fn named(text: &str, at: usize) -> Result<(String, GroupReader), PatternError> {
+fn parse_typed_name(text: &str, at: usize) -> Result<(String, GroupReader), PatternError> {
     let (name, ty) = text.split_once(':').unwrap_or((text, "text"));
     let valid = name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
         && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '.'));
@@ -104,7 +104,7 @@ fn named(text: &str, at: usize) -> Result<(String, GroupReader), PatternError> {
             help: "names are letters, digits, '_' and '.', and begin with a letter".to_owned(),
         });
     }
-    let Some(ty) = type_of(ty) else {
+    let Some(ty) = parse_type_or_unit(ty) else {
         return Err(PatternError {
             part: at + name.len() + 1..at + text.len(),
             message: format!("unknown type '{ty}'"),
@@ -118,7 +118,7 @@ impl PatternRule {
     /// Compiles a regular expression whose named groups may be typed: `(?P<status:int>\d+)`, `(?<tool.name>\w+)`.
     pub fn from_regex(text: &str) -> Result<PatternRule, PatternError> {
         let mut plain = String::with_capacity(text.len());
-        let (mut targets, mut places) = (Vec::new(), Vec::new());
+        let (mut targets, mut locations) = (Vec::new(), Vec::new());
         let (mut rest, mut at) = (text, 0);
         while let Some(open) = rest.find("(?") {
             let escaped = rest[..open].bytes().rev().take_while(|b| *b == b'\\').count() % 2 == 1;
@@ -137,11 +137,11 @@ impl PatternRule {
             }
             let name_at = at + open + 2 + start;
             let Some(close) = after.find('>') else { break };
-            let (name, ty) = named(&after[start..close], name_at)?;
+            let (name, ty) = parse_typed_name(&after[start..close], name_at)?;
             plain.push_str(&rest[..open]);
             plain.push_str(&format!("(?P<g{}>", targets.len()));
             targets.push(target(&name, ty));
-            places.push(name_at..name_at + close - start);
+            locations.push(name_at..name_at + close - start);
             (rest, at) = (&after[close + 1..], at + open + 2 + close + 1);
         }
         plain.push_str(rest);
@@ -157,9 +157,9 @@ impl PatternRule {
                 help: "write (?P<name>…) around the text to extract".to_owned(),
             });
         }
-        let written = targets.iter().zip(places).enumerate();
-        let doubts = written
-            .filter_map(|(n, (target, place))| ambiguity::of_group(&plain, n, target, place))
+        let written = targets.iter().zip(locations).enumerate();
+        let warnings = written
+            .filter_map(|(n, (target, place))| ambiguity::check_group(&plain, n, target, place))
             .collect();
         let groups = targets
             .into_iter()
@@ -170,18 +170,18 @@ impl PatternRule {
                 Some((group, target))
             })
             .collect();
-        Ok(PatternRule { regex, groups, doubts })
+        Ok(PatternRule { regex, groups, warnings })
     }
 
     /// Returns warnings for groups whose matches never parse as their type.
-    pub fn doubts(&self) -> Vec<PatternError> {
-        self.doubts.clone()
+    pub fn warnings(&self) -> Vec<PatternError> {
+        self.warnings.clone()
     }
 
     /// Compiles a pattern with placeholders: `<timestamp> <level> [<logger>] <message>`.
     pub fn from_pattern(text: &str) -> Result<PatternRule, PatternError> {
         let mut regex = String::from("(?s-u)^");
-        let (mut groups, mut doubts) = (Vec::new(), Vec::new());
+        let (mut groups, mut warnings) = (Vec::new(), Vec::new());
         let (mut rest, mut at, mut open) = (text, 0, false);
         while !rest.is_empty() {
             if let Some(escaped) = rest.strip_prefix("<<") {
@@ -209,10 +209,10 @@ impl PatternRule {
                 if name == "_" {
                     regex.push_str(".+");
                 } else {
-                    let place = at + 1..at + 1 + name.len();
-                    let (name, ty) = named(name, at + 1)?;
+                    let location = at + 1..at + 1 + name.len();
+                    let (name, ty) = parse_typed_name(name, at + 1)?;
                     let target = target(&name, ty);
-                    doubts.extend(ambiguity::of_placeholder(&target, &inner[close + 1..], place));
+                    warnings.extend(ambiguity::check_placeholder(&target, &inner[close + 1..], location));
                     groups.push((groups.len() + 1, target));
                     regex.push_str("(.+");
                 }
@@ -249,25 +249,25 @@ impl PatternRule {
             message: e.to_string(),
             help: "write a shorter pattern".to_owned(),
         })?;
-        Ok(PatternRule { regex, groups, doubts })
+        Ok(PatternRule { regex, groups, warnings })
     }
 
     /// Adds the rule's fields to a schema.
     pub fn describe(&self, schema: &mut Schema) {
         for (_, target) in &self.groups {
-            if let GroupTarget::Own(name, read) = target {
+            if let GroupTarget::Custom(name, read) = target {
                 schema.set(Field::named(name), read.ty, Presence::Maybe, "parse");
             }
         }
     }
 
     /// Parses a record whose unescaped text is `span`.
-    pub fn read(
+    pub fn parse(
         &self,
         batch: &mut Batch,
         row: &mut Row,
         span: Span,
-        clock: &mut ZoneState,
+        zone_state: &mut ZoneState,
         cx: RecordContext<'_>,
     ) -> ExtraFields {
         let mut extra = ExtraFields::default();
@@ -289,35 +289,35 @@ impl PatternRule {
             match target {
                 GroupTarget::Message => row.message = part,
                 GroupTarget::Logger => extra.logger = part,
-                GroupTarget::Level => match read_level(text) {
+                GroupTarget::Level => match parse_level(text) {
                     Some(level) => {
                         row.level = Some(level);
                         extra.level_text = part;
                     }
-                    None => batch.tally.type_misses += 1,
+                    None => batch.counts.type_misses += 1,
                 },
                 GroupTarget::Timestamp => match formats::parse_time(text) {
                     Some(time) => {
-                        set_time(batch, row, Some(time), clock, cx);
+                        set_time(batch, row, Some(time), zone_state, cx);
                     }
-                    None => batch.tally.type_misses += 1,
+                    None => batch.counts.type_misses += 1,
                 },
-                GroupTarget::Own(name, ty) => match to_cell(text, part, *ty) {
+                GroupTarget::Custom(name, ty) => match to_cell(text, part, *ty) {
                     Some(value) => {
                         let key = batch.text.push(name.as_bytes());
                         batch.pairs.push(RecordField { key, value });
                     }
-                    None => batch.tally.type_misses += 1,
+                    None => batch.counts.type_misses += 1,
                 },
             }
         }
-        row.rest_at = start as u32;
-        row.rest_len = (batch.pairs.len() - start).min(usize::from(u16::MAX)) as u16;
+        row.fields_start = start as u32;
+        row.fields_len = (batch.pairs.len() - start).min(usize::from(u16::MAX)) as u16;
         extra
     }
 }
 
-fn read_level(text: &[u8]) -> Option<Level> {
+fn parse_level(text: &[u8]) -> Option<Level> {
     let text = text.trim_ascii();
     Level::parse(text).or_else(|| {
         // The user declared this group a level, so single letters and numbers are accepted too.
@@ -353,11 +353,11 @@ fn to_cell(text: &[u8], part: Span, GroupReader { ty, unit }: GroupReader) -> Op
             "false" | "False" | "FALSE" | "no" | "0" => false,
             _ => return None,
         }),
-        FieldType::Duration => Cell::Duration(i64::try_from(scaled.or_else(|| units::nanos_of(text))?).ok()?),
+        FieldType::Duration => Cell::Duration(i64::try_from(scaled.or_else(|| units::parse_duration_nanos(text))?).ok()?),
         FieldType::Bytes => {
-            Cell::Bytes(scaled.or_else(|| text.parse().ok()).or_else(|| units::bytes_of(text))?)
+            Cell::Bytes(scaled.or_else(|| text.parse().ok()).or_else(|| units::parse_size_bytes(text))?)
         }
-        FieldType::Level => Cell::Level(read_level(text.as_bytes())?),
+        FieldType::Level => Cell::Level(parse_level(text.as_bytes())?),
         FieldType::Time => match formats::parse_time(text.as_bytes())? {
             formats::LineTime::Known(time) | formats::LineTime::Local(time) => Cell::Time(time),
             _ => return None,
@@ -395,7 +395,7 @@ mod tests {
 
     #[test]
     fn bare_number_uses_the_group_unit() {
-        let read = |text: &str, ty: &str| to_cell(text.as_bytes(), Span::EMPTY, type_of(ty).unwrap());
+        let read = |text: &str, ty: &str| to_cell(text.as_bytes(), Span::EMPTY, parse_type_or_unit(ty).unwrap());
         for (text, ty, value) in [
             ("12", "ms", Some(Cell::Duration(12_000_000))),
             ("1.5", "s", Some(Cell::Duration(1_500_000_000))),

@@ -12,7 +12,7 @@ mod repair;
 mod shape_cache;
 mod times;
 
-use key_aliases::{EVENT, KeyRole, LETTER, role};
+use key_aliases::{AMBIGUOUS_RANK, KeyRole, LETTER_RANK, role};
 use nested::{read_log, read_mongodb, read_properties, read_record};
 use shape_cache::ShapeCache;
 use times::{is_in_seconds, read_time};
@@ -20,7 +20,7 @@ use times::{is_in_seconds, read_time};
 use crate::event::json::{self, JsonMember, JsonType};
 use crate::event::{Batch, Cell, Identity, Level, Levels, RecordField, Row, Span, Value};
 
-pub(super) use key_aliases::field_of;
+pub(super) use key_aliases::field_for_key;
 pub(in crate::stages) use own_export::may_be_export;
 
 use super::formats::LineTime;
@@ -52,7 +52,7 @@ pub struct JsonRecord {
     /// Logger, level as written, tool fields.
     pub extra: ExtraFields,
     /// Deployment, template, container and stream of an exported record, if the source does not provide them.
-    pub from: Option<[Span; 4]>,
+    pub origin: Option<[Span; 4]>,
     /// The record is an mcpp export, so tool extraction has already run on it.
     pub exported: bool,
     /// Index of the first record field.
@@ -65,7 +65,7 @@ pub struct JsonRecord {
 #[derive(Debug, Default)]
 pub struct JsonReader {
     members: Vec<(JsonMember, Option<KeyRole>)>,
-    marks: Vec<u32>,
+    backslashes: Vec<u32>,
     inner: Vec<JsonMember>,
     iso: IsoReader,
     shapes: ShapeCache,
@@ -77,18 +77,18 @@ impl JsonReader {
     /// Parses the unescaped text in `span` as one object. Returns `None` if it is not a JSON object or not UTF-8.
     ///
     /// Fields are not extracted for records with a level in `dropped_levels`.
-    pub fn read(&mut self, batch: &mut Batch, row: &Row, span: Span, dull: Levels) -> Option<JsonRecord> {
-        self.read_strict(batch, row, span, dull).or_else(|| {
-            let mended = repair::mend(batch.text.stored(span))?;
-            let span = batch.text.push(&mended);
-            self.read_strict(batch, row, span, dull)
+    pub fn read(&mut self, batch: &mut Batch, row: &Row, span: Span, dropped_levels: Levels) -> Option<JsonRecord> {
+        self.read_strict(batch, row, span, dropped_levels).or_else(|| {
+            let repaired = repair::repair(batch.text.stored(span))?;
+            let span = batch.text.push(&repaired);
+            self.read_strict(batch, row, span, dropped_levels)
         })
     }
 
-    fn read_strict(&mut self, batch: &mut Batch, row: &Row, span: Span, dull: Levels) -> Option<JsonRecord> {
+    fn read_strict(&mut self, batch: &mut Batch, row: &Row, span: Span, dropped_levels: Levels) -> Option<JsonRecord> {
         let mut doc = JsonRecord::default();
         let mut picked = PickedMembers::default();
-        let of = RecordSource::of(batch, row);
+        let source = RecordSource::from_row(batch, row);
         {
             let text = batch.text.stored(span);
             self.members.clear();
@@ -97,9 +97,9 @@ impl JsonReader {
             if !text[end..].iter().all(u8::is_ascii_whitespace) || std::str::from_utf8(text).is_err() {
                 return None;
             }
-            self.pick(text, span, of, &mut doc, &mut picked);
+            self.pick_members(text, span, source, &mut doc, &mut picked);
         }
-        if picked.wants_pairs(&doc, dull) {
+        if picked.wants_pairs(&doc, dropped_levels) {
             self.push_pairs(batch, span, &mut doc, &picked);
         }
         Some(doc)
@@ -112,53 +112,53 @@ impl JsonReader {
         batch: &mut Batch,
         row: &Row,
         span: Span,
-        dull: Levels,
+        dropped_levels: Levels,
     ) -> Option<JsonRecord> {
-        if let Some(doc) = self.read_alike(batch, span, dull) {
+        if let Some(doc) = self.read_cached(batch, span, dropped_levels) {
             return Some(doc);
         }
         let (mut doc, mut picked) = (JsonRecord::default(), PickedMembers::default());
-        let of = RecordSource::of(batch, row);
+        let source = RecordSource::from_row(batch, row);
         let text = batch.text.stored(span);
         self.members.clear();
         let members = &mut self.members;
-        escaped::members(text, &mut self.marks, |m| members.push((m, role(&text[m.key.0..m.key.1]))))?;
+        escaped::members(text, &mut self.backslashes, |m| members.push((m, role(&text[m.key.0..m.key.1]))))?;
         // Only the quotes are escaped, and the values exclude them.
         let span = span.escaped(false);
-        self.pick(text, span, of, &mut doc, &mut picked);
-        self.shapes.learn(text, &self.members, &picked);
-        if picked.wants_pairs(&doc, dull) {
+        self.pick_members(text, span, source, &mut doc, &mut picked);
+        self.shapes.insert(text, &self.members, &picked);
+        if picked.wants_pairs(&doc, dropped_levels) {
             self.push_pairs(batch, span, &mut doc, &picked);
         }
         Some(doc)
     }
 
-    fn pick(
+    fn pick_members(
         &mut self,
         text: &[u8],
         span: Span,
-        of: RecordSource,
+        source: RecordSource,
         doc: &mut JsonRecord,
         picked: &mut PickedMembers,
     ) {
         let (mut time, mut level, mut message, mut logger) = (u8::MAX, u8::MAX, u8::MAX, u8::MAX);
         let (mut name, mut family) = (None, 0);
-        let mut from = [None; 4];
+        let mut origin = [None; 4];
         let mut tool = [None; 4];
         for (at, (m, role)) in self.members.iter().enumerate() {
             let Some(role) = *role else { continue };
             let at = at as u32;
             match role {
-                KeyRole::Time(rank) if rank < time && (rank < LETTER || m.kind == JsonType::String) => {
+                KeyRole::Time(rank) if rank < time && (rank < LETTER_RANK || m.kind == JsonType::String) => {
                     if let Some(found) = read_time(text, m, &mut self.iso) {
                         (time, doc.time, picked.time) = (rank, Some(found), at);
                         doc.in_seconds = is_in_seconds(&text[m.value.0..m.value.1]);
                     }
                 }
-                KeyRole::Level(rank) if rank < level && (rank < LETTER || m.kind == JsonType::String) => {
-                    if let Some((found, said)) = read_level(text, m) {
+                KeyRole::Level(rank) if rank < level && (rank < LETTER_RANK || m.kind == JsonType::String) => {
+                    if let Some((found, level_member)) = read_level(text, m) {
                         (level, doc.level, picked.level) = (rank, Some(found), at);
-                        doc.extra.level_text = scalar(span, said);
+                        doc.extra.level_text = scalar(span, level_member);
                     }
                 }
                 KeyRole::Message(rank)
@@ -182,11 +182,11 @@ impl JsonReader {
                 KeyRole::Properties if m.kind == JsonType::Object => read_properties(text, span, *m, doc),
                 KeyRole::Fields if m.kind == JsonType::Object => picked.fields = at,
                 KeyRole::Record if m.kind == JsonType::Object => picked.record = at,
-                KeyRole::Deployment if has_text(m) => from[0] = Some((*m, at)),
-                KeyRole::Template if has_text(m) => from[1] = Some((*m, at)),
-                KeyRole::Container if has_text(m) => from[2] = Some((*m, at)),
+                KeyRole::Deployment if has_text(m) => origin[0] = Some((*m, at)),
+                KeyRole::Template if has_text(m) => origin[1] = Some((*m, at)),
+                KeyRole::Container if has_text(m) => origin[2] = Some((*m, at)),
                 KeyRole::Stream if matches!(&text[m.value.0..m.value.1], b"\"stdout\"" | b"\"stderr\"") => {
-                    from[3] = Some((*m, at));
+                    origin[3] = Some((*m, at));
                 }
                 KeyRole::Tool if m.kind == JsonType::String => tool[0] = Some((*m, at)),
                 KeyRole::ToolCall if m.kind == JsonType::Bool => tool[1] = Some((*m, at)),
@@ -196,7 +196,7 @@ impl JsonReader {
             }
         }
         // `event` is structlog's message only if the record also has a time or level.
-        if (EVENT..u8::MAX).contains(&message) && doc.time.is_none() && doc.level.is_none() {
+        if (AMBIGUOUS_RANK..u8::MAX).contains(&message) && doc.time.is_none() && doc.level.is_none() {
             doc.message = None;
             picked.message = u32::MAX;
         }
@@ -210,30 +210,30 @@ impl JsonReader {
         if doc.time.is_none() {
             read_mongodb(text, span, &self.members, doc, picked);
         }
-        let signs = from.iter().chain(&tool[..1]);
+        let export_markers = origin.iter().chain(&tool[..1]);
         doc.exported =
-            signs.flatten().next().is_some() && own_export::is_export(text, &self.members, of.file);
+            export_markers.flatten().next().is_some() && own_export::is_export(text, &self.members, source.is_file);
         // Another tool may have reordered the keys of an export.
-        let named = from[0].is_some() || (from[2].is_some() && from[3].is_some());
-        if !of.known && (doc.exported || named && time == 0 && message == 0) {
+        let named = origin[0].is_some() || (origin[2].is_some() && origin[3].is_some());
+        if !source.has_container && (doc.exported || named && time == 0 && message == 0) {
             let mut spans = [Span::EMPTY; 4];
-            for (place, found) in from.iter().enumerate() {
+            for (index, found) in origin.iter().enumerate() {
                 if let Some((m, at)) = found {
-                    spans[place] = scalar(span, *m);
-                    picked.from[place] = *at;
+                    spans[index] = scalar(span, *m);
+                    picked.origin[index] = *at;
                 }
             }
-            doc.from = Some(spans);
+            doc.origin = Some(spans);
         }
         let is_class = |m: JsonMember| ErrorClass::parse(&text[m.value.0 + 1..m.value.1 - 1]).is_some();
-        let failed = tool[2].is_some_and(|(m, _)| doc.from.is_some() || is_class(m));
+        let failed = tool[2].is_some_and(|(m, _)| doc.origin.is_some() || is_class(m));
         if tool[1].is_some() || tool[3].is_some() || failed || doc.exported && tool[0].is_some() {
             doc.exported = true;
             let mut cells = [Cell::Missing; 4];
-            for (place, found) in tool.iter().enumerate() {
+            for (index, found) in tool.iter().enumerate() {
                 let Some((m, at)) = found else { continue };
                 let value = &text[m.value.0..m.value.1];
-                cells[place] = match place {
+                cells[index] = match index {
                     1 => Cell::Bool(value == b"true"),
                     3 => match json::parse_number(value) {
                         Value::Int(ms) => Cell::Duration(ms.saturating_mul(1_000_000)),
@@ -242,7 +242,7 @@ impl JsonReader {
                     },
                     _ => Cell::Text(scalar(span, *m)),
                 };
-                picked.tool[place] = *at;
+                picked.tool[index] = *at;
             }
             (self.tool, doc.extra.tool) = (cells, true);
         }
@@ -252,7 +252,7 @@ impl JsonReader {
         let start = batch.pairs.len();
         for (at, (m, _)) in self.members.iter().enumerate() {
             let at = at as u32;
-            if m.kind == JsonType::Null || picked.takes(at) {
+            if m.kind == JsonType::Null || picked.contains(at) {
                 continue;
             }
             if at == picked.fields {
@@ -275,7 +275,7 @@ impl JsonReader {
                     let is_taken = |(at, (m, _)): (usize, &(JsonMember, Option<KeyRole>))| {
                         &text[m.key.0..m.key.1] == name
                             && m.kind != JsonType::Null
-                            && !picked.takes(at as u32)
+                            && !picked.contains(at as u32)
                     };
                     if self.members.iter().enumerate().any(is_taken) {
                         // The name collides with a top-level field.
@@ -306,7 +306,7 @@ struct PickedMembers {
     logger: u32,
     fields: u32,
     record: u32,
-    from: [u32; 4],
+    origin: [u32; 4],
     tool: [u32; 4],
 }
 
@@ -320,7 +320,7 @@ impl Default for PickedMembers {
             logger: none,
             fields: none,
             record: none,
-            from: [none; 4],
+            origin: [none; 4],
             tool: [none; 4],
         }
     }
@@ -329,12 +329,12 @@ impl Default for PickedMembers {
 impl PickedMembers {
     /// Whether the remaining members are needed. loguru's `record` may contain the time, and crash output gets its
     /// level later.
-    fn wants_pairs(&self, doc: &JsonRecord, dull: Levels) -> bool {
-        doc.level.is_none() || !dull.has(doc.level) || self.record != u32::MAX
+    fn wants_pairs(&self, doc: &JsonRecord, dropped_levels: Levels) -> bool {
+        doc.level.is_none() || !dropped_levels.has(doc.level) || self.record != u32::MAX
     }
 
-    fn takes(&self, at: u32) -> bool {
-        self.is_core(at) || self.from.contains(&at) || self.tool.contains(&at)
+    fn contains(&self, at: u32) -> bool {
+        self.is_core(at) || self.origin.contains(&at) || self.tool.contains(&at)
     }
 
     /// Whether the member is the record's time, level, message or logger.
@@ -353,16 +353,16 @@ impl PickedMembers {
 #[derive(Clone, Copy)]
 struct RecordSource {
     /// The source is not a container.
-    file: bool,
+    is_file: bool,
     /// The container is known, so origin keys in the record are ordinary fields.
-    known: bool,
+    has_container: bool,
 }
 
 impl RecordSource {
-    fn of(batch: &Batch, row: &Row) -> RecordSource {
+    fn from_row(batch: &Batch, row: &Row) -> RecordSource {
         RecordSource {
-            file: batch.partition.identity != Identity::Container,
-            known: batch.origin(row).origin.container.is_some(),
+            is_file: batch.partition.identity != Identity::Container,
+            has_container: batch.origin(row).origin.container.is_some(),
         }
     }
 }

@@ -30,16 +30,16 @@ pub fn is_exception(line: &[u8]) -> bool {
         return false;
     }
     let last = name.rsplit(|b| *b == b'.').next().unwrap_or(name);
-    const WHOLE: [&[u8]; 5] =
+    const NAMES: [&[u8]; 5] =
         [b"SystemExit", b"StopIteration", b"StopAsyncIteration", b"GeneratorExit", b"ExceptionGroup"];
-    const ENDS: [&[u8]; 7] =
+    const EXTENSIONS: [&[u8]; 7] =
         [b"Error", b"Exception", b"Throwable", b"Interrupt", b"Failure", b"Warning", b"Fault"];
     if !last.first().is_some_and(u8::is_ascii_uppercase) {
         return false;
     }
     // A bare `Error: text` is ordinary program output, so the suffix alone is not enough.
-    WHOLE.contains(&last)
-        || ENDS.iter().any(|end| last.ends_with(end) && (last.len() > end.len() || name.len() > last.len()))
+    NAMES.contains(&last)
+        || EXTENSIONS.iter().any(|end| last.ends_with(end) && (last.len() > end.len() || name.len() > last.len()))
 }
 
 fn is_dotted(b: u8) -> bool {
@@ -80,13 +80,13 @@ pub fn is_script_line(line: &[u8]) -> bool {
     if number.is_empty() || number.len() > 7 || !number.iter().all(u8::is_ascii_digit) {
         return false;
     }
-    const ENDS: [&[u8]; 7] = [b".js", b".mjs", b".cjs", b".ts", b".mts", b".cts", b".tsx"];
+    const EXTENSIONS: [&[u8]; 7] = [b".js", b".mjs", b".cjs", b".ts", b".mts", b".cts", b".tsx"];
     path.starts_with(b"node:")
         || path.starts_with(b"<anonymous")
         || path.starts_with(b"evalmachine.<")
         || path == b"[eval]"
         || ((path.starts_with(b"/") || path.starts_with(b"file://") || path.get(1) == Some(&b':'))
-            && ENDS.iter().any(|end| path.ends_with(end)))
+            && EXTENSIONS.iter().any(|end| path.ends_with(end)))
 }
 
 /// The first line of a Python warning: `/srv/app.py:38: RuntimeWarning: text`.
@@ -110,7 +110,7 @@ pub fn starts_box(line: &[u8]) -> bool {
 }
 
 /// Whether the text mentions an error, exception or failure.
-pub fn speaks_of_failure(text: &[u8]) -> bool {
+pub fn mentions_failure(text: &[u8]) -> bool {
     // Search only the start; the rest is payload.
     let text = &text[..text.len().min(400)];
     for at in memchr::memchr3_iter(b'r', b'e', b'a', text) {
@@ -137,7 +137,7 @@ pub fn speaks_of_failure(text: &[u8]) -> bool {
 }
 
 /// Whether the text mentions a typical error cause, such as "not found".
-pub fn speaks_of_trouble(text: &[u8]) -> bool {
+pub fn mentions_error_cause(text: &[u8]) -> bool {
     const WORDS: [&[u8]; 12] = [
         b"no such",
         b"not found",
@@ -170,7 +170,7 @@ pub fn is_labelled(line: &[u8]) -> bool {
 
 /// Whether a line has the documented, headerless tool format: `tool_call: NAME …`, `tool_error: …`, `tool_duration: …`.
 #[inline]
-pub fn is_document_line(line: &[u8]) -> bool {
+pub fn is_documented_tool_line(line: &[u8]) -> bool {
     line.strip_prefix(b"tool_").is_some_and(|rest| {
         rest.starts_with(b"call:") || rest.starts_with(b"duration:") || rest.starts_with(b"error:")
     })
@@ -179,7 +179,7 @@ pub fn is_document_line(line: &[u8]) -> bool {
 /// Whether a line starts with a snake-case word and a colon, or with a framework's tool call phrase. Such a line always
 /// starts a new record.
 pub fn is_tool_line(line: &[u8]) -> bool {
-    if is_document_line(line) || begins_with_phrase(line) {
+    if is_documented_tool_line(line) || begins_with_phrase(line) {
         return true;
     }
     let end = line.iter().position(|b| !(b.is_ascii_alphanumeric() || *b == b'_')).unwrap_or(line.len());
@@ -227,10 +227,10 @@ mod tests {
     #[test]
     fn recognises_common_failure_words() {
         for yes in ["tool failed: x", "an Error occurred", "ERROR x", "Failure", "UncheckedException"] {
-            assert!(speaks_of_failure(yes.as_bytes()), "{yes}");
+            assert!(mentions_failure(yes.as_bytes()), "{yes}");
         }
         for no in ["slow query", "Invalid HTTP request received.", "", "reading terrain"] {
-            assert!(!speaks_of_failure(no.as_bytes()), "{no}");
+            assert!(!mentions_failure(no.as_bytes()), "{no}");
         }
     }
 

@@ -17,17 +17,17 @@ pub struct LiteralFilter {
 
 impl LiteralFilter {
     /// Maximum number of literals for which the search pays off.
-    pub const MOST: usize = 64;
+    pub const MAX_LITERALS: usize = 64;
 
     /// Builds a prefilter. Returns `None` if there are no or too many literals, or if one is very short or has
     /// characters whose JSON escapes the search cannot match (non-leading quotes, backslashes, control characters,
     /// non-ASCII).
     pub fn new<S: AsRef<str>>(literals: &[S]) -> Option<LiteralFilter> {
-        if literals.is_empty() || literals.len() > LiteralFilter::MOST {
+        if literals.is_empty() || literals.len() > LiteralFilter::MAX_LITERALS {
             return None;
         }
         let literals: Vec<String> = literals.iter().map(|l| l.as_ref().to_owned()).collect();
-        let mut hidden = Box::new([false; 256]);
+        let mut escapable = Box::new([false; 256]);
         for literal in &literals {
             let bytes = literal.as_bytes();
             // A leading quote still matches after the backslash that JSON adds.
@@ -36,16 +36,16 @@ impl LiteralFilter {
             {
                 return None;
             }
-            bytes.iter().for_each(|b| hidden[usize::from(*b)] = true);
+            bytes.iter().for_each(|b| escapable[usize::from(*b)] = true);
         }
         // ANSI codes may occur inside a word.
-        hidden[0x1b] = true;
+        escapable[0x1b] = true;
         // Some encoders escape slashes, and encoding again doubles the backslash.
         let slashes = literals.iter().filter(|literal| literal.contains('/'));
         let slashes = slashes.flat_map(|literal| [r"\/", r"\\/"].map(|slash| literal.replace('/', slash)));
-        let spelt: Vec<String> = literals.iter().cloned().chain(slashes).collect();
-        let spelt: Vec<&[u8]> = spelt.iter().map(String::as_bytes).collect();
-        Some(LiteralFilter { search: LiteralSearch::new(&spelt, hidden), literals })
+        let variants: Vec<String> = literals.iter().cloned().chain(slashes).collect();
+        let variants: Vec<&[u8]> = variants.iter().map(String::as_bytes).collect();
+        Some(LiteralFilter { search: LiteralSearch::new(&variants, escapable), literals })
     }
 
     /// The literals, for `--explain`.
@@ -64,9 +64,9 @@ mod tests {
     use super::*;
     use crate::event::PrefilterHits;
 
-    fn hit(guard: &LiteralFilter, text: &str) -> bool {
+    fn hit(prefilter: &LiteralFilter, text: &str) -> bool {
         let mut hits = Vec::new();
-        guard.search(text.as_bytes(), &mut hits, &mut Vec::new());
+        prefilter.search(text.as_bytes(), &mut hits, &mut Vec::new());
         !hits.is_empty()
     }
 
@@ -107,6 +107,6 @@ mod tests {
         let text = br#"{"log":"tool_call: x\n"}"#;
         let mut hits = PrefilterHits::default();
         hits.search(|at, line_ends| guard.search(text, at, line_ends));
-        assert!(hits.within(8, 22));
+        assert!(hits.any_within(8, 22));
     }
 }

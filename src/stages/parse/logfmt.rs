@@ -12,14 +12,14 @@ use super::formats::{FieldValue, ParsedLine};
 use crate::event::Level;
 
 /// Parses a line. `forced`: logfmt is configured, so no standard key is required.
-pub fn read(line: &[u8], whole: bool, out: &mut ParsedLine) -> bool {
+pub fn parse_line(line: &[u8], forced: bool, out: &mut ParsedLine) -> bool {
     // Fast rejection: the first word has no `=`.
     let word = line.iter().take(64).position(|b| !is_key(*b));
     if !word.is_some_and(|at| at > 0 && line[at] == b'=') {
         return false;
     }
     out.clear();
-    let (mut at, mut telling) = (0, 0);
+    let (mut at, mut standard_keys) = (0, 0);
     let mut message: Option<Range<usize>> = None;
     let mut has_words = false;
     while at < line.len() {
@@ -48,7 +48,7 @@ pub fn read(line: &[u8], whole: bool, out: &mut ParsedLine) -> bool {
             b"time" | b"ts" | b"timestamp" | b"t" | b"@timestamp" if out.time.is_none() => {
                 out.time = formats::parse_time(&line[text.clone()]).or_else(|| epoch(&line[text]));
                 if out.time.is_some() {
-                    telling += 1;
+                    standard_keys += 1;
                     continue;
                 }
             }
@@ -56,13 +56,13 @@ pub fn read(line: &[u8], whole: bool, out: &mut ParsedLine) -> bool {
                 out.level = word_level(&line[text.clone()]);
                 if out.level.is_some() {
                     out.level_text = text;
-                    telling += 1;
+                    standard_keys += 1;
                     continue;
                 }
             }
             b"msg" | b"message" if message.is_none() => {
                 message = Some(text);
-                telling += 1;
+                standard_keys += 1;
                 continue;
             }
             b"logger" | b"component" | b"logger_name"
@@ -75,13 +75,13 @@ pub fn read(line: &[u8], whole: bool, out: &mut ParsedLine) -> bool {
         }
         out.fields.push((key, value));
     }
-    if !whole && (telling == 0 || telling + out.fields.len() < 2 || has_words && telling < 2) {
+    if !forced && (standard_keys == 0 || standard_keys + out.fields.len() < 2 || has_words && standard_keys < 2) {
         return false;
     }
     if message.is_none() && (out.time.is_some() || out.level.is_some()) {
         message = take_event(line, out);
     }
-    out.notation = "logfmt";
+    out.format = "logfmt";
     out.message = message.unwrap_or(0..line.len());
     true
 }
@@ -202,7 +202,7 @@ mod tests {
 
     fn parse(line: &str) -> Option<ParsedLine> {
         let mut out = ParsedLine::default();
-        read(line.as_bytes(), false, &mut out).then_some(out)
+        parse_line(line.as_bytes(), false, &mut out).then_some(out)
     }
 
     #[test]

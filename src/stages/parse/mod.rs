@@ -52,11 +52,11 @@ pub const KIND: StageKind = StageKind {
 };
 
 /// Default maximum size of a joined record.
-const LONGEST: usize = 1 << 20;
+const DEFAULT_MAX_RECORD: usize = 1 << 20;
 
 thread_local! {
     /// Per-lane scratch space. It is kept out of the partition's state, which is cloned for every batch.
-    static DESK: RefCell<MultilineScratch> = RefCell::default();
+    static SCRATCH: RefCell<MultilineScratch> = RefCell::default();
 }
 
 /// The configured `parse` stage.
@@ -64,17 +64,17 @@ thread_local! {
 pub struct Parse {
     format: ParseFormat,
     zone: Option<DefaultZone>,
-    longest: usize,
+    max_record: usize,
     multiline: Multiline,
     /// The configured pattern for the first line of a record.
-    starts: Option<Regex>,
-    guard: Option<LiteralFilter>,
+    start_pattern: Option<Regex>,
+    prefilter: Option<LiteralFilter>,
     /// Levels that no downstream stage needs. Their records are dropped unless they match the prefilter.
-    dull: Levels,
+    dropped_levels: Levels,
     /// The settings explicitly enable multiline joining.
-    joins: bool,
+    explicit_multiline: bool,
     /// Set if an earlier `parse` precedes this one. Records are then complete and keep its results.
-    again: OnceLock<()>,
+    reparse: OnceLock<()>,
 }
 
 impl Default for Parse {
@@ -82,13 +82,13 @@ impl Default for Parse {
         Parse {
             format: ParseFormat::Auto,
             zone: None,
-            longest: LONGEST,
+            max_record: DEFAULT_MAX_RECORD,
             multiline: Multiline::Auto,
-            starts: None,
-            guard: None,
-            dull: Levels::default(),
-            joins: false,
-            again: OnceLock::new(),
+            start_pattern: None,
+            prefilter: None,
+            dropped_levels: Levels::default(),
+            explicit_multiline: false,
+            reparse: OnceLock::new(),
         }
     }
 }
@@ -129,7 +129,7 @@ impl Parse {
                 if key == "regex" { PatternRule::from_regex(text) } else { PatternRule::from_pattern(text) };
             match rule {
                 Ok(rule) => {
-                    for PatternError { part, message, help } in rule.doubts() {
+                    for PatternError { part, message, help } in rule.warnings() {
                         diags.warning(settings.range_in(&[key], part), message, "never parses", Some(help));
                     }
                     parse.format = ParseFormat::Rule(Arc::new(rule));
@@ -161,7 +161,7 @@ impl Parse {
         }
         if let Some(Size(bytes)) = map.max_record {
             if (1024..=64 << 20).contains(&bytes) {
-                parse.longest = bytes as usize;
+                parse.max_record = bytes as usize;
             } else {
                 diags.error(
                     settings.range_at(&["max_record"]),
@@ -174,7 +174,7 @@ impl Parse {
         if let Some(multiline) = map.multiline {
             if let Multiline::Start(pattern) = &multiline {
                 match Regex::new(pattern) {
-                    Ok(regex) => parse.starts = Some(regex),
+                    Ok(regex) => parse.start_pattern = Some(regex),
                     Err(error) => diags.error(
                         settings.range_at(&["multiline", "start"]),
                         error.to_string().lines().last().unwrap_or("invalid regular expression").to_owned(),
@@ -183,24 +183,24 @@ impl Parse {
                     ),
                 }
             }
-            parse.joins = !matches!(multiline, Multiline::Off);
+            parse.explicit_multiline = !matches!(multiline, Multiline::Off);
             parse.multiline = multiline;
         }
-        let is_good = diags.findings[before..].iter().all(|found| found.severity == Severity::Warning);
-        is_good.then_some(parse)
+        let is_valid = diags.findings[before..].iter().all(|found| found.severity == Severity::Warning);
+        is_valid.then_some(parse)
     }
 
-    fn work(
+    fn with_batch(
         &self,
-        memory: &mut ParseState,
+        state: &mut ParseState,
         batch: &mut Batch,
         now: Nanos,
         f: impl FnOnce(MultilineBatch<'_>),
     ) {
         // Take the scratch out while in use, so that a panic leaves it empty rather than inconsistent.
-        let mut desk = DESK.with(|desk| desk.take());
-        f(MultilineBatch::new(self, memory, batch, &mut desk, now));
-        DESK.with(|kept| kept.replace(desk));
+        let mut scratch = SCRATCH.with(|scratch| scratch.take());
+        f(MultilineBatch::new(self, state, batch, &mut scratch, now));
+        SCRATCH.with(|cell| cell.replace(scratch));
     }
 }
 
@@ -210,7 +210,7 @@ fn format_named(name: &str) -> Option<ParseFormat> {
         "json" => ParseFormat::Json,
         "logfmt" => ParseFormat::Logfmt,
         "text" => ParseFormat::Text,
-        _ => ParseFormat::Notation((*formats::NAMES.iter().find(|n| **n == name)?).to_owned()),
+        _ => ParseFormat::Named((*formats::NAMES.iter().find(|n| **n == name)?).to_owned()),
     })
 }
 
@@ -218,20 +218,20 @@ impl Scan for Parse {
     type State = ParseState;
 
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
-        let keeps = input.parsed && !self.joins;
-        if !keeps && input.get(Field::TOOL_CALL).is_some_and(|field| field.from == "extract") {
+        let is_reparse = input.parsed && !self.explicit_multiline;
+        if !is_reparse && input.get(Field::TOOL_CALL).is_some_and(|field| field.from == "extract") {
             let message = "this stage discards the results of the earlier `extract`";
             diags.error(settings.range(), message, "after `extract`", Some("put `parse` before it".into()));
         }
-        if input.parsed && self.joins {
+        if input.parsed && self.explicit_multiline {
             let message = "joining lines again discards the results of the earlier `parse`";
             let help = "move `multiline` to the first `parse`";
             diags.warning(settings.range_at(&["multiline"]), message, "joins again", Some(help.into()));
-        } else if keeps {
-            self.again.get_or_init(|| ());
+        } else if is_reparse {
+            self.reparse.get_or_init(|| ());
         }
         let mut schema = input.clone();
-        schema.parse();
+        schema.mark_parsed();
         for field in [Field::TIMESTAMP, Field::LEVEL, Field::LEVEL_TEXT, Field::LOGGER] {
             schema.set_known(field, Presence::Maybe, "parse");
         }
@@ -244,41 +244,41 @@ impl Scan for Parse {
         schema
     }
 
-    fn start(&self) -> ParseState {
+    fn new_state(&self) -> ParseState {
         ParseState::default()
     }
 
-    fn apply(&self, memory: &mut ParseState, batch: &mut Batch, now: Nanos) {
-        let again = self.again.get().is_some();
-        self.work(memory, batch, now, |work| if again { work.read_again() } else { work.apply() });
+    fn apply(&self, state: &mut ParseState, batch: &mut Batch, now: Nanos) {
+        let reparse = self.reparse.get().is_some();
+        self.with_batch(state, batch, now, |work| if reparse { work.reparse() } else { work.apply() });
     }
 
-    fn release(&self, memory: &mut ParseState, batch: &mut Batch, now: Nanos, end: FlushReason) {
-        self.work(memory, batch, now, |work| work.release(end));
+    fn flush(&self, state: &mut ParseState, batch: &mut Batch, now: Nanos, reason: FlushReason) {
+        self.with_batch(state, batch, now, |work| work.flush(reason));
     }
 
-    fn guard(&mut self, needles: &RequiredLiterals) -> bool {
-        if matches!(self.format, ParseFormat::Rule(_) | ParseFormat::Text) || self.again.get().is_some() {
+    fn push_down(&mut self, required: &RequiredLiterals) -> bool {
+        if matches!(self.format, ParseFormat::Rule(_) | ParseFormat::Text) || self.reparse.get().is_some() {
             return false;
         }
         // Levels have too many spellings to search for (numbers, letters, implied by crash reports). Instead, unwanted
         // records are dropped as soon as their level is parsed.
-        let dull = match needles.levels.is_empty() {
+        let dropped_levels = match required.levels.is_empty() {
             true => Levels::default(),
-            false => needles.levels.iter().fold(Levels::ALL, |dull, level| dull.without(*level)),
+            false => required.levels.iter().fold(Levels::ALL, |dropped, level| dropped.without(*level)),
         };
-        let texts: Vec<&str> = needles.texts.iter().map(|text| &**text).collect();
-        let guard = LiteralFilter::new(&texts);
-        if guard.is_none() && (!texts.is_empty() || dull.is_empty()) {
+        let texts: Vec<&str> = required.texts.iter().map(|text| &**text).collect();
+        let prefilter = LiteralFilter::new(&texts);
+        if prefilter.is_none() && (!texts.is_empty() || dropped_levels.is_empty()) {
             return false;
         }
-        (self.guard, self.dull) = (guard, dull);
+        (self.prefilter, self.dropped_levels) = (prefilter, dropped_levels);
         true
     }
 
     fn search(&self, batch: &mut Batch) {
-        if let Some(guard) = &self.guard {
-            batch.hits.search(|at, line_ends| guard.search(batch.text.buf(), at, line_ends));
+        if let Some(prefilter) = &self.prefilter {
+            batch.hits.search(|at, line_ends| prefilter.search(batch.text.buf(), at, line_ends));
         }
     }
 }

@@ -19,33 +19,33 @@ use super::ansi::ESC;
 use super::continuation::{ContinuationState, RecordClass};
 use super::formats::ParsedLine;
 use super::json::ExtraFields;
-use super::record::{RecordContext, RecordParser, conclude, read_about};
+use super::record::{RecordContext, RecordParser, finish_record, analyse_first_line};
 use super::settings::{Multiline, ParseFormat};
 use super::state::{OpenRecordState, ParseState, origin_hash};
 use crate::event::{Batch, Column, DropReason, FlushReason, Levels, Nanos, OutputStream, Row, RowFlags};
 use crate::event::{NO_TIME, SECOND};
 use carry_over::push_plain;
 use open_record::{LineHint, OpenRecord};
-use plain_view::{plain_view, view_of};
+use plain_view::{plain_view, multiline_view};
 
 /// Lines within this interval count as written together. The parts of one write reach the container engine microseconds
 /// apart.
-const AT_ONCE: Nanos = 100_000_000;
+const SAME_WRITE_WINDOW: Nanos = 100_000_000;
 
 /// A line that arrives later than this after the previous one starts a new record.
-const GAP: Nanos = SECOND;
+const JOIN_TIMEOUT: Nanos = SECOND;
 
 /// The join timeout for engine times with whole-second precision.
-const COARSE_GAP: Nanos = 3 * SECOND;
+const COARSE_JOIN_TIMEOUT: Nanos = 3 * SECOND;
 
 /// Maximum number of physical lines in a record.
-const MOST_LINES: u32 = 10_000;
+const MAX_LINES: u32 = 10_000;
 
 /// Per-lane buffers reused across batches.
 #[derive(Default)]
 pub struct MultilineScratch {
-    reader: RecordParser,
-    about: ParsedLine,
+    parser: RecordParser,
+    first_line: ParsedLine,
     rows: Vec<Row>,
     /// Open records, indexed like the state's slots.
     open: Vec<OpenRecord>,
@@ -54,139 +54,139 @@ pub struct MultilineScratch {
     view: Vec<u8>,
     joined: Vec<u8>,
     /// Maps old row indexes to new ones, if sparse columns need remapping.
-    moved: Vec<u32>,
+    row_map: Vec<u32>,
 }
 
 /// Context for processing one batch.
 pub struct MultilineBatch<'a> {
     parse: &'a Parse,
-    memory: &'a mut ParseState,
+    state: &'a mut ParseState,
     batch: &'a mut Batch,
-    desk: &'a mut MultilineScratch,
+    scratch: &'a mut MultilineScratch,
     now: Nanos,
-    codes: bool,
-    guarded: bool,
+    has_ansi: bool,
+    prefiltered: bool,
     /// The earliest engine time at which another open record can time out.
     deadline: Nanos,
-    tracked: bool,
+    remap_rows: bool,
     /// One placeholder for all dropped rows that are not needed individually.
-    gone: Row,
+    skipped: Row,
 }
 
-fn gap_after(last: Nanos) -> Nanos {
-    if last % SECOND == 0 { COARSE_GAP } else { GAP }
+fn join_timeout(last: Nanos) -> Nanos {
+    if last % SECOND == 0 { COARSE_JOIN_TIMEOUT } else { JOIN_TIMEOUT }
 }
 
 impl<'a> MultilineBatch<'a> {
     /// Prepares the scratch space for a batch and restores the open records.
     pub fn new(
         parse: &'a Parse,
-        memory: &'a mut ParseState,
+        state: &'a mut ParseState,
         batch: &'a mut Batch,
-        desk: &'a mut MultilineScratch,
+        scratch: &'a mut MultilineScratch,
         now: Nanos,
     ) -> MultilineBatch<'a> {
-        desk.reader.next_batch();
-        memory.batches += 1;
+        scratch.parser.next_batch();
+        state.batches += 1;
         let buf = batch.text.buf();
-        let codes = memchr(ESC, &batch.text.side).is_some()
+        let has_ansi = memchr(ESC, &batch.text.side).is_some()
             || batch.unicode_escapes
                 && (memchr(ESC, buf).is_some()
                     || memmem::find_iter(buf, b"\\u001")
                         .any(|at| matches!(buf.get(at + 5), Some(b'b' | b'B'))));
-        let guarded = parse.guard.is_some() && !batch.rows.is_empty();
-        if guarded && !batch.hits.are_known() {
+        let prefiltered = parse.prefilter.is_some() && !batch.rows.is_empty();
+        if prefiltered && !batch.hits.is_searched() {
             parse.search(batch);
         }
-        while desk.open.len() < memory.slots.len() {
-            desk.open.push(OpenRecord::default());
+        while scratch.open.len() < state.slots.len() {
+            scratch.open.push(OpenRecord::default());
         }
         let mut deadline = Nanos::MAX;
-        for (slot, open) in memory.slots.iter_mut().zip(&mut desk.open) {
-            (open.live, open.glance) = (false, LineHint::None);
+        for (slot, open) in state.slots.iter_mut().zip(&mut scratch.open) {
+            (open.live, open.hint) = (false, LineHint::None);
             open.lines.clear();
-            let Some(held) = slot.held.take() else { continue };
+            let Some(buffered) = slot.buffered.take() else { continue };
             open.live = true;
-            open.state = Some(held.state);
-            open.last_time = held.last_time;
-            open.bytes = held.len();
-            open.records = held.records;
-            open.hit = parse.guard.is_some();
-            open.from = u32::MAX;
-            if held.last_time != NO_TIME {
-                deadline = deadline.min(held.last_time + gap_after(held.last_time));
+            open.state = Some(buffered.state);
+            open.last_time = buffered.last_time;
+            open.bytes = buffered.len();
+            open.records = buffered.records;
+            open.hit = parse.prefilter.is_some();
+            open.input_row = u32::MAX;
+            if buffered.last_time != NO_TIME {
+                deadline = deadline.min(buffered.last_time + join_timeout(buffered.last_time));
             }
-            open.held = Some(held);
+            open.buffered = Some(buffered);
         }
-        desk.slots.clear();
-        let tracked = batch.columns().iter().any(|(_, column)| matches!(column, Column::Sparse(_)));
-        let gone = Row { flags: RowFlags::DEAD, ..Row::default() };
-        MultilineBatch { parse, memory, batch, desk, now, codes, guarded, deadline, tracked, gone }
+        scratch.slots.clear();
+        let remap_rows = batch.columns().iter().any(|(_, column)| matches!(column, Column::Sparse(_)));
+        let skipped = Row { flags: RowFlags::DEAD, ..Row::default() };
+        MultilineBatch { parse, state, batch, scratch, now, has_ansi, prefiltered, deadline, remap_rows, skipped }
     }
 
     /// Groups and parses the rows of the batch.
     pub fn apply(mut self) {
-        let rows = std::mem::replace(&mut self.batch.rows, std::mem::take(&mut self.desk.rows));
+        let rows = std::mem::replace(&mut self.batch.rows, std::mem::take(&mut self.scratch.rows));
         self.batch.rows.clear();
         // These columns are rebuilt below with the new row indexes.
-        for field in carry_over::PARSED {
+        for field in carry_over::PARSED_COLUMNS {
             self.batch.remove_column(field);
         }
-        self.desk.moved.clear();
-        if self.tracked {
-            self.desk.moved.resize(rows.len(), u32::MAX);
+        self.scratch.row_map.clear();
+        if self.remap_rows {
+            self.scratch.row_map.resize(rows.len(), u32::MAX);
         }
-        let may_pass = self.may_pass();
+        let use_fast_path = self.can_use_fast_path();
         for (at, row) in rows.iter().enumerate() {
-            if !(may_pass && self.pass(at as u32, row)) {
-                self.take(at as u32, row);
+            if !(use_fast_path && self.try_fast_path(at as u32, row)) {
+                self.push_line(at as u32, row);
             }
         }
-        self.hold();
-        if self.gone.records > 0 {
-            self.batch.rows.push(self.gone);
+        self.buffer_open_records();
+        if self.skipped.records > 0 {
+            self.batch.rows.push(self.skipped);
         }
-        if self.tracked {
-            self.move_columns();
+        if self.remap_rows {
+            self.remap_columns();
         }
-        self.desk.rows = rows;
+        self.scratch.rows = rows;
         self.batch.hits.clear();
         self.evict();
     }
 
     /// Flushes the open records that are due.
-    pub fn release(mut self, end: FlushReason) {
+    pub fn flush(mut self, reason: FlushReason) {
         let mut due: Vec<(u64, usize)> = Vec::new();
-        for (slot, open) in self.desk.open.iter().enumerate().take(self.memory.slots.len()) {
-            let Some(held) = open.held.as_ref().filter(|_| open.live) else { continue };
-            let over = match (end, held.last_time) {
-                (FlushReason::Clock, NO_TIME) => self.now > held.seen_at.saturating_add(GAP),
-                (FlushReason::Clock, last) => self.now > last.saturating_add(gap_after(last)),
+        for (slot, open) in self.scratch.open.iter().enumerate().take(self.state.slots.len()) {
+            let Some(buffered) = open.buffered.as_ref().filter(|_| open.live) else { continue };
+            let is_due = match (reason, buffered.last_time) {
+                (FlushReason::Idle, NO_TIME) => self.now > buffered.seen_at.saturating_add(JOIN_TIMEOUT),
+                (FlushReason::Idle, last) => self.now > last.saturating_add(join_timeout(last)),
                 // An old record is part of a backlog, so its next line may not have been read yet.
-                (FlushReason::Pause, last) => {
-                    let is_new = last == NO_TIME || self.now <= last.saturating_add(gap_after(last));
-                    is_new && self.now > held.seen_at.saturating_add(AT_ONCE)
+                (FlushReason::LivePause, last) => {
+                    let is_new = last == NO_TIME || self.now <= last.saturating_add(join_timeout(last));
+                    is_new && self.now > buffered.seen_at.saturating_add(SAME_WRITE_WINDOW)
                 }
-                (FlushReason::Life | FlushReason::Text | FlushReason::Input, _) => true,
+                (FlushReason::ContainerExit | FlushReason::EndOfText | FlushReason::EndOfInput, _) => true,
             };
-            if over {
-                due.push((held.key.seq, slot));
+            if is_due {
+                due.push((buffered.key.seq, slot));
             }
         }
         due.sort_unstable();
-        self.guarded = false;
+        self.prefiltered = false;
         for (_, slot) in due {
             self.close(slot);
         }
-        self.hold();
+        self.buffer_open_records();
     }
 
     fn slot(&mut self, row: &Row) -> usize {
         let origin = usize::from(row.origin);
-        while self.desk.slots.len() <= origin {
-            self.desk.slots.push([u32::MAX; 3]);
+        while self.scratch.slots.len() <= origin {
+            self.scratch.slots.push([u32::MAX; 3]);
         }
-        let known = self.desk.slots[origin][row.stream as usize];
+        let known = self.scratch.slots[origin][row.stream as usize];
         if known != u32::MAX {
             return known as usize;
         }
@@ -194,23 +194,23 @@ impl<'a> MultilineBatch<'a> {
             0 => 0,
             _ => origin_hash(&self.batch.origins[origin].origin),
         };
-        let slot = match self.memory.find(hash, row.stream) {
+        let slot = match self.state.find(hash, row.stream) {
             Some(slot) => slot,
-            None => self.memory.add(hash, row.stream),
+            None => self.state.add(hash, row.stream),
         };
-        self.memory.slots[slot].used = self.memory.batches;
-        while self.desk.open.len() <= slot {
-            self.desk.open.push(OpenRecord::default());
+        self.state.slots[slot].last_used = self.state.batches;
+        while self.scratch.open.len() <= slot {
+            self.scratch.open.push(OpenRecord::default());
         }
-        self.desk.slots[origin][row.stream as usize] = slot as u32;
+        self.scratch.slots[origin][row.stream as usize] = slot as u32;
         slot
     }
 
     /// Processes the next physical line.
-    fn take(&mut self, at: u32, row: &Row) {
+    fn push_line(&mut self, at: u32, row: &Row) {
         // Dropped rows and synthetic events pass through unchanged.
-        if !row.alive() || row.flags.has(RowFlags::MADE) {
-            self.put(at, *row);
+        if !row.alive() || row.flags.has(RowFlags::EMITTED) {
+            self.push_row(at, *row);
             return;
         }
         let slot = self.slot(row);
@@ -218,74 +218,74 @@ impl<'a> MultilineBatch<'a> {
         if time != NO_TIME && time > self.deadline {
             self.expire(time, slot);
         }
-        let mut scratch = std::mem::take(&mut self.desk.view);
+        let mut scratch = std::mem::take(&mut self.scratch.view);
         let stored = self.batch.text.stored(row.raw);
-        let view = view_of(stored, row.raw.is_escaped(), self.codes, &mut scratch);
-        let open = &mut self.desk.open[slot];
+        let view = multiline_view(stored, row.raw.is_escaped(), self.has_ansi, &mut scratch);
+        let open = &mut self.scratch.open[slot];
         let mut joins = false;
         let mut cut = false;
         if open.live {
             let last = open.last_time;
             let distance = if time == NO_TIME || last == NO_TIME { 0 } else { time - last };
             let state = open.state.as_mut().expect("an open record has a state");
-            if distance <= gap_after(last) || distance == 0 {
-                let near = distance <= AT_ONCE;
-                joins = match &self.parse.starts {
+            if distance <= join_timeout(last) || distance == 0 {
+                let immediate = distance <= SAME_WRITE_WINDOW;
+                joins = match &self.parse.start_pattern {
                     Some(start) => !start.is_match(&view),
                     None => {
-                        let (held, text) = (&open.held, &self.batch.text);
-                        let (first_raw, codes, about) = (open.row.raw, self.codes, &mut self.desk.about);
-                        state.joins(&view, near, || {
+                        let (held, text) = (&open.buffered, &self.batch.text);
+                        let (first_raw, has_ansi, first_line) = (open.row.raw, self.has_ansi, &mut self.scratch.first_line);
+                        state.joins(&view, immediate, || {
                             let mut scratch = Vec::new();
                             match held {
                                 Some(held) => {
-                                    let first = &held.pieces[0][..held.first as usize];
-                                    let first = view_of(first, held.escaped, true, &mut scratch);
-                                    read_about(&first, about)
+                                    let first = &held.pieces[0][..held.first_len as usize];
+                                    let first = multiline_view(first, held.escaped, true, &mut scratch);
+                                    analyse_first_line(&first, first_line)
                                 }
                                 None => {
                                     let first = text.stored(first_raw);
                                     let plain =
-                                        plain_view(first, first_raw.is_escaped(), codes, &mut scratch);
-                                    read_about(&plain, about)
+                                        plain_view(first, first_raw.is_escaped(), has_ansi, &mut scratch);
+                                    analyse_first_line(&plain, first_line)
                                 }
                             }
                         })
                     }
                 };
             }
-            if joins && (open.bytes + row.raw.len() + 1 > self.parse.longest || open.records >= MOST_LINES) {
+            if joins && (open.bytes + row.raw.len() + 1 > self.parse.max_record || open.records >= MAX_LINES) {
                 (joins, cut) = (false, true);
             }
         }
         if joins {
-            if open.held.is_none() && open.lines.is_empty() {
+            if open.buffered.is_none() && open.lines.is_empty() {
                 open.lines.push(open.row.raw);
             }
             open.lines.push(row.raw);
-            open.glance = LineHint::None;
+            open.hint = LineHint::None;
             open.bytes += row.raw.len() + 1;
             open.records += row.records.max(1);
             open.last_time = if time == NO_TIME { open.last_time } else { time };
-            if row.flags.has(RowFlags::CUT) {
-                open.row.flags.set(RowFlags::CUT);
-                if let Some(held) = &mut open.held {
+            if row.flags.has(RowFlags::TRUNCATED) {
+                open.row.flags.set(RowFlags::TRUNCATED);
+                if let Some(held) = &mut open.buffered {
                     held.cut = true;
                 }
             }
-            self.begun(time);
+            self.update_deadline(time);
             // If the line had several fragments, they were joined earlier.
-            self.batch.tally.joined += 1;
-            self.desk.view = scratch;
+            self.batch.counts.joined += 1;
+            self.scratch.view = scratch;
             return;
         }
-        let state = match (&self.parse.starts, &self.parse.multiline) {
-            (None, Multiline::Off) => ContinuationState::of(RecordClass::Complete),
-            (Some(_), _) => ContinuationState::of(RecordClass::Text),
+        let state = match (&self.parse.start_pattern, &self.parse.multiline) {
+            (None, Multiline::Off) => ContinuationState::new(RecordClass::Complete),
+            (Some(_), _) => ContinuationState::new(RecordClass::Text),
             _ => ContinuationState::begin(&view),
         };
         let live = open.live;
-        self.desk.view = scratch;
+        self.scratch.view = scratch;
         if live {
             if cut {
                 self.mark_cut(slot);
@@ -293,37 +293,37 @@ impl<'a> MultilineBatch<'a> {
             self.close(slot);
         }
         let (from, to) = (row.raw.start(), row.raw.start() + row.raw.len());
-        let hit = self.guarded
-            && !row.flags.has(RowFlags::UNSEEN)
-            && (row.raw.is_side() || self.batch.hits.within(from, to));
-        self.desk.open[slot].begin(at, row, state, hit);
+        let hit = self.prefiltered
+            && !row.flags.has(RowFlags::PREFILTER_MISS)
+            && (row.raw.is_side() || self.batch.hits.any_within(from, to));
+        self.scratch.open[slot].begin(at, row, state, hit);
         if state.is_complete() {
             self.close(slot);
         } else {
-            self.begun(time);
+            self.update_deadline(time);
         }
     }
 
     fn mark_cut(&mut self, slot: usize) {
-        let open = &mut self.desk.open[slot];
-        open.row.flags.set(RowFlags::CUT);
-        if let Some(held) = &mut open.held {
+        let open = &mut self.scratch.open[slot];
+        open.row.flags.set(RowFlags::TRUNCATED);
+        if let Some(held) = &mut open.buffered {
             held.cut = true;
         }
-        self.batch.tally.cut += 1;
+        self.batch.counts.truncated += 1;
     }
 
     /// Closes the records in other slots that have timed out by engine time `time`.
-    fn expire(&mut self, time: Nanos, mine: usize) {
+    fn expire(&mut self, time: Nanos, current: usize) {
         let mut deadline = Nanos::MAX;
         let mut due: Vec<(u64, usize)> = Vec::new();
-        for (slot, open) in self.desk.open.iter().enumerate().take(self.memory.slots.len()) {
-            if !open.live || open.last_time == NO_TIME || slot == mine {
+        for (slot, open) in self.scratch.open.iter().enumerate().take(self.state.slots.len()) {
+            if !open.live || open.last_time == NO_TIME || slot == current {
                 continue;
             }
-            let end = open.last_time + gap_after(open.last_time);
+            let end = open.last_time + join_timeout(open.last_time);
             if time > end {
-                let seq = open.held.as_ref().map_or(open.row.key.seq, |h| h.key.seq);
+                let seq = open.buffered.as_ref().map_or(open.row.key.seq, |h| h.key.seq);
                 due.push((seq, slot));
             } else {
                 deadline = deadline.min(end);
@@ -339,143 +339,143 @@ impl<'a> MultilineBatch<'a> {
     /// Parses the slot's open record and emits it as a row.
     fn close(&mut self, slot: usize) {
         let read_at = self.batch.read_at;
-        if let Some(held) = &self.desk.open[slot].held
-            && held.seen_at > 0
+        if let Some(buffered) = &self.scratch.open[slot].buffered
+            && buffered.seen_at > 0
         {
             // Use the record's original read time: for an old file that is when it was written, while its final flush
             // carries the current time.
-            self.batch.read_at = held.seen_at;
+            self.batch.read_at = buffered.seen_at;
         }
         self.close_now(slot);
         self.batch.read_at = read_at;
     }
 
     fn close_now(&mut self, slot: usize) {
-        let open = &mut self.desk.open[slot];
+        let open = &mut self.scratch.open[slot];
         open.live = false;
         let state = open.state.expect("an open record has a state");
         if state.kind == RecordClass::Blank {
             // Blank lines between records are dropped.
-            let (from, records, held) = (open.from, open.records, open.held.take());
+            let (from, records, held) = (open.input_row, open.records, open.buffered.take());
             let row = held.map_or(open.row, |held| self.rebuild(slot, held).0);
             return self.discard(from, Row { records, ..row });
         }
         let alone = open.lines.is_empty();
-        let clock = &mut self.memory.slots[slot].clock;
+        let zone_state = &mut self.state.slots[slot].zone_state;
         let is_line = alone
             && matches!(state.kind, RecordClass::Text | RecordClass::Complete)
-            && open.held.as_ref().is_none_or(|held| held.first as usize == held.len());
-        let is_idle = self.guarded && open.held.as_ref().map_or(!open.hit, |held| held.unseen);
+            && open.buffered.as_ref().is_none_or(|held| held.first_len as usize == held.len());
+        let has_no_hit = self.prefiltered && open.buffered.as_ref().map_or(!open.hit, |held| held.unseen);
         // Every line must be parsed until a timestamp is known, or if timestamps are incomplete.
-        let is_told = clock.warm && !clock.partial;
-        if is_idle && is_line && is_told && self.parse.dull.is_empty() {
-            let from = open.from;
-            let row = open.held.take().map_or(open.row, |held| {
+        let can_skip = zone_state.warm && !zone_state.partial;
+        if has_no_hit && is_line && can_skip && self.parse.dropped_levels.is_empty() {
+            let from = open.input_row;
+            let row = open.buffered.take().map_or(open.row, |held| {
                 let OpenRecordState { engine_time, timestamp, key, records, .. } = held;
                 Row { engine_time, timestamp, key, records, ..Row::default() }
             });
             return self.discard(from, row);
         }
         // With a prefilter, a record that it cannot rule out may be wanted regardless of its level.
-        let clear = open.held.is_none() && is_line;
-        let dull = match &self.parse.guard {
-            Some(_) if open.hit || !clear => Levels::default(),
-            _ => self.parse.dull,
+        let was_searched = open.buffered.is_none() && is_line;
+        let dropped_levels = match &self.parse.prefilter {
+            Some(_) if open.hit || !was_searched => Levels::default(),
+            _ => self.parse.dropped_levels,
         };
-        let from = open.from;
-        if open.held.is_none() && alone {
+        let from = open.input_row;
+        if open.buffered.is_none() && alone {
             let row = open.row;
-            return self.read_alone(slot, from, row, &state, dull);
+            return self.parse_single(slot, from, row, &state, dropped_levels);
         }
-        let (mut row, first) = match open.held.take() {
-            Some(held) => self.rebuild(slot, held),
+        let (mut row, first) = match open.buffered.take() {
+            Some(buffered) => self.rebuild(slot, buffered),
             None => self.join_lines(slot),
         };
         let single = alone && first == row.raw.len();
         let extra = if single && !matches!(state.kind, RecordClass::Rich | RecordClass::RichBare) {
-            let cx = RecordContext { format: &self.parse.format, zone: self.parse.zone, codes: true, dull };
-            let clock = &mut self.memory.slots[slot].clock;
-            self.desk.reader.read_line(self.batch, &mut row, clock, cx)
+            let cx = RecordContext { format: &self.parse.format, zone: self.parse.zone, has_ansi: true, dropped_levels };
+            let zone_state = &mut self.state.slots[slot].zone_state;
+            self.scratch.parser.read_line(self.batch, &mut row, zone_state, cx)
         } else {
-            self.read_joined(slot, &mut row, first, &state, dull)
+            self.parse_joined(slot, &mut row, first, &state, dropped_levels)
         };
-        conclude(self.batch, &mut row, &state);
-        self.emit(from, row, extra, dull);
+        finish_record(self.batch, &mut row, &state);
+        self.emit(from, row, extra, dropped_levels);
     }
 
     /// Parses a single-line record from this batch.
     #[inline(always)]
-    fn read_alone(&mut self, slot: usize, from: u32, mut row: Row, state: &ContinuationState, dull: Levels) {
+    fn parse_single(&mut self, slot: usize, from: u32, mut row: Row, state: &ContinuationState, dropped_levels: Levels) {
         let format = &self.parse.format;
-        let cx = RecordContext { format, zone: self.parse.zone, codes: self.codes, dull };
-        let clock = &mut self.memory.slots[slot].clock;
+        let cx = RecordContext { format, zone: self.parse.zone, has_ansi: self.has_ansi, dropped_levels };
+        let zone_state = &mut self.state.slots[slot].zone_state;
         let extra = match (format, state.kind) {
             // Rich records use the same parser whether or not they were wrapped.
             (ParseFormat::Auto, RecordClass::Rich | RecordClass::RichBare) => {
-                self.read_joined(slot, &mut row, 0, state, dull)
+                self.parse_joined(slot, &mut row, 0, state, dropped_levels)
             }
-            _ => self.desk.reader.read_line(self.batch, &mut row, clock, cx),
+            _ => self.scratch.parser.read_line(self.batch, &mut row, zone_state, cx),
         };
-        conclude(self.batch, &mut row, state);
-        self.emit(from, row, extra, dull);
+        finish_record(self.batch, &mut row, state);
+        self.emit(from, row, extra, dropped_levels);
     }
 
-    fn read_joined(
+    fn parse_joined(
         &mut self,
         slot: usize,
         row: &mut Row,
         first: usize,
         state: &ContinuationState,
-        dull: Levels,
+        dropped_levels: Levels,
     ) -> ExtraFields {
-        let cx = RecordContext { format: &self.parse.format, zone: self.parse.zone, codes: true, dull };
+        let cx = RecordContext { format: &self.parse.format, zone: self.parse.zone, has_ansi: true, dropped_levels };
         let raw = row.raw;
         if raw.is_escaped() {
             row.raw = self.batch.text.make_plain(raw);
         }
         // Only single-line records can still be escaped.
         let first = if first == 0 || raw.is_escaped() { row.raw.len() } else { first };
-        let clock = &mut self.memory.slots[slot].clock;
-        let extra = self.desk.reader.read_lines(self.batch, row, first, state, clock, cx);
+        let zone_state = &mut self.state.slots[slot].zone_state;
+        let extra = self.scratch.parser.read_lines(self.batch, row, first, state, zone_state, cx);
         row.raw = raw;
         extra
     }
 
     /// Adds an event and its columns to the batch, unless its level is dropped.
     #[inline(always)]
-    fn emit(&mut self, from: u32, row: Row, extra: ExtraFields, dull: Levels) {
-        if dull.has(row.level) {
+    fn emit(&mut self, from: u32, row: Row, extra: ExtraFields, dropped_levels: Levels) {
+        if dropped_levels.has(row.level) {
             return self.discard(from, row);
         }
         let at = self.batch.rows.len();
-        self.put(from, row);
-        self.put_extra(at, extra);
+        self.push_row(from, row);
+        self.set_extra_columns(at, extra);
     }
 
     /// Drops an event that no downstream stage needs.
     fn discard(&mut self, from: u32, mut row: Row) {
-        if self.guarded && !self.tracked {
-            return self.pass_over(&row);
+        if self.prefiltered && !self.remap_rows {
+            return self.skip_row(&row);
         }
-        self.batch.tally.dropped[DropReason::Filtered as usize] += 1;
+        self.batch.counts.dropped[DropReason::Filtered as usize] += 1;
         row.flags.set(RowFlags::DEAD);
-        self.put(from, row);
+        self.push_row(from, row);
     }
 
     /// Drops an event without keeping its row. Downstream stages see only the latest time of all such rows.
     #[inline]
-    fn pass_over(&mut self, row: &Row) {
-        self.batch.tally.dropped[DropReason::Filtered as usize] += 1;
-        let gone = &mut self.gone;
-        if gone.records == 0 || row.timestamp >= gone.timestamp {
-            (gone.timestamp, gone.engine_time, gone.key) = (row.timestamp, row.engine_time, row.key);
+    fn skip_row(&mut self, row: &Row) {
+        self.batch.counts.dropped[DropReason::Filtered as usize] += 1;
+        let skipped = &mut self.skipped;
+        if skipped.records == 0 || row.timestamp >= skipped.timestamp {
+            (skipped.timestamp, skipped.engine_time, skipped.key) = (row.timestamp, row.engine_time, row.key);
         }
-        gone.records += row.records.max(1);
+        skipped.records += row.records.max(1);
     }
 
     #[inline(always)]
-    fn put(&mut self, from: u32, row: Row) {
-        if let Some(moved) = self.desk.moved.get_mut(from as usize) {
+    fn push_row(&mut self, from: u32, row: Row) {
+        if let Some(moved) = self.scratch.row_map.get_mut(from as usize) {
             *moved = self.batch.rows.len() as u32;
         }
         self.batch.rows.push(row);

@@ -15,10 +15,10 @@ use crate::event::{Level, SECOND, json};
 pub const BARE_ERROR: &[u8] = b"Error calling tool '";
 
 /// Minimum line width, in cells, at which a single trailing space counts as padding.
-const NARROWEST: usize = 60;
+const MIN_CONSOLE_WIDTH: usize = 60;
 
 /// Maximum width of the time column.
-const WIDEST_TIME: usize = 40;
+const MAX_TIME_WIDTH: usize = 40;
 
 /// The header of a Rich record.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -34,10 +34,10 @@ pub struct RichHeader {
 }
 
 /// Parses the header of a Rich record.
-pub fn head(line: &[u8]) -> Option<RichHeader> {
+pub fn parse_header(line: &[u8]) -> Option<RichHeader> {
     let (time, column) = match line.first()? {
         b'[' => {
-            let close = line.iter().take(WIDEST_TIME).position(|b| *b == b']')?;
+            let close = line.iter().take(MAX_TIME_WIDTH).position(|b| *b == b']')?;
             let time = read_time(&line[1..close])?;
             if line.get(close + 1) != Some(&b' ') {
                 return None;
@@ -46,7 +46,7 @@ pub fn head(line: &[u8]) -> Option<RichHeader> {
         }
         b' ' => {
             let n = indent(line);
-            if !(8..=WIDEST_TIME).contains(&n) {
+            if !(8..=MAX_TIME_WIDTH).contains(&n) {
                 return None;
             }
             (None, n)
@@ -64,13 +64,13 @@ pub fn head(line: &[u8]) -> Option<RichHeader> {
             Some(RichHeader { time, level: None, column: column as u16, text: column as u16 })
         }
         // If the time is blank too, only FastMCP's own message can be recognised, by its wording.
-        (None, None) if rest.starts_with(BARE_ERROR) && rest.ends_with(b" ") => bare(line),
+        (None, None) if rest.starts_with(BARE_ERROR) && rest.ends_with(b" ") => bare_header(line),
         _ => None,
     }
 }
 
 /// Returns the header of a record that has only text in the exception handler's column.
-pub fn bare(line: &[u8]) -> Option<RichHeader> {
+pub fn bare_header(line: &[u8]) -> Option<RichHeader> {
     let n = indent(line);
     (n >= 8).then_some(RichHeader { time: None, level: None, column: n as u16, text: n as u16 })
 }
@@ -78,7 +78,7 @@ pub fn bare(line: &[u8]) -> Option<RichHeader> {
 /// Whether a line is padded to console width. A single trailing space is common in ordinary messages.
 fn is_padded(line: &[u8]) -> bool {
     let blanks = line.len() - trim_end(line).len();
-    line.ends_with(b" ") && (blanks > 1 || cells(line) >= NARROWEST)
+    line.ends_with(b" ") && (blanks > 1 || cells(line) >= MIN_CONSOLE_WIDTH)
 }
 
 /// `production.ERROR: text `: Laravel also ends its lines with spaces.
@@ -156,11 +156,11 @@ pub fn cells(text: &[u8]) -> usize {
 }
 
 /// Appends the message of a wrapped record to `out`; `lines` are its physical lines.
-pub fn unwrap(head: &RichHeader, lines: &[&[u8]], out: &mut Vec<u8>) {
+pub fn unwrap(header: &RichHeader, lines: &[&[u8]], out: &mut Vec<u8>) {
     let Some((first, rest)) = lines.split_first() else { return };
-    let text = usize::from(head.text).min(first.len());
+    let text = usize::from(header.text).min(first.len());
     let total = cells(first);
-    let (body, width) = match head.level {
+    let (body, width) = match header.level {
         Some(_) => strip_path(&first[text..], total.saturating_sub(text)),
         None => (trim_end(&first[text..]), total.saturating_sub(text)),
     };
@@ -176,24 +176,24 @@ pub fn unwrap(head: &RichHeader, lines: &[&[u8]], out: &mut Vec<u8>) {
         out.pop();
     }
     if out.get(start) == Some(&b'{') {
-        mend(&pieces, width, start, out);
+        repair_json(&pieces, width, start, out);
     }
 }
 
 /// Returns the message part of a header line and the width of its column.
-fn strip_path(text: &[u8], room: usize) -> (&[u8], usize) {
+fn strip_path(text: &[u8], width: usize) -> (&[u8], usize) {
     let trimmed = trim_end(text);
-    let Some(blank) = trimmed.iter().rposition(|b| *b == b' ') else { return (trimmed, room) };
+    let Some(blank) = trimmed.iter().rposition(|b| *b == b' ') else { return (trimmed, width) };
     let path = &trimmed[blank + 1..];
     let is_path = path.len() == text.len() - blank - 1
         && path.iter().rposition(|b| *b == b':').is_some_and(|colon| {
             colon > 0 && colon + 1 < path.len() && path[colon + 1..].iter().all(u8::is_ascii_digit)
         });
     if !is_path {
-        return (trimmed, room);
+        return (trimmed, width);
     }
     let body = &trimmed[..blank];
-    (trim_end(body), room.saturating_sub(cells(path) + 1))
+    (trim_end(body), width.saturating_sub(cells(path) + 1))
 }
 
 /// Undoes the wrapping. A full-width piece without spaces is a split word. If the next word would have fitted, the
@@ -201,7 +201,7 @@ fn strip_path(text: &[u8], room: usize) -> (&[u8], usize) {
 fn join(pieces: &[&[u8]], width: usize, out: &mut Vec<u8>) {
     for (at, piece) in pieces.iter().enumerate() {
         if at > 0 {
-            match seam(pieces[at - 1], piece, width) {
+            match classify_break(pieces[at - 1], piece, width) {
                 ColumnBreak::None => {}
                 ColumnBreak::Blank => out.push(b' '),
                 ColumnBreak::Newline => out.push(b'\n'),
@@ -218,7 +218,7 @@ enum ColumnBreak {
     Newline,
 }
 
-fn seam(before: &[u8], after: &[u8], width: usize) -> ColumnBreak {
+fn classify_break(before: &[u8], after: &[u8], width: usize) -> ColumnBreak {
     let drawn = |line: &[u8]| super::line_shape::starts_box(line.trim_ascii_start());
     if drawn(after) || drawn(before) {
         return ColumnBreak::Newline;
@@ -235,21 +235,21 @@ fn seam(before: &[u8], after: &[u8], width: usize) -> ColumnBreak {
 }
 
 /// A JSON message has no newlines, so tries other interpretations of the line breaks until it parses.
-fn mend(pieces: &[&[u8]], width: usize, start: usize, out: &mut Vec<u8>) {
+fn repair_json(pieces: &[&[u8]], width: usize, start: usize, out: &mut Vec<u8>) {
     if json::is_object(&out[start..]) && !out[start..].contains(&b'\n') {
         return;
     }
     let pieces: Vec<&[u8]> = pieces.iter().copied().filter(|p| !p.is_empty()).collect();
     // In order: drop newlines, replace them with spaces, treat every full-width piece as split, insert nothing.
     type IsBlank<'a> = &'a dyn Fn(&[u8], &[u8]) -> bool;
-    let tries: [IsBlank<'_>; 4] = [
-        &|before, after| seam(before, after, width) == ColumnBreak::Blank,
-        &|before, after| seam(before, after, width) != ColumnBreak::None,
+    let strategies: [IsBlank<'_>; 4] = [
+        &|before, after| classify_break(before, after, width) == ColumnBreak::Blank,
+        &|before, after| classify_break(before, after, width) != ColumnBreak::None,
         &|before, _| cells(before) < width,
         &|_, _| false,
     ];
     let mut candidate = Vec::new();
-    for blank in tries {
+    for blank in strategies {
         candidate.clear();
         for (at, piece) in pieces.iter().enumerate() {
             if at > 0 && blank(pieces[at - 1], piece) {

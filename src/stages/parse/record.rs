@@ -26,14 +26,14 @@ use crate::event::{
 
 mod message;
 
-pub use message::conclude;
+pub use message::finish_record;
 
 use message::{
-    has_codes, is_open_ended, read_document_behind, skip_empty_first_line, strip_codes, trim_message,
+    contains_ansi, is_open_ended, read_json_message, skip_empty_first_line, strip_ansi, trim_message,
 };
 
 /// Capacity of the cross-batch cache of origins named in exported records.
-const ORIGINS: usize = 4096;
+const MAX_CACHED_ORIGINS: usize = 4096;
 
 /// Per-lane record parser with reusable buffers and caches.
 #[derive(Debug, Default)]
@@ -43,7 +43,7 @@ pub struct RecordParser {
     /// Field names implied by log formats, as spans of this batch.
     names: Vec<(&'static str, Span)>,
     /// Indexes of the origins named by lines of this batch.
-    here: FxHashMap<u64, u16>,
+    batch_origins: FxHashMap<u64, u16>,
     origins: FxHashMap<u64, Arc<SharedOrigin>>,
     text: Vec<u8>,
 }
@@ -56,16 +56,16 @@ pub struct RecordContext<'a> {
     /// The configured zone for timestamps without one.
     pub zone: Option<DefaultZone>,
     /// Whether the batch contains any ANSI codes.
-    pub codes: bool,
+    pub has_ansi: bool,
     /// Records with these levels are dropped, so only their level and time are parsed.
-    pub dull: Levels,
+    pub dropped_levels: Levels,
 }
 
 impl RecordParser {
     /// Clears the per-batch caches.
     pub fn next_batch(&mut self) {
         self.names.clear();
-        self.here.clear();
+        self.batch_origins.clear();
     }
 
     /// Returns the tool name, call, error and duration of the last exported record.
@@ -78,26 +78,26 @@ impl RecordParser {
         &mut self,
         batch: &mut Batch,
         row: &mut Row,
-        clock: &mut ZoneState,
+        zone_state: &mut ZoneState,
         cx: RecordContext<'_>,
     ) -> ExtraFields {
         let raw = row.raw;
         let stored = batch.text.stored(raw);
-        if cx.codes && has_codes(stored, raw.is_escaped()) {
-            let span = strip_codes(batch, raw, &mut self.text);
-            return self.read_plain(batch, row, span, clock, cx);
+        if cx.has_ansi && contains_ansi(stored, raw.is_escaped()) {
+            let span = strip_ansi(batch, raw, &mut self.text);
+            return self.read_plain(batch, row, span, zone_state, cx);
         }
         if !raw.is_escaped() {
-            return self.read_plain(batch, row, raw, clock, cx);
+            return self.read_plain(batch, row, raw, zone_state, cx);
         }
         if stored.first() == Some(&b'{')
             && let ParseFormat::Auto | ParseFormat::Json = cx.format
         {
-            if let Some(doc) = self.json.read_escaped(batch, row, raw, cx.dull) {
-                return self.take_document(batch, row, raw, doc, clock, cx);
+            if let Some(doc) = self.json.read_escaped(batch, row, raw, cx.dropped_levels) {
+                return self.apply_document(batch, row, raw, doc, zone_state, cx);
             }
             let span = batch.text.make_plain(raw);
-            return self.read_plain(batch, row, span, clock, cx);
+            return self.read_plain(batch, row, span, zone_state, cx);
         }
         let stored = batch.text.stored(raw);
         // This cannot be a JSON object, so keep the text unchanged.
@@ -107,57 +107,57 @@ impl RecordParser {
             row.message = raw;
             return ExtraFields::default();
         }
-        if self.is_dull(batch, row, raw, clock, cx) {
+        if self.has_dropped_level(batch, row, raw, zone_state, cx) {
             return ExtraFields::default();
         }
         let stored = batch.text.stored(raw);
         let Some(clean) = memchr(b'\\', stored) else {
-            return self.read_plain(batch, row, raw.escaped(false), clock, cx);
+            return self.read_plain(batch, row, raw.escaped(false), zone_state, cx);
         };
         if let ParseFormat::Auto = cx.format
             && clean >= 8
-            && !formats::is_headless(&stored[..clean])
-            && self.read_head(cx.format, &stored[..clean])
+            && !formats::is_headerless_tool_line(&stored[..clean])
+            && self.read_header(cx.format, &stored[..clean])
             && is_open_ended(&self.parsed, stored, clean)
         {
             let message = raw.slice(self.parsed.message.start, raw.len());
-            return self.take_parsed(batch, row, raw.escaped(false), message, clock, cx);
+            return self.apply_parsed(batch, row, raw.escaped(false), message, zone_state, cx);
         }
         let span = batch.text.make_plain(raw);
-        self.read_plain(batch, row, span, clock, cx)
+        self.read_plain(batch, row, span, zone_state, cx)
     }
 
     /// Fast check whether a line is dropped for its level. Handles lines that start with a time and level, which it
     /// stores in the row, and tool lines that have neither.
-    fn is_dull(
+    fn has_dropped_level(
         &self,
         batch: &mut Batch,
         row: &mut Row,
         line: Span,
-        clock: &mut ZoneState,
+        zone_state: &mut ZoneState,
         cx: RecordContext<'_>,
     ) -> bool {
-        if cx.dull.is_empty() || !matches!(cx.format, ParseFormat::Auto) {
+        if cx.dropped_levels.is_empty() || !matches!(cx.format, ParseFormat::Auto) {
             return false;
         }
         let text = batch.text.stored(line);
-        let Some((time, level)) = formats::leading(text) else {
+        let Some((time, level)) = formats::leading_time_and_level(text) else {
             let literal = !line.is_escaped() || !batch.unicode_escapes;
-            return cx.dull.has(None) && literal && formats::is_headless(text);
+            return cx.dropped_levels.has(None) && literal && formats::is_headerless_tool_line(text);
         };
-        if !cx.dull.has(Some(level)) {
+        if !cx.dropped_levels.has(Some(level)) {
             return false;
         }
         row.flags.set(RowFlags::PARSED);
         row.level = Some(level);
-        set_time(batch, row, Some(time), clock, cx);
+        set_time(batch, row, Some(time), zone_state, cx);
         true
     }
 
-    fn read_head(&mut self, format: &ParseFormat, line: &[u8]) -> bool {
+    fn read_header(&mut self, format: &ParseFormat, line: &[u8]) -> bool {
         self.parsed.clear();
         match format {
-            ParseFormat::Notation(name) => formats::parse_as(name, line, &mut self.parsed),
+            ParseFormat::Named(name) => formats::parse_as(name, line, &mut self.parsed),
             _ => formats::parse_line(line, &mut self.parsed),
         }
     }
@@ -168,24 +168,24 @@ impl RecordParser {
         batch: &mut Batch,
         row: &mut Row,
         span: Span,
-        clock: &mut ZoneState,
+        zone_state: &mut ZoneState,
         cx: RecordContext<'_>,
     ) -> ExtraFields {
         row.message = span;
         let text = batch.text.stored(span);
         match cx.format {
             ParseFormat::Text => return ExtraFields::default(),
-            ParseFormat::Rule(rule) => return rule.read(batch, row, span, clock, cx),
+            ParseFormat::Rule(rule) => return rule.parse(batch, row, span, zone_state, cx),
             ParseFormat::Auto | ParseFormat::Json => {
                 if text.first() == Some(&b'{') && trim_end(text).last() == Some(&b'}') {
-                    if let Some(doc) = self.json.read(batch, row, span, cx.dull) {
-                        return self.take_document(batch, row, span, doc, clock, cx);
+                    if let Some(doc) = self.json.read(batch, row, span, cx.dropped_levels) {
+                        return self.apply_document(batch, row, span, doc, zone_state, cx);
                     }
                     if std::str::from_utf8(batch.text.stored(span)).is_err() {
                         let valid = String::from_utf8_lossy(batch.text.stored(span)).into_owned();
                         let valid = batch.text.push(valid.as_bytes());
-                        if let Some(doc) = self.json.read(batch, row, valid, cx.dull) {
-                            return self.take_document(batch, row, valid, doc, clock, cx);
+                        if let Some(doc) = self.json.read(batch, row, valid, cx.dropped_levels) {
+                            return self.apply_document(batch, row, valid, doc, zone_state, cx);
                         }
                     }
                 }
@@ -193,46 +193,46 @@ impl RecordParser {
                     return ExtraFields::default();
                 }
             }
-            ParseFormat::Logfmt | ParseFormat::Notation(_) => {}
+            ParseFormat::Logfmt | ParseFormat::Named(_) => {}
         }
-        if self.is_dull(batch, row, span, clock, cx) {
+        if self.has_dropped_level(batch, row, span, zone_state, cx) {
             return ExtraFields::default();
         }
         let text = batch.text.stored(span);
         if let ParseFormat::Auto = cx.format
-            && formats::is_headless(text)
+            && formats::is_headerless_tool_line(text)
         {
             return ExtraFields::default();
         }
         if let ParseFormat::Auto | ParseFormat::Logfmt = cx.format {
             self.parsed.clear();
-            let whole = matches!(cx.format, ParseFormat::Logfmt);
-            if logfmt::read(text, whole, &mut self.parsed) {
+            let forced = matches!(cx.format, ParseFormat::Logfmt);
+            if logfmt::parse_line(text, forced, &mut self.parsed) {
                 let message = span.slice(self.parsed.message.start, self.parsed.message.end);
                 let quoted = logfmt::is_quoted(text, &self.parsed.message);
                 let message = if quoted { batch.text.mark_escaped(message) } else { message };
-                return self.take_parsed(batch, row, span, message, clock, cx);
+                return self.apply_parsed(batch, row, span, message, zone_state, cx);
             }
-            if whole {
+            if forced {
                 return ExtraFields::default();
             }
         }
         let text = batch.text.stored(span);
-        if !self.read_head(cx.format, text) {
+        if !self.read_header(cx.format, text) {
             return ExtraFields::default();
         }
         let message = span.slice(self.parsed.message.start, self.parsed.message.end);
-        self.take_parsed(batch, row, span, message, clock, cx)
+        self.apply_parsed(batch, row, span, message, zone_state, cx)
     }
 
     /// Copies a log format's result into the row. Its ranges refer to the unescaped `line`.
-    fn take_parsed(
+    fn apply_parsed(
         &mut self,
         batch: &mut Batch,
         row: &mut Row,
         line: Span,
         message: Span,
-        clock: &mut ZoneState,
+        zone_state: &mut ZoneState,
         cx: RecordContext<'_>,
     ) -> ExtraFields {
         row.flags.set(RowFlags::PARSED);
@@ -240,23 +240,23 @@ impl RecordParser {
         if self.parsed.level.is_some() {
             row.level = self.parsed.level;
         }
-        let is_plausible = set_time(batch, row, self.parsed.time, clock, cx);
+        let is_plausible = set_time(batch, row, self.parsed.time, zone_state, cx);
         if !is_plausible && self.parsed.level.is_none() {
             // The time is part of the message, not a header.
             row.message = if line.len() == row.raw.len() { row.raw } else { line };
         }
         time_resolution::refine(row, batch.text.stored(line));
         let extra = ExtraFields {
-            logger: part(line, &self.parsed.logger),
-            level_text: part(line, &self.parsed.level_text),
+            logger: subspan(line, &self.parsed.logger),
+            level_text: subspan(line, &self.parsed.level_text),
             tool: false,
         };
         let start = batch.pairs.len();
         for (name, value) in &self.parsed.fields {
             let value = to_cell(&mut batch.text, line, value);
-            batch.pairs.push(RecordField { key: part(line, name), value });
+            batch.pairs.push(RecordField { key: subspan(line, name), value });
         }
-        for (name, value) in &self.parsed.named {
+        for (name, value) in &self.parsed.implied_fields {
             let key = match self.names.iter().find(|(n, _)| std::ptr::eq(*n, *name)) {
                 Some((_, span)) => *span,
                 None => {
@@ -268,33 +268,33 @@ impl RecordParser {
             let value = to_cell(&mut batch.text, line, value);
             batch.pairs.push(RecordField { key, value });
         }
-        row.rest_at = start as u32;
-        row.rest_len = (batch.pairs.len() - start).min(usize::from(u16::MAX)) as u16;
-        if row.rest_len == 0 || self.parsed.notation == "syslog" {
-            read_document_behind(batch, row);
+        row.fields_start = start as u32;
+        row.fields_len = (batch.pairs.len() - start).min(usize::from(u16::MAX)) as u16;
+        if row.fields_len == 0 || self.parsed.format == "syslog" {
+            read_json_message(batch, row);
         }
         extra
     }
 
     #[inline(always)]
-    fn take_document(
+    fn apply_document(
         &mut self,
         batch: &mut Batch,
         row: &mut Row,
         span: Span,
         doc: JsonRecord,
-        clock: &mut ZoneState,
+        zone_state: &mut ZoneState,
         cx: RecordContext<'_>,
     ) -> ExtraFields {
         row.flags.set(RowFlags::PARSED);
         row.flags.set(RowFlags::JSON);
         row.level = doc.level;
         row.message = doc.message.unwrap_or(span);
-        (row.rest_at, row.rest_len) = (doc.rest_at, doc.rest_len);
-        if !set_time(batch, row, doc.time, clock, cx)
+        (row.fields_start, row.fields_len) = (doc.rest_at, doc.rest_len);
+        if !set_time(batch, row, doc.time, zone_state, cx)
             && let Some(time) = doc.time
         {
-            self.json.keep_time(batch, row, span, time);
+            self.json.keep_time_as_field(batch, row, span, time);
         }
         if doc.in_seconds {
             time_resolution::refine(row, b"");
@@ -302,7 +302,7 @@ impl RecordParser {
         if doc.exported {
             row.flags.set(RowFlags::EXTRACTED);
         }
-        if let Some(from) = doc.from {
+        if let Some(from) = doc.origin {
             self.set_origin(batch, row, from);
         }
         doc.extra
@@ -325,12 +325,12 @@ impl RecordParser {
             self.text.push(b'"');
         }
         let hash = xxhash_rust::xxh3::xxh3_64(&self.text);
-        if let Some(&origin) = self.here.get(&hash) {
+        if let Some(&origin) = self.batch_origins.get(&hash) {
             row.origin = origin;
             return;
         }
         let Ok(index) = u16::try_from(batch.origins.len()) else { return };
-        if self.origins.len() >= ORIGINS {
+        if self.origins.len() >= MAX_CACHED_ORIGINS {
             self.origins.clear();
         }
         let shared = self.origins.entry(hash).or_insert_with(|| {
@@ -347,7 +347,7 @@ impl RecordParser {
             })
         });
         batch.origins.push(shared.clone());
-        self.here.insert(hash, index);
+        self.batch_origins.insert(hash, index);
         row.origin = index;
     }
 
@@ -358,36 +358,36 @@ impl RecordParser {
         row: &mut Row,
         first: usize,
         state: &ContinuationState,
-        clock: &mut ZoneState,
+        zone_state: &mut ZoneState,
         cx: RecordContext<'_>,
     ) -> ExtraFields {
         let mut whole = row.raw;
         let mut first = first;
-        if has_codes(batch.text.stored(whole), false) {
-            whole = strip_codes(batch, whole, &mut self.text);
+        if contains_ansi(batch.text.stored(whole), false) {
+            whole = strip_ansi(batch, whole, &mut self.text);
             let text = batch.text.stored(whole);
             first = memchr(b'\n', text).unwrap_or(text.len());
         }
         row.message = whole;
         let extra = match (cx.format, state.kind) {
             (ParseFormat::Text | ParseFormat::Rule(_), _) => {
-                let extra = self.read_plain(batch, row, whole, clock, cx);
+                let extra = self.read_plain(batch, row, whole, zone_state, cx);
                 trim_message(batch, row);
                 return extra;
             }
             (ParseFormat::Auto, RecordClass::Rich | RecordClass::RichBare) => {
-                if let Some(extra) = self.read_rich(batch, row, whole, clock, cx) {
+                if let Some(extra) = self.read_rich(batch, row, whole, zone_state, cx) {
                     return extra;
                 }
                 ExtraFields::default()
             }
             (ParseFormat::Auto | ParseFormat::Json, RecordClass::Complete | RecordClass::Json) => {
-                return self.read_plain(batch, row, whole, clock, cx);
+                return self.read_plain(batch, row, whole, zone_state, cx);
             }
             (ParseFormat::Auto, _) if formats::is_jul_first(&batch.text.stored(whole)[..first]) => {
-                return self.read_plain(batch, row, whole, clock, cx);
+                return self.read_plain(batch, row, whole, zone_state, cx);
             }
-            _ => self.read_plain(batch, row, whole.slice(0, first), clock, cx),
+            _ => self.read_plain(batch, row, whole.slice(0, first), zone_state, cx),
         };
         self.extend_message(batch, row, whole, first);
         skip_empty_first_line(batch, row);
@@ -421,29 +421,29 @@ impl RecordParser {
         batch: &mut Batch,
         row: &mut Row,
         whole: Span,
-        clock: &mut ZoneState,
+        zone_state: &mut ZoneState,
         cx: RecordContext<'_>,
     ) -> Option<ExtraFields> {
         let text = batch.text.stored(whole);
-        let head = {
+        let header = {
             let lines: Vec<&[u8]> = text.split(|b| *b == b'\n').collect();
-            let head = python_rich::head(lines.first()?).or_else(|| python_rich::bare(lines.first()?))?;
+            let header = python_rich::parse_header(lines.first()?).or_else(|| python_rich::bare_header(lines.first()?))?;
             self.text.clear();
-            python_rich::unwrap(&head, &lines, &mut self.text);
-            head
+            python_rich::unwrap(&header, &lines, &mut self.text);
+            header
         };
         row.message = batch.text.push(&self.text);
         row.flags.set(RowFlags::PARSED);
-        row.level = head.level;
-        if head.time.is_some() {
-            clock.rich = head.time;
+        row.level = header.level;
+        if header.time.is_some() {
+            zone_state.rich = header.time;
         }
-        set_time(batch, row, head.time.or(clock.rich), clock, cx);
+        set_time(batch, row, header.time.or(zone_state.rich), zone_state, cx);
         time_resolution::refine(row, b"");
-        read_document_behind(batch, row);
-        let level_text = match head.level {
+        read_json_message(batch, row);
+        let level_text = match header.level {
             Some(_) => {
-                let at = usize::from(head.column);
+                let at = usize::from(header.column);
                 let field = &batch.text.stored(whole)[at..at + 8];
                 whole.slice(at, at + trim_end(field).len())
             }
@@ -459,13 +459,13 @@ pub fn set_time(
     batch: &mut Batch,
     row: &mut Row,
     time: Option<LineTime>,
-    clock: &mut ZoneState,
+    zone_state: &mut ZoneState,
     cx: RecordContext<'_>,
 ) -> bool {
-    clock.warm = true;
+    zone_state.warm = true;
     let Some(time) = time else { return true };
-    let (found, implausible) = time_resolution::resolve(time, row.engine_time, batch.read_at, cx.zone, clock);
-    batch.tally.implausible_times += u64::from(implausible);
+    let (found, implausible) = time_resolution::resolve(time, row.engine_time, batch.read_at, cx.zone, zone_state);
+    batch.counts.implausible_times += u64::from(implausible);
     if let Some(found) = found {
         row.timestamp = found;
     } else if row.engine_time == NO_TIME {
@@ -475,26 +475,26 @@ pub fn set_time(
 }
 
 /// Converts a range of a line into a span, which is empty for an empty range.
-pub fn part(line: Span, range: &std::ops::Range<usize>) -> Span {
+pub fn subspan(line: Span, range: &std::ops::Range<usize>) -> Span {
     if range.start >= range.end { Span::EMPTY } else { line.slice(range.start, range.end) }
 }
 
 fn to_cell(text: &mut Text, line: Span, value: &FieldValue) -> Cell {
     match value {
-        FieldValue::Text(range) => Cell::Text(part(line, range)),
-        FieldValue::Escaped(range) => Cell::Text(text.mark_escaped(part(line, range))),
-        FieldValue::Json(range) => Cell::Json(part(line, range)),
+        FieldValue::Text(range) => Cell::Text(subspan(line, range)),
+        FieldValue::Escaped(range) => Cell::Text(text.mark_escaped(subspan(line, range))),
+        FieldValue::Json(range) => Cell::Json(subspan(line, range)),
         FieldValue::Int(n) => Cell::Int(*n),
         FieldValue::Float(n) => Cell::Float(*n),
     }
 }
 
 /// Analyses a record's first line for the multiline rules: header, level and failure keywords.
-pub fn read_about(line: &[u8], parsed: &mut ParsedLine) -> super::continuation::FirstLine {
+pub fn analyse_first_line(line: &[u8], parsed: &mut ParsedLine) -> super::continuation::FirstLine {
     parsed.clear();
-    if logfmt::read(line, false, parsed) || formats::parse_line(line, parsed) {
+    if logfmt::parse_line(line, false, parsed) || formats::parse_line(line, parsed) {
         let message = line.get(parsed.message.clone()).unwrap_or(b"");
-        return super::continuation::FirstLine::read(true, parsed.level, message);
+        return super::continuation::FirstLine::new(true, parsed.level, message);
     }
-    super::continuation::FirstLine::read(false, None, line_shape::trim_end(line))
+    super::continuation::FirstLine::new(false, None, line_shape::trim_end(line))
 }

@@ -74,7 +74,7 @@ pub enum ParseFormat {
     /// Lines are joined but not parsed.
     Text,
     /// A named log format.
-    Notation(String),
+    Named(String),
     /// A user-defined regex or pattern.
     Rule(Arc<PatternRule>),
 }

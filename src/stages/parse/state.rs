@@ -16,7 +16,7 @@ use super::formats::LineTime;
 use crate::event::{EventKey, NO_TIME, Nanos, Origin, OutputStream, SharedOrigin, StageState, escape};
 
 /// Maximum number of (origin, stream) pairs tracked per partition.
-pub const SLOTS: usize = 1024;
+pub const MAX_SLOTS: usize = 1024;
 
 /// Version of the serialised format.
 const VERSION: u64 = 1;
@@ -29,11 +29,11 @@ pub struct StreamState {
     /// The output stream.
     pub stream: OutputStream,
     /// Number of the last batch that used this slot.
-    pub used: u64,
+    pub last_used: u64,
     /// State for resolving timestamps.
-    pub clock: ZoneState,
+    pub zone_state: ZoneState,
     /// The open record, if any.
-    pub held: Option<OpenRecordState>,
+    pub buffered: Option<OpenRecordState>,
 }
 
 /// Zone and date information inferred from a stream's timestamps.
@@ -69,11 +69,11 @@ pub struct OpenRecordState {
     /// The text is a single, still JSON-escaped line.
     pub escaped: bool,
     /// Length of the first line in `pieces`.
-    pub first: u32,
+    pub first_len: u32,
     /// Key of its first record.
     pub key: EventKey,
     /// Source position of its first record.
-    pub place: u64,
+    pub position: u64,
     /// Seed of the event id.
     pub seed: u128,
     /// Engine time of its first record.
@@ -113,7 +113,7 @@ impl OpenRecordState {
         let stored = self.pieces.concat();
         let mut plain = Vec::with_capacity(stored.len());
         escape::unescape_into(&stored, &mut plain);
-        self.first = plain.len() as u32;
+        self.first_len = plain.len() as u32;
         self.pieces = vec![plain.into()];
         self.escaped = false;
     }
@@ -154,9 +154,9 @@ impl ParseState {
         self.slots.push(StreamState {
             origin,
             stream,
-            used: self.batches,
-            clock: ZoneState::default(),
-            held: None,
+            last_used: self.batches,
+            zone_state: ZoneState::default(),
+            buffered: None,
         });
         self.slots.len() - 1
     }
@@ -174,15 +174,15 @@ pub fn origin_hash(origin: &Origin) -> u64 {
 }
 
 impl StageState for ParseState {
-    fn owed(&self) -> Vec<EventKey> {
+    fn pending_keys(&self) -> Vec<EventKey> {
         let mut keys: Vec<EventKey> =
-            self.slots.iter().filter_map(|s| s.held.as_ref()).map(|h| h.key).collect();
+            self.slots.iter().filter_map(|s| s.buffered.as_ref()).map(|h| h.key).collect();
         keys.sort_unstable();
         keys
     }
 
     fn save(&self) -> Value {
-        let slots: Vec<SavedStreamState> = self.slots.iter().map(SavedStreamState::of).collect();
+        let slots: Vec<SavedStreamState> = self.slots.iter().map(SavedStreamState::from_state).collect();
         serde_json::json!({ "version": VERSION, "batches": self.batches, "slots": slots })
     }
 
@@ -193,9 +193,9 @@ impl StageState for ParseState {
         }
         let saved: SavedParseState =
             serde_json::from_value(saved.clone()).map_err(|e| format!("parse: {e}"))?;
-        let mut slots = Vec::with_capacity(saved.slots.len().min(SLOTS));
-        for slot in saved.slots.into_iter().take(SLOTS) {
-            slots.push(slot.back()?);
+        let mut slots = Vec::with_capacity(saved.slots.len().min(MAX_SLOTS));
+        for slot in saved.slots.into_iter().take(MAX_SLOTS) {
+            slots.push(slot.into_state()?);
         }
         Ok(ParseState { slots, batches: saved.batches })
     }
@@ -245,23 +245,23 @@ struct SavedRecordOrigin {
 }
 
 impl SavedStreamState {
-    fn of(slot: &StreamState) -> SavedStreamState {
+    fn from_state(slot: &StreamState) -> SavedStreamState {
         SavedStreamState {
             origin: format!("{:x}", slot.origin),
             stream: slot.stream,
-            used: slot.used,
-            clock: slot.clock,
-            held: slot.held.as_ref().map(SavedOpenRecord::of),
+            used: slot.last_used,
+            clock: slot.zone_state,
+            held: slot.buffered.as_ref().map(SavedOpenRecord::from_state),
         }
     }
 
-    fn back(self) -> Result<StreamState, String> {
+    fn into_state(self) -> Result<StreamState, String> {
         Ok(StreamState {
             origin: u64::from_str_radix(&self.origin, 16).map_err(|e| format!("parse: origin: {e}"))?,
             stream: self.stream,
-            used: self.used,
-            clock: self.clock,
-            held: self.held.map(SavedOpenRecord::back).transpose()?,
+            last_used: self.used,
+            zone_state: self.clock,
+            buffered: self.held.map(SavedOpenRecord::into_state).transpose()?,
         })
     }
 }
@@ -275,14 +275,14 @@ enum SavedText {
 }
 
 impl SavedText {
-    fn of(text: Vec<u8>) -> SavedText {
+    fn from_bytes(text: Vec<u8>) -> SavedText {
         match String::from_utf8(text) {
             Ok(plain) => SavedText::Plain { plain },
             Err(error) => SavedText::Base64(BASE64.encode(error.as_bytes())),
         }
     }
 
-    fn back(self) -> Result<Vec<u8>, String> {
+    fn into_bytes(self) -> Result<Vec<u8>, String> {
         match self {
             SavedText::Plain { plain } => Ok(plain.into_bytes()),
             SavedText::Base64(text) => {
@@ -293,43 +293,43 @@ impl SavedText {
 }
 
 impl SavedOpenRecord {
-    fn of(held: &OpenRecordState) -> SavedOpenRecord {
+    fn from_state(record: &OpenRecordState) -> SavedOpenRecord {
         SavedOpenRecord {
-            text: SavedText::of(held.pieces.concat()),
-            escaped: held.escaped,
-            first: held.first,
-            key: held.key,
-            place: held.place,
-            seed: format!("{:x}", held.seed),
-            engine_time: held.engine_time,
-            timestamp: held.timestamp,
-            last_time: held.last_time,
-            records: held.records,
-            cut: held.cut,
-            partial: held.partial,
-            origin: held.origin.as_ref().map(|o| SavedRecordOrigin {
+            text: SavedText::from_bytes(record.pieces.concat()),
+            escaped: record.escaped,
+            first: record.first_len,
+            key: record.key,
+            place: record.position,
+            seed: format!("{:x}", record.seed),
+            engine_time: record.engine_time,
+            timestamp: record.timestamp,
+            last_time: record.last_time,
+            records: record.records,
+            cut: record.cut,
+            partial: record.partial,
+            origin: record.origin.as_ref().map(|o| SavedRecordOrigin {
                 deployment: o.origin.deployment.clone(),
                 template: o.origin.template.clone(),
                 container: o.origin.container.clone(),
                 image: o.origin.image.clone(),
                 labels: o.origin.labels.clone(),
             }),
-            state: held.state,
-            seen_at: held.seen_at,
+            state: record.state,
+            seen_at: record.seen_at,
         }
     }
 
-    fn back(self) -> Result<OpenRecordState, String> {
-        let text = self.text.back()?;
+    fn into_state(self) -> Result<OpenRecordState, String> {
+        let text = self.text.into_bytes()?;
         if self.first as usize > text.len() {
             return Err("parse: an open record is shorter than its first line".to_owned());
         }
-        let mut held = OpenRecordState {
+        let mut record = OpenRecordState {
             pieces: vec![text.into()],
             escaped: self.escaped,
-            first: self.first,
+            first_len: self.first,
             key: self.key,
-            place: self.place,
+            position: self.place,
             seed: u128::from_str_radix(&self.seed, 16).map_err(|e| format!("parse: seed: {e}"))?,
             engine_time: self.engine_time,
             timestamp: self.timestamp,
@@ -350,10 +350,10 @@ impl SavedOpenRecord {
             seen_at: self.seen_at,
             unseen: false,
         };
-        if !escape::is_escaped(&held.pieces[0]) {
-            held.make_plain();
+        if !escape::is_escaped(&record.pieces[0]) {
+            record.make_plain();
         }
-        Ok(held)
+        Ok(record)
     }
 }
 

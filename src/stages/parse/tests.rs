@@ -83,34 +83,34 @@ fn events_of(batch: &Batch) -> Vec<Event> {
 }
 
 /// Parses the lines as one batch, flushes, and returns all events.
-fn all(parse: &Parse, lines: &[Line<'_>]) -> Vec<Event> {
-    let mut memory = parse.start();
+fn parse_all(parse: &Parse, lines: &[Line<'_>]) -> Vec<Event> {
+    let mut memory = parse.new_state();
     let mut batch = batch_of(lines, 0);
     parse.apply(&mut memory, &mut batch, 0);
     let mut events = events_of(&batch);
     let mut last = batch_of(&[], 0);
-    parse.release(&mut memory, &mut last, 0, FlushReason::Input);
+    parse.flush(&mut memory, &mut last, 0, FlushReason::EndOfInput);
     events.extend(events_of(&last));
     events
 }
 
 fn messages(text: &str) -> Vec<String> {
     let lines: Vec<Line<'_>> = text.lines().map(|line| (NO_TIME, OutputStream::None, line)).collect();
-    all(&Parse::default(), &lines).into_iter().map(|e| e.message).collect()
+    parse_all(&Parse::default(), &lines).into_iter().map(|e| e.message).collect()
 }
 
 /// Parses one line and returns its event and fields.
-fn one(line: &str) -> (Event, Vec<(String, String)>, String) {
+fn parse_one(line: &str) -> (Event, Vec<(String, String)>, String) {
     let parse = Parse::default();
-    let mut memory = parse.start();
+    let mut memory = parse.new_state();
     let mut batch = batch_of(&[(NO_TIME, OutputStream::None, line)], 0);
     parse.apply(&mut memory, &mut batch, 0);
     if batch.rows.is_empty() {
-        parse.release(&mut memory, &mut batch, 0, FlushReason::Input);
+        parse.flush(&mut memory, &mut batch, 0, FlushReason::EndOfInput);
     }
     let mut scratch = Vec::new();
     let fields = batch
-        .rest(&batch.rows[0])
+        .record_fields(&batch.rows[0])
         .iter()
         .map(|pair| {
             let key = String::from_utf8_lossy(batch.text.plain(pair.key, &mut scratch)).into_owned();
@@ -243,7 +243,7 @@ fn parses_json_keys_of_common_libraries() {
             0,
         ),
     ] {
-        let (event, found, found_logger) = one(line);
+        let (event, found, found_logger) = parse_one(line);
         assert_eq!((event.level, &*event.message, event.time), (Some(level), message, NOON), "{line}");
         assert_eq!((&*found_logger, found.len()), (logger, fields), "{line}: {found:?}");
         assert!(event.flags.has(RowFlags::JSON), "{line}");
@@ -253,10 +253,10 @@ fn parses_json_keys_of_common_libraries() {
 #[test]
 fn document_without_message_is_its_own_message() {
     let line = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"x"}}"#;
-    let (event, fields, _) = one(line);
+    let (event, fields, _) = parse_one(line);
     assert_eq!(event.message, line);
     assert_eq!(fields[2], ("method".to_owned(), "tools/call".to_owned()));
-    let (event, fields, _) = one(r#"{"event":"request_start","method":"tools/call"}"#);
+    let (event, fields, _) = parse_one(r#"{"event":"request_start","method":"tools/call"}"#);
     assert!(event.message.starts_with('{'));
     assert_eq!(fields.len(), 2);
 }
@@ -266,7 +266,7 @@ fn ambiguous_keys_alone_have_no_role() {
     for line in
         [r#"{"T":21.5,"L":3,"M":"x"}"#, r#"{"text":"a","n":1}"#, r#"{"level":{"value":3},"event":"a"}"#]
     {
-        let (event, fields, _) = one(line);
+        let (event, fields, _) = parse_one(line);
         assert_eq!((event.level, event.time, &*event.message), (None, NO_TIME, line));
         assert!(fields.len() > 1, "{line}: {fields:?}");
     }
@@ -304,7 +304,7 @@ fn parses_structlog_pairs() {
             vec![("dir", r"C:\x")],
         ),
     ] {
-        let (event, found, _) = one(&line);
+        let (event, found, _) = parse_one(&line);
         assert_eq!((event.level, &*event.message), (Some(Level::Error), message), "{line}");
         assert_eq!(event.time, 1_795_348_800 * SECOND, "{line}");
         let found: Vec<(&str, &str)> = found.iter().map(|(key, value)| (&**key, &**value)).collect();
@@ -317,7 +317,7 @@ fn an_export_keeps_its_origin_and_its_results() {
     let line = r#"{"timestamp":"2026-11-22T12:00:00Z","level":"INFO","message":"m","deployment":"d","template":"t","container":"c","stream":"stderr","tool":"x","tool_call":true,"tool_duration_ms":1.5,"k":1}"#;
     let parse = Parse::default();
     let mut batch = batch_of(&[(NO_TIME, OutputStream::None, line)], 0);
-    parse.apply(&mut parse.start(), &mut batch, 0);
+    parse.apply(&mut parse.new_state(), &mut batch, 0);
     let row = batch.rows[0];
     assert!(row.flags.has(RowFlags::EXTRACTED));
     assert_eq!(row.stream, OutputStream::Stderr);
@@ -325,9 +325,9 @@ fn an_export_keeps_its_origin_and_its_results() {
     assert_eq!(batch.value(0, Field::TOOL_CALL), Value::Bool(true));
     assert_eq!(batch.value(0, Field::TOOL_DURATION), Value::Duration(1_500_000));
     assert_eq!(plain(&batch, batch.value(0, Field::TOOL_NAME)), "x");
-    assert_eq!(batch.rest(&row).len(), 1);
+    assert_eq!(batch.record_fields(&row).len(), 1);
     // In another program's output, the same key is an ordinary field.
-    let (event, fields, _) = one(r#"{"level":"info","msg":"done","tool":"x"}"#);
+    let (event, fields, _) = parse_one(r#"{"level":"info","msg":"done","tool":"x"}"#);
     assert!(!event.flags.has(RowFlags::EXTRACTED));
     assert_eq!(fields, [("tool".to_owned(), "x".to_owned())]);
 }
@@ -350,7 +350,7 @@ fn container_metadata_overrides_origin_in_the_line() {
             let mut batch = batch_of(&[(NO_TIME, OutputStream::None, line)], 0);
             batch.origins[0] = origin(container);
             let parse = Parse::default();
-            parse.apply(&mut parse.start(), &mut batch, 0);
+            parse.apply(&mut parse.new_state(), &mut batch, 0);
             assert_eq!(plain(&batch, batch.value(0, Field::DEPLOYMENT)), deployment, "{line}");
             assert_eq!(plain(&batch, batch.value(0, Field::named("record.deployment"))), own, "{line}");
         }
@@ -364,10 +364,10 @@ fn export_is_detected_by_its_format() {
         let (key, name, origin) = ("p".into(), "p".into(), Arc::default());
         batch.partition = Arc::new(PartitionId { key, name, identity, origin });
         let parse = Parse::default();
-        parse.apply(&mut parse.start(), &mut batch, 0);
+        parse.apply(&mut parse.new_state(), &mut batch, 0);
         let row = batch.rows[0];
         // Other records keep their fields, unless they have both a deployment and a time.
-        let named = batch.made_value(0, Field::DEPLOYMENT) == Value::Text(b"d");
+        let named = batch.assigned_value(0, Field::DEPLOYMENT) == Value::Text(b"d");
         assert!(!row.flags.has(RowFlags::EXTRACTED) || named || !line.contains("deployment"), "{line}");
         row.flags.has(RowFlags::EXTRACTED)
     };
@@ -421,7 +421,7 @@ fn whole_second_timestamp_is_refined_by_engine_time() {
         ("2026-11-22 12:00:00,475 - a - INFO - hello", NOON + 475_000_000),
         ("2026-11-22T12:00:00.000000Z INFO a: hello", NOON),
     ] {
-        let events = all(&Parse::default(), &[(engine, OutputStream::Stdout, line)]);
+        let events = parse_all(&Parse::default(), &[(engine, OutputStream::Stdout, line)]);
         assert!(events[0].flags.has(RowFlags::PARSED), "{line}");
         assert_eq!(events[0].time - NOON, time - NOON, "{line}");
     }
@@ -433,7 +433,7 @@ fn line_arriving_just_after_its_second_keeps_its_order() {
     let start = "[11/22/26 12:00:00] INFO     Calling tool                          server.py:1";
     let end = "[11/22/26 12:00:00] ERROR    Tool failed                           server.py:2";
     let comes = [906, 1050].map(|ms| NOON + ms * SECOND / 1000);
-    let events = all(
+    let events = parse_all(
         &Parse::default(),
         &[(comes[0], OutputStream::Stdout, start), (comes[1], OutputStream::Stdout, end)],
     );
@@ -538,10 +538,10 @@ fn trailing_space_does_not_hide_the_level() {
         "[2026-12-22 17:52:02] [ERROR] Query took 5 ms ",
         "[17:48:38.590] ERROR (app): Query took 5 ms ",
     ] {
-        let (event, _, _) = one(line);
+        let (event, _, _) = parse_one(line);
         assert_eq!((event.level, event.message.as_str()), (Some(Level::Error), "Query took 5 ms"), "{line}");
     }
-    let (event, _, _) = one("[2026-12-22 17:52:02,123] ERROR in app: bad thing ");
+    let (event, _, _) = parse_one("[2026-12-22 17:52:02,123] ERROR in app: bad thing ");
     assert_eq!(event.level, Some(Level::Error));
 }
 
@@ -614,11 +614,11 @@ fn parses_database_and_journal_keys() {
             "a 1",
         ),
     ] {
-        let (event, _, found) = one(line);
+        let (event, _, found) = parse_one(line);
         assert_eq!((event.level, &*found, &*event.message), (Some(level), logger, message), "{line}");
         assert_eq!(event.time, 1_769_532_450_123_000_000, "{line}");
     }
-    let (event, fields, _) = one(r#"Jan 27 16:47:30 node app[1]: {"level":"error","msg":"js"}"#);
+    let (event, fields, _) = parse_one(r#"Jan 27 16:47:30 node app[1]: {"level":"error","msg":"js"}"#);
     assert_eq!(event.level, Some(Level::Error));
     assert!(
         fields.contains(&("msg".into(), "js".into()))
@@ -632,7 +632,7 @@ fn headerless_line_gets_level_from_its_prefix() {
     for (line, level) in
         [("Error: x", Some(Level::Error)), ("Warning: y", Some(Level::Warn)), ("Errors: 0", None)]
     {
-        let (event, ..) = one(line);
+        let (event, ..) = parse_one(line);
         assert_eq!((event.level, &*event.message), (level, line));
     }
 }
@@ -644,7 +644,7 @@ fn blank_lines_between_records_are_dropped() {
 
 #[test]
 fn parses_nonstandard_python_json() {
-    let (event, fields, _) = one(r#"{"level":"error","message":"caf\udce9.txt","score":NaN,"n":1}"#);
+    let (event, fields, _) = parse_one(r#"{"level":"error","message":"caf\udce9.txt","score":NaN,"n":1}"#);
     assert_eq!((event.level, &*event.message), (Some(Level::Error), "caf\u{fffd}.txt"));
     assert_eq!(fields, [("n".to_owned(), "1".to_owned())]);
 }
@@ -767,7 +767,7 @@ fn crash_output_without_level_is_an_error() {
         ("/a/b.js:3", None, false),
     ] {
         let lines: Vec<Line<'_>> = text.lines().map(|line| (NO_TIME, OutputStream::None, line)).collect();
-        let events = all(&Parse::default(), &lines);
+        let events = parse_all(&Parse::default(), &lines);
         assert_eq!(events.len(), 1, "{text}");
         assert_eq!((events[0].level, events[0].flags.has(RowFlags::CRASH)), (level, crash), "{text}");
     }
@@ -783,13 +783,13 @@ fn engine_times_and_streams_separate_records() {
         (T, Stdout, "Traceback (most recent call last):"),
         (T + 1_100_000_000, Stdout, "  File \"a\", line 1"),
     ];
-    assert_eq!(all(&parse, &apart).len(), 2);
+    assert_eq!(parse_all(&parse, &apart).len(), 2);
     // With whole-second times, the timeout is three seconds.
     let coarse = [(T - 1, Stdout, "ERROR: a failed"), (T - 1 + 2 * SECOND, Stdout, "  more")];
-    assert_eq!(all(&parse, &coarse).len(), 1);
+    assert_eq!(parse_all(&parse, &coarse).len(), 1);
     // Weak continuations must follow immediately.
     let late = [(T, Stdout, "ERROR: a failed"), (T + 500_000_000, Stdout, "printed")];
-    assert_eq!(all(&parse, &late).len(), 2);
+    assert_eq!(parse_all(&parse, &late).len(), 2);
     let mixed = [
         (T, Stderr, "Traceback (most recent call last):"),
         (T + 1, Stdout, "INFO: other"),
@@ -797,7 +797,7 @@ fn engine_times_and_streams_separate_records() {
         (T + 3, Stdout, "INFO: other 2"),
         (T + 4, Stderr, "KeyError: 1"),
     ];
-    let events = all(&parse, &mixed);
+    let events = parse_all(&parse, &mixed);
     let records: Vec<(u64, u32)> = events.iter().map(|e| (e.seq, e.records)).collect();
     assert_eq!(records, [(2, 1), (1, 3), (4, 1)]);
 }
@@ -806,17 +806,17 @@ fn engine_times_and_streams_separate_records() {
 fn clock_flushes_only_timed_out_records() {
     const T: Nanos = 1_795_348_800 * SECOND + 1;
     let parse = Parse::default();
-    let mut memory = parse.start();
+    let mut memory = parse.new_state();
     let mut batch = batch_of(&[(T, OutputStream::Stdout, "INFO: a")], 0);
     parse.apply(&mut memory, &mut batch, T);
     assert!(batch.rows.is_empty());
-    assert_eq!(memory.owed(), [EventKey { seq: 1, index: 0 }]);
+    assert_eq!(memory.pending_keys(), [EventKey { seq: 1, index: 0 }]);
     let mut out = batch_of(&[], 0);
-    parse.release(&mut memory, &mut out, T + SECOND, FlushReason::Clock);
+    parse.flush(&mut memory, &mut out, T + SECOND, FlushReason::Idle);
     assert!(out.rows.is_empty());
-    parse.release(&mut memory, &mut out, T + SECOND + 1, FlushReason::Clock);
+    parse.flush(&mut memory, &mut out, T + SECOND + 1, FlushReason::Idle);
     assert_eq!(events_of(&out)[0].message, "a");
-    assert!(memory.owed().is_empty());
+    assert!(memory.pending_keys().is_empty());
 }
 
 #[test]
@@ -825,38 +825,38 @@ fn pause_flushes_recent_records() {
     const MS: Nanos = 1_000_000;
     for (written, pause, out) in [(T, 100 * MS, 0), (T, 101 * MS, 1), (T - 9 * SECOND, 101 * MS, 0)] {
         let parse = Parse::default();
-        let mut memory = parse.start();
+        let mut memory = parse.new_state();
         parse.apply(&mut memory, &mut batch_of(&[(written, OutputStream::Stdout, "INFO: a")], 0), T);
         let mut batch = batch_of(&[], 0);
-        parse.release(&mut memory, &mut batch, T + pause, FlushReason::Pause);
+        parse.flush(&mut memory, &mut batch, T + pause, FlushReason::LivePause);
         assert_eq!(batch.rows.len(), out, "{written} {pause}");
     }
 }
 
 #[test]
 fn endless_record_is_split() {
-    let parse = Parse { longest: 4096, ..Parse::default() };
+    let parse = Parse { max_record: 4096, ..Parse::default() };
     let lines: Vec<String> = std::iter::once("ERROR: failed".to_owned())
         .chain((0..1000).map(|n| format!("    line {n:06}")))
         .collect();
     let lines: Vec<Line<'_>> = lines.iter().map(|l| (NO_TIME, OutputStream::None, &**l)).collect();
-    let events = all(&parse, &lines);
+    let events = parse_all(&parse, &lines);
     assert!(events.len() > 3, "{}", events.len());
     assert_eq!(events.iter().map(|e| u64::from(e.records)).sum::<u64>(), 1001);
-    assert!(events[0].flags.has(RowFlags::CUT));
+    assert!(events[0].flags.has(RowFlags::TRUNCATED));
     assert!(events.iter().all(|e| e.message.len() <= 4096));
     let many: Vec<Line<'_>> = std::iter::once("ERROR: failed")
         .chain(std::iter::repeat_n("  x", 25_000))
         .map(|l| (NO_TIME, OutputStream::None, l))
         .collect();
-    let events = all(&Parse::default(), &many);
+    let events = parse_all(&Parse::default(), &many);
     assert_eq!(events[0].records, 10_000);
 }
 
 #[test]
 fn invalid_utf8_survives_save_and_restore() {
     let parse = Parse::default();
-    let mut memory = parse.start();
+    let mut memory = parse.new_state();
     let mut batch = batch_of(&[(NO_TIME, OutputStream::None, "x")], 0);
     let bytes = b"ERROR: \xff\xfe failed\x00".to_vec();
     let raw = Span::in_buf(0, bytes.len());
@@ -865,7 +865,7 @@ fn invalid_utf8_survives_save_and_restore() {
     parse.apply(&mut memory, &mut batch, 0);
     let mut memory = ParseState::restore(&memory.save()).unwrap();
     let mut out = batch_of(&[], 0);
-    parse.release(&mut memory, &mut out, 0, FlushReason::Life);
+    parse.flush(&mut memory, &mut out, 0, FlushReason::ContainerExit);
     assert_eq!(out.text.stored(out.rows[0].raw), bytes);
     assert_eq!(out.rows[0].level, Some(Level::Error));
 }
@@ -884,7 +884,7 @@ fn incompatible_state_is_rejected() {
 #[test]
 fn origins_are_bounded_and_evicted_records_are_flushed() {
     let parse = Parse::default();
-    let mut memory = parse.start();
+    let mut memory = parse.new_state();
     let mut records = 0;
     for round in 0..3 {
         let lines: Vec<Line<'_>> = (0..600).map(|_| (NO_TIME, OutputStream::Stdout, "INFO: x")).collect();
@@ -900,8 +900,8 @@ fn origins_are_bounded_and_evicted_records_are_flushed() {
             assert!(batch.origin(row).origin.container.is_some());
         }
     }
-    assert_eq!(memory.slots.len(), state::SLOTS);
-    assert_eq!(records, 1800 - state::SLOTS);
+    assert_eq!(memory.slots.len(), state::MAX_SLOTS);
+    assert_eq!(records, 1800 - state::MAX_SLOTS);
 }
 
 /// Returns the events that pass a filter for warnings, the saved state and the counts.
@@ -917,7 +917,7 @@ fn warnings(parse: &Parse, text: &str, escaped: bool) -> (Vec<Event>, serde_json
     let time = |at: usize| 1_795_348_800 * SECOND + at as Nanos * SECOND / 20;
     let lines: Vec<Line<'_>> =
         lines.iter().enumerate().map(|(at, line)| (time(at), OutputStream::None, &**line)).collect();
-    let (mut memory, mut tally, mut events) = (parse.start(), BatchCounts::default(), Vec::new());
+    let (mut memory, mut tally, mut events) = (parse.new_state(), BatchCounts::default(), Vec::new());
     for (at, piece) in lines.chunks(50).enumerate() {
         let mut batch = batch_of(piece, at as u64 * 50);
         for row in &mut batch.rows {
@@ -930,7 +930,7 @@ fn warnings(parse: &Parse, text: &str, escaped: bool) -> (Vec<Event>, serde_json
                 batch.drop_row(at, DropReason::Filtered);
             }
         }
-        tally.add(&batch.tally);
+        tally.add(&batch.counts);
         events.extend(events_of(&batch));
     }
     (events, memory.save(), tally)
@@ -942,8 +942,8 @@ fn level_pushdown_preserves_state_and_counts() {
     let cases: Vec<serde_json::Value> =
         serde_json::from_slice(&std::fs::read(samples.join("cases.json")).unwrap()).unwrap();
     let mut guarded = Parse::default();
-    assert!(guarded.guard(&RequiredLiterals::levels([Level::Warn, Level::Error, Level::Fatal])));
-    assert!(!Parse::default().guard(&RequiredLiterals::default()));
+    assert!(guarded.push_down(&RequiredLiterals::levels([Level::Warn, Level::Error, Level::Fatal])));
+    assert!(!Parse::default().push_down(&RequiredLiterals::default()));
     let mut dropped = 0;
     for file in cases.iter().map(|case| case["file"].as_str().unwrap()) {
         let text = String::from_utf8_lossy(&std::fs::read(samples.join(file)).unwrap()).into_owned();
@@ -990,16 +990,16 @@ fn custom_rules_extract_typed_fields() {
     ] {
         let node = node(settings);
         let mut diags = Diags::default();
-        let settings = Settings { node: &node, folder: Path::new(".") };
+        let settings = Settings { node: &node, dir: Path::new(".") };
         let parse = Parse::from_settings(&settings, &mut diags).unwrap_or_else(|| panic!("{diags:?}"));
-        let mut memory = parse.start();
+        let mut memory = parse.new_state();
         let mut batch = batch_of(&[(NO_TIME, OutputStream::None, line)], 0);
         parse.apply(&mut memory, &mut batch, 0);
-        parse.release(&mut memory, &mut batch, 0, FlushReason::Input);
+        parse.flush(&mut memory, &mut batch, 0, FlushReason::EndOfInput);
         let event = events_of(&batch).remove(0);
         assert_eq!((event.level, &*event.message), (level, message), "{line}");
         let found: Vec<String> = batch
-            .rest(&batch.rows[0])
+            .record_fields(&batch.rows[0])
             .iter()
             .map(|p| {
                 let key = String::from_utf8_lossy(batch.text.stored(p.key)).into_owned();
@@ -1033,7 +1033,7 @@ fn parsed_twice(
         seq += lines.len() as u64;
         apply_with(&first, &mut memories.0, &mut batch);
         if let (None, Stage::Scan(scan)) = (chunk, &first) {
-            scan.release(memories.0.as_mut().unwrap().as_mut(), &mut batch, 0, FlushReason::Input);
+            scan.flush(memories.0.as_mut().unwrap().as_mut(), &mut batch, 0, FlushReason::EndOfInput);
         }
         apply_with(&second, &mut memories.1, &mut batch);
         shown.extend(batch.alive().map(|row| {
@@ -1041,7 +1041,7 @@ fn parsed_twice(
             format!("{} | {}", known.join(" "), show_own(&batch, row))
         }));
     }
-    assert!(memories.1.unwrap().owed().is_empty(), "the second one holds nothing back");
+    assert!(memories.1.unwrap().pending_keys().is_empty(), "the second one holds nothing back");
     shown
 }
 

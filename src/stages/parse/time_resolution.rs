@@ -23,28 +23,28 @@ const DAY: Nanos = 86_400 * SECOND;
 
 /// Maximum delay of a line used to infer the offset. A larger value mistakes more late UTC lines for another zone; a
 /// smaller one infers nothing on a busy machine.
-const PROMPT: Nanos = 30 * SECOND;
+const MAX_INFERENCE_DELAY: Nanos = 30 * SECOND;
 
 /// Consecutive UTC lines required to replace another inferred offset.
-const MANY: u8 = 5;
+const UTC_CONFIRMATIONS: u8 = 5;
 
 /// Maximum time for an unbuffered line to reach the container engine.
-const WAY: Nanos = SECOND / 4;
+const MAX_TRANSIT: Nanos = SECOND / 4;
 
 /// How far a line may be ahead of the engine time, to allow for clock skew.
-const SKEW: Nanos = 5 * MINUTE;
+const MAX_SKEW: Nanos = 5 * MINUTE;
 
 /// The daylight saving shift, in quarter hours.
-const SUMMER: i16 = 4;
+const DST_SHIFT: i16 = 4;
 
 /// UTC offsets in use that are not whole hours, in quarter hours (tz database, 2026).
-const UNEVEN: [i16; 13] = [-38, -14, -10, 14, 18, 22, 23, 26, 35, 38, 42, 51, 55];
+const FRACTIONAL_OFFSETS: [i16; 13] = [-38, -14, -10, 14, 18, 22, 23, 26, 35, 38, 42, 51, 55];
 
 /// How far a time of day may be ahead of the read time, to allow for clock skew.
-const AHEAD: Nanos = QUARTER;
+const MAX_READ_SKEW: Nanos = QUARTER;
 
 /// Number of leading bytes searched for a line's timestamp.
-const HEAD: usize = 80;
+const HEADER_BYTES: usize = 80;
 
 /// The zone for timestamps without one.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -86,8 +86,8 @@ impl DefaultZone {
         let time = match zone.from_local_datetime(&naive) {
             LocalResult::Single(time) => time,
             LocalResult::Ambiguous(first, second) => {
-                let has_come = second.timestamp_nanos_opt().is_some_and(|second| second <= engine);
-                if has_come { second } else { first }
+                let is_past = second.timestamp_nanos_opt().is_some_and(|second| second <= engine);
+                if is_past { second } else { first }
             }
             // This time was skipped by daylight saving, but the one an hour earlier exists.
             LocalResult::None => {
@@ -122,46 +122,46 @@ pub fn resolve(
     engine: Nanos,
     read_at: Nanos,
     zone: Option<DefaultZone>,
-    clock: &mut ZoneState,
+    state: &mut ZoneState,
 ) -> (Option<Nanos>, bool) {
-    clock.warm = true;
-    let whole = matches!(time, LineTime::Known(_) | LineTime::Local(_));
-    clock.partial |= !whole;
+    state.warm = true;
+    let is_complete = matches!(time, LineTime::Known(_) | LineTime::Local(_));
+    state.partial |= !is_complete;
     let found = match time {
         LineTime::Known(t) => Some(t),
-        LineTime::Local(local) => Some(to_utc(local, engine, zone, clock)),
+        LineTime::Local(local) => Some(to_utc(local, engine, zone, state)),
         // The date may be from a zone that is already a day ahead.
-        LineTime::NoYear { month, day, of_day } => reference(engine, read_at, DAY, zone, clock)
+        LineTime::NoYear { month, day, of_day } => reference(engine, read_at, DAY, zone, state)
             .and_then(|near| with_year(month, day, of_day, near))
-            .map(|local| to_utc(local, engine, zone, clock)),
-        LineTime::OfDay(of_day) => reference(engine, read_at, AHEAD, zone, clock)
-            .map(|near| to_utc(with_date(of_day, near), engine, zone, clock)),
+            .map(|local| to_utc(local, engine, zone, state)),
+        LineTime::OfDay(of_day) => reference(engine, read_at, MAX_READ_SKEW, zone, state)
+            .map(|near| to_utc(with_date(of_day, near), engine, zone, state)),
     };
     let Some(found) = found else { return (None, false) };
     if engine == NO_TIME {
         // A timestamp completed from the read time must not be the reference for other lines.
-        if whole || clock.last != NO_TIME {
-            clock.last = found;
+        if is_complete || state.last != NO_TIME {
+            state.last = found;
         }
         return (Some(found), false);
     }
     if (found.saturating_sub(engine)).saturating_abs() > DAY {
         return (Some(engine), true);
     }
-    clock.last = found;
+    state.last = found;
     (Some(found), false)
 }
 
 /// Refines a whole-second timestamp at the start of a line with the engine time.
 pub fn refine(row: &mut Row, line: &[u8]) {
     let later = row.engine_time.saturating_sub(row.timestamp);
-    if !(1..SECOND + WAY).contains(&later) || row.timestamp % SECOND != 0 {
+    if !(1..SECOND + MAX_TRANSIT).contains(&later) || row.timestamp % SECOND != 0 {
         return;
     }
     // A precise timestamp occasionally falls exactly on a second.
-    let head = &line[..line.len().min(HEAD)];
-    let exact = |at: usize| at > 0 && head[at - 1].is_ascii_digit() && head[at + 1..].starts_with(b"000");
-    if !memchr::memchr2_iter(b'.', b',', head).any(exact) {
+    let header = &line[..line.len().min(HEADER_BYTES)];
+    let exact = |at: usize| at > 0 && header[at - 1].is_ascii_digit() && header[at + 1..].starts_with(b"000");
+    if !memchr::memchr2_iter(b'.', b',', header).any(exact) {
         row.timestamp = row.engine_time.min(row.timestamp + SECOND - 1);
     }
 }
@@ -170,11 +170,11 @@ pub fn refine(row: &mut Row, line: &[u8]) {
 #[derive(Clone, Copy)]
 struct TimeReference {
     /// The candidate nearest to this time is chosen.
-    to: Nanos,
+    target: Nanos,
     /// Upper bound for candidates.
     until: Nanos,
     /// The offset is not known yet.
-    unsure: bool,
+    offset_unknown: bool,
 }
 
 fn reference(
@@ -182,77 +182,77 @@ fn reference(
     read_at: Nanos,
     ahead: Nanos,
     zone: Option<DefaultZone>,
-    clock: &ZoneState,
+    state: &ZoneState,
 ) -> Option<TimeReference> {
     if engine != NO_TIME {
-        let to = match zone {
+        let target = match zone {
             Some(zone) => zone.to_local(engine),
-            None => engine + i64::from(clock.offset.unwrap_or(0)) * QUARTER,
+            None => engine + i64::from(state.offset.unwrap_or(0)) * QUARTER,
         };
         return Some(TimeReference {
-            to,
+            target,
             until: Nanos::MAX,
-            unsure: zone.is_none() && clock.offset.is_none(),
+            offset_unknown: zone.is_none() && state.offset.is_none(),
         });
     }
     let zone = zone.unwrap_or(DefaultZone::Fixed(0));
     let until = if read_at == NO_TIME { Nanos::MAX } else { zone.to_local(read_at).saturating_add(ahead) };
-    if clock.last != NO_TIME {
-        return Some(TimeReference { to: zone.to_local(clock.last).min(until), until, unsure: false });
+    if state.last != NO_TIME {
+        return Some(TimeReference { target: zone.to_local(state.last).min(until), until, offset_unknown: false });
     }
-    (read_at != NO_TIME).then_some(TimeReference { to: until, until, unsure: false })
+    (read_at != NO_TIME).then_some(TimeReference { target: until, until, offset_unknown: false })
 }
 
-fn to_utc(local: Nanos, engine: Nanos, zone: Option<DefaultZone>, clock: &mut ZoneState) -> Nanos {
+fn to_utc(local: Nanos, engine: Nanos, zone: Option<DefaultZone>, state: &mut ZoneState) -> Nanos {
     match zone {
         Some(zone) => zone.to_utc(local, engine),
         None if engine == NO_TIME => local,
-        None => local.saturating_sub(i64::from(offset(local.saturating_sub(engine), clock)) * QUARTER),
+        None => local.saturating_sub(i64::from(infer_offset(local.saturating_sub(engine), state)) * QUARTER),
     }
 }
 
 /// Infers the UTC offset, in quarter hours, of a timestamp that is `ahead` of the engine time.
-fn offset(ahead: Nanos, clock: &mut ZoneState) -> i16 {
+fn infer_offset(ahead: Nanos, state: &mut ZoneState) -> i16 {
     let late = |offset: i16| (i64::from(offset) * QUARTER).saturating_sub(ahead);
     let least =
-        |late_by: Nanos| (-48..=56).find(|&o| (o % 4 == 0 || UNEVEN.contains(&o)) && late(o) >= late_by);
+        |late_by: Nanos| (-48..=56).find(|&o| (o % 4 == 0 || FRACTIONAL_OFFSETS.contains(&o)) && late(o) >= late_by);
     // Some programs round the second up.
-    if let Some(known) = clock.offset.filter(|&known| late(known) >= -SECOND) {
-        let summer_ended = (-SECOND..PROMPT).contains(&late(known - SUMMER));
+    if let Some(known) = state.offset.filter(|&known| late(known) >= -SECOND) {
+        let summer_ended = (-SECOND..MAX_INFERENCE_DELAY).contains(&late(known - DST_SHIFT));
         // Most containers use UTC, which has no daylight saving.
         if known == 0 || !summer_ended {
             // A future-dated first line produced a false offset if the following lines are all on time in UTC.
-            let is_utc = known != 0 && late(known) >= PROMPT && (-SECOND..PROMPT).contains(&late(0));
+            let is_utc = known != 0 && late(known) >= MAX_INFERENCE_DELAY && (-SECOND..MAX_INFERENCE_DELAY).contains(&late(0));
             if !is_utc {
-                clock.other = (0, 0);
-            } else if shows(clock, 0, MANY) {
-                clock.offset = Some(0);
+                state.other = (0, 0);
+            } else if confirm_offset(state, 0, UTC_CONFIRMATIONS) {
+                state.offset = Some(0);
                 return 0;
             }
             return known;
         }
     }
-    let mut shown = least(-SECOND).filter(|&shown| late(shown) < PROMPT);
-    if shown.is_none() && late(0) < -SKEW {
-        shown = least(-SKEW);
+    let mut inferred = least(-SECOND).filter(|&inferred| late(inferred) < MAX_INFERENCE_DELAY);
+    if inferred.is_none() && late(0) < -MAX_SKEW {
+        inferred = least(-MAX_SKEW);
     }
     // A single line may just mention a future time.
-    if clock.offset.is_none() || shows(clock, shown.unwrap_or(0), 2) {
-        clock.offset = shown;
+    if state.offset.is_none() || confirm_offset(state, inferred.unwrap_or(0), 2) {
+        state.offset = inferred;
     }
-    shown.unwrap_or(0)
+    inferred.unwrap_or(0)
 }
 
 /// Counts a line for `offset`. Returns whether `lines` consecutive lines have indicated it.
-fn shows(clock: &mut ZoneState, offset: i16, lines: u8) -> bool {
-    let before = if clock.other.0 == offset { clock.other.1 } else { 0 };
-    clock.other = (offset, before.saturating_add(1));
-    clock.other.1 >= lines
+fn confirm_offset(state: &mut ZoneState, offset: i16, lines: u8) -> bool {
+    let before = if state.other.0 == offset { state.other.1 } else { 0 };
+    state.other = (offset, before.saturating_add(1));
+    state.other.1 >= lines
 }
 
 /// Completes a date with the year nearest to the reference.
 fn with_year(month: u8, day: u8, of_day: Nanos, near: TimeReference) -> Option<Nanos> {
-    let year = DateTime::from_timestamp_nanos(near.to).year();
+    let year = DateTime::from_timestamp_nanos(near.target).year();
     let mut best: Option<Nanos> = None;
     for year in [year, year - 1, year + 1] {
         if NaiveDate::from_ymd_opt(year, u32::from(month), u32::from(day)).is_none() {
@@ -260,7 +260,7 @@ fn with_year(month: u8, day: u8, of_day: Nanos, near: TimeReference) -> Option<N
         }
         let days = days_from_civil(i64::from(year), u32::from(month), u32::from(day));
         let Some(time) = days.checked_mul(DAY).and_then(|t| t.checked_add(of_day)) else { continue };
-        if time <= near.until && best.is_none_or(|b| (time - near.to).abs() < (b - near.to).abs()) {
+        if time <= near.until && best.is_none_or(|b| (time - near.target).abs() < (b - near.target).abs()) {
             best = Some(time);
         }
     }
@@ -269,15 +269,15 @@ fn with_year(month: u8, day: u8, of_day: Nanos, near: TimeReference) -> Option<N
 
 /// Completes a time of day with the date nearest to the reference.
 fn with_date(of_day: Nanos, near: TimeReference) -> Nanos {
-    let mut distance = (of_day - near.to.rem_euclid(DAY)).rem_euclid(DAY);
+    let mut distance = (of_day - near.target.rem_euclid(DAY)).rem_euclid(DAY);
     if distance > DAY / 2 {
         distance -= DAY;
     }
     // Offsets reach +14 hours, and the day is unknown.
-    if near.unsure && distance < -(DAY / 2) + 2 * QUARTER {
+    if near.offset_unknown && distance < -(DAY / 2) + 2 * QUARTER {
         distance += DAY;
     }
-    let time = near.to + distance;
+    let time = near.target + distance;
     if time > near.until { time - DAY } else { time }
 }
 
@@ -318,8 +318,8 @@ impl IsoReader {
             b"Z" | b"z" | b"UTC" | b"GMT" => Some(LineTime::Known(local)),
             [sign @ (b'+' | b'-'), zone @ ..] => {
                 let (hours, minutes) = match zone {
-                    [a, b, b':', c, d] | [a, b, c, d] => (pair(*a, *b)?, pair(*c, *d)?),
-                    [a, b] => (pair(*a, *b)?, 0),
+                    [a, b, b':', c, d] | [a, b, c, d] => (two_digits(*a, *b)?, two_digits(*c, *d)?),
+                    [a, b] => (two_digits(*a, *b)?, 0),
                     _ => return None,
                 };
                 let offset = (hours * 60 + minutes) * MINUTE;
@@ -330,7 +330,7 @@ impl IsoReader {
     }
 }
 
-fn pair(a: u8, b: u8) -> Option<i64> {
+fn two_digits(a: u8, b: u8) -> Option<i64> {
     (a.is_ascii_digit() && b.is_ascii_digit()).then(|| i64::from(a - b'0') * 10 + i64::from(b - b'0'))
 }
 
@@ -338,9 +338,9 @@ fn minute(b: &[u8]) -> Option<Nanos> {
     if b[4] != b'-' || b[7] != b'-' || !matches!(b[10], b'T' | b't' | b' ' | b'_') || b[13] != b':' {
         return None;
     }
-    let year = pair(b[0], b[1])? * 100 + pair(b[2], b[3])?;
-    let (month, day) = (pair(b[5], b[6])?, pair(b[8], b[9])?);
-    let (hour, minute) = (pair(b[11], b[12])?, pair(b[14], b[15])?);
+    let year = two_digits(b[0], b[1])? * 100 + two_digits(b[2], b[3])?;
+    let (month, day) = (two_digits(b[5], b[6])?, two_digits(b[8], b[9])?);
+    let (hour, minute) = (two_digits(b[11], b[12])?, two_digits(b[14], b[15])?);
     if !(1..=12).contains(&month) || !(1..=31).contains(&day) || hour > 24 || minute > 59 {
         return None;
     }

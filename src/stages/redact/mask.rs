@@ -12,7 +12,7 @@ use crate::event::json;
 use super::secret_patterns::{SecretHint, SecretPatterns};
 
 /// Maximum number of escape layers to undo. Real logs have up to three: container engine, logger and payload.
-const LAYERS: usize = 4;
+const MAX_LAYERS: usize = 4;
 
 /// Copies of shorter secrets are masked only if they are a whole value, because substrings would match other words.
 const COPY_MIN: usize = 6;
@@ -54,7 +54,7 @@ pub struct UnescapedLayers {
 
 impl UnescapedLayers {
     /// Calls `f` with each layer of a text and a function that maps its ranges to stored ranges.
-    fn each(
+    fn for_each_layer(
         &mut self,
         stored: &[u8],
         escaped: bool,
@@ -64,7 +64,7 @@ impl UnescapedLayers {
         if !(escaped && escapes) {
             f(stored, &|range| whole_escapes(stored, range));
         }
-        for depth in 0..LAYERS {
+        for depth in 0..MAX_LAYERS {
             if !escapes {
                 return;
             }
@@ -84,12 +84,12 @@ impl UnescapedLayers {
     }
 
     /// Whether the prefilter matches any layer of an escaped text.
-    fn suspects(&mut self, rules: &SecretPatterns, stored: &[u8]) -> bool {
+    fn may_contain_secret(&mut self, rules: &SecretPatterns, stored: &[u8]) -> bool {
         let (last, next) = (&mut self.last.bytes, &mut self.next.bytes);
         last.clear();
         unescape_into(stored, last);
-        for _ in 0..LAYERS {
-            match rules.suspects(last) {
+        for _ in 0..MAX_LAYERS {
+            match rules.prefilter(last) {
                 SecretHint::None => return false,
                 SecretHint::Some => return true,
                 SecretHint::Escapes => {}
@@ -175,15 +175,15 @@ pub fn search(
     layers: &mut UnescapedLayers,
     found: &mut Vec<SecretSpan>,
 ) -> bool {
-    let clean = match rules.suspects(stored) {
+    let clean = match rules.prefilter(stored) {
         SecretHint::None => true,
-        SecretHint::Escapes => !layers.suspects(rules, stored),
+        SecretHint::Escapes => !layers.may_contain_secret(rules, stored),
         SecretHint::Some => false,
     };
     if clean {
         return false;
     }
-    layers.each(stored, escaped, |text, to_stored| {
+    layers.for_each_layer(stored, escaped, |text, to_stored| {
         rules.find(text, &mut |range, mask| add(text, range, mask, to_stored, found));
     });
     true
@@ -246,7 +246,7 @@ pub fn all_values(text: &[u8], found: &mut Vec<SecretSpan>) {
 }
 
 /// Adds the occurrences of `secrets`, which were found in another text of the event.
-pub fn copies(
+pub fn find_copies(
     stored: &[u8],
     escaped: bool,
     secrets: &[Vec<u8>],
@@ -254,7 +254,7 @@ pub fn copies(
     layers: &mut UnescapedLayers,
     found: &mut Vec<SecretSpan>,
 ) {
-    layers.each(stored, escaped, |text, to_stored| {
+    layers.for_each_layer(stored, escaped, |text, to_stored| {
         for secret in secrets {
             if secret.len() < COPY_MIN {
                 if whole && text == secret {
@@ -267,7 +267,7 @@ pub fn copies(
                 if text[start] == b'*' && start > 0 && text[start - 1] == b'*' {
                     continue;
                 }
-                if let Some(parts) = wrapped(text, start, secret) {
+                if let Some(parts) = match_wrapped(text, start, secret) {
                     for part in parts {
                         let mask = if in_json_number(text, &part) { Mask::Zero } else { Mask::Stars };
                         add(text, part, mask, to_stored, found);
@@ -282,15 +282,15 @@ pub fn copies(
 ///
 /// At a wrap, it skips the rest of the line (padding and any right-hand column) and the next line's indent or box
 /// border.
-fn wrapped(text: &[u8], start: usize, secret: &[u8]) -> Option<Vec<Range<usize>>> {
+fn match_wrapped(text: &[u8], start: usize, secret: &[u8]) -> Option<Vec<Range<usize>>> {
     let mut parts = Vec::new();
-    let (mut at, mut part, mut have) = (start, start, 0);
-    while have < secret.len() {
+    let (mut at, mut part, mut matched) = (start, start, 0);
+    while matched < secret.len() {
         let byte = text.get(at)?;
         // The fragment before a wrap may already be masked.
-        if *byte == secret[have] || *byte == b'*' {
+        if *byte == secret[matched] || *byte == b'*' {
             at += 1;
-            have += 1;
+            matched += 1;
             continue;
         }
         if !matches!(byte, b' ' | b'\n' | b'\r') || at == part {
@@ -307,8 +307,8 @@ fn wrapped(text: &[u8], start: usize, secret: &[u8]) -> Option<Vec<Range<usize>>
             }
         }
         // Joining inserted a space if the line broke between two words.
-        if secret[have] == b' ' {
-            have += 1;
+        if secret[matched] == b' ' {
+            matched += 1;
         }
         part = at;
     }
@@ -324,11 +324,11 @@ pub fn in_json_number(text: &[u8], range: &Range<usize>) -> bool {
         return false;
     }
     let before = text[..range.start].iter().rev().find(|b| !blank(b));
-    let behind = text[range.end..].iter().find(|b| !blank(b));
+    let after = text[range.end..].iter().find(|b| !blank(b));
     let starts = text.iter().find(|b| !blank(b));
     matches!(starts, Some(b'{' | b'['))
         && matches!(before, Some(b':' | b'[' | b','))
-        && matches!(behind, Some(b',' | b']' | b'}'))
+        && matches!(after, Some(b',' | b']' | b'}'))
 }
 
 /// Merges `found` into sorted, disjoint ranges and adds the unescaped secrets to `secrets`.
@@ -376,7 +376,7 @@ mod tests {
     fn layers_map_back_to_the_stored_bytes() {
         let stored = br#"a\\nb\u0041\"x"#;
         let mut seen = Vec::new();
-        UnescapedLayers::default().each(stored, true, |text, to_stored| {
+        UnescapedLayers::default().for_each_layer(stored, true, |text, to_stored| {
             let all: Vec<String> = (0..text.len())
                 .map(|at| String::from_utf8_lossy(&stored[to_stored(&(at..at + 1))]).into_owned())
                 .collect();
@@ -401,9 +401,9 @@ mod tests {
     #[test]
     fn line_wrapped_secret_is_found() {
         let text = b"INFO  key sk-abc        server.py:12\n      defgh rest";
-        let parts = wrapped(text, 10, b"sk-abcdefgh").unwrap();
+        let parts = match_wrapped(text, 10, b"sk-abcdefgh").unwrap();
         let read: Vec<&[u8]> = parts.into_iter().map(|part| &text[part]).collect();
         assert_eq!(read, [b"sk-abc".as_slice(), b"defgh"]);
-        assert!(wrapped(text, 10, b"sk-abX").is_none());
+        assert!(match_wrapped(text, 10, b"sk-abX").is_none());
     }
 }

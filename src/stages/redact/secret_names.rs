@@ -1,7 +1,7 @@
 //! Names whose values are secret.
 
 /// Suffixes of secret names, in lower case and without `_`, `-` and dots.
-const ENDS: &[&str] = &[
+const SUFFIXES: &[&str] = &[
     "password",
     "passwd",
     "passphrase",
@@ -38,7 +38,7 @@ const ENDS: &[&str] = &[
 const WORDS: &[&str] = &["pass", "jwt", "sig"];
 
 /// Suffixes that look secret but are not: paging, progress, parsers.
-const NOT: &[&str] = &[
+const EXCEPTIONS: &[&str] = &[
     "progresstoken",
     "pagetoken",
     "nexttoken",
@@ -112,21 +112,21 @@ pub const LITERALS: &[&str] = &[
 ];
 
 /// Lower-cases a name and removes `_`, `-`, dots and trailing digits.
-pub fn plain(name: &str) -> String {
+pub fn normalize(name: &str) -> String {
     let letters: String =
         name.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).collect();
     letters.trim_end_matches(|c: char| c.is_ascii_digit()).to_owned()
 }
 
 /// Longer names are ignored.
-const LONGEST: usize = 128;
+const MAX_NAME_LEN: usize = 128;
 
 /// Whether the value of this name is a secret.
 pub fn is_secret(name: &[u8]) -> bool {
-    if name.len() < 3 || name.len() > LONGEST || !name.is_ascii() {
+    if name.len() < 3 || name.len() > MAX_NAME_LEN || !name.is_ascii() {
         return false;
     }
-    let mut letters = [0; LONGEST];
+    let mut letters = [0; MAX_NAME_LEN];
     let mut len = 0;
     for byte in name.iter().filter(|b| b.is_ascii_alphanumeric()) {
         letters[len] = byte.to_ascii_lowercase();
@@ -141,11 +141,11 @@ pub fn is_secret(name: &[u8]) -> bool {
             break;
         }
     }
-    if NOT.iter().any(|not| letters.ends_with(not.as_bytes())) {
+    if EXCEPTIONS.iter().any(|not| letters.ends_with(not.as_bytes())) {
         return false;
     }
     let word = last_word(name);
-    ENDS.iter().any(|end| letters.ends_with(end.as_bytes()))
+    SUFFIXES.iter().any(|end| letters.ends_with(end.as_bytes()))
         || WORDS.iter().any(|secret| word.eq_ignore_ascii_case(secret.as_bytes()))
 }
 
@@ -235,7 +235,7 @@ mod tests {
 
     #[test]
     fn every_secret_name_has_one_of_the_literals() {
-        for end in ENDS.iter().chain(WORDS) {
+        for end in SUFFIXES.iter().chain(WORDS) {
             assert!(LITERALS.iter().any(|literal| end.contains(literal)), "{end}");
         }
     }

@@ -10,7 +10,7 @@ use regex::bytes::Regex;
 
 use super::mask::{Mask, in_json_number};
 use super::secret_names;
-use super::secret_values::{ValueExtents, find_value, in_pem, in_url, looks_made, name_around};
+use super::secret_values::{ValueExtents, find_value, in_pem, in_url, looks_generated, name_around};
 
 /// Flags for the rules that a literal triggers.
 const TOKEN: u8 = 1;
@@ -135,7 +135,7 @@ impl SecretPatterns {
         for name in names {
             let lower = name.to_ascii_lowercase();
             for spelling in
-                [lower.clone(), lower.replace('-', "_"), lower.replace('_', "-"), secret_names::plain(name)]
+                [lower.clone(), lower.replace('-', "_"), lower.replace('_', "-"), secret_names::normalize(name)]
             {
                 literals.push((spelling, NAME));
             }
@@ -162,7 +162,7 @@ impl SecretPatterns {
             schemes: regex(r#"(?i-u)\b(?:bearer|basic)[ :=]+["']?([A-Za-z0-9._~+/=-]{8,})"#),
             email: email.then(|| regex(r"(?-u)[A-Za-z0-9._%+-]+@(?:[A-Za-z0-9-]+\.)+[A-Za-z]{2,}")),
             patterns,
-            names: names.iter().map(|name| secret_names::plain(name)).collect(),
+            names: names.iter().map(|name| secret_names::normalize(name)).collect(),
         }
     }
 
@@ -172,7 +172,7 @@ impl SecretPatterns {
     }
 
     /// Checks whether a text needs a full search.
-    pub fn suspects(&self, text: &[u8]) -> SecretHint {
+    pub fn prefilter(&self, text: &[u8]) -> SecretHint {
         if self.has_patterns() {
             return SecretHint::Some;
         }
@@ -194,7 +194,7 @@ impl SecretPatterns {
         if self.names.is_empty() {
             return false;
         }
-        let plain = secret_names::plain(&String::from_utf8_lossy(name));
+        let plain = secret_names::normalize(&String::from_utf8_lossy(name));
         self.names.iter().any(|own| plain.ends_with(own))
     }
 
@@ -228,7 +228,7 @@ impl SecretPatterns {
         }
         if kinds & TOKEN != 0 {
             for hit in self.tokens.find_iter(text) {
-                if looks_made(hit.as_bytes()) {
+                if looks_generated(hit.as_bytes()) {
                     f(hit.range(), Mask::Stars);
                 }
             }
@@ -236,7 +236,7 @@ impl SecretPatterns {
         if kinds & SCHEME != 0 {
             for hit in self.schemes.captures_iter(text) {
                 if let Some(secret) = hit.get(1)
-                    && looks_made(secret.as_bytes())
+                    && looks_generated(secret.as_bytes())
                 {
                     f(secret.range(), Mask::Stars);
                 }

@@ -67,7 +67,7 @@ const SCHEMES: &[&str] = &["basic", "bearer", "token", "apikey", "negotiate", "n
 const LONG_SCHEMES: &[&str] = &["digest", "oauth", "hawk", "hmac", "signature", "aws4-hmac-sha256"];
 
 /// Maximum number of name characters scanned on each side of a literal.
-const NAME_REACH: usize = 64;
+const MAX_NAME_SCAN: usize = 64;
 
 fn is_name_byte(b: u8) -> bool {
     b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-' | b'.')
@@ -75,10 +75,10 @@ fn is_name_byte(b: u8) -> bool {
 
 /// The name that a literal is part of.
 pub fn name_around(text: &[u8], literal: Range<usize>) -> Range<usize> {
-    let before = text[..literal.start].iter().rev().take(NAME_REACH);
+    let before = text[..literal.start].iter().rev().take(MAX_NAME_SCAN);
     let start = literal.start - before.take_while(|b| is_name_byte(**b)).count();
-    let behind = text[literal.end..].iter().take(NAME_REACH);
-    let end = literal.end + behind.take_while(|b| is_name_byte(**b)).count();
+    let after = text[literal.end..].iter().take(MAX_NAME_SCAN);
+    let end = literal.end + after.take_while(|b| is_name_byte(**b)).count();
     // A full stop or a dash at the end belongs to the sentence.
     let trimmed = text[literal.end..end].iter().rev().take_while(|b| matches!(**b, b'.' | b'-')).count();
     start..end - trimmed
@@ -98,13 +98,13 @@ fn quote_at(text: &[u8], at: usize) -> Option<(OpeningQuote, usize)> {
     matches!(mark, b'"' | b'\'' | b'`').then_some((OpeningQuote { slashes, mark }, at + slashes + 1))
 }
 
-fn blanks(text: &[u8], at: usize) -> usize {
+fn skip_spaces(text: &[u8], at: usize) -> usize {
     at + text[at..].iter().take_while(|b| matches!(**b, b' ' | b'\t')).count()
 }
 
 /// Maximum number of values inside another value that are also reported separately, because they may occur alone
 /// elsewhere.
-const INNER: usize = 8;
+const MAX_INNER_VALUES: usize = 8;
 
 /// The cached end of the last value.
 #[derive(Default)]
@@ -123,7 +123,7 @@ impl ValueExtent {
             return Some(self.end);
         }
         self.inner += 1;
-        (self.inner <= INNER).then_some(self.end)
+        (self.inner <= MAX_INNER_VALUES).then_some(self.end)
     }
 }
 
@@ -147,16 +147,16 @@ pub fn find_value(
 ) {
     let mut at = name.end;
     let mut json_key = false;
-    if let Some((quote, behind)) = quote_at(text, at) {
+    if let Some((quote, after)) = quote_at(text, at) {
         json_key = quote.mark == b'"';
-        at = behind;
+        at = after;
     }
     let flag = text[..name.start].ends_with(b"--") || text[name.clone()].starts_with(b"--");
     // `["token"] = "x"`
     if text.get(at) == Some(&b']') {
         at += 1;
     }
-    let gap = blanks(text, at);
+    let gap = skip_spaces(text, at);
     at = match text.get(gap..) {
         Some([b'=', b'>', ..] | [b':', b'=', ..]) => gap + 2,
         // `==` compares and `://` is a scheme.
@@ -165,7 +165,7 @@ pub fn find_value(
         _ if flag && gap > at => gap,
         _ => return,
     };
-    at = blanks(text, at);
+    at = skip_spaces(text, at);
     if text[at..].starts_with(b"Some(") {
         at += 5;
     }
@@ -173,8 +173,8 @@ pub fn find_value(
     let header = lower.ends_with(b"authorization");
     let cookie = lower.ends_with(b"cookie");
     if let Some((quote, start)) = quote_at(text, at) {
-        let end = closing(text, start, quote);
-        let start = if header { behind_scheme(text, start, SCHEMES).min(end) } else { start };
+        let end = closing_quote(text, start, quote);
+        let start = if header { skip_scheme(text, start, SCHEMES).min(end) } else { start };
         if end > start {
             f(start..end, Mask::Stars);
         }
@@ -188,8 +188,8 @@ pub fn find_value(
         None => return,
         _ => {}
     }
-    let short = if header { behind_scheme(text, at, SCHEMES) } else { at };
-    let long = if header { behind_scheme(text, at, LONG_SCHEMES) } else { at };
+    let short = if header { skip_scheme(text, at, SCHEMES) } else { at };
+    let long = if header { skip_scheme(text, at, LONG_SCHEMES) } else { at };
     let start = short.max(long);
     let end = if long > at {
         // Quotes are part of the value, unless the whole header is quoted.
@@ -229,20 +229,20 @@ fn is_prose(word: &[u8]) -> bool {
 }
 
 /// Skips a scheme and the following spaces at `at`, if there is one.
-fn behind_scheme(text: &[u8], at: usize, schemes: &[&str]) -> usize {
+fn skip_scheme(text: &[u8], at: usize, schemes: &[&str]) -> usize {
     let len = text[at..].iter().take(20).take_while(|b| b.is_ascii_alphanumeric() || **b == b'-').count();
     let word = &text[at..at + len];
     if schemes.iter().any(|scheme| word.eq_ignore_ascii_case(scheme.as_bytes())) {
-        let behind = blanks(text, at + len);
-        if behind > at + len {
-            return behind;
+        let after = skip_spaces(text, at + len);
+        if after > at + len {
+            return after;
         }
     }
     at
 }
 
 /// The offset of the quote that closes a value, else of the end of its line.
-fn closing(text: &[u8], start: usize, quote: OpeningQuote) -> usize {
+fn closing_quote(text: &[u8], start: usize, quote: OpeningQuote) -> usize {
     let mut slashes = 0;
     for (at, byte) in text.iter().enumerate().skip(start) {
         match *byte {
@@ -266,12 +266,12 @@ fn find_nested(text: &[u8], open: usize, f: &mut dyn FnMut(Range<usize>, Mask)) 
     let (mut at, mut depth) = (open, 0usize);
     while at < text.len() {
         if let Some((quote, start)) = quote_at(text, at) {
-            let end = closing(text, start, quote);
-            let behind = (end + quote.slashes + 1).min(text.len());
-            if text.get(blanks(text, behind)) != Some(&b':') && end > start {
+            let end = closing_quote(text, start, quote);
+            let after = (end + quote.slashes + 1).min(text.len());
+            if text.get(skip_spaces(text, after)) != Some(&b':') && end > start {
                 f(start..end, Mask::Stars);
             }
-            at = behind;
+            at = after;
             continue;
         }
         match text[at] {
@@ -323,7 +323,7 @@ fn begins_next(text: &[u8], at: usize) -> bool {
         None => true,
         Some(b) if b.is_ascii_whitespace() || matches!(b, b'"' | b'\'' | b'\\' | b'{' | b'[') => true,
         Some(_) => {
-            let name = text[at..].iter().take(NAME_REACH).take_while(|b| is_name_byte(**b)).count();
+            let name = text[at..].iter().take(MAX_NAME_SCAN).take_while(|b| is_name_byte(**b)).count();
             name > 0 && matches!(text.get(at + name), Some(b'=' | b':'))
         }
     }
@@ -360,7 +360,7 @@ pub fn in_url(text: &[u8], at: usize) -> Option<Range<usize>> {
     match memchr::memchr(b':', &rest[..end]) {
         Some(colon) if colon + 1 < end => Some(at + colon + 1..at + end),
         Some(_) => None,
-        None => (end >= 16 && looks_made(&rest[..end])).then(|| at..at + end),
+        None => (end >= 16 && looks_generated(&rest[..end])).then(|| at..at + end),
     }
 }
 
@@ -396,7 +396,7 @@ pub fn in_pem(text: &[u8], at: usize, ends: &mut ValueExtents, f: &mut dyn FnMut
 }
 
 /// Whether a word looks machine-generated. Prose has no digits and only leading capitals.
-pub fn looks_made(word: &[u8]) -> bool {
+pub fn looks_generated(word: &[u8]) -> bool {
     let digit = word.iter().any(u8::is_ascii_digit);
     let inner_capital = word.windows(2).any(|two| two[0].is_ascii_lowercase() && two[1].is_ascii_uppercase());
     digit || inner_capital || word.ends_with(b"=") || word.len() >= 48

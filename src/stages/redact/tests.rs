@@ -103,7 +103,7 @@ fn masking_again_changes_nothing() {
         let once = line(&stage, &marked(text).0);
         let mut batch = batch(&[&once]);
         apply(&stage, &mut batch);
-        assert_eq!((alive(&batch).remove(0), batch.tally.redacted), (once, 0), "{text}");
+        assert_eq!((alive(&batch).remove(0), batch.counts.redacted), (once, 0), "{text}");
     }
 }
 
@@ -178,8 +178,8 @@ fn record_fields_and_columns_are_masked_in_both_buffers() {
     let at = batch.pairs.len();
     batch.pairs.push(RecordField { key, value: Cell::Json(object) });
     batch.pairs.swap(at - 1, at);
-    batch.rows[0].rest_at += 0;
-    batch.rows[0].rest_len += 1;
+    batch.rows[0].fields_start += 0;
+    batch.rows[0].fields_len += 1;
     apply(&stage, &mut batch);
     assert_eq!(show(&batch, 0, "login.password"), "*******");
     assert_eq!(show(&batch, 0, "logger"), "copy of ***********************");
@@ -244,7 +244,7 @@ fn another_branch_keeps_its_text() {
 fn masked_ranges_are_counted() {
     let mut batch = batch(&["password=a1 token=b2", "x", "secret=c3"]);
     apply(&redact(json!({})), &mut batch);
-    assert_eq!(batch.tally.redacted, 3);
+    assert_eq!(batch.counts.redacted, 3);
 }
 
 #[test]

@@ -60,5 +60,5 @@ fn text_may_contain_any_bytes() {
 fn long_line_is_truncated() {
     let input = format!("2016-10-06T00:17:09.1Z stdout F {}\n", "x".repeat(300));
     let (rows, tallies) = decode(&Cri::new(100), Identity::Container, input.as_bytes(), 1 << 20);
-    assert_eq!((rows[0].text.len(), rows[0].cut, tallies[0].cut), (68, true, 1));
+    assert_eq!((rows[0].text.len(), rows[0].cut, tallies[0].truncated), (68, true, 1));
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::*;
 use crate::event::{Buffer, EventId, Identity, PartitionId, Text};
-use crate::input::decode::{JsonFile, LONGEST};
+use crate::input::decode::{JsonFile, DEFAULT_LINE_LIMIT};
 use crate::input::{Decoder, DynDecoder};
 use proptest::prelude::*;
 
@@ -44,7 +44,7 @@ fn rows(decoder: &dyn DynDecoder, batches: &[Vec<u8>]) -> Vec<Seen> {
         identity: Identity::Container,
         origin: Arc::default(),
     });
-    let mut memory = decoder.start();
+    let mut state = decoder.start();
     let (mut seen, mut seq) = (Vec::new(), 0);
     for at in 0..=batches.len() {
         let bytes = batches.get(at).cloned().unwrap_or_default();
@@ -52,9 +52,9 @@ fn rows(decoder: &dyn DynDecoder, batches: &[Vec<u8>]) -> Vec<Seen> {
         let mut batch = Batch::new(partition.clone(), text);
         batch.seeds[0] = 7;
         if at < batches.len() {
-            seq = decoder.decode(&mut *memory, &mut batch, seq);
+            seq = decoder.decode(&mut *state, &mut batch, seq);
         } else {
-            decoder.release(&mut *memory, &mut batch, 0, FlushReason::Input);
+            decoder.flush(&mut *state, &mut batch, 0, FlushReason::EndOfInput);
         }
         for row in &batch.rows {
             let mut text = Vec::new();
@@ -64,7 +64,7 @@ fn rows(decoder: &dyn DynDecoder, batches: &[Vec<u8>]) -> Vec<Seen> {
                 text.extend_from_slice(batch.text.stored(row.message));
             }
             let text = String::from_utf8_lossy(&text).into_owned();
-            let id = EventId::of(&batch, row);
+            let id = EventId::from_row(&batch, row);
             seen.push((id, text, row.engine_time, row.stream, row.key.seq, row.records, row.flags.bits()));
         }
     }
@@ -76,8 +76,8 @@ fn record() -> impl Strategy<Value = Record> {
         4 => "[ -~]{0,20}\n",
         2 => "\\PC{0,10}\r?\n",
         1 => "[\"\\\\\u{0}-\u{1f}é€😀 ]{0,8}",
-        2 => Just("p".repeat(PART)),
-        1 => Just("é".repeat(PART / 2)),
+        2 => Just("p".repeat(SPLIT_LEN)),
+        1 => Just("é".repeat(SPLIT_LEN / 2)),
         1 => Just("\u{1}\0\0\0\u{fffd}\u{fffd}\u{fffd}\u{fffd}\n".to_owned()),
         1 => Just("\n".to_owned()),
     ];
@@ -102,15 +102,15 @@ proptest! {
             }
             all
         };
-        let file = rows(&JsonFile::new(LONGEST), &batches(&as_file, cuts));
-        let api = rows(&DockerStream::new(LONGEST, false, StreamPositions::default()), &batches(&as_frame, cuts.reverse_bits()));
+        let file = rows(&JsonFile::new(DEFAULT_LINE_LIMIT), &batches(&as_file, cuts));
+        let api = rows(&DockerStream::new(DEFAULT_LINE_LIMIT, false, StreamPositions::default()), &batches(&as_frame, cuts.reverse_bits()));
         prop_assert_eq!(file, api);
     }
 
     #[test]
     fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-        let api = DockerStream::new(LONGEST, false, StreamPositions::default());
-        let first = Decoder::first_record(&api, &bytes);
+        let api = DockerStream::new(DEFAULT_LINE_LIMIT, false, StreamPositions::default());
+        let first = Decoder::first_record_len(&api, &bytes);
         prop_assert!(first <= bytes.len() && (first > 0 || bytes.is_empty()));
         rows(&api, &[bytes]);
     }
@@ -121,20 +121,20 @@ fn ordinals_continue_after_resume() {
     let time = 1_769_532_420_000_000_000;
     let record = Record { text: "x\n".to_owned(), stderr: false, time };
     let mut begin = StreamPositions::default();
-    begin.take(OutputStream::Stdout, time);
+    begin.advance(OutputStream::Stdout, time);
     let all =
-        rows(&DockerStream::new(LONGEST, false, StreamPositions::default()), &[as_frame(&record).repeat(2)]);
-    let rest = rows(&DockerStream::new(LONGEST, false, begin), &[as_frame(&record)]);
+        rows(&DockerStream::new(DEFAULT_LINE_LIMIT, false, StreamPositions::default()), &[as_frame(&record).repeat(2)]);
+    let rest = rows(&DockerStream::new(DEFAULT_LINE_LIMIT, false, begin), &[as_frame(&record)]);
     assert_eq!(all[1].0, rest[0].0);
 }
 
 #[test]
 fn partial_line_from_the_file_continues_via_the_api() {
     let time = 1_769_532_420_000_000_000;
-    let part = Record { text: "\"".repeat(PART), stderr: false, time };
+    let part = Record { text: "\"".repeat(SPLIT_LEN), stderr: false, time };
     let rest = Record { text: "\"end\n".to_owned(), stderr: false, time };
-    let whole = rows(&JsonFile::new(LONGEST), &[as_file(&part), as_file(&rest)]);
-    let (file, api) = (JsonFile::new(LONGEST), DockerStream::new(LONGEST, false, StreamPositions::default()));
+    let whole = rows(&JsonFile::new(DEFAULT_LINE_LIMIT), &[as_file(&part), as_file(&rest)]);
+    let (file, api) = (JsonFile::new(DEFAULT_LINE_LIMIT), DockerStream::new(DEFAULT_LINE_LIMIT, false, StreamPositions::default()));
     for (first, second, bytes) in [
         (&file as &dyn DynDecoder, &api as &dyn DynDecoder, [as_file(&part), as_frame(&rest)]),
         (&api, &file, [as_frame(&part), as_file(&rest)]),
@@ -151,13 +151,13 @@ fn partial_line_from_the_file_continues_via_the_api() {
             batch.seeds[0] = 7;
             batch
         };
-        let mut memory = first.start();
-        let seq = first.decode(&mut *memory, &mut batch(&bytes[0]), 0);
-        let mut memory = second.restore(&memory.save()).unwrap();
+        let mut state = first.start();
+        let seq = first.decode(&mut *state, &mut batch(&bytes[0]), 0);
+        let mut state = second.restore(&state.save()).unwrap();
         let mut end = batch(&bytes[1]);
-        second.decode(&mut *memory, &mut end, seq);
+        second.decode(&mut *state, &mut end, seq);
         let row = &end.rows[0];
-        assert_eq!(EventId::of(&end, row), whole[0].0);
+        assert_eq!(EventId::from_row(&end, row), whole[0].0);
         let text = String::from_utf8(end.text.stored(row.message).to_vec()).unwrap();
         assert_eq!((row.message.is_escaped(), text), (false, whole[0].1.clone()));
     }

@@ -11,35 +11,35 @@ use memchr::memchr;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct StringScan {
     /// The text is a valid UTF-8 JSON string body.
-    pub(super) inside: bool,
+    pub(super) valid: bool,
     /// The text may contain an unusual `\u....` escape. Usual ones are `<`, `>`, `&` and control characters except ESC.
     pub(super) unicode_escapes: bool,
 }
 
 /// Scans escaped log text.
 #[inline]
-pub(super) fn look(log: &[u8]) -> StringScan {
+pub(super) fn scan_string(log: &[u8]) -> StringScan {
     let level = Level::new();
-    dispatch!(level, simd => look_at(simd, log))
+    dispatch!(level, simd => scan_padded(simd, log))
 }
 
 /// Length of a `\uXXXX` escape.
-const UNIT: usize = 6;
+const ESCAPE_LEN: usize = 6;
 
 #[inline(always)]
-fn look_at<S: Simd>(simd: S, log: &[u8]) -> StringScan {
+fn scan_padded<S: Simd>(simd: S, log: &[u8]) -> StringScan {
     if log.len() > S::u8s::LEN {
-        return look_with(simd, log);
+        return scan_blocks(simd, log);
     }
     // Pad short text with spaces, which do not affect the result.
-    let mut padded = [b' '; 64 + UNIT];
+    let mut padded = [b' '; 64 + ESCAPE_LEN];
     padded[..log.len()].copy_from_slice(log);
-    look_with(simd, &padded)
+    scan_blocks(simd, &padded)
 }
 
 /// Scans text that is longer than one vector.
 #[inline(always)]
-fn look_with<S: Simd>(simd: S, log: &[u8]) -> StringScan {
+fn scan_blocks<S: Simd>(simd: S, log: &[u8]) -> StringScan {
     let last = log[log.len() - 1];
     let mut bad = S::mask8s::splat(simd, false);
     let (mut simple, mut unicode_escapes) = (true, false);
@@ -63,7 +63,7 @@ fn look_with<S: Simd>(simd: S, log: &[u8]) -> StringScan {
             let code = log.get(at + units.trailing_zeros() as usize + 2..).unwrap_or_default();
             units &= units - 1;
             simple &= matches!(code, [b'0', b'0', b'0'..=b'7', digit, ..] if digit.is_ascii_hexdigit());
-            unicode_escapes |= is_veil(code);
+            unicode_escapes |= is_unusual_escape(code);
         }
         if at == end {
             break;
@@ -72,12 +72,12 @@ fn look_with<S: Simd>(simd: S, log: &[u8]) -> StringScan {
     }
     let bad = bad.any_true() || low.simd_lt(0x20).any_true() || log[0] == b'"' || last == b'\\';
     let utf8 = !bits.simd_ge(0x80).any_true() || std::str::from_utf8(log).is_ok();
-    StringScan { inside: !bad && simple && utf8, unicode_escapes: bad || unicode_escapes }
+    StringScan { valid: !bad && simple && utf8, unicode_escapes: bad || unicode_escapes }
 }
 
 /// Whether the digits after `\u` encode ESC or a character that container engines do not normally escape.
 #[inline(always)]
-fn is_veil(code: &[u8]) -> bool {
+fn is_unusual_escape(code: &[u8]) -> bool {
     match code {
         [b'0', b'0', b'0', _, ..] => false,
         [b'0', b'0', b'1', low, ..] => matches!(low, b'b' | b'B'),
@@ -91,7 +91,7 @@ fn is_veil(code: &[u8]) -> bool {
 pub(super) fn has_unicode_escapes(mut log: &[u8]) -> bool {
     while let Some(at) = memchr(b'\\', log) {
         let used = match log.get(at + 1) {
-            Some(b'u') if !is_veil(&log[at + 2..]) => UNIT,
+            Some(b'u') if !is_unusual_escape(&log[at + 2..]) => ESCAPE_LEN,
             Some(b'u' | b'/') | None => return true,
             Some(_) => 2,
         };
@@ -109,19 +109,19 @@ mod tests {
     use crate::event::json;
 
     /// The reference result, from the JSON parser.
-    fn is_inside(log: &[u8]) -> bool {
+    fn is_string_body(log: &[u8]) -> bool {
         let quoted = [b"\"", log, b"\""].concat();
         std::str::from_utf8(log).is_ok() && json::string(&quoted, 0) == Some(quoted.len())
     }
 
-    fn agree(log: &[u8]) {
-        let seen = look(log);
+    fn assert_matches_parser(log: &[u8]) {
+        let seen = scan_string(log);
         let shown = String::from_utf8_lossy(log);
-        assert!(!seen.inside || is_inside(log), "{shown}");
-        if seen.inside {
+        assert!(!seen.valid || is_string_body(log), "{shown}");
+        if seen.valid {
             assert_eq!(seen.unicode_escapes, has_unicode_escapes(log), "{shown}");
         }
-        if is_inside(log) && !has_unicode_escapes(log) {
+        if is_string_body(log) && !has_unicode_escapes(log) {
             // Without unusual escapes, no letter, quote or ESC is hidden in a `\u` escape.
             let mut plain = Vec::new();
             escape::unescape_into(log, &mut plain);
@@ -137,18 +137,18 @@ mod tests {
     fn scan_accepts_typical_container_engine_output() {
         let long = "x".repeat(100);
         for log in ["", "a", r"a \u0009 b\n", r#"{\"a\":\"b\u003c\u003e\u0026\"}\r\n"#, "Grüße", &long] {
-            assert_eq!(look(log.as_bytes()), StringScan { inside: true, unicode_escapes: false }, "{log}");
+            assert_eq!(scan_string(log.as_bytes()), StringScan { valid: true, unicode_escapes: false }, "{log}");
             let log = format!("{long}{log}");
-            assert_eq!(look(log.as_bytes()), StringScan { inside: true, unicode_escapes: false }, "{log}");
+            assert_eq!(scan_string(log.as_bytes()), StringScan { valid: true, unicode_escapes: false }, "{log}");
         }
         for log in [r"\u001b[1m", r"\u0041", r"\u001B", r"\u0022tool"] {
-            assert_eq!(look(log.as_bytes()), StringScan { inside: true, unicode_escapes: true }, "{log}");
+            assert_eq!(scan_string(log.as_bytes()), StringScan { valid: true, unicode_escapes: true }, "{log}");
             let log = format!("{long}{log}{long}");
-            assert_eq!(look(log.as_bytes()), StringScan { inside: true, unicode_escapes: true }, "{log}");
+            assert_eq!(scan_string(log.as_bytes()), StringScan { valid: true, unicode_escapes: true }, "{log}");
         }
         for log in [r"\u00e9", r"\u12", "\\", "a\"b", "\t", r"\x", r"a\/b", r"\u0", "\u{1b}"] {
-            assert!(!look(log.as_bytes()).inside, "{log}");
-            assert!(look(log.as_bytes()).unicode_escapes || !log.contains('\u{1b}'), "{log}");
+            assert!(!scan_string(log.as_bytes()).valid, "{log}");
+            assert!(scan_string(log.as_bytes()).unicode_escapes || !log.contains('\u{1b}'), "{log}");
         }
     }
 
@@ -160,12 +160,12 @@ mod tests {
                 "0", "\t", "é", "xxxxxxxxxxxxxxxx", "\\u", "tool",
             ]), 0..24))
         {
-            agree(pieces.concat().as_bytes());
+            assert_matches_parser(pieces.concat().as_bytes());
         }
 
         #[test]
         fn scan_agrees_on_arbitrary_bytes(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
-            agree(&bytes);
+            assert_matches_parser(&bytes);
         }
     }
 }

@@ -1,6 +1,6 @@
 use super::*;
 use crate::event::Identity;
-use crate::input::decode::tests::{batch, decode, seen};
+use crate::input::decode::tests::{batch, decode, decoded_rows};
 use proptest::prelude::*;
 
 /// Oracle for the slow path: parses a line with `serde_json` and chrono.
@@ -21,17 +21,17 @@ fn reference(line: &[u8]) -> Option<(Vec<u8>, OutputStream, Nanos)> {
     Some((text("log")?.unwrap_or_default().into_bytes(), stream, time))
 }
 
-fn meaning(line: &[u8], found: JsonFileLine) -> (Vec<u8>, OutputStream, Nanos) {
+fn decoded_fields(line: &[u8], found: JsonFileLine) -> (Vec<u8>, OutputStream, Nanos) {
     let mut text = Vec::new();
     escape::unescape_into(&line[found.log.0..found.log.1], &mut text);
     (text, found.stream, found.time)
 }
 
-fn agree(line: &[u8]) {
+fn assert_parsers_agree(line: &[u8]) {
     let shown = String::from_utf8_lossy(line);
-    let slow = slow(line);
-    assert_eq!(slow.map(|l| meaning(line, l)), reference(line), "{shown}");
-    if let Some(fast) = fast(line, &mut TimeReader::default(), true) {
+    let slow = parse_slow(line);
+    assert_eq!(slow.map(|l| decoded_fields(line, l)), reference(line), "{shown}");
+    if let Some(fast) = parse_fast(line, &mut TimeReader::default(), true) {
         assert_eq!(Some(fast), slow, "{shown}");
     }
 }
@@ -43,8 +43,8 @@ fn docker_output_takes_the_fast_path() {
         r#"{"log":"","stream":"stderr","time":"2025-01-27T16:47:30Z"}"#,
         r#"{"log":"a \"b\" \\ \u003c\u0009 é 文 🚀\n","stream":"stdout","time":"2025-01-27T16:47:30.1Z"}"#,
     ] {
-        assert!(fast(line.as_bytes(), &mut TimeReader::default(), true).is_some(), "{line}");
-        agree(line.as_bytes());
+        assert!(parse_fast(line.as_bytes(), &mut TimeReader::default(), true).is_some(), "{line}");
+        assert_parsers_agree(line.as_bytes());
     }
 }
 
@@ -63,10 +63,10 @@ fn lines_without_a_prefilter_hit_are_not_validated() {
             });
         }
         JsonFile::new(1 << 20).decode(&mut JsonFileState::default(), &mut batch, 0);
-        let rows = batch.rows.iter().map(|row| !row.flags.has(RowFlags::UNSEEN));
+        let rows = batch.rows.iter().map(|row| !row.flags.has(RowFlags::PREFILTER_MISS));
         assert_eq!(rows.collect::<Vec<_>>(), seen);
         // The invalid escape is detected only in lines that are validated.
-        assert_eq!(batch.tally.misframed, if searched { 1 } else { 2 });
+        assert_eq!(batch.counts.misframed, if searched { 1 } else { 2 });
     }
 }
 
@@ -93,10 +93,10 @@ fn other_forms_take_the_slow_path() {
         ),
         (r#"{"log":null,"stream":null,"time":"2025-01-27T16:47:30.1Z"}"#, "", OutputStream::None),
     ] {
-        let found = fast(line.as_bytes(), &mut TimeReader::default(), true).or_else(|| slow(line.as_bytes()));
+        let found = parse_fast(line.as_bytes(), &mut TimeReader::default(), true).or_else(|| parse_slow(line.as_bytes()));
         let found = found.unwrap_or_else(|| panic!("{line}"));
-        assert_eq!(meaning(line.as_bytes(), found), (text.as_bytes().to_vec(), stream, time), "{line}");
-        agree(line.as_bytes());
+        assert_eq!(decoded_fields(line.as_bytes(), found), (text.as_bytes().to_vec(), stream, time), "{line}");
+        assert_parsers_agree(line.as_bytes());
     }
 }
 
@@ -119,9 +119,9 @@ fn invalid_json_is_rejected() {
         b"three \\\\\\",
     ] {
         let line = [br#"{"log":""#, text, tail].concat();
-        assert_eq!(fast(&line, &mut TimeReader::default(), true), None, "{}", String::from_utf8_lossy(text));
-        assert_eq!(slow(&line), None, "{}", String::from_utf8_lossy(text));
-        agree(&line);
+        assert_eq!(parse_fast(&line, &mut TimeReader::default(), true), None, "{}", String::from_utf8_lossy(text));
+        assert_eq!(parse_slow(&line), None, "{}", String::from_utf8_lossy(text));
+        assert_parsers_agree(&line);
     }
 }
 
@@ -178,13 +178,13 @@ fn line(text: &str, stream: &str, second: u32) -> String {
 
 #[test]
 fn only_lines_split_by_docker_are_joined() {
-    let part = "x".repeat(PART);
-    let short = "y".repeat(PART - 1);
-    let wide = "é".repeat(PART / 2);
+    let part = "x".repeat(SPLIT_LEN);
+    let short = "y".repeat(SPLIT_LEN - 1);
+    let wide = "é".repeat(SPLIT_LEN / 2);
     // Name, input lines, and the length and part count of each joined record.
     type Case = (&'static str, Vec<String>, Vec<(usize, u32)>);
     let cases: [Case; 7] = [
-        ("two", vec![line(&part, "stdout", 1), line("end\n", "stdout", 1)], vec![(PART + 3, 2)]),
+        ("two", vec![line(&part, "stdout", 1), line("end\n", "stdout", 1)], vec![(SPLIT_LEN + 3, 2)]),
         (
             "three with another stream between",
             vec![
@@ -193,32 +193,32 @@ fn only_lines_split_by_docker_are_joined() {
                 line(&part, "stdout", 1),
                 line("\n", "stdout", 1),
             ],
-            vec![(5, 1), (2 * PART, 3)],
+            vec![(5, 1), (2 * SPLIT_LEN, 3)],
         ),
         (
             "another time: a restarted container",
             vec![line(&part, "stdout", 1), line("new\n", "stdout", 2)],
-            vec![(PART, 1), (3, 1)],
+            vec![(SPLIT_LEN, 1), (3, 1)],
         ),
         (
             "too short: a last write",
             vec![line(&short, "stdout", 1), line("new\n", "stdout", 1)],
-            vec![(PART - 1, 1), (3, 1)],
+            vec![(SPLIT_LEN - 1, 1), (3, 1)],
         ),
         (
             "whole",
             vec![line(&format!("{part}\n"), "stdout", 1), line("new\n", "stdout", 1)],
-            vec![(PART, 1), (3, 1)],
+            vec![(SPLIT_LEN, 1), (3, 1)],
         ),
         (
             "bytes, not characters",
             vec![line(&wide, "stdout", 1), line("end\n", "stdout", 1)],
-            vec![(PART + 3, 2)],
+            vec![(SPLIT_LEN + 3, 2)],
         ),
         (
             "escapes do not count",
-            vec![line(&"\"".repeat(PART / 2), "stdout", 1), line("new\n", "stdout", 1)],
-            vec![(PART / 2, 1), (3, 1)],
+            vec![line(&"\"".repeat(SPLIT_LEN / 2), "stdout", 1), line("new\n", "stdout", 1)],
+            vec![(SPLIT_LEN / 2, 1), (3, 1)],
         ),
     ];
     for (name, lines, expected) in cases {
@@ -235,7 +235,7 @@ fn only_lines_split_by_docker_are_joined() {
 
 #[test]
 fn joined_record_has_key_and_position_of_its_first_part() {
-    let part = "x".repeat(PART);
+    let part = "x".repeat(SPLIT_LEN);
     let input = [
         line("a\n", "stdout", 1),
         line(&part, "stdout", 1),
@@ -248,34 +248,34 @@ fn joined_record_has_key_and_position_of_its_first_part() {
 
 #[test]
 fn joined_record_is_truncated_at_the_length_limit() {
-    let part = "x".repeat(PART);
+    let part = "x".repeat(SPLIT_LEN);
     let mut input: Vec<String> = (0..12).map(|_| line(&part, "stdout", 1)).collect();
     input.push(line("end\n", "stdout", 1));
     let (rows, tallies) =
         decode(&JsonFile::new(128 << 10), Identity::Container, input.concat().as_bytes(), 1);
     assert_eq!(rows.len(), 1);
     assert_eq!((rows[0].text.len(), rows[0].records, rows[0].cut), (128 << 10, 13, true));
-    assert_eq!(tallies.iter().map(|t| t.cut).sum::<u64>(), 1);
+    assert_eq!(tallies.iter().map(|t| t.truncated).sum::<u64>(), 1);
 }
 
 #[test]
 fn partial_line_is_flushed_after_a_timeout() {
     let decoder = JsonFile::new(1 << 20);
-    let part = line(&"x".repeat(PART), "stdout", 1);
-    let mut memory = decoder.start();
+    let part = line(&"x".repeat(SPLIT_LEN), "stdout", 1);
+    let mut state = decoder.start();
     let mut first = batch(Identity::Container, part.as_bytes(), 0);
-    decoder.decode(&mut memory, &mut first, 0);
+    decoder.decode(&mut state, &mut first, 0);
     assert!(first.rows.is_empty());
-    assert_eq!(StageState::owed(&memory), [EventKey { seq: 1, index: 0 }]);
+    assert_eq!(StageState::pending_keys(&state), [EventKey { seq: 1, index: 0 }]);
     let time = reference(part.trim_end().as_bytes()).unwrap().2;
-    decoder.release(&mut memory, &mut first, time + 900_000_000, FlushReason::Clock);
+    decoder.flush(&mut state, &mut first, time + 900_000_000, FlushReason::Idle);
     assert!(first.rows.is_empty(), "not yet");
-    decoder.release(&mut memory, &mut first, time + 1_100_000_000, FlushReason::Clock);
+    decoder.flush(&mut state, &mut first, time + 1_100_000_000, FlushReason::Idle);
     assert!(first.rows[0].flags.has(RowFlags::PARTIAL));
-    assert_eq!(StageState::owed(&memory), []);
+    assert_eq!(StageState::pending_keys(&state), []);
     let mut second = batch(Identity::Container, line("end\n", "stdout", 1).as_bytes(), 0);
-    decoder.decode(&mut memory, &mut second, 1);
-    assert_eq!(seen(&second)[0].text, b"end");
+    decoder.decode(&mut state, &mut second, 1);
+    assert_eq!(decoded_rows(&second)[0].text, b"end");
 }
 
 #[test]
@@ -318,7 +318,7 @@ proptest! {
 
     #[test]
     fn fast_and_slow_agree_on_lines(line in whole_line()) {
-        agree(&line);
+        assert_parsers_agree(&line);
     }
 
     #[test]
@@ -336,7 +336,7 @@ proptest! {
                 _ => line.insert(at, b'\\'),
             }
         }
-        agree(&line);
+        assert_parsers_agree(&line);
     }
 
     #[test]
@@ -347,7 +347,7 @@ proptest! {
         let input: String = lines
             .iter()
             .map(|&(kind, err, second)| {
-                let text = ["short\n".to_owned(), "x".repeat(PART), "end".to_owned(), "\u{1}".repeat(PART)];
+                let text = ["short\n".to_owned(), "x".repeat(SPLIT_LEN), "end".to_owned(), "\u{1}".repeat(SPLIT_LEN)];
                 line(&text[kind], if err { "stderr" } else { "stdout" }, second)
             })
             .collect();

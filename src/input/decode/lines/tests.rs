@@ -97,7 +97,7 @@ fn prefix_applies_from_the_line_where_it_is_detected() {
             assert_eq!(tallies.iter().map(|t| t.misframed).sum::<u64>(), 0, "{input}");
         }
     }
-    let late = format!("{}web-1  | a\n", "x\n".repeat(LOOKED_AT as usize));
+    let late = format!("{}web-1  | a\n", "x\n".repeat(DETECT_LINES as usize));
     let (rows, _) = run(PrefixLayout::default(), late.as_bytes());
     assert_eq!(rows.last().unwrap().0, "web-1  | a");
 }
@@ -126,7 +126,7 @@ fn long_line_is_truncated_and_counted() {
         decode(&LineDecoder::new(PrefixLayout::default(), 1000), Identity::File, &input, 1 << 20);
     assert_eq!((rows[0].text.len(), rows[0].cut), (1000, true));
     assert_eq!((rows[1].text.as_slice(), rows[1].cut, rows[1].place), (&b"short"[..], false, 5001));
-    assert_eq!(tallies[0].cut, 1);
+    assert_eq!(tallies[0].truncated, 1);
 }
 
 proptest! {

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use super::super::file_position::FileId;
 use super::super::resume;
-use super::open_file::changed;
+use super::open_file::change_times;
 use super::{OpenFile, Tail};
 use crate::event::Nanos;
 
@@ -21,71 +21,71 @@ pub(super) struct ClosedFile {
 impl Tail {
     /// Whether the file is open and can be closed and reopened.
     pub(in super::super) fn can_park(&self) -> bool {
-        self.open.as_ref().is_some_and(|open| !open.body.is_packed())
+        self.open.as_ref().is_some_and(|open| !open.file.needs_decoding())
     }
 
     /// Closes a file at EOF until it changes.
-    pub(in super::super) fn rest(&mut self) {
+    pub(in super::super) fn close_idle(&mut self) {
         // A container's log is removed with the container, so its last lines are readable only through the open handle.
-        if self.found.tracked || !self.files.is_empty() || !self.can_park() {
+        if self.target.tracks_streams || !self.files.is_empty() || !self.can_park() {
             return;
         }
-        let Some(open) = self.open.as_ref().filter(|open| !open.last && open.unwritten.is_none()) else {
+        let Some(open) = self.open.as_ref().filter(|open| !open.is_final && open.unwritten.is_none()) else {
             return;
         };
-        let OpenFile { id, path, body, place, half, .. } = open;
-        let Ok(there) = body.metadata() else { return };
-        let is_at = |path: &PathBuf| FileId::at(path) == Some(*id);
-        let mut now = Some(path.clone()).filter(is_at);
-        if self.is_late {
-            now = now.or_else(|| resume::path_of(*id, &self.found.path, &self.names));
-        } else if now.as_ref() != Some(&self.found.path) {
+        let OpenFile { id, path, file: body, position: place, partial_len: half, .. } = open;
+        let Ok(metadata) = body.metadata() else { return };
+        let is_at = |path: &PathBuf| FileId::from_path(path) == Some(*id);
+        let mut current_path = Some(path.clone()).filter(is_at);
+        if self.is_renamed {
+            current_path = current_path.or_else(|| resume::path_of(*id, &self.target.path, &self.known_paths));
+        } else if current_path.as_ref() != Some(&self.target.path) {
             // The file was renamed; keep it open while waiting for its successor.
             return;
         }
         // The file may have grown since EOF was seen.
-        let is_read = place.offset + *half as u64 >= there.size();
-        let Some(path) = now.filter(|_| is_read) else { return };
-        self.resting = Some(ClosedFile { path, id: *id, size: there.size(), changed: changed(&there) });
+        let is_read = place.offset + *half as u64 >= metadata.size();
+        let Some(path) = current_path.filter(|_| is_read) else { return };
+        self.closed = Some(ClosedFile { path, id: *id, size: metadata.size(), changed: change_times(&metadata) });
         self.park();
     }
 
     /// Whether the file is closed and unchanged. Clears the closed state otherwise.
-    pub(super) fn rests(&mut self) -> bool {
-        let is_same = |resting: &ClosedFile| {
-            fs::metadata(&resting.path).is_ok_and(|there| {
-                FileId::of(&there) == resting.id
-                    && there.size() == resting.size
-                    && changed(&there) == resting.changed
+    pub(super) fn stays_closed(&mut self) -> bool {
+        let is_same = |closed: &ClosedFile| {
+            fs::metadata(&closed.path).is_ok_and(|metadata| {
+                FileId::from_metadata(&metadata) == closed.id
+                    && metadata.size() == closed.size
+                    && change_times(&metadata) == closed.changed
             })
         };
-        if self.resting.as_ref().is_some_and(is_same) {
+        if self.closed.as_ref().is_some_and(is_same) {
             return true;
         }
-        self.resting = None;
+        self.closed = None;
         false
     }
 
     /// Whether the next step opens a file.
     pub(in super::super) fn needs_file(&mut self) -> bool {
-        self.open.is_none() && !self.rests()
+        self.open.is_none() && !self.stays_closed()
     }
 
     /// Whether the tail can be skipped until its file changes or a poll is due.
     pub(in super::super) fn can_sleep(&self) -> bool {
-        self.found.lives.is_none() && self.is_quiet()
+        self.target.runs.is_none() && self.is_idle()
     }
 
     /// Whether the tail has a file and no idle marker is scheduled.
-    pub(in super::super) fn is_quiet(&self) -> bool {
-        (self.open.is_some() || self.resting.is_some()) && self.quiet.due().is_none()
+    pub(in super::super) fn is_idle(&self) -> bool {
+        (self.open.is_some() || self.closed.is_some()) && self.idle_timer.due().is_none()
     }
 
     /// Whether the tail must be polled soon even without a write.
-    pub(in super::super) fn is_restless(&self) -> bool {
-        (self.missing_since.is_some() && !self.said_gone)
+    pub(in super::super) fn needs_fast_poll(&self) -> bool {
+        (self.missing_since.is_some() && !self.removal_reported)
             || self.replaced_since.is_some()
-            || self.overwritten.as_ref().is_some_and(|overwritten| overwritten.waits())
-            || self.found.lives.as_ref().is_some_and(|lives| lives.is_waiting())
+            || self.overwritten.as_ref().is_some_and(|overwritten| overwritten.is_waiting())
+            || self.target.runs.as_ref().is_some_and(|lives| lives.has_pending())
     }
 }

@@ -12,92 +12,92 @@ use super::super::file_position::{FileId, FilePosition, Fingerprint};
 use super::super::file_server::TailContext;
 use super::super::text_file::TextFile;
 use super::super::unwritten_zeros::{self, AfterZeros};
-use super::SNIFF;
+use super::SNIFF_BYTES;
 use crate::event::{Nanos, SECOND};
 
 /// The file being read.
 pub(super) struct OpenFile {
-    pub(super) body: TextFile,
+    pub(super) file: TextFile,
     pub(super) id: FileId,
     pub(super) _descriptor: Descriptor,
-    pub(super) place: FilePosition,
+    pub(super) position: FilePosition,
     /// Path at which the file was found.
     pub(super) path: PathBuf,
     /// Length of the incomplete line at EOF.
-    pub(super) half: usize,
+    pub(super) partial_len: usize,
     /// Minimum size of the next read, to get a complete line.
-    pub(super) want: usize,
+    pub(super) min_read: usize,
     /// The file will not grow, so an unterminated last line is delivered.
-    pub(super) last: bool,
+    pub(super) is_final: bool,
     /// The fingerprint and seed are set.
     pub(super) identified: bool,
     /// The mtime and ctime at the last content check, if they were old enough to be reliable. While they match, the
     /// content is unchanged.
-    pub(super) untouched: Option<[Nanos; 2]>,
+    pub(super) verified_times: Option<[Nanos; 2]>,
     /// Set if the content ends in zeros that may be overwritten without a size change. The zeros extend at least to
     /// this offset.
     pub(super) unwritten: Option<u64>,
 }
 
 /// A file's mtime and ctime.
-pub(super) fn changed(there: &Metadata) -> [Nanos; 2] {
-    [(there.mtime(), there.mtime_nsec()), (there.ctime(), there.ctime_nsec())]
+pub(super) fn change_times(metadata: &Metadata) -> [Nanos; 2] {
+    [(metadata.mtime(), metadata.mtime_nsec()), (metadata.ctime(), metadata.ctime_nsec())]
         .map(|(seconds, nanos)| seconds.saturating_mul(SECOND).saturating_add(nanos))
 }
 
 impl OpenFile {
     /// Whether the file still has the content that was read, and was not truncated or rewritten.
-    pub(super) fn is_same(&mut self, now: Nanos) -> io::Result<bool> {
-        if self.body.is_packed() {
+    pub(super) fn is_intact(&mut self, now: Nanos) -> io::Result<bool> {
+        if self.file.needs_decoding() {
             return Ok(true);
         }
-        let there = self.body.metadata()?;
-        let changed = changed(&there);
-        if there.size() < self.place.offset || self.untouched == Some(changed) {
-            return Ok(there.size() >= self.place.offset);
+        let metadata = self.file.metadata()?;
+        let changed = change_times(&metadata);
+        if metadata.size() < self.position.offset || self.verified_times == Some(changed) {
+            return Ok(metadata.size() >= self.position.offset);
         }
-        let is_same = self.place.is_in(&mut self.body)?;
+        let is_same = self.position.matches_content(&mut self.file)?;
         // Two changes in quick succession may share a timestamp.
         let is_old = changed.iter().all(|time| now.saturating_sub(*time) > SECOND);
-        self.untouched = (is_same && is_old).then_some(changed);
+        self.verified_times = (is_same && is_old).then_some(changed);
         Ok(is_same)
     }
 
     /// Whether the framing can be detected: there is a complete line, a full sniff buffer, or no more data to come.
     pub(super) fn has_line(&mut self, cx: &TailContext<'_>) -> io::Result<bool> {
-        if self.place.offset > 0 {
+        if self.position.offset > 0 {
             return Ok(true);
         }
-        let head = unwritten_zeros::head(&mut self.body, SNIFF)?;
-        let whole = head.len() >= SNIFF || memchr(b'\n', &head).is_some();
-        Ok(whole || (!head.is_empty() && (cx.once || self.last || self.body.is_packed())))
+        let head = unwritten_zeros::head(&mut self.file, SNIFF_BYTES)?;
+        let whole = head.len() >= SNIFF_BYTES || memchr(b'\n', &head).is_some();
+        Ok(whole || (!head.is_empty() && (cx.once || self.is_final || self.file.needs_decoding())))
     }
 
     /// Whether the trailing zeros may have been overwritten since they were read.
     pub(super) fn may_be_written(&self) -> io::Result<bool> {
-        let there = self.body.metadata()?;
-        Ok(self.unwritten.is_some() && self.untouched != Some(changed(&there)))
+        let metadata = self.file.metadata()?;
+        Ok(self.unwritten.is_some() && self.verified_times != Some(change_times(&metadata)))
     }
 
     /// Whether text follows the zeros at an offset. Always true for encoded files, whose zeros are never overwritten.
-    pub(super) fn is_text_behind(&mut self, zeros: u64) -> io::Result<bool> {
+    pub(super) fn has_text_after(&mut self, zeros: u64) -> io::Result<bool> {
         // Text exactly at the offset was written after the zeros were read.
-        Ok(self.body.is_packed()
-            || matches!(unwritten_zeros::behind(&mut self.body, zeros)?, AfterZeros::Text(at) if at > zeros))
+        Ok(self.file.needs_decoding()
+            || matches!(unwritten_zeros::skip(&mut self.file, zeros)?, AfterZeros::Text(at) if at > zeros))
     }
 
     /// Advances past zeros to the next text. Returns `false` if there is none yet.
     pub(super) fn skip_zeros(&mut self, zeros: usize, bytes: &[u8]) -> io::Result<bool> {
-        let offset = self.place.offset;
+        let offset = self.position.offset;
         let text = offset + zeros as u64;
-        if self.body.is_packed() {
-            self.body.give_back(text, &bytes[zeros..]);
+        if self.file.needs_decoding() {
+            self.file.unread(text, &bytes[zeros..]);
         } else if zeros == bytes.len() {
-            match unwritten_zeros::behind(&mut self.body, self.unwritten.unwrap_or(text).max(text))? {
+            match unwritten_zeros::skip(&mut self.file, self.unwritten.unwrap_or(text).max(text))? {
                 AfterZeros::Text(at) => {
                     // The zeros may have been overwritten meanwhile.
                     let mut first = Vec::new();
-                    self.body.read_at(offset, 1, &mut first)?;
+                    self.file.read_at(offset, 1, &mut first)?;
                     return Ok(first != [0] || self.move_to(at));
                 }
                 // A large file is scanned over several steps.
@@ -107,7 +107,7 @@ impl OpenFile {
                 }
                 AfterZeros::End(at) => {
                     self.unwritten = Some(at);
-                    self.place.size = offset;
+                    self.position.size = offset;
                     return Ok(false);
                 }
             }
@@ -116,11 +116,11 @@ impl OpenFile {
     }
 
     fn move_to(&mut self, text: u64) -> bool {
-        self.place.offset = text;
-        self.place.before = Fingerprint::default();
+        self.position.offset = text;
+        self.position.before = Fingerprint::default();
         self.unwritten = None;
         // The zeros were counted as an incomplete line.
-        self.half = 0;
+        self.partial_len = 0;
         true
     }
 }

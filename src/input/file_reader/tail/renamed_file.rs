@@ -23,120 +23,120 @@ use crate::event::FlushReason;
 use crate::event::unix_now;
 
 /// How long an unpinned file is followed after its last write.
-const LATE: Duration = Duration::from_secs(300);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Separates the parent key from the inode. Cannot collide with a real path, because the parent is not a directory.
-const MARK: &str = "/~";
+const KEY_SEPARATOR: &str = "/~";
 
 /// The parent's key, if `key` is that of a renamed-file partition.
-pub(in super::super) fn origin_of(key: &str) -> Option<&str> {
-    key.rsplit_once(MARK).map(|(own, _)| own)
+pub(in super::super) fn parent_key(key: &str) -> Option<&str> {
+    key.rsplit_once(KEY_SEPARATOR).map(|(own, _)| own)
 }
 
 /// The key of a renamed file.
-fn key_of(own: &str, inode: u64) -> String {
-    format!("{own}{MARK}{inode}")
+fn renamed_key(own: &str, inode: u64) -> String {
+    format!("{own}{KEY_SEPARATOR}{inode}")
 }
 
 /// The start offset of the renamed-file partition that an earlier run opened for the file the parent's position is
 /// still in.
-pub(in super::super) fn begin_of(own: &str, place: &FilePosition, cx: &TailContext<'_>) -> Option<u64> {
-    let late: FilePosition = serde_json::from_value(cx.emit.peek(&key_of(own, place.inode))?).ok()?;
+pub(in super::super) fn handover_offset(parent: &str, position: &FilePosition, cx: &TailContext<'_>) -> Option<u64> {
+    let renamed: FilePosition = serde_json::from_value(cx.sender.peek(&renamed_key(parent, position.inode))?).ok()?;
     // Another file may have had this inode.
     let is_same =
-        late.seed == place.seed && (late.fingerprint == place.fingerprint || place.fingerprint.may_grow());
-    late.begun.filter(|_| is_same)
+        renamed.seed == position.seed && (renamed.fingerprint == position.fingerprint || position.fingerprint.may_grow());
+    renamed.begun.filter(|_| is_same)
 }
 
 impl Tail {
     /// Finishes a drained file, handing it to a new tail if it may still receive writes.
-    pub(super) fn leave(&mut self, cx: &TailContext<'_>, mut open: OpenFile) {
+    pub(super) fn finish_file(&mut self, cx: &TailContext<'_>, mut open: OpenFile) {
         // The renamed-file partition continues from here.
-        if open.place.until.is_some() {
+        if open.position.until.is_some() {
             return;
         }
-        let is_there = open.body.metadata().is_ok_and(|there| there.nlink() > 0);
-        if cx.once || self.is_late || self.is_closed_first() || open.body.is_packed() || !is_there {
-            cx.owners.leave(open.id, &self.found.key, &open.place, is_there);
+        let exists = open.file.metadata().is_ok_and(|metadata| metadata.nlink() > 0);
+        if cx.once || self.is_renamed || self.closes_before_rename() || open.file.needs_decoding() || !exists {
+            cx.owners.finish(open.id, &self.target.key, &open.position, exists);
             return;
         }
-        let found = FileTarget { key: key_of(&self.found.key, open.place.inode), ..self.found.clone() };
-        open.place.begun = Some(open.place.offset);
-        cx.owners.give(open.id, &found.key);
-        let mut late = Tail::empty(found, cx);
-        (late.format, late.last, late.is_late) = (self.format, self.last, true);
-        late.place = Some(open.place.clone());
-        late.file = Some(open.id);
-        late.open = Some(OpenFile { last: false, half: 0, want: 0, ..open });
-        self.left = Some(Box::new(late));
+        let target = FileTarget { key: renamed_key(&self.target.key, open.position.inode), ..self.target.clone() };
+        open.position.begun = Some(open.position.offset);
+        cx.owners.transfer(open.id, &target.key);
+        let mut renamed = Tail::empty(target, cx);
+        (renamed.format, renamed.last_seed, renamed.is_renamed) = (self.format, self.last_seed, true);
+        renamed.position = Some(open.position.clone());
+        renamed.file = Some(open.id);
+        renamed.open = Some(OpenFile { is_final: false, partial_len: 0, min_read: 0, ..open });
+        self.renamed_tail = Some(Box::new(renamed));
     }
 
     /// The current path of a renamed file.
     pub(in super::super) fn new_path(&self) -> Option<PathBuf> {
         let id = self.open.as_ref().map(|open| open.id).or(self.file)?;
-        resume::path_of(id, &self.found.path, &self.names)
+        resume::path_of(id, &self.target.path, &self.known_paths)
     }
 
     /// Pins the renamed file: saves its position and follows it for as long as it exists.
-    pub(in super::super) fn stay(&mut self, cx: &TailContext<'_>) {
-        if !std::mem::replace(&mut self.stays, true) {
-            self.ensure_outlet(cx);
-            if let (Some(outlet), Some(place)) = (&mut self.outlet, &self.place) {
-                outlet.send_marker(unix_now(), place.to_json(), FlushReason::Clock);
+    pub(in super::super) fn pin(&mut self, cx: &TailContext<'_>) {
+        if !std::mem::replace(&mut self.pinned, true) {
+            self.ensure_sender(cx);
+            if let (Some(sender), Some(position)) = (&mut self.sender, &self.position) {
+                sender.send_marker(unix_now(), position.to_json(), FlushReason::Idle);
             }
         }
     }
 
     /// Whether the renamed file is pinned.
-    pub(in super::super) fn stays(&self) -> bool {
-        self.stays
+    pub(in super::super) fn is_pinned(&self) -> bool {
+        self.pinned
     }
 
     /// Whether the file was removed.
-    pub(in super::super) fn is_gone(&self) -> bool {
+    pub(in super::super) fn is_removed(&self) -> bool {
         match &self.file {
-            Some(id) if self.is_late => resume::path_of(*id, &self.found.path, &self.names).is_none(),
+            Some(id) if self.is_renamed => resume::path_of(*id, &self.target.path, &self.known_paths).is_none(),
             // Remaining rotated files would be re-read if the position were dropped.
-            _ => !self.found.path.exists() && rotated_files::beside(&self.found.path).is_empty(),
+            _ => !self.target.path.exists() && rotated_files::list(&self.target.path).is_empty(),
         }
     }
 
     /// Stops following the renamed file.
-    pub(in super::super) fn drop_late(&mut self, cx: &TailContext<'_>) {
+    pub(in super::super) fn close_renamed(&mut self, cx: &TailContext<'_>) {
         self.end(cx);
     }
 
     /// Resumes a renamed-file partition of an earlier run. Returns `None` if the file was removed.
-    pub(in super::super) fn late_again(found: FileTarget, cx: &TailContext<'_>) -> Option<Tail> {
-        let place: FilePosition = serde_json::from_value(cx.emit.peek(&found.key)?).ok()?;
-        if let Some(at_least) = resume::locate(&place, &found.path, &cx.names).gone {
-            if !cx.is_packed_elsewhere(&place) && at_least > 0 {
-                Gap::new(at_least, None, &VecDeque::new()).report(&found, place.offset);
+    pub(in super::super) fn resume_renamed(target: FileTarget, cx: &TailContext<'_>) -> Option<Tail> {
+        let position: FilePosition = serde_json::from_value(cx.sender.peek(&target.key)?).ok()?;
+        if let Some(min_bytes) = resume::locate(&position, &target.path, &cx.known_paths).lost_bytes {
+            if !cx.resume_in_compressed_copy(&position) && min_bytes > 0 {
+                Gap::new(min_bytes, None, &VecDeque::new()).report(&target, position.offset);
             }
-            cx.emit.forget(&found.key);
+            cx.sender.forget(&target.key);
             return None;
         }
-        let mut late = Tail::new(found, cx, false);
-        late.files.truncate(1);
-        (late.previous, late.is_late) = (None, true);
-        Some(late)
+        let mut renamed = Tail::new(target, cx, false);
+        renamed.files.truncate(1);
+        (renamed.previous, renamed.is_renamed) = (None, true);
+        Some(renamed)
     }
 
     /// Whether the file is back at its original path.
-    pub(super) fn is_back(&self) -> bool {
-        self.open.as_ref().is_some_and(|open| FileId::at(&self.found.path) == Some(open.id))
+    pub(super) fn is_at_original_path(&self) -> bool {
+        self.open.as_ref().is_some_and(|open| FileId::from_path(&self.target.path) == Some(open.id))
     }
 
     /// Handles EOF of a renamed file: ends the partition once no more writes are expected.
-    pub(super) fn late_at_end(&mut self, cx: &TailContext<'_>) -> io::Result<ReadStep> {
+    pub(super) fn handle_renamed_eof(&mut self, cx: &TailContext<'_>) -> io::Result<ReadStep> {
         let Some(open) = &mut self.open else { return Ok(self.end(cx)) };
-        if open.last {
+        if open.is_final {
             return Ok(self.end(cx));
         }
-        let quiet = unix_now().saturating_sub(open.body.modified());
-        let is_gone = open.body.metadata()?.nlink() == 0;
-        let is_over = !self.stays && quiet >= LATE.as_nanos() as i64;
-        open.last = cx.once || open.body.is_packed() || is_gone || is_over;
-        Ok(if open.last { ReadStep::Progress } else { ReadStep::Idle })
+        let idle = unix_now().saturating_sub(open.file.modified());
+        let is_removed = open.file.metadata()?.nlink() == 0;
+        let timed_out = !self.pinned && idle >= IDLE_TIMEOUT.as_nanos() as i64;
+        open.is_final = cx.once || open.file.needs_decoding() || is_removed || timed_out;
+        Ok(if open.is_final { ReadStep::Progress } else { ReadStep::Idle })
     }
 }

@@ -9,25 +9,25 @@ use crate::input::decode::{Framing, first_after};
 
 impl Tail {
     /// Returns how many of `bytes` belong to the current run, and whether the run ends after them.
-    pub(super) fn up_to_an_end(
+    pub(super) fn split_at_run_end(
         &mut self,
         cx: &TailContext<'_>,
         format: Framing,
         bytes: &[u8],
     ) -> (usize, bool) {
-        let Some(lives) = self.found.lives.clone() else { return (bytes.len(), false) };
+        let Some(runs) = self.target.runs.clone() else { return (bytes.len(), false) };
         loop {
-            match lives.first() {
+            match runs.first() {
                 None => return (bytes.len(), false),
-                Some(RunBoundary::Start) => drop(lives.take()),
+                Some(RunBoundary::Start) => drop(runs.pop()),
                 Some(RunBoundary::End(time)) => match first_after(format, bytes, time) {
                     None => return (bytes.len(), false),
                     Some(0) => {
-                        lives.take();
-                        self.say_end(cx, false);
+                        runs.pop();
+                        self.send_run_end(cx, false);
                     }
                     Some(at) => {
-                        lives.take();
+                        runs.pop();
                         return (at, true);
                     }
                 },
@@ -36,33 +36,33 @@ impl Tail {
     }
 
     /// At EOF, sends markers for the boundaries queued before the last read.
-    pub(super) fn say_turns(&mut self, cx: &TailContext<'_>) {
-        let Some(lives) = self.found.lives.clone() else { return };
-        for _ in 0..std::mem::take(&mut self.turns) {
-            match lives.take() {
-                Some(RunBoundary::End(_)) => self.say_end(cx, true),
-                Some(RunBoundary::Start) => self.say_began(cx),
+    pub(super) fn send_run_boundaries(&mut self, cx: &TailContext<'_>) {
+        let Some(runs) = self.target.runs.clone() else { return };
+        for _ in 0..std::mem::take(&mut self.pending_boundaries) {
+            match runs.pop() {
+                Some(RunBoundary::End(_)) => self.send_run_end(cx, true),
+                Some(RunBoundary::Start) => self.send_run_start(cx),
                 None => return,
             }
         }
     }
 
     /// Sends an end-of-run marker. `at_eof` means that no data of a later run follows.
-    pub(super) fn say_end(&mut self, _cx: &TailContext<'_>, all: bool) {
+    pub(super) fn send_run_end(&mut self, _cx: &TailContext<'_>, at_eof: bool) {
         if let Some(open) = &mut self.open {
-            open.place.ended = all;
+            open.position.ended = at_eof;
         }
-        if let (Some(outlet), Some(place)) = (&mut self.outlet, &mut self.place) {
-            place.ended = all;
-            outlet.send_marker(unix_now(), place.to_json(), FlushReason::Life);
+        if let (Some(sender), Some(position)) = (&mut self.sender, &mut self.position) {
+            position.ended = at_eof;
+            sender.send_marker(unix_now(), position.to_json(), FlushReason::ContainerExit);
         }
     }
 
-    fn say_began(&mut self, _cx: &TailContext<'_>) {
-        if let (Some(outlet), Some(place)) = (&mut self.outlet, &mut self.place)
-            && std::mem::take(&mut place.ended)
+    fn send_run_start(&mut self, _cx: &TailContext<'_>) {
+        if let (Some(sender), Some(position)) = (&mut self.sender, &mut self.position)
+            && std::mem::take(&mut position.ended)
         {
-            outlet.send_marker(unix_now(), place.to_json(), FlushReason::Clock);
+            sender.send_marker(unix_now(), position.to_json(), FlushReason::Idle);
         }
     }
 }

@@ -7,7 +7,7 @@ pub(super) fn follow(dir: &Path, pattern: &str, saved: HashMap<String, SavedPart
 }
 
 /// Resumes from another run's saved state and reads to EOF.
-pub(super) fn resumed(dir: &Path, pattern: &str, seen: &Seen) -> Seen {
+pub(super) fn resumed(dir: &Path, pattern: &str, seen: &Observed) -> Observed {
     let source = build("file", dir, paths(&[pattern])).unwrap();
     let mode = RunMode { once: true, from_now: false, live: false };
     let (seen, result) = start(source, mode, seen.saved.clone()).join();
@@ -15,7 +15,7 @@ pub(super) fn resumed(dir: &Path, pattern: &str, seen: &Seen) -> Seen {
     seen
 }
 
-fn seqs(seen: &Seen) -> Vec<u64> {
+fn seqs(seen: &Observed) -> Vec<u64> {
     seen.records.iter().map(|r| r.seq).collect()
 }
 
@@ -58,7 +58,7 @@ fn idle_file_sends_idle_markers() {
     let start = Instant::now();
     run.wait("two notices", |seen| seen.ends.len() == 2);
     let seen = run.stop();
-    assert!(seen.ends.iter().all(|(_, end, _)| *end == FlushReason::Clock));
+    assert!(seen.ends.iter().all(|(_, end, _)| *end == FlushReason::Idle));
     let after: Vec<u128> = seen.ends.iter().map(|(_, _, at)| (*at - start).as_millis()).collect();
     assert!(after[0] >= 1000 && after[1] >= after[0] + 900, "{after:?}");
 }
@@ -179,7 +179,7 @@ fn new_and_reappearing_files_are_read() {
     append(dir.path().join("b.log"), "two\n");
     run.wait_for(&["one", "two"]);
     fs::remove_file(&path).unwrap();
-    run.wait("the end of a life", |seen| seen.ends.iter().any(|(_, end, _)| *end == FlushReason::Life));
+    run.wait("the end of a life", |seen| seen.ends.iter().any(|(_, end, _)| *end == FlushReason::ContainerExit));
     append(&path, "three\n");
     run.wait_for(&["one", "two", "three"]);
     let seen = run.stop();
@@ -197,7 +197,7 @@ fn log_ends_with_its_container() {
     run.wait_for(&["one"]);
     append(&path, "{\"log\":\"two\\n\",\"stream\":\"stdout\",\"time\":\"2025-01-27T16:47:30.1Z\"}\n");
     fs::remove_file(&path).unwrap();
-    run.wait("the end", |seen| seen.ends.iter().any(|(_, end, _)| *end == FlushReason::Input));
+    run.wait("the end", |seen| seen.ends.iter().any(|(_, end, _)| *end == FlushReason::EndOfInput));
     run.wait("closed", |seen| seen.gone.len() == 1);
     assert_eq!(run.texts(), ["one", "two"]);
     run.stop();
@@ -237,21 +237,21 @@ fn reading_resumes_exactly_at_the_saved_position() {
 
 #[test]
 fn file_rotated_while_stopped_is_resumed() {
-    for packed in [false, true] {
+    for compressed in [false, true] {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a.log");
         append(&path, "one\n");
         let first = once("file", dir.path(), paths(&["a.log"]));
         append(&path, "two\n");
         fs::rename(&path, dir.path().join("a.log.2")).unwrap();
-        if packed {
+        if compressed {
             fs::write(dir.path().join("a.log.2.gz"), gzip(b"one\ntwo\n")).unwrap();
             fs::remove_file(dir.path().join("a.log.2")).unwrap();
         }
         append(dir.path().join("a.log.1"), "three\n");
         append(&path, "four\n");
         let second = resumed(dir.path(), "a.log", &first);
-        assert_eq!(texts(&second), ["two", "three", "four"], "packed: {packed}");
+        assert_eq!(texts(&second), ["two", "three", "four"], "packed: {compressed}");
         assert_eq!(seqs(&second), [2, 3, 4]);
     }
 }
@@ -389,7 +389,7 @@ fn log_sharing_a_long_prefix_with_its_predecessor_is_read_from_the_start() {
     let banner = "a line of a banner\n".repeat(200);
     let text = |from: usize, to: usize| (from..to).map(|n| format!("line {n}\n")).collect::<String>();
     append(&path, &(banner.clone() + &text(0, 10)));
-    let seen = resumed(dir.path(), "a.log", &Seen::default());
+    let seen = resumed(dir.path(), "a.log", &Observed::default());
     assert_eq!(seen.records.len(), 210);
     fs::write(&path, banner + &text(100, 200)).unwrap();
     let again = resumed(dir.path(), "a.log", &seen);

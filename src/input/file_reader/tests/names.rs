@@ -10,7 +10,7 @@ fn all(dir: &Path, pattern: &str) -> serde_json::Value {
 }
 
 /// The texts of two runs, sorted.
-fn sorted(runs: &[&Seen]) -> Vec<String> {
+fn sorted(runs: &[&Observed]) -> Vec<String> {
     let mut texts: Vec<String> =
         runs.iter().flat_map(|seen| seen.records.iter().map(|record| record.text.clone())).collect();
     texts.sort();
@@ -250,7 +250,7 @@ fn lines_not_checkpointed_before_a_rename_are_reread_once() {
     assert_eq!(first.saved.len(), 2);
     let second = resumed(dir.path(), "*.log", &first);
     assert_eq!(sorted(&[&second]), expected(7)[3..]);
-    let ids = |seen: &Seen| seen.records.iter().map(|record| record.id).collect::<Vec<_>>();
+    let ids = |seen: &Observed| seen.records.iter().map(|record| record.id).collect::<Vec<_>>();
     assert!(ids(&second).iter().all(|id| ids(&first).contains(id)), "made again they are the same");
 }
 
@@ -263,9 +263,9 @@ fn a_log_compressed_and_truncated_is_read_once_also_after_a_later_rotation() {
     run.wait("the first lines", |seen| seen.records.len() == 5);
     // Preserve the mtime, like `gzip -k`.
     let written = fs::metadata(&path).unwrap().modified().unwrap();
-    let packed = dir.path().join("a.log.gz");
-    fs::write(&packed, gzip(&fs::read(&path).unwrap())).unwrap();
-    fs::File::options().write(true).open(&packed).unwrap().set_modified(written).unwrap();
+    let compressed = dir.path().join("a.log.gz");
+    fs::write(&compressed, gzip(&fs::read(&path).unwrap())).unwrap();
+    fs::File::options().write(true).open(&compressed).unwrap().set_modified(written).unwrap();
     fs::File::create(&path).unwrap();
     std::thread::sleep(Duration::from_millis(50));
     append(&path, &lines(5..10));
@@ -355,16 +355,16 @@ fn a_log_moved_over_one_that_was_read_is_read_once() {
 fn a_log_that_is_renamed_and_later_compressed_is_read_once() {
     let names = [("old/a.log.1", "old/a.log.1.gz"), ("old/a.log", "old/a.log.gz"), ("o.log", "o.log.gz")];
     std::thread::scope(|scope| {
-        for (moved, packed) in names {
+        for (moved, compressed) in names {
             for steps in 0..3 {
-                scope.spawn(move || renamed_and_compressed(moved, packed, steps));
+                scope.spawn(move || renamed_and_compressed(moved, compressed, steps));
             }
         }
     });
 }
 
 /// Renames the log, then compresses it. The first `steps` of these happen while the source runs.
-fn renamed_and_compressed(moved: &str, packed: &str, steps: usize) {
+fn renamed_and_compressed(moved: &str, compressed: &str, steps: usize) {
     let dir = tempfile::tempdir().unwrap();
     let (path, moved) = (dir.path().join("a.log"), dir.path().join(moved));
     fs::create_dir(dir.path().join("old")).unwrap();
@@ -375,7 +375,7 @@ fn renamed_and_compressed(moved: &str, packed: &str, steps: usize) {
         append(&path, &lines(6..7));
     };
     let compress = || {
-        fs::write(dir.path().join(packed), gzip(&fs::read(&moved).unwrap())).unwrap();
+        fs::write(dir.path().join(compressed), gzip(&fs::read(&moved).unwrap())).unwrap();
         fs::remove_file(&moved).unwrap();
     };
     let run = follow(dir.path(), "**/*", HashMap::new());
@@ -404,7 +404,7 @@ fn renamed_and_compressed(moved: &str, packed: &str, steps: usize) {
     let second = resumed(dir.path(), "**/*", &first);
     append(&path, &lines(7..8));
     let third = resumed(dir.path(), "**/*", &second);
-    assert_eq!(sorted(&[&first, &second, &third]), expected(8), "{packed} {steps}");
+    assert_eq!(sorted(&[&first, &second, &third]), expected(8), "{compressed} {steps}");
 }
 
 #[test]

@@ -4,7 +4,7 @@ use super::*;
 use proptest::prelude::*;
 
 #[derive(Clone, Debug)]
-enum Act {
+enum Action {
     Append(usize),
     Half,
     Rename,
@@ -15,15 +15,15 @@ enum Act {
     Wait,
 }
 
-fn act() -> impl Strategy<Value = Act> {
+fn action() -> impl Strategy<Value = Action> {
     prop_oneof![
-        4 => (1..200usize).prop_map(Act::Append),
-        1 => Just(Act::Half),
-        1 => Just(Act::Rename),
-        1 => Just(Act::RenameAndPack),
-        1 => Just(Act::CopyAndTruncate),
-        2 => (0..4usize).prop_map(Act::Restart),
-        1 => Just(Act::Wait),
+        4 => (1..200usize).prop_map(Action::Append),
+        1 => Just(Action::Half),
+        1 => Just(Action::Rename),
+        1 => Just(Action::RenameAndPack),
+        1 => Just(Action::CopyAndTruncate),
+        2 => (0..4usize).prop_map(Action::Restart),
+        1 => Just(Action::Wait),
     ]
 }
 
@@ -38,7 +38,7 @@ fn shift(dir: &Path) {
     }
 }
 
-fn run(acts: &[Act]) {
+fn run(acts: &[Action]) {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.log");
     append(&path, "line 0\n");
@@ -48,15 +48,15 @@ fn run(acts: &[Act]) {
         |saved| start(build("file", dir.path(), paths(&["a.log*"])).unwrap(), RunMode::default(), saved);
     let mut running = begin(HashMap::new());
     running.wait("the first line", |seen| !seen.records.is_empty());
-    let mut all: Vec<Arrived> = Vec::new();
+    let mut all: Vec<ReceivedRecord> = Vec::new();
     let mut copied = false;
     for act in acts {
-        if half && !matches!(act, Act::Restart(_) | Act::Wait) {
+        if half && !matches!(act, Action::Restart(_) | Action::Wait) {
             append(&path, " end\n");
             half = false;
         }
         match act {
-            Act::Append(lines) => {
+            Action::Append(lines) => {
                 let mut text = String::new();
                 for _ in 0..*lines {
                     let line = format!("line {} {}", written.len(), "x".repeat(written.len() * 31 % 50));
@@ -66,24 +66,24 @@ fn run(acts: &[Act]) {
                 }
                 append(&path, &text);
             }
-            Act::Half => {
+            Action::Half => {
                 let line = format!("line {}", written.len());
                 append(&path, &line);
                 written.push(format!("{line} end"));
                 half = true;
             }
-            Act::Rename | Act::RenameAndPack => {
+            Action::Rename | Action::RenameAndPack => {
                 shift(dir.path());
                 let to = dir.path().join("a.log.1");
                 fs::rename(&path, &to).unwrap();
                 fs::File::create(&path).unwrap();
-                if matches!(act, Act::RenameAndPack) {
+                if matches!(act, Action::RenameAndPack) {
                     copied = true;
                     fs::write(dir.path().join("a.log.1.gz"), gzip(&fs::read(&to).unwrap())).unwrap();
                     fs::remove_file(to).unwrap();
                 }
             }
-            Act::CopyAndTruncate => {
+            Action::CopyAndTruncate => {
                 // Content truncated before it was ever read cannot be attributed to this file.
                 let last = written.last().unwrap().clone();
                 running.wait("what is copied", |seen| {
@@ -94,17 +94,17 @@ fn run(acts: &[Act]) {
                 fs::copy(&path, dir.path().join("a.log.1")).unwrap();
                 fs::File::create(&path).unwrap();
             }
-            Act::Restart(back) => {
+            Action::Restart(back) => {
                 let seen = running.stop();
                 // Without a saved position, a compressed file counts as a new file and would get different ids.
-                let first = if seen.began.is_empty() { seen.history.first() } else { Some(&seen.began) };
+                let first = if seen.initial.is_empty() { seen.history.first() } else { Some(&seen.initial) };
                 // So does a copy of a file that has no saved position.
                 let back = if copied { 0 } else { *back };
                 let saved = seen.history.iter().rev().nth(back).or(first).cloned().unwrap_or_default();
                 all.extend(seen.records);
                 running = begin(saved);
             }
-            Act::Wait => std::thread::sleep(Duration::from_millis(50)),
+            Action::Wait => std::thread::sleep(Duration::from_millis(50)),
         }
     }
     if half {
@@ -115,7 +115,7 @@ fn run(acts: &[Act]) {
         seen.records.iter().any(|r| r.text == last) || all.iter().any(|r| r.text == last)
     });
     all.extend(running.stop().records);
-    let mut by_id: HashMap<EventId, &Arrived> = HashMap::new();
+    let mut by_id: HashMap<EventId, &ReceivedRecord> = HashMap::new();
     for record in &all {
         let first = by_id.entry(record.id).or_insert(record);
         assert_eq!((&first.text, first.seq), (&record.text, record.seq), "made again it is the same");
@@ -138,14 +138,14 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 16, max_shrink_iters: 0, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn every_line_arrives_once(acts in proptest::collection::vec(act(), 1..14)) {
+    fn every_line_arrives_once(acts in proptest::collection::vec(action(), 1..14)) {
         run(&acts);
     }
 }
 
 #[test]
 fn two_quick_rotations_lose_nothing() {
-    use Act::*;
+    use Action::*;
     run(&[
         Append(100),
         Rename,

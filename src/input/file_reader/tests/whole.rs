@@ -14,7 +14,7 @@ fn files_are_read_to_their_ends() {
     got.sort();
     assert_eq!(got, ["four", "last without newline", "one", "three", "two"]);
     assert_eq!(seen.ends.len(), 2);
-    assert!(seen.ends.iter().all(|(_, end, _)| *end == FlushReason::Input));
+    assert!(seen.ends.iter().all(|(_, end, _)| *end == FlushReason::EndOfInput));
     assert_eq!(seen.gone.len(), 2);
 }
 
@@ -50,8 +50,8 @@ fn compressed_files_and_arrays_are_decoded() {
 fn a_truncated_gz_is_read_as_far_as_it_goes() {
     let dir = tempfile::tempdir().unwrap();
     let text: String = (0..20_000).map(|n| format!("line {n} {}\n", n * 7919 % 1000)).collect();
-    let packed = gzip(text.as_bytes());
-    fs::write(dir.path().join("a.gz"), &packed[..packed.len() / 2]).unwrap();
+    let compressed = gzip(text.as_bytes());
+    fs::write(dir.path().join("a.gz"), &compressed[..compressed.len() / 2]).unwrap();
     fs::write(dir.path().join("b.log"), "other\n").unwrap();
     let seen = once("file", dir.path(), paths(&["*"]));
     let got: Vec<_> = seen.records.iter().filter(|r| r.text != "other").collect();
@@ -121,7 +121,7 @@ fn line_ids_derive_from_file_and_offset() {
     fs::write(dir.path().join("b.log"), "same\n").unwrap();
     let first = once("file", dir.path(), paths(&["*.log"]));
     let second = once("file", dir.path(), paths(&["*.log"]));
-    let ids = |seen: &Seen| {
+    let ids = |seen: &Observed| {
         let mut ids: Vec<_> = seen.records.iter().map(|r| r.id).collect();
         ids.sort();
         ids

@@ -9,7 +9,7 @@ fn lines(range: std::ops::Range<usize>) -> String {
     range.map(|number| format!("10:00:00 line {number:04}\n")).collect()
 }
 
-fn is_all(seen: &Seen, count: usize) {
+fn assert_all_lines(seen: &Observed, count: usize) {
     assert_eq!(texts(seen).join("\n") + "\n", lines(0..count));
 }
 
@@ -28,7 +28,7 @@ fn hole_left_by_a_writer_after_truncation_is_skipped() {
         writer.write_all(lines(written..written + 5).as_bytes()).unwrap();
         run.wait("the next lines", |seen| seen.records.len() >= written + 5);
         let first = run.stop();
-        is_all(&first, written + 5);
+        assert_all_lines(&first, written + 5);
         writer.write_all(b"last\n").unwrap();
         assert_eq!(texts(&resumed(dir.path(), "a.log", &first)), ["last"], "{written}");
     }
@@ -57,7 +57,7 @@ fn a_preallocated_file_is_read_as_it_is_filled() {
         run.wait("what was written", |seen| seen.records.len() >= turn * 50 + 50);
     }
     let first = run.stop();
-    is_all(&first, 200);
+    assert_all_lines(&first, 200);
     write("next\nhalf");
     assert_eq!(texts(&resumed(dir.path(), "a.log", &first)), ["next", "half"]);
 }
@@ -100,7 +100,7 @@ fn log_replaced_by_a_longer_copy_is_resumed() {
         run.wait("what was added", |seen| seen.records.len() >= count + 2);
         std::thread::sleep(Duration::from_millis(300));
         let first = run.stop();
-        is_all(&first, count + 2);
+        assert_all_lines(&first, count + 2);
         // The same while stopped, then with different content that is also longer.
         fs::write(dir.path().join("new"), lines(0..count + 4)).unwrap();
         fs::rename(dir.path().join("new"), &path).unwrap();
@@ -122,5 +122,5 @@ fn a_log_that_begins_as_zeros_is_read_once_text_follows() {
     std::thread::sleep(Duration::from_millis(300));
     append(&path, &lines(0..5));
     run.wait("the lines", |seen| seen.records.len() >= 5);
-    is_all(&run.stop(), 5);
+    assert_all_lines(&run.stop(), 5);
 }

@@ -14,14 +14,14 @@ const GZIP: &[u8] = &[0x1f, 0x8b];
 const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
 
 /// Byte order marks of UTF-16.
-const LITTLE: &[u8] = &[0xff, 0xfe];
-const BIG: &[u8] = &[0xfe, 0xff];
+const BOM_LE: &[u8] = &[0xff, 0xfe];
+const BOM_BE: &[u8] = &[0xfe, 0xff];
 
 /// Number of leading bytes used to detect the encoding.
-pub(super) const HEAD: usize = 512;
+pub(super) const SNIFF_BYTES: usize = 512;
 
 /// Bytes read at a time.
-const PIECE: usize = 32 * 1024;
+const READ_SIZE: usize = 32 * 1024;
 
 /// How a file's text is encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,30 +46,30 @@ pub(super) enum FileFormat {
     /// Plain text.
     Plain,
     /// Text that needs decoding.
-    Packed(TextEncoding),
+    Encoded(TextEncoding),
 }
 
 impl FileFormat {
     /// Detects the format from the first bytes.
-    pub(super) fn of(head: &[u8]) -> FileFormat {
-        let marks = [
+    pub(super) fn detect(head: &[u8]) -> FileFormat {
+        let magics = [
             (GZIP, TextEncoding::Gzip),
             (ZSTD, TextEncoding::Zstd),
-            (LITTLE, TextEncoding::LittleEndian),
-            (BIG, TextEncoding::BigEndian),
+            (BOM_LE, TextEncoding::LittleEndian),
+            (BOM_BE, TextEncoding::BigEndian),
         ];
-        if let Some((_, packing)) = marks.iter().find(|(mark, _)| head.starts_with(mark)) {
-            return FileFormat::Packed(*packing);
+        if let Some((_, encoding)) = magics.iter().find(|(mark, _)| head.starts_with(mark)) {
+            return FileFormat::Encoded(*encoding);
         }
-        let unmarked = unmarked_utf16(head);
+        let unmarked = detect_utf16_without_bom(head);
         if unmarked != FileFormat::Plain {
             return unmarked;
         }
         if is_array(head) {
-            return FileFormat::Packed(TextEncoding::Array);
+            return FileFormat::Encoded(TextEncoding::Array);
         }
-        let may_be_marked = marks.iter().any(|(mark, _)| mark.starts_with(head));
-        if may_be_marked || head.len() < HEAD && may_be_array(head) {
+        let is_magic_prefix = magics.iter().any(|(mark, _)| mark.starts_with(head));
+        if is_magic_prefix || head.len() < SNIFF_BYTES && may_be_array(head) {
             FileFormat::Unknown
         } else {
             FileFormat::Plain
@@ -79,7 +79,7 @@ impl FileFormat {
 
 /// Detects UTF-16 without a byte order mark if the first two characters are ASCII: no other text starts with
 /// alternating zero bytes.
-fn unmarked_utf16(head: &[u8]) -> FileFormat {
+fn detect_utf16_without_bom(head: &[u8]) -> FileFormat {
     let is_text = |byte: u8| matches!(byte, b' '..=b'~' | b'\t' | b'\r' | b'\n');
     let fits = |zero: usize| {
         let is_first = |at: usize| at == 1 - zero;
@@ -92,8 +92,8 @@ fn unmarked_utf16(head: &[u8]) -> FileFormat {
     match (fits(1), fits(0)) {
         (false, false) => FileFormat::Plain,
         _ if head.len() < 4 => FileFormat::Unknown,
-        (true, _) => FileFormat::Packed(TextEncoding::LittleEndian),
-        (false, true) => FileFormat::Packed(TextEncoding::BigEndian),
+        (true, _) => FileFormat::Encoded(TextEncoding::LittleEndian),
+        (false, true) => FileFormat::Encoded(TextEncoding::BigEndian),
     }
 }
 
@@ -106,9 +106,9 @@ pub(super) enum Decompressor<R: Read> {
 }
 
 impl<R: Read> Decompressor<R> {
-    pub(super) fn new(packing: TextEncoding, raw: R) -> Decompressor<R> {
-        let buffered = |raw| BufReader::with_capacity(PIECE, raw);
-        match packing {
+    pub(super) fn new(encoding: TextEncoding, raw: R) -> Decompressor<R> {
+        let buffered = |raw| BufReader::with_capacity(READ_SIZE, raw);
+        match encoding {
             TextEncoding::Array => Decompressor::Plain(raw),
             TextEncoding::Gzip => Decompressor::Gzip(Box::new(CompressedMembers::Between(buffered(raw)))),
             TextEncoding::Zstd => Decompressor::Zstd(CompressedMembers::Between(buffered(raw))),
@@ -138,12 +138,12 @@ impl<R: Read> Decompressor<R> {
 
     /// Prepares to rewind by `characters` ASCII characters: returns the underlying reader and the number of bytes to
     /// move it back. `None` for compressed input, which cannot be rewound.
-    pub(super) fn behind(&mut self, characters: u64) -> Option<(&mut R, u64)> {
+    pub(super) fn prepare_rewind(&mut self, characters: u64) -> Option<(&mut R, u64)> {
         match self {
             Decompressor::Plain(raw) => Some((raw, characters)),
             Decompressor::Utf16(text) => {
-                let half = std::mem::take(&mut text.units).len() as u64;
-                Some((&mut text.raw, 2 * characters + half))
+                let partial_len = std::mem::take(&mut text.units).len() as u64;
+                Some((&mut text.raw, 2 * characters + partial_len))
             }
             Decompressor::Gzip(_) | Decompressor::Zstd(_) => None,
         }
@@ -246,29 +246,29 @@ impl<D: CompressedMember<R>, R: Read> Read for CompressedMembers<D, R> {
 /// Transcodes UTF-16 to UTF-8. Unpaired surrogates become U+FFFD.
 pub(super) struct Utf16<R> {
     raw: R,
-    big: bool,
+    big_endian: bool,
     /// The next unit may be a byte order mark.
     at_start: bool,
     /// Input bytes that do not form a complete character yet.
     units: Vec<u8>,
     text: Vec<u8>,
-    taken: usize,
+    text_pos: usize,
 }
 
 impl<R: Read> Utf16<R> {
-    fn new(raw: R, big: bool) -> Utf16<R> {
-        Utf16 { raw, big, at_start: true, units: Vec::new(), text: Vec::new(), taken: 0 }
+    fn new(raw: R, big_endian: bool) -> Utf16<R> {
+        Utf16 { raw, big_endian, at_start: true, units: Vec::new(), text: Vec::new(), text_pos: 0 }
     }
 
     fn unit(&self, at: usize) -> Option<u16> {
         let pair = [*self.units.get(at)?, *self.units.get(at + 1)?];
-        Some(if self.big { u16::from_be_bytes(pair) } else { u16::from_le_bytes(pair) })
+        Some(if self.big_endian { u16::from_be_bytes(pair) } else { u16::from_le_bytes(pair) })
     }
 
     fn decode(&mut self) {
         let mut at = 0;
         while let Some(unit) = self.unit(at) {
-            let is_mark = std::mem::take(&mut self.at_start) && unit == 0xfeff;
+            let is_bom = std::mem::take(&mut self.at_start) && unit == 0xfeff;
             let character = match unit {
                 0..0x80 => {
                     self.text.push(unit as u8);
@@ -287,7 +287,7 @@ impl<R: Read> Utf16<R> {
                 _ => char::from_u32(u32::from(unit)),
             };
             at += 2;
-            if !is_mark {
+            if !is_bom {
                 let character = character.unwrap_or(char::REPLACEMENT_CHARACTER);
                 self.text.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
             }
@@ -298,16 +298,16 @@ impl<R: Read> Utf16<R> {
 
 impl<R: Read> Read for Utf16<R> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        while self.taken == self.text.len() {
-            (self.taken, self.text) = (0, std::mem::take(&mut self.text));
+        while self.text_pos == self.text.len() {
+            (self.text_pos, self.text) = (0, std::mem::take(&mut self.text));
             self.text.clear();
-            let half = self.units.len();
-            self.units.resize(half + PIECE, 0);
-            let got = self.raw.read(&mut self.units[half..]);
-            self.units.truncate(half + *got.as_ref().unwrap_or(&0));
+            let partial_len = self.units.len();
+            self.units.resize(partial_len + READ_SIZE, 0);
+            let got = self.raw.read(&mut self.units[partial_len..]);
+            self.units.truncate(partial_len + *got.as_ref().unwrap_or(&0));
             if got? > 0 {
                 self.decode();
-            } else if half > 0 {
+            } else if partial_len > 0 {
                 // The text ends inside a character.
                 self.units.clear();
                 self.text.extend_from_slice("\u{fffd}".as_bytes());
@@ -315,9 +315,9 @@ impl<R: Read> Read for Utf16<R> {
                 return Ok(0);
             }
         }
-        let got = buf.len().min(self.text.len() - self.taken);
-        buf[..got].copy_from_slice(&self.text[self.taken..self.taken + got]);
-        self.taken += got;
+        let got = buf.len().min(self.text.len() - self.text_pos);
+        buf[..got].copy_from_slice(&self.text[self.text_pos..self.text_pos + got]);
+        self.text_pos += got;
         Ok(got)
     }
 }

@@ -21,28 +21,28 @@ use crate::input::decode::reserve;
 use crate::telemetry::read_counters::READ;
 
 /// Bytes decoded in advance, to find out whether EOF is near.
-const AHEAD: usize = 64 * 1024;
+const READ_AHEAD: usize = 64 * 1024;
 
 /// Number of leading decoded bytes that are cached: enough for a fingerprint.
-const HEAD: usize = 1024;
+const HEAD_LEN: usize = 1024;
 
 /// Number of bytes kept before the current offset, both raw and decoded.
-const BEFORE: usize = 256;
+const PRECEDING_LEN: usize = 256;
 
 /// How long the content must mismatch before the file counts as rewritten.
 const GRACE: Duration = Duration::from_secs(2);
 
 /// Minimum interval between attempts to decode a corrupt file that keeps changing.
-const AGAIN: Duration = Duration::from_secs(60);
+const CORRUPT_RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// How long an incomplete compressed file must be unchanged before it is reported.
-const UNCHANGED: Duration = Duration::from_secs(60);
+const INCOMPLETE_WARN_DELAY: Duration = Duration::from_secs(60);
 
 /// File size and modification time.
 type ChangeStamp = (u64, i64, i64);
 
 fn stamp_of(file: &File) -> io::Result<ChangeStamp> {
-    file.metadata().map(|there| (there.size(), there.mtime(), there.mtime_nsec()))
+    file.metadata().map(|metadata| (metadata.size(), metadata.mtime(), metadata.mtime_nsec()))
 }
 
 /// Raw reader of a growing file. Returns `WouldBlock` at EOF.
@@ -54,14 +54,14 @@ struct GrowingBytes {
 }
 
 impl GrowingBytes {
-    fn go_back(&mut self, bytes: u64) {
+    fn rewind_by(&mut self, bytes: u64) {
         self.at = self.at.saturating_sub(bytes);
         let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
         self.before.truncate(self.before.len().saturating_sub(bytes));
     }
 
     /// Whether the file still contains the bytes read last.
-    fn are_the_same(&self) -> io::Result<bool> {
+    fn is_intact(&self) -> io::Result<bool> {
         let mut now = vec![0; self.before.len()];
         let start = self.at - now.len() as u64;
         let is_same = match self.file.read_exact_at(&mut now, start) {
@@ -80,20 +80,20 @@ impl Read for GrowingBytes {
             return Err(io::ErrorKind::WouldBlock.into());
         }
         self.at += got as u64;
-        remember(&mut self.before, &buf[..got], got);
+        push_preceding(&mut self.before, &buf[..got], got);
         Ok(got)
     }
 }
 
 /// Appends `new` to a look-behind buffer, keeping [`PRECEDING_LEN`] bytes before offset `end` of `new`.
-fn remember(before: &mut Vec<u8>, new: &[u8], end: usize) {
-    match end.checked_sub(BEFORE) {
+fn push_preceding(before: &mut Vec<u8>, new: &[u8], end: usize) {
+    match end.checked_sub(PRECEDING_LEN) {
         Some(from) => {
             before.clear();
             before.extend_from_slice(&new[from..]);
         }
         None => {
-            let needed = BEFORE - end;
+            let needed = PRECEDING_LEN - end;
             before.drain(..before.len().saturating_sub(needed));
             before.extend_from_slice(new);
         }
@@ -104,28 +104,28 @@ fn remember(before: &mut Vec<u8>, new: &[u8], end: usize) {
 pub(super) struct GrowingFile {
     file: Arc<File>,
     path: PathBuf,
-    packing: TextEncoding,
+    encoding: TextEncoding,
     reader: ArrayReader<Decompressor<GrowingBytes>>,
     /// Offset of the first byte of `buffered`.
     at: u64,
     /// Decoded text that is unread or was pushed back.
-    kept: Vec<u8>,
+    buffered: Vec<u8>,
     /// The first bytes of the text.
     head: Vec<u8>,
     /// The last bytes before `at`.
     before: Vec<u8>,
     /// Highest offset requested; the text was once at least this long.
-    asked: u64,
+    max_requested: u64,
     /// `head` was called since the last read, so the caller is comparing content.
-    compares: bool,
+    comparing: bool,
     /// The whole file is decoded.
     at_end: bool,
     /// The file's stamp just before the last decode.
-    seen: ChangeStamp,
+    stamp: ChangeStamp,
     /// Since when the file has differed from the bytes read.
-    differs: Option<Instant>,
+    differs_since: Option<Instant>,
     /// When corrupt data was found.
-    damaged: Option<Instant>,
+    corrupt_since: Option<Instant>,
     /// The file is being read, not just fingerprinted.
     is_read: bool,
     /// The incomplete-file warning was logged.
@@ -133,22 +133,22 @@ pub(super) struct GrowingFile {
 }
 
 impl GrowingFile {
-    pub(super) fn new(file: Arc<File>, path: PathBuf, packing: TextEncoding) -> GrowingFile {
+    pub(super) fn new(file: Arc<File>, path: PathBuf, encoding: TextEncoding) -> GrowingFile {
         GrowingFile {
-            reader: reader(&file, packing),
+            reader: reader(&file, encoding),
             file,
             path,
-            packing,
+            encoding,
             at: 0,
-            kept: Vec::new(),
+            buffered: Vec::new(),
             head: Vec::new(),
             before: Vec::new(),
-            asked: 0,
-            compares: false,
+            max_requested: 0,
+            comparing: false,
             at_end: false,
-            seen: (0, 0, 0),
-            differs: None,
-            damaged: None,
+            stamp: (0, 0, 0),
+            differs_since: None,
+            corrupt_since: None,
             is_read: false,
             reported: false,
         }
@@ -156,90 +156,90 @@ impl GrowingFile {
 
     /// Whether the whole file is decoded and, during a comparison, reaches the requested offset. A restarted copy may
     /// be shorter than the part already read.
-    pub(super) fn is_there(&self) -> bool {
-        let is_short = self.asked > self.at + self.kept.len() as u64;
-        self.at_end && !(self.compares && is_short)
+    pub(super) fn is_fully_decoded(&self) -> bool {
+        let is_short = self.max_requested > self.at + self.buffered.len() as u64;
+        self.at_end && !(self.comparing && is_short)
     }
 
     /// Whether the file was rewritten before any of it was read.
-    pub(super) fn is_void(&self) -> bool {
-        self.differs.is_some() && self.asked == 0 && self.at == 0
+    pub(super) fn is_rewritten_unread(&self) -> bool {
+        self.differs_since.is_some() && self.max_requested == 0 && self.at == 0
     }
 
     /// Length of the text as far as known; 0 if the file was rewritten.
-    pub(super) fn size(&self, of_file: u64) -> u64 {
-        if self.differs.is_some_and(|since| since.elapsed() >= GRACE) {
+    pub(super) fn size(&self, file_size: u64) -> u64 {
+        if self.differs_since.is_some_and(|since| since.elapsed() >= GRACE) {
             return 0;
         }
-        let known = self.asked.max(self.at + self.kept.len() as u64);
-        if self.at_end { known } else { known.max(of_file) }
+        let known = self.max_requested.max(self.at + self.buffered.len() as u64);
+        if self.at_end { known } else { known.max(file_size) }
     }
 
     /// Whether the text can validly end at EOF. True for a corrupt file, which yields nothing more.
     fn is_complete(&self) -> bool {
-        self.damaged.is_some() || self.reader.inner().is_complete()
+        self.corrupt_since.is_some() || self.reader.inner().is_complete()
     }
 
     /// Checks whether the file has grown or was rewritten.
-    pub(super) fn look(&mut self) -> io::Result<()> {
+    pub(super) fn poll(&mut self) -> io::Result<()> {
         if !self.at_end {
             return Ok(());
         }
         let now = stamp_of(&self.file)?;
-        if now == self.seen && self.differs.is_none() {
-            self.report_cut_off(Some(now));
+        if now == self.stamp && self.differs_since.is_none() {
+            self.warn_if_incomplete(Some(now));
             return Ok(());
         }
-        match self.damaged {
-            Some(found) if found.elapsed() < AGAIN => return Ok(()),
+        match self.corrupt_since {
+            Some(found) if found.elapsed() < CORRUPT_RETRY_INTERVAL => return Ok(()),
             Some(_) => {
                 self.restart();
                 return Ok(());
             }
             None => {}
         }
-        self.reader.reopen(|text, characters| match text.behind(characters) {
+        self.reader.reopen(|text, characters| match text.prepare_rewind(characters) {
             Some((bytes, length)) => {
-                bytes.go_back(length);
+                bytes.rewind_by(length);
                 true
             }
             None => false,
         });
-        let is_same = self.reader.inner().raw().map_or(Ok(false), GrowingBytes::are_the_same)?;
+        let is_same = self.reader.inner().raw().map_or(Ok(false), GrowingBytes::is_intact)?;
         if is_same {
-            (self.at_end, self.differs) = (false, None);
+            (self.at_end, self.differs_since) = (false, None);
         } else {
-            self.differs.get_or_insert_with(Instant::now);
+            self.differs_since.get_or_insert_with(Instant::now);
         }
         Ok(())
     }
 
     /// Restarts decoding from the beginning.
     fn restart(&mut self) {
-        self.reader = reader(&self.file, self.packing);
-        (self.at, self.at_end, self.damaged) = (0, false, None);
-        for bytes in [&mut self.kept, &mut self.head, &mut self.before] {
+        self.reader = reader(&self.file, self.encoding);
+        (self.at, self.at_end, self.corrupt_since) = (0, false, None);
+        for bytes in [&mut self.buffered, &mut self.head, &mut self.before] {
             bytes.clear();
         }
     }
 
     /// Decodes up to `limit` more bytes.
-    fn unpack(&mut self, most: usize, out: &mut Vec<u8>) -> io::Result<()> {
-        if self.at_end || most == 0 {
+    fn decode(&mut self, limit: usize, out: &mut Vec<u8>) -> io::Result<()> {
+        if self.at_end || limit == 0 {
             return Ok(());
         }
-        self.seen = stamp_of(&self.file)?;
+        self.stamp = stamp_of(&self.file)?;
         let start = out.len();
-        reserve(out, most)?;
-        let read = self.reader.by_ref().take(most as u64).read_to_end(out);
-        let missing = HEAD - self.head.len();
+        reserve(out, limit)?;
+        let read = self.reader.by_ref().take(limit as u64).read_to_end(out);
+        let missing = HEAD_LEN - self.head.len();
         self.head.extend(out[start..].iter().take(missing));
         match read {
-            Ok(got) => self.at_end = got < most,
+            Ok(got) => self.at_end = got < limit,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.at_end = true,
             Err(error) if error.raw_os_error().is_some() => return Err(error),
             Err(cause) => {
-                (self.at_end, self.damaged) = (true, Some(Instant::now()));
+                (self.at_end, self.corrupt_since) = (true, Some(Instant::now()));
                 READ.failed.add(1);
                 let path = self.path.display();
                 tracing::warn!(%path, %cause, "compressed file is damaged; reading stops at the damaged data");
@@ -249,28 +249,28 @@ impl GrowingFile {
     }
 
     /// Decodes until `min_len` bytes are buffered, or EOF.
-    fn keep(&mut self, least: usize) -> io::Result<()> {
-        let mut kept = std::mem::take(&mut self.kept);
-        let unpacked = self.unpack(least.saturating_sub(kept.len()), &mut kept);
-        self.kept = kept;
-        unpacked
+    fn fill(&mut self, min_len: usize) -> io::Result<()> {
+        let mut buffered = std::mem::take(&mut self.buffered);
+        let result = self.decode(min_len.saturating_sub(buffered.len()), &mut buffered);
+        self.buffered = buffered;
+        result
     }
 
     /// Bytes available from `offset`; `u64::MAX` while encoded data remains.
     pub(super) fn available(&mut self, offset: u64) -> io::Result<u64> {
-        (self.is_read, self.compares) = (true, false);
+        (self.is_read, self.comparing) = (true, false);
         if offset < self.at {
             self.restart();
         }
         if offset == self.at && !self.at_end {
-            self.keep(AHEAD.max(self.kept.len()))?;
+            self.fill(READ_AHEAD.max(self.buffered.len()))?;
         }
         if !self.at_end {
             return Ok(u64::MAX);
         }
         let skip = usize::try_from(offset - self.at).unwrap_or(usize::MAX);
-        let rest = self.kept.get(skip..).unwrap_or_default();
-        let whole = if self.is_complete() { rest.len() } else { lines(rest) };
+        let rest = self.buffered.get(skip..).unwrap_or_default();
+        let whole = if self.is_complete() { rest.len() } else { complete_lines_len(rest) };
         Ok(whole as u64)
     }
 
@@ -279,68 +279,68 @@ impl GrowingFile {
         if let Some(back) = self.at.checked_sub(offset).filter(|back| *back > 0) {
             let start = usize::try_from(back).ok().and_then(|back| self.before.len().checked_sub(back));
             if let Some(start) = start {
-                out.extend(self.before[start..].iter().chain(&self.kept).take(limit));
+                out.extend(self.before[start..].iter().chain(&self.buffered).take(limit));
                 return Ok(out.len());
             }
             self.restart();
         }
-        (self.asked, self.compares) = (self.asked.max(offset), false);
+        (self.max_requested, self.comparing) = (self.max_requested.max(offset), false);
         while self.at < offset {
-            if self.kept.is_empty() {
-                self.keep(AHEAD)?;
-                if self.kept.is_empty() {
+            if self.buffered.is_empty() {
+                self.fill(READ_AHEAD)?;
+                if self.buffered.is_empty() {
                     return Ok(0);
                 }
             }
-            let skip = (offset - self.at).min(self.kept.len() as u64) as usize;
-            remember(&mut self.before, &self.kept[..skip], skip);
-            self.kept.drain(..skip);
+            let skip = (offset - self.at).min(self.buffered.len() as u64) as usize;
+            push_preceding(&mut self.before, &self.buffered[..skip], skip);
+            self.buffered.drain(..skip);
             self.at += skip as u64;
         }
-        let kept = self.kept.len().min(limit);
-        out.extend(self.kept.drain(..kept));
-        self.unpack(limit - kept, out)?;
+        let buffered = self.buffered.len().min(limit);
+        out.extend(self.buffered.drain(..buffered));
+        self.decode(limit - buffered, out)?;
         if out.len() < limit && !self.is_complete() {
-            self.kept = out.split_off(lines(out));
+            self.buffered = out.split_off(complete_lines_len(out));
         }
         self.at += out.len() as u64;
         // The caller will push back an incomplete last line.
-        let end = lines(out);
-        remember(&mut self.before, out, end);
+        let end = complete_lines_len(out);
+        push_preceding(&mut self.before, out, end);
         Ok(out.len())
     }
 
     /// Pushes back the end of the last read: `bytes`, which start at `offset`.
-    pub(super) fn give_back(&mut self, offset: u64, bytes: &[u8]) {
+    pub(super) fn unread(&mut self, offset: u64, bytes: &[u8]) {
         if bytes.is_empty() || offset + bytes.len() as u64 != self.at {
             return;
         }
         // These bytes precede any that are still buffered.
-        self.kept.splice(..0, bytes.iter().copied());
+        self.buffered.splice(..0, bytes.iter().copied());
         self.at = offset;
         self.before.truncate(self.before.len().saturating_sub(bytes.len()));
     }
 
     /// The first bytes of the text.
     pub(super) fn head(&mut self, limit: usize) -> io::Result<Vec<u8>> {
-        self.compares = true;
+        self.comparing = true;
         if self.at == 0 {
-            self.keep(limit.max(self.kept.len()))?;
-            return Ok(self.kept[..limit.min(self.kept.len())].to_vec());
+            self.fill(limit.max(self.buffered.len()))?;
+            return Ok(self.buffered[..limit.min(self.buffered.len())].to_vec());
         }
-        if limit <= self.head.len() || self.at_end && self.head.len() < HEAD {
+        if limit <= self.head.len() || self.at_end && self.head.len() < HEAD_LEN {
             return Ok(self.head[..limit.min(self.head.len())].to_vec());
         }
-        GrowingFile::new(self.file.clone(), self.path.clone(), self.packing).head(limit)
+        GrowingFile::new(self.file.clone(), self.path.clone(), self.encoding).head(limit)
     }
 
     /// Warns once if the file ends inside compressed data: on drop, or after it has stopped changing.
-    fn report_cut_off(&mut self, seen: Option<ChangeStamp>) {
-        if self.reported || !self.is_read || !self.at_end || self.differs.is_some() || self.is_complete() {
+    fn warn_if_incomplete(&mut self, stamp: Option<ChangeStamp>) {
+        if self.reported || !self.is_read || !self.at_end || self.differs_since.is_some() || self.is_complete() {
             return;
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() as i64;
-        if seen.is_some_and(|(_, changed, _)| now.saturating_sub(changed) < UNCHANGED.as_secs() as i64) {
+        if stamp.is_some_and(|(_, changed, _)| now.saturating_sub(changed) < INCOMPLETE_WARN_DELAY.as_secs() as i64) {
             return;
         }
         self.reported = true;
@@ -352,16 +352,16 @@ impl GrowingFile {
 
 impl Drop for GrowingFile {
     fn drop(&mut self) {
-        self.report_cut_off(None);
+        self.warn_if_incomplete(None);
     }
 }
 
-fn reader(file: &Arc<File>, packing: TextEncoding) -> ArrayReader<Decompressor<GrowingBytes>> {
+fn reader(file: &Arc<File>, encoding: TextEncoding) -> ArrayReader<Decompressor<GrowingBytes>> {
     let bytes = GrowingBytes { file: file.clone(), at: 0, before: Vec::new() };
-    ArrayReader::if_array(Decompressor::new(packing, bytes))
+    ArrayReader::new(Decompressor::new(encoding, bytes))
 }
 
 /// Total length of the complete lines.
-fn lines(text: &[u8]) -> usize {
+fn complete_lines_len(text: &[u8]) -> usize {
     memrchr(b'\n', text).map_or(0, |at| at + 1)
 }

@@ -39,11 +39,11 @@ impl Reader {
             let most = want.min(usize::try_from(available).unwrap_or(usize::MAX));
             let got = self.body.read_at(self.offset, most, &mut bytes).unwrap();
             let used = memchr::memrchr(b'\n', &bytes).map_or(0, |at| at + 1);
-            self.body.give_back(self.offset + used as u64, &bytes[used..]);
+            self.body.unread(self.offset + used as u64, &bytes[used..]);
             self.text += std::str::from_utf8(&bytes[..used]).unwrap();
             self.offset += used as u64;
             if used == 0 && (got < most || got as u64 == available) {
-                assert!(!self.body.is_packed());
+                assert!(!self.body.needs_decoding());
                 return &self.text;
             }
             want = if used == 0 { want * 4 } else { limit };
@@ -58,13 +58,13 @@ fn encoding_is_detected_from_the_first_bytes() {
     let cases: [(&[u8], FileFormat); 24] = [
         (b"", FileFormat::Unknown),
         (b"\x1f", FileFormat::Unknown),
-        (b"\x1f\x8b", FileFormat::Packed(TextEncoding::Gzip)),
+        (b"\x1f\x8b", FileFormat::Encoded(TextEncoding::Gzip)),
         (b"\x28\xb5\x2f", FileFormat::Unknown),
-        (b"\x28\xb5\x2f\xfd", FileFormat::Packed(TextEncoding::Zstd)),
-        (b"\xff\xfe", FileFormat::Packed(TextEncoding::LittleEndian)),
-        (b"\xfe\xff\0a", FileFormat::Packed(TextEncoding::BigEndian)),
-        (&little, FileFormat::Packed(TextEncoding::LittleEndian)),
-        (&big, FileFormat::Packed(TextEncoding::BigEndian)),
+        (b"\x28\xb5\x2f\xfd", FileFormat::Encoded(TextEncoding::Zstd)),
+        (b"\xff\xfe", FileFormat::Encoded(TextEncoding::LittleEndian)),
+        (b"\xfe\xff\0a", FileFormat::Encoded(TextEncoding::BigEndian)),
+        (&little, FileFormat::Encoded(TextEncoding::LittleEndian)),
+        (&big, FileFormat::Encoded(TextEncoding::BigEndian)),
         (&little[..3], FileFormat::Unknown),
         (b"a\0b", FileFormat::Unknown),
         (b"a\0bc", FileFormat::Plain),
@@ -76,13 +76,13 @@ fn encoding_is_detected_from_the_first_bytes() {
         (b"[]\n", FileFormat::Unknown),
         (b"[] one", FileFormat::Plain),
         (b"[ {", FileFormat::Unknown),
-        (b"[ { \"", FileFormat::Packed(TextEncoding::Array)),
+        (b"[ { \"", FileFormat::Encoded(TextEncoding::Array)),
         (b"[1", FileFormat::Plain),
         (b"[2026-01-27] one\n", FileFormat::Plain),
         (b"{\"a\":1}\n", FileFormat::Plain),
     ];
     for (head, form) in cases {
-        assert_eq!(FileFormat::of(head), form, "{:?}", String::from_utf8_lossy(head));
+        assert_eq!(FileFormat::detect(head), form, "{:?}", String::from_utf8_lossy(head));
     }
 }
 
@@ -127,21 +127,21 @@ fn restarted_copy_resumes_at_the_same_offset() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.gz");
     let text: String = (0..50_000).map(|n| format!("line {n} {}\n", n * 7919 % 1000)).collect();
-    let packed = gzip(text.as_bytes());
-    fs::write(&path, &packed[..packed.len() / 2]).unwrap();
+    let compressed = gzip(text.as_bytes());
+    fs::write(&path, &compressed[..compressed.len() / 2]).unwrap();
     let mut reader = Reader::open(&path);
     let first = reader.read(10_000).len();
     assert!(first > 10_000 && text.starts_with(&reader.text));
-    fs::write(&path, &packed[..packed.len() / 4]).unwrap();
+    fs::write(&path, &compressed[..compressed.len() / 4]).unwrap();
     assert_eq!(reader.read(10_000).len(), first);
-    fs::write(&path, &packed).unwrap();
+    fs::write(&path, &compressed).unwrap();
     assert_eq!(reader.read(10_000), text);
     // A new reader that starts beyond the current end waits for the data.
-    fs::write(&path, &packed[..packed.len() / 4]).unwrap();
+    fs::write(&path, &compressed[..compressed.len() / 4]).unwrap();
     let mut later = Reader { offset: first as u64, ..Reader::open(&path) };
     assert_eq!(later.read(10_000), "");
     assert!(later.body.metadata().unwrap().size() >= later.offset);
-    fs::write(&path, &packed).unwrap();
+    fs::write(&path, &compressed).unwrap();
     assert_eq!(later.read(10_000), &text[first..]);
 }
 
@@ -149,9 +149,9 @@ fn restarted_copy_resumes_at_the_same_offset() {
 fn decoding_stops_at_corrupt_data() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.gz");
-    let mut packed = gzip(b"one\ntwo\n");
-    packed.extend_from_slice(b"no gzip at all");
-    fs::write(&path, packed).unwrap();
+    let mut compressed = gzip(b"one\ntwo\n");
+    compressed.extend_from_slice(b"no gzip at all");
+    fs::write(&path, compressed).unwrap();
     let mut reader = Reader::open(&path);
     assert_eq!(reader.read(100), "one\ntwo\n");
     assert_eq!(reader.read(100), "one\ntwo\n");
@@ -216,10 +216,10 @@ proptest! {
         let path = dir.path().join("a");
         append(&path, b"");
         let mut reader = Reader::open(&path);
-        let mut done = 0;
+        let mut output = 0;
         for cut in cuts.into_iter().chain([bytes.len()]) {
-            append(&path, &bytes[done..cut]);
-            done = cut;
+            append(&path, &bytes[output..cut]);
+            output = cut;
             prop_assert!(text.starts_with(reader.read(limit)));
         }
         prop_assert_eq!(&reader.text, &text);
@@ -238,7 +238,7 @@ proptest! {
         let bytes: Vec<u8> =
             units.flat_map(|unit| if big { unit.to_be_bytes() } else { unit.to_le_bytes() }).collect();
         let (mut ours, mut theirs) = (Vec::new(), Vec::new());
-        text_of(Cursor::new(bytes.clone())).unwrap().read_to_end(&mut ours).unwrap();
+        decode_stream(Cursor::new(bytes.clone())).unwrap().read_to_end(&mut ours).unwrap();
         encoding_rs_io::DecodeReaderBytes::new(&bytes[..]).read_to_end(&mut theirs).unwrap();
         prop_assert_eq!(ours, theirs);
     }

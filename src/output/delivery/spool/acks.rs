@@ -12,15 +12,15 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use super::ranges::SequenceRanges;
-use super::{SpoolError, failed};
+use super::{SpoolError, io_error};
 
 /// File signature, including the format version.
 const MAGIC: &[u8; 28] = b"mcpp spool settled 1\n\0\0\0\0\0\0\0";
 
-const RECORD: usize = 28;
+const RECORD_SIZE: usize = 28;
 
 /// The file is not compacted below this size.
-const SMALL: u64 = 64 << 10;
+const MIN_COMPACTION_SIZE: u64 = 64 << 10;
 
 /// The acknowledged entries and events beyond the cursor.
 #[derive(Debug, Default)]
@@ -33,40 +33,40 @@ pub struct AckedRanges {
     file: Option<File>,
     size: u64,
     /// File size that triggers compaction.
-    most: u64,
+    compaction_size: u64,
 }
 
 impl AckedRanges {
     /// Loads the ack file from a spool directory, if it exists.
-    pub fn read(folder: &Path) -> Result<AckedRanges, SpoolError> {
-        let path = folder.join("settled");
-        let mut settled = AckedRanges { path, most: SMALL, ..AckedRanges::default() };
-        let bytes = match fs::read(&settled.path) {
+    pub fn read(dir: &Path) -> Result<AckedRanges, SpoolError> {
+        let path = dir.join("settled");
+        let mut acked = AckedRanges { path, compaction_size: MIN_COMPACTION_SIZE, ..AckedRanges::default() };
+        let bytes = match fs::read(&acked.path) {
             Ok(bytes) => bytes,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(settled),
-            Err(cause) => return Err(failed(&settled.path, cause)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(acked),
+            Err(cause) => return Err(io_error(&acked.path, cause)),
         };
         if !bytes.starts_with(MAGIC) {
             // Ignore an invalid file: duplicates are better than no delivery.
-            return Ok(settled);
+            return Ok(acked);
         }
-        for record in bytes.chunks_exact(RECORD).skip(1) {
+        for record in bytes.chunks_exact(RECORD_SIZE).skip(1) {
             if let Some((first, end, from, to)) = parse(record) {
-                if to == 0 { settled.entries.insert(first, end) } else { settled.add_events(first, from, to) }
+                if to == 0 { acked.entries.insert(first, end) } else { acked.add_events(first, from, to) }
             }
         }
-        settled.size = bytes.len() as u64;
-        Ok(settled)
+        acked.size = bytes.len() as u64;
+        Ok(acked)
     }
 
     fn add_events(&mut self, entry: u64, from: u32, to: u32) {
-        if !self.has(entry) {
+        if !self.contains(entry) {
             self.events.entry(entry).or_default().insert(u64::from(from), u64::from(to));
         }
     }
 
     /// Whether an entry is fully acknowledged.
-    pub fn has(&self, entry: u64) -> bool {
+    pub fn contains(&self, entry: u64) -> bool {
         self.entries.end_of(entry).is_some()
     }
 
@@ -90,30 +90,30 @@ impl AckedRanges {
     }
 
     /// Discards acks below the cursor.
-    pub fn pass(&mut self, cursor: u64) {
+    pub fn prune_below(&mut self, cursor: u64) {
         self.entries.remove(0, cursor);
         self.events = self.events.split_off(&cursor);
     }
 
     /// Discards the acks of lost or renumbered entries, because other entries may get their numbers.
-    pub fn forget(&mut self, first: u64, end: u64) -> Result<(), SpoolError> {
+    pub fn invalidate(&mut self, first: u64, end: u64) -> Result<(), SpoolError> {
         let before = self.entries.count() + self.events.len() as u64;
         self.entries.remove(first, end);
         self.events.retain(|entry, _| !(first..end).contains(entry));
         if self.entries.count() + self.events.len() as u64 == before {
             return Ok(());
         }
-        self.write_anew().and_then(|()| self.open()?.sync_all()).map_err(|cause| failed(&self.path, cause))
+        self.compact().and_then(|()| self.open()?.sync_all()).map_err(|cause| io_error(&self.path, cause))
     }
 
     /// Writes an ack for the entries `first..end` to the file.
-    pub fn note(&mut self, first: u64, end: u64) -> io::Result<()> {
+    pub fn persist(&mut self, first: u64, end: u64) -> io::Result<()> {
         self.write(&record(first, end, 0, 0))
     }
 
     /// Acknowledges some events of an entry, in memory and in the file.
-    pub fn settle_events(&mut self, entry: u64, ranges: &[(u32, u32)]) -> io::Result<()> {
-        let mut records = Vec::with_capacity(ranges.len() * RECORD);
+    pub fn ack_events(&mut self, entry: u64, ranges: &[(u32, u32)]) -> io::Result<()> {
+        let mut records = Vec::with_capacity(ranges.len() * RECORD_SIZE);
         for (from, to) in ranges {
             self.add_events(entry, *from, *to);
             records.extend_from_slice(&record(entry, entry + 1, *from, *to));
@@ -131,18 +131,18 @@ impl AckedRanges {
 
     /// Appends records.
     fn write(&mut self, records: &[u8]) -> io::Result<()> {
-        if self.size < RECORD as u64 || self.size >= self.most {
+        if self.size < RECORD_SIZE as u64 || self.size >= self.compaction_size {
             // The new acks are already in memory, so compaction includes them.
-            return self.write_anew();
+            return self.compact();
         }
-        let at = self.size - self.size % RECORD as u64;
+        let at = self.size - self.size % RECORD_SIZE as u64;
         self.open()?.write_all_at(records, at)?;
         self.size = at + records.len() as u64;
         Ok(())
     }
 
     /// Overwrites the file with the acks in memory.
-    fn write_anew(&mut self) -> io::Result<()> {
+    fn compact(&mut self) -> io::Result<()> {
         let mut bytes = MAGIC.to_vec();
         for (first, end) in self.entries.iter() {
             bytes.extend_from_slice(&record(first, end, 0, 0));
@@ -156,13 +156,13 @@ impl AckedRanges {
         file.write_all_at(&bytes, 0)?;
         file.set_len(bytes.len() as u64)?;
         self.size = bytes.len() as u64;
-        self.most = SMALL.max(2 * self.size);
+        self.compaction_size = MIN_COMPACTION_SIZE.max(2 * self.size);
         Ok(())
     }
 }
 
-fn record(first: u64, end: u64, from: u32, to: u32) -> [u8; RECORD] {
-    let mut record = [0; RECORD];
+fn record(first: u64, end: u64, from: u32, to: u32) -> [u8; RECORD_SIZE] {
+    let mut record = [0; RECORD_SIZE];
     record[..8].copy_from_slice(&first.to_le_bytes());
     record[8..16].copy_from_slice(&end.to_le_bytes());
     record[16..20].copy_from_slice(&from.to_le_bytes());

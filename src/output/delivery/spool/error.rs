@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use crate::checkpoint::data_dir::version_behind;
+use crate::checkpoint::data_dir::version_after;
 
 /// The newest supported format version of segments and cursors.
 const VERSION: u64 = 1;
@@ -34,7 +34,7 @@ pub enum SpoolError {
     #[error(
         "spool {path} cannot be used: {why}; it is left as it is and may contain the only copy of undelivered events"
     )]
-    Refused {
+    Invalid {
         /// Path.
         path: String,
         /// The reason.
@@ -42,21 +42,21 @@ pub enum SpoolError {
     },
 }
 
-pub(super) fn failed(path: &Path, cause: io::Error) -> SpoolError {
+pub(super) fn io_error(path: &Path, cause: io::Error) -> SpoolError {
     SpoolError::Io { path: path.display().to_string(), cause }
 }
 
-pub(super) fn refused(path: &Path, why: &str) -> SpoolError {
-    SpoolError::Refused { path: path.display().to_string(), why: why.to_owned() }
+pub(super) fn invalid_file(path: &Path, reason: &str) -> SpoolError {
+    SpoolError::Invalid { path: path.display().to_string(), why: reason.to_owned() }
 }
 
 /// The error for a file with an unexpected signature: `Newer` if it starts with `prefix` and a higher version, else
 /// `Invalid`.
-pub(super) fn refused_or_newer(path: &Path, file: &[u8], what: &str, why: &str) -> SpoolError {
-    match version_behind(file, what) {
+pub(super) fn signature_error(path: &Path, file: &[u8], prefix: &str, reason: &str) -> SpoolError {
+    match version_after(file, prefix) {
         Some(found) if found > VERSION => {
             SpoolError::Newer { path: path.display().to_string(), found, known: VERSION }
         }
-        _ => refused(path, why),
+        _ => invalid_file(path, reason),
     }
 }

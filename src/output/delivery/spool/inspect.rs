@@ -43,7 +43,7 @@ pub struct SegmentInfo {
     /// Number of events.
     pub events: u64,
     /// Number of pending events.
-    pub unsettled: u64,
+    pub unacked: u64,
     /// File size.
     pub bytes: u64,
     /// Number of damaged entries.
@@ -52,9 +52,9 @@ pub struct SegmentInfo {
 
 impl Spool {
     /// Summarises a spool directory, including its group spools. Read-only, and safe while a running mcpp writes to it.
-    pub fn inspect(folder: &Path) -> Result<SpoolInfo, SpoolError> {
-        let mut all = Spool::inspect_one(folder)?;
-        let groups = std::fs::read_dir(folder.join("groups")).into_iter().flatten().flatten();
+    pub fn inspect(dir: &Path) -> Result<SpoolInfo, SpoolError> {
+        let mut total = Spool::inspect_one(dir)?;
+        let groups = std::fs::read_dir(dir.join("groups")).into_iter().flatten().flatten();
         let mut groups: Vec<PathBuf> = groups.map(|group| group.path()).collect();
         groups.sort();
         for group in groups {
@@ -63,29 +63,29 @@ impl Spool {
                 Err(SpoolError::Io { cause, .. }) if cause.kind() == io::ErrorKind::NotFound => continue,
                 found => found?,
             };
-            all.events += found.events;
-            all.bytes += found.bytes;
-            all.broken += found.broken;
-            all.oldest = all.oldest.min(found.oldest);
-            all.newest = all.newest.max(found.newest);
-            all.segments.extend(found.segments);
+            total.events += found.events;
+            total.bytes += found.bytes;
+            total.broken += found.broken;
+            total.oldest = total.oldest.min(found.oldest);
+            total.newest = total.newest.max(found.newest);
+            total.segments.extend(found.segments);
         }
-        Ok(all)
+        Ok(total)
     }
 
-    fn inspect_one(folder: &Path) -> Result<SpoolInfo, SpoolError> {
-        let cursor = read_cursor(&folder.join("cursor"))?;
-        let settled = AckedRanges::read(folder)?;
+    fn inspect_one(dir: &Path) -> Result<SpoolInfo, SpoolError> {
+        let cursor = read_cursor(&dir.join("cursor"))?;
+        let acked = AckedRanges::read(dir)?;
         let mut inspected = SpoolInfo { cursor, ..SpoolInfo::default() };
-        let found = segments(folder)?;
+        let found = segments(dir)?;
         let last = found.len();
         for (at, (first, path)) in found.into_iter().enumerate() {
-            let scanned = match scan(&path, first, cursor, &settled, at + 1 == last) {
+            let scanned = match scan(&path, first, cursor, &acked, at + 1 == last) {
                 // The segment was delivered and deleted in the meantime.
                 Err(SpoolError::Io { cause, .. }) if cause.kind() == io::ErrorKind::NotFound => continue,
                 scanned => scanned?,
             };
-            inspected.events += scanned.unsettled;
+            inspected.events += scanned.unacked;
             inspected.bytes += scanned.bytes;
             inspected.broken += scanned.damage.len() as u64;
             inspected.oldest = inspected.oldest.min(scanned.oldest);
@@ -94,7 +94,7 @@ impl Spool {
                 file: path,
                 entries: scanned.entries,
                 events: scanned.events,
-                unsettled: scanned.unsettled,
+                unacked: scanned.unacked,
                 bytes: scanned.bytes,
                 broken: scanned.damage.len() as u64,
             });

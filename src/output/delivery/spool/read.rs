@@ -6,8 +6,8 @@ use std::path::Path;
 
 use crate::output::Chunk;
 
-use super::segment::{DamagedEntry, EntryScan, MAGIC, mend, read_entry, scan, skip_entry};
-use super::{Spool, SpoolError, entry, failed};
+use super::segment::{DamagedEntry, EntryScan, MAGIC, repair, read_entry, scan, skip_entry};
+use super::{Spool, SpoolError, entry, io_error};
 
 impl Spool {
     /// Returns the next unread entry, or `None` at the end. Damaged entries are skipped and acknowledged.
@@ -26,7 +26,7 @@ impl Spool {
             if self.next < first {
                 self.next = first;
             }
-            let io = |cause| failed(&path, cause);
+            let io = |cause| io_error(&path, cause);
             // Continue at the current file position, or seek to the entry after a skip.
             if self.reader.as_ref().is_none_or(|(at, _)| *at != first) {
                 let mut file = File::open(&path).map_err(io)?;
@@ -40,29 +40,29 @@ impl Spool {
             let number = self.next;
             let at = file.stream_position().map_err(io)?;
             match read_entry(file, length).map_err(io)? {
-                EntryScan::Entry(_) | EntryScan::Broken(_) if self.is_settled(number) => self.next += 1,
+                EntryScan::Entry(_) | EntryScan::Broken(_) if self.is_acked(number) => self.next += 1,
                 EntryScan::Entry(payload) => {
                     self.next += 1;
                     if let Some(chunk) = entry::read(&payload) {
                         return Ok(Some((number, chunk)));
                     }
-                    self.damaged(&path, &[DamagedEntry { number, at, events: entry::events(&payload) }]);
-                    self.settle(number)?;
+                    self.report_damage(&path, &[DamagedEntry { number, offset: at, events: entry::events(&payload) }]);
+                    self.ack(number)?;
                 }
                 EntryScan::Broken(events) => {
                     self.next += 1;
-                    self.damaged(&path, &[DamagedEntry { number, at, events }]);
-                    self.settle(number)?;
+                    self.report_damage(&path, &[DamagedEntry { number, offset: at, events }]);
+                    self.ack(number)?;
                 }
                 EntryScan::End => {
                     // The segment was damaged after it was opened: a length does not point to the next entry.
-                    let scanned = scan(&path, first, self.cursor, &self.settled, false)?;
-                    self.settled.forget(scanned.sure, end)?;
-                    if scanned.lengths.is_empty() {
+                    let scanned = scan(&path, first, self.cursor, &self.acked, false)?;
+                    self.acked.invalidate(scanned.renumbered_from, end)?;
+                    if scanned.length_fixes.is_empty() {
                         self.next = end;
-                        self.settle_range(number, end)?;
+                        self.ack_range(number, end)?;
                     } else {
-                        mend(&path, &scanned.lengths, None)?;
+                        repair(&path, &scanned.length_fixes, None)?;
                         self.reader = None;
                     }
                 }
@@ -84,11 +84,11 @@ impl Spool {
     }
 
     /// Logs damaged entries and counts their events as lost.
-    pub(super) fn damaged(&mut self, path: &Path, damage: &[DamagedEntry]) {
+    pub(super) fn report_damage(&mut self, path: &Path, damage: &[DamagedEntry]) {
         let Some(first) = damage.first() else { return };
         let events: u64 = damage.iter().map(|damage| damage.events).sum();
         tracing::error!(
-            file = %path.display(), offset = first.at, entries = damage.len(), events,
+            file = %path.display(), offset = first.offset, entries = damage.len(), events,
             "the spool is damaged; these events are lost (the count may be incomplete)"
         );
         self.lost += events;
@@ -100,7 +100,7 @@ impl Spool {
         let known = std::mem::take(&mut self.lost).min(self.events);
         let lost = if self.is_empty() { self.events } else { known };
         if lost > known {
-            let (folder, events) = (self.folder.display(), lost - known);
+            let (folder, events) = (self.dir.display(), lost - known);
             tracing::error!(%folder, events, "the spool was damaged; these events are lost too");
         }
         self.events -= lost;

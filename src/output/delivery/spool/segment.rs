@@ -8,31 +8,31 @@ use std::path::{Path, PathBuf};
 use crate::event::Nanos;
 
 use super::acks::AckedRanges;
-use super::{SpoolError, entry, failed, refused, refused_or_newer};
+use super::{SpoolError, entry, io_error, invalid_file, signature_error};
 
 /// Segment signature, including the format version.
 pub(super) const MAGIC: &[u8; 16] = b"mcpp spool 1\n\0\0\0";
 
 /// Size of an entry header: length and checksum.
-pub(super) const HEAD: usize = 8;
+pub(super) const HEADER_SIZE: usize = 8;
 
 /// An entry contains at least its frame count and group count.
-const LEAST: usize = 8;
+const MIN_ENTRY_SIZE: usize = 8;
 
 /// Largest plausible entry: a batch with a maximum-size record, doubled by escaping, plus a margin.
-const LONGEST: usize = 64 << 20;
+const MAX_ENTRY_SIZE: usize = 64 << 20;
 
 /// Lists the segments of a directory in order.
-pub(super) fn segments(folder: &Path) -> Result<Vec<(u64, PathBuf)>, SpoolError> {
+pub(super) fn segments(dir: &Path) -> Result<Vec<(u64, PathBuf)>, SpoolError> {
     let mut found = Vec::new();
-    let io = |cause| failed(folder, cause);
-    for entry in fs::read_dir(folder).map_err(io)? {
+    let io = |cause| io_error(dir, cause);
+    for entry in fs::read_dir(dir).map_err(io)? {
         let path = entry.map_err(io)?.path();
-        if path.extension().is_none_or(|ending| ending != "spool") {
+        if path.extension().is_none_or(|extension| extension != "spool") {
             continue;
         }
         let number = path.file_stem().and_then(|stem| stem.to_str()).and_then(|stem| stem.parse().ok());
-        found.push((number.ok_or_else(|| refused(&path, "the file name is not a number"))?, path));
+        found.push((number.ok_or_else(|| invalid_file(&path, "the file name is not a number"))?, path));
     }
     found.sort();
     Ok(found)
@@ -43,16 +43,16 @@ pub(super) struct SegmentScan {
     pub(super) entries: u64,
     pub(super) events: u64,
     /// Number of unacknowledged events.
-    pub(super) unsettled: u64,
+    pub(super) unacked: u64,
     /// File size, excluding a partial last entry.
     pub(super) bytes: u64,
     /// Number of the first entry that is not known to be acknowledged.
     pub(super) cursor: u64,
     /// First entry that damage may have renumbered; [`u64::MAX`] if none.
-    pub(super) sure: u64,
+    pub(super) renumbered_from: u64,
     pub(super) damage: Vec<DamagedEntry>,
     /// Length fields to repair, as (file offset, correct value).
-    pub(super) lengths: Vec<(u64, u32)>,
+    pub(super) length_fixes: Vec<(u64, u32)>,
     /// Earliest and latest event time of pending entries.
     pub(super) oldest: Nanos,
     pub(super) newest: Nanos,
@@ -63,7 +63,7 @@ pub(super) struct DamagedEntry {
     /// Entry number.
     pub(super) number: u64,
     /// File offset.
-    pub(super) at: u64,
+    pub(super) offset: u64,
     /// Number of events, or 0 if unknown.
     pub(super) events: u64,
 }
@@ -73,22 +73,22 @@ pub(super) fn scan(
     path: &Path,
     first: u64,
     cursor: u64,
-    settled: &AckedRanges,
+    acked: &AckedRanges,
     is_last: bool,
 ) -> Result<SegmentScan, SpoolError> {
-    let io = |cause| failed(path, cause);
+    let io = |cause| io_error(path, cause);
     let mut file = File::open(path).map_err(io)?;
     let length = file.metadata().map_err(io)?.len();
     let mut magic = [0; 16];
     let mut scanned = SegmentScan {
         entries: 0,
         events: 0,
-        unsettled: 0,
+        unacked: 0,
         bytes: MAGIC.len() as u64,
         cursor,
-        sure: u64::MAX,
+        renumbered_from: u64::MAX,
         damage: Vec::new(),
-        lengths: Vec::new(),
+        length_fixes: Vec::new(),
         oldest: Nanos::MAX,
         newest: Nanos::MIN,
     };
@@ -98,7 +98,7 @@ pub(super) fn scan(
     }
     file.read_exact(&mut magic).map_err(io)?;
     if magic != *MAGIC {
-        return Err(refused_or_newer(path, &magic, "mcpp spool ", "not an mcpp spool file"));
+        return Err(signature_error(path, &magic, "mcpp spool ", "not an mcpp spool file"));
     }
     while scanned.bytes < length {
         let (at, number) = (scanned.bytes, first + scanned.entries);
@@ -106,26 +106,26 @@ pub(super) fn scan(
         if !matches!(found, EntryScan::Entry(_)) {
             let mut rest = Vec::new();
             file.seek(SeekFrom::Start(at)).and_then(|_| file.read_to_end(&mut rest)).map_err(io)?;
-            let Some(NextEntry { size, is_sure }) = next(&rest, is_last) else { break };
+            let Some(NextEntry { size, is_exact: is_sure }) = find_next_entry(&rest, is_last) else { break };
             if !is_sure {
                 // The damaged region had an unknown number of entries, so later entries may be renumbered.
                 scanned.cursor = scanned.cursor.min(number);
-                scanned.sure = scanned.sure.min(number);
+                scanned.renumbered_from = scanned.renumbered_from.min(number);
             }
             if rest[..4] != (size as u32).to_le_bytes() {
-                scanned.lengths.push((at, size as u32));
+                scanned.length_fixes.push((at, size as u32));
             }
-            found = judge(rest[HEAD..HEAD + size].to_vec(), checksum(&rest));
-            file.seek(SeekFrom::Start(at + (HEAD + size) as u64)).map_err(io)?;
+            found = verify_checksum(rest[HEADER_SIZE..HEADER_SIZE + size].to_vec(), checksum(&rest));
+            file.seek(SeekFrom::Start(at + (HEADER_SIZE + size) as u64)).map_err(io)?;
         }
-        let waits = number >= scanned.sure || (number >= scanned.cursor && !settled.has(number));
+        let is_pending = number >= scanned.renumbered_from || (number >= scanned.cursor && !acked.contains(number));
         match found {
             EntryScan::Entry(payload) => {
                 let events = entry::events(&payload);
-                if waits {
-                    let part = settled.events_of(number).filter(|_| number < scanned.sure);
+                if is_pending {
+                    let part = acked.events_of(number).filter(|_| number < scanned.renumbered_from);
                     let part: u32 = part.map(|(from, to)| to - from).sum();
-                    scanned.unsettled += events.saturating_sub(u64::from(part));
+                    scanned.unacked += events.saturating_sub(u64::from(part));
                     for time in entry::times(&payload) {
                         scanned.oldest = scanned.oldest.min(time);
                         scanned.newest = scanned.newest.max(time);
@@ -133,8 +133,8 @@ pub(super) fn scan(
                 }
                 scanned.events += events;
             }
-            EntryScan::Broken(events) if waits => {
-                scanned.damage.push(DamagedEntry { number, at, events });
+            EntryScan::Broken(events) if is_pending => {
+                scanned.damage.push(DamagedEntry { number, offset: at, events });
             }
             _ => {}
         }
@@ -145,20 +145,20 @@ pub(super) fn scan(
 }
 
 /// Fixes length fields and truncates a partial entry after `end`.
-pub(super) fn mend(path: &Path, lengths: &[(u64, u32)], end: Option<u64>) -> Result<(), SpoolError> {
+pub(super) fn repair(path: &Path, length_fixes: &[(u64, u32)], end: Option<u64>) -> Result<(), SpoolError> {
     let write = || {
         let file = File::options().write(true).open(path)?;
-        let cut = end.filter(|end| file.metadata().is_ok_and(|now| *end < now.len()));
-        if lengths.is_empty() && cut.is_none() {
+        let truncate_at = end.filter(|end| file.metadata().is_ok_and(|metadata| *end < metadata.len()));
+        if length_fixes.is_empty() && truncate_at.is_none() {
             return Ok(());
         }
-        for (at, length) in lengths {
+        for (at, length) in length_fixes {
             file.write_all_at(&length.to_le_bytes(), *at)?;
         }
-        cut.map_or(Ok(()), |end| file.set_len(end))?;
+        truncate_at.map_or(Ok(()), |end| file.set_len(end))?;
         file.sync_all()
     };
-    write().map_err(|cause| failed(path, cause))
+    write().map_err(|cause| io_error(path, cause))
 }
 
 /// Position of the entry after a damaged one.
@@ -166,46 +166,46 @@ struct NextEntry {
     /// Corrected length of the damaged entry.
     size: usize,
     /// Whether the damaged region is known to be exactly one entry.
-    is_sure: bool,
+    is_exact: bool,
 }
 
 /// Finds the entry after the unreadable one at the start of `rest`. Returns `None` if that one is a partial write.
-fn next(rest: &[u8], is_last: bool) -> Option<NextEntry> {
-    let payload = rest.get(HEAD..)?;
+fn find_next_entry(rest: &[u8], is_last: bool) -> Option<NextEntry> {
+    let payload = rest.get(HEADER_SIZE..)?;
     // The payload also implies the length, so an entry with only a damaged length field is recoverable.
     if let Some(size) = entry::length(payload)
         && crc32c::crc32c(&payload[..size]) == checksum(rest)
     {
-        return Some(NextEntry { size, is_sure: true });
+        return Some(NextEntry { size, is_exact: true });
     }
-    if leads_on(rest) {
-        return Some(NextEntry { size: size(rest)?, is_sure: true });
+    if has_valid_length_chain(rest) {
+        return Some(NextEntry { size: size(rest)?, is_exact: true });
     }
-    let found = (LEAST..payload.len()).find(|at| is_whole(&payload[*at..]));
-    found.or((!is_last).then_some(payload.len())).map(|size| NextEntry { size, is_sure: false })
+    let found = (MIN_ENTRY_SIZE..payload.len()).find(|at| is_intact(&payload[*at..]));
+    found.or((!is_last).then_some(payload.len())).map(|size| NextEntry { size, is_exact: false })
 }
 
 /// Whether following the length fields reaches an intact entry or the end of the file.
-fn leads_on(mut rest: &[u8]) -> bool {
+fn has_valid_length_chain(mut rest: &[u8]) -> bool {
     loop {
-        let Some(behind) = size(rest).and_then(|size| rest.get(HEAD + size..)) else { return false };
-        if behind.is_empty() || is_whole(behind) {
+        let Some(tail) = size(rest).and_then(|size| rest.get(HEADER_SIZE + size..)) else { return false };
+        if tail.is_empty() || is_intact(tail) {
             return true;
         }
-        rest = behind;
+        rest = tail;
     }
 }
 
 /// Whether `bytes` starts with an intact entry.
-fn is_whole(bytes: &[u8]) -> bool {
-    let Some(payload) = size(bytes).and_then(|size| bytes.get(HEAD..HEAD + size)) else { return false };
+fn is_intact(bytes: &[u8]) -> bool {
+    let Some(payload) = size(bytes).and_then(|size| bytes.get(HEADER_SIZE..HEADER_SIZE + size)) else { return false };
     entry::length(payload) == Some(payload.len()) && crc32c::crc32c(payload) == checksum(bytes)
 }
 
 /// The length in an entry header, if plausible.
 fn size(entry: &[u8]) -> Option<usize> {
     let size = u32::from_le_bytes(*entry.first_chunk()?) as usize;
-    (LEAST..=LONGEST).contains(&size).then_some(size)
+    (MIN_ENTRY_SIZE..=MAX_ENTRY_SIZE).contains(&size).then_some(size)
 }
 
 /// The checksum in an entry header.
@@ -222,7 +222,7 @@ pub(super) enum EntryScan {
     End,
 }
 
-fn judge(payload: Vec<u8>, checksum: u32) -> EntryScan {
+fn verify_checksum(payload: Vec<u8>, checksum: u32) -> EntryScan {
     if crc32c::crc32c(&payload) == checksum {
         return EntryScan::Entry(payload);
     }
@@ -231,28 +231,28 @@ fn judge(payload: Vec<u8>, checksum: u32) -> EntryScan {
 
 /// Reads the entry at the current file position.
 pub(super) fn read_entry(file: &mut File, length: u64) -> io::Result<EntryScan> {
-    let mut head = [0; HEAD];
+    let mut header = [0; HEADER_SIZE];
     let at = file.stream_position()?;
-    if at + HEAD as u64 > length {
+    if at + HEADER_SIZE as u64 > length {
         return Ok(EntryScan::End);
     }
-    file.read_exact(&mut head)?;
-    let Some(size) = size(&head).filter(|size| at + (HEAD + size) as u64 <= length) else {
+    file.read_exact(&mut header)?;
+    let Some(size) = size(&header).filter(|size| at + (HEADER_SIZE + size) as u64 <= length) else {
         return Ok(EntryScan::End);
     };
     let mut payload = vec![0; size];
     file.read_exact(&mut payload)?;
-    Ok(judge(payload, checksum(&head)))
+    Ok(verify_checksum(payload, checksum(&header)))
 }
 
 /// Seeks past one entry.
 pub(super) fn skip_entry(file: &mut File, length: u64) -> io::Result<()> {
     let at = file.stream_position()?;
-    let mut head = [0; 4];
-    if at + HEAD as u64 > length {
+    let mut header = [0; 4];
+    if at + HEADER_SIZE as u64 > length {
         return Ok(());
     }
-    file.read_exact(&mut head)?;
-    file.seek(SeekFrom::Start(at + HEAD as u64 + u64::from(u32::from_le_bytes(head))))?;
+    file.read_exact(&mut header)?;
+    file.seek(SeekFrom::Start(at + HEADER_SIZE as u64 + u64::from(u32::from_le_bytes(header))))?;
     Ok(())
 }

@@ -17,7 +17,7 @@ fn chunk(texts: &[&str]) -> Chunk {
         let (end, group) = (chunk.bytes.len() as u32, at as u32 % 2);
         let key = EventKey { seq: at as u64 + 5, index: 3 };
         let id = at.is_multiple_of(2).then_some(EventId(1 << 100));
-        chunk.frames.push(Frame { end, head: 4, group, time: -7, order: 9, key, id });
+        chunk.frames.push(Frame { end, header_len: 4, group, time: -7, order: 9, key, id });
     }
     chunk
 }
@@ -48,7 +48,7 @@ fn entry_round_trips() {
     assert_eq!(entry::events(&bytes), 2);
     let after = entry::read(&bytes).unwrap();
     assert_eq!(after.groups, before.groups);
-    assert_eq!((after.body(0), after.body(1), after.head(1)), (&b"a"[..], &b"ccc"[..], &b"head"[..]));
+    assert_eq!((after.body(0), after.body(1), after.header(1)), (&b"a"[..], &b"ccc"[..], &b"head"[..]));
     for (one, other) in [(0, 0), (1, 2)] {
         let (one, other) = (&after.frames[one], &before.frames[other]);
         assert_eq!(
@@ -69,20 +69,20 @@ fn only_unacked_events_are_recovered() {
     spool.sync().unwrap();
     assert_eq!((spool.events(), read_all(&mut spool).len()), (10, 10));
     for entry in [entries[0], entries[1], entries[3]] {
-        spool.settle_events(2);
-        spool.settle(entry).unwrap();
+        spool.count_acked(2);
+        spool.ack(entry).unwrap();
     }
     // One event of another entry.
-    spool.settle_events(1);
-    spool.settle_parts(entries[4], &[(1, 2)]);
+    spool.count_acked(1);
+    spool.ack_partial(entries[4], &[(1, 2)]);
     // Simulate a kill: drop without saving.
     drop(spool);
     let mut spool = Spool::open(dir.path(), settings(1 << 20)).unwrap();
     assert_eq!((spool.events(), Spool::inspect(dir.path()).unwrap().events), (3, 3));
     let texts: Vec<_> = read_all(&mut spool).into_iter().map(|(_, text)| text).collect();
     assert_eq!(texts, ["2", "x", "4", "x"]);
-    let part: Vec<_> = spool.settled_of(entries[4]).collect();
-    assert_eq!((part, spool.settled_of(entries[2]).count()), (vec![(1, 2)], 0));
+    let part: Vec<_> = spool.acked_events(entries[4]).collect();
+    assert_eq!((part, spool.acked_events(entries[2]).count()), (vec![(1, 2)], 0));
 }
 
 #[test]
@@ -92,8 +92,8 @@ fn entry_numbers_reused_after_power_failure_are_not_acked() {
     let entries: Vec<u64> = (0..4).map(|n| append(&mut spool, &[&n.to_string(), "x"])).collect();
     let file = spool.segments[0].path.clone();
     let all = spool.bytes();
-    spool.settle(entries[2]).unwrap();
-    spool.settle_parts(entries[3], &[(0, 1)]);
+    spool.ack(entries[2]).unwrap();
+    spool.ack_partial(entries[3], &[(0, 1)]);
     drop(spool);
     // The entries after the signature all have the same size.
     let size = (all - MAGIC.len() as u64) / 4;
@@ -104,7 +104,7 @@ fn entry_numbers_reused_after_power_failure_are_not_acked() {
     assert_eq!(new, [entries[2], entries[3]]);
     drop(spool);
     let mut spool = Spool::open(dir.path(), settings(1 << 20)).unwrap();
-    assert_eq!((spool.settled_of(new[1]).count(), read_all(&mut spool).len()), (0, 8));
+    assert_eq!((spool.acked_events(new[1]).count(), read_all(&mut spool).len()), (0, 8));
 }
 
 #[test]
@@ -115,12 +115,12 @@ fn stuck_entry_retains_neither_later_segments_nor_their_acks() {
     let stuck = append(&mut spool, &["stuck", "too"]);
     for at in 0..20_000 {
         let entry = append(&mut spool, &[&text, "x"]);
-        spool.settle_events(2);
+        spool.count_acked(2);
         // Every second entry stays partly unacknowledged for a while.
-        spool.settle_parts(entry, &[(0, 1)]);
+        spool.ack_partial(entry, &[(0, 1)]);
         if at % 2 == 0 {
-            spool.settle(entry).unwrap();
-            spool.settle(entry - u64::from(at > 0)).unwrap();
+            spool.ack(entry).unwrap();
+            spool.ack(entry - u64::from(at > 0)).unwrap();
         }
         assert!(spool.bytes() < 200_000, "{at}: {}", spool.bytes());
     }
@@ -155,7 +155,7 @@ fn entries_larger_than_a_segment_are_dropped_completely() {
         (80, Some(200_000))
     );
     for entry in [0, 1].into_iter().chain(left.iter().map(|(entry, _)| *entry)) {
-        spool.settle(entry).unwrap();
+        spool.ack(entry).unwrap();
     }
     assert!(spool.is_empty());
     assert_eq!((spool.bytes(), segments(dir.path()).unwrap().len()), (0, 0));
@@ -171,7 +171,7 @@ fn kill_during_append_loses_only_that_entry() {
     drop(spool);
     let whole = fs::read(&path).unwrap();
     let first =
-        MAGIC.len() + HEAD + u32::from_le_bytes(*whole[MAGIC.len()..].first_chunk().unwrap()) as usize;
+        MAGIC.len() + HEADER_SIZE + u32::from_le_bytes(*whole[MAGIC.len()..].first_chunk().unwrap()) as usize;
     for cut in 0..whole.len() {
         fs::write(&path, &whole[..cut]).unwrap();
         let mut spool = Spool::open(dir.path(), settings(1 << 20)).unwrap();
@@ -202,8 +202,8 @@ fn damaged_entry_is_skipped_and_counted_and_later_entries_survive() {
     // Both while running and after a restart.
     assert_eq!(read_all(&mut spool).len(), 2);
     for entry in [0, 2] {
-        spool.settle_events(1);
-        spool.settle(entry).unwrap();
+        spool.count_acked(1);
+        spool.ack(entry).unwrap();
     }
     assert_eq!((spool.is_empty(), spool.take_lost(), spool.take_lost()), (true, 1, 0));
     fs::write(&path, &bytes).unwrap();
@@ -216,7 +216,7 @@ fn damaged_entry_is_skipped_and_counted_and_later_entries_survive() {
 }
 
 /// Writes a segment with six entries of two events each. Returns its path, bytes and entry offsets.
-fn six(dir: &Path) -> (PathBuf, Vec<u8>, Vec<usize>) {
+fn write_six_entries(dir: &Path) -> (PathBuf, Vec<u8>, Vec<usize>) {
     let mut spool = Spool::open(dir, settings(1 << 20)).unwrap();
     let mut starts = vec![MAGIC.len()];
     for entry in 0..6 {
@@ -228,7 +228,7 @@ fn six(dir: &Path) -> (PathBuf, Vec<u8>, Vec<usize>) {
 }
 
 /// Reopens the spool. Returns the events recovered per entry and the number reported as lost.
-fn found(dir: &Path) -> (Vec<usize>, u64) {
+fn recover(dir: &Path) -> (Vec<usize>, u64) {
     let mut spool = Spool::open(dir, settings(1 << 20)).unwrap();
     let lost = spool.take_lost();
     let mut found = vec![0; 6];
@@ -241,7 +241,7 @@ fn found(dir: &Path) -> (Vec<usize>, u64) {
 #[test]
 fn bit_flip_loses_at_most_one_entry_and_is_reported() {
     let dir = tempfile::tempdir().unwrap();
-    let (path, whole, starts) = six(dir.path());
+    let (path, whole, starts) = write_six_entries(dir.path());
     for at in starts[0]..whole.len() {
         let mut bytes = whole.clone();
         bytes[at] ^= 1 << (at % 8);
@@ -251,14 +251,14 @@ fn bit_flip_loses_at_most_one_entry_and_is_reported() {
         let mut wanted = vec![2; 6];
         // An entry with only a damaged length is recovered.
         wanted[entry] = if in_entry < 4 { 2 } else { 0 };
-        let (found, lost) = found(dir.path());
+        let (found, lost) = recover(dir.path());
         assert_eq!(found, wanted, "byte {in_entry} of entry {entry}");
         // If the event count itself is damaged, the loss is unknown.
-        if !(HEAD..HEAD + 4).contains(&in_entry) {
+        if !(HEADER_SIZE..HEADER_SIZE + 4).contains(&in_entry) {
             assert_eq!(lost, 2 - wanted[entry] as u64, "byte {in_entry} of entry {entry}");
         }
         // The repair is persistent.
-        assert_eq!(self::found(dir.path()).0, wanted);
+        assert_eq!(self::recover(dir.path()).0, wanted);
     }
 }
 
@@ -266,12 +266,12 @@ fn bit_flip_loses_at_most_one_entry_and_is_reported() {
 fn entries_after_a_lost_block_are_found_and_not_treated_as_acked() {
     for settled in 0..6 {
         let dir = tempfile::tempdir().unwrap();
-        let (path, mut bytes, starts) = six(dir.path());
+        let (path, mut bytes, starts) = write_six_entries(dir.path());
         bytes[starts[1] + 2..starts[3] + 5].fill(0);
         fs::write(&path, &bytes).unwrap();
         fs::write(dir.path().join("cursor"), format!("mcpp spool cursor 1 {settled}\n")).unwrap();
         for life in 0..2 {
-            let (found, _) = found(dir.path());
+            let (found, _) = recover(dir.path());
             assert_eq!(
                 found[settled.max(4)..],
                 [2, 2][settled.max(4) - 4..],
@@ -285,10 +285,10 @@ fn entries_after_a_lost_block_are_found_and_not_treated_as_acked() {
 #[test]
 fn length_damaged_while_open_hides_no_entries() {
     let dir = tempfile::tempdir().unwrap();
-    let (path, mut bytes, starts) = six(dir.path());
+    let (path, mut bytes, starts) = write_six_entries(dir.path());
     let mut spool = Spool::open(dir.path(), settings(1 << 20)).unwrap();
     bytes[starts[2] + 3] = 0xff;
-    bytes[starts[2] + HEAD + 9] ^= 1;
+    bytes[starts[2] + HEADER_SIZE + 9] ^= 1;
     fs::write(&path, &bytes).unwrap();
     assert_eq!((read_all(&mut spool).len(), spool.take_lost()), (10, 2));
 }
@@ -307,8 +307,8 @@ fn acked_segments_are_deleted_and_numbers_are_not_reused() {
         }
         assert!(spool.segments.len() > 3);
         for (entry, _) in read_all(&mut spool) {
-            spool.settle_events(1);
-            spool.settle(entry).unwrap();
+            spool.count_acked(1);
+            spool.ack(entry).unwrap();
         }
         assert!(spool.is_empty() && spool.segments.is_empty() && spool.bytes() == 0);
     }
@@ -337,11 +337,11 @@ fn entries_keep_their_numbers_after_out_of_order_acks_and_restart() {
     for text in ["a", "b", "c", "d"] {
         append(&mut spool, &[text]);
     }
-    spool.settle(1).unwrap();
+    spool.ack(1).unwrap();
     drop(spool);
     let mut spool = Spool::open(dir.path(), settings(1 << 20)).unwrap();
     assert_eq!(spool.read().unwrap().unwrap().0, 0);
-    spool.settle(0).unwrap();
+    spool.ack(0).unwrap();
     assert_eq!(read_all(&mut spool), [(2, "c".to_owned()), (3, "d".to_owned())]);
 }
 

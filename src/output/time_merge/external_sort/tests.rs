@@ -14,14 +14,14 @@ fn chunk(frames: &[(Nanos, String)]) -> Chunk {
             order: *order,
             key: EventKey::default(),
             id: None,
-            head: 0,
+            header_len: 0,
         });
     }
     chunk
 }
 
 fn add(runs: &mut ExternalSort, partition: usize, chunk: &Chunk) -> io::Result<()> {
-    runs.make_room()?;
+    runs.spill_if_full()?;
     runs.add(partition, chunk);
     Ok(())
 }
@@ -38,12 +38,12 @@ fn finish(runs: &mut ExternalSort) -> Vec<(Nanos, String)> {
 }
 
 /// Tiny limits that force many runs, reads and merge passes.
-const SMALL: SortLimits = SortLimits { gathered: 400, runs: 3, window: 50 };
+const SMALL: SortLimits = SortLimits { buffer_size: 400, fan_in: 3, read_size: 50 };
 
 #[test]
 fn thousand_partitions_are_sorted_in_several_passes() {
     let folder = tempfile::tempdir().unwrap();
-    let mut runs = ExternalSort::new(SMALL, None).in_folder(folder.path());
+    let mut runs = ExternalSort::new(SMALL, None).with_temp_dir(folder.path());
     let mut expected = Vec::new();
     for partition in 0..1000usize {
         let frames: Vec<(Nanos, String)> = (0..3)
@@ -52,7 +52,7 @@ fn thousand_partitions_are_sorted_in_several_passes() {
             })
             .collect();
         add(&mut runs, partition, &chunk(&frames)).unwrap();
-        assert!(runs.gathered() < 2 * SMALL.gathered);
+        assert!(runs.buffered_bytes() < 2 * SMALL.buffer_size);
         expected.extend(frames.into_iter().map(|(order, body)| (order, partition, body)));
     }
     assert!(runs.spilled.as_ref().unwrap().runs.len() > 27, "more than three rounds");
@@ -65,8 +65,8 @@ fn thousand_partitions_are_sorted_in_several_passes() {
 #[test]
 fn tail_limit_keeps_only_the_last_frames_without_spilling() {
     let folder = tempfile::tempdir().unwrap();
-    let mut runs = ExternalSort::new(SortLimits { gathered: 4000, ..SMALL }, Some(2))
-        .in_folder(&folder.path().join("none"));
+    let mut runs = ExternalSort::new(SortLimits { buffer_size: 4000, ..SMALL }, Some(2))
+        .with_temp_dir(&folder.path().join("none"));
     for order in 0..500 {
         add(&mut runs, 0, &chunk(&[(order, format!("line {order}"))])).unwrap();
     }
@@ -77,7 +77,7 @@ fn tail_limit_keeps_only_the_last_frames_without_spilling() {
 fn a_failed_attempt_can_be_repeated() {
     let folder = tempfile::tempdir().unwrap();
     let missing = folder.path().join("missing");
-    let mut runs = ExternalSort::new(SMALL, None).in_folder(&missing);
+    let mut runs = ExternalSort::new(SMALL, None).with_temp_dir(&missing);
     let big = |order: Nanos| chunk(&[(order, format!("{order}").repeat(500))]);
     add(&mut runs, 0, &big(2)).unwrap();
     assert_eq!(add(&mut runs, 0, &big(3)).unwrap_err().kind(), io::ErrorKind::NotFound);
@@ -97,7 +97,7 @@ proptest! {
         runs in 2usize..5,
         window in 1usize..300,
     ) {
-        let mut sorter = ExternalSort::new(SortLimits { gathered, runs, window }, None);
+        let mut sorter = ExternalSort::new(SortLimits { buffer_size: gathered, fan_in: runs, read_size: window }, None);
         let (mut expected, mut arrived) = (Vec::new(), 0);
         for (partition, frames) in pieces {
             let frames: Vec<_> = frames.into_iter().map(|(order, length)| {

@@ -4,7 +4,7 @@ use std::os::unix::net::UnixStream;
 use super::*;
 
 /// Responds to a request by writing `pieces` in order, then closes the connection.
-async fn answered(pieces: Vec<Vec<u8>>) -> io::Result<(u16, BodyStream)> {
+async fn respond_with(pieces: Vec<Vec<u8>>) -> io::Result<(u16, BodyStream)> {
     let (ours, mut theirs) = UnixStream::pair().unwrap();
     ours.set_nonblocking(true).unwrap();
     std::thread::spawn(move || {
@@ -16,12 +16,12 @@ async fn answered(pieces: Vec<Vec<u8>>) -> io::Result<(u16, BodyStream)> {
             }
         }
     });
-    ask(BlockingSocket::Unix(ours).into_connection()?, "/x").await
+    get(PolledSocket::Unix(ours).into_connection()?, "/x").await
 }
 
-async fn whole(pieces: &[&str]) -> io::Result<(u16, String)> {
+async fn read_all(pieces: &[&str]) -> io::Result<(u16, String)> {
     let (status, mut stream) =
-        answered(pieces.iter().map(|piece| piece.as_bytes().to_vec()).collect()).await?;
+        respond_with(pieces.iter().map(|piece| piece.as_bytes().to_vec()).collect()).await?;
     let mut text = Vec::new();
     while stream.read(&mut text).await? {}
     Ok((status, String::from_utf8(text).unwrap()))
@@ -41,7 +41,7 @@ async fn framing_determines_end_of_body() {
         (&["HTTP/1.1 304 Not Modified\r\ncontent-length: 5\r\n\r\n"], 304, ""),
         (&["HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n"], 200, ""),
     ] {
-        assert_eq!(whole(pieces).await.unwrap(), (status, text.to_owned()), "{pieces:?}");
+        assert_eq!(read_all(pieces).await.unwrap(), (status, text.to_owned()), "{pieces:?}");
     }
 }
 
@@ -55,7 +55,7 @@ async fn truncated_body_is_an_error() {
         (&["HTTP/1.1 200"], ErrorKind::UnexpectedEof),
         (&["SSH-2.0-x\r\n"], ErrorKind::InvalidData),
     ] {
-        assert_eq!(whole(pieces).await.unwrap_err().kind(), kind, "{pieces:?}");
+        assert_eq!(read_all(pieces).await.unwrap_err().kind(), kind, "{pieces:?}");
     }
 }
 
@@ -65,12 +65,12 @@ async fn high_volume_body_is_complete_and_ordered() {
     let mut pieces = vec![b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n".to_vec()];
     pieces.extend(lines.iter().map(|line| format!("{:x}\r\n{line}\r\n", line.len()).into_bytes()));
     pieces.push(b"0\r\n\r\n".to_vec());
-    let (_, mut stream) = answered(pieces).await.unwrap();
+    let (_, mut stream) = respond_with(pieces).await.unwrap();
     let mut text = Vec::new();
     while stream.read(&mut text).await.unwrap() {
-        stream.is_flood = true;
+        stream.is_high_volume = true;
         let limit = text.len() + (100 << 10);
-        if !stream.gather(&mut text, limit, Duration::from_millis(8)).await.unwrap() {
+        if !stream.read_coalesced(&mut text, limit, Duration::from_millis(8)).await.unwrap() {
             break;
         }
     }

@@ -11,33 +11,33 @@ use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::platform::address::Address;
-use crate::platform::client::{ResponseBody, SilencePolicy};
+use crate::platform::client::{ResponseBody, ReadTimeout};
 use crate::platform::{Client, ClientError};
 use crate::sources::docker::reader_context::ReaderContext;
 
 /// Timeout for opening a standby.
-pub(super) const BEGIN: Duration = Duration::from_secs(5);
+pub(super) const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Past records requested by a standby. The engine reads 4,096 ahead: with more it would never start following, with
 /// fewer it blocks later.
 const TAIL: u32 = 4000;
 
 /// Unread records after which the engine blocks: its read-ahead plus a unix socket's buffer.
-const AHEAD: u64 = 4096 + 1024;
+const READ_AHEAD_RECORDS: u64 = 4096 + 1024;
 
 /// Additional bytes that a TCP connection may buffer.
-const CONNECTION: u64 = 8 << 20;
+const TCP_BUFFER_BYTES: u64 = 8 << 20;
 
 /// Above this average record size, a standby would use too much of the engine's memory.
-const LONG: u64 = 2048;
+const MAX_AVERAGE_RECORD_BYTES: u64 = 2048;
 
 /// Bytes between renewals. This bounds how much of a standby must be read to reach the end of the log.
-const FAR: u64 = 16 << 20;
+const RENEW_BYTES: u64 = 16 << 20;
 
 /// A standby response and the bytes already read from it.
 pub(super) struct StandbyResponse {
     pub(super) body: ResponseBody,
-    pub(super) early: Vec<u8>,
+    pub(super) buffered: Vec<u8>,
 }
 
 impl StandbyResponse {
@@ -45,72 +45,72 @@ impl StandbyResponse {
     /// respond.
     pub(super) async fn open(client: &Client, log: &str) -> Option<StandbyResponse> {
         let begins = async {
-            let mut held = StandbyResponse::ask(client, log, 1).await?;
+            let mut held = StandbyResponse::request(client, log, 1).await?;
             // The engine sends headers before seeking to the end; only a record proves that it has done so.
-            let more = held.body.read(&mut held.early).await?;
+            let more = held.body.read(&mut held.buffered).await?;
             Ok::<_, ClientError>(more.then_some(held))
         };
-        tokio::time::timeout(BEGIN, begins).await.ok()?.ok()?
+        tokio::time::timeout(OPEN_TIMEOUT, begins).await.ok()?.ok()?
     }
 
-    async fn ask(client: &Client, log: &str, tail: u32) -> Result<StandbyResponse, ClientError> {
-        let answer = client.get(&format!("{log}&follow=1&tail={tail}"), SilencePolicy::Endless).await?;
-        Ok(StandbyResponse { body: answer.checked().await?.body, early: Vec::new() })
+    async fn request(client: &Client, log: &str, tail: u32) -> Result<StandbyResponse, ClientError> {
+        let response = client.get(&format!("{log}&follow=1&tail={tail}"), ReadTimeout::Disabled).await?;
+        Ok(StandbyResponse { body: response.error_for_status().await?.body, buffered: Vec::new() })
     }
 }
 
 /// Bytes the transport may buffer, which are no evidence that the engine was blocked.
-pub(super) fn connection(client: &Client) -> u64 {
-    if matches!(client.address(), Address::Unix(_)) { 0 } else { CONNECTION }
+pub(super) fn transport_buffer_bytes(client: &Client) -> u64 {
+    if matches!(client.address(), Address::Unix(_)) { 0 } else { TCP_BUFFER_BYTES }
 }
 
 /// Whether `records` unread records beyond the transport buffer were enough to block the engine.
-pub(super) fn is_held_back(records: u64) -> bool {
-    records > AHEAD
+pub(super) fn engine_was_blocked(records: u64) -> bool {
+    records > READ_AHEAD_RECORDS
 }
 
 /// A container's standby responses, oldest first.
 #[derive(Default)]
 pub(super) struct StandbyPool {
-    answers: Vec<StandbyResponse>,
-    turn: Option<OwnedSemaphorePermit>,
+    responses: Vec<StandbyResponse>,
+    permit: Option<OwnedSemaphorePermit>,
     /// Byte count at which the next standby is due.
-    next: u64,
+    renew_at: u64,
 }
 
 impl StandbyPool {
     /// Whether a new standby is due after `read` bytes.
     pub(super) fn is_due(&self, read: u64) -> bool {
-        read >= self.next
+        read >= self.renew_at
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.answers.is_empty()
+        self.responses.is_empty()
     }
 
     /// Opens a new standby and keeps the previous one, since the new one may not block the engine before the next
     /// renewal. `length` is the average record size.
     pub(super) async fn renew(&mut self, shared: &ReaderContext, log: &str, read: u64, length: u64) {
-        if length > LONG {
-            *self = StandbyPool { next: read + FAR, ..StandbyPool::default() };
+        if length > MAX_AVERAGE_RECORD_BYTES {
+            *self = StandbyPool { renew_at: read + RENEW_BYTES, ..StandbyPool::default() };
             return;
         }
-        if self.turn.is_none() {
-            let Ok(turn) = shared.kept.clone().try_acquire_owned() else { return };
-            self.turn = Some(turn);
+        if self.permit.is_none() {
+            let Ok(permit) = shared.standby_permits.clone().try_acquire_owned() else { return };
+            self.permit = Some(permit);
         }
-        self.next = read + FAR;
+        self.renew_at = read + RENEW_BYTES;
         if let Ok(Ok(held)) =
-            tokio::time::timeout(BEGIN, StandbyResponse::ask(&shared.client(), log, TAIL)).await
+            tokio::time::timeout(OPEN_TIMEOUT, StandbyResponse::request(&shared.client(), log, TAIL)).await
         {
-            self.answers.drain(..self.answers.len().saturating_sub(1));
-            self.answers.push(held);
+            self.responses.drain(..self.responses.len().saturating_sub(1));
+            self.responses.push(held);
             tracing::debug!(log, "opened a standby response");
         }
     }
 
     /// Empties the pool and returns the oldest standby, which contains the end of the log.
     pub(super) fn take(&mut self) -> Option<StandbyResponse> {
-        std::mem::take(self).answers.into_iter().next()
+        std::mem::take(self).responses.into_iter().next()
     }
 }

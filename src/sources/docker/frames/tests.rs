@@ -19,8 +19,8 @@ fn split(terminal: bool, bytes: &[u8], piece: usize, cursor: &mut ReplayCursor) 
     let mut out = Vec::new();
     for piece in bytes.chunks(piece.max(1)) {
         splitter.buffer(true).extend_from_slice(piece);
-        while splitter.take(&mut out, usize::MAX, cursor) {}
-        assert!(splitter.waiting() <= (128 << 10) + TIME + HEAD + piece.len());
+        while splitter.drain_into(&mut out, usize::MAX, cursor) {}
+        assert!(splitter.buffered_len() <= (128 << 10) + MAX_TIMESTAMP_BYTES + HEADER_LEN + piece.len());
     }
     splitter.finish(&mut out, cursor);
     out
@@ -39,7 +39,7 @@ fn output_is_independent_of_input_splits() {
 #[test]
 fn output_is_independent_of_batch_size() {
     let records: Vec<Vec<u8>> = (0..9000).map(|number| frame(1, &at(1, &format!("line {number}")))).collect();
-    let complaint = frame(ENGINE, "no more\n");
+    let complaint = frame(ENGINE_ERROR_STREAM, "no more\n");
     let sent = [&records[..4000], &[complaint], &records[4000..]].concat().concat();
     for (piece, limit) in [(sent.len(), usize::MAX), (150_000, 100_000), (150_000, 1000), (70_001, 200_000)] {
         let mut cursor = ReplayCursor::after(StreamPositions::default());
@@ -50,13 +50,13 @@ fn output_is_independent_of_batch_size() {
             let mut more = true;
             while more {
                 let mut out = Vec::new();
-                more = splitter.take(&mut out, limit, &mut cursor);
+                more = splitter.drain_into(&mut out, limit, &mut cursor);
                 assert!(!more || out.len() >= limit);
                 all.append(&mut out);
             }
         }
         assert!(all == records.concat(), "{piece} {limit}");
-        assert!(cursor.take_complaint().is_some());
+        assert!(cursor.take_engine_error().is_some());
     }
 }
 
@@ -82,7 +82,7 @@ fn tty_output_resembling_a_frame_header_is_text() {
 #[test]
 fn long_tty_line_is_split_into_its_parts() {
     let time = "2026-01-27T16:47:01.000000001Z ";
-    let (part, rest) = (format!("{time}{}", "x".repeat(PART)), format!("{time}yz\r\n"));
+    let (part, rest) = (format!("{time}{}", "x".repeat(PART_BYTES)), format!("{time}yz\r\n"));
     let mut cursor = ReplayCursor::after(StreamPositions::default());
     cursor.begin(false, false);
     let out = split(true, format!("{part}{rest}").as_bytes(), 1000, &mut cursor);
@@ -102,7 +102,7 @@ fn truncating_a_record_leaves_the_next_intact() {
             let mut cursor = ReplayCursor::after(StreamPositions::default());
             cursor.begin(false, false);
             let out = split(terminal, &bytes, piece, &mut cursor);
-            let kept = &long.as_bytes()[..(128 << 10) + TIME];
+            let kept = &long.as_bytes()[..(128 << 10) + MAX_TIMESTAMP_BYTES];
             let mut expected = Vec::new();
             push_frame(&mut expected, 1, kept);
             expected.extend_from_slice(&frame(1, &next));
@@ -156,13 +156,13 @@ fn backward_jump_stops_response_and_retry_reads_the_rest() {
     let good = [frame(1, &at(2, "a")), frame(2, &at(1, "e")), frame(1, &at(3, "b"))].concat();
     let repeat = [frame(1, &at(2, "a")), frame(1, &at(9, "skipped with the rest"))].concat();
     let taken = split(false, &[good.clone(), repeat].concat(), 10, &mut cursor);
-    assert!(cursor.is_astray());
+    assert!(cursor.is_desynced());
     assert!(taken == good);
     // A new request returns the following records, with earlier timestamps.
     cursor.begin(true, false);
     let earlier = [frame(1, &at(1, "c")), frame(2, &at(0, "f")), frame(1, &at(2, "d"))].concat();
     let taken = split(false, &[good, earlier.clone()].concat(), 10, &mut cursor);
-    assert!(!cursor.is_astray());
+    assert!(!cursor.is_desynced());
     assert!(taken == earlier);
 }
 
@@ -173,7 +173,7 @@ fn next_response_counts_omitted_records() {
         cursor.begin(false, false);
         split(false, &frame(1, &at(1, "before")), 10, &mut cursor);
         cursor.begin(true, false);
-        assert_eq!(cursor.known(), cursor.streams.latest);
+        assert_eq!(cursor.resume_time(), cursor.streams.latest);
         split(false, &[frame(1, &at(2, "a")), frame(1, &at(6, "b"))].concat(), 10, &mut cursor);
         cursor.begin(true, true);
         let mut all = vec![frame(1, &at(1, "before")), frame(1, &at(2, "a"))];
@@ -181,8 +181,8 @@ fn next_response_counts_omitted_records() {
         all.extend([frame(1, &at(6, "b")), frame(1, &at(7, "new"))]);
         let taken = split(false, &all.concat(), 10, &mut cursor);
         assert!(taken == frame(1, &at(7, "new")));
-        assert_eq!(cursor.take_left_out(), Some(u64::from(left_out)).filter(|n| *n > 0));
-        assert_eq!(cursor.take_left_out(), None);
+        assert_eq!(cursor.take_omitted(), Some(u64::from(left_out)).filter(|n| *n > 0));
+        assert_eq!(cursor.take_omitted(), None);
     }
 }
 
@@ -207,8 +207,8 @@ fn engine_error_is_not_a_record() {
             cursor.begin(false, false);
             let out = split(terminal, bytes, piece, &mut cursor);
             assert_eq!(out, [frame(1, &at(1, "a")), frame(stream, &at(2, words))].concat(), "{piece}");
-            assert_eq!(cursor.take_complaint().as_deref(), Some(words));
-            assert_eq!(cursor.take_complaint(), None);
+            assert_eq!(cursor.take_engine_error().as_deref(), Some(words));
+            assert_eq!(cursor.take_engine_error(), None);
         }
     }
 }
@@ -216,7 +216,7 @@ fn engine_error_is_not_a_record() {
 #[test]
 fn records_of_two_runs_are_separated() {
     let log = [frame(1, &at(1, "a")), frame(2, &at(2, "b")), frame(1, &at(4, "c")), frame(1, &at(5, "d"))];
-    let lines = log.each_ref().map(|frame| frame[HEAD..].to_vec());
+    let lines = log.each_ref().map(|frame| frame[HEADER_LEN..].to_vec());
     let turn = parse_rfc3339(b"2026-01-27T16:47:03Z");
     for known in 0..4 {
         for terminal in [false, true] {
@@ -224,18 +224,18 @@ fn records_of_two_runs_are_separated() {
             let mut cursor = ReplayCursor::after(StreamPositions::default());
             cursor.begin(false, false);
             let first: usize =
-                lines[..known].iter().map(|line| line.len() + usize::from(!terminal) * HEAD).sum();
+                lines[..known].iter().map(|line| line.len() + usize::from(!terminal) * HEADER_LEN).sum();
             split(terminal, &all[..first], 1000, &mut cursor);
-            let mut cursor = ReplayCursor::after(cursor.streams).with_turn(turn);
+            let mut cursor = ReplayCursor::after(cursor.streams).with_run_boundary(turn);
             cursor.begin(known > 0, false);
             let (mut splitter, mut parts) = (RecordSplitter::new(terminal, 128 << 10), vec![0]);
             splitter.buffer(true).extend_from_slice(&all);
             let mut more = true;
             while more {
                 let mut out = Vec::new();
-                more = splitter.take(&mut out, usize::MAX, &mut cursor);
+                more = splitter.drain_into(&mut out, usize::MAX, &mut cursor);
                 *parts.last_mut().unwrap() += out.split(|b| *b == b'\n').count() - 1;
-                if cursor.take_turn() {
+                if cursor.take_run_boundary() {
                     parts.push(0);
                 }
             }
@@ -281,9 +281,9 @@ fn standby_continues_after_previous_response() {
                 cursor.begin(known > 0, false);
                 let out = joined(&log[..end], &log[begin..], &mut cursor, None);
                 assert!(cursor.take_gap().is_none(), "{what}");
-                assert_eq!(cursor.is_joining(), cursor.is_lost(), "{what}");
-                clear += usize::from(!cursor.is_lost());
-                let rest = if cursor.is_lost() { end } else { log.len() };
+                assert_eq!(cursor.is_joining(), cursor.join_failed(), "{what}");
+                clear += usize::from(!cursor.join_failed());
+                let rest = if cursor.join_failed() { end } else { log.len() };
                 assert!(out == log[known..rest].concat(), "{what}");
                 if rest == log.len() {
                     let mut plain = ReplayCursor::after(StreamPositions::default());
@@ -306,7 +306,7 @@ fn non_overlapping_responses_are_detected() {
         joined(&[a.clone(), b.clone()], std::slice::from_ref(&c), &mut cursor, None)
             == [a.clone(), b].concat()
     );
-    assert!(cursor.is_lost());
+    assert!(cursor.join_failed());
     // The previous response was empty: everything from `since` on is new.
     let since = parse_rfc3339(b"2026-01-27T16:47:05Z").unwrap();
     cursor.begin(false, false);
@@ -321,7 +321,7 @@ fn read_again(log: &[u8], cursor: &mut ReplayCursor) -> Vec<u8> {
         assert!(answer < 5, "it never ends");
         cursor.begin(answer > 0, false);
         out.extend(split(false, log, 1000, cursor));
-        if !cursor.is_astray() {
+        if !cursor.is_desynced() {
             break;
         }
     }
@@ -355,6 +355,6 @@ fn standby_lag_is_counted() {
         cursor.join(None, ahead);
         out.extend(split(false, &log.concat(), 1000, &mut cursor));
         assert!(out == log.concat() && !cursor.is_joining(), "{ahead}");
-        assert_eq!(cursor.was_behind(), behind, "{ahead}");
+        assert_eq!(cursor.standby_lag(), behind, "{ahead}");
     }
 }

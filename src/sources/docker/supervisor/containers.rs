@@ -11,10 +11,10 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::super::ReadMethod;
-use super::super::api_reader::{ApiReader, ContainerLife};
-use super::super::lifecycle::{life_of, lost};
+use super::super::api_reader::{ApiReader, ContainerLifecycle};
+use super::super::lifecycle::{lifecycle_key, report_gap};
 use super::super::log_files::{is_log, open_log};
-use super::{AT_ONCE, Supervisor};
+use super::{MAX_CONCURRENT_INSPECTS, Supervisor};
 use crate::event::unix_now;
 use crate::event::{Nanos, SECOND};
 use crate::input::file_reader::RunBoundary;
@@ -30,11 +30,11 @@ pub(super) struct KnownContainer {
     /// If false, the metadata comes only from an event or the list.
     inspected: bool,
     /// Where its log file is expected to appear.
-    expected: Option<PathBuf>,
+    expected_path: Option<PathBuf>,
     /// It is known to have started.
-    starts: bool,
+    has_started: bool,
     /// Notifies its API reader, if it has one.
-    life: Option<watch::Sender<ContainerLife>>,
+    lifecycle: Option<watch::Sender<ContainerLifecycle>>,
     /// It has a reader, or is known to be unreadable.
     attached: bool,
     /// It is included in the count of followed deployments.
@@ -48,47 +48,47 @@ impl KnownContainer {
         KnownContainer {
             deployment,
             inspected: false,
-            expected: None,
-            starts: false,
-            life: None,
+            expected_path: None,
+            has_started: false,
+            lifecycle: None,
             attached: false,
             counted: false,
             ended: false,
         }
     }
 
-    pub(super) fn count(&mut self, yes: bool) {
-        if yes && !self.counted {
+    pub(super) fn set_followed(&mut self, followed: bool) {
+        if followed && !self.counted {
             FOLLOW.deployments.add(1);
-        } else if !yes && self.counted {
+        } else if !followed && self.counted {
             FOLLOW.deployments.sub(1);
         }
-        self.counted = yes;
+        self.counted = followed;
     }
 
     /// Marks it as running, and announces a restart if it had exited.
-    fn runs(&mut self) {
+    fn mark_running(&mut self) {
         if std::mem::take(&mut self.ended) {
-            FOLLOW.note(FollowNotice::StartedAgain(self.deployment.name.clone()));
+            FOLLOW.push_notice(FollowNotice::StartedAgain(self.deployment.name.clone()));
         }
-        self.count(true);
+        self.set_followed(true);
     }
 
-    fn started(&self) {
-        if let Some(life) = &self.life {
+    fn notify_reader(&self) {
+        if let Some(life) = &self.lifecycle {
             life.send_modify(|life| life.starts += 1);
         }
     }
 
     /// Whether it is removed on exit, along with its log.
-    fn vanishes(&self) -> bool {
+    fn auto_removes(&self) -> bool {
         self.deployment.details.as_ref().is_some_and(|details| details.auto_remove)
     }
 }
 
 /// The latest possible record time for an exit event. Podman reports whole seconds.
-fn end_of(happening: &ContainerEvent) -> Nanos {
-    match happening.time {
+fn run_end_time(event: &ContainerEvent) -> Nanos {
+    match event.time {
         Some(time) if time % SECOND == 0 => time + SECOND - 1,
         Some(time) => time,
         None => unix_now(),
@@ -103,7 +103,7 @@ enum ReaderKind {
 
 impl Supervisor {
     /// Lists containers and starts readers for new ones. With `at_start`, they are not announced as new.
-    pub(super) async fn look(&mut self, at_start: bool) -> Result<(), ClientError> {
+    pub(super) async fn sync_containers(&mut self, at_start: bool) -> Result<(), ClientError> {
         let client = self.shared.client();
         let all = client.containers(false).await?;
         if at_start && let Some(unmatched) = self.source.selection.unmatched(&all) {
@@ -111,56 +111,56 @@ impl Supervisor {
             tracing::warn!(target: "mcpp::sources::docker::unmatched", "{unmatched}");
         }
         let ids: HashSet<&str> = all.iter().map(|one| one.id.as_str()).collect();
-        let gone: Vec<String> = self.known.keys().filter(|id| !ids.contains(id.as_str())).cloned().collect();
-        for id in gone {
-            self.vanished(&id);
+        let removed: Vec<String> = self.known.keys().filter(|id| !ids.contains(id.as_str())).cloned().collect();
+        for id in removed {
+            self.on_vanished(&id);
             self.remove(&id);
         }
         if at_start {
-            self.tell_removed(&ids).await;
+            self.report_removed(&ids).await;
         }
         let mut new = Vec::new();
         for one in all {
-            self.renamed(&one.id, &one.name);
+            self.on_renamed(&one.id, &one.name);
             // A selected container stays selected after a rename.
-            if !self.known.contains_key(&one.id) && !self.choice.fits(&one) {
+            if !self.known.contains_key(&one.id) && !self.selection.matches(&one) {
                 continue;
             }
             match self.known.get_mut(&one.id) {
                 Some(known) if known.attached => {
                     // Its start event may have been missed.
-                    known.started();
+                    known.notify_reader();
                     if one.state == ContainerState::Running {
-                        known.runs();
+                        known.mark_running();
                     } else {
-                        known.count(false);
+                        known.set_followed(false);
                     }
                 }
                 _ => new.push(one),
             }
         }
-        for some in new.chunks(AT_ONCE) {
-            let mut asked = JoinSet::new();
-            for one in some {
+        for group in new.chunks(MAX_CONCURRENT_INSPECTS) {
+            let mut inspections = JoinSet::new();
+            for one in group {
                 self.known
                     .entry(one.id.clone())
                     .or_insert_with(|| KnownContainer::new(one.clone()))
-                    .starts |= one.state != ContainerState::Created;
+                    .has_started |= one.state != ContainerState::Created;
                 let (client, mut one) = (client.clone(), one.clone());
-                asked.spawn(async move {
-                    let answer = client.inspect_into(&mut one, false).await;
-                    (one, answer)
+                inspections.spawn(async move {
+                    let result = client.inspect_into(&mut one, false).await;
+                    (one, result)
                 });
             }
-            while let Some(answer) = asked.join_next().await {
-                match answer {
+            while let Some(joined) = inspections.join_next().await {
+                match joined {
                     Ok((one, Ok(()))) => self.add(one, at_start),
                     // It was removed meanwhile.
                     Ok((one, Err(ClientError::NotFound { .. }))) => {
-                        self.vanished(&one.id);
+                        self.on_vanished(&one.id);
                         self.remove(&one.id);
                     }
-                    Ok((_, Err(error))) if error.is_passing() => return Err(error),
+                    Ok((_, Err(error))) if error.is_transient() => return Err(error),
                     Ok((_, Err(error))) => tracing::warn!(%error, "cannot inspect a container"),
                     Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
                     Err(_) => {}
@@ -178,53 +178,53 @@ impl Supervisor {
         if known.attached {
             return;
         }
-        if known.deployment.state == ContainerState::Created && !(known.starts && self.can_begin(&id)) {
-            return self.expect(&id);
+        if known.deployment.state == ContainerState::Created && !(known.has_started && self.can_start_reading(&id)) {
+            return self.expect_log_file(&id);
         }
-        self.begin(&id, at_start);
+        self.start_reading(&id, at_start);
     }
 
     /// Whether a started container can be read without inspecting it again. It may be removed at any moment, so every
     /// request saved matters.
-    fn can_begin(&self, id: &str) -> bool {
+    fn can_start_reading(&self, id: &str) -> bool {
         let Some(known) = self.known.get(id).filter(|known| known.inspected) else { return false };
-        let held = known.expected.as_ref().is_some_and(|path| self.holds.has(path));
+        let held = known.expected_path.as_ref().is_some_and(|path| self.early_files.has(path));
         self.source.read != ReadMethod::Api && held
-            || self.source.read != ReadMethod::File && known.vanishes()
+            || self.source.read != ReadMethod::File && known.auto_removes()
     }
 
-    fn begin(&mut self, id: &str, at_start: bool) {
+    fn start_reading(&mut self, id: &str, at_start: bool) {
         let Some(known) = self.known.get_mut(id) else { return };
         known.attached = true;
         known.ended =
             at_start && matches!(known.deployment.state, ContainerState::Exited | ContainerState::Dead);
-        known.count(known.starts || known.deployment.state == ContainerState::Running);
+        known.set_followed(known.has_started || known.deployment.state == ContainerState::Running);
         if !at_start {
-            FOLLOW.note(FollowNotice::Joined(known.deployment.name.clone()));
+            FOLLOW.push_notice(FollowNotice::Joined(known.deployment.name.clone()));
         }
         self.chosen += 1;
         self.attach(id, at_start);
     }
 
     fn attach(&mut self, id: &str, at_start: bool) {
-        let way = self.way_to(id, at_start);
+        let kind = self.choose_reader(id, at_start);
         let Some(known) = self.known.get_mut(id) else { return };
-        match way {
+        match kind {
             Ok(ReaderKind::File(path, held)) => {
                 self.files.add(&path, &known.deployment, held);
-                let turn = known.deployment.details.as_ref().and_then(|details| details.last_turn());
-                if let Some(turn) = turn.filter(|_| self.shared.emit.peek(id).is_none()) {
+                let boundary = known.deployment.details.as_ref().and_then(|details| details.last_run_boundary());
+                if let Some(boundary) = boundary.filter(|_| self.shared.sender.peek(id).is_none()) {
                     // Only without a saved position, which could be on either side of the boundary.
-                    self.files.tell(id, RunBoundary::End(turn));
+                    self.files.add_run_boundary(id, RunBoundary::End(boundary));
                 }
                 if matches!(known.deployment.state, ContainerState::Exited | ContainerState::Dead) {
                     // Not the exit time: the engine may timestamp the last lines after it.
-                    self.files.tell(id, RunBoundary::End(unix_now()));
+                    self.files.add_run_boundary(id, RunBoundary::End(unix_now()));
                 }
             }
             Ok(ReaderKind::Api) => {
-                let (sender, receiver) = watch::channel(ContainerLife::default());
-                known.life = Some(sender);
+                let (sender, receiver) = watch::channel(ContainerLifecycle::default());
+                known.lifecycle = Some(sender);
                 let begin = (self.mode.from_now && at_start).then(unix_now);
                 let reader = ApiReader::new(self.shared.clone(), &known.deployment, receiver, begin);
                 self.readers.spawn(reader.read());
@@ -238,8 +238,8 @@ impl Supervisor {
     }
 
     /// Chooses a container's reader, or returns why it cannot be read.
-    fn way_to(&mut self, id: &str, at_start: bool) -> Result<ReaderKind, String> {
-        let held = self.take_held(id);
+    fn choose_reader(&mut self, id: &str, at_start: bool) -> Result<ReaderKind, String> {
+        let held = self.take_early_file(id);
         let Some(known) = self.known.get(id).filter(|_| self.source.read != ReadMethod::Api) else {
             return Ok(ReaderKind::Api);
         };
@@ -265,72 +265,72 @@ impl Supervisor {
     }
 
     /// Watches for the log file of a container that has not started.
-    fn expect(&mut self, id: &str) {
+    fn expect_log_file(&mut self, id: &str) {
         let Some(known) = self.known.get_mut(id) else { return };
-        if self.source.read == ReadMethod::Api || known.expected.is_some() {
+        if self.source.read == ReadMethod::Api || known.expected_path.is_some() {
             return;
         }
         let named = known.deployment.details.as_ref().and_then(|details| details.log_path.clone());
         let named = named.filter(|path| !path.is_empty()).map(PathBuf::from);
-        let by_habit = || Some(self.folder.as_ref()?.join(id).join(format!("{id}-json.log")));
-        if let Some(path) = named.or_else(by_habit).filter(|path| path.parent().is_some_and(Path::is_dir)) {
-            self.holds.expect(&path);
-            known.expected = Some(path);
+        let default_path = || Some(self.log_dir.as_ref()?.join(id).join(format!("{id}-json.log")));
+        if let Some(path) = named.or_else(default_path).filter(|path| path.parent().is_some_and(Path::is_dir)) {
+            self.early_files.expect(&path);
+            known.expected_path = Some(path);
         }
     }
 
     /// Stops watching for a container's file, and returns it if it is a valid log.
-    fn take_held(&mut self, id: &str) -> Option<(PathBuf, File)> {
-        let path = self.known.get_mut(id)?.expected.take()?;
-        let file = self.holds.take(&path)?;
+    fn take_early_file(&mut self, id: &str) -> Option<(PathBuf, File)> {
+        let path = self.known.get_mut(id)?.expected_path.take()?;
+        let file = self.early_files.take(&path)?;
         is_log(&file, &path).unwrap_or(false).then_some((path, file))
     }
 
     /// Handles a container event.
-    pub(super) fn take(&mut self, happening: ContainerEvent) {
-        self.told = happening.time.or(self.told);
-        let id = &happening.id;
-        match &happening.action {
+    pub(super) fn on_event(&mut self, event: ContainerEvent) {
+        self.last_event_time = event.time.or(self.last_event_time);
+        let id = &event.id;
+        match &event.action {
             ContainerAction::Create => {
-                self.meet(&happening);
-                self.ask(id);
+                self.register(&event);
+                self.spawn_inspect(id);
             }
             ContainerAction::Start => {
                 failpoint::point("docker-started");
-                self.meet(&happening);
-                self.started(id);
+                self.register(&event);
+                self.on_started(id);
             }
             ContainerAction::Die => {
-                self.files.tell(id, RunBoundary::End(end_of(&happening)));
+                self.files.add_run_boundary(id, RunBoundary::End(run_end_time(&event)));
                 if let Some(known) = self.known.get_mut(id).filter(|known| known.attached) {
-                    known.count(false);
+                    known.set_followed(false);
                     known.ended = true;
                     let name = known.deployment.name.clone();
-                    FOLLOW.note(FollowNotice::Exited(name, happening.exit_code()));
+                    FOLLOW.push_notice(FollowNotice::Exited(name, event.exit_code()));
                 }
             }
-            ContainerAction::Rename => match &happening.name {
-                Some(name) if self.known.contains_key(id) => self.renamed(id, name),
+            ContainerAction::Rename => match &event.name {
+                Some(name) if self.known.contains_key(id) => self.on_renamed(id, name),
                 // The new name may match the selection.
                 _ => {
-                    self.others.remove(id);
-                    self.ask(id);
+                    self.unselected.remove(id);
+                    self.spawn_inspect(id);
                 }
             },
             _ => {}
         }
-        if let (Some(lives), Some(known)) = (&self.lives, self.known.get(id)) {
-            lives.tell(&happening, &known.deployment.name, known.deployment.to_origin());
+        if let (Some(lifecycle), Some(known)) = (&self.lifecycle, self.known.get(id)) {
+            lifecycle.send(&event, &known.deployment.name, known.deployment.to_origin());
         }
-        if happening.action == ContainerAction::Destroy {
-            self.others.remove(id);
-            self.vanished(id);
+        if event.action == ContainerAction::Destroy {
+            self.unselected.remove(id);
+            self.on_vanished(id);
             self.remove(id);
         }
     }
 
     /// Applies a rename: records read afterwards carry the new deployment name.
-    fn renamed(&mut self, id: &str, name: &str) {
+    fn on_renamed(&mut self, id: &str, name: &str) {
         let Some(known) = self.known.get_mut(id).filter(|known| known.deployment.name != name) else {
             return;
         };
@@ -338,68 +338,68 @@ impl Supervisor {
         known.deployment.rename(name);
         let (new, origin) = (known.deployment.name.clone(), known.deployment.to_origin());
         self.files.rename(&known.deployment);
-        for key in [id.to_owned(), life_of(id)] {
-            self.shared.emit.rename(&key, &new, &origin);
+        for key in [id.to_owned(), lifecycle_key(id)] {
+            self.shared.sender.rename(&key, &new, &origin);
         }
         if known.attached {
-            FOLLOW.note(FollowNotice::Renamed(old, new));
+            FOLLOW.push_notice(FollowNotice::Renamed(old, new));
         }
     }
 
     /// Registers a newly seen container and opens its log as soon as it appears.
-    fn meet(&mut self, happening: &ContainerEvent) {
-        let id = &happening.id;
-        if self.others.contains(id) || self.known.contains_key(id) {
+    fn register(&mut self, event: &ContainerEvent) {
+        let id = &event.id;
+        if self.unselected.contains(id) || self.known.contains_key(id) {
             return;
         }
-        let told = Deployment::from_happening(happening);
-        if self.choice.fits(&told) {
-            self.known.insert(id.clone(), KnownContainer::new(told));
-            self.expect(id);
+        let deployment = Deployment::from_event(event);
+        if self.selection.matches(&deployment) {
+            self.known.insert(id.clone(), KnownContainer::new(deployment));
+            self.expect_log_file(id);
         }
     }
 
-    fn started(&mut self, id: &str) {
-        let Some(known) = self.known.get_mut(id) else { return self.ask(id) };
-        known.starts = true;
+    fn on_started(&mut self, id: &str) {
+        let Some(known) = self.known.get_mut(id) else { return self.spawn_inspect(id) };
+        known.has_started = true;
         if known.attached {
-            known.started();
-            known.runs();
-            self.files.tell(id, RunBoundary::Start);
-        } else if self.can_begin(id) {
-            self.begin(id, false);
+            known.notify_reader();
+            known.mark_running();
+            self.files.add_run_boundary(id, RunBoundary::Start);
+        } else if self.can_start_reading(id) {
+            self.start_reading(id, false);
         } else {
-            self.ask(id);
+            self.spawn_inspect(id);
         }
     }
 
     /// Inspects a new or not yet started container in the background.
-    fn ask(&mut self, id: &str) {
-        if self.others.contains(id) {
+    fn spawn_inspect(&mut self, id: &str) {
+        if self.unselected.contains(id) {
             return;
         }
         let (client, id) = (self.shared.client(), id.to_owned());
-        self.asked.spawn(async move {
-            let answer = client.inspect(&id).await;
-            (id, answer)
+        self.inspections.spawn(async move {
+            let result = client.inspect(&id).await;
+            (id, result)
         });
     }
 
-    pub(super) fn answered(
+    pub(super) fn on_inspected(
         &mut self,
         id: &str,
-        answer: Result<Deployment, ClientError>,
+        result: Result<Deployment, ClientError>,
     ) -> Result<(), ClientError> {
-        match answer {
-            Ok(container) if self.choice.fits(&container) => self.add(container, false),
+        match result {
+            Ok(container) if self.selection.matches(&container) => self.add(container, false),
             Ok(container) => {
-                self.take_held(id);
+                self.take_early_file(id);
                 self.known.remove(id);
-                self.others.insert(container.id);
+                self.unselected.insert(container.id);
             }
-            Err(error) if error.is_passing() => return Err(error),
+            Err(error) if error.is_transient() => return Err(error),
             // It was already removed.
-            Err(ClientError::NotFound { .. }) => self.vanished(id),
+            Err(ClientError::NotFound { .. }) => self.on_vanished(id),
             Err(error) => tracing::warn!(%error, "cannot inspect a container"),
         }
         Ok(())
@@ -407,15 +407,15 @@ impl Supervisor {
 
     /// Handles a container removed before it had a reader: reads its log if the file is open, otherwise reports a gap
     /// if it ever ran.
-    fn vanished(&mut self, id: &str) {
+    fn on_vanished(&mut self, id: &str) {
         let Some(known) = self.known.get(id).filter(|known| !known.attached) else { return };
-        if known.expected.as_ref().is_some_and(|path| self.holds.has(path)) {
-            self.begin(id, false);
-        } else if known.starts {
+        if known.expected_path.as_ref().is_some_and(|path| self.early_files.has(path)) {
+            self.start_reading(id, false);
+        } else if known.has_started {
             let deployment = &known.deployment;
             let text =
                 format!("{} was removed before its log could be opened: all its output", deployment.name);
-            lost(self.lives.as_ref(), id, &deployment.name, Some(deployment.to_origin()), text + " is lost");
+            report_gap(self.lifecycle.as_ref(), id, &deployment.name, Some(deployment.to_origin()), text + " is lost");
             if let Some(known) = self.known.get_mut(id) {
                 known.attached = true;
             }
@@ -423,15 +423,15 @@ impl Supervisor {
     }
 
     fn remove(&mut self, id: &str) {
-        self.take_held(id);
+        self.take_early_file(id);
         let Some(mut known) = self.known.remove(id) else { return };
-        known.count(false);
+        known.set_followed(false);
         self.files.remove(id);
-        if let Some(life) = &known.life {
-            life.send_modify(|life| life.gone = true);
+        if let Some(life) = &known.lifecycle {
+            life.send_modify(|life| life.removed = true);
         }
         if known.attached {
-            FOLLOW.note(FollowNotice::Removed(known.deployment.name));
+            FOLLOW.push_notice(FollowNotice::Removed(known.deployment.name));
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::super::lifecycle::lost;
+use super::super::lifecycle::report_gap;
 use super::super::position::SavedPosition;
 use super::Supervisor;
 use crate::event::time::to_rfc3339;
@@ -26,37 +26,37 @@ struct RemovedContainer {
 impl Supervisor {
     /// Reports previously read containers that were removed and may have had unread output. Drops the positions of
     /// those that were fully read.
-    pub(super) async fn tell_removed(&self, there: &HashSet<&str>) {
-        let emit = &self.shared.emit;
+    pub(super) async fn report_removed(&self, existing: &HashSet<&str>) {
+        let sender = &self.shared.sender;
         let is_container = |key: &str| key.len() == 64 && key.bytes().all(|b| b.is_ascii_hexdigit());
-        let (ended, gone): (Vec<_>, Vec<_>) = emit
+        let (ended, unfinished): (Vec<_>, Vec<_>) = sender
             .unclaimed()
             .into_iter()
-            .filter(|key| is_container(key) && !there.contains(key.as_str()))
-            .filter_map(|key| emit.peek(&key).map(|position| (key, position)))
-            .partition(|(_, position)| SavedPosition::read(position).ended);
+            .filter(|key| is_container(key) && !existing.contains(key.as_str()))
+            .filter_map(|key| sender.peek(&key).map(|position| (key, position)))
+            .partition(|(_, position)| SavedPosition::parse(position).ended);
         for (id, _) in ended {
-            if !emit.owes(&id) {
-                emit.forget(&id);
+            if !sender.has_pending(&id) {
+                sender.forget(&id);
             }
         }
-        let Some(first) = gone.iter().map(|(_, position)| read_at(position)).min() else { return };
-        let happened = happened(&self.shared.client(), first).await;
-        for (id, position) in gone {
-            self.tell_one(&id, &position, happened.get(&id));
+        let Some(first) = unfinished.iter().map(|(_, position)| read_at(position)).min() else { return };
+        let removals = fetch_removals(&self.shared.client(), first).await;
+        for (id, position) in unfinished {
+            self.flush_and_report(&id, &position, removals.get(&id));
         }
     }
 
-    fn tell_one(&self, id: &str, position: &Value, removed: Option<&RemovedContainer>) {
-        let emit = &self.shared.emit;
+    fn flush_and_report(&self, id: &str, position: &Value, removed: Option<&RemovedContainer>) {
+        let sender = &self.shared.sender;
         let short = || id.get(..12).unwrap_or(id).to_owned();
         let name = removed.and_then(|removed| removed.name.clone()).unwrap_or_else(short);
         let origin =
             Origin { deployment: Some(name.clone()), container: Some(id.to_owned()), ..Origin::default() };
         // Flush buffered records: no more input will arrive.
-        let saved = emit.resume(id);
-        let streams = SavedPosition::read(position).streams.unwrap_or_default();
-        let longest = self.shared.longest;
+        let saved = sender.resume(id);
+        let streams = SavedPosition::parse(position).streams.unwrap_or_default();
+        let longest = self.shared.max_line_bytes;
         let decoder: Arc<dyn DynDecoder> = FilePosition::decoder_of(position, longest)
             .unwrap_or_else(|| Arc::new(DockerStream::new(longest, false, streams)));
         let partition = PartitionId {
@@ -66,12 +66,12 @@ impl Supervisor {
             origin: SharedOrigin::new(origin.clone()),
         };
         let seq = saved.as_ref().map_or(0, |saved| saved.seq);
-        let mut outlet =
-            emit.open(partition, PartitionStart { decoder, saved, seq, start: position.clone() });
+        let mut partition_sender =
+            sender.open(partition, PartitionStart { decoder, saved, seq, start: position.clone() });
         let mut ended = position.clone();
         ended["ended"] = true.into();
-        outlet.send_marker(unix_now(), ended.clone(), FlushReason::Life);
-        outlet.send_marker(unix_now(), ended, FlushReason::Input);
+        partition_sender.send_marker(unix_now(), ended.clone(), FlushReason::ContainerExit);
+        partition_sender.send_marker(unix_now(), ended, FlushReason::EndOfInput);
         let when = removed.and_then(|removed| removed.time).map(|time| format!(" at {}", to_rfc3339(time)));
         let size = match FilePosition::unread(position) {
             0 => String::new(),
@@ -82,23 +82,23 @@ impl Supervisor {
             when.unwrap_or_default(),
             to_rfc3339(read_at(position)),
         );
-        lost(self.lives.as_ref(), id, &name, Some(origin), text);
+        report_gap(self.lifecycle.as_ref(), id, &name, Some(origin), text);
     }
 }
 
 /// The timestamp of the last record read, or else the time of reading.
 fn read_at(position: &Value) -> Nanos {
-    let latest = SavedPosition::read(position).streams.unwrap_or_default().latest;
+    let latest = SavedPosition::parse(position).streams.unwrap_or_default().latest;
     if latest == NO_TIME { position["at"].as_i64().unwrap_or(0) } else { latest }
 }
 
 /// Removal events since `since`, by container id.
-async fn happened(client: &Client, since: Nanos) -> HashMap<String, RemovedContainer> {
+async fn fetch_removals(client: &Client, since: Nanos) -> HashMap<String, RemovedContainer> {
     let mut found = HashMap::new();
     let Ok(mut events) = client.events(Some(since), Some(unix_now())).await else { return found };
-    while let Ok(Some(happening)) = events.next().await {
-        if happening.action == ContainerAction::Destroy {
-            found.insert(happening.id, RemovedContainer { name: happening.name, time: happening.time });
+    while let Ok(Some(event)) = events.next().await {
+        if event.action == ContainerAction::Destroy {
+            found.insert(event.id, RemovedContainer { name: event.name, time: event.time });
         }
     }
     found

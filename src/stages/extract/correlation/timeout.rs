@@ -7,7 +7,7 @@ use super::{CallSignal, ContainerCalls, RecordOutcome};
 impl ContainerCalls {
     /// Flushes the pending calls for which `due` is true. `f` receives each one that changes the counts, with its
     /// outcome. `lost` means that the container has exited.
-    pub fn settle(
+    pub fn flush_due(
         &mut self,
         lost: bool,
         due: impl Fn(&ToolCall) -> bool,
@@ -23,9 +23,9 @@ impl ContainerCalls {
             if !due(&call) {
                 break;
             }
-            let class = (lost && self.misses(&call)).then_some(ErrorClass::Lost);
-            let counts = !call.counted && call.best() <= self.best(CallSignal::Calls, call.name);
-            let stays = counts && !lost && call.unnamed.is_none() && self.ended & call.starts != 0;
+            let class = (lost && self.lacks_end(&call)).then_some(ErrorClass::Lost);
+            let counts = !call.counted && call.best_rank() <= self.best_rank_for(CallSignal::Calls, call.name);
+            let stays = counts && !lost && call.unnamed.is_none() && self.end_formats & call.starts != 0;
             if counts || (call.counted && class.is_some()) {
                 call.class = call.class.or(class);
                 let over = if stays { None } else { call.close() };
@@ -36,7 +36,7 @@ impl ContainerCalls {
                     (call.failed || error.is_some(), call.measured || duration.is_some());
                 f(
                     &call,
-                    RecordOutcome { call: counts, error, duration, over, ..RecordOutcome::of(call.name) },
+                    RecordOutcome { call: counts, error, duration, finished: over, ..RecordOutcome::uncounted(call.name) },
                 );
             }
             if stays {
@@ -54,28 +54,28 @@ impl ContainerCalls {
     }
 
     /// Whether the call has no end although its format logs ends.
-    pub fn misses(&self, call: &ToolCall) -> bool {
-        !call.failed && call.ends == 0 && self.ended & call.starts != 0
+    pub fn lacks_end(&self, call: &ToolCall) -> bool {
+        !call.failed && call.ends == 0 && self.end_formats & call.starts != 0
     }
 
     /// Evicts the oldest open call, and passes it to `f` if it must still be counted.
     pub fn evict(&mut self, mut f: impl FnMut(&ToolCall, RecordOutcome)) {
         if let Some(mut call) = self.open.pop_front()
             && !call.counted
-            && call.best() <= self.best(CallSignal::Calls, call.name)
+            && call.best_rank() <= self.best_rank_for(CallSignal::Calls, call.name)
         {
             let over = call.close();
-            f(&call, RecordOutcome { call: true, over, ..RecordOutcome::of(call.name) });
+            f(&call, RecordOutcome { call: true, finished: over, ..RecordOutcome::uncounted(call.name) });
         }
     }
 
     /// The oldest open call that is not counted yet.
-    pub fn waiting(&self) -> Option<&ToolCall> {
+    pub fn first_pending(&self) -> Option<&ToolCall> {
         self.open.iter().find(|call| !call.counted)
     }
 
     /// Resets the state after a container run, because the next run may log differently.
-    pub fn forget(&mut self) {
+    pub fn reset(&mut self) {
         let (key, origin, changes) = (self.key.clone(), self.origin.clone(), self.changes);
         *self = ContainerCalls { changes, ..ContainerCalls::new(key, origin) };
     }

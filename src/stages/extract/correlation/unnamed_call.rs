@@ -3,31 +3,31 @@
 
 use super::super::observation::{CallFormat, Observation};
 use super::super::tool_call::{NAMELESS, RecordRef, ToolCall};
-use super::{CallSlot, ContainerCalls, MOMENT, RecordOutcome};
+use super::{CallSlot, ContainerCalls, MAX_LINE_GAP, RecordOutcome};
 use crate::event::{Nanos, SECOND};
 
 /// How long the call waits for its name.
-pub const WAIT: Nanos = MOMENT + SECOND;
+pub const NAME_TIMEOUT: Nanos = MAX_LINE_GAP + SECOND;
 
 impl ContainerCalls {
     /// Defers counting this end if a name may follow, clearing `outcome`. Returns whether it was deferred.
-    pub(super) fn waits_for_name(
+    pub(super) fn defer_until_named(
         &mut self,
         seen: &Observation,
         found: Option<CallSlot>,
         call: &ToolCall,
-        place: &RecordRef,
+        record: &RecordRef,
         outcome: &mut RecordOutcome,
     ) -> bool {
         let may_follow =
-            matches!(seen.notation, CallFormat::Structured | CallFormat::KeyValue | CallFormat::Request);
-        let is_first = !self.unnamed && outcome.call && call.name == NAMELESS;
+            matches!(seen.format, CallFormat::Structured | CallFormat::KeyValue | CallFormat::Request);
+        let is_first = !self.waited_for_name && outcome.call && call.name == NAMELESS;
         if !may_follow || !is_first || matches!(found, Some(CallSlot::Done(_))) {
             return false;
         }
-        self.unnamed = true;
+        self.waited_for_name = true;
         let call = ToolCall {
-            unnamed: Some(place.clock()),
+            unnamed: Some(record.clock()),
             counted: false,
             failed: call.failed && outcome.error.is_none(),
             measured: call.measured && outcome.duration.is_none(),
@@ -39,14 +39,14 @@ impl ContainerCalls {
         }
         // Queue it first, because its timeout is the shortest.
         self.open.push_front(call);
-        *outcome = RecordOutcome::of(NAMELESS);
+        *outcome = RecordOutcome::uncounted(NAMELESS);
         true
     }
 }
 
 impl ToolCall {
     /// Whether a named error line belongs to this call, which has just failed and is waiting for its name.
-    pub(super) fn is_unnamed_failure(&self, name: u32, place: &RecordRef) -> bool {
-        self.unnamed.is_some() && name != NAMELESS && self.class.is_some() && self.is_near(place, WAIT)
+    pub(super) fn is_unnamed_failure(&self, name: u32, record: &RecordRef) -> bool {
+        self.unnamed.is_some() && name != NAMELESS && self.class.is_some() && self.is_near(record, NAME_TIMEOUT)
     }
 }

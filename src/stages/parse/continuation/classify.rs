@@ -1,25 +1,25 @@
 //! Classifies a record by its first line.
 
 use super::super::line_shape::{
-    indent, is_blank, is_document_line, is_goroutine, is_python_warning, is_script_line, starts_box, trim_end,
+    indent, is_blank, is_documented_tool_line, is_goroutine, is_python_warning, is_script_line, starts_box, trim_end,
 };
 use super::super::{formats, python_rich};
-use super::markers::{armour, is_art, is_frame, opens, starts_traceback};
+use super::markers::{pem_line_budget, is_ascii_art, is_frame, ends_with_open_bracket, starts_traceback};
 use super::{ContinuationState, RecordClass};
 
 impl ContinuationState {
     /// Creates the state for a record that starts with `line`.
     pub fn begin(line: &[u8]) -> ContinuationState {
-        let mut state = ContinuationState::of(RecordClass::Text);
+        let mut state = ContinuationState::new(RecordClass::Text);
         state.kind = state.classify(line);
-        state.armour = armour(line);
+        state.armour = pem_line_budget(line);
         state
     }
 
     /// Blank lines belong to the banner or crash report that follows them.
     pub(super) fn follow_blank(&mut self, line: &[u8]) -> bool {
         let next = ContinuationState::begin(line);
-        let yes = matches!(
+        let joins = matches!(
             next.kind,
             RecordClass::Drawn
                 | RecordClass::Banner
@@ -28,14 +28,14 @@ impl ContinuationState {
                 | RecordClass::RustPanic
                 | RecordClass::Crash
         );
-        if yes {
+        if joins {
             *self = next;
         }
-        yes
+        joins
     }
 
     /// Creates the initial state for a record of class `kind`.
-    pub fn of(kind: RecordClass) -> ContinuationState {
+    pub fn new(kind: RecordClass) -> ContinuationState {
         ContinuationState {
             kind,
             phase: 0,
@@ -67,7 +67,7 @@ impl ContinuationState {
                     return RecordClass::Json;
                 }
                 if first == b'['
-                    && let Some(head) = python_rich::head(line)
+                    && let Some(head) = python_rich::parse_header(line)
                 {
                     return self.start_rich(&head, line);
                 }
@@ -78,7 +78,7 @@ impl ContinuationState {
                 }
                 self.indent = indent(line).min(usize::from(u16::MAX)) as u16;
                 let rest = &line[usize::from(self.indent)..];
-                if let Some(head) = python_rich::head(line) {
+                if let Some(head) = python_rich::parse_header(line) {
                     return self.start_rich(&head, line);
                 }
                 if starts_traceback(rest) || is_frame(rest) && rest.starts_with(b"File ") {
@@ -88,7 +88,7 @@ impl ContinuationState {
                 if starts_box(rest) {
                     return RecordClass::Drawn;
                 }
-                if is_art(rest) {
+                if is_ascii_art(rest) {
                     return RecordClass::Banner;
                 }
             }
@@ -97,8 +97,8 @@ impl ContinuationState {
                 return RecordClass::Traceback;
             }
             b'T' if line.starts_with(b"Task exception was never retrieved") => return RecordClass::Crash,
-            b't' if is_document_line(line) => {
-                self.opener = opens(line);
+            b't' if is_documented_tool_line(line) => {
+                self.opener = ends_with_open_bracket(line);
                 return RecordClass::Text;
             }
             b'p' if line.starts_with(b"panic: ") => return RecordClass::GoPanic,
@@ -137,21 +137,21 @@ impl ContinuationState {
         if first.is_ascii_uppercase() && formats::is_jul_first(line) {
             return RecordClass::Jul;
         }
-        self.opener = opens(line);
+        self.opener = ends_with_open_bracket(line);
         RecordClass::Text
     }
 
-    fn start_rich(&mut self, head: &python_rich::RichHeader, line: &[u8]) -> RecordClass {
-        self.column = head.column;
+    fn start_rich(&mut self, header: &python_rich::RichHeader, line: &[u8]) -> RecordClass {
+        self.column = header.column;
         self.width = python_rich::cells(line) as u16;
         self.last = python_rich::cells(trim_end(line)) as u16;
-        if head.level.is_some() { RecordClass::Rich } else { RecordClass::RichBare }
+        if header.level.is_some() { RecordClass::Rich } else { RecordClass::RichBare }
     }
 }
 
 /// Whether the line starts a crash report that has no dedicated class.
 fn is_crash_line(line: &[u8]) -> bool {
-    const STARTS: [&[u8]; 17] = [
+    const PREFIXES: [&[u8]; 17] = [
         b"Exception in thread ",
         b"Exception ignored in",
         b"Exception caught by ",
@@ -172,7 +172,7 @@ fn is_crash_line(line: &[u8]) -> bool {
     ];
     // Hot path: the first two letters rule out almost every line.
     line.len() > 1
-        && STARTS.iter().any(|start| start[..2] == line[..2] && line.starts_with(start))
+        && PREFIXES.iter().any(|start| start[..2] == line[..2] && line.starts_with(start))
         // PHP prints a stack trace only for uncaught exceptions.
         && (!line.starts_with(b"PHP Fatal error: ") || memchr::memmem::find(line, b"Uncaught ").is_some())
 }

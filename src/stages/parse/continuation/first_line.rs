@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::super::line_shape::{is_blank, is_exception, names_error, speaks_of_failure, speaks_of_trouble};
-use super::markers::announces_arguments;
+use super::super::line_shape::{is_blank, is_exception, names_error, mentions_failure, mentions_error_cause};
+use super::markers::mentions_validation_error;
 use crate::event::Level;
 
 /// Properties of a record's first line, computed lazily.
@@ -33,22 +33,22 @@ pub struct FirstLine {
 
 impl FirstLine {
     /// Analyses a first line. `headed`, `level` and `message` come from its log format.
-    pub fn read(headed: bool, level: Option<Level>, message: &[u8]) -> FirstLine {
+    pub fn new(headed: bool, level: Option<Level>, message: &[u8]) -> FirstLine {
         FirstLine {
             headed,
             level,
             empty: headed && is_blank(message),
-            failure: speaks_of_failure(message),
-            trouble: speaks_of_trouble(message),
+            failure: mentions_failure(message),
+            trouble: mentions_error_cause(message),
             error: names_error(message),
             caught: !headed
                 && (is_exception(message) || message.starts_with(b"Error: ") || message.starts_with(b"PHP ")),
-            validation: announces_arguments(message),
+            validation: mentions_validation_error(message),
             announces: message.trim_ascii_end().ends_with(b":"),
         }
     }
 
-    pub(super) fn failing(&self) -> bool {
+    pub(super) fn reports_failure(&self) -> bool {
         match (self.headed, self.level) {
             (true, Some(Level::Error | Level::Fatal)) => self.failure || self.trouble,
             (true, Some(Level::Warn) | None) => self.failure,
@@ -57,7 +57,7 @@ impl FirstLine {
         }
     }
 
-    pub(super) fn may_trace(&self) -> bool {
+    pub(super) fn may_have_trace(&self) -> bool {
         matches!(self.level, Some(Level::Warn | Level::Error | Level::Fatal)) || self.failure || self.error
     }
 }

@@ -27,7 +27,7 @@ pub(super) fn starts_traceback(line: &[u8]) -> bool {
 }
 
 /// Whether the line continues any preceding record.
-pub(super) fn is_strong(line: &[u8]) -> bool {
+pub(super) fn is_strong_continuation(line: &[u8]) -> bool {
     match line[0] {
         b'C' => line.starts_with(b"Caused by:"),
         b'T' => starts_traceback(line) || line.starts_with(b"The above exception was"),
@@ -65,7 +65,7 @@ pub(super) fn is_frame(rest: &[u8]) -> bool {
 }
 
 /// A Go stack frame without a package: `panic({0x5f3a80?, 0x6b4d10?})`.
-pub(super) fn is_call(line: &[u8]) -> bool {
+pub(super) fn is_go_builtin_call(line: &[u8]) -> bool {
     let name = line.iter().take_while(|b| b.is_ascii_alphanumeric() || **b == b'_').count();
     name > 0 && line.get(name) == Some(&b'(') && trim_end(line).ends_with(b")")
 }
@@ -76,16 +76,16 @@ pub(super) fn is_register(line: &[u8]) -> bool {
 }
 
 /// Maximum lines in a PEM block. A 16384-bit key has 200.
-const ARMOUR: u8 = 250;
+const MAX_PEM_LINES: u8 = 250;
 
 /// Returns the number of lines allowed to follow if the line opens a PEM block, otherwise 0.
-pub(super) fn armour(line: &[u8]) -> u8 {
+pub(super) fn pem_line_budget(line: &[u8]) -> u8 {
     let begins = trim_end(line).ends_with(b"-----") && memmem::rfind(line, b"-----BEGIN ").is_some();
-    if begins && memmem::find(line, b"-----END ").is_none() { ARMOUR } else { 0 }
+    if begins && memmem::find(line, b"-----END ").is_none() { MAX_PEM_LINES } else { 0 }
 }
 
 /// Whether the line is valid inside a PEM block: base64, a header or the end marker.
-pub(super) fn is_armour(line: &[u8]) -> bool {
+pub(super) fn is_pem_line(line: &[u8]) -> bool {
     const HEADERS: [&[u8]; 5] = [b"-----END ", b"Proc-Type: ", b"DEK-Info: ", b"Version: ", b"Comment: "];
     let line = line.trim_ascii();
     line.iter().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'+' | b'/' | b'='))
@@ -93,13 +93,13 @@ pub(super) fn is_armour(line: &[u8]) -> bool {
 }
 
 /// Whether the text introduces a list of per-argument validation errors.
-pub(super) fn announces_arguments(text: &[u8]) -> bool {
+pub(super) fn mentions_validation_error(text: &[u8]) -> bool {
     memmem::find(text, b"validation error").is_some()
 }
 
 /// Whether the line is a note that PostgreSQL or SQLAlchemy appends to an exception message.
 pub(super) fn is_database_note(line: &[u8]) -> bool {
-    const STARTS: [&[u8]; 6] = [
+    const PREFIXES: [&[u8]; 6] = [
         b"DETAIL:  ",
         b"HINT:  ",
         b"CONTEXT:  ",
@@ -107,7 +107,7 @@ pub(super) fn is_database_note(line: &[u8]) -> bool {
         b"[parameters: ",
         b"(Background on this error at: ",
     ];
-    STARTS.iter().any(|start| line.starts_with(start))
+    PREFIXES.iter().any(|start| line.starts_with(start))
 }
 
 /// `[stacktrace]`: the start of the stack trace that Monolog appends to a message.
@@ -116,7 +116,7 @@ pub(super) fn is_monolog_stack(line: &[u8]) -> bool {
 }
 
 /// `com.acme.UserNotFound: no such user`: a Java exception of any name, printed before its stack trace.
-pub(super) fn is_class(line: &[u8]) -> bool {
+pub(super) fn is_java_exception(line: &[u8]) -> bool {
     let Some(colon) = memmem::find(line, b": ") else { return false };
     let mut parts = line[..colon].split(|b| *b == b'.');
     let last = parts.next_back().unwrap_or_default();
@@ -129,12 +129,12 @@ pub(super) fn is_class(line: &[u8]) -> bool {
 }
 
 /// Whether the line ends with an opening bracket.
-pub(super) fn opens(line: &[u8]) -> bool {
+pub(super) fn ends_with_open_bracket(line: &[u8]) -> bool {
     matches!(trim_end(line).last(), Some(b'{' | b'[' | b'('))
 }
 
 /// `INFO: Starting service`: the second line of `java.util.logging`.
-pub(super) fn jul_second(line: &[u8]) -> Option<(Level, &[u8])> {
+pub(super) fn parse_jul_second_line(line: &[u8]) -> Option<(Level, &[u8])> {
     let end = line.iter().position(|b| !b.is_ascii_uppercase())?;
     let level = Level::parse(&line[..end])?;
     let rest = line[end..].strip_prefix(b":")?;
@@ -142,16 +142,16 @@ pub(super) fn jul_second(line: &[u8]) -> Option<(Level, &[u8])> {
 }
 
 /// Whether the line consists mostly of symbols.
-pub(super) fn is_art(line: &[u8]) -> bool {
-    let (mut letters, mut signs) = (0, 0);
+pub(super) fn is_ascii_art(line: &[u8]) -> bool {
+    let (mut letters, mut symbols) = (0, 0);
     for b in line {
         match b {
             b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' => letters += 1,
             b' ' | b'\t' => {}
-            _ => signs += 1,
+            _ => symbols += 1,
         }
     }
-    signs >= 3 && signs > letters
+    symbols >= 3 && symbols > letters
 }
 
 /// The last line of a Python exception group: `+------------------------------------`.

@@ -48,7 +48,7 @@ const TIMES: [&str; 10] = [
 ];
 
 /// Returns valid and invalid samples for a type; [`to_cell`] distinguishes them.
-fn texts_for(ty: FieldType) -> Vec<String> {
+fn samples_for(ty: FieldType) -> Vec<String> {
     let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>();
     let mut texts = words(&NUMBERS);
     match ty {
@@ -83,26 +83,26 @@ fn texts_for(ty: FieldType) -> Vec<String> {
 }
 
 /// Checks the regex group `g{number}`. `location` is the range of its name and type.
-pub(super) fn of_group(
+pub(super) fn check_group(
     regex: &str,
     number: usize,
     target: &GroupTarget,
-    place: Range<usize>,
+    location: Range<usize>,
 ) -> Option<PatternError> {
-    let GroupTarget::Own(name, read) = target else { return None };
+    let GroupTarget::Custom(name, read) = target else { return None };
     let whole = regex_syntax::ParserBuilder::new().utf8(false).build().parse(regex).ok()?;
     let group = find(&whole, &format!("g{number}"))?;
     let group = Regex::new(&format!("^(?:{group})$")).ok()?;
-    let (mut refused, mut is_read) = (None, false);
-    for text in texts_for(read.ty) {
+    let (mut rejected, mut any_valid) = (None, false);
+    for text in samples_for(read.ty) {
         if group.is_match(text.as_bytes()) {
             match to_cell(text.as_bytes(), Span::EMPTY, *read) {
-                Some(_) => is_read = true,
-                None => refused = refused.or(Some(text)),
+                Some(_) => any_valid = true,
+                None => rejected = rejected.or(Some(text)),
             }
         }
     }
-    let refused = refused.filter(|_| !is_read)?;
+    let rejected = rejected.filter(|_| !any_valid)?;
     let help = match read.ty {
         FieldType::Duration => format!(
             "name the unit of the number, (?P<{name}:ms>…), or include the unit in the group, (?P<{name}:duration>\\d+ms)"
@@ -117,33 +117,33 @@ pub(super) fn of_group(
         _ => "capture only the number, or capture it as text".to_owned(),
     };
     Some(PatternError {
-        part: place,
-        message: format!("`{name}` matches {}, such as {refused}", what(*read)),
+        part: location,
+        message: format!("`{name}` matches {}, such as {rejected}", describe_mismatch(*read)),
         help,
     })
 }
 
-fn what(read: GroupReader) -> String {
-    match read.ty {
+fn describe_mismatch(reader: GroupReader) -> String {
+    match reader.ty {
         FieldType::Duration => "numbers without a unit, which are not durations".to_owned(),
         ty => format!("only text that is not of type {ty}"),
     }
 }
 
 /// Checks a placeholder. `after` is the text that follows it in the pattern.
-pub(super) fn of_placeholder(
+pub(super) fn check_placeholder(
     target: &GroupTarget,
-    behind: &str,
-    place: Range<usize>,
+    after: &str,
+    location: Range<usize>,
 ) -> Option<PatternError> {
-    let GroupTarget::Own(name, GroupReader { ty: FieldType::Duration, unit: None }) = target else {
+    let GroupTarget::Custom(name, GroupReader { ty: FieldType::Duration, unit: None }) = target else {
         return None;
     };
-    let behind = behind.strip_prefix(' ').unwrap_or(behind);
-    let word = &behind[..behind.find(|c: char| !c.is_alphanumeric()).unwrap_or(behind.len())];
+    let after = after.strip_prefix(' ').unwrap_or(after);
+    let word = &after[..after.find(|c: char| !c.is_alphanumeric()).unwrap_or(after.len())];
     let Some(Unit::Nanos(_)) = units::unit(word) else { return None };
     Some(PatternError {
-        part: place,
+        part: location,
         message: format!(
             "`{name}` matches numbers without a unit, which are not durations: `{word}` follows the placeholder"
         ),
@@ -190,9 +190,9 @@ mod tests {
             (r"(?P<at:time>\d{4}-\d\d-\d\d \d\d:\d\d:\d\d) (?P<b:time>\d{2}/\w{3}/\d{4}:\S+ \S+)", None),
             (r"(?P<timestamp>\d\d:\d\d:\d\d) (?P<level>\w+) (?P<x>\d+)", None),
         ] {
-            let doubts = PatternRule::from_regex(regex).unwrap().doubts();
-            assert_eq!(doubts.len(), usize::from(reported.is_some()), "{regex}: {doubts:?}");
-            assert!(doubts.iter().all(|doubt| doubt.help.contains(reported.unwrap())), "{regex}: {doubts:?}");
+            let warnings = PatternRule::from_regex(regex).unwrap().warnings();
+            assert_eq!(warnings.len(), usize::from(reported.is_some()), "{regex}: {warnings:?}");
+            assert!(warnings.iter().all(|warning| warning.help.contains(reported.unwrap())), "{regex}: {warnings:?}");
         }
     }
 
@@ -205,8 +205,8 @@ mod tests {
             ("took <took:duration> so far", None),
             ("took <took:ms>ms", None),
         ] {
-            let doubts = PatternRule::from_pattern(pattern).unwrap().doubts();
-            assert_eq!(doubts.first().map(|doubt| doubt.help.as_str()), help, "{pattern}");
+            let warnings = PatternRule::from_pattern(pattern).unwrap().warnings();
+            assert_eq!(warnings.first().map(|warning| warning.help.as_str()), help, "{pattern}");
         }
     }
 }

@@ -17,9 +17,9 @@ pub(super) fn line(f: &mut LineScanner) -> bool {
     if f.at(first) != Some(b' ') {
         return false;
     }
-    if f.starts(first, b" - \"") && address(&f.line[..first]) {
+    if f.starts(first, b" - \"") && is_address(&f.line[..first]) {
         let request = first + 3;
-        if behind(f, request).is_none() {
+        if request_and_response(f, request).is_none() {
             return false;
         }
         client(f, 0..first);
@@ -32,43 +32,43 @@ pub(super) fn line(f: &mut LineScanner) -> bool {
     let words = f.line[..open].iter().filter(|c| **c == b' ').count();
     let client_at = if words == 4 { first + 1 } else { 0 };
     let client_end = word_end(f.line, client_at);
-    if !(3..=4).contains(&words) || client_end >= open || !host(&f.line[client_at..client_end]) {
+    if !(3..=4).contains(&words) || client_end >= open || !is_host(&f.line[client_at..client_end]) {
         return false;
     }
-    let Some(stamp) = timestamps::stamp(f.line, open + 1) else { return false };
-    if f.at(stamp.end) != Some(b']') || !matches!(stamp.spelling, TimeFormat::Month | TimeFormat::Dashes) {
+    let Some(stamp) = timestamps::parse_at(f.line, open + 1) else { return false };
+    if f.at(stamp.end) != Some(b']') || !matches!(stamp.format, TimeFormat::Month | TimeFormat::Dashes) {
         return false;
     }
     let request = f.skip(stamp.end + 1);
-    if f.at(request) != Some(b'"') || behind(f, request).is_none() {
+    if f.at(request) != Some(b'"') || request_and_response(f, request).is_none() {
         return false;
     }
-    f.time(stamp);
+    f.set_time(stamp);
     client(f, client_at..client_end);
     let user = word_end(f.line, (client_end + 1).min(open)) + 1;
     let name = trimmed(f.line, user.min(open)..open);
     if f.line[name.clone()] != b"-"[..] {
-        f.named_text("user.name", name);
+        f.add_text("user.name", name);
     }
     f.done("access", request)
 }
 
 /// Parses `"METHOD path HTTP/1.1" status bytes "referrer" "agent"` at `at`. Returns `None` on a mismatch.
-fn behind(f: &mut LineScanner, at: usize) -> Option<()> {
+fn request_and_response(f: &mut LineScanner, at: usize) -> Option<()> {
     let close = quote_end(f.line, at)?;
     let status = f.skip(close + 1);
-    let digits = timestamps::run(f.line, status, 4);
+    let digits = timestamps::count_digits(f.line, status, 4);
     if digits != 3 {
         return None;
     }
     request(f, at + 1..close);
-    f.named_number("http.status", status..status + 3);
+    f.add_number("http.status", status..status + 3);
     let bytes = status + 4;
-    let digits = timestamps::run(f.line, bytes, 18);
+    let digits = timestamps::count_digits(f.line, bytes, 18);
     if digits == 0 && f.at(bytes) != Some(b'-') {
         return Some(()); // uvicorn: `200 OK`
     }
-    f.named_number("http.bytes", bytes..bytes + digits);
+    f.add_number("http.bytes", bytes..bytes + digits);
     let referrer = f.skip(bytes + digits.max(1));
     let Some(referrer_end) = quote_end(f.line, referrer) else { return Some(()) };
     quoted(f, "http.referrer", referrer + 1..referrer_end);
@@ -80,8 +80,8 @@ fn behind(f: &mut LineScanner, at: usize) -> Option<()> {
 
 fn quoted(f: &mut LineScanner, name: &'static str, range: Range<usize>) {
     if f.line[range.clone()] != b"-"[..] && !range.is_empty() {
-        let value = key_values::text(f.line, range);
-        f.named(name, value);
+        let value = key_values::quoted_value(f.line, range);
+        f.add_field(name, value);
     }
 }
 
@@ -109,10 +109,10 @@ fn request(f: &mut LineScanner, range: Range<usize>) {
     }
     let path = (method.end + 1).min(range.end);
     let path_end = word_end(b, path).min(range.end);
-    f.named_text("http.method", method);
-    f.named_text("http.path", path..path_end);
+    f.add_text("http.method", method);
+    f.add_text("http.path", path..path_end);
     if b[path_end..range.end].starts_with(b" HTTP/") {
-        f.named_text("http.version", path_end + 6..range.end);
+        f.add_text("http.version", path_end + 6..range.end);
     }
 }
 
@@ -133,21 +133,21 @@ fn client(f: &mut LineScanner, range: Range<usize>) {
         && (one || bracketed)
     {
         let skip = usize::from(bracketed);
-        f.named_text("client.ip", range.start + skip..range.start + colon - skip);
-        f.named_number("client.port", range.start + colon + 1..range.end);
+        f.add_text("client.ip", range.start + skip..range.start + colon - skip);
+        f.add_number("client.port", range.start + colon + 1..range.end);
     } else {
-        f.named_text("client.ip", range);
+        f.add_text("client.ip", range);
     }
 }
 
 /// Whether `word` looks like an IP address with an optional port.
-fn address(word: &[u8]) -> bool {
+fn is_address(word: &[u8]) -> bool {
     word.len() >= 3
         && word.iter().all(|c| c.is_ascii_hexdigit() || matches!(c, b'.' | b':' | b'[' | b']'))
         && word.iter().any(|c| matches!(c, b'.' | b':'))
 }
 
-fn host(word: &[u8]) -> bool {
+fn is_host(word: &[u8]) -> bool {
     word == b"-"
         || !word.is_empty()
             && word
@@ -161,7 +161,7 @@ pub(super) fn message(f: &mut LineScanner, at: usize) {
         return;
     }
     let end = f.word_end(at);
-    if f.starts(end, b" - \"") && address(&f.line[at..end]) && behind(f, end + 3).is_some() {
+    if f.starts(end, b" - \"") && is_address(&f.line[at..end]) && request_and_response(f, end + 3).is_some() {
         client(f, at..end);
     }
 }
@@ -174,7 +174,7 @@ pub(super) fn morgan(f: &mut LineScanner) -> bool {
     }
     let path = f.word_end(method + 1);
     let status = path + 1;
-    if timestamps::run(f.line, status, 4) != 3 || f.at(status + 3) != Some(b' ') {
+    if timestamps::count_digits(f.line, status, 4) != 3 || f.at(status + 3) != Some(b' ') {
         return false;
     }
     let milliseconds = f.line[status + 4..].windows(3).any(|three| three == b" ms");
@@ -182,14 +182,14 @@ pub(super) fn morgan(f: &mut LineScanner) -> bool {
         return false;
     }
     request(f, 0..path);
-    f.named_number("http.status", status..status + 3);
+    f.add_number("http.status", status..status + 3);
     let first = status + 4..f.word_end(status + 4);
     if f.starts(first.end, b" ms - ") {
         duration(f, first.clone());
         let bytes = first.end + 6;
-        f.named_number("http.bytes", bytes..f.word_end(bytes));
+        f.add_number("http.bytes", bytes..f.word_end(bytes));
     } else if f.starts(first.end, b" - ") {
-        f.named_number("http.bytes", first.clone());
+        f.add_number("http.bytes", first.clone());
         let time = first.end + 3;
         duration(f, time..f.word_end(time));
     }
@@ -197,9 +197,9 @@ pub(super) fn morgan(f: &mut LineScanner) -> bool {
 }
 
 fn duration(f: &mut LineScanner, range: Range<usize>) {
-    match key_values::bare(f.line, range) {
-        FieldValue::Int(n) => f.named("http.duration_ms", FieldValue::Float(n as f64)),
-        found @ FieldValue::Float(_) => f.named("http.duration_ms", found),
+    match key_values::unquoted_value(f.line, range) {
+        FieldValue::Int(n) => f.add_field("http.duration_ms", FieldValue::Float(n as f64)),
+        found @ FieldValue::Float(_) => f.add_field("http.duration_ms", found),
         _ => {}
     }
 }
@@ -207,18 +207,18 @@ fn duration(f: &mut LineScanner, range: Range<usize>) {
 /// Parses an nginx error after the level: `12#12: *1 text, client: 10.0.0.1, …`. Returns the message offset.
 pub(super) fn nginx_error(f: &mut LineScanner, at: usize) -> Option<usize> {
     let at = f.skip(at);
-    let pid = timestamps::run(f.line, at, 10);
+    let pid = timestamps::count_digits(f.line, at, 10);
     let thread = at + pid + 1;
-    let digits = timestamps::run(f.line, thread, 10);
+    let digits = timestamps::count_digits(f.line, thread, 10);
     if pid == 0 || digits == 0 || f.at(thread - 1) != Some(b'#') || f.at(thread + digits) != Some(b':') {
         return None;
     }
-    f.named_number("process.pid", at..at + pid);
-    f.named_number("thread.id", thread..thread + digits);
+    f.add_number("process.pid", at..at + pid);
+    f.add_number("thread.id", thread..thread + digits);
     let mut message = f.skip(thread + digits + 1);
-    let connection = timestamps::run(f.line, message + 1, 18);
+    let connection = timestamps::count_digits(f.line, message + 1, 18);
     if f.at(message) == Some(b'*') && connection > 0 {
-        f.named_number("nginx.connection", message + 1..message + 1 + connection);
+        f.add_number("nginx.connection", message + 1..message + 1 + connection);
         message = f.skip(message + 1 + connection);
     }
     let client_at =
@@ -226,7 +226,7 @@ pub(super) fn nginx_error(f: &mut LineScanner, at: usize) -> Option<usize> {
     if let Some(start) = client_at {
         let end =
             f.line[start..].iter().position(|c| matches!(c, b',' | b' ')).map_or(f.line.len(), |n| start + n);
-        f.named_text("client.ip", start..end);
+        f.add_text("client.ip", start..end);
     }
     Some(message)
 }
@@ -235,7 +235,7 @@ pub(super) fn nginx_error(f: &mut LineScanner, at: usize) -> Option<usize> {
 /// prefixed with `[GIN]`.
 pub(super) fn gin(f: &mut LineScanner, at: usize) -> bool {
     let start = f.skip(at);
-    if timestamps::run(f.line, start, 4) != 3 {
+    if timestamps::count_digits(f.line, start, 4) != 3 {
         return false;
     }
     let mut parts = [0..0, 0..0, 0..0];
@@ -252,10 +252,10 @@ pub(super) fn gin(f: &mut LineScanner, at: usize) -> bool {
         return false;
     }
     let [status, _, ip] = parts;
-    f.named_text("http.method", method..method_end);
+    f.add_text("http.method", method..method_end);
     let quoted = usize::from(f.at(path) == Some(b'"') && f.line.len() > path + 1 && f.line.ends_with(b"\""));
-    f.named_text("http.path", path + quoted..f.line.len() - quoted);
-    f.named_number("http.status", status);
+    f.add_text("http.path", path + quoted..f.line.len() - quoted);
+    f.add_number("http.status", status);
     client(f, ip);
     f.done("access", start)
 }

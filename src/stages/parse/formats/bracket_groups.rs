@@ -2,55 +2,55 @@
 
 use std::ops::Range;
 
-use super::delimited::thread;
-use super::scanner::{LetterCase, LevelWord, LineScanner, is_logger, is_name, level_at, place};
-use super::time_first::{HEAD, KeyValuePolicy, finish, named_message, trimmed};
+use super::delimited::is_thread_name;
+use super::scanner::{LetterCase, LevelWord, LineScanner, is_logger, is_name, level_at, code_location};
+use super::time_first::{MAX_HEADER_BYTES, KeyValuePolicy, finish, logger_and_message, trimmed};
 use super::{key_values, timestamps, trailing_json};
 
 /// Stores the groups and names that precede the level.
 pub(super) fn commit(f: &mut LineScanner, groups: &[Range<usize>], host: Range<usize>, name: Range<usize>) {
-    f.named_text("syslog.host", host);
+    f.add_text("syslog.host", host);
     if !name.is_empty() {
         if f.line[name.start].is_ascii_digit() {
-            f.named_number("process.pid", name.clone());
-        } else if place(f.line, name.clone()).is_some() {
-            f.code(name);
+            f.add_number("process.pid", name.clone());
+        } else if code_location(f.line, name.clone()).is_some() {
+            f.add_location(name);
         } else {
             if f.at(name.end) == Some(b'[') {
-                let pid = name.end + 1..name.end + 1 + timestamps::run(f.line, name.end + 1, 10);
-                f.named_number("process.pid", pid);
+                let pid = name.end + 1..name.end + 1 + timestamps::count_digits(f.line, name.end + 1, 10);
+                f.add_number("process.pid", pid);
             }
-            f.logger(name);
+            f.set_logger(name);
         }
     }
     // A lower-case level indicates spdlog or winston, whose groups name loggers rather than threads.
     let lower = f.line[f.out.level_text.start].is_ascii_lowercase();
     for group in groups {
-        keep(f, group.clone(), lower || is_logger(&f.line[group.clone()]));
+        store_group(f, group.clone(), lower || is_logger(&f.line[group.clone()]));
     }
 }
 
 /// Stores a group as a process id, a code location, a logger with a line number, or a thread.
 ///
 /// `logger`: treat a name as the logger rather than the thread.
-pub(super) fn keep(f: &mut LineScanner, group: Range<usize>, logger: bool) {
+pub(super) fn store_group(f: &mut LineScanner, group: Range<usize>, logger: bool) {
     let word = &f.line[group.clone()];
     if word.is_empty() {
         return;
     }
     if word.iter().all(u8::is_ascii_digit) {
-        f.named_number("process.pid", group);
+        f.add_number("process.pid", group);
     } else if word.starts_with(b"pid ") || word.starts_with(b"client ") {
         apache(f, group);
     } else if is_mysql(word) {
-        f.named_number("event.code", group.start + 3..group.end);
-    } else if place(f.line, group.clone()).is_some() {
-        f.code(group);
-    } else if logger && !f.has_logger() && is_name(word) && !thread(word) {
-        let name = f.logger_line(group);
-        f.logger(name);
+        f.add_number("event.code", group.start + 3..group.end);
+    } else if code_location(f.line, group.clone()).is_some() {
+        f.add_location(group);
+    } else if logger && !f.has_logger() && is_name(word) && !is_thread_name(word) {
+        let name = f.split_line_number(group);
+        f.set_logger(name);
     } else {
-        f.named_text("thread.name", group);
+        f.add_text("thread.name", group);
     }
 }
 
@@ -68,15 +68,15 @@ fn apache(f: &mut LineScanner, group: Range<usize>) {
             .iter()
             .rposition(|c| *c == b':')
             .map_or(address.end, |n| address.start + n);
-        f.named_text("client.ip", address.start..port);
-        f.named_number("client.port", (port + 1).min(address.end)..address.end);
+        f.add_text("client.ip", address.start..port);
+        f.add_number("client.port", (port + 1).min(address.end)..address.end);
         return;
     }
     let pid = group.start + 4;
-    let digits = timestamps::run(f.line, pid, 10);
-    f.named_number("process.pid", pid..pid + digits);
+    let digits = timestamps::count_digits(f.line, pid, 10);
+    f.add_number("process.pid", pid..pid + digits);
     if f.starts(pid + digits, b":tid ") {
-        f.named_number("thread.id", pid + digits + 5..group.end);
+        f.add_number("thread.id", pid + digits + 5..group.end);
     }
 }
 
@@ -93,30 +93,30 @@ struct LevelGroup {
 /// `[INFO/MainProcess]`.
 ///
 /// `strict`: reject a space between level and name, so that bracketed prose does not match.
-pub(super) fn take_level(f: &mut LineScanner, group: Range<usize>, close: bool) -> bool {
-    let Some(found) = leveled(f.line, group) else { return false };
-    if close && found.separator == b' ' {
+pub(super) fn parse_level(f: &mut LineScanner, group: Range<usize>, strict: bool) -> bool {
+    let Some(found) = find_level(f.line, group) else { return false };
+    if strict && found.separator == b' ' {
         return false;
     }
-    f.level(found.at, found.word);
+    f.set_level(found.at, found.word);
     if found.separator == b'/' {
-        f.named_text("thread.name", found.name);
+        f.add_text("thread.name", found.name);
     } else {
-        f.logger(found.name);
+        f.set_logger(found.name);
     }
     true
 }
 
-fn leveled(b: &[u8], group: Range<usize>) -> Option<LevelGroup> {
-    let known = |word: &LevelWord| word.case != LetterCase::Title && !word.everyday;
+fn find_level(b: &[u8], group: Range<usize>) -> Option<LevelGroup> {
+    let known = |word: &LevelWord| word.case != LetterCase::Title && !word.ambiguous;
     if let Some(word) = level_at(b, group.start).filter(|word| word.end <= group.end) {
         let at = group.start;
         if word.end == group.end {
             let spelled = &b[group];
             // `[config]` and `[all]` are component names; `[SUCCESS]` and `[notice]` are levels.
-            let part = [&b"config"[..], b"all", b"fine"].iter().any(|p| spelled.eq_ignore_ascii_case(p))
+            let is_component = [&b"config"[..], b"all", b"fine"].iter().any(|p| spelled.eq_ignore_ascii_case(p))
                 || matches!(spelled, b"alert" | b"panic");
-            return (!part).then_some(LevelGroup { at, word, name: 0..0, separator: 0 });
+            return (!is_component).then_some(LevelGroup { at, word, name: 0..0, separator: 0 });
         }
         let separator = b[word.end];
         let name = trimmed(b, word.end + 1..group.end);
@@ -132,7 +132,7 @@ fn leveled(b: &[u8], group: Range<usize>) -> Option<LevelGroup> {
 }
 
 /// Parses the text after a bracketed level: more groups, a name, the message.
-pub(super) fn behind(f: &mut LineScanner, at: usize) -> bool {
+pub(super) fn after_level(f: &mut LineScanner, at: usize) -> bool {
     let mut at = at;
     if f.at(at) == Some(b':') {
         return trailing_json::finish(f, "winston", at + 1, KeyValuePolicy::Keep);
@@ -140,36 +140,36 @@ pub(super) fn behind(f: &mut LineScanner, at: usize) -> bool {
     if structlog(f, at) {
         return true;
     }
-    at = kept(f, at);
+    at = parse_groups(f, at);
     if f.has_logger() && f.at(at) == Some(b'[') {
         return finish(f, "brackets", at, KeyValuePolicy::Keep);
     }
-    named_message(f, "brackets", at)
+    logger_and_message(f, "brackets", at)
 }
 
 /// Parses the header groups at `at` and returns their end offset.
 ///
 /// A tag such as `[tool]` sets the logger but stays in the message, which may not make sense without it.
-pub(super) fn kept(f: &mut LineScanner, at: usize) -> usize {
+pub(super) fn parse_groups(f: &mut LineScanner, at: usize) -> usize {
     let mut at = at;
     for _ in 0..4 {
         let open = f.skip(at);
         if f.at(open) != Some(b'[') {
             break;
         }
-        let Some(close) = f.find(open, b']', HEAD) else { break };
+        let Some(close) = f.find(open, b']', MAX_HEADER_BYTES) else { break };
         let inner = trimmed(f.line, open + 1..close);
         let word = &f.line[inner.clone()];
         if word.starts_with(b"trace_id=") {
             // OpenTelemetry's format for Python: `[trace_id=… span_id=… …] - text`.
-            if f.fields {
-                key_values::strict(f.line, inner.start, inner.end, &mut f.out.fields);
+            if f.extract_fields {
+                key_values::parse_strict(f.line, inner.start, inner.end, &mut f.out.fields);
             }
             return if f.starts(close + 1, b" - ") { close + 4 } else { close + 1 };
         }
         let digits = word.iter().all(u8::is_ascii_digit);
         let server = word.starts_with(b"pid ") || word.starts_with(b"client ") || is_mysql(word);
-        let code = place(f.line, inner.clone()).is_some();
+        let code = code_location(f.line, inner.clone()).is_some();
         if !digits && !server && !code {
             let next = f.skip(close + 1);
             let followed = f.at(next) == Some(b'[') || super::time_first::name_at(f, next).is_some();
@@ -178,22 +178,22 @@ pub(super) fn kept(f: &mut LineScanner, at: usize) -> usize {
             }
             let group = f.at(next) == Some(b'[');
             let dotted =
-                group && f.find(next, b']', HEAD).is_some_and(|end| is_dotted(&f.line[next + 1..end]));
+                group && f.find(next, b']', MAX_HEADER_BYTES).is_some_and(|end| is_dotted(&f.line[next + 1..end]));
             if followed && !word.contains(&b'.') && (!group || dotted) {
-                f.named_text("thread.name", inner);
+                f.add_text("thread.name", inner);
                 at = close + 1;
                 continue;
             }
             let colon = f.at(close + 1) == Some(b':');
             let package = word.iter().any(|c| matches!(c, b'.' | b':'));
-            if !(colon || package || f.at(next) == Some(b'[') || f.at(next) == Some(b'(') || thread(word)) {
+            if !(colon || package || f.at(next) == Some(b'[') || f.at(next) == Some(b'(') || is_thread_name(word)) {
                 if !f.has_logger() {
-                    f.logger(inner);
+                    f.set_logger(inner);
                 }
                 return open;
             }
         }
-        keep(f, inner, true);
+        store_group(f, inner, true);
         at = close + 1;
         if f.at(at) == Some(b':') {
             at += 1;
@@ -217,13 +217,13 @@ fn structlog(f: &mut LineScanner, at: usize) -> bool {
     if !lower || !padded && (f.line[0] == b'[' || f.out.time.is_none()) {
         return false;
     }
-    if !f.fields {
+    if !f.extract_fields {
         return padded && f.done("structlog", at);
     }
     let message = f.skip(at)..f.line.len();
     let mut fields = std::mem::take(&mut f.out.fields);
     let before = fields.len();
-    let start = key_values::strict(f.line, message.start.min(message.end), message.end, &mut fields);
+    let start = key_values::parse_strict(f.line, message.start.min(message.end), message.end, &mut fields);
     f.out.fields = fields;
     let gap = start.is_none_or(|start| start < 2 || f.line[start - 2] != b' ');
     if !padded && gap {
@@ -240,7 +240,7 @@ fn structlog(f: &mut LineScanner, at: usize) -> bool {
     {
         let name = message.start + open + 1..message.end - 1;
         if open > 1 && f.line[message.start + open - 1] == b' ' && is_name(&f.line[name.clone()]) {
-            f.logger(name);
+            f.set_logger(name);
             f.out.message = trimmed(f.line, message.start..message.start + open);
         }
     }
@@ -254,8 +254,8 @@ pub(super) fn metadata(f: &mut LineScanner, word: Range<usize>) -> bool {
     if !is_name(&f.line[key.clone()]) {
         return false;
     }
-    if f.fields && f.out.fields.len() < key_values::MOST {
-        let value = key_values::bare(f.line, key.end + 1..word.end);
+    if f.extract_fields && f.out.fields.len() < key_values::MAX_FIELDS {
+        let value = key_values::unquoted_value(f.line, key.end + 1..word.end);
         f.out.fields.push((key, value));
     }
     true

@@ -1,8 +1,8 @@
 //! Lines that begin with a bracket.
 
-use super::bracket_groups::{self, take_level};
+use super::bracket_groups::{self, parse_level};
 use super::scanner::{LetterCase, LevelWord, LineScanner, is_name, level_at};
-use super::time_first::{self, KeyValuePolicy, behind_level, finish, trimmed};
+use super::time_first::{self, KeyValuePolicy, after_level, finish, trimmed};
 use super::timestamps::{self, ParsedTime, TimeFormat};
 use super::{LineTime, go, node, rust, single_programs};
 use crate::event::{Level, Nanos};
@@ -10,7 +10,7 @@ use crate::stages::parse::time_resolution::DefaultZone;
 
 /// Parses a line that starts with `[`.
 pub(super) fn line(f: &mut LineScanner) -> bool {
-    if let Some(stamp) = timestamps::stamp(f.line, 1) {
+    if let Some(stamp) = timestamps::parse_at(f.line, 1) {
         if f.at(stamp.end) == Some(b']') {
             return timed_group(f, stamp);
         }
@@ -19,10 +19,10 @@ pub(super) fn line(f: &mut LineScanner) -> bool {
         }
         return rust::env_logger(f, &stamp);
     }
-    if letter(f) {
+    if tornado(f) {
         return true;
     }
-    if let Some((stamp, end)) = timestamps::split(f.line) {
+    if let Some((stamp, end)) = timestamps::separate_brackets(f.line) {
         return timed_group(f, ParsedTime { end, ..stamp });
     }
     let Some(close) = f.find(0, b']', 200) else { return false };
@@ -33,8 +33,8 @@ pub(super) fn line(f: &mut LineScanner) -> bool {
     if f.starts(0, b"[Nest] ") && node::nest(f, close + 1) {
         return true;
     }
-    if take_level(f, group.clone(), false) {
-        return leveled(f, close + 1);
+    if parse_level(f, group.clone(), false) {
+        return after_level_group(f, close + 1);
     }
     let next = f.skip(close + 1);
     if next == close + 1 && f.at(next) != Some(b'[') && f.at(next) != Some(b':') {
@@ -45,19 +45,19 @@ pub(super) fn line(f: &mut LineScanner) -> bool {
 
 /// `[time] …`.
 fn timed_group(f: &mut LineScanner, stamp: ParsedTime) -> bool {
-    f.time(stamp);
+    f.set_time(stamp);
     let at = f.skip(stamp.end + 1);
     match f.at(at) {
         None => return false,
         // Any text after a timestamp matches some format.
-        Some(first) if !f.fields && first != b':' => return true,
+        Some(first) if !f.extract_fields && first != b':' => return true,
         Some(_) => {}
     }
     let inside = ParsedTime {
-        spelling: if stamp.spelling == TimeFormat::Slashes { TimeFormat::Dashes } else { stamp.spelling },
+        format: if stamp.format == TimeFormat::Slashes { TimeFormat::Dashes } else { stamp.format },
         ..stamp
     };
-    single_programs::php(f, at) || time_first::after(f, at, inside)
+    single_programs::php(f, at) || time_first::after_time(f, at, inside)
 }
 
 /// PHP names the zone: `[22-Nov-2026 19:46:55 Europe/Berlin]`.
@@ -70,15 +70,15 @@ fn in_zone(f: &LineScanner, stamp: &ParsedTime) -> Option<ParsedTime> {
 }
 
 /// Parses the text after `[LEVEL]`: an optional timestamp, groups, a name.
-fn leveled(f: &mut LineScanner, at: usize) -> bool {
+fn after_level_group(f: &mut LineScanner, at: usize) -> bool {
     let mut at = at;
     let start = f.skip(at);
     let bracket = usize::from(f.at(start) == Some(b'['));
-    if let Some(stamp) = timestamps::stamp(f.line, start + bracket)
-        && !matches!(stamp.spelling, TimeFormat::Number)
+    if let Some(stamp) = timestamps::parse_at(f.line, start + bracket)
+        && !matches!(stamp.format, TimeFormat::Number)
         && (bracket == 0 || f.at(stamp.end) == Some(b']'))
     {
-        f.time(stamp);
+        f.set_time(stamp);
         at = stamp.end + bracket;
         at = match f.at(at) {
             Some(b':' | b',') => at + 1,
@@ -94,12 +94,12 @@ fn leveled(f: &mut LineScanner, at: usize) -> bool {
         let at = if f.at(at) == Some(b':') { at + 1 } else { at };
         return finish(f, "brackets", at, KeyValuePolicy::Keep);
     }
-    bracket_groups::behind(f, at)
+    bracket_groups::after_level(f, at)
 }
 
 /// `123 [main] INFO logger - text`: milliseconds since startup, then as in [`line()`].
-pub(super) fn counted(f: &mut LineScanner) -> bool {
-    let open = timestamps::run(f.line, 0, 10) + 1;
+pub(super) fn uptime_first(f: &mut LineScanner) -> bool {
+    let open = timestamps::count_digits(f.line, 0, 10) + 1;
     if !f.starts(open - 1, b" [") {
         return false;
     }
@@ -112,47 +112,47 @@ pub(super) fn counted(f: &mut LineScanner) -> bool {
 fn named_group(f: &mut LineScanner, group: std::ops::Range<usize>, at: usize) -> bool {
     let name = is_name(&f.line[group.clone()]);
     let start = f.skip(at);
-    if let Some(stamp) = timestamps::stamp(f.line, start).filter(|stamp| stamp.spelling != TimeFormat::Number)
+    if let Some(stamp) = timestamps::parse_at(f.line, start).filter(|stamp| stamp.format != TimeFormat::Number)
     {
-        f.time(stamp);
-        let understood = time_first::after(f, stamp.end, stamp);
-        if understood && !f.has_logger() && name {
-            f.logger(group);
+        f.set_time(stamp);
+        let matched = time_first::after_time(f, stamp.end, stamp);
+        if matched && !f.has_logger() && name {
+            f.set_logger(group);
         }
-        return understood;
+        return matched;
     }
     if f.at(start) == Some(b'[')
         && let Some(close) = f.find(start, b']', 200)
     {
         let second = trimmed(f.line, start + 1..close);
-        if let Some(stamp) = timestamps::stamp(f.line, second.start).filter(|stamp| stamp.end == second.end) {
-            f.time(stamp);
+        if let Some(stamp) = timestamps::parse_at(f.line, second.start).filter(|stamp| stamp.end == second.end) {
+            f.set_time(stamp);
             if name {
-                f.logger(group);
+                f.set_logger(group);
             }
-            return time_first::after(f, close + 1, ParsedTime { spelling: TimeFormat::Dashes, ..stamp });
+            return time_first::after_time(f, close + 1, ParsedTime { format: TimeFormat::Dashes, ..stamp });
         }
-        if take_level(f, second, true) {
-            bracket_groups::keep(f, group, true);
-            return leveled(f, close + 1);
+        if parse_level(f, second, true) {
+            bracket_groups::store_group(f, group, true);
+            return after_level_group(f, close + 1);
         }
     }
     if let Some(word) = upper_level(f, start) {
-        f.level(start, word);
+        f.set_level(start, word);
         // The group before the level is the thread if a logger follows, otherwise the logger.
         let stamp =
-            ParsedTime { time: LineTime::OfDay(0), end: start, spelling: TimeFormat::MonthFirst, t: false };
-        behind_level(f, word.end, &stamp);
-        f.out.notation = if f.has_logger() { "slf4j-simple" } else { "brackets" };
+            ParsedTime { time: LineTime::OfDay(0), end: start, format: TimeFormat::MonthFirst, t_separator: false };
+        after_level(f, word.end, &stamp);
+        f.out.format = if f.has_logger() { "slf4j-simple" } else { "brackets" };
         let logger = !f.has_logger();
-        bracket_groups::keep(f, group, logger);
+        bracket_groups::store_group(f, group, logger);
         return true;
     }
     if !name || f.at(start).is_none() || f.line[group.start].is_ascii_digit() {
         return false;
     }
     // The tag stays in the message, which may not make sense without it.
-    f.logger(group);
+    f.set_logger(group);
     f.done("tagged", 0)
 }
 
@@ -161,21 +161,21 @@ fn upper_level(f: &LineScanner, at: usize) -> Option<LevelWord> {
     let marked = f.at(word.end) == Some(b':');
     let accepted = match word.case {
         LetterCase::Upper => {
-            !word.everyday && matches!(f.at(word.end), None | Some(b' ' | b':' | b'[')) || marked
+            !word.ambiguous && matches!(f.at(word.end), None | Some(b' ' | b':' | b'[')) || marked
         }
-        LetterCase::Lower => marked && !word.everyday,
+        LetterCase::Lower => marked && !word.ambiguous,
         LetterCase::Title => false,
     };
     accepted.then_some(word)
 }
 
 /// `[I 2026-11-22 19:46:55.123 ServerApp] text`, `[W 261122 19:46:55 web:2250] text`: Jupyter and Tornado.
-fn letter(f: &mut LineScanner) -> bool {
+fn tornado(f: &mut LineScanner) -> bool {
     let level = |letter| if letter == b'C' { Some(Level::Fatal) } else { go::klog_level(letter) };
     let Some(level) = f.at(1).and_then(level).filter(|_| f.at(2) == Some(b' ')) else {
         return false;
     };
-    let (time, end) = if let Some(stamp) = timestamps::stamp(f.line, 3) {
+    let (time, end) = if let Some(stamp) = timestamps::parse_at(f.line, 3) {
         (stamp.time, stamp.end)
     } else if let Some(short) = timestamps::short_date(f.line, 3) {
         short
@@ -187,11 +187,11 @@ fn letter(f: &mut LineScanner) -> bool {
     f.out.time = Some(time);
     f.out.level = Some(level);
     f.out.level_text = 1..2;
-    if super::scanner::place(f.line, name.clone()).is_some() {
-        f.code(name);
+    if super::scanner::code_location(f.line, name.clone()).is_some() {
+        f.add_location(name);
     } else {
-        let name = f.logger_line(name);
-        f.logger(name);
+        let name = f.split_line_number(name);
+        f.set_logger(name);
     }
     f.done("tornado", close + 1)
 }

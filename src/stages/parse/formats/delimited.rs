@@ -6,8 +6,8 @@
 
 use std::ops::Range;
 
-use super::scanner::{LevelWord, LineScanner, is_name, level_at, place};
-use super::time_first::{HEAD, KeyValuePolicy, colons, finish, name_at, trimmed};
+use super::scanner::{LevelWord, LineScanner, is_name, level_at, code_location};
+use super::time_first::{MAX_HEADER_BYTES, KeyValuePolicy, after_level_colon, finish, name_at, trimmed};
 
 /// Parses pipe-delimited segments.
 pub(super) fn pipes(f: &mut LineScanner, at: usize) -> bool {
@@ -18,7 +18,7 @@ pub(super) fn pipes(f: &mut LineScanner, at: usize) -> bool {
         if loguru {
             return true;
         }
-        let Some(bar) = f.find(at, b'|', HEAD) else { break };
+        let Some(bar) = f.find(at, b'|', MAX_HEADER_BYTES) else { break };
         let part = trimmed(f.line, at..bar);
         if !segment(f, part) {
             break;
@@ -27,7 +27,7 @@ pub(super) fn pipes(f: &mut LineScanner, at: usize) -> bool {
     }
     if !f.has_level() {
         f.out.logger = 0..0;
-        f.out.named.clear();
+        f.out.implied_fields.clear();
         return f.out.time.is_some() && finish(f, "timestamp", first, KeyValuePolicy::Keep);
     }
     let start = f.skip(at);
@@ -35,7 +35,7 @@ pub(super) fn pipes(f: &mut LineScanner, at: usize) -> bool {
         && let Some((name, message)) = name_at(f, start)
         && f.at(name.end) == Some(b' ')
     {
-        f.logger(name);
+        f.set_logger(name);
         return finish(f, "bars", message, KeyValuePolicy::Keep);
     }
     finish(f, "bars", start, KeyValuePolicy::Keep)
@@ -53,9 +53,9 @@ fn loguru(f: &mut LineScanner, at: usize) -> bool {
     if !word[second + 1..].iter().all(u8::is_ascii_digit) {
         return false;
     }
-    f.logger(at..at + first);
-    f.named_text("code.function", at + first + 1..at + second);
-    f.named_number("code.line", at + second + 1..end);
+    f.set_logger(at..at + first);
+    f.add_text("code.function", at + first + 1..at + second);
+    f.add_number("code.line", at + second + 1..end);
     finish(f, "loguru", end + 2, KeyValuePolicy::Keep)
 }
 
@@ -65,13 +65,13 @@ pub(super) fn dashes(f: &mut LineScanner, at: usize) -> bool {
     let mut at = at;
     for part in 0..6 {
         at = f.skip(at);
-        let dash = f.find_text(at, b" - ", HEAD);
+        let dash = f.find_text(at, b" - ", MAX_HEADER_BYTES);
         if !f.has_level()
             && let Some(word) = level_at(f.line, at)
             && matches!(f.at(word.end), Some(b':'))
         {
-            f.level(at, word);
-            return colons(f, "python", word.end + 1);
+            f.set_level(at, word);
+            return after_level_colon(f, "python", word.end + 1);
         }
         let end = dash.unwrap_or(f.line.len());
         let segment_range = trimmed(f.line, at..end);
@@ -82,7 +82,7 @@ pub(super) fn dashes(f: &mut LineScanner, at: usize) -> bool {
         // Any first segment is accepted as a name; after the level it must look like one.
         let loose = part == 0 && !f.has_level() && next_is_level(f, end + 3);
         if loose && !level_segment(f, segment_range.clone()) {
-            f.logger(segment_range);
+            f.set_logger(segment_range);
         } else if !segment(f, segment_range) {
             break;
         }
@@ -94,7 +94,7 @@ pub(super) fn dashes(f: &mut LineScanner, at: usize) -> bool {
         }
         // Without a level there is no header, so the supposed names were message text.
         f.out.logger = 0..0;
-        f.out.named.clear();
+        f.out.implied_fields.clear();
         return finish(f, "timestamp", start, KeyValuePolicy::Keep);
     }
     finish(f, "python", at, KeyValuePolicy::Keep)
@@ -125,29 +125,29 @@ fn segment(f: &mut LineScanner, part: Range<usize>) -> bool {
     if !f.has_level()
         && let Some(level) = level_in(f, part.clone())
     {
-        f.level(part.start, level);
+        f.set_level(part.start, level);
         return true;
     }
     if word.is_empty() {
         return true;
     }
     if word.iter().all(u8::is_ascii_digit) {
-        f.named_number("process.pid", part);
-    } else if place(f.line, part.clone()).is_some() {
-        f.code(part);
-    } else if thread(word) {
-        f.named_text("thread.name", part);
+        f.add_number("process.pid", part);
+    } else if code_location(f.line, part.clone()).is_some() {
+        f.add_location(part);
+    } else if is_thread_name(word) {
+        f.add_text("thread.name", part);
     } else if !is_name(word) || f.has_logger() && f.has_level() {
         return false; // message text, possibly a single word
     } else if f.has_logger() {
-        f.named_text("thread.name", part);
+        f.add_text("thread.name", part);
     } else {
-        f.logger(part);
+        f.set_logger(part);
     }
     true
 }
 
-pub(super) fn thread(word: &[u8]) -> bool {
+pub(super) fn is_thread_name(word: &[u8]) -> bool {
     match word.first() {
         Some(b'M') => word.starts_with(b"MainThread") || word.starts_with(b"MainProcess"),
         Some(b'T') => word.starts_with(b"Thread-") || word.starts_with(b"ThreadPool"),
@@ -159,7 +159,7 @@ pub(super) fn thread(word: &[u8]) -> bool {
 /// Returns the end of a default Python thread name at `at`: `MainThread`, `Thread-1 (worker)`.
 pub(super) fn thread_end(f: &LineScanner, at: usize) -> Option<usize> {
     let end = f.word_end(at);
-    if !thread(&f.line[at..end]) {
+    if !is_thread_name(&f.line[at..end]) {
         return None;
     }
     let target = f.starts(end, b" (") && f.line[at..end].starts_with(b"Thread-");

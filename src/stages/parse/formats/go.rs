@@ -1,6 +1,6 @@
 //! Go: `log`, slog's default handler, zap's console, logrus on a terminal, zerolog's console, klog.
 
-use super::scanner::{LetterCase, LineScanner, level_at, place};
+use super::scanner::{LetterCase, LineScanner, level_at, code_location};
 use super::time_first::{KeyValuePolicy, finish};
 use super::timestamps;
 use super::{access, bracket_groups, trailing_json};
@@ -9,41 +9,41 @@ use super::{access, bracket_groups, trailing_json};
 pub(super) fn log(f: &mut LineScanner, at: usize) -> bool {
     let mut at = at;
     let end = f.word_end(at);
-    if end > at && f.line[end - 1] == b':' && place(f.line, at..end - 1).is_some() {
-        f.code(at..end - 1);
+    if end > at && f.line[end - 1] == b':' && code_location(f.line, at..end - 1).is_some() {
+        f.add_location(at..end - 1);
         at = f.skip(end);
     }
     if f.at(at) == Some(b'[') {
         if let Some(close) = f.find(at, b']', 40)
-            && bracket_groups::take_level(f, at + 1..close, true)
+            && bracket_groups::parse_level(f, at + 1..close, true)
         {
             if let Some(message) = access::nginx_error(f, close + 1) {
                 return f.done("nginx-error", message);
             }
-            return bracket_groups::behind(f, close + 1);
+            return bracket_groups::after_level(f, close + 1);
         }
         return f.done("go-log", at);
     }
     let Some(word) = level_at(f.line, at).filter(|_| !f.has_level()) else {
         return finish(f, "go-log", at, KeyValuePolicy::Keep);
     };
-    let plain = !word.everyday;
+    let plain = !word.ambiguous;
     match f.at(word.end) {
         Some(b':') if plain && word.case != LetterCase::Title => {
-            f.level(at, word);
+            f.set_level(at, word);
             finish(f, "go-log", word.end + 1, KeyValuePolicy::Keep)
         }
         Some(b' ') if plain && word.case == LetterCase::Upper => {
-            f.level(at, word);
-            finish(f, "slog", word.end, KeyValuePolicy::Cut)
+            f.set_level(at, word);
+            finish(f, "slog", word.end, KeyValuePolicy::Strip)
         }
         // slog writes intermediate levels as `INFO+2`.
         Some(b'+' | b'-')
-            if plain && word.case == LetterCase::Upper && timestamps::run(f.line, word.end + 1, 3) > 0 =>
+            if plain && word.case == LetterCase::Upper && timestamps::count_digits(f.line, word.end + 1, 3) > 0 =>
         {
-            f.level(at, word);
+            f.set_level(at, word);
             let end = f.word_end(word.end);
-            finish(f, "slog", end, KeyValuePolicy::Cut)
+            finish(f, "slog", end, KeyValuePolicy::Strip)
         }
         _ => finish(f, "go-log", at, KeyValuePolicy::Keep),
     }
@@ -54,7 +54,7 @@ pub(super) fn zap(f: &mut LineScanner, at: usize) -> bool {
     let Some(word) = level_at(f.line, at).filter(|word| matches!(f.at(word.end), None | Some(b'\t'))) else {
         return false;
     };
-    f.level(at, word);
+    f.set_level(at, word);
     if f.at(word.end).is_none() {
         return f.done("zap", word.end);
     }
@@ -66,18 +66,18 @@ pub(super) fn zap_fields(f: &mut LineScanner, at: usize) -> bool {
     let mut at = at;
     for _ in 0..2 {
         let Some(tab) = f.find(at, b'\t', 300) else { break };
-        if place(f.line, at..tab).is_some() {
-            f.code(at..tab);
+        if code_location(f.line, at..tab).is_some() {
+            f.add_location(at..tab);
             at = tab + 1;
             break;
         }
         if f.has_logger() || !super::scanner::is_name(&f.line[at..tab]) || f.starts(tab + 1, b"{\"") {
             break;
         }
-        f.logger(at..tab);
+        f.set_logger(at..tab);
         at = tab + 1;
     }
-    trailing_json::finish(f, "zap", at, KeyValuePolicy::Cut)
+    trailing_json::finish(f, "zap", at, KeyValuePolicy::Strip)
 }
 
 /// Parses the text after an abbreviated level, as in zerolog's console format: `INF text key=value`.
@@ -92,17 +92,17 @@ pub(super) fn zerolog(f: &mut LineScanner, end: usize) -> bool {
     }
     let mut at = f.skip(end);
     let caller = f.word_end(at);
-    if f.starts(caller, b" > ") && place(f.line, at..caller).is_some() {
-        f.code(at..caller);
+    if f.starts(caller, b" > ") && code_location(f.line, at..caller).is_some() {
+        f.add_location(at..caller);
         at = caller + 3;
     }
-    finish(f, "zerolog", at, KeyValuePolicy::Cut)
+    finish(f, "zerolog", at, KeyValuePolicy::Strip)
 }
 
 /// `<nil> INF text key=value`: zerolog's console format without a timestamp.
 pub(super) fn zerolog_untimed(f: &mut LineScanner) -> bool {
     let Some(word) = level_at(f.line, 6).filter(|_| f.starts(0, b"<nil> ")) else { return false };
-    f.level(6, word);
+    f.set_level(6, word);
     zerolog(f, word.end)
 }
 
@@ -114,17 +114,17 @@ pub(super) fn logrus(f: &mut LineScanner) -> bool {
         return false;
     };
     let inside = word.end + 1;
-    let digits = timestamps::run(f.line, inside, 9);
-    let close = match timestamps::stamp(f.line, inside) {
+    let digits = timestamps::count_digits(f.line, inside, 9);
+    let close = match timestamps::parse_at(f.line, inside) {
         Some(stamp) if f.at(stamp.end) == Some(b']') => {
-            f.time(stamp);
+            f.set_time(stamp);
             stamp.end
         }
         _ if digits >= 4 && f.at(inside + digits) == Some(b']') => inside + digits,
         _ => return false,
     };
-    f.level(0, word);
-    finish(f, "logrus", close + 1, KeyValuePolicy::Cut)
+    f.set_level(0, word);
+    finish(f, "logrus", close + 1, KeyValuePolicy::Strip)
 }
 
 /// `I1122 19:46:55.123456       1 file.go:12] text`.
@@ -132,20 +132,20 @@ pub(super) fn klog(f: &mut LineScanner) -> bool {
     let Some(level) = klog_level(f.line[0]) else { return false };
     let Some((time, end)) = timestamps::month_day(f.line, 1) else { return false };
     let at = f.skip(end);
-    let digits = timestamps::run(f.line, at, 9);
-    let place_at = f.skip(at + digits);
-    let Some(close) = f.find(place_at, b']', 200) else { return false };
-    if digits == 0 || place(f.line, place_at..close).is_none() {
+    let digits = timestamps::count_digits(f.line, at, 9);
+    let location_at = f.skip(at + digits);
+    let Some(close) = f.find(location_at, b']', 200) else { return false };
+    if digits == 0 || code_location(f.line, location_at..close).is_none() {
         return false;
     }
     f.out.time = Some(time);
     f.out.level = Some(level);
     f.out.level_text = 0..1;
-    f.named_number("process.pid", at..at + digits);
-    f.code(place_at..close);
+    f.add_number("process.pid", at..at + digits);
+    f.add_location(location_at..close);
     // Structured klog calls quote the message: `"Pod status updated" pod="x"`. Pairs after an unquoted message are part
     // of it.
-    let tail = if f.at(f.skip(close + 1)) == Some(b'"') { KeyValuePolicy::Cut } else { KeyValuePolicy::Keep };
+    let tail = if f.at(f.skip(close + 1)) == Some(b'"') { KeyValuePolicy::Strip } else { KeyValuePolicy::Keep };
     finish(f, "klog", close + 1, tail);
     let message = f.out.message.clone();
     let text = &f.line[message.clone()];

@@ -7,7 +7,7 @@ use super::timestamps::{self, TimeFormat};
 
 /// Parses Spring Boot's layout after the level: `PID --- [app] [thread] logger : text`. Returns the message offset.
 pub(super) fn spring(f: &mut LineScanner, at: usize) -> Option<usize> {
-    let digits = timestamps::run(f.line, at, 10);
+    let digits = timestamps::count_digits(f.line, at, 10);
     let dashes = if digits > 0 { f.skip(at + digits) } else { at };
     if !f.starts(dashes, b"--- ") {
         return None;
@@ -19,7 +19,7 @@ pub(super) fn spring(f: &mut LineScanner, at: usize) -> Option<usize> {
         // The order is application, thread, optional trace ids.
         let close = f.find(next, b']', 300)?;
         let group = trimmed(f.line, next + 1..close);
-        if groups == 0 || !trace(&f.line[group.clone()]) {
+        if groups == 0 || !is_trace_ids(&f.line[group.clone()]) {
             thread = group;
         }
         next = f.skip(close + 1);
@@ -30,32 +30,32 @@ pub(super) fn spring(f: &mut LineScanner, at: usize) -> Option<usize> {
     if f.at(colon) != Some(b':') {
         return None;
     }
-    f.named_number("process.pid", at..at + digits);
-    f.named_text("thread.name", thread);
-    f.logger(next..end);
+    f.add_number("process.pid", at..at + digits);
+    f.add_text("thread.name", thread);
+    f.set_logger(next..end);
     Some(colon + 1)
 }
 
 /// Whether a group contains trace and span ids, or their blank placeholder.
-fn trace(group: &[u8]) -> bool {
+fn is_trace_ids(group: &[u8]) -> bool {
     group.len() != 1 && group.iter().all(|c| c.is_ascii_hexdigit() || matches!(c, b'-' | b',' | b' '))
 }
 
 /// Whether this is the first of the two lines of `java.util.logging`:
 /// `Nov 22, 2026 7:46:55 PM org.acme.Server start`.
 pub fn is_jul_first(line: &[u8]) -> bool {
-    first(line.trim_ascii_end()).is_some()
+    parse_jul_first(line.trim_ascii_end()).is_some()
 }
 
 /// Returns the timestamp and the start and end offsets of the class name.
-fn first(line: &[u8]) -> Option<(timestamps::ParsedTime, usize, usize)> {
+fn parse_jul_first(line: &[u8]) -> Option<(timestamps::ParsedTime, usize, usize)> {
     if !line.first()?.is_ascii_alphabetic() {
         return None;
     }
-    let stamp = timestamps::stamp(line, 0).filter(|stamp| stamp.spelling == TimeFormat::Month)?;
+    let stamp = timestamps::parse_at(line, 0).filter(|stamp| stamp.format == TimeFormat::Month)?;
     // Unlike syslog's `Nov 22 19:46:55 host …`, Java's timestamp has a year and AM/PM.
-    let half = &line[..stamp.end];
-    if !(half.ends_with(b"M") || half.ends_with(b"m")) || line.get(stamp.end) != Some(&b' ') {
+    let time_text = &line[..stamp.end];
+    if !(time_text.ends_with(b"M") || time_text.ends_with(b"m")) || line.get(stamp.end) != Some(&b' ') {
         return None;
     }
     let class = stamp.end + 1;
@@ -68,10 +68,10 @@ fn first(line: &[u8]) -> Option<(timestamps::ParsedTime, usize, usize)> {
 /// Both lines of `java.util.logging`, joined by a newline: the second is `LEVEL: text`.
 pub(super) fn jul(f: &mut LineScanner) -> bool {
     let break_at = memchr::memchr(b'\n', f.line).unwrap_or(f.line.len());
-    let Some((stamp, class, end)) = first(f.line[..break_at].trim_ascii_end()) else { return false };
-    f.time(stamp);
-    f.logger(class..end);
-    f.named_text("code.function", trimmed(f.line, end..f.line[..break_at].trim_ascii_end().len().max(end)));
+    let Some((stamp, class, end)) = parse_jul_first(f.line[..break_at].trim_ascii_end()) else { return false };
+    f.set_time(stamp);
+    f.set_logger(class..end);
+    f.add_text("code.function", trimmed(f.line, end..f.line[..break_at].trim_ascii_end().len().max(end)));
     if break_at == f.line.len() {
         return f.done("jul", break_at);
     }
@@ -80,6 +80,6 @@ pub(super) fn jul(f: &mut LineScanner) -> bool {
         f.done("jul", level);
         return true;
     };
-    f.level(level, word);
+    f.set_level(level, word);
     finish(f, "jul", word.end + 1, KeyValuePolicy::Keep)
 }

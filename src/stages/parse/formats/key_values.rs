@@ -10,17 +10,17 @@ use std::ops::Range;
 use super::FieldValue;
 
 /// Maximum fields per line. Further pairs remain in the record's text.
-pub(super) const MOST: usize = 64;
+pub(super) const MAX_FIELDS: usize = 64;
 /// Maximum start positions tried for a strict tail, which bounds the cost of prose with many `=`.
-const TRIES: usize = 8;
+const MAX_ATTEMPTS: usize = 8;
 
 type KeyValues = Vec<(Range<usize>, FieldValue)>;
 
 /// Parses the strict tail of `b[from..end]` into `out` and returns its start.
-pub(super) fn strict(b: &[u8], from: usize, end: usize, out: &mut KeyValues) -> Option<usize> {
+pub(super) fn parse_strict(b: &[u8], from: usize, end: usize, out: &mut KeyValues) -> Option<usize> {
     let mut search = from;
     let before = out.len();
-    for _ in 0..TRIES {
+    for _ in 0..MAX_ATTEMPTS {
         let (start, _) = next_key(b, search, end)?;
         if pairs(b, start, end, out) {
             return Some(start);
@@ -40,7 +40,7 @@ fn pairs(b: &[u8], start: usize, end: usize, out: &mut KeyValues) -> bool {
         if next < end && b[next] != b' ' {
             return false;
         }
-        if out.len() < MOST {
+        if out.len() < MAX_FIELDS {
             out.push((at..equals, value));
         }
         at = next;
@@ -56,7 +56,7 @@ fn strict_value(b: &[u8], at: usize, end: usize) -> Option<(FieldValue, usize)> 
         None => Some((FieldValue::Text(at..at), at)),
         Some(quote @ (b'"' | b'\'')) => {
             let close = closing_quote(b, at + 1, end, *quote)?;
-            Some((text(b, at + 1..close), close + 1))
+            Some((quoted_value(b, at + 1..close), close + 1))
         }
         Some(b'{' | b'[' | b'(') => {
             let close = closing_bracket(b, at, end)?;
@@ -68,13 +68,13 @@ fn strict_value(b: &[u8], at: usize, end: usize) -> Option<(FieldValue, usize)> 
         }
         Some(_) => {
             let next = memchr::memchr(b' ', &b[at..end]).map_or(end, |n| at + n);
-            Some((bare(b, at..next), next))
+            Some((unquoted_value(b, at..next), next))
         }
     }
 }
 
 /// Parses a loose tail from the first ` key=` in `b[from..end]` and returns its start.
-pub(super) fn loose(b: &[u8], from: usize, end: usize, out: &mut KeyValues) -> Option<usize> {
+pub(super) fn parse_loose(b: &[u8], from: usize, end: usize, out: &mut KeyValues) -> Option<usize> {
     let (start, mut equals) = next_key(b, from, end)?;
     let mut key = start;
     loop {
@@ -83,7 +83,7 @@ pub(super) fn loose(b: &[u8], from: usize, end: usize, out: &mut KeyValues) -> O
             Some((stop, key, equals)) => (stop, Some((key, equals))),
             None => (end, None),
         };
-        if out.len() < MOST {
+        if out.len() < MAX_FIELDS {
             out.push((key..equals, loose_value(b, value..stop)));
         }
         let Some(after) = next else { return Some(start) };
@@ -117,15 +117,15 @@ fn loose_value(b: &[u8], range: Range<usize>) -> FieldValue {
         && value[0] == b'"'
         && closing_quote(b, range.start + 1, range.end, b'"') == Some(range.end - 1)
     {
-        return text(b, range.start + 1..range.end - 1);
+        return quoted_value(b, range.start + 1..range.end - 1);
     }
-    bare(b, range)
+    unquoted_value(b, range)
 }
 
 /// Parses the pairs in the braces of a `tracing` span: `tool=read_file id=4`.
-pub(super) fn span(b: &[u8], range: Range<usize>, out: &mut KeyValues) {
+pub(super) fn parse_span(b: &[u8], range: Range<usize>, out: &mut KeyValues) {
     if key_end(b, range.start, range.end).is_some() {
-        loose(b, range.start, range.end, out);
+        parse_loose(b, range.start, range.end, out);
     }
 }
 
@@ -203,7 +203,7 @@ pub fn closing_bracket(b: &[u8], at: usize, end: usize) -> Option<usize> {
 }
 
 /// Classifies quoted content: `Escaped` if it has escapes and all are valid JSON, otherwise literal text.
-pub(super) fn text(b: &[u8], range: Range<usize>) -> FieldValue {
+pub(super) fn quoted_value(b: &[u8], range: Range<usize>) -> FieldValue {
     let inside = &b[range.clone()];
     let mut at = 0;
     let mut escapes = false;
@@ -236,7 +236,7 @@ fn quotes_escaped(inside: &[u8]) -> bool {
 }
 
 /// Parses an unquoted value as a number, a boolean or text.
-pub(super) fn bare(b: &[u8], range: Range<usize>) -> FieldValue {
+pub(super) fn unquoted_value(b: &[u8], range: Range<usize>) -> FieldValue {
     let value = &b[range.clone()];
     if matches!(value, b"true" | b"false") {
         return FieldValue::Json(range);

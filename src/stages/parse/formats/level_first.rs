@@ -3,15 +3,15 @@
 //! * `ERROR: text` and `error: text` have levels; `Error: text` names an exception and `Status: ERROR` is a status.
 //! * In a plain line, only a name may precede the level, and the level must be delimited.
 
-use super::scanner::{LetterCase, LevelWord, LineScanner, is_name, level_at, place};
-use super::time_first::{self, KeyValuePolicy, behind_level, colons, finish, trimmed};
+use super::scanner::{LetterCase, LevelWord, LineScanner, is_name, level_at, code_location};
+use super::time_first::{self, KeyValuePolicy, after_level, after_level_colon, finish, trimmed};
 use super::timestamps::{self, ParsedTime, TimeFormat};
 use super::{FieldValue, LineTime, bracket_groups, delimited, go, rust, trailing_json};
 use crate::event::Level;
 
 /// Placeholder for lines without a timestamp.
-const NONE: ParsedTime =
-    ParsedTime { time: LineTime::OfDay(0), end: 0, spelling: TimeFormat::MonthFirst, t: false };
+const NO_TIMESTAMP: ParsedTime =
+    ParsedTime { time: LineTime::OfDay(0), end: 0, format: TimeFormat::MonthFirst, t_separator: false };
 
 /// Parses a line whose first word is a level.
 pub(super) fn line(f: &mut LineScanner) -> bool {
@@ -22,52 +22,52 @@ pub(super) fn line(f: &mut LineScanner) -> bool {
             let accepted = match word.case {
                 LetterCase::Upper => true,
                 LetterCase::Lower => {
-                    !word.everyday && spelled.len() > 3 || spelled == b"verbose" || spelled == b"silly"
+                    !word.ambiguous && spelled.len() > 3 || spelled == b"verbose" || spelled == b"silly"
                 }
                 LetterCase::Title => false,
             };
             if !accepted {
                 return false;
             }
-            if !f.fields && word.case == LetterCase::Upper {
+            if !f.extract_fields && word.case == LetterCase::Upper {
                 return true;
             }
-            f.level(0, word);
+            f.set_level(0, word);
             if word.case == LetterCase::Lower {
                 return winston(f, word.end + 1);
             }
             let start = f.skip(word.end + 1);
             if let Some(stamp) = date(f, start) {
-                f.time(stamp);
-                return behind_date(f, stamp);
+                f.set_time(stamp);
+                return after_date(f, stamp);
             }
             let uvicorn = f.starts(word.end + 1, b"  ");
-            colons(f, if uvicorn { "uvicorn" } else { "python" }, word.end + 1)
+            after_level_colon(f, if uvicorn { "uvicorn" } else { "python" }, word.end + 1)
         }
         Some(b'[') if go::logrus(f) => true,
-        Some(b' ' | b'\t' | b'|' | b'[' | b'/') if word.case == LetterCase::Upper && !word.everyday => {
+        Some(b' ' | b'\t' | b'|' | b'[' | b'/') if word.case == LetterCase::Upper && !word.ambiguous => {
             if f.at(word.end) == Some(b' ') && rust::untimed(f) {
                 return true;
             }
-            f.level(0, word);
+            f.set_level(0, word);
             if f.at(word.end) == Some(b'\t') && go::zap_fields(f, word.end + 1) {
                 return true;
             }
             let start = f.skip(word.end);
             if let Some((group, stamp)) = thread_and_date(f, start) {
-                f.time(stamp);
-                f.named_text("thread.name", group);
-                return time_first::named_level(f, "logback", f.skip(stamp.end));
+                f.set_time(stamp);
+                f.add_text("thread.name", group);
+                return time_first::after_level_generic(f, "logback", f.skip(stamp.end));
             }
             let bracket = usize::from(f.at(start) == Some(b'['));
             if let Some(stamp) = date(f, start + bracket)
                 && (bracket == 0 || f.at(stamp.end) == Some(b']'))
             {
-                f.time(stamp);
-                return behind_date(f, ParsedTime { end: stamp.end + bracket, ..stamp });
+                f.set_time(stamp);
+                return after_date(f, ParsedTime { end: stamp.end + bracket, ..stamp });
             }
-            behind_level(f, word.end, &NONE) && {
-                f.out.notation = if f.out.notation == "timestamp" { "leveled" } else { f.out.notation };
+            after_level(f, word.end, &NO_TIMESTAMP) && {
+                f.out.format = if f.out.format == "timestamp" { "leveled" } else { f.out.format };
                 true
             }
         }
@@ -77,11 +77,11 @@ pub(super) fn line(f: &mut LineScanner) -> bool {
                 (Some(b'-' | b'|'), Some(b' '))
             ) =>
         {
-            let accepted = !word.everyday && word.case != LetterCase::Title;
+            let accepted = !word.ambiguous && word.case != LetterCase::Title;
             if accepted {
-                f.level(0, word);
+                f.set_level(0, word);
             }
-            accepted && behind_level(f, word.end, &NONE)
+            accepted && after_level(f, word.end, &NO_TIMESTAMP)
         }
         _ => false,
     }
@@ -91,42 +91,42 @@ pub(super) fn line(f: &mut LineScanner) -> bool {
 pub(super) fn indented(f: &mut LineScanner) -> bool {
     let at = f.skip(0);
     let Some(word) =
-        level_at(f.line, at).filter(|word| at <= 2 && word.case == LetterCase::Upper && !word.everyday)
+        level_at(f.line, at).filter(|word| at <= 2 && word.case == LetterCase::Upper && !word.ambiguous)
     else {
         return false;
     };
-    let digits = timestamps::run(f.line, word.end + 1, 9);
+    let digits = timestamps::count_digits(f.line, word.end + 1, 9);
     let end = match f.at(word.end) {
         Some(b' ') if f.at(word.end + 1) == Some(b' ') => word.end,
         Some(b'[') if digits >= 4 && f.at(word.end + 1 + digits) == Some(b']') => word.end + digits + 2,
         _ => return false,
     };
-    f.level(at, word);
+    f.set_level(at, word);
     finish(
         f,
         "leveled",
         end,
-        if f.at(word.end) == Some(b'[') { KeyValuePolicy::Cut } else { KeyValuePolicy::Keep },
+        if f.at(word.end) == Some(b'[') { KeyValuePolicy::Strip } else { KeyValuePolicy::Keep },
     )
 }
 
 /// A full date and time, or one that lacks the year (vLLM).
 fn date(f: &LineScanner, at: usize) -> Option<ParsedTime> {
-    let stamp = timestamps::stamp(f.line, at).or_else(|| timestamps::without_year(f.line, at));
-    stamp.filter(|stamp| !matches!(stamp.spelling, TimeFormat::OfDay | TimeFormat::Number))
+    let stamp = timestamps::parse_at(f.line, at).or_else(|| timestamps::without_year(f.line, at));
+    stamp.filter(|stamp| !matches!(stamp.format, TimeFormat::OfDay | TimeFormat::Number))
 }
 
 /// Cassandra: `[main] 2026-11-22 19:46:55,123`.
 fn thread_and_date(f: &LineScanner, at: usize) -> Option<(std::ops::Range<usize>, ParsedTime)> {
     let close = f.find(at, b']', 120).filter(|_| f.at(at) == Some(b'['))?;
-    let stamp = timestamps::usual(f.line, f.skip(close + 1))?;
+    let stamp = timestamps::fixed_width(f.line, f.skip(close + 1))?;
     Some((at + 1..close, stamp))
 }
 
 /// Parses the text after `LEVEL time`: separators, a name, the message. Django adds module, process and thread.
-fn behind_date(f: &mut LineScanner, stamp: ParsedTime) -> bool {
+fn after_date(f: &mut LineScanner, stamp: ParsedTime) -> bool {
     let mut at = f.skip(stamp.end);
-    if stamp.spelling == TimeFormat::Slashes && f.starts(stamp.end, b" ") {
+    if stamp.format == TimeFormat::Slashes && f.starts(stamp.end, b" ") {
         return go::log(f, at); // `log` with the level as its prefix
     }
     if matches!(f.at(at), Some(b'-' | b':' | b'|' | b']')) {
@@ -134,20 +134,20 @@ fn behind_date(f: &mut LineScanner, stamp: ParsedTime) -> bool {
     }
     let name = at..f.word_end(at);
     let pid = f.skip(name.end);
-    let pid_digits = timestamps::run(f.line, pid, 10);
+    let pid_digits = timestamps::count_digits(f.line, pid, 10);
     let thread = f.skip(pid + pid_digits);
-    let thread_digits = timestamps::run(f.line, thread, 18);
+    let thread_digits = timestamps::count_digits(f.line, thread, 18);
     if pid_digits > 0
         && thread_digits > 5
         && f.at(thread + thread_digits) == Some(b' ')
         && is_name(&f.line[name.clone()])
     {
-        f.logger(name);
-        f.named_number("process.pid", pid..pid + pid_digits);
-        f.named_number("thread.id", thread..thread + thread_digits);
+        f.set_logger(name);
+        f.add_number("process.pid", pid..pid + pid_digits);
+        f.add_number("thread.id", thread..thread + thread_digits);
         return finish(f, "python", thread + thread_digits, KeyValuePolicy::Keep);
     }
-    time_first::named_level(f, "python", at)
+    time_first::after_level_generic(f, "python", at)
 }
 
 /// winston's `info: text {"key": …}` and .NET's `info: Category[14]`.
@@ -158,12 +158,12 @@ fn winston(f: &mut LineScanner, at: usize) -> bool {
     if category(f, at) {
         return true;
     }
-    trailing_json::finish(f, "winston", at, KeyValuePolicy::Cut)
+    trailing_json::finish(f, "winston", at, KeyValuePolicy::Strip)
 }
 
 /// Redis: `1:M 22 Nov 2026 19:46:55.123 * Ready to accept connections`.
 pub(super) fn redis(f: &mut LineScanner) -> bool {
-    let digits = timestamps::run(f.line, 0, 10);
+    let digits = timestamps::count_digits(f.line, 0, 10);
     if f.at(digits) != Some(b':')
         || !matches!(f.at(digits + 1), Some(b'M' | b'S' | b'C' | b'X'))
         || f.at(digits + 2) != Some(b' ')
@@ -171,7 +171,7 @@ pub(super) fn redis(f: &mut LineScanner) -> bool {
         return false;
     }
     let Some(stamp) =
-        timestamps::stamp(f.line, digits + 3).filter(|stamp| stamp.spelling == TimeFormat::Month)
+        timestamps::parse_at(f.line, digits + 3).filter(|stamp| stamp.format == TimeFormat::Month)
     else {
         return false;
     };
@@ -184,10 +184,10 @@ pub(super) fn redis(f: &mut LineScanner) -> bool {
     if f.at(stamp.end + 2) != Some(b' ') {
         return false;
     }
-    f.time(stamp);
+    f.set_time(stamp);
     f.out.level = Some(level);
     f.out.level_text = stamp.end + 1..stamp.end + 2;
-    f.named_number("process.pid", 0..digits);
+    f.add_number("process.pid", 0..digits);
     f.done("redis", stamp.end + 3)
 }
 
@@ -205,7 +205,7 @@ pub(super) fn dotnet_at(f: &mut LineScanner, at: usize) -> bool {
         Some(b"crit:") => Level::Fatal,
         _ => return false,
     };
-    f.level(at, LevelWord { level, end: at + 4, case: LetterCase::Lower, everyday: false });
+    f.set_level(at, LevelWord { level, end: at + 4, case: LetterCase::Lower, ambiguous: false });
     category(f, at + 5)
 }
 
@@ -221,8 +221,8 @@ pub(super) fn category(f: &mut LineScanner, at: usize) -> bool {
     {
         return false;
     }
-    f.logger(start..start + open);
-    f.named_number("event.code", digits);
+    f.set_logger(start..start + open);
+    f.add_number("event.code", digits);
     let text = if f.at(end) == Some(b'\n') { end + 1 } else { end };
     f.done("dotnet", text)
 }
@@ -232,21 +232,21 @@ pub(super) fn ruby(f: &mut LineScanner) -> bool {
     if !f.starts(1, b", [") {
         return false;
     }
-    let Some(stamp) = timestamps::stamp(f.line, 4) else { return false };
+    let Some(stamp) = timestamps::parse_at(f.line, 4) else { return false };
     let pid = stamp.end + 2;
-    let digits = timestamps::run(f.line, pid, 10);
+    let digits = timestamps::count_digits(f.line, pid, 10);
     if !f.starts(stamp.end, b" #") || digits == 0 || f.at(pid + digits) != Some(b']') {
         return false;
     }
     let level = f.skip(pid + digits + 1);
     let Some(word) = level_at(f.line, level).filter(|word| f.starts(word.end, b" -- ")) else { return false };
-    f.time(stamp);
-    f.level(level, word);
-    f.named_number("process.pid", pid..pid + digits);
+    f.set_time(stamp);
+    f.set_level(level, word);
+    f.add_number("process.pid", pid..pid + digits);
     let name = word.end + 4;
     let end = f.word_end(name);
     if f.line[name.min(end)..end].ends_with(b":") {
-        f.logger(name..end - 1);
+        f.set_logger(name..end - 1);
         return finish(f, "ruby", end, KeyValuePolicy::Keep);
     }
     finish(f, "ruby", name, KeyValuePolicy::Keep)
@@ -254,52 +254,52 @@ pub(super) fn ruby(f: &mut LineScanner) -> bool {
 
 /// Fast check for a tool line (`tool_call: NAME …`) that has none of the markers that [`plain`] and the other formats
 /// need to find a header. `false` is inconclusive.
-pub fn is_headless(line: &[u8]) -> bool {
+pub fn is_headerless_tool_line(line: &[u8]) -> bool {
     let Some(rest) = line.strip_prefix(b"tool_") else { return false };
-    let tells = [&b"call: "[..], b"error: ", b"duration: "].iter().any(|word| rest.starts_with(word));
-    tells && !has_sign(rest)
+    let has_tool_prefix = [&b"call: "[..], b"error: ", b"duration: "].iter().any(|word| rest.starts_with(word));
+    has_tool_prefix && !has_header_marker(rest)
 }
 
 /// Whether the text contains `=`, `[`, `W` or, near its start, a possible slash-separated date.
-fn has_sign(text: &[u8]) -> bool {
+fn has_header_marker(text: &[u8]) -> bool {
     memchr::memchr3(b'=', b'[', b'W', text).is_some() || has_month(&text[..text.len().min(64)])
 }
 
 /// Number of offsets tested for a date at once.
-const PLACES: usize = 16;
+const BLOCK_LEN: usize = 16;
 
 /// Whether the text may contain a month and day: `/11/2`.
 fn has_month(text: &[u8]) -> bool {
     let Some(last) = text.last_chunk() else {
-        let mut short = [0; PLACES + 4];
+        let mut short = [0; BLOCK_LEN + 4];
         short[..text.len()].copy_from_slice(text);
-        return is_dated(&short);
+        return block_has_date(&short);
     };
     let mut rest = text;
     while let Some(first) = rest.first_chunk() {
-        if is_dated(first) {
+        if block_has_date(first) {
             return true;
         }
-        rest = &rest[PLACES..];
+        rest = &rest[BLOCK_LEN..];
     }
-    is_dated(last)
+    block_has_date(last)
 }
 
 /// Whether a month and day start within the first `BLOCK_LEN` bytes.
 // Out of line this compiles to a dozen vector instructions; inlined, to hundreds of scalar ones.
 #[inline(never)]
-fn is_dated(text: &[u8; PLACES + 4]) -> bool {
-    let mut dates = [0; PLACES];
+fn block_has_date(text: &[u8; BLOCK_LEN + 4]) -> bool {
+    let mut dates = [0; BLOCK_LEN];
     for (at, date) in dates.iter_mut().enumerate() {
         let digits = text[at + 1].is_ascii_digit() & text[at + 4].is_ascii_digit();
         *date = u8::from((text[at] == b'/') & (text[at + 3] == b'/') & digits);
     }
-    dates != [0; PLACES]
+    dates != [0; BLOCK_LEN]
 }
 
 /// Fallback for lines without a regular header: finds an unambiguous level, or a header without a level.
 pub(super) fn plain(f: &mut LineScanner) -> bool {
-    warning(f) || named(f) || npm(f) || go_prefix(f) || pairs_level(f)
+    warning(f) || name_first(f) || npm(f) || go_prefix(f) || pairs_level(f)
 }
 
 /// `path.py:10: DeprecationWarning: text` and `(node:12) Warning: text`. The category is not treated as a level.
@@ -311,33 +311,33 @@ fn warning(f: &mut LineScanner) -> bool {
         return false;
     }
     if f.starts(0, b"(node:") {
-        let digits = timestamps::run(f.line, 6, 10);
+        let digits = timestamps::count_digits(f.line, 6, 10);
         if digits == 0 || f.at(6 + digits) != Some(b')') {
             return false;
         }
-        f.named_number("process.pid", 6..6 + digits);
+        f.add_number("process.pid", 6..6 + digits);
         return f.done("node-warning", 8 + digits);
     }
-    let python = window[blank - 1] == b':' && place(f.line, 0..blank - 1).is_some();
+    let python = window[blank - 1] == b':' && code_location(f.line, 0..blank - 1).is_some();
     if !python {
         return false;
     }
-    f.code(0..blank - 1);
+    f.add_location(0..blank - 1);
     f.done("python-warning", blank + 1)
 }
 
 /// `name - LEVEL - text`, `name | LEVEL | text`, `name: LEVEL: text`, `name [LEVEL] text`, `name:LEVEL:text`.
-fn named(f: &mut LineScanner) -> bool {
+fn name_first(f: &mut LineScanner) -> bool {
     let end = f.word_end(0);
     let word = &f.line[..end];
     let next = f.skip(end);
-    let clear = |f: &LineScanner, at: usize| {
-        level_at(f.line, at).filter(|word| word.case != LetterCase::Title && !word.everyday)
+    let unambiguous_level = |f: &LineScanner, at: usize| {
+        level_at(f.line, at).filter(|word| word.case != LetterCase::Title && !word.ambiguous)
     };
     if is_name(word) {
         let dash = f.starts(end, b" - ") || f.starts(end, b" | ");
         if dash
-            && let Some(level) = clear(f, end + 3)
+            && let Some(level) = unambiguous_level(f, end + 3)
             && f.at(f.skip(level.end)) == f.at(end + 1)
         {
             return if f.at(end + 1) == Some(b'-') {
@@ -347,38 +347,38 @@ fn named(f: &mut LineScanner) -> bool {
             };
         }
         if f.at(next) == Some(b'[')
-            && let Some(level) = clear(f, next + 1)
+            && let Some(level) = unambiguous_level(f, next + 1)
             && f.at(level.end) == Some(b']')
         {
-            f.logger(0..end);
-            f.level(next + 1, level);
-            return bracket_groups::behind(f, level.end + 1);
+            f.set_logger(0..end);
+            f.set_level(next + 1, level);
+            return bracket_groups::after_level(f, level.end + 1);
         }
     }
     if let Some(name) = word.strip_suffix(b":")
         && is_name(name)
     {
         let bracket = usize::from(f.at(next) == Some(b'['));
-        if let Some(level) = clear(f, next + bracket)
+        if let Some(level) = unambiguous_level(f, next + bracket)
             && matches!((bracket, f.at(level.end)), (0, Some(b':')) | (1, Some(b']')))
             && level.case == LetterCase::Upper
         {
-            f.logger(0..end - 1);
-            f.level(next + bracket, level);
+            f.set_logger(0..end - 1);
+            f.set_level(next + bracket, level);
             return finish(f, "python", level.end + 1, KeyValuePolicy::Keep);
         }
     }
     let Some(colon) = word.iter().position(|c| *c == b':').filter(|colon| *colon > 0) else { return false };
     let Some(level) =
-        clear(f, colon + 1).filter(|level| level.case == LetterCase::Upper && f.at(level.end) == Some(b':'))
+        unambiguous_level(f, colon + 1).filter(|level| level.case == LetterCase::Upper && f.at(level.end) == Some(b':'))
     else {
         return false;
     };
     if !is_name(&f.line[..colon]) {
         return false;
     }
-    f.logger(0..colon);
-    f.level(colon + 1, level);
+    f.set_logger(0..colon);
+    f.set_level(colon + 1, level);
     finish(f, "python", level.end + 1, KeyValuePolicy::Keep)
 }
 
@@ -390,8 +390,8 @@ fn npm(f: &mut LineScanner) -> bool {
     let Some(word) = level_at(f.line, 4).filter(|word| matches!(f.at(word.end), Some(b' ' | b'!'))) else {
         return false;
     };
-    f.level(4, word);
-    f.logger(0..3);
+    f.set_level(4, word);
+    f.set_logger(0..3);
     f.done("npm", word.end + usize::from(f.at(word.end) == Some(b'!')))
 }
 
@@ -402,20 +402,20 @@ pub(super) fn go_prefix(f: &mut LineScanner) -> bool {
         let Some(slash) = f.find(at, b'/', 64 - at.min(64)) else { return false };
         at = slash + 1;
         let Some(start) = slash.checked_sub(4) else { continue };
-        let Some(stamp) = timestamps::stamp(f.line, start) else { continue };
-        if stamp.spelling != TimeFormat::Slashes || f.at(stamp.end) != Some(b' ') {
+        let Some(stamp) = timestamps::parse_at(f.line, start) else { continue };
+        if stamp.format != TimeFormat::Slashes || f.at(stamp.end) != Some(b' ') {
             continue;
         }
         let prefix = trimmed(f.line, 0..start);
         let name =
             trimmed(f.line, prefix.start..prefix.end - usize::from(f.line[..prefix.end].ends_with(b":")));
-        f.time(stamp);
+        f.set_time(stamp);
         if let Some(word) = level_at(f.line, name.start).filter(|word| word.end == name.end) {
-            f.level(name.start, word);
+            f.set_level(name.start, word);
             return finish(f, "go-log", stamp.end, KeyValuePolicy::Keep);
         }
         return f.word_end(name.start) >= name.end && go::log(f, f.skip(stamp.end)) && {
-            f.logger(name);
+            f.set_logger(name);
             true
         };
     }
@@ -435,10 +435,10 @@ fn pairs_level(f: &mut LineScanner) -> bool {
         }
         at = equals + 1;
     }
-    let fields = f.fields;
-    f.fields = true;
+    let fields = f.extract_fields;
+    f.extract_fields = true;
     finish(f, "pairs", 0, KeyValuePolicy::Keep);
-    f.fields = fields;
+    f.extract_fields = fields;
     let level = f.out.fields.iter().find_map(|(key, value)| {
         let FieldValue::Text(range) = value else { return None };
         let named = matches!(&f.line[key.clone()], b"level" | b"lvl");

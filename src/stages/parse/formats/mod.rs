@@ -31,9 +31,9 @@ use std::ops::Range;
 
 pub use java::is_jul_first;
 pub use key_values::{closing_bracket, closing_quote};
-pub use level_first::is_headless;
+pub use level_first::is_headerless_tool_line;
 pub use registry::{NAMES, parse_as};
-pub use time_first::leading;
+pub use time_first::leading_time_and_level;
 pub use timestamps::{parse_epoch, parse_epoch_float, parse_time, parse_time_prefix};
 
 use scanner::LineScanner;
@@ -80,7 +80,7 @@ pub enum FieldValue {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ParsedLine {
     /// Name of the log format, for statistics and `--explain` (`python`, `logfmt`, `klog`).
-    pub notation: &'static str,
+    pub format: &'static str,
     /// The line's time.
     pub time: Option<LineTime>,
     /// Normalised level.
@@ -94,16 +94,16 @@ pub struct ParsedLine {
     /// The record's own fields: name and value. Names are ranges of the line.
     pub fields: Vec<(Range<usize>, FieldValue)>,
     /// Fields whose names come from the format rather than the line, such as `http.method` in an access log.
-    pub named: Vec<(&'static str, FieldValue)>,
+    pub implied_fields: Vec<(&'static str, FieldValue)>,
 }
 
 impl ParsedLine {
     /// Resets all fields but keeps the allocations.
     pub fn clear(&mut self) {
-        let (mut fields, mut named) = (std::mem::take(&mut self.fields), std::mem::take(&mut self.named));
+        let (mut fields, mut named) = (std::mem::take(&mut self.fields), std::mem::take(&mut self.implied_fields));
         fields.clear();
         named.clear();
-        *self = ParsedLine { fields, named, ..ParsedLine::default() };
+        *self = ParsedLine { fields, implied_fields: named, ..ParsedLine::default() };
     }
 }
 
@@ -112,96 +112,96 @@ impl ParsedLine {
 /// `line` must not contain ANSI codes. For a multiline record, the header is read from the first line (the first two
 /// for `java.util.logging`).
 pub fn parse_line(line: &[u8], parsed: &mut ParsedLine) -> bool {
-    let understood = dispatch(&mut LineScanner::new(line, parsed, true));
-    if !understood {
+    let matched = dispatch(&mut LineScanner::new(line, parsed, true));
+    if !matched {
         parsed.clear();
     }
-    understood
+    matched
 }
 
 /// Like [`parse_line`], for the text after another header.
-fn parse_behind(line: &[u8], parsed: &mut ParsedLine) -> bool {
-    dispatch(&mut LineScanner { behind: true, ..LineScanner::new(line, parsed, true) })
+fn parse_nested(line: &[u8], parsed: &mut ParsedLine) -> bool {
+    dispatch(&mut LineScanner { nested: true, ..LineScanner::new(line, parsed, true) })
 }
 
 /// Whether a line has a header and so starts a record: [`parse_line`] without field extraction.
-pub fn is_head(line: &[u8]) -> bool {
+pub fn has_header(line: &[u8]) -> bool {
     dispatch(&mut LineScanner::new(line, &mut ParsedLine::default(), false))
 }
 
 /// Whether the text starts with a header-style level: `ERROR: text`, `[ERROR] text`.
 pub fn starts_with_level(text: &[u8]) -> bool {
     let at = usize::from(text.first() == Some(&b'['));
-    scanner::level_at(text, at).is_some_and(|word| word.case == scanner::LetterCase::Upper && !word.everyday)
+    scanner::level_at(text, at).is_some_and(|word| word.case == scanner::LetterCase::Upper && !word.ambiguous)
 }
 
 fn dispatch(f: &mut LineScanner) -> bool {
     let Some(first) = f.at(0) else { return false };
-    let understood = match first {
+    let matched = match first {
         b'0'..=b'9' => numeric(f),
         b'[' => bracketed::line(f),
-        b'<' => syslog::priority(f) || again(f, go::zerolog_untimed),
+        b'<' => syslog::priority(f) || fall_back(f, go::zerolog_untimed),
         b' ' => padded(f),
         b'A'..=b'Z' => capital(f),
-        b'a'..=b'z' => level_first::line(f) || again(f, access::line),
+        b'a'..=b'z' => level_first::line(f) || fall_back(f, access::line),
         b':' | b'-' => access::line(f),
         b'{' | b'\t' | b'}' => return false,
         _ => false,
     };
-    understood || first != b' ' && again(f, level_first::plain)
+    matched || first != b' ' && fall_back(f, level_first::plain)
 }
 
 /// Discards the partial result and tries another format.
-fn again(f: &mut LineScanner, notation: fn(&mut LineScanner) -> bool) -> bool {
+fn fall_back(f: &mut LineScanner, parser: fn(&mut LineScanner) -> bool) -> bool {
     f.out.clear();
-    notation(f)
+    parser(f)
 }
 
 fn numeric(f: &mut LineScanner) -> bool {
-    let Some(stamp) = timestamps::stamp(f.line, 0) else {
-        return access::line(f) || again(f, bracketed::counted) || again(f, level_first::redis);
+    let Some(stamp) = timestamps::parse_at(f.line, 0) else {
+        return access::line(f) || fall_back(f, bracketed::uptime_first) || fall_back(f, level_first::redis);
     };
     // Many lines start with a number or `7:46PM`. These count as timestamps only if a level follows.
-    let needs_level = match stamp.spelling {
+    let needs_level = match stamp.format {
         TimeFormat::Number => true,
         TimeFormat::OfDay => f.line[..stamp.end].iter().filter(|c| **c == b':').count() < 2,
         _ => false,
     };
-    if !f.fields && !needs_level && time_first::is_head(f, &stamp) {
+    if !f.extract_fields && !needs_level && time_first::is_certain_header(f, &stamp) {
         return true;
     }
-    time_first::read(f, stamp) && (!needs_level || f.has_level())
+    time_first::parse(f, stamp) && (!needs_level || f.has_level())
 }
 
 fn padded(f: &mut LineScanner) -> bool {
     if f.starts(0, b"     ") {
         return false;
     }
-    if rust::untimed(f) || again(f, level_first::indented) {
+    if rust::untimed(f) || fall_back(f, level_first::indented) {
         return true;
     }
     f.out.clear();
-    rust::pretty(f) || again(f, rust::uptime) || again(f, node::debug_terminal)
+    rust::pretty(f) || fall_back(f, rust::uptime) || fall_back(f, node::debug_terminal)
 }
 
 fn capital(f: &mut LineScanner) -> bool {
     if scanner::level_at(f.line, 0).is_some() {
-        return level_first::line(f) || again(f, access::morgan) || again(f, access::line);
+        return level_first::line(f) || fall_back(f, access::morgan) || fall_back(f, access::line);
     }
     if java::jul(f) || go::klog(f) {
         return true;
     }
     f.out.clear();
-    if let Some(stamp) = timestamps::stamp(f.line, 0) {
-        f.time(stamp);
+    if let Some(stamp) = timestamps::parse_at(f.line, 0) {
+        f.set_time(stamp);
         let plain_syslog = matches!(stamp.time, LineTime::NoYear { .. });
         if plain_syslog && f.at(stamp.end) == Some(b' ') && syslog::unprioritised(f, stamp.end) {
             return true;
         }
         f.out.clear();
-        return time_first::read(f, stamp);
+        return time_first::parse(f, stamp);
     }
-    level_first::ruby(f) || again(f, access::morgan) || again(f, access::line)
+    level_first::ruby(f) || fall_back(f, access::morgan) || fall_back(f, access::line)
 }
 
 #[cfg(test)]

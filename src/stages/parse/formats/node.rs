@@ -1,6 +1,6 @@
 //! Node: `debug`, pino-pretty, bunyan's viewer, Nest. winston shares its layouts with others.
 
-use super::scanner::{LetterCase, LevelWord, LineScanner, is_name, level_at, place};
+use super::scanner::{LetterCase, LevelWord, LineScanner, is_name, level_at, code_location};
 use super::time_first::{KeyValuePolicy, trimmed};
 use super::timestamps::{self, ParsedTime};
 use super::trailing_json;
@@ -11,7 +11,7 @@ pub(super) fn debug(f: &mut LineScanner, at: usize, stamp: &ParsedTime) -> bool 
     let start = f.skip(at);
     let word = &f.line[start..end];
     let inner = word.iter().position(|c| *c == b':').is_some_and(|colon| colon > 0 && colon + 1 < word.len());
-    if !stamp.t
+    if !stamp.t_separator
         || !inner
         || !is_name(word)
         || end == f.line.len()
@@ -19,10 +19,10 @@ pub(super) fn debug(f: &mut LineScanner, at: usize, stamp: &ParsedTime) -> bool 
     {
         return false;
     }
-    if place(f.line, start..end).is_some() {
+    if code_location(f.line, start..end).is_some() {
         return false;
     }
-    f.logger(start..end);
+    f.set_logger(start..end);
     f.done("debug", end)
 }
 
@@ -34,7 +34,7 @@ pub(super) fn debug_terminal(f: &mut LineScanner) -> bool {
     let start = 2;
     let end = f.word_end(start);
     let Some(plus) = f.line.iter().rposition(|c| *c == b'+') else { return false };
-    let digits = timestamps::run(f.line, plus + 1, 12);
+    let digits = timestamps::count_digits(f.line, plus + 1, 12);
     let unit = matches!(&f.line[plus + 1 + digits..], b"ms" | b"s" | b"m" | b"h" | b"d");
     if start != 2
         || digits == 0
@@ -45,7 +45,7 @@ pub(super) fn debug_terminal(f: &mut LineScanner) -> bool {
     {
         return false;
     }
-    f.logger(start..end);
+    f.set_logger(start..end);
     f.done("debug", end);
     f.out.message = trimmed(f.line, f.out.message.start..plus);
     true
@@ -54,31 +54,31 @@ pub(super) fn debug_terminal(f: &mut LineScanner) -> bool {
 /// `[Nest] 123  - 11/22/2026, 7:46:55 PM     LOG [Context] text`.
 pub(super) fn nest(f: &mut LineScanner, at: usize) -> bool {
     let pid = f.skip(at);
-    let digits = timestamps::run(f.line, pid, 10);
+    let digits = timestamps::count_digits(f.line, pid, 10);
     let dash = f.skip(pid + digits);
     if digits == 0 || !f.starts(dash, b"- ") {
         return false;
     }
-    let Some(stamp) = timestamps::stamp(f.line, f.skip(dash + 2)) else { return false };
+    let Some(stamp) = timestamps::parse_at(f.line, f.skip(dash + 2)) else { return false };
     let level = f.skip(stamp.end);
     let end = f.word_end(level);
     if let Some(word) = level_at(f.line, level).filter(|word| word.end == end) {
-        f.level(level, word);
+        f.set_level(level, word);
     } else if f.line[level..end] == b"LOG"[..] {
-        f.level(
+        f.set_level(
             level,
-            LevelWord { level: crate::event::Level::Info, end, case: LetterCase::Upper, everyday: false },
+            LevelWord { level: crate::event::Level::Info, end, case: LetterCase::Upper, ambiguous: false },
         );
     } else {
         return false;
     }
-    f.time(stamp);
-    f.named_number("process.pid", pid..pid + digits);
+    f.set_time(stamp);
+    f.add_number("process.pid", pid..pid + digits);
     let mut message = f.skip(end);
     if f.at(message) == Some(b'[')
         && let Some(close) = f.find(message, b']', 120)
     {
-        f.logger(message + 1..close);
+        f.set_logger(message + 1..close);
         message = close + 1;
     }
     f.done("nest", message)
@@ -89,7 +89,7 @@ pub(super) fn pino_pretty(f: &mut LineScanner, at: usize) -> bool {
     let Some(close) = f.find(at, b')', 80).filter(|close| f.at(close + 1) == Some(b':')) else {
         return false;
     };
-    writer(f, at + 1, close);
+    name_and_pid(f, at + 1, close);
     trailing_json::finish(f, "pino-pretty", close + 2, KeyValuePolicy::Keep)
 }
 
@@ -106,17 +106,17 @@ pub(super) fn bunyan(f: &mut LineScanner, at: usize) -> bool {
     if pid.is_empty() || slash < 2 || !pid.iter().all(u8::is_ascii_digit) {
         return false;
     }
-    writer(f, at, colon);
+    name_and_pid(f, at, colon);
     f.done("bunyan", colon + 1)
 }
 
 /// `name/123 on host`, or parts of it.
-fn writer(f: &mut LineScanner, start: usize, end: usize) {
+fn name_and_pid(f: &mut LineScanner, start: usize, end: usize) {
     let text = &f.line[start..end];
     let on = text.windows(4).position(|four| four == b" on ").unwrap_or(text.len());
     let slash = text[..on].iter().rposition(|c| *c == b'/').map_or(0, |slash| slash + 1);
-    f.named_number("process.pid", start + slash..start + on);
+    f.add_number("process.pid", start + slash..start + on);
     if slash > 1 {
-        f.logger(start..start + slash - 1);
+        f.set_logger(start..start + slash - 1);
     }
 }

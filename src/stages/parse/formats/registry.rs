@@ -12,17 +12,17 @@ use super::{ParsedLine, access, dispatch, go, java, level_first, rust, syslog};
 struct NamedFormat {
     name: &'static str,
     /// The names under which [`parse_line`](super::parse_line) detects this format.
-    finds: &'static [&'static str],
+    detected_as: &'static [&'static str],
     /// Parser for lines that are ambiguous without the name. Tried first.
-    reads: Option<fn(&mut LineScanner) -> bool>,
+    parser: Option<fn(&mut LineScanner) -> bool>,
 }
 
-const fn found(name: &'static str, finds: &'static [&'static str]) -> NamedFormat {
-    NamedFormat { name, finds, reads: None }
+const fn detected(name: &'static str, detected_as: &'static [&'static str]) -> NamedFormat {
+    NamedFormat { name, detected_as, parser: None }
 }
 
-const fn read(name: &'static str, reads: fn(&mut LineScanner) -> bool) -> NamedFormat {
-    NamedFormat { name, finds: &[], reads: Some(reads) }
+const fn with_parser(name: &'static str, parser: fn(&mut LineScanner) -> bool) -> NamedFormat {
+    NamedFormat { name, detected_as: &[], parser: Some(parser) }
 }
 
 /// Layouts shared between languages, which a single line cannot distinguish.
@@ -50,50 +50,50 @@ const SHARED: &[&str] = &[
     "tornado",
 ];
 
-const NAMED: &[NamedFormat] = &[
-    read("access", access_line),
-    found("apache-error", &["brackets"]),
-    found("bunyan", &["bunyan"]),
-    found("debug", &["debug"]),
-    found("dotnet", &["dotnet", "serilog", "bars"]),
-    found("env_logger", &["env_logger", "brackets", "leveled", "tracing"]),
-    found("flask", &["flask", "access"]),
+const FORMATS: &[NamedFormat] = &[
+    with_parser("access", access_line),
+    detected("apache-error", &["brackets"]),
+    detected("bunyan", &["bunyan"]),
+    detected("debug", &["debug"]),
+    detected("dotnet", &["dotnet", "serilog", "bars"]),
+    detected("env_logger", &["env_logger", "brackets", "leveled", "tracing"]),
+    detected("flask", &["flask", "access"]),
     NamedFormat {
         name: "go",
-        finds: &["go-log", "slog", "zap", "zerolog", "logrus", "klog"],
-        reads: Some(go_log),
+        detected_as: &["go-log", "slog", "zap", "zerolog", "logrus", "klog"],
+        parser: Some(go_log),
     },
-    found("java", SHARED),
-    read("jul", java::jul),
-    read("klog", go::klog),
-    found("logback", SHARED),
-    read("logrus", go::logrus),
-    found("loguru", &["loguru", "bars"]),
-    found("monolog", &["monolog"]),
-    found("nest", &["nest"]),
-    NamedFormat { name: "nginx", finds: &["nginx-error"], reads: Some(access_line) },
-    found("pino-pretty", &["pino-pretty"]),
-    found("python", SHARED),
-    found("ruby", &["ruby"]),
-    found("serilog", &["serilog", "brackets"]),
-    found("slf4j-simple", &["slf4j-simple", "leveled", "python"]),
-    NamedFormat { name: "slog", finds: &["slog", "go-log"], reads: Some(go_log) },
-    found("spring-boot", &["spring-boot"]),
-    found("structlog", &["structlog", "brackets"]),
-    read("syslog", syslog_line),
-    read("tracing", tracing_line),
-    found("uvicorn", &["uvicorn", "access", "python"]),
-    found("winston", &["winston", "brackets"]),
-    found("zap", &["zap"]),
-    found("zerolog", &["zerolog"]),
+    detected("java", SHARED),
+    with_parser("jul", java::jul),
+    with_parser("klog", go::klog),
+    detected("logback", SHARED),
+    with_parser("logrus", go::logrus),
+    detected("loguru", &["loguru", "bars"]),
+    detected("monolog", &["monolog"]),
+    detected("nest", &["nest"]),
+    NamedFormat { name: "nginx", detected_as: &["nginx-error"], parser: Some(access_line) },
+    detected("pino-pretty", &["pino-pretty"]),
+    detected("python", SHARED),
+    detected("ruby", &["ruby"]),
+    detected("serilog", &["serilog", "brackets"]),
+    detected("slf4j-simple", &["slf4j-simple", "leveled", "python"]),
+    NamedFormat { name: "slog", detected_as: &["slog", "go-log"], parser: Some(go_log) },
+    detected("spring-boot", &["spring-boot"]),
+    detected("structlog", &["structlog", "brackets"]),
+    with_parser("syslog", syslog_line),
+    with_parser("tracing", tracing_line),
+    detected("uvicorn", &["uvicorn", "access", "python"]),
+    detected("winston", &["winston", "brackets"]),
+    detected("zap", &["zap"]),
+    detected("zerolog", &["zerolog"]),
 ];
 
 /// Format names that [`parse_as`] accepts.
-pub const NAMES: [&str; NAMED.len()] = {
-    let mut names = [""; NAMED.len()];
+pub const NAMES: [&str; FORMATS.len()] = {
+    let mut names = [""; FORMATS.len()];
     let mut at = 0;
-    while at < NAMED.len() {
-        names[at] = NAMED[at].name;
+    while at < FORMATS.len() {
+        names[at] = FORMATS[at].name;
         at += 1;
     }
     names
@@ -101,24 +101,24 @@ pub const NAMES: [&str; NAMED.len()] = {
 
 /// Parses a line in the named format. Returns `false` and leaves `parsed` empty on a mismatch or an unknown name.
 pub fn parse_as(name: &str, line: &[u8], parsed: &mut ParsedLine) -> bool {
-    let Some(named) = NAMED.iter().find(|named| named.name == name) else {
+    let Some(named) = FORMATS.iter().find(|named| named.name == name) else {
         parsed.clear();
         return false;
     };
-    if let Some(reads) = named.reads
-        && reads(&mut LineScanner::new(line, parsed, true))
+    if let Some(parser) = named.parser
+        && parser(&mut LineScanner::new(line, parsed, true))
     {
-        parsed.notation = named.name;
+        parsed.format = named.name;
         return true;
     }
-    let understood =
-        dispatch(&mut LineScanner::new(line, parsed, true)) && named.finds.contains(&parsed.notation);
-    if understood {
-        parsed.notation = named.name;
+    let matched =
+        dispatch(&mut LineScanner::new(line, parsed, true)) && named.detected_as.contains(&parsed.format);
+    if matched {
+        parsed.format = named.name;
     } else {
         parsed.clear();
     }
-    understood
+    matched
 }
 
 fn access_line(f: &mut LineScanner) -> bool {
@@ -130,11 +130,11 @@ fn access_line(f: &mut LineScanner) -> bool {
 
 /// Go's `log`, including levels that only slog writes.
 fn go_log(f: &mut LineScanner) -> bool {
-    let Some(stamp) = timestamps::stamp(f.line, 0).filter(|stamp| f.at(stamp.end) == Some(b' ')) else {
+    let Some(stamp) = timestamps::parse_at(f.line, 0).filter(|stamp| f.at(stamp.end) == Some(b' ')) else {
         f.out.clear();
         return level_first::go_prefix(f);
     };
-    f.time(stamp);
+    f.set_time(stamp);
     go::log(f, f.skip(stamp.end))
 }
 
@@ -142,25 +142,25 @@ fn syslog_line(f: &mut LineScanner) -> bool {
     if f.at(0) == Some(b'<') {
         return syslog::priority(f);
     }
-    let Some(stamp) = timestamps::stamp(f.line, 0).filter(|stamp| f.at(stamp.end) == Some(b' ')) else {
+    let Some(stamp) = timestamps::parse_at(f.line, 0).filter(|stamp| f.at(stamp.end) == Some(b' ')) else {
         return false;
     };
-    f.time(stamp);
+    f.set_time(stamp);
     syslog::unprioritised(f, stamp.end)
 }
 
 /// `tracing` with any timestamp format, or none.
 fn tracing_line(f: &mut LineScanner) -> bool {
     let start = f.skip(0);
-    let at = match timestamps::stamp(f.line, start) {
+    let at = match timestamps::parse_at(f.line, start) {
         Some(stamp) if f.at(stamp.end) == Some(b' ') => {
-            f.time(stamp);
+            f.set_time(stamp);
             f.skip(stamp.end)
         }
         _ => start,
     };
     let Some(word) = level_at(f.line, at).filter(|word| f.at(word.end) == Some(b' ')) else { return false };
-    f.level(at, word);
+    f.set_level(at, word);
     let at = f.skip(word.end);
-    rust::tracing(f, at, true) || finish(f, "tracing", at, KeyValuePolicy::Cut)
+    rust::tracing(f, at, true) || finish(f, "tracing", at, KeyValuePolicy::Strip)
 }

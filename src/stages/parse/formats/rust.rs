@@ -7,74 +7,74 @@ use std::ops::Range;
 
 use super::bracket_groups;
 use super::key_values;
-use super::scanner::{LineScanner, is_tool_word, level_at, place};
+use super::scanner::{LineScanner, is_tool_word, level_at, code_location};
 use super::time_first::{self, trimmed};
 use super::timestamps::{self, ParsedTime, TimeFormat};
 
 /// Parses a `tracing` line after the level. `default_timer`: the timestamp is RFC 3339, as `tracing` writes by default.
-pub(super) fn tracing(f: &mut LineScanner, at: usize, t: bool) -> bool {
+pub(super) fn tracing(f: &mut LineScanner, at: usize, default_timer: bool) -> bool {
     let mut start = at;
     let word = f.word_end(at);
     let id = if f.starts(at, b"ThreadId(") { at } else { (word + 1).min(f.line.len()) };
     if f.starts(id, b"ThreadId(")
         && let Some(close) = f.find(id, b')', 30)
     {
-        f.named_text("thread.name", trimmed(f.line, at..id));
-        f.named_number("thread.id", id + 9..close);
+        f.add_text("thread.name", trimmed(f.line, at..id));
+        f.add_number("thread.id", id + 9..close);
         start = f.skip(close + 1);
     }
     let threaded = start != at;
     let Some(first) = context(f.line, start) else {
-        return threaded && time_first::finish(f, "tracing", start, time_first::KeyValuePolicy::Cut);
+        return threaded && time_first::finish(f, "tracing", start, time_first::KeyValuePolicy::Strip);
     };
-    if place(f.line, start..first.end).is_some() {
+    if code_location(f.line, start..first.end).is_some() {
         return false;
     }
-    let behind = first.end + 2;
-    let second = context(f.line, behind).filter(|second| path(&f.line[behind..second.end]));
+    let after_first = first.end + 2;
+    let second = context(f.line, after_first).filter(|second| is_path(&f.line[after_first..second.end]));
     let spans_first = first.spans
         || second.as_ref().is_some_and(|second| {
-            let name = &f.line[behind..second.end];
+            let name = &f.line[after_first..second.end];
             !f.line[start..first.end].windows(2).any(|pair| pair == b"::")
                 && (name.windows(2).any(|pair| pair == b"::")
-                    || name.contains(&b'_') && plain(&f.line[start..first.end]))
+                    || name.contains(&b'_') && is_plain_name(&f.line[start..first.end]))
         });
     let rust_like = spans_first || f.line[start..first.end].windows(2).any(|pair| pair == b"::");
-    if !rust_like && !t && !threaded {
+    if !rust_like && !default_timer && !threaded {
         return false;
     }
     let mut spans = 0..0;
-    let mut message = behind;
+    let mut message = after_first;
     if spans_first {
         spans = start..first.end;
         if let Some(second) = second {
-            f.logger(behind..second.end);
+            f.set_logger(after_first..second.end);
             message = second.end + 2;
         }
-    } else if target(&f.line[start..first.end]) {
-        f.logger(start..first.end);
+    } else if is_target(&f.line[start..first.end]) {
+        f.set_logger(start..first.end);
     } else {
         return false;
     }
     let end = f.word_end(message);
-    if end > message + 4 && f.line[end - 1] == b':' && place(f.line, message..end - 1).is_some() {
-        f.code(message..end - 1);
+    if end > message + 4 && f.line[end - 1] == b':' && code_location(f.line, message..end - 1).is_some() {
+        f.add_location(message..end - 1);
         message = end + 1;
     }
     f.done("tracing", message);
-    if !f.fields {
+    if !f.extract_fields {
         return true;
     }
-    f.named_text("span", spans.clone());
-    tail(f);
+    f.add_text("span", spans.clone());
+    event_fields(f);
     span_fields(f, spans);
     true
 }
 
 /// Extracts the event's fields and removes them from the message, unless that would leave it empty.
-fn tail(f: &mut LineScanner) {
+fn event_fields(f: &mut LineScanner) {
     let message = f.out.message.clone();
-    if let Some(start) = key_values::loose(f.line, message.start, message.end, &mut f.out.fields)
+    if let Some(start) = key_values::parse_loose(f.line, message.start, message.end, &mut f.out.fields)
         && start > message.start
     {
         f.out.message = trimmed(f.line, message.start..start);
@@ -82,12 +82,12 @@ fn tail(f: &mut LineScanner) {
 }
 
 /// Maximum number of spans whose fields are extracted.
-const SPANS: usize = 16;
+const MAX_SPANS: usize = 16;
 
 fn span_fields(f: &mut LineScanner, spans: Range<usize>) {
-    let mut found = [(0, 0); SPANS];
+    let mut found = [(0, 0); MAX_SPANS];
     let (mut count, mut at) = (0, spans.start);
-    while at < spans.end && count < SPANS {
+    while at < spans.end && count < MAX_SPANS {
         let Some(open) = f.find(at, b'{', spans.end - at) else { break };
         let Some(close) = key_values::closing_bracket(f.line, open, spans.end) else { break };
         found[count] = (open + 1, close);
@@ -95,7 +95,7 @@ fn span_fields(f: &mut LineScanner, spans: Range<usize>) {
     }
     for (open, close) in found[..count].iter().rev() {
         let before = f.out.fields.len();
-        key_values::span(f.line, *open..*close, &mut f.out.fields);
+        key_values::parse_span(f.line, *open..*close, &mut f.out.fields);
         let mut kept = before;
         for at in before..f.out.fields.len() {
             let key = &f.line[f.out.fields[at].0.clone()];
@@ -144,19 +144,19 @@ fn context(b: &[u8], at: usize) -> Option<SpanContext> {
 }
 
 /// Whether `name` is a Rust path.
-fn path(name: &[u8]) -> bool {
+fn is_path(name: &[u8]) -> bool {
     name.first().is_some_and(|c| c.is_ascii_alphabetic() || *c == b'_')
         && name.iter().all(|c| c.is_ascii_alphanumeric() || matches!(c, b'_' | b':' | b'-' | b'.' | b'/'))
 }
 
 /// Whether `name` can be a target. Crate names start in lower case; `Error: text` is a message.
-fn target(name: &[u8]) -> bool {
-    path(name)
+fn is_target(name: &[u8]) -> bool {
+    is_path(name)
         && !is_tool_word(name)
         && (!name[0].is_ascii_uppercase() || name.windows(2).any(|pair| pair == b"::"))
 }
 
-fn plain(name: &[u8]) -> bool {
+fn is_plain_name(name: &[u8]) -> bool {
     name.iter().all(|c| c.is_ascii_alphanumeric() || matches!(c, b'_' | b'-' | b'/'))
 }
 
@@ -166,11 +166,11 @@ pub(super) fn untimed(f: &mut LineScanner) -> bool {
     let Some(word) = level_at(f.line, at).filter(|word| word.end == 5 && f.at(5) == Some(b' ')) else {
         return false;
     };
-    f.level(at, word);
+    f.set_level(at, word);
     let start = f.skip(6);
     let end = f.word_end(start);
-    if at == 1 && f.starts(end, b" > ") && path(&f.line[start..end]) {
-        f.logger(start..end); // pretty_env_logger
+    if at == 1 && f.starts(end, b" > ") && is_path(&f.line[start..end]) {
+        f.set_logger(start..end); // pretty_env_logger
         return time_first::finish(f, "env_logger", end + 3, time_first::KeyValuePolicy::Keep);
     }
     tracing(f, 6, at == 1)
@@ -183,26 +183,26 @@ pub(super) fn env_logger(f: &mut LineScanner, stamp: &ParsedTime) -> bool {
     while matches!(f.at(start), Some(b' ' | b':' | b'|' | b',')) {
         start += 1;
     }
-    if start >= close || !bracket_groups::take_level(f, start..trimmed(f.line, start..close).end, false) {
+    if start >= close || !bracket_groups::parse_level(f, start..trimmed(f.line, start..close).end, false) {
         return false;
     }
     f.out.time = Some(stamp.time);
     let at = close + 1;
     let at = if f.at(at) == Some(b':') { at + 1 } else { at };
-    let notation = match stamp.spelling {
+    let format = match stamp.format {
         TimeFormat::OfDay => "serilog",
-        _ if stamp.t => "env_logger",
+        _ if stamp.t_separator => "env_logger",
         _ => "brackets",
     };
-    time_first::finish(f, notation, at, time_first::KeyValuePolicy::Keep)
+    time_first::finish(f, format, at, time_first::KeyValuePolicy::Keep)
 }
 
 /// `   0.001234567s  INFO target: text`: tracing with the time since the start.
 pub(super) fn uptime(f: &mut LineScanner) -> bool {
     let start = f.skip(0);
-    let digits = timestamps::run(f.line, start, 9);
+    let digits = timestamps::count_digits(f.line, start, 9);
     let fraction = start + digits + 1;
-    let end = fraction + timestamps::run(f.line, fraction, 10);
+    let end = fraction + timestamps::count_digits(f.line, fraction, 10);
     if digits == 0 || f.at(fraction - 1) != Some(b'.') || end == fraction || !f.starts(end, b"s ") {
         return false;
     }
@@ -210,25 +210,25 @@ pub(super) fn uptime(f: &mut LineScanner) -> bool {
     let Some(word) = level_at(f.line, level).filter(|word| f.at(word.end) == Some(b' ')) else {
         return false;
     };
-    f.level(level, word);
+    f.set_level(level, word);
     tracing(f, f.skip(word.end), true)
 }
 
 /// `  2026-11-22T19:46:45.060702Z  INFO target: text, key: value`: the first line of tracing's pretty form.
 pub(super) fn pretty(f: &mut LineScanner) -> bool {
     let at = f.skip(0);
-    let Some(stamp) = timestamps::stamp(f.line, at).filter(|stamp| stamp.t && at <= 4) else { return false };
+    let Some(stamp) = timestamps::parse_at(f.line, at).filter(|stamp| stamp.t_separator && at <= 4) else { return false };
     let level = f.skip(stamp.end);
     let Some(word) = level_at(f.line, level).filter(|word| matches!(f.at(word.end), None | Some(b' ')))
     else {
         return false;
     };
-    f.time(stamp);
-    f.level(level, word);
+    f.set_time(stamp);
+    f.set_level(level, word);
     let at = f.skip(word.end);
-    let Some(target) = context(f.line, at).filter(|target| path(&f.line[at..target.end])) else {
+    let Some(target) = context(f.line, at).filter(|target| is_path(&f.line[at..target.end])) else {
         return f.done("tracing-pretty", at);
     };
-    f.logger(at..target.end);
+    f.set_logger(at..target.end);
     f.done("tracing-pretty", target.end + 1)
 }

@@ -12,9 +12,9 @@ pub(super) struct LineScanner<'a> {
     pub line: &'a [u8],
     pub out: &'a mut ParsedLine,
     /// Whether to extract fields. `false` when only testing for a header.
-    pub fields: bool,
+    pub extract_fields: bool,
     /// Whether the text follows another header.
-    pub behind: bool,
+    pub nested: bool,
 }
 
 /// A word that names a level.
@@ -25,7 +25,7 @@ pub(super) struct LevelWord {
     pub case: LetterCase,
     /// Whether the word is also common in prose or as a component name. If so, it is a level only when clearly
     /// delimited.
-    pub everyday: bool,
+    pub ambiguous: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,17 +36,17 @@ pub(super) enum LetterCase {
 }
 
 impl<'a> LineScanner<'a> {
-    pub fn new(line: &'a [u8], out: &'a mut ParsedLine, fields: bool) -> LineScanner<'a> {
+    pub fn new(line: &'a [u8], out: &'a mut ParsedLine, extract_fields: bool) -> LineScanner<'a> {
         out.clear();
-        LineScanner { line: line.trim_ascii_end(), out, fields, behind: false }
+        LineScanner { line: line.trim_ascii_end(), out, extract_fields, nested: false }
     }
 
     pub fn at(&self, at: usize) -> Option<u8> {
         self.line.get(at).copied()
     }
 
-    pub fn starts(&self, at: usize, with: &[u8]) -> bool {
-        self.line.get(at..).is_some_and(|rest| rest.starts_with(with))
+    pub fn starts(&self, at: usize, prefix: &[u8]) -> bool {
+        self.line.get(at..).is_some_and(|rest| rest.starts_with(prefix))
     }
 
     /// Returns the offset after any spaces and tabs at `at`.
@@ -60,12 +60,12 @@ impl<'a> LineScanner<'a> {
     }
 
     /// Finds `text` starting within the next `limit` bytes.
-    pub fn find_text(&self, at: usize, what: &[u8], most: usize) -> Option<usize> {
+    pub fn find_text(&self, at: usize, text: &[u8], limit: usize) -> Option<usize> {
         let mut at = at;
-        let end = self.line.len().min(at.saturating_add(most));
+        let end = self.line.len().min(at.saturating_add(limit));
         loop {
-            at = self.find(at, what[0], end.checked_sub(at)?)?;
-            if self.starts(at, what) {
+            at = self.find(at, text[0], end.checked_sub(at)?)?;
+            if self.starts(at, text) {
                 return Some(at);
             }
             at += 1;
@@ -73,16 +73,16 @@ impl<'a> LineScanner<'a> {
     }
 
     /// Finds `byte` within the next `limit` bytes.
-    pub fn find(&self, at: usize, byte: u8, most: usize) -> Option<usize> {
-        let end = self.line.len().min(at.saturating_add(most));
+    pub fn find(&self, at: usize, byte: u8, limit: usize) -> Option<usize> {
+        let end = self.line.len().min(at.saturating_add(limit));
         Some(at + memchr::memchr(byte, self.line.get(at..end)?)?)
     }
 
-    pub fn time(&mut self, stamp: ParsedTime) {
+    pub fn set_time(&mut self, stamp: ParsedTime) {
         self.out.time = Some(stamp.time);
     }
 
-    pub fn level(&mut self, at: usize, word: LevelWord) {
+    pub fn set_level(&mut self, at: usize, word: LevelWord) {
         self.out.level = Some(word.level);
         self.out.level_text = at..word.end;
     }
@@ -95,41 +95,41 @@ impl<'a> LineScanner<'a> {
         !self.out.logger.is_empty()
     }
 
-    pub fn logger(&mut self, range: Range<usize>) {
+    pub fn set_logger(&mut self, range: Range<usize>) {
         self.out.logger = range;
     }
 
     /// Adds a field whose name is implied by the format.
-    pub fn named(&mut self, name: &'static str, value: FieldValue) {
+    pub fn add_field(&mut self, name: &'static str, value: FieldValue) {
         // The first value wins: a second thread or process group has an unknown meaning.
-        if self.fields && !self.out.named.iter().any(|(known, _)| *known == name) {
-            self.out.named.push((name, value));
+        if self.extract_fields && !self.out.implied_fields.iter().any(|(known, _)| *known == name) {
+            self.out.implied_fields.push((name, value));
         }
     }
 
     /// Adds a text field unless it is empty.
-    pub fn named_text(&mut self, name: &'static str, range: Range<usize>) {
+    pub fn add_text(&mut self, name: &'static str, range: Range<usize>) {
         if !range.is_empty() {
-            self.named(name, FieldValue::Text(range));
+            self.add_field(name, FieldValue::Text(range));
         }
     }
 
     /// Adds an integer field if the range contains only digits.
-    pub fn named_number(&mut self, name: &'static str, range: Range<usize>) {
+    pub fn add_number(&mut self, name: &'static str, range: Range<usize>) {
         if let Some(number) = super::timestamps::number(self.line, range.start, range.len()) {
-            self.named(name, FieldValue::Int(number));
+            self.add_field(name, FieldValue::Int(number));
         }
     }
 
     /// Adds the fields of a code location: `main.go:120`, `src/main.rs:12:5`.
-    pub fn code(&mut self, range: Range<usize>) {
-        let Some((file, line)) = place(self.line, range.clone()) else { return };
-        self.named_text("code.file", file);
-        self.named_number("code.line", line);
+    pub fn add_location(&mut self, range: Range<usize>) {
+        let Some((file, line)) = code_location(self.line, range.clone()) else { return };
+        self.add_text("code.file", file);
+        self.add_number("code.line", line);
     }
 
     /// Splits `org.acme.Main:42`: stores the line number as a field and returns the name.
-    pub fn logger_line(&mut self, name: Range<usize>) -> Range<usize> {
+    pub fn split_line_number(&mut self, name: Range<usize>) -> Range<usize> {
         let text = &self.line[name.clone()];
         if !text.last().is_some_and(u8::is_ascii_digit) {
             return name;
@@ -139,14 +139,14 @@ impl<'a> LineScanner<'a> {
         if colon == 0 || line.is_empty() || !self.line[line.clone()].iter().all(u8::is_ascii_digit) {
             return name;
         }
-        self.named_number("code.line", line);
+        self.add_number("code.line", line);
         name.start..name.start + colon
     }
 
     /// Completes a match: sets the format and uses the rest of the line as the message. Always returns `true`.
-    pub fn done(&mut self, notation: &'static str, message: usize) -> bool {
+    pub fn done(&mut self, format: &'static str, message: usize) -> bool {
         let start = message.min(self.line.len());
-        self.out.notation = notation;
+        self.out.format = format;
         self.out.message = self.skip(start)..self.line.len();
         true
     }
@@ -169,7 +169,7 @@ pub(super) fn word_end(b: &[u8], at: usize) -> usize {
 }
 
 /// Splits a code location such as `dir/main.go:12` into file and line, ignoring an optional column.
-pub(super) fn place(b: &[u8], range: Range<usize>) -> Option<(Range<usize>, Range<usize>)> {
+pub(super) fn code_location(b: &[u8], range: Range<usize>) -> Option<(Range<usize>, Range<usize>)> {
     let text = &b[range.clone()];
     if !text.last()?.is_ascii_digit() {
         return None;
@@ -177,39 +177,39 @@ pub(super) fn place(b: &[u8], range: Range<usize>) -> Option<(Range<usize>, Rang
     let mut colon = text.iter().rposition(|c| *c == b':')?;
     let mut end = text.len();
     if let Some(before) = text[..colon].iter().rposition(|c| *c == b':')
-        && digits(&text[before + 1..colon])
+        && is_line_number(&text[before + 1..colon])
     {
         (end, colon) = (colon, before);
     }
     let file = &text[..colon];
-    let is_address = file.starts_with(b"//") || memchr::memmem::find(file, b"://").is_some();
-    if is_address
-        || !digits(&text[colon + 1..end])
+    let is_url = file.starts_with(b"//") || memchr::memmem::find(file, b"://").is_some();
+    if is_url
+        || !is_line_number(&text[colon + 1..end])
         || file.is_empty()
         || file.iter().any(|c| matches!(c, b' ' | b'\t'))
     {
         return None;
     }
-    let made = file[0] == b'<' && file.ends_with(b">"); // Python's `<string>`
-    if !(made || source(file) || file.iter().any(|c| matches!(c, b'/' | b'\\'))) {
+    let is_synthetic = file[0] == b'<' && file.ends_with(b">"); // Python's `<string>`
+    if !(is_synthetic || is_source_file(file) || file.iter().any(|c| matches!(c, b'/' | b'\\'))) {
         return None;
     }
     Some((range.start..range.start + colon, range.start + colon + 1..range.start + end))
 }
 
 /// Source file extensions. Without one, `mcp.server:42` is a logger and a line number.
-const SOURCES: [&[u8]; 28] = [
+const SOURCE_EXTENSIONS: [&[u8]; 28] = [
     b"py", b"pyx", b"go", b"rs", b"js", b"mjs", b"cjs", b"ts", b"mts", b"cts", b"tsx", b"jsx", b"java",
     b"kt", b"scala", b"rb", b"php", b"c", b"cc", b"cpp", b"cxx", b"h", b"hpp", b"cs", b"swift", b"ex",
     b"exs", b"erl",
 ];
 
-fn source(file: &[u8]) -> bool {
+fn is_source_file(file: &[u8]) -> bool {
     let Some(dot) = file.iter().rposition(|c| *c == b'.') else { return false };
-    dot > 0 && SOURCES.contains(&&file[dot + 1..])
+    dot > 0 && SOURCE_EXTENSIONS.contains(&&file[dot + 1..])
 }
 
-fn digits(b: &[u8]) -> bool {
+fn is_line_number(b: &[u8]) -> bool {
     !b.is_empty() && b.len() < 10 && b.iter().all(u8::is_ascii_digit)
 }
 
@@ -234,14 +234,14 @@ pub(super) fn level_at(b: &[u8], at: usize) -> Option<LevelWord> {
     if rest.get(len).is_some_and(|c| c.is_ascii_digit() || matches!(c, b'_' | b'\'' | 0x80..)) {
         return None;
     }
-    let (level, everyday) = if len > 8 { (Level::parse(&rest[..len])?, true) } else { level(name)? };
+    let (level, ambiguous) = if len > 8 { (Level::parse(&rest[..len])?, true) } else { level(name)? };
     let case = match upper {
         0 => LetterCase::Lower,
         n if n == len => LetterCase::Upper,
         1 if rest[0].is_ascii_uppercase() => LetterCase::Title,
         _ => return None,
     };
-    Some(LevelWord { level, end: at + len, case, everyday })
+    Some(LevelWord { level, end: at + len, case, ambiguous })
 }
 
 /// Packs up to eight letters, lower-cased, into an integer.
@@ -282,7 +282,7 @@ fn level(name: u64) -> Option<(Level, bool)> {
 }
 
 /// Lookup table of the bytes allowed in names.
-const NAME: [bool; 256] = {
+const NAME_BYTES: [bool; 256] = {
     let mut table = [false; 256];
     let mut c = 0u8;
     while c < 128 {
@@ -298,7 +298,7 @@ pub(super) fn is_name(word: &[u8]) -> bool {
     let Some(first) = word.first() else { return false };
     (first.is_ascii_alphabetic() || matches!(first, b'_' | b'.' | b'o' | b'$'))
         && word.len() <= 200
-        && word.iter().all(|c| NAME[usize::from(*c)])
+        && word.iter().all(|c| NAME_BYTES[usize::from(*c)])
         && !matches!(word.last(), Some(b':' | b'.' | b'-'))
         && !is_tool_word(word)
 }

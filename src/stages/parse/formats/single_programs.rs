@@ -3,14 +3,14 @@
 use std::ops::Range;
 
 use super::go;
-use super::scanner::{LineScanner, level_at, place};
+use super::scanner::{LineScanner, level_at, code_location};
 use super::time_first::{KeyValuePolicy, finish};
 use crate::event::Level;
 
 /// AWS Lambda's runtime for Node: `TIME\tREQUEST\tLEVEL\ttext`.
 pub(super) fn lambda(f: &mut LineScanner, at: usize) -> bool {
-    const REQUEST: usize = 36;
-    let end = at + REQUEST;
+    const REQUEST_ID_LEN: usize = 36;
+    let end = at + REQUEST_ID_LEN;
     let is_id = |id: &[u8]| id[8] == b'-' && id.iter().all(|b| b.is_ascii_hexdigit() || *b == b'-');
     if f.at(end) != Some(b'\t') || !is_id(&f.line[at..end]) {
         return false;
@@ -19,8 +19,8 @@ pub(super) fn lambda(f: &mut LineScanner, at: usize) -> bool {
     else {
         return false;
     };
-    f.level(end + 1, word);
-    f.named_text("faas.invocation_id", at..end);
+    f.set_level(end + 1, word);
+    f.add_text("faas.invocation_id", at..end);
     finish(f, "lambda", word.end, KeyValuePolicy::Keep)
 }
 
@@ -30,11 +30,11 @@ pub(super) fn tensorflow(f: &mut LineScanner, at: usize) -> bool {
     let Some(level) = f.at(at).and_then(go::klog_level).filter(|_| f.at(at + 1) == Some(b' ')) else {
         return false;
     };
-    let Some(close) = f.find(at, b']', 200).filter(|close| place(f.line, at + 2..*close).is_some()) else {
+    let Some(close) = f.find(at, b']', 200).filter(|close| code_location(f.line, at + 2..*close).is_some()) else {
         return false;
     };
     (f.out.level, f.out.level_text) = (Some(level), at..at + 1);
-    f.code(at + 2..close);
+    f.add_location(at + 2..close);
     finish(f, "klog", close + 1, KeyValuePolicy::Keep)
 }
 

@@ -8,13 +8,13 @@ use std::ops::Range;
 use super::scanner::{LineScanner, is_name, level_at, word_end};
 use super::time_first::{KeyValuePolicy, finish};
 use super::timestamps;
-use super::{FieldValue, LineTime, ParsedLine, key_values, parse_behind};
+use super::{FieldValue, LineTime, ParsedLine, key_values, parse_nested};
 use crate::event::Level;
 use crate::stages::parse::logfmt;
 
 /// `<165>…`: both RFCs.
 pub(super) fn priority(f: &mut LineScanner) -> bool {
-    let digits = timestamps::run(f.line, 1, 4);
+    let digits = timestamps::count_digits(f.line, 1, 4);
     if digits == 0 || digits > 3 || f.at(1 + digits) != Some(b'>') {
         return false;
     }
@@ -25,11 +25,11 @@ pub(super) fn priority(f: &mut LineScanner) -> bool {
     f.out.level_text = 1..1 + digits;
     let at = digits + 2;
     if f.starts(at, b"1 ") && rfc5424(f, at + 2) {
-        f.named("syslog.facility", FieldValue::Int(priority / 8));
+        f.add_field("syslog.facility", FieldValue::Int(priority / 8));
         return true;
     }
-    let Some(stamp) = timestamps::stamp(f.line, at) else { return tagged(f, at, false) };
-    f.named("syslog.facility", FieldValue::Int(priority / 8));
+    let Some(stamp) = timestamps::parse_at(f.line, at) else { return tagged(f, at, false) };
+    f.add_field("syslog.facility", FieldValue::Int(priority / 8));
     f.out.time = Some(stamp.time);
     f.at(stamp.end) == Some(b' ') && tagged(f, stamp.end + 1, true)
 }
@@ -44,15 +44,15 @@ fn tagged(f: &mut LineScanner, at: usize, host: bool) -> bool {
     let start = f.skip(at);
     let first = f.word_end(start);
     if level_at(f.line, start).is_none() && tag(f, start, first) {
-        return said(f, first);
+        return parse_message(f, first);
     }
     let second = f.skip(first);
     let end = f.word_end(second);
     if host && level_at(f.line, start).is_none() && tag(f, second, end) {
-        f.named_text("syslog.host", start..first);
-        return said(f, end);
+        f.add_text("syslog.host", start..first);
+        return parse_message(f, end);
     }
-    said(f, start)
+    parse_message(f, start)
 }
 
 /// Parses the tag `app[12]:`. The pid is optional, the colon is required.
@@ -66,27 +66,27 @@ fn tag(f: &mut LineScanner, at: usize, end: usize) -> bool {
         if !word.ends_with(b"]") {
             return false;
         }
-        f.named_number("process.pid", at + name + 1..end - 2);
+        f.add_number("process.pid", at + name + 1..end - 2);
     }
-    f.logger(at..at + name);
+    f.set_logger(at..at + name);
     true
 }
 
 /// Parses the message. Without a priority, it may start with a level.
-fn said(f: &mut LineScanner, at: usize) -> bool {
+fn parse_message(f: &mut LineScanner, at: usize) -> bool {
     let start = f.skip(at);
     if !f.has_level() {
         if let Some(word) = level_at(f.line, start).filter(|word| f.at(word.end) == Some(b':')) {
-            f.level(start, word);
+            f.set_level(start, word);
             return finish(f, "syslog", word.end + 1, KeyValuePolicy::Keep);
         }
         if let Some(word) = level_at(f.line, start + 1)
             && matches!((f.at(start), f.at(word.end)), (Some(b'['), Some(b']')) | (Some(b'<'), Some(b'>')))
         {
-            f.level(start + 1, word);
+            f.set_level(start + 1, word);
             return finish(f, "syslog", word.end + 1, KeyValuePolicy::Keep);
         }
-        if f.fields && !f.behind && f.has_logger() && program(f, start) {
+        if f.extract_fields && !f.nested && f.has_logger() && nested_header(f, start) {
             return true;
         }
     }
@@ -94,30 +94,30 @@ fn said(f: &mut LineScanner, at: usize) -> bool {
 }
 
 /// Parses a message that has its own header with a level: `app[12]: time=… level=error msg="x"`.
-fn program(f: &mut LineScanner, at: usize) -> bool {
-    let (line, mut own) = (&f.line[at..], ParsedLine::default());
-    if !(logfmt::read(line, false, &mut own) || parse_behind(line, &mut own)) || own.level.is_none() {
+fn nested_header(f: &mut LineScanner, at: usize) -> bool {
+    let (line, mut inner) = (&f.line[at..], ParsedLine::default());
+    if !(logfmt::parse_line(line, false, &mut inner) || parse_nested(line, &mut inner)) || inner.level.is_none() {
         return false;
     }
-    let moved = |range: Range<usize>| range.start + at..range.end + at;
+    let shift = |range: Range<usize>| range.start + at..range.end + at;
     let value = |found: FieldValue| match found {
-        FieldValue::Text(range) => FieldValue::Text(moved(range)),
-        FieldValue::Escaped(range) => FieldValue::Escaped(moved(range)),
-        FieldValue::Json(range) => FieldValue::Json(moved(range)),
+        FieldValue::Text(range) => FieldValue::Text(shift(range)),
+        FieldValue::Escaped(range) => FieldValue::Escaped(shift(range)),
+        FieldValue::Json(range) => FieldValue::Json(shift(range)),
         number => number,
     };
     // The syslog timestamp may lack the year.
-    if !matches!(f.out.time, Some(LineTime::Known(_) | LineTime::Local(_))) && own.time.is_some() {
-        f.out.time = own.time;
+    if !matches!(f.out.time, Some(LineTime::Known(_) | LineTime::Local(_))) && inner.time.is_some() {
+        f.out.time = inner.time;
     }
-    (f.out.level, f.out.level_text) = (own.level, moved(own.level_text));
-    if !own.logger.is_empty() {
-        let name = std::mem::replace(&mut f.out.logger, moved(own.logger));
-        f.named_text("syslog.appname", name);
+    (f.out.level, f.out.level_text) = (inner.level, shift(inner.level_text));
+    if !inner.logger.is_empty() {
+        let name = std::mem::replace(&mut f.out.logger, shift(inner.logger));
+        f.add_text("syslog.appname", name);
     }
-    f.out.fields.extend(own.fields.into_iter().map(|(key, found)| (moved(key), value(found))));
-    own.named.into_iter().for_each(|(name, found)| f.named(name, value(found)));
-    (f.out.notation, f.out.message) = ("syslog", moved(own.message));
+    f.out.fields.extend(inner.fields.into_iter().map(|(key, found)| (shift(key), value(found))));
+    inner.implied_fields.into_iter().for_each(|(name, found)| f.add_field(name, value(found)));
+    (f.out.format, f.out.message) = ("syslog", shift(inner.message));
     true
 }
 
@@ -143,14 +143,14 @@ fn rfc5424(f: &mut LineScanner, at: usize) -> bool {
         *part = if nil { start..start } else { start..end };
     }
     let [host, app, process, message_id] = parts;
-    f.named_text("syslog.host", host);
-    f.logger(app);
+    f.add_text("syslog.host", host);
+    f.set_logger(app);
     if !process.is_empty() && f.line[process.clone()].iter().all(u8::is_ascii_digit) {
-        f.named_number("process.pid", process);
+        f.add_number("process.pid", process);
     } else {
-        f.named_text("syslog.procid", process);
+        f.add_text("syslog.procid", process);
     }
-    f.named_text("syslog.msgid", message_id);
+    f.add_text("syslog.msgid", message_id);
     let mut at = (end + 1).min(f.line.len());
     if f.at(at) == Some(b'-') {
         at += 1;
@@ -188,8 +188,8 @@ fn element(f: &mut LineScanner, at: usize) -> Option<usize> {
             }
             close += 2;
         }
-        if f.fields && f.out.fields.len() < key_values::MOST {
-            let found = key_values::text(f.line, value..close);
+        if f.extract_fields && f.out.fields.len() < key_values::MAX_FIELDS {
+            let found = key_values::quoted_value(f.line, value..close);
             f.out.fields.push((key..equals, found));
         }
         next = close + 1;
@@ -206,6 +206,6 @@ pub(super) fn rsyslog(f: &mut LineScanner, at: usize) -> bool {
     if !f.line[second..end].ends_with(b"]:") || !is_name(&f.line[start..first]) || !tag(f, second, end) {
         return false;
     }
-    f.named_text("syslog.host", start..first);
-    said(f, end)
+    f.add_text("syslog.host", start..first);
+    parse_message(f, end)
 }

@@ -23,12 +23,12 @@ use crate::event::time::to_rfc3339;
 use proptest::prelude::*;
 
 /// Renders a parse result as format, time, level, `[logger]`, message and fields, or as `none`.
-fn shown(line: &[u8]) -> String {
+fn render_parsed(line: &[u8]) -> String {
     let mut parsed = ParsedLine::default();
     if !parse_line(line, &mut parsed) {
         return "none".into();
     }
-    check(line, &parsed);
+    assert_ranges(line, &parsed);
     let text = |range: &Range<usize>| String::from_utf8_lossy(&line[range.clone()]).replace('\n', "\\n");
     let value = |found: &FieldValue| match found {
         FieldValue::Text(range) => text(range),
@@ -48,21 +48,21 @@ fn shown(line: &[u8]) -> String {
     });
     let level = parsed.level.map_or("-", Level::as_str);
     let mut shown =
-        format!("{} {time} {level} [{}] {}", parsed.notation, text(&parsed.logger), text(&parsed.message));
+        format!("{} {time} {level} [{}] {}", parsed.format, text(&parsed.logger), text(&parsed.message));
     for (name, found) in &parsed.fields {
         shown += &format!(" | {}={}", text(name), value(found));
     }
-    for (name, found) in &parsed.named {
+    for (name, found) in &parsed.implied_fields {
         shown += &format!(" | {name}: {}", value(found));
     }
     shown
 }
 
-fn table(lines: &[(&str, &str)]) {
+fn assert_table(lines: &[(&str, &str)]) {
     for (line, expected) in lines {
-        holds(line.as_bytes());
-        assert_eq!(shown(line.as_bytes()), *expected, "{line}");
-        assert_eq!(is_head(line.as_bytes()), *expected != "none", "{line}");
+        assert_invariants(line.as_bytes());
+        assert_eq!(render_parsed(line.as_bytes()), *expected, "{line}");
+        assert_eq!(has_header(line.as_bytes()), *expected != "none", "{line}");
     }
 }
 
@@ -88,14 +88,14 @@ const LINES: &[&str] = &[
 ];
 
 /// Asserts that all ranges are within the line.
-fn check(line: &[u8], parsed: &ParsedLine) {
+fn assert_ranges(line: &[u8], parsed: &ParsedLine) {
     let found = |value: &FieldValue| match value {
         FieldValue::Text(range) | FieldValue::Escaped(range) | FieldValue::Json(range) => range.clone(),
         FieldValue::Int(_) | FieldValue::Float(_) => 0..0,
     };
     let mut ranges = vec![parsed.level_text.clone(), parsed.logger.clone(), parsed.message.clone()];
     ranges.extend(parsed.fields.iter().flat_map(|(key, value)| [key.clone(), found(value)]));
-    ranges.extend(parsed.named.iter().map(|(_, value)| found(value)));
+    ranges.extend(parsed.implied_fields.iter().map(|(_, value)| found(value)));
     for range in ranges {
         assert!(
             range.start <= range.end && range.end <= line.len(),
@@ -103,14 +103,14 @@ fn check(line: &[u8], parsed: &ParsedLine) {
             String::from_utf8_lossy(line)
         );
     }
-    assert!(!parsed.notation.is_empty());
+    assert!(!parsed.format.is_empty());
 }
 
-fn holds(line: &[u8]) {
+fn assert_invariants(line: &[u8]) {
     let mut parsed = ParsedLine::default();
     let understood = parse_line(line, &mut parsed);
-    assert_eq!(understood, is_head(line), "{}", String::from_utf8_lossy(line));
-    if let Some((time, level)) = leading(line) {
+    assert_eq!(understood, has_header(line), "{}", String::from_utf8_lossy(line));
+    if let Some((time, level)) = leading_time_and_level(line) {
         assert_eq!(
             (parsed.time, parsed.level),
             (Some(time), Some(level)),
@@ -118,9 +118,9 @@ fn holds(line: &[u8]) {
             String::from_utf8_lossy(line)
         );
     }
-    assert!(!understood || !is_headless(line), "{}", String::from_utf8_lossy(line));
+    assert!(!understood || !is_headerless_tool_line(line), "{}", String::from_utf8_lossy(line));
     if understood {
-        check(line, &parsed);
+        assert_ranges(line, &parsed);
     } else {
         assert_eq!(parsed, ParsedLine::default());
     }
@@ -133,12 +133,12 @@ proptest! {
 
     #[test]
     fn arbitrary_bytes_do_not_panic(line in proptest::collection::vec(any::<u8>(), 0..80)) {
-        holds(&line);
+        assert_invariants(&line);
     }
 
     #[test]
     fn arbitrary_punctuation_does_not_panic(line in r#"[\[\]<>(){}"'=:|,./ \-+T0-9A-Za-z\\\t\n]{0,60}"#) {
-        holds(line.as_bytes());
+        assert_invariants(line.as_bytes());
     }
 
     #[test]
@@ -152,7 +152,7 @@ proptest! {
             "level=warn ", "{\"level\":\"error\"}", "GET /x HTTP/1.1\" 500 ", "text ", "Warning: ", "2026/11/22 19:46:55 ", "/", "\n", "\t",
         ]), 0..7),
     ) {
-        holds(format!("{head}{}", pieces.concat()).as_bytes());
+        assert_invariants(format!("{head}{}", pieces.concat()).as_bytes());
     }
 
     #[test]
@@ -161,21 +161,21 @@ proptest! {
     ) {
         let (line, other) = (LINES[line].as_bytes(), LINES[other].as_bytes());
         let mut mixed = line[..cut.min(line.len())].to_vec();
-        holds(&mixed);
+        assert_invariants(&mixed);
         mixed.extend_from_slice(&other[from.min(other.len())..]);
-        holds(&mixed);
+        assert_invariants(&mixed);
         if at < mixed.len() {
             mixed[at] = byte;
         }
-        holds(&mixed);
+        assert_invariants(&mixed);
     }
 }
 
 #[test]
 fn every_header_parses_and_starts_a_record() {
     for line in LINES {
-        assert!(is_head(line.as_bytes()), "{line}");
-        holds(line.as_bytes());
+        assert!(has_header(line.as_bytes()), "{line}");
+        assert_invariants(line.as_bytes());
     }
 }
 
@@ -243,7 +243,7 @@ fn long_pathological_lines_do_not_panic_or_recurse() {
             for tail in ["", "}", "\"", " x"] {
                 // Long enough to overflow a stack that grew with the line.
                 let times = if tail.is_empty() { 200_000 } else { 4_000 } / part.len();
-                holds(format!("{head}{}{tail}", part.repeat(times)).as_bytes());
+                assert_invariants(format!("{head}{}{tail}", part.repeat(times)).as_bytes());
             }
         }
     }

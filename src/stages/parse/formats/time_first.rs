@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use super::delimited::{dashes, pipes, thread_end};
-use super::scanner::{LetterCase, LevelWord, LineScanner, is_logger, is_name, level_at, place};
+use super::scanner::{LetterCase, LevelWord, LineScanner, is_logger, is_name, level_at, code_location};
 use super::timestamps::{self, ParsedTime, TimeFormat};
 use super::{
     LineTime, access, bracket_groups, go, java, key_values, level_first, node, rust, single_programs, syslog,
@@ -15,25 +15,25 @@ use super::{
 use crate::event::Level;
 
 /// Search limit for the end of a header part.
-pub(super) const HEAD: usize = 240;
+pub(super) const MAX_HEADER_BYTES: usize = 240;
 
 /// How to treat trailing `key=value` pairs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum KeyValuePolicy {
     /// Extract them and remove them from the message, because the logger appended them.
-    Cut,
+    Strip,
     /// Extract them and keep them in the message, because the application wrote them.
     Keep,
 }
 
 /// Parses the text after a leading timestamp.
-pub(super) fn read(f: &mut LineScanner, stamp: ParsedTime) -> bool {
-    f.time(stamp);
+pub(super) fn parse(f: &mut LineScanner, stamp: ParsedTime) -> bool {
+    f.set_time(stamp);
     let at = match f.at(stamp.end) {
         Some(b'\t') => {
             return single_programs::lambda(f, stamp.end + 1)
                 || go::zap(f, stamp.end + 1)
-                || after(f, stamp.end + 1, stamp);
+                || after_time(f, stamp.end + 1, stamp);
         }
         Some(b' ' | b'[') => stamp.end,
         Some(b'|' | b';') => return pipes(f, stamp.end + 1),
@@ -46,38 +46,38 @@ pub(super) fn read(f: &mut LineScanner, stamp: ParsedTime) -> bool {
         && is_name(&f.line[at..colon])
         && let Some(word) = level_at(f.line, colon + 1).filter(|word| f.at(word.end) == Some(b':'))
     {
-        f.logger(at..colon);
-        f.level(colon + 1, word);
+        f.set_logger(at..colon);
+        f.set_level(colon + 1, word);
         return finish(f, "python", word.end + 1, KeyValuePolicy::Keep);
     }
-    single_programs::tensorflow(f, at) || after(f, at, stamp)
+    single_programs::tensorflow(f, at) || after_time(f, at, stamp)
 }
 
 /// Fast path for lines like `2026-11-22 19:46:55,898 INFO server: text`. Returns the same time and level as
 /// [`parse_line`](super::parse_line) without scanning the rest. `None` is inconclusive.
-pub fn leading(line: &[u8]) -> Option<(LineTime, Level)> {
-    let stamp = super::timestamps::usual(line, 0).filter(|stamp| stamp.spelling == TimeFormat::Dashes)?;
+pub fn leading_time_and_level(line: &[u8]) -> Option<(LineTime, Level)> {
+    let stamp = super::timestamps::fixed_width(line, 0).filter(|stamp| stamp.format == TimeFormat::Dashes)?;
     if line.get(stamp.end) != Some(&b' ') {
         return None;
     }
     let word = level_at(line, super::scanner::skip(line, stamp.end))?;
-    let behind = line.get(word.end..word.end + 2)?;
-    let clear = word.case == LetterCase::Upper && !word.everyday;
-    (clear && behind[0] == b' ' && behind[1].is_ascii_alphabetic()).then_some((stamp.time, word.level))
+    let next = line.get(word.end..word.end + 2)?;
+    let unambiguous = word.case == LetterCase::Upper && !word.ambiguous;
+    (unambiguous && next[0] == b' ' && next[1].is_ascii_alphabetic()).then_some((stamp.time, word.level))
 }
 
 /// Whether [`parse`] is certain to accept the text after the timestamp.
-pub(super) fn is_head(f: &LineScanner, stamp: &ParsedTime) -> bool {
+pub(super) fn is_certain_header(f: &LineScanner, stamp: &ParsedTime) -> bool {
     matches!(f.at(stamp.end), Some(b' ' | b'\t' | b'|' | b';' | b'['))
         && f.at(f.skip(stamp.end + 1)).is_some_and(|c| c != b':')
 }
 
 /// Parses the text after a timestamp and its separator.
-pub(super) fn after(f: &mut LineScanner, at: usize, stamp: ParsedTime) -> bool {
+pub(super) fn after_time(f: &mut LineScanner, at: usize, stamp: ParsedTime) -> bool {
     let at = f.skip(at);
     let Some(first) = f.at(at) else { return false };
     match first {
-        b'|' if stamp.spelling == TimeFormat::Slashes && access::gin(f, at + 1) => return true,
+        b'|' if stamp.format == TimeFormat::Slashes && access::gin(f, at + 1) => return true,
         b'|' => return pipes(f, at + 1),
         b'-' if f.at(at + 1) == Some(b' ') => return dashes(f, at + 2),
         b'-' if f.starts(at, b"-- ") => return dashes(f, at + 3),
@@ -87,14 +87,14 @@ pub(super) fn after(f: &mut LineScanner, at: usize, stamp: ParsedTime) -> bool {
     if f.at(at).is_none() {
         return false;
     }
-    if stamp.spelling == TimeFormat::Slashes {
+    if stamp.format == TimeFormat::Slashes {
         return go::log(f, at);
     }
-    items(f, at, stamp)
+    header_parts(f, at, stamp)
 }
 
 /// Parses bracketed groups, names and a level in any common order, then the message.
-fn items(f: &mut LineScanner, start: usize, stamp: ParsedTime) -> bool {
+fn header_parts(f: &mut LineScanner, start: usize, stamp: ParsedTime) -> bool {
     let mut at = start;
     let mut seen: [Range<usize>; 4] = Default::default();
     let mut count = 0;
@@ -103,13 +103,13 @@ fn items(f: &mut LineScanner, start: usize, stamp: ParsedTime) -> bool {
         at = f.skip(at);
         let Some(first) = f.at(at) else { break };
         if first == b'[' {
-            let Some(close) = f.find(at, b']', HEAD) else { break };
+            let Some(close) = f.find(at, b']', MAX_HEADER_BYTES) else { break };
             let inner = trimmed(f.line, at + 1..close);
             at = close + 1;
-            if bracket_groups::take_level(f, inner.clone(), true) || single_programs::mysql(f, inner.clone())
+            if bracket_groups::parse_level(f, inner.clone(), true) || single_programs::mysql(f, inner.clone())
             {
                 bracket_groups::commit(f, &seen[..count], host, name);
-                return bracket_groups::behind(f, at);
+                return bracket_groups::after_level(f, at);
             }
             if count == seen.len() {
                 break;
@@ -123,21 +123,21 @@ fn items(f: &mut LineScanner, start: usize, stamp: ParsedTime) -> bool {
             else {
                 break;
             };
-            f.level(at + 1, word);
+            f.set_level(at + 1, word);
             bracket_groups::commit(f, &seen[..count], host, name);
-            return bracket_groups::behind(f, word.end + 1);
+            return bracket_groups::after_level(f, word.end + 1);
         }
         if first == b'-' && f.at(at + 1) == Some(b' ') && count > 0 {
             at += 2;
             continue;
         }
         if first == b'{'
-            && let Some(close) = f.find(at, b'}', HEAD)
+            && let Some(close) = f.find(at, b'}', MAX_HEADER_BYTES)
         {
             // Airflow puts a code location in braces before the level, ClickHouse a query id.
-            let is_place = f.at(at + 1) != Some(b'"') && place(f.line, at + 1..close).is_some();
-            if is_place {
-                f.code(at + 1..close);
+            let is_location = f.at(at + 1) != Some(b'"') && code_location(f.line, at + 1..close).is_some();
+            if is_location {
+                f.add_location(at + 1..close);
             } else if f.at(f.skip(close + 1)) != Some(b'<') {
                 break;
             }
@@ -145,17 +145,17 @@ fn items(f: &mut LineScanner, start: usize, stamp: ParsedTime) -> bool {
             continue;
         }
         if let Some(word) = bare_level(f, at, &stamp, count > 0 || !name.is_empty()) {
-            f.level(at, word);
+            f.set_level(at, word);
             bracket_groups::commit(f, &seen[..count], host, name);
-            return behind_level(f, word.end, &stamp);
+            return after_level(f, word.end, &stamp);
         }
         let end = f.word_end(at);
         if let Some((dot, word)) = monolog(f, at, end) {
-            f.level(dot, word);
-            f.logger(at..dot - 1);
-            return trailing_json::finish(f, "monolog", word.end + 1, KeyValuePolicy::Cut);
+            f.set_level(dot, word);
+            f.set_logger(at..dot - 1);
+            return trailing_json::finish(f, "monolog", word.end + 1, KeyValuePolicy::Strip);
         }
-        if stamp.spelling == TimeFormat::OfDay && name.is_empty() && bracket_groups::metadata(f, at..end) {
+        if stamp.format == TimeFormat::OfDay && name.is_empty() && bracket_groups::metadata(f, at..end) {
             at = end;
             continue;
         }
@@ -187,7 +187,7 @@ fn items(f: &mut LineScanner, start: usize, stamp: ParsedTime) -> bool {
     if let Some(message) = java::spring(f, f.skip(start)) {
         return finish(f, "spring-boot", message, KeyValuePolicy::Keep);
     }
-    if node::debug(f, start, &stamp) || stamp.t && syslog::rsyslog(f, start) {
+    if node::debug(f, start, &stamp) || stamp.t_separator && syslog::rsyslog(f, start) {
         return true;
     }
     finish(f, "timestamp", start, KeyValuePolicy::Keep)
@@ -227,14 +227,14 @@ fn monolog(f: &LineScanner, at: usize, end: usize) -> Option<(usize, LevelWord)>
 }
 
 /// Parses an unbracketed level after a timestamp, name or group.
-fn bare_level(f: &LineScanner, at: usize, stamp: &ParsedTime, behind_name: bool) -> Option<LevelWord> {
+fn bare_level(f: &LineScanner, at: usize, stamp: &ParsedTime, after_name: bool) -> Option<LevelWord> {
     if f.starts(at, b"LOG:  ") {
         // PostgreSQL
         return Some(LevelWord {
             level: crate::event::Level::Info,
             end: at + 3,
             case: LetterCase::Upper,
-            everyday: false,
+            ambiguous: false,
         });
     }
     let word = level_at(f.line, at)?;
@@ -248,51 +248,51 @@ fn bare_level(f: &LineScanner, at: usize, stamp: &ParsedTime, behind_name: bool)
         _ => return None,
     };
     let accepted = match word.case {
-        LetterCase::Upper => marked || !word.everyday,
+        LetterCase::Upper => marked || !word.ambiguous,
         // Levels specific to winston.
         LetterCase::Lower if next == Some(b':') && matches!(&f.line[at..word.end], b"verbose" | b"silly") => {
             true
         }
-        LetterCase::Lower => !word.everyday && (marked || !behind_name && (stamp.t || exact(f.line, stamp))),
-        LetterCase::Title => !word.everyday && marked,
+        LetterCase::Lower => !word.ambiguous && (marked || !after_name && (stamp.t_separator || has_fraction(f.line, stamp))),
+        LetterCase::Title => !word.ambiguous && marked,
     };
     accepted.then_some(word)
 }
 
 /// Whether the timestamp has fractional seconds, which suggests that a logger wrote it.
-fn exact(b: &[u8], stamp: &ParsedTime) -> bool {
+fn has_fraction(b: &[u8], stamp: &ParsedTime) -> bool {
     let end = &b[stamp.end.saturating_sub(14)..stamp.end];
-    stamp.spelling == TimeFormat::Dashes && end.iter().any(|c| matches!(c, b'.' | b','))
+    stamp.format == TimeFormat::Dashes && end.iter().any(|c| matches!(c, b'.' | b','))
 }
 
 /// Whether the timestamp has at least microsecond precision, like tracing's. Most loggers stop at milliseconds.
-fn micros(b: &[u8], stamp: &ParsedTime) -> bool {
+fn has_micros(b: &[u8], stamp: &ParsedTime) -> bool {
     let Some(dot) = b[..stamp.end].iter().rposition(|c| *c == b'.') else { return false };
-    timestamps::run(b, dot + 1, 6) == 6
+    timestamps::count_digits(b, dot + 1, 6) == 6
 }
 
 /// Parses the text after a level.
-pub(super) fn behind_level(f: &mut LineScanner, end: usize, stamp: &ParsedTime) -> bool {
-    let notation = match stamp.spelling {
+pub(super) fn after_level(f: &mut LineScanner, end: usize, stamp: &ParsedTime) -> bool {
+    let format = match stamp.format {
         TimeFormat::OfDay => "logback",
         TimeFormat::Dashes => "python",
         _ => "timestamp",
     };
     match f.at(end) {
-        None => return f.done(notation, end),
-        Some(b':') => return colons(f, notation, end + 1),
+        None => return f.done(format, end),
+        Some(b':') => return after_level_colon(f, format, end + 1),
         Some(b'|') => return pipes(f, end + 1),
         Some(b'\t') if go::zap_fields(f, end + 1) => return true,
         Some(b'/') => {
             let stop = f.word_end(end);
             let name = end + 1..stop - usize::from(f.line[stop - 1] == b':');
             if name.start < name.end {
-                f.named_text("thread.name", name);
+                f.add_text("thread.name", name);
             }
-            return finish(f, notation, stop, KeyValuePolicy::Keep);
+            return finish(f, format, stop, KeyValuePolicy::Keep);
         }
         Some(b' ' | b'[' | b'\t') => {}
-        _ => return finish(f, notation, end, KeyValuePolicy::Keep),
+        _ => return finish(f, format, end, KeyValuePolicy::Keep),
     }
     if go::zerolog(f, end) {
         return true;
@@ -303,56 +303,56 @@ pub(super) fn behind_level(f: &mut LineScanner, end: usize, stamp: &ParsedTime) 
     }
     // A comma before the milliseconds indicates Python or Java.
     let comma = stamp.end >= 4 && f.line[stamp.end - 4] == b',';
-    if stamp.spelling == TimeFormat::Dashes
+    if stamp.format == TimeFormat::Dashes
         && !comma
-        && rust::tracing(f, at, stamp.t && micros(f.line, stamp))
+        && rust::tracing(f, at, stamp.t_separator && has_micros(f.line, stamp))
     {
         return true;
     }
-    if stamp.spelling == TimeFormat::Month
+    if stamp.format == TimeFormat::Month
         && f.at(at) == Some(b'[')
-        && let Some(close) = f.find(at, b']', HEAD)
+        && let Some(close) = f.find(at, b']', MAX_HEADER_BYTES)
         && let class = (f.skip(close + 1)..f.word_end(f.skip(close + 1)))
         && f.line[class.clone()].iter().filter(|c| **c == b'.').count() > 1
         && is_name(&f.line[class.clone()])
     {
         // Tomcat: `22-Nov-2026 19:46:55.123 INFO [main] org.apache.catalina.startup.Catalina.start text`
-        f.named_text("thread.name", at + 1..close);
-        f.logger(class.clone());
+        f.add_text("thread.name", at + 1..close);
+        f.set_logger(class.clone());
         return finish(f, "tomcat", class.end, KeyValuePolicy::Keep);
     }
-    named_level(f, notation, at)
+    after_level_generic(f, format, at)
 }
 
 /// Parses the text after a level and spaces in layouts common to many formats.
-pub(super) fn named_level(f: &mut LineScanner, notation: &'static str, at: usize) -> bool {
+pub(super) fn after_level_generic(f: &mut LineScanner, format: &'static str, at: usize) -> bool {
     match f.at(at) {
         Some(b'[') => {
-            let mut at = bracket_groups::kept(f, at);
+            let mut at = bracket_groups::parse_groups(f, at);
             let close = f.skip(at);
             if f.at(close) == Some(b'(')
                 && f.has_logger()
                 && let Some(end) = f.find(close, b')', 80)
             {
-                f.named_text("thread.name", close + 1..end); // Quarkus: `INFO  [io.quarkus] (main) text`
+                f.add_text("thread.name", close + 1..end); // Quarkus: `INFO  [io.quarkus] (main) text`
                 at = end + 1;
             }
             if f.at(at) == Some(b'[') {
-                return finish(f, notation, at, KeyValuePolicy::Keep);
+                return finish(f, format, at, KeyValuePolicy::Keep);
             }
-            named_message(f, notation, at)
+            logger_and_message(f, format, at)
         }
         Some(b'(') => {
             if node::pino_pretty(f, at) {
                 return true;
             }
-            finish(f, notation, at, KeyValuePolicy::Keep)
+            finish(f, format, at, KeyValuePolicy::Keep)
         }
         Some(b'|') => pipes(f, at + 1),
         Some(b'-') if f.at(at + 1) == Some(b' ') => dashes(f, at + 2),
-        Some(b'-') if f.starts(at, b"-- ") => finish(f, notation, at + 3, KeyValuePolicy::Keep),
-        Some(b':') if f.at(at + 1) == Some(b' ') => finish(f, notation, at + 2, KeyValuePolicy::Keep),
-        _ => named_message(f, notation, at),
+        Some(b'-') if f.starts(at, b"-- ") => finish(f, format, at + 3, KeyValuePolicy::Keep),
+        Some(b':') if f.at(at + 1) == Some(b' ') => finish(f, format, at + 2, KeyValuePolicy::Keep),
+        _ => logger_and_message(f, format, at),
     }
 }
 
@@ -366,85 +366,85 @@ pub(super) fn name_at(f: &LineScanner, at: usize) -> Option<(Range<usize>, usize
     if let Some(name) = word.strip_suffix(b":") {
         return is_logger(name).then_some((at..end - 1, end));
     }
-    let mut behind = f.skip(end);
-    if f.at(behind) == Some(b'[')
-        && let Some(close) = f.find(behind, b']', HEAD)
+    let mut separator_at = f.skip(end);
+    if f.at(separator_at) == Some(b'[')
+        && let Some(close) = f.find(separator_at, b']', MAX_HEADER_BYTES)
         && f.starts(close + 1, b" - ")
     {
-        behind = close + 2; // log4j2's context: `org.acme.Main [] - text`
+        separator_at = close + 2; // log4j2's context: `org.acme.Main [] - text`
     }
-    let separator = [&b"- "[..], b"-- ", b": ", b"| "].into_iter().find(|s| f.starts(behind, s));
+    let separator = [&b"- "[..], b"-- ", b": ", b"| "].into_iter().find(|s| f.starts(separator_at, s));
     let length = match separator {
         Some(separator) => separator.len(),
-        None if matches!(&f.line[behind..], b"-" | b":") => 1,
+        None if matches!(&f.line[separator_at..], b"-" | b":") => 1,
         None => return None,
     };
-    let proven = f.at(behind) != Some(b'-') || f.line[..at].contains(&b']') || is_logger(word);
-    (proven && is_name(word)).then_some((at..end, behind + length))
+    let proven = f.at(separator_at) != Some(b'-') || f.line[..at].contains(&b']') || is_logger(word);
+    (proven && is_name(word)).then_some((at..end, separator_at + length))
 }
 
 /// Parses an optional logger name, then the message.
-pub(super) fn named_message(f: &mut LineScanner, notation: &'static str, at: usize) -> bool {
+pub(super) fn logger_and_message(f: &mut LineScanner, format: &'static str, at: usize) -> bool {
     let mut at = f.skip(at);
     if f.starts(at, b"in ")
         && let end = f.word_end(at + 3)
         && f.line[at + 3..end].ends_with(b":")
         && is_name(&f.line[at + 3..end - 1])
     {
-        f.logger(at + 3..end - 1); // Flask: `ERROR in app: text`
+        f.set_logger(at + 3..end - 1); // Flask: `ERROR in app: text`
         return finish(f, "flask", end, KeyValuePolicy::Keep);
     }
     if let Some(end) = thread_end(f, at)
         && end < f.line.len()
     {
-        f.named_text("thread.name", at..end);
+        f.add_text("thread.name", at..end);
         at = f.skip(end);
     }
     let end = f.word_end(at);
     let mut message = at;
-    if let Some(after) = code_word(f, at, end) {
+    if let Some(after) = location_prefix(f, at, end) {
         message = after;
     } else if let Some((name, after)) = name_at(f, at).filter(|_| !f.has_logger()) {
         message = after;
-        let name = f.logger_line(name);
-        f.logger(name);
+        let name = f.split_line_number(name);
+        f.set_logger(name);
     } else if matches!(f.at(at), Some(b'-' | b':')) && matches!(f.at(at + 1), Some(b' ')) {
         message = at + 2;
     }
-    finish(f, notation, message, KeyValuePolicy::Keep)
+    finish(f, format, message, KeyValuePolicy::Keep)
 }
 
 /// Parses a code location before the message and returns its end: `server.py:42: `, `main.go:42 - `, pytest's
 /// `logger:server.py:42 `.
-fn code_word(f: &mut LineScanner, at: usize, end: usize) -> Option<usize> {
+fn location_prefix(f: &mut LineScanner, at: usize, end: usize) -> Option<usize> {
     let stop = end - usize::from(f.line[at..end].ends_with(b":"));
-    place(f.line, at..stop)?;
+    code_location(f.line, at..stop)?;
     let text = &f.line[at..stop];
     let colon = text.iter().position(|c| *c == b':').map(|colon| at + colon);
-    let file = match colon.filter(|colon| place(f.line, colon + 1..stop).is_some()) {
+    let file = match colon.filter(|colon| code_location(f.line, colon + 1..stop).is_some()) {
         Some(colon) if is_name(&f.line[at..colon]) => {
-            f.logger(at..colon);
+            f.set_logger(at..colon);
             colon + 1
         }
         _ => at,
     };
-    f.code(file..stop);
+    f.add_location(file..stop);
     let next = f.skip(end);
     Some(if f.starts(next, b"- ") || f.starts(next, b"| ") { next + 2 } else { next })
 }
 
 /// Parses the text after `LEVEL:`.
-pub(super) fn colons(f: &mut LineScanner, notation: &'static str, at: usize) -> bool {
+pub(super) fn after_level_colon(f: &mut LineScanner, format: &'static str, at: usize) -> bool {
     if matches!(f.at(at), None | Some(b' ' | b'\t')) {
         if f.line[f.out.level_text.start].is_ascii_lowercase() {
             return level_first::category(f, at)
                 || trailing_json::finish(f, "winston", at, KeyValuePolicy::Keep);
         }
-        return node::bunyan(f, at) || finish(f, notation, at, KeyValuePolicy::Keep);
+        return node::bunyan(f, at) || finish(f, format, at, KeyValuePolicy::Keep);
     }
-    if let Some(stamp) = timestamps::stamp(f.line, at).filter(|stamp| f.at(stamp.end) == Some(b':')) {
-        f.time(stamp); // `LEVEL:time:text`
-        return finish(f, notation, stamp.end + 1, KeyValuePolicy::Keep);
+    if let Some(stamp) = timestamps::parse_at(f.line, at).filter(|stamp| f.at(stamp.end) == Some(b':')) {
+        f.set_time(stamp); // `LEVEL:time:text`
+        return finish(f, format, stamp.end + 1, KeyValuePolicy::Keep);
     }
     if let Some(colon) = f.find(at, b':', 200)
         && let name = &f.line[at..colon]
@@ -452,23 +452,23 @@ pub(super) fn colons(f: &mut LineScanner, notation: &'static str, at: usize) -> 
         && !f.starts(colon, b"://")
         && !f.starts(colon, b"::")
     {
-        f.logger(at..colon);
-        return finish(f, notation, colon + 1, KeyValuePolicy::Keep);
+        f.set_logger(at..colon);
+        return finish(f, format, colon + 1, KeyValuePolicy::Keep);
     }
-    finish(f, notation, at, KeyValuePolicy::Keep)
+    finish(f, format, at, KeyValuePolicy::Keep)
 }
 
 /// Starts the message at `at` and extracts its trailing `key=value` pairs.
-pub(super) fn finish(f: &mut LineScanner, notation: &'static str, at: usize, tail: KeyValuePolicy) -> bool {
-    f.done(notation, at);
-    if !f.fields {
+pub(super) fn finish(f: &mut LineScanner, format: &'static str, at: usize, policy: KeyValuePolicy) -> bool {
+    f.done(format, at);
+    if !f.extract_fields {
         return true;
     }
     let message = f.out.message.clone();
     access::message(f, message.start);
     let end = memchr::memchr(b'\n', &f.line[message.clone()]).map_or(message.end, |n| message.start + n);
-    if let Some(start) = key_values::strict(f.line, message.start, end, &mut f.out.fields)
-        && tail == KeyValuePolicy::Cut
+    if let Some(start) = key_values::parse_strict(f.line, message.start, end, &mut f.out.fields)
+        && policy == KeyValuePolicy::Strip
         && start > message.start
     {
         f.out.message = trimmed(f.line, message.start..start);

@@ -31,18 +31,18 @@ pub(super) struct ParsedTime {
     pub time: LineTime,
     /// End offset.
     pub end: usize,
-    pub spelling: TimeFormat,
+    pub format: TimeFormat,
     /// Whether date and time are joined by a `T`.
-    pub t: bool,
+    pub t_separator: bool,
 }
 
 /// Parses a leading, optionally bracketed timestamp. Returns it and its end offset, including the bracket.
 pub fn parse_time_prefix(line: &[u8]) -> Option<(LineTime, usize)> {
     if line.first() == Some(&b'[') {
-        let stamp = stamp(line, 1)?;
+        let stamp = parse_at(line, 1)?;
         return (line.get(stamp.end) == Some(&b']')).then_some((stamp.time, stamp.end + 1));
     }
-    stamp(line, 0).map(|stamp| (stamp.time, stamp.end))
+    parse_at(line, 0).map(|stamp| (stamp.time, stamp.end))
 }
 
 /// Parses the whole text as a timestamp: any format of [`parse_time_prefix`], a bare date or an epoch number.
@@ -62,7 +62,7 @@ pub fn parse_time(text: &[u8]) -> Option<LineTime> {
 /// Values up to the year 5138 count as seconds. Values below 100,000,000 (1973) are rejected, because a field called
 /// `time` often holds a duration.
 pub fn parse_epoch(number: i64) -> Option<LineTime> {
-    if let Some(time) = written_together(number) {
+    if let Some(time) = compact_number(number) {
         return Some(LineTime::Local(time));
     }
     let nanos = match number {
@@ -77,7 +77,7 @@ pub fn parse_epoch(number: i64) -> Option<LineTime> {
 
 /// Parses `20261122194655` or, with milliseconds, `20261122194655123`. As epoch values these would be centuries in the
 /// future.
-fn written_together(number: i64) -> Option<Nanos> {
+fn compact_number(number: i64) -> Option<Nanos> {
     let (whole, millis) = match number {
         19_700_101_000_000..=22_001_231_235_959 => (number, 0),
         19_700_101_000_000_000..=22_001_231_235_959_999 => (number / 1_000, number % 1_000),
@@ -104,10 +104,10 @@ pub fn parse_epoch_float(number: f64) -> Option<LineTime> {
 }
 
 /// Parses a timestamp at `at`.
-pub(super) fn stamp(b: &[u8], at: usize) -> Option<ParsedTime> {
+pub(super) fn parse_at(b: &[u8], at: usize) -> Option<ParsedTime> {
     match b.get(at)? {
         b'0'..=b'9' => numeric(b, at),
-        b'A'..=b'Z' | b'a'..=b'z' => dates::named(b, at),
+        b'A'..=b'Z' | b'a'..=b'z' => dates::name_first(b, at),
         _ => None,
     }
 }
@@ -119,9 +119,9 @@ fn numeric(b: &[u8], at: usize) -> Option<ParsedTime> {
     }
     let digits = rest.iter().take(20).take_while(|c| c.is_ascii_digit()).count();
     match (digits, rest.get(digits).copied().unwrap_or(b'\0')) {
-        (4, b'-' | b'/' | b'.') => dated(b, at),
+        (4, b'-' | b'/' | b'.') => year_first(b, at),
         (1 | 2, b':') => {
-            let (of_day, end, _) = of_day(b, at)?;
+            let (of_day, end, _) = time_of_day(b, at)?;
             // `12:34:56:78:9a:bc` is an address, `00:01:23,456 --> ` a subtitle's time.
             let is_hex = |at: usize| b.get(at).is_some_and(u8::is_ascii_hexdigit);
             let is_address = b.get(end) == Some(&b':') && is_hex(end + 1) && is_hex(end + 2);
@@ -129,8 +129,8 @@ fn numeric(b: &[u8], at: usize) -> Option<ParsedTime> {
             is_time.then_some(ParsedTime {
                 time: LineTime::OfDay(of_day),
                 end,
-                spelling: TimeFormat::OfDay,
-                t: false,
+                format: TimeFormat::OfDay,
+                t_separator: false,
             })
         }
         (1 | 2, b'/' | b'-' | b'.' | b' ') => dates::day_first(b, at, digits),
@@ -141,13 +141,13 @@ fn numeric(b: &[u8], at: usize) -> Option<ParsedTime> {
 }
 
 /// `2026-11-22 …` and `2026/11/22 …`.
-fn dated(b: &[u8], at: usize) -> Option<ParsedTime> {
-    if let Some(stamp) = usual(b, at) {
+fn year_first(b: &[u8], at: usize) -> Option<ParsedTime> {
+    if let Some(stamp) = fixed_width(b, at) {
         return Some(stamp);
     }
     let (day, end) = date(b, at)?;
     let mut clock = end;
-    let t = match b.get(clock)? {
+    let t_separator = match b.get(clock)? {
         b'T' | b't' => true,
         b' ' | b'_' | b',' | b':' => false,
         _ => return None,
@@ -160,14 +160,14 @@ fn dated(b: &[u8], at: usize) -> Option<ParsedTime> {
     } else if b.get(clock) == Some(&b' ') {
         clock += 1;
     }
-    let (of_day, end, _) = of_day(b, clock)?;
+    let (of_day, end, _) = time_of_day(b, clock)?;
     let (time, end) = zoned(b, day + of_day, end);
-    let spelling = if b[at + 4] == b'/' { TimeFormat::Slashes } else { TimeFormat::Dashes };
-    Some(ParsedTime { time, end, spelling, t })
+    let format = if b[at + 4] == b'/' { TimeFormat::Slashes } else { TimeFormat::Dashes };
+    Some(ParsedTime { time, end, format, t_separator })
 }
 
 /// Fast path of [`year_first`] for the fixed 19-byte layout. `None` is inconclusive.
-pub(super) fn usual(b: &[u8], at: usize) -> Option<ParsedTime> {
+pub(super) fn fixed_width(b: &[u8], at: usize) -> Option<ParsedTime> {
     let d: &[u8; 19] = b.get(at..at + 19)?.try_into().ok()?;
     if d[4] != d[7]
         || !matches!(d[4], b'-' | b'/')
@@ -190,10 +190,10 @@ pub(super) fn usual(b: &[u8], at: usize) -> Option<ParsedTime> {
     let (nanos, end) = fraction(b, at + 19);
     // AM/PM or an invalid extra digit may follow. Both are rare, so leave them to the slow path.
     let next = b.get(end).copied().unwrap_or(b'\n');
-    let behind = if next == b' ' { b.get(end + 1).copied().unwrap_or(b'\n') } else { next };
+    let after = if next == b' ' { b.get(end + 1).copied().unwrap_or(b'\n') } else { next };
     if next.is_ascii_digit()
         || next > 0x7f
-        || matches!(behind | 0x20, b'a' | b'p') && half_day(b, end).is_some()
+        || matches!(after | 0x20, b'a' | b'p') && am_pm(b, end).is_some()
     {
         return None;
     }
@@ -202,8 +202,8 @@ pub(super) fn usual(b: &[u8], at: usize) -> Option<ParsedTime> {
         b'Z' | b' ' | b'+' | b'-' | b'z' | b'U' | b'G' => zoned(b, local, end),
         _ => (LineTime::Local(local), end),
     };
-    let spelling = if d[4] == b'/' { TimeFormat::Slashes } else { TimeFormat::Dashes };
-    Some(ParsedTime { time, end, spelling, t: d[10] == b'T' })
+    let format = if d[4] == b'/' { TimeFormat::Slashes } else { TimeFormat::Dashes };
+    Some(ParsedTime { time, end, format, t_separator: d[10] == b'T' })
 }
 
 /// Parses a year-first date. Returns nanoseconds and the end offset.
@@ -212,25 +212,25 @@ fn date(b: &[u8], at: usize) -> Option<(Nanos, usize)> {
     if d[4] != d[7] || !matches!(d[4], b'-' | b'/' | b'.') {
         return None;
     }
-    let year = two(d, 0)? * 100 + two(d, 2)?;
-    Some((midnight(year, two(d, 5)?, two(d, 8)?)?, at + 10))
+    let year = two_digits(d, 0)? * 100 + two_digits(d, 2)?;
+    Some((midnight(year, two_digits(d, 5)?, two_digits(d, 8)?)?, at + 10))
 }
 
 /// `20261122T194655Z`, `20261122 19:46:55`.
 fn compact(b: &[u8], at: usize) -> Option<ParsedTime> {
-    let year = two(b, at)? * 100 + two(b, at + 2)?;
-    let day = midnight(year, two(b, at + 4)?, two(b, at + 6)?)?;
-    let t = b[at + 8] == b'T';
-    let (of_day, end) = match of_day(b, at + 9) {
+    let year = two_digits(b, at)? * 100 + two_digits(b, at + 2)?;
+    let day = midnight(year, two_digits(b, at + 4)?, two_digits(b, at + 6)?)?;
+    let t_separator = b[at + 8] == b'T';
+    let (of_day, end) = match time_of_day(b, at + 9) {
         Some((of_day, end, _)) => (of_day, end),
         None => {
-            let of_day = clock_nanos(two(b, at + 9)?, two(b, at + 11)?, two(b, at + 13)?)?;
+            let of_day = clock_nanos(two_digits(b, at + 9)?, two_digits(b, at + 11)?, two_digits(b, at + 13)?)?;
             let (fraction, end) = fraction(b, at + 15);
             (of_day + fraction, end)
         }
     };
     let (time, end) = zoned(b, day + of_day, end);
-    Some(ParsedTime { time, end, spelling: TimeFormat::Dashes, t })
+    Some(ParsedTime { time, end, format: TimeFormat::Dashes, t_separator })
 }
 
 /// `1795377555`, `1795377555.870`, `1795377555870`, microseconds, nanoseconds.
@@ -255,12 +255,12 @@ fn epoch(b: &[u8], at: usize, digits: usize) -> Option<ParsedTime> {
     {
         return None;
     }
-    Some(ParsedTime { time, end, spelling: TimeFormat::Number, t: false })
+    Some(ParsedTime { time, end, format: TimeFormat::Number, t_separator: false })
 }
 
 /// `1.7953775578e+09`: seconds as zap's console writes them.
 fn exponent(b: &[u8], at: usize) -> Option<ParsedTime> {
-    let digits = run(b, at + 2, 18);
+    let digits = count_digits(b, at + 2, 18);
     let end = at + 2 + digits;
     if b.get(at + 1) != Some(&b'.') || b.get(end..end + 4) != Some(b"e+09") {
         return None;
@@ -269,27 +269,27 @@ fn exponent(b: &[u8], at: usize) -> Option<ParsedTime> {
     Some(ParsedTime {
         time: parse_epoch_float(seconds)?,
         end: end + 4,
-        spelling: TimeFormat::Number,
-        t: false,
+        format: TimeFormat::Number,
+        t_separator: false,
     })
 }
 
 /// Parses a time of day. Returns nanoseconds, the end offset and whether seconds are present.
-pub(super) fn of_day(b: &[u8], at: usize) -> Option<(Nanos, usize, bool)> {
-    let digits = run(b, at, 2);
+pub(super) fn time_of_day(b: &[u8], at: usize) -> Option<(Nanos, usize, bool)> {
+    let digits = count_digits(b, at, 2);
     if digits == 0 || b.get(at + digits) != Some(&b':') {
         return None;
     }
     let (mut hour, mut end) = (number(b, at, digits)?, at + digits + 1);
-    let minute = two(b, end)?;
+    let minute = two_digits(b, end)?;
     end += 2;
     let (mut second, mut nanos, mut seconds) = (0, 0, false);
-    if b.get(end) == Some(&b':') && run(b, end + 1, 2) == 2 {
-        second = two(b, end + 1)?;
+    if b.get(end) == Some(&b':') && count_digits(b, end + 1, 2) == 2 {
+        second = two_digits(b, end + 1)?;
         (nanos, end) = fraction(b, end + 3);
         seconds = true;
     }
-    if let Some((afternoon, after)) = half_day(b, end) {
+    if let Some((afternoon, after)) = am_pm(b, end) {
         if hour == 0 || hour > 12 {
             return None;
         }
@@ -307,7 +307,7 @@ pub(super) fn of_day(b: &[u8], at: usize) -> Option<(Nanos, usize, bool)> {
 }
 
 /// Parses `AM` or `PM` after an optional space. Returns whether it is PM, and the end offset.
-fn half_day(b: &[u8], at: usize) -> Option<(bool, usize)> {
+fn am_pm(b: &[u8], at: usize) -> Option<(bool, usize)> {
     let mut at = at;
     if b.get(at) == Some(&b' ') {
         at += 1;
@@ -327,7 +327,7 @@ fn fraction(b: &[u8], at: usize) -> (Nanos, usize) {
     let (mut end, mut nanos, mut scale) = (at + 1, 0, SECOND);
     match b.get(at) {
         Some(b'.' | b',') => {}
-        Some(b':') if run(b, at + 1, 4) == 3 => {}
+        Some(b':') if count_digits(b, at + 1, 4) == 3 => {}
         _ => return (0, at),
     }
     while let Some(digit) = b.get(end).filter(|c| c.is_ascii_digit()) {
@@ -393,10 +393,10 @@ pub(super) fn offset(b: &[u8], at: usize) -> Option<(i64, usize)> {
         }
         _ => return None,
     };
-    let hours = two(b, at + 1)?;
-    let (minutes, mut end) = match (run(b, at + 1, 5), b.get(at + 3)) {
-        (4, _) => (two(b, at + 3)?, at + 5),
-        (2, Some(b':')) if run(b, at + 4, 3) == 2 => (two(b, at + 4)?, at + 6),
+    let hours = two_digits(b, at + 1)?;
+    let (minutes, mut end) = match (count_digits(b, at + 1, 5), b.get(at + 3)) {
+        (4, _) => (two_digits(b, at + 3)?, at + 5),
+        (2, Some(b':')) if count_digits(b, at + 4, 3) == 2 => (two_digits(b, at + 4)?, at + 6),
         (2, _) if !blank => (0, at + 3),
         _ => return None,
     };
@@ -416,15 +416,15 @@ pub(super) fn offset(b: &[u8], at: usize) -> Option<(i64, usize)> {
     Some((sign * (hours * 3_600 + minutes * 60), end))
 }
 
-pub(super) fn two(b: &[u8], at: usize) -> Option<i64> {
+pub(super) fn two_digits(b: &[u8], at: usize) -> Option<i64> {
     let pair = b.get(at..at + 2)?;
     let (tens, ones) = (pair[0].wrapping_sub(b'0'), pair[1].wrapping_sub(b'0'));
     (tens < 10 && ones < 10).then(|| i64::from(tens) * 10 + i64::from(ones))
 }
 
 /// Counts consecutive digits at `at`, up to `limit`.
-pub(super) fn run(b: &[u8], at: usize, most: usize) -> usize {
-    b.get(at..).map_or(0, |b| b.iter().take(most).take_while(|c| c.is_ascii_digit()).count())
+pub(super) fn count_digits(b: &[u8], at: usize, limit: usize) -> usize {
+    b.get(at..).map_or(0, |b| b.iter().take(limit).take_while(|c| c.is_ascii_digit()).count())
 }
 
 /// Parses exactly `digits` digits at `at`.
@@ -457,16 +457,16 @@ fn clock_nanos(hour: i64, minute: i64, second: i64) -> Option<Nanos> {
 
 /// klog's `1122 19:46:55.123456`, and with a year `20261122 19:46:55.123456`.
 pub(super) fn month_day(b: &[u8], at: usize) -> Option<(LineTime, usize)> {
-    if run(b, at, 9) == 8 {
+    if count_digits(b, at, 9) == 8 {
         let stamp = compact(b, at).filter(|_| b.get(at + 8) == Some(&b' '))?;
         return Some((stamp.time, stamp.end));
     }
-    let (month, day) = (two(b, at)?, two(b, at + 2)?);
+    let (month, day) = (two_digits(b, at)?, two_digits(b, at + 2)?);
     midnight(1972, month, day)?;
     if b.get(at + 4) != Some(&b' ') {
         return None;
     }
-    let (of_day, end, seconds) = of_day(b, at + 5)?;
+    let (of_day, end, seconds) = time_of_day(b, at + 5)?;
     let time = LineTime::NoYear { month: month as u8, day: day as u8, of_day };
     seconds.then_some((time, end))
 }
@@ -476,32 +476,32 @@ pub(super) fn without_year(b: &[u8], at: usize) -> Option<ParsedTime> {
     if b.get(at + 2) != Some(&b'-') || b.get(at + 5) != Some(&b' ') {
         return None;
     }
-    let (month, day) = (two(b, at)?, two(b, at + 3)?);
+    let (month, day) = (two_digits(b, at)?, two_digits(b, at + 3)?);
     midnight(1972, month, day)?;
-    let (of_day, end, seconds) = of_day(b, at + 6)?;
+    let (of_day, end, seconds) = time_of_day(b, at + 6)?;
     let time = LineTime::NoYear { month: month as u8, day: day as u8, of_day };
-    seconds.then_some(ParsedTime { time, end, spelling: TimeFormat::Dashes, t: false })
+    seconds.then_some(ParsedTime { time, end, format: TimeFormat::Dashes, t_separator: false })
 }
 
 /// Tornado's `261122 19:46:55`.
 pub(super) fn short_date(b: &[u8], at: usize) -> Option<(LineTime, usize)> {
-    if run(b, at, 7) != 6 || b.get(at + 6) != Some(&b' ') {
+    if count_digits(b, at, 7) != 6 || b.get(at + 6) != Some(&b' ') {
         return None;
     }
-    let day = midnight(2000 + two(b, at)?, two(b, at + 2)?, two(b, at + 4)?)?;
-    let (of_day, end, seconds) = of_day(b, at + 7)?;
+    let day = midnight(2000 + two_digits(b, at)?, two_digits(b, at + 2)?, two_digits(b, at + 4)?)?;
+    let (of_day, end, seconds) = time_of_day(b, at + 7)?;
     seconds.then_some((LineTime::Local(day + of_day), end))
 }
 
 /// Parses a leading `[2026-11-22][19:46:55]`. Also returns the offset of the last bracket.
-pub(super) fn split(b: &[u8]) -> Option<(ParsedTime, usize)> {
+pub(super) fn separate_brackets(b: &[u8]) -> Option<(ParsedTime, usize)> {
     let (day, end) = date(b, 1)?;
     let clock = end + if b.get(end + 1) == Some(&b' ') { 3 } else { 2 };
     if b.get(end) != Some(&b']') || b.get(clock - 1) != Some(&b'[') {
         return None;
     }
-    let (of_day, end, _) = of_day(b, clock)?;
+    let (of_day, end, _) = time_of_day(b, clock)?;
     let (time, end) = zoned(b, day + of_day, end);
     (b.get(end) == Some(&b']'))
-        .then_some((ParsedTime { time, end, spelling: TimeFormat::Dashes, t: false }, end))
+        .then_some((ParsedTime { time, end, format: TimeFormat::Dashes, t_separator: false }, end))
 }

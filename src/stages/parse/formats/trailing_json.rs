@@ -6,16 +6,16 @@
 
 use std::ops::Range;
 
-use super::key_values::{MOST, closing_bracket, text};
+use super::key_values::{MAX_FIELDS, closing_bracket, quoted_value};
 use super::scanner::LineScanner;
 use super::time_first::{KeyValuePolicy, trimmed};
 use super::{FieldValue, timestamps};
 
 /// Starts the message at `at` and extracts the members of a trailing JSON object. [`KeyValuePolicy::Keep`] also leaves
 /// the object in the message, since the application may have written it.
-pub(super) fn finish(f: &mut LineScanner, notation: &'static str, at: usize, tail: KeyValuePolicy) -> bool {
-    f.done(notation, at);
-    if !f.fields {
+pub(super) fn finish(f: &mut LineScanner, format: &'static str, at: usize, policy: KeyValuePolicy) -> bool {
+    f.done(format, at);
+    if !f.extract_fields {
         return true;
     }
     let message = f.out.message.clone();
@@ -24,14 +24,14 @@ pub(super) fn finish(f: &mut LineScanner, notation: &'static str, at: usize, tai
         end = trimmed(f.line, message.start..end - 3).end;
     }
     if end == message.start || f.line[end - 1] != b'}' {
-        return super::time_first::finish(f, notation, at, KeyValuePolicy::Keep);
+        return super::time_first::finish(f, format, at, KeyValuePolicy::Keep);
     }
     let Some(start) = object_start(f.line, message.start, end) else { return true };
     if start == message.start {
         return true;
     }
     let before = f.out.fields.len();
-    if !object(f.line, start..end, &mut f.out.fields) {
+    if !parse_object(f.line, start..end, &mut f.out.fields) {
         f.out.fields.truncate(before);
         return true;
     }
@@ -50,7 +50,7 @@ pub(super) fn finish(f: &mut LineScanner, notation: &'static str, at: usize, tai
         }
     }
     f.out.fields.truncate(kept);
-    if tail == KeyValuePolicy::Cut {
+    if policy == KeyValuePolicy::Strip {
         f.out.message = trimmed(f.line, message.start..start);
     }
     true
@@ -74,9 +74,9 @@ fn object_start(b: &[u8], from: usize, end: usize) -> Option<usize> {
 }
 
 /// Appends the members of the object in `range` to `out`. Returns `false` if it is invalid.
-fn object(b: &[u8], range: Range<usize>, out: &mut Vec<(Range<usize>, FieldValue)>) -> bool {
+fn parse_object(b: &[u8], range: Range<usize>, out: &mut Vec<(Range<usize>, FieldValue)>) -> bool {
     let end = range.end - 1;
-    let mut at = white(b, range.start + 1, end);
+    let mut at = skip_spaces(b, range.start + 1, end);
     if at == end {
         return true;
     }
@@ -86,18 +86,18 @@ fn object(b: &[u8], range: Range<usize>, out: &mut Vec<(Range<usize>, FieldValue
         }
         let Some(key_end) = string_end(b, at + 1, end) else { return false };
         let key = at + 1..key_end;
-        at = white(b, key_end + 1, end);
+        at = skip_spaces(b, key_end + 1, end);
         if at >= end || b[at] != b':' {
             return false;
         }
-        at = white(b, at + 1, end);
+        at = skip_spaces(b, at + 1, end);
         if at >= end {
             return false;
         }
         let value = match b[at] {
             b'"' => {
                 let Some(close) = string_end(b, at + 1, end) else { return false };
-                let value = text(b, at + 1..close);
+                let value = quoted_value(b, at + 1..close);
                 at = close + 1;
                 Some(value)
             }
@@ -128,18 +128,18 @@ fn object(b: &[u8], range: Range<usize>, out: &mut Vec<(Range<usize>, FieldValue
             }
         };
         if let Some(value) = value
-            && out.len() < MOST
+            && out.len() < MAX_FIELDS
         {
             out.push((key, value));
         }
-        at = white(b, at, end);
+        at = skip_spaces(b, at, end);
         if at == end {
             return true;
         }
         if b[at] != b',' {
             return false;
         }
-        at = white(b, at + 1, end);
+        at = skip_spaces(b, at + 1, end);
         if at >= end {
             return false;
         }
@@ -153,7 +153,7 @@ fn number_value(text: &str) -> Option<FieldValue> {
     text.parse().ok().filter(|n: &f64| n.is_finite()).map(FieldValue::Float)
 }
 
-fn white(b: &[u8], at: usize, end: usize) -> usize {
+fn skip_spaces(b: &[u8], at: usize, end: usize) -> usize {
     let mut at = at;
     while at < end && matches!(b[at], b' ' | b'\t') {
         at += 1;

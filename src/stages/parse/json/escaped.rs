@@ -14,30 +14,30 @@ use crate::event::json::{self, JsonMember, JsonType};
 /// range of a string value includes one extra byte at each end.
 ///
 /// `f` may already have been called when `None` is returned. `backslashes` is a reusable buffer.
-pub(super) fn members(text: &[u8], marks: &mut Vec<u32>, mut f: impl FnMut(JsonMember)) -> Option<()> {
+pub(super) fn members(text: &[u8], backslashes: &mut Vec<u32>, mut f: impl FnMut(JsonMember)) -> Option<()> {
     if text.first() != Some(&b'{') {
         return None;
     }
-    marks.clear();
+    backslashes.clear();
     let level = Level::new();
-    dispatch!(level, simd => find_backslashes(simd, text, marks));
-    let mut marks = marks.iter();
+    dispatch!(level, simd => find_backslashes(simd, text, backslashes));
+    let mut backslashes = backslashes.iter();
     // Returns the offset of the next quote's backslash.
     let mut quote = || {
-        let at = *marks.next()? as usize;
+        let at = *backslashes.next()? as usize;
         (text.get(at + 1) == Some(&b'"')).then_some(at)
     };
-    let mut at = blank(text, 1);
+    let mut at = skip_spaces(text, 1);
     loop {
         if quote()? != at {
             return None;
         }
         let key = (at + 2, quote()?);
-        at = blank(text, key.1 + 2);
+        at = skip_spaces(text, key.1 + 2);
         if text.get(at) != Some(&b':') {
             return None;
         }
-        at = blank(text, at + 1);
+        at = skip_spaces(text, at + 1);
         let (value, kind) = match text.get(at)? {
             b'\\' => {
                 if quote()? != at {
@@ -53,17 +53,17 @@ pub(super) fn members(text: &[u8], marks: &mut Vec<u32>, mut f: impl FnMut(JsonM
             }
         };
         f(JsonMember { key, value, kind });
-        at = blank(text, value.1 + usize::from(kind == JsonType::String));
+        at = skip_spaces(text, value.1 + usize::from(kind == JsonType::String));
         match text.get(at)? {
-            b',' => at = blank(text, at + 1),
+            b',' => at = skip_spaces(text, at + 1),
             b'}' => break,
             _ => return None,
         }
     }
-    (blank(text, at + 1) == text.len()).then_some(())
+    (skip_spaces(text, at + 1) == text.len()).then_some(())
 }
 
-fn blank(text: &[u8], mut at: usize) -> usize {
+fn skip_spaces(text: &[u8], mut at: usize) -> usize {
     while text.get(at) == Some(&b' ') {
         at += 1;
     }
@@ -72,20 +72,20 @@ fn blank(text: &[u8], mut at: usize) -> usize {
 
 /// Appends the offsets of all backslashes.
 #[inline(always)]
-fn find_backslashes<S: Simd>(simd: S, text: &[u8], marks: &mut Vec<u32>) {
+fn find_backslashes<S: Simd>(simd: S, text: &[u8], offsets: &mut Vec<u32>) {
     let width = S::u8s::LEN;
     let mut at = 0;
     while at + width <= text.len() {
         let block = S::u8s::from_slice(simd, &text[at..at + width]);
         let mut found = block.simd_eq(b'\\').to_bitmask();
         while found != 0 {
-            marks.push((at + found.trailing_zeros() as usize) as u32);
+            offsets.push((at + found.trailing_zeros() as usize) as u32);
             found &= found - 1;
         }
         at += width;
     }
     let rest = text[at..].iter().zip(at as u32..);
-    marks.extend(rest.filter(|(b, _)| **b == b'\\').map(|(_, at)| at));
+    offsets.extend(rest.filter(|(b, _)| **b == b'\\').map(|(_, at)| at));
 }
 
 #[cfg(test)]
@@ -101,11 +101,11 @@ mod tests {
         let mut plain = Vec::new();
         escape::unescape_into(text, &mut plain);
         let mut seen = Vec::new();
-        let end = json::members(&plain, |m| seen.push(shown(&plain, m)))?;
+        let end = json::members(&plain, |m| seen.push(describe(&plain, m)))?;
         plain[end..].iter().all(u8::is_ascii_whitespace).then_some(seen)
     }
 
-    fn shown(text: &[u8], m: JsonMember) -> Seen {
+    fn describe(text: &[u8], m: JsonMember) -> Seen {
         let text = |(from, to): (usize, usize)| String::from_utf8(text[from..to].to_vec()).unwrap();
         let quotes = usize::from(m.kind == JsonType::String);
         (text(m.key), text((m.value.0 + quotes, m.value.1 - quotes)), m.kind)
@@ -113,7 +113,7 @@ mod tests {
 
     fn flat(text: &[u8]) -> Option<Vec<Seen>> {
         let mut seen = Vec::new();
-        members(text, &mut vec![7], |m| seen.push(shown(text, m))).map(|()| seen)
+        members(text, &mut vec![7], |m| seen.push(describe(text, m))).map(|()| seen)
     }
 
     fn escaped(text: &str) -> Vec<u8> {

@@ -32,13 +32,13 @@ pub(super) enum KeyRole {
 }
 
 /// First rank of single-letter time and level keys (zap's development format). Their values must be strings.
-pub(super) const LETTER: u8 = 5;
+pub(super) const LETTER_RANK: u8 = 5;
 
 /// First rank of ambiguous message keys, which count only if the record also has a time or level.
-pub(super) const EVENT: u8 = 6;
+pub(super) const AMBIGUOUS_RANK: u8 = 6;
 
 /// Returns the built-in field that `key` is an alias of, if any.
-pub(in crate::stages) fn field_of(key: &[u8]) -> Option<Field> {
+pub(in crate::stages) fn field_for_key(key: &[u8]) -> Option<Field> {
     Some(match role(key)? {
         KeyRole::Time(_) => Field::TIMESTAMP,
         KeyRole::Level(_) => Field::LEVEL,
@@ -71,9 +71,9 @@ macro_rules! roles {
 // Grouped by key length.
 roles! {
     1 {
-        b"T" | b"t" => Time(LETTER),
-        b"L" => Level(LETTER),
-        b"M" => Message(EVENT),
+        b"T" | b"t" => Time(LETTER_RANK),
+        b"L" => Level(LETTER_RANK),
+        b"M" => Message(AMBIGUOUS_RANK),
     }
     2 {
         b"ts" | b"@t" => Time(0),
@@ -93,11 +93,11 @@ roles! {
         b"name" => Name,
         b"tool" => Tool,
         b"body" | b"Body" => Message(3),
-        b"text" => Message(EVENT + 1),
+        b"text" => Message(AMBIGUOUS_RANK + 1),
     }
     5 {
         b"level" | b"Level" | b"LEVEL" => Level(0),
-        b"event" => Message(EVENT),
+        b"event" => Message(AMBIGUOUS_RANK),
         b"_time" => Time(1),
     }
     6 {
@@ -181,7 +181,7 @@ mod tests {
     #[test]
     fn alias_list_contains_every_mapped_key() {
         let text = |name: &[u8]| String::from_utf8(name.to_vec()).unwrap();
-        let mut read: Vec<_> = NAMES.iter().filter_map(|name| Some((field_of(name)?, text(name)))).collect();
+        let mut read: Vec<_> = NAMES.iter().filter_map(|name| Some((field_for_key(name)?, text(name)))).collect();
         let mut listed: Vec<_> = ALIASES
             .iter()
             .flat_map(|(field, names)| names.iter().map(|name| (*field, (*name).to_owned())))

@@ -20,7 +20,7 @@ pub(super) fn read_log(
     json::members(&text[base..m.value.1], |f| inner.push(shift(f, base)));
     for f in inner {
         match role(&text[f.key.0..f.key.1]) {
-            Some(KeyRole::Level(0)) if doc.level.is_none() => take_level(text, span, *f, doc),
+            Some(KeyRole::Level(0)) if doc.level.is_none() => set_level(text, span, *f, doc),
             Some(KeyRole::Logger(0)) if doc.extra.logger.is_empty() && f.kind == JsonType::String => {
                 doc.extra.logger = scalar(span, *f);
             }
@@ -33,10 +33,10 @@ pub(super) fn read_log(
     }
 }
 
-fn take_level(text: &[u8], span: Span, m: JsonMember, doc: &mut JsonRecord) {
-    if let Some((level, said)) = read_level(text, &m) {
+fn set_level(text: &[u8], span: Span, m: JsonMember, doc: &mut JsonRecord) {
+    if let Some((level, level_member)) = read_level(text, &m) {
         doc.level = Some(level);
-        doc.extra.level_text = scalar(span, said);
+        doc.extra.level_text = scalar(span, level_member);
     }
 }
 
@@ -56,9 +56,9 @@ pub(super) fn read_record(
         match (&text[f.key.0..f.key.1], f.kind) {
             (b"message", JsonType::String) if doc.message.is_none() => doc.message = Some(scalar(span, *f)),
             (b"name", JsonType::String) if doc.extra.logger.is_empty() => doc.extra.logger = scalar(span, *f),
-            (b"level", JsonType::Object) if doc.level.is_none() => take_level(text, span, *f, doc),
+            (b"level", JsonType::Object) if doc.level.is_none() => set_level(text, span, *f, doc),
             (b"time", JsonType::Object) if doc.time.is_none() => {
-                doc.time = match json::walk(value, b"timestamp") {
+                doc.time = match json::get_path(value, b"timestamp") {
                     Value::Float(seconds) => formats::parse_epoch_float(seconds),
                     Value::Int(seconds) => formats::parse_epoch(seconds),
                     _ => None,
@@ -100,7 +100,7 @@ pub(super) fn read_mongodb(
     ) else {
         return;
     };
-    let (Value::Text(date) | Value::Escaped(date)) = json::walk(&text[t.value.0..t.value.1], b"$date") else {
+    let (Value::Text(date) | Value::Escaped(date)) = json::get_path(&text[t.value.0..t.value.1], b"$date") else {
         return;
     };
     doc.time = formats::parse_time(date);

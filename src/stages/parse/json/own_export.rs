@@ -7,7 +7,7 @@ use super::{JsonMember, JsonType, KeyRole, role};
 use crate::event::{Level, json};
 
 /// The leading keys of an exported line, in order; see `sinks/ndjson.rs`.
-const ORDER: [&[u8]; 14] = [
+const KEY_ORDER: [&[u8]; 14] = [
     b"timestamp",
     b"level",
     b"message",
@@ -24,24 +24,24 @@ const ORDER: [&[u8]; 14] = [
     b"logger",
 ];
 const MESSAGE: usize = 2;
-const LOGGER: usize = ORDER.len() - 1;
+const LOGGER: usize = KEY_ORDER.len() - 1;
 
 /// Properties of a document whose leading keys match the export format.
 struct ExportHeader {
-    timed: bool,
-    named: bool,
+    has_time: bool,
+    has_origin: bool,
     /// The document has a key that `parse` would have consumed before exporting.
-    odd: bool,
+    has_stray_alias: bool,
 }
 
 /// Inspects the keys. Returns `None` if the document cannot be an export.
-fn head<'a>(text: &'a [u8], members: &mut dyn Iterator<Item = &'a JsonMember>) -> Option<ExportHeader> {
+fn parse_header<'a>(text: &'a [u8], members: &mut dyn Iterator<Item = &'a JsonMember>) -> Option<ExportHeader> {
     let key = |m: &JsonMember| &text[m.key.0..m.key.1];
-    let (mut seen, mut behind, mut odd) = (0u32, false, false);
+    let (mut seen, mut past_header, mut has_stray_alias) = (0u32, false, false);
     for m in members {
-        let Some(at) = ORDER.iter().position(|name| *name == key(m)) else {
-            behind = true;
-            odd |= match role(key(m)) {
+        let Some(at) = KEY_ORDER.iter().position(|name| *name == key(m)) else {
+            past_header = true;
+            has_stray_alias |= match role(key(m)) {
                 Some(KeyRole::Time(_)) => seen & 1 == 0,
                 Some(KeyRole::Level(_)) => seen & 2 == 0,
                 Some(KeyRole::Logger(_)) => seen >> LOGGER == 0,
@@ -57,26 +57,26 @@ fn head<'a>(text: &'a [u8], members: &mut dyn Iterator<Item = &'a JsonMember>) -
             MESSAGE => m.kind == JsonType::String,
             _ => true,
         };
-        if behind || !fits || seen >> at != 0 {
+        if past_header || !fits || seen >> at != 0 {
             return None;
         }
         seen |= 1 << at;
     }
     let has = |at: usize| seen & 1 << at != 0;
-    has(MESSAGE).then(|| ExportHeader { timed: has(0), named: (MESSAGE + 1..MESSAGE + 4).any(has), odd })
+    has(MESSAGE).then(|| ExportHeader { has_time: has(0), has_origin: (MESSAGE + 1..MESSAGE + 4).any(has), has_stray_alias })
 }
 
 /// Whether a document is an exported record. `is_file`: the source is not a container.
-pub(super) fn is_export(text: &[u8], members: &[(JsonMember, Option<KeyRole>)], file: bool) -> bool {
-    let head = head(text, &mut members.iter().map(|(m, _)| m));
-    head.is_some_and(|head| head.timed && (head.named || file && !head.odd))
+pub(super) fn is_export(text: &[u8], members: &[(JsonMember, Option<KeyRole>)], is_file: bool) -> bool {
+    let head = parse_header(text, &mut members.iter().map(|(m, _)| m));
+    head.is_some_and(|head| head.has_time && (head.has_origin || is_file && !head.has_stray_alias))
 }
 
 /// Whether a line matches the export format, even without a timestamp or origin.
 pub(in crate::stages) fn may_be_export(line: &[u8]) -> bool {
     let mut members = Vec::new();
     json::members(line, |m| members.push(m)).is_some()
-        && head(line, &mut members.iter()).is_some_and(|head| !head.odd)
+        && parse_header(line, &mut members.iter()).is_some_and(|head| !head.has_stray_alias)
 }
 
 /// Whether the text has the export's timestamp format: `2026-11-22T12:00:00.000000001Z`.

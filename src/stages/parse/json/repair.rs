@@ -8,9 +8,9 @@ use memchr::memmem;
 use crate::event::json;
 
 /// Returns the repaired text, or `None` if no repair applies.
-pub(super) fn mend(text: &[u8]) -> Option<Vec<u8>> {
-    const SIGNS: [&[u8]; 4] = [b"NaN", b"Infinity", b"\\ud", b"\\uD"];
-    if !SIGNS.iter().any(|sign| memmem::find(text, sign).is_some()) {
+pub(super) fn repair(text: &[u8]) -> Option<Vec<u8>> {
+    const MARKERS: [&[u8]; 4] = [b"NaN", b"Infinity", b"\\ud", b"\\uD"];
+    if !MARKERS.iter().any(|sign| memmem::find(text, sign).is_some()) {
         return None;
     }
     let mut out = Vec::with_capacity(text.len() + 16);
@@ -66,12 +66,12 @@ mod tests {
             (r#"{"a":"NaN \" Infinity","b":NaN}"#, r#"{"a":"NaN \" Infinity","b":null}"#),
             (r#"{"a":"caf\udce9.txt \ud83d\ude80 \uD83D"}"#, r#"{"a":"caf\ufffd.txt \ud83d\ude80 \ufffd"}"#),
         ] {
-            let found = mend(text.as_bytes()).unwrap();
+            let found = repair(text.as_bytes()).unwrap();
             assert_eq!(String::from_utf8(found.clone()).unwrap(), mended);
             assert!(json::is_object(&found));
         }
         for other in [r#"{"a":1}"#, r#"{"a":"\q NaN"}"#] {
-            assert_eq!(mend(other.as_bytes()), None, "{other}");
+            assert_eq!(repair(other.as_bytes()), None, "{other}");
         }
     }
 }

@@ -12,13 +12,13 @@ use crate::event::json::{self, JsonMember, JsonType};
 use crate::event::{Batch, Levels, Span};
 
 /// Cache capacity. Programs print only a few different shapes.
-const SHAPES: usize = 4;
+const MAX_SHAPES: usize = 4;
 
 /// A document without its values.
 #[derive(Debug, Default)]
 struct DocumentShape {
     /// The text before, between and after the values, concatenated.
-    glue: Vec<u8>,
+    skeleton: Vec<u8>,
     members: Vec<ShapeMember>,
     picked: PickedMembers,
 }
@@ -26,7 +26,7 @@ struct DocumentShape {
 #[derive(Clone, Copy, Debug)]
 struct ShapeMember {
     /// End offset in `skeleton` of the text before the value.
-    glue: usize,
+    skeleton_end: usize,
     /// Distances from the start and end of the key to the value.
     key: (usize, usize),
     kind: JsonType,
@@ -47,7 +47,7 @@ pub(super) struct ShapeCache {
 }
 
 /// Returns the range of a value, excluding quotes.
-fn inside(m: &JsonMember) -> (usize, usize) {
+fn unquoted_range(m: &JsonMember) -> (usize, usize) {
     match m.kind {
         JsonType::String => (m.value.0 + 1, m.value.1 - 1),
         _ => m.value,
@@ -56,7 +56,7 @@ fn inside(m: &JsonMember) -> (usize, usize) {
 
 impl DocumentShape {
     /// `text` is escaped: each quote is preceded by a backslash.
-    fn of(
+    fn from_document(
         text: &[u8],
         members: &[(JsonMember, Option<KeyRole>)],
         picked: &PickedMembers,
@@ -71,29 +71,29 @@ impl DocumentShape {
             if is_field && role.is_some() || m.kind == JsonType::Null {
                 return None;
             }
-            let (start, end) = inside(m);
-            shape.glue.extend_from_slice(&text[at..start]);
+            let (start, end) = unquoted_range(m);
+            shape.skeleton.extend_from_slice(&text[at..start]);
             let key = (start - m.key.0, start - m.key.1);
-            shape.members.push(ShapeMember { glue: shape.glue.len(), key, kind: m.kind, is_field });
+            shape.members.push(ShapeMember { skeleton_end: shape.skeleton.len(), key, kind: m.kind, is_field });
             at = end;
         }
-        shape.glue.extend_from_slice(&text[at..]);
+        shape.skeleton.extend_from_slice(&text[at..]);
         Some(shape)
     }
 
     /// Finds the document's values if it has this shape.
     #[inline(always)]
-    fn follow(&self, text: &[u8], values: &mut Vec<(u32, u32)>) -> Option<()> {
+    fn match_values(&self, text: &[u8], values: &mut Vec<(u32, u32)>) -> Option<()> {
         values.clear();
-        let (mut at, mut glue) = (0, 0);
+        let (mut at, mut skeleton_at) = (0, 0);
         for part in &self.members {
-            let before = &self.glue[glue..part.glue];
+            let before = &self.skeleton[skeleton_at..part.skeleton_end];
             let start = at + before.len();
             if !is_same(text.get(at..start)?, before) {
                 return None;
             }
             match part.kind {
-                JsonType::String => at = start + backslash(&text[start..])?,
+                JsonType::String => at = start + find_backslash(&text[start..])?,
                 _ => {
                     let (end, kind) = json::value(text, start, 1)?;
                     at = end;
@@ -101,16 +101,16 @@ impl DocumentShape {
                 }
             }
             values.push((start as u32, at as u32));
-            glue = part.glue;
+            skeleton_at = part.skeleton_end;
         }
         // A string that does not end here contains an escape.
-        (text[at..] == self.glue[glue..]).then_some(())
+        (text[at..] == self.skeleton[skeleton_at..]).then_some(())
     }
 }
 
 /// Finds the first backslash. Most values are so short that calling `memchr` costs more than the search.
 #[inline]
-fn backslash(text: &[u8]) -> Option<usize> {
+fn find_backslash(text: &[u8]) -> Option<usize> {
     const ONES: u64 = u64::from_ne_bytes([1; 8]);
     let (words, _) = text[..text.len().min(32)].as_chunks();
     for (number, word) in words.iter().enumerate() {
@@ -160,27 +160,27 @@ fn member(members: &[ShapeMember], values: &[(u32, u32)], at: u32) -> Option<Jso
 
 impl ShapeCache {
     /// Caches the shape of a parsed document.
-    pub(super) fn learn(
+    pub(super) fn insert(
         &mut self,
         text: &[u8],
         members: &[(JsonMember, Option<KeyRole>)],
         picked: &PickedMembers,
     ) {
-        let Some(shape) = DocumentShape::of(text, members, picked) else { return };
-        if self.known.len() < SHAPES {
+        let Some(shape) = DocumentShape::from_document(text, members, picked) else { return };
+        if self.known.len() < MAX_SHAPES {
             self.known.push(shape);
             return;
         }
         self.known[self.oldest] = shape;
-        self.oldest = (self.oldest + 1) % SHAPES;
+        self.oldest = (self.oldest + 1) % MAX_SHAPES;
     }
 
     /// Returns the index of the matching shape and fills `values`.
     #[inline(always)]
     fn find(&mut self, text: &[u8]) -> Option<usize> {
         let values = &mut self.values;
-        if self.known.get(self.last)?.follow(text, values).is_none() {
-            self.last = self.known.iter().position(|shape| shape.follow(text, values).is_some())?;
+        if self.known.get(self.last)?.match_values(text, values).is_none() {
+            self.last = self.known.iter().position(|shape| shape.match_values(text, values).is_some())?;
         }
         Some(self.last)
     }
@@ -190,7 +190,7 @@ impl JsonReader {
     /// Parses an object in escaped text if it matches a cached shape.
     // Inlined to avoid copying the large return value.
     #[inline(always)]
-    pub(super) fn read_alike(&mut self, batch: &mut Batch, span: Span, dull: Levels) -> Option<JsonRecord> {
+    pub(super) fn read_cached(&mut self, batch: &mut Batch, span: Span, dropped_levels: Levels) -> Option<JsonRecord> {
         let text = batch.text.stored(span);
         let at = self.shapes.find(text)?;
         let (values, DocumentShape { members, picked, .. }) = (&self.shapes.values, &self.shapes.known[at]);
@@ -201,8 +201,8 @@ impl JsonReader {
         doc.time = Some(read_time(text, &time, &mut self.iso)?);
         doc.in_seconds = is_in_seconds(&text[time.value.0..time.value.1]);
         if let Some(level) = member(members, values, picked.level) {
-            let (level, said) = read_level(text, &level)?;
-            (doc.level, doc.extra.level_text) = (Some(level), scalar(span, said));
+            let (level, level_member) = read_level(text, &level)?;
+            (doc.level, doc.extra.level_text) = (Some(level), scalar(span, level_member));
         }
         doc.message = member(members, values, picked.message).map(|m| scalar(span, m));
         if let Some(logger) = member(members, values, picked.logger) {
@@ -210,7 +210,7 @@ impl JsonReader {
             has_text(&logger).then_some(())?;
             doc.extra.logger = scalar(span, logger);
         }
-        if picked.wants_pairs(&doc, dull) {
+        if picked.wants_pairs(&doc, dropped_levels) {
             let start = batch.pairs.len();
             batch.pairs.reserve(members.len());
             for (part, value) in members.iter().zip(values).filter(|(part, _)| part.is_field) {

@@ -11,7 +11,7 @@ impl JsonReader {
     /// Keeps a timestamp that was rejected as the event time as a record field. The document's fields must be the last
     /// in the batch.
     #[cold]
-    pub fn keep_time(&mut self, batch: &mut Batch, row: &mut Row, span: Span, time: LineTime) {
+    pub fn keep_time_as_field(&mut self, batch: &mut Batch, row: &mut Row, span: Span, time: LineTime) {
         let span = batch.text.make_plain(span);
         let text = batch.text.stored(span);
         let mut found = None;
@@ -22,11 +22,11 @@ impl JsonReader {
             }
         });
         let Some(member) = found else { return };
-        if row.rest_len == 0 {
-            row.rest_at = batch.pairs.len() as u32;
+        if row.fields_len == 0 {
+            row.fields_start = batch.pairs.len() as u32;
         }
         push_pair(&mut batch.pairs, span, member, text);
-        row.rest_len = row.rest_len.saturating_add(1);
+        row.fields_len = row.fields_len.saturating_add(1);
     }
 }
 
@@ -66,7 +66,7 @@ pub(super) fn read_time(text: &[u8], m: &JsonMember, iso: &mut IsoReader) -> Opt
         },
         JsonType::Object => {
             // log4j2 and Google use separate seconds and nanoseconds.
-            let number = |name: &[u8]| match json::walk(value, name) {
+            let number = |name: &[u8]| match json::get_path(value, name) {
                 Value::Int(n) => Some(n),
                 _ => None,
             };

@@ -17,16 +17,16 @@ use fingerprints::{GROUPS, LiteralWindow, WINDOW};
 const ESC: u8 = 0x1b;
 
 /// Bytes in the widest vector.
-const WIDEST: usize = 64;
+const MAX_VECTOR_BYTES: usize = 64;
 
 /// Bytes per block, one for each bit of a `u64` mask.
 const BLOCK: usize = 64;
 
 /// Blocks scanned before candidates are verified, so that the tables stay in registers.
-const ROUND: usize = 32;
+const BLOCKS_PER_ROUND: usize = 32;
 
 /// Maps a low nibble to the groups that have it at one window position. Sixteen entries, repeated.
-type NibbleTable = [u8; WIDEST];
+type NibbleTable = [u8; MAX_VECTOR_BYTES];
 
 /// A set of literals.
 #[derive(Clone, Debug)]
@@ -38,7 +38,7 @@ pub(super) struct LiteralSearch {
     /// Hash table indexed by [`slot`]: the 1-based index of the first literal in each chain.
     slots: Box<[u16; SLOTS]>,
     /// Characters whose `\u` escape counts as a hit.
-    hidden: Box<[bool; 256]>,
+    escapable: Box<[bool; 256]>,
 }
 
 /// A literal, split around its window.
@@ -46,7 +46,7 @@ pub(super) struct LiteralSearch {
 struct SearchLiteral {
     window: u32,
     before: Box<[u8]>,
-    behind: Box<[u8]>,
+    after: Box<[u8]>,
     /// The 1-based index of the next literal in the hash chain.
     next: u16,
 }
@@ -64,21 +64,21 @@ impl LiteralSearch {
     /// Builds a search for literals of at least [`MIN_LITERAL_LEN`](fingerprints::MIN_LITERAL_LEN) bytes.
     ///
     /// The `\u` escapes of the characters in `escapable` are reported too, because they may hide a match.
-    pub(super) fn new(literals: &[&[u8]], hidden: Box<[bool; 256]>) -> LiteralSearch {
+    pub(super) fn new(literals: &[&[u8]], escapable: Box<[bool; 256]>) -> LiteralSearch {
         let length = literals.iter().map(|literal| literal.len()).min().unwrap_or(WINDOW).min(WINDOW);
-        let mut tables = Box::new([[0; WIDEST]; WINDOW]);
+        let mut tables = Box::new([[0; MAX_VECTOR_BYTES]; WINDOW]);
         let (mut known, mut slots) = (Vec::new(), Box::new([0; SLOTS]));
         for (literal, LiteralWindow { at, group }) in
             literals.iter().zip(fingerprints::choose(literals, length))
         {
             let window = &literal[at..at + length];
             add(&mut tables, group, window);
-            let (before, behind) = (literal[..at].into(), literal[at + length..].into());
+            let (before, after) = (literal[..at].into(), literal[at + length..].into());
             let window = key(window, length);
             let next = std::mem::replace(&mut slots[slot(window)], known.len() as u16 + 1);
-            known.push(SearchLiteral { window, before, behind, next });
+            known.push(SearchLiteral { window, before, after, next });
         }
-        for code in (0..=u8::MAX).filter(|code| hidden[usize::from(*code)]) {
+        for code in (0..=u8::MAX).filter(|code| escapable[usize::from(*code)]) {
             for digits in [format!("u{code:04x}"), format!("u{code:04X}")] {
                 // Container engines always escape `<`, `>` and `&`. Codes that share a digit with them get a separate
                 // group to limit false positives.
@@ -88,7 +88,7 @@ impl LiteralSearch {
                 }
             }
         }
-        LiteralSearch { tables, length, literals: known, slots, hidden }
+        LiteralSearch { tables, length, literals: known, slots, escapable }
     }
 
     /// Appends the offsets of matching windows, relevant `\u` escapes and ANSI codes to `found`, and of newlines to
@@ -98,7 +98,7 @@ impl LiteralSearch {
         match self.length {
             WINDOW => dispatch!(level, simd => self.find_with::<_, { WINDOW }>(simd, text, found, line_ends)),
             _ => {
-                dispatch!(level, simd => self.find_with::<_, { fingerprints::SHORTEST }>(simd, text, found, line_ends))
+                dispatch!(level, simd => self.find_with::<_, { fingerprints::MIN_LITERAL_LEN }>(simd, text, found, line_ends))
             }
         }
     }
@@ -112,24 +112,24 @@ impl LiteralSearch {
         line_ends: &mut Vec<u32>,
     ) {
         let tables: [S::u8s; LENGTH] =
-            std::array::from_fn(|place| S::u8s::from_slice(simd, &self.tables[place][..S::u8s::LEN]));
-        let (mut starts, mut ends) = ([(0, 0); ROUND + 1], [0; ROUND + 1]);
+            std::array::from_fn(|position| S::u8s::from_slice(simd, &self.tables[position][..S::u8s::LEN]));
+        let (mut starts, mut ends) = ([(0, 0); BLOCKS_PER_ROUND + 1], [0; BLOCKS_PER_ROUND + 1]);
         // Zero-padded copy of the final bytes.
-        let mut last = [0; ROUND * BLOCK + WINDOW];
+        let mut last = [0; BLOCKS_PER_ROUND * BLOCK + WINDOW];
         let mut at = 0;
         while at < text.len() {
-            let bytes = text.get(at..at + ROUND * BLOCK + LENGTH).unwrap_or_else(|| {
+            let bytes = text.get(at..at + BLOCKS_PER_ROUND * BLOCK + LENGTH).unwrap_or_else(|| {
                 let rest = &text[at..];
                 last[..rest.len()].copy_from_slice(rest);
-                &last[..rest.len().min(ROUND * BLOCK).next_multiple_of(BLOCK) + LENGTH]
+                &last[..rest.len().min(BLOCKS_PER_ROUND * BLOCK).next_multiple_of(BLOCK) + LENGTH]
             });
             // Branchless, because the CPU would often mispredict whether a block has candidates.
             let (mut count, mut lines) = (0, 0);
             for block in (0..bytes.len() - LENGTH).step_by(BLOCK) {
-                let (places, mut newlines) = look(simd, &tables, &bytes[block..block + BLOCK + LENGTH]);
+                let (candidates, mut newlines) = scan_block(simd, &tables, &bytes[block..block + BLOCK + LENGTH]);
                 let base = (at + block) as u32;
-                starts[count] = (base, places);
-                count += usize::from(places != 0);
+                starts[count] = (base, candidates);
+                count += usize::from(candidates != 0);
                 ends[lines] = base + newlines.trailing_zeros();
                 lines += usize::from(newlines != 0);
                 while newlines & newlines.wrapping_sub(1) != 0 {
@@ -140,19 +140,19 @@ impl LiteralSearch {
                 }
             }
             line_ends.extend_from_slice(&ends[..lines]);
-            self.compare(text, &starts[..count], found);
-            at += ROUND * BLOCK;
+            self.verify(text, &starts[..count], found);
+            at += BLOCKS_PER_ROUND * BLOCK;
         }
     }
 
     /// Verifies candidates and appends the matches. Each block is a base offset and a bit mask.
-    fn compare(&self, text: &[u8], blocks: &[(u32, u64)], found: &mut Vec<u32>) {
-        for (base, places) in blocks {
-            let mut places = *places;
-            while places != 0 {
-                let at = base + places.trailing_zeros();
-                places &= places - 1;
-                if self.is_at(text, at as usize) {
+    fn verify(&self, text: &[u8], blocks: &[(u32, u64)], found: &mut Vec<u32>) {
+        for (base, candidates) in blocks {
+            let mut candidates = *candidates;
+            while candidates != 0 {
+                let at = base + candidates.trailing_zeros();
+                candidates &= candidates - 1;
+                if self.matches_at(text, at as usize) {
                     found.push(at);
                 }
             }
@@ -161,7 +161,7 @@ impl LiteralSearch {
 
     /// Whether a literal's window, or an escape that may hide one, starts at `at`.
     #[inline]
-    fn is_at(&self, text: &[u8], at: usize) -> bool {
+    fn matches_at(&self, text: &[u8], at: usize) -> bool {
         // The zero padding can produce candidates, since it shares its low nibble with `0` and `p`.
         let Some((before, rest)) = text.split_at_checked(at).filter(|(_, rest)| !rest.is_empty()) else {
             return false;
@@ -169,21 +169,21 @@ impl LiteralSearch {
         let window = key(rest, self.length);
         let mut number = self.slots[slot(window)];
         while let Some(literal) = self.literals.get(usize::from(number).wrapping_sub(1)) {
-            if literal.window == window && literal.is_between(before, &rest[self.length..]) {
+            if literal.window == window && literal.matches_context(before, &rest[self.length..]) {
                 return true;
             }
             number = literal.next;
         }
-        rest[0] == ESC || self.hides(text, at)
+        rest[0] == ESC || self.is_escape_at(text, at)
     }
 
     /// Whether `at` points to the `u` or the digits of a relevant `\u` escape.
-    fn hides(&self, text: &[u8], at: usize) -> bool {
+    fn is_escape_at(&self, text: &[u8], at: usize) -> bool {
         let at = at + usize::from(text[at] == b'u');
         let Some([b'0', b'0', upper, lower]) = text.get(at..at + 4) else { return false };
         let digit = |digit: u8| char::from(digit).to_digit(16);
         let code = digit(*upper).zip(digit(*lower)).map(|(upper, lower)| upper << 4 | lower);
-        code.is_some_and(|code| self.hidden[code as usize]) && text[..at].ends_with(b"\\u")
+        code.is_some_and(|code| self.escapable[code as usize]) && text[..at].ends_with(b"\\u")
     }
 }
 
@@ -195,12 +195,12 @@ fn add(tables: &mut [NibbleTable; WINDOW], group: usize, window: &[u8]) {
 }
 
 impl SearchLiteral {
-    fn is_between(&self, before: &[u8], behind: &[u8]) -> bool {
+    fn matches_context(&self, before: &[u8], after: &[u8]) -> bool {
         // These are usually a few bytes, so a loop is faster than `memcmp`.
         let is_same = |text: &[u8], own: &[u8]| text.iter().zip(own).all(|(a, b)| a == b);
-        behind.len() >= self.behind.len()
+        after.len() >= self.after.len()
             && before.len() >= self.before.len()
-            && is_same(behind, &self.behind)
+            && is_same(after, &self.after)
             && is_same(&before[before.len() - self.before.len()..], &self.before)
     }
 }
@@ -218,21 +218,21 @@ fn key(text: &[u8], length: usize) -> u32 {
 
 /// Returns bit masks of the candidates and newlines in a block. `bytes` is the block plus one window length.
 #[inline(always)]
-fn look<S: Simd, const LENGTH: usize>(simd: S, tables: &[S::u8s; LENGTH], bytes: &[u8]) -> (u64, u64) {
+fn scan_block<S: Simd, const LENGTH: usize>(simd: S, tables: &[S::u8s; LENGTH], bytes: &[u8]) -> (u64, u64) {
     let width = S::u8s::LEN;
-    let (mut places, mut newlines) = (0, 0);
+    let (mut candidates, mut newlines) = (0, 0);
     for at in (0..BLOCK).step_by(width) {
         let first = S::u8s::from_slice(simd, &bytes[at..at + width]);
         let mut groups = S::u8s::splat(simd, u8::MAX);
-        for (place, table) in tables.iter().enumerate() {
-            let bytes = S::u8s::from_slice(simd, &bytes[at + place..at + place + width]);
+        for (position, table) in tables.iter().enumerate() {
+            let bytes = S::u8s::from_slice(simd, &bytes[at + position..at + position + width]);
             // Literals are ASCII. Bytes from 0x80 index out of range, where any result is harmless.
             groups &= table.swizzle_dyn_within_blocks(bytes & 0x8f);
         }
-        places |= (groups.simd_ne(0) | first.simd_eq(ESC)).to_bitmask() << at;
+        candidates |= (groups.simd_ne(0) | first.simd_eq(ESC)).to_bitmask() << at;
         newlines |= first.simd_eq(b'\n').to_bitmask() << at;
     }
-    (places, newlines)
+    (candidates, newlines)
 }
 
 #[cfg(test)]

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use super::super::json::ExtraFields;
-use super::super::state::{OpenRecordState, SLOTS, StreamState};
+use super::super::state::{OpenRecordState, MAX_SLOTS, StreamState};
 use super::MultilineBatch;
 use crate::event::{Cell, Column, Field, Row, RowFlags, SharedOrigin, Span, Text, escape};
 
 /// Maximum total size of a partition's open records.
-const HELD: usize = 8 << 20;
+const MAX_BUFFERED_BYTES: usize = 8 << 20;
 
 /// Columns that `parse` produces.
-pub(super) const PARSED: [Field; 6] = [
+pub(super) const PARSED_COLUMNS: [Field; 6] = [
     Field::LOGGER,
     Field::LEVEL_TEXT,
     Field::TOOL_NAME,
@@ -23,84 +23,84 @@ pub(super) const PARSED: [Field; 6] = [
 impl MultilineBatch<'_> {
     /// Joins lines of this batch. Returns the row and the length of its first line.
     pub(super) fn join_lines(&mut self, slot: usize) -> (Row, usize) {
-        let open = &mut self.desk.open[slot];
+        let open = &mut self.scratch.open[slot];
         let mut row = open.row;
         row.records = open.records;
         let (first, last) = (open.lines[0], open.lines[open.lines.len() - 1]);
         let buf = self.batch.text.buf();
-        let together = !first.is_escaped()
+        let contiguous = !first.is_escaped()
             && !first.is_side()
             && open.lines.windows(2).all(|two| {
                 let end = two[0].start() + two[0].len();
                 !two[1].is_escaped() && !two[1].is_side() && two[1].start() == end + 1 && buf[end] == b'\n'
             });
-        if together {
+        if contiguous {
             row.raw = Span::in_buf(first.start(), last.start() + last.len());
             return (row, first.len());
         }
-        self.desk.joined.clear();
+        self.scratch.joined.clear();
         let mut length = 0;
         for (at, line) in open.lines.iter().enumerate() {
             if at > 0 {
-                self.desk.joined.push(b'\n');
+                self.scratch.joined.push(b'\n');
             }
-            push_plain(&self.batch.text, *line, &mut self.desk.joined);
+            push_plain(&self.batch.text, *line, &mut self.scratch.joined);
             if at == 0 {
-                length = self.desk.joined.len();
+                length = self.scratch.joined.len();
             }
         }
-        row.raw = self.batch.text.push(&self.desk.joined);
+        row.raw = self.batch.text.push(&self.scratch.joined);
         (row, length)
     }
 
     /// Builds a row for a record that began in an earlier batch.
-    pub(super) fn rebuild(&mut self, slot: usize, held: OpenRecordState) -> (Row, usize) {
-        let open = &self.desk.open[slot];
-        let joined = &mut self.desk.joined;
+    pub(super) fn rebuild(&mut self, slot: usize, buffered: OpenRecordState) -> (Row, usize) {
+        let open = &self.scratch.open[slot];
+        let joined = &mut self.scratch.joined;
         joined.clear();
-        let mut first = held.first as usize;
-        let mut escaped = held.escaped;
+        let mut first = buffered.first_len as usize;
+        let mut escaped = buffered.escaped;
         if escaped && !open.lines.is_empty() {
-            let mut stored = Vec::with_capacity(held.len());
-            held.pieces.iter().for_each(|p| stored.extend_from_slice(p));
+            let mut stored = Vec::with_capacity(buffered.len());
+            buffered.pieces.iter().for_each(|p| stored.extend_from_slice(p));
             escape::unescape_into(&stored, joined);
             (first, escaped) = (joined.len(), false);
         } else {
-            held.pieces.iter().for_each(|p| joined.extend_from_slice(p));
+            buffered.pieces.iter().for_each(|p| joined.extend_from_slice(p));
         }
         for line in &open.lines {
             joined.push(b'\n');
             push_plain(&self.batch.text, *line, joined);
         }
         let raw = self.batch.text.push(joined);
-        let raw = match escaped && held.unseen {
+        let raw = match escaped && buffered.unseen {
             true => self.batch.text.mark_escaped(raw),
             false => raw.escaped(escaped),
         };
-        let seed = match self.batch.seeds.iter().position(|s| *s == held.seed) {
+        let seed = match self.batch.seeds.iter().position(|s| *s == buffered.seed) {
             Some(at) => at,
             None => {
-                self.batch.seeds.push(held.seed);
+                self.batch.seeds.push(buffered.seed);
                 self.batch.seeds.len() - 1
             }
         };
         let mut row = Row {
             raw,
             message: raw,
-            engine_time: held.engine_time,
-            timestamp: held.timestamp,
-            key: held.key,
-            place: held.place,
+            engine_time: buffered.engine_time,
+            timestamp: buffered.timestamp,
+            key: buffered.key,
+            position: buffered.position,
             records: open.records,
             seed: seed.min(usize::from(u16::MAX)) as u16,
-            stream: self.memory.slots[slot].stream,
-            origin: self.origin_index(held.origin.as_ref()),
+            stream: self.state.slots[slot].stream,
+            origin: self.origin_index(buffered.origin.as_ref()),
             ..Row::default()
         };
-        if held.cut {
-            row.flags.set(RowFlags::CUT);
+        if buffered.cut {
+            row.flags.set(RowFlags::TRUNCATED);
         }
-        if held.partial {
+        if buffered.partial {
             row.flags.set(RowFlags::PARTIAL);
         }
         (row, first)
@@ -120,17 +120,17 @@ impl MultilineBatch<'_> {
     }
 
     /// Moves the records that are still open into the stage state.
-    pub(super) fn hold(&mut self) {
-        let slots = self.memory.slots.len();
+    pub(super) fn buffer_open_records(&mut self) {
+        let slots = self.state.slots.len();
         for slot in 0..slots {
-            let open = &mut self.desk.open[slot];
+            let open = &mut self.scratch.open[slot];
             if !open.live {
                 continue;
             }
             open.live = false;
             let state = open.state.expect("an open record has a state");
             let text = &self.batch.text;
-            let mut held = match open.held.take() {
+            let mut buffered = match open.buffered.take() {
                 Some(held) => held,
                 None => {
                     let row = &open.row;
@@ -145,10 +145,10 @@ impl MultilineBatch<'_> {
                     }
                     OpenRecordState {
                         escaped: row.raw.is_escaped() && !several,
-                        first: first.len() as u32,
+                        first_len: first.len() as u32,
                         pieces: vec![first.into()],
                         key: row.key,
-                        place: row.place,
+                        position: row.position,
                         seed: self.batch.seeds[usize::from(row.seed)],
                         engine_time: row.engine_time,
                         timestamp: row.timestamp,
@@ -160,67 +160,67 @@ impl MultilineBatch<'_> {
                             .then(|| self.batch.origins[usize::from(row.origin)].clone()),
                         state,
                         seen_at: self.now,
-                        unseen: self.guarded && !open.hit,
+                        unseen: self.prefiltered && !open.hit,
                     }
                 }
             };
             if !open.lines.is_empty() {
                 // Unescape the first line before appending to it.
-                held.make_plain();
+                buffered.make_plain();
                 let mut more = Vec::with_capacity(open.lines.iter().map(|l| l.len() + 1).sum());
                 for line in &open.lines {
                     more.push(b'\n');
                     push_plain(text, *line, &mut more);
                 }
-                held.push(more);
-                held.seen_at = self.now;
+                buffered.push(more);
+                buffered.seen_at = self.now;
             }
-            held.cut |= open.row.flags.has(RowFlags::CUT) && held.key == open.row.key;
-            held.records = open.records;
-            held.last_time = open.last_time;
-            held.state = state;
+            buffered.cut |= open.row.flags.has(RowFlags::TRUNCATED) && buffered.key == open.row.key;
+            buffered.records = open.records;
+            buffered.last_time = open.last_time;
+            buffered.state = state;
             open.lines.clear();
-            self.memory.slots[slot].held = Some(held);
+            self.state.slots[slot].buffered = Some(buffered);
         }
     }
 
     /// Evicts the least recently used open records and slots until their total size and count are within the limits.
     pub(super) fn evict(&mut self) {
-        let held = |slots: &[StreamState]| {
-            slots.iter().filter_map(|s| s.held.as_ref()).map(OpenRecordState::len).sum::<usize>()
+        let buffered_bytes = |slots: &[StreamState]| {
+            slots.iter().filter_map(|s| s.buffered.as_ref()).map(OpenRecordState::len).sum::<usize>()
         };
-        while self.memory.slots.len() > 1 && held(&self.memory.slots) > self.parse.longest.max(HELD) {
-            let open = self.memory.slots.iter().enumerate().filter(|(_, slot)| slot.held.is_some());
-            let Some(slot) = open.min_by_key(|(at, slot)| (slot.used, *at)).map(|(at, _)| at) else { break };
-            self.let_go(slot);
-            self.batch.tally.evicted += 1;
+        while self.state.slots.len() > 1 && buffered_bytes(&self.state.slots) > self.parse.max_record.max(MAX_BUFFERED_BYTES) {
+            let open = self.state.slots.iter().enumerate().filter(|(_, slot)| slot.buffered.is_some());
+            let Some(slot) = open.min_by_key(|(at, slot)| (slot.last_used, *at)).map(|(at, _)| at) else { break };
+            self.flush_slot(slot);
+            self.batch.counts.evicted += 1;
         }
-        while self.memory.slots.len() > SLOTS {
-            let oldest = self.memory.slots.iter().enumerate().min_by_key(|(at, slot)| (slot.used, *at));
+        while self.state.slots.len() > MAX_SLOTS {
+            let oldest = self.state.slots.iter().enumerate().min_by_key(|(at, slot)| (slot.last_used, *at));
             let Some(slot) = oldest.map(|(at, _)| at) else { return };
-            self.let_go(slot);
-            self.memory.slots.swap_remove(slot);
-            self.desk.open.swap_remove(slot);
-            self.batch.tally.evicted += 1;
+            self.flush_slot(slot);
+            self.state.slots.swap_remove(slot);
+            self.scratch.open.swap_remove(slot);
+            self.batch.counts.evicted += 1;
         }
     }
 
     /// Flushes the slot's buffered record.
-    fn let_go(&mut self, slot: usize) {
-        let Some(held) = self.memory.slots[slot].held.take() else { return };
-        let open = &mut self.desk.open[slot];
+    fn flush_slot(&mut self, slot: usize) {
+        let Some(buffered) = self.state.slots[slot].buffered.take() else { return };
+        let open = &mut self.scratch.open[slot];
         open.live = true;
         open.lines.clear();
-        open.state = Some(held.state);
-        open.records = held.records;
-        open.from = u32::MAX;
-        open.held = Some(held);
+        open.state = Some(buffered.state);
+        open.records = buffered.records;
+        open.input_row = u32::MAX;
+        open.buffered = Some(buffered);
         self.close(slot);
     }
 
     /// Sets the columns that belong to a record.
     #[inline(always)]
-    pub(super) fn put_extra(&mut self, at: usize, extra: ExtraFields) {
+    pub(super) fn set_extra_columns(&mut self, at: usize, extra: ExtraFields) {
         if !extra.logger.is_empty() {
             self.batch.set(at, Field::LOGGER, Cell::Text(extra.logger));
         }
@@ -230,7 +230,7 @@ impl MultilineBatch<'_> {
         if !extra.tool {
             return;
         }
-        let tool = self.desk.reader.tool();
+        let tool = self.scratch.parser.tool();
         let fields = [Field::TOOL_NAME, Field::TOOL_CALL, Field::TOOL_ERROR, Field::TOOL_DURATION];
         for (field, cell) in fields.into_iter().zip(tool) {
             if cell != Cell::Missing {
@@ -240,21 +240,21 @@ impl MultilineBatch<'_> {
     }
 
     /// Updates sparse columns to the new row indexes.
-    pub(super) fn move_columns(&mut self) {
-        let moved = &self.desk.moved;
+    pub(super) fn remap_columns(&mut self) {
+        let row_map = &self.scratch.row_map;
         let sparse: Vec<(Field, Vec<_>)> = self
             .batch
             .columns()
             .iter()
             .filter_map(|(field, column)| match column {
-                Column::Sparse(cells) if !PARSED.contains(field) => Some((*field, cells.clone())),
+                Column::Sparse(cells) if !PARSED_COLUMNS.contains(field) => Some((*field, cells.clone())),
                 _ => None,
             })
             .collect();
         for (field, cells) in sparse {
             let mut cells: Vec<_> = cells
                 .into_iter()
-                .filter_map(|(row, cell)| match moved.get(row as usize) {
+                .filter_map(|(row, cell)| match row_map.get(row as usize) {
                     Some(&u32::MAX) | None => None,
                     Some(&to) => Some((to, cell)),
                 })

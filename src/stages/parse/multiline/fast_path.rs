@@ -5,10 +5,10 @@
 //! * Uncertain lines take the normal path, which gives the same result.
 
 use super::super::formats;
-use super::super::line_shape::is_document_line;
+use super::super::line_shape::is_documented_tool_line;
 use super::super::settings::ParseFormat;
 use super::open_record::LineHint;
-use super::{ContinuationState, Multiline, MultilineBatch, RecordClass, gap_after};
+use super::{ContinuationState, Multiline, MultilineBatch, RecordClass, join_timeout};
 use crate::event::{Levels, NO_TIME, Nanos, Row, RowFlags};
 
 /// How a line begins.
@@ -24,94 +24,94 @@ enum LineStart {
 
 impl MultilineBatch<'_> {
     /// Whether the fast path applies to this batch. It requires automatic multiline rules and no level filter.
-    pub(super) fn may_pass(&self) -> bool {
+    pub(super) fn can_use_fast_path(&self) -> bool {
         let parse = self.parse;
-        let by_lines = parse.starts.is_none() && matches!(parse.multiline, Multiline::Auto);
-        self.guarded && by_lines && parse.dull.is_empty() && !self.tracked && !self.codes
+        let by_lines = parse.start_pattern.is_none() && matches!(parse.multiline, Multiline::Auto);
+        self.prefiltered && by_lines && parse.dropped_levels.is_empty() && !self.remap_rows && !self.has_ansi
     }
 
     /// Processes a row that definitely starts a record. Returns `false` if the normal path must handle it.
-    pub(super) fn pass(&mut self, at: u32, row: &Row) -> bool {
-        let is_unseen = row.flags == RowFlags::UNSEEN;
+    pub(super) fn try_fast_path(&mut self, at: u32, row: &Row) -> bool {
+        let is_unseen = row.flags == RowFlags::PREFILTER_MISS;
         if !is_unseen && row.flags != RowFlags::default() || row.origin != 0 || row.raw.is_side() {
             return false;
         }
-        let slot = self.desk.slots.first().map_or(u32::MAX, |slots| slots[row.stream as usize]) as usize;
-        let Some(known) = self.memory.slots.get(slot) else { return false };
+        let slot = self.scratch.slots.first().map_or(u32::MAX, |slots| slots[row.stream as usize]) as usize;
+        let Some(known) = self.state.slots.get(slot) else { return false };
         let stored = self.batch.text.stored(row.raw);
-        let Some(head) = head_of(stored) else { return false };
+        let Some(line_start) = classify_start(stored) else { return false };
         let time = row.engine_time;
         if time != NO_TIME && time > self.deadline {
             return false;
         }
         // Every line must be parsed until a timestamp is known, or if timestamps are incomplete.
-        let is_told = known.clock.warm && !known.clock.partial;
-        let open = &mut self.desk.open[slot];
-        if is_unseen && is_told && head == LineStart::Date && open.live && open.glance == LineHint::Idle {
+        let can_skip = known.zone_state.warm && !known.zone_state.partial;
+        let open = &mut self.scratch.open[slot];
+        if is_unseen && can_skip && line_start == LineStart::Date && open.live && open.hint == LineHint::NoHit {
             // The common case: neither this line nor the previous one has a hit.
-            let before = open.give_way(at, row);
-            self.pass_over(&before);
-            self.begun(time);
+            let before = open.replace_row(at, row);
+            self.skip_row(&before);
+            self.update_deadline(time);
             return true;
         }
         let is_over =
-            !open.live || open.state.as_ref().is_some_and(|state| state.ends_before(head == LineStart::Call));
+            !open.live || open.state.as_ref().is_some_and(|state| state.ends_before(line_start == LineStart::Call));
         let (from, to) = (row.raw.start(), row.raw.start() + row.raw.len());
-        let hit = !is_unseen && self.batch.hits.within(from, to);
-        if !is_over || !(hit || is_told) {
+        let hit = !is_unseen && self.batch.hits.any_within(from, to);
+        if !is_over || !(hit || can_skip) {
             return false;
         }
-        let glance = match head {
-            _ if !hit => LineHint::Idle,
-            LineStart::Call if self.is_headless(stored, row.raw.is_escaped()) => LineHint::Call,
+        let hint = match line_start {
+            _ if !hit => LineHint::NoHit,
+            LineStart::Call if self.is_headerless(stored, row.raw.is_escaped()) => LineHint::Call,
             _ => LineHint::None,
         };
-        if self.desk.open[slot].live {
-            self.end(slot);
+        if self.scratch.open[slot].live {
+            self.close_with_hint(slot);
         }
-        if head == LineStart::Document {
+        if line_start == LineStart::Document {
             // A JSON document has no continuation lines.
             match hit {
-                true => self.read_alone(
+                true => self.parse_single(
                     slot,
                     at,
                     *row,
-                    &ContinuationState::of(RecordClass::Complete),
+                    &ContinuationState::new(RecordClass::Complete),
                     Levels::default(),
                 ),
-                false => self.pass_over(row),
+                false => self.skip_row(row),
             }
             return true;
         }
-        let open = &mut self.desk.open[slot];
-        open.begin(at, row, ContinuationState::of(RecordClass::Text), hit);
-        open.glance = glance;
-        self.begun(time);
+        let open = &mut self.scratch.open[slot];
+        open.begin(at, row, ContinuationState::new(RecordClass::Text), hit);
+        open.hint = hint;
+        self.update_deadline(time);
         true
     }
 
     /// Updates the deadline for an open record whose last line arrived at `time`.
-    pub(super) fn begun(&mut self, time: Nanos) {
+    pub(super) fn update_deadline(&mut self, time: Nanos) {
         if time != NO_TIME {
-            self.deadline = self.deadline.min(time + gap_after(time));
+            self.deadline = self.deadline.min(time + join_timeout(time));
         }
     }
 
     /// Closes a record, without parsing it if its hint is sufficient.
     #[inline]
-    fn end(&mut self, slot: usize) {
-        let open = &mut self.desk.open[slot];
-        match open.glance {
+    fn close_with_hint(&mut self, slot: usize) {
+        let open = &mut self.scratch.open[slot];
+        match open.hint {
             LineHint::None => self.close(slot),
-            LineHint::Idle if self.memory.slots[slot].clock.partial => self.close(slot),
-            LineHint::Idle => {
+            LineHint::NoHit if self.state.slots[slot].zone_state.partial => self.close(slot),
+            LineHint::NoHit => {
                 open.live = false;
                 let row = open.row;
-                self.pass_over(&row);
+                self.skip_row(&row);
             }
             LineHint::Call => {
                 open.live = false;
-                self.batch.tally.unparsed += 1;
+                self.batch.counts.unparsed += 1;
                 self.batch.rows.push(open.row);
                 if let Some(row) = self.batch.rows.last_mut() {
                     // Without a header, the whole line is the message.
@@ -121,14 +121,14 @@ impl MultilineBatch<'_> {
         }
     }
 
-    fn is_headless(&self, line: &[u8], escaped: bool) -> bool {
+    fn is_headerless(&self, line: &[u8], escaped: bool) -> bool {
         let is_literal = !escaped || !self.batch.unicode_escapes;
-        matches!(self.parse.format, ParseFormat::Auto) && is_literal && formats::is_headless(line)
+        matches!(self.parse.format, ParseFormat::Auto) && is_literal && formats::is_headerless_tool_line(line)
     }
 }
 
 /// Classifies the start of a line. Returns `None` for any other start, or if the line's end suggests a continuation.
-fn head_of(line: &[u8]) -> Option<LineStart> {
+fn classify_start(line: &[u8]) -> Option<LineStart> {
     let (first, [.., before, last]) = (line.first()?, line) else { return None };
     match first {
         b'{' => (*last == b'}').then_some(LineStart::Document),
@@ -139,9 +139,9 @@ fn head_of(line: &[u8]) -> Option<LineStart> {
             let escape =
                 *before == b'\\' || number.is_some_and(|code| !matches!(code, b"003c" | b"003e" | b"0026"));
             let quote = *before == b'\\' && *last == b'"';
-            let head = if *first == b't' { LineStart::Call } else { LineStart::Date };
-            (!opens && (!escape || quote) && (head == LineStart::Date || is_document_line(line)))
-                .then_some(head)
+            let start = if *first == b't' { LineStart::Call } else { LineStart::Date };
+            (!opens && (!escape || quote) && (start == LineStart::Date || is_documented_tool_line(line)))
+                .then_some(start)
         }
         _ => None,
     }

@@ -11,7 +11,7 @@ pub(super) enum LineHint {
     #[default]
     None,
     /// No prefilter hit.
-    Idle,
+    NoHit,
     /// A headerless tool line.
     Call,
 }
@@ -22,7 +22,7 @@ pub(super) struct OpenRecord {
     pub(super) live: bool,
     pub(super) row: Row,
     /// Text and key of a record that began in an earlier batch. If set, `row` is stale.
-    pub(super) held: Option<OpenRecordState>,
+    pub(super) buffered: Option<OpenRecordState>,
     /// The record's lines in this batch. The first line is added only when a second joins.
     pub(super) lines: Vec<Span>,
     pub(super) state: Option<ContinuationState>,
@@ -32,35 +32,35 @@ pub(super) struct OpenRecord {
     /// The first line matches, or may match, the prefilter.
     pub(super) hit: bool,
     /// Set by the [`fast_path`](super::fast_path) and cleared when another line joins.
-    pub(super) glance: LineHint,
+    pub(super) hint: LineHint,
     /// Index of the record's row in the input batch.
-    pub(super) from: u32,
+    pub(super) input_row: u32,
 }
 
 impl OpenRecord {
     /// Replaces a line without a prefilter hit by another such line and returns the old one. Other state is unchanged.
     #[inline]
-    pub(super) fn give_way(&mut self, from: u32, row: &Row) -> Row {
+    pub(super) fn replace_row(&mut self, input_row: u32, row: &Row) -> Row {
         let before = std::mem::replace(&mut self.row, *row);
-        self.row.flags.clear(RowFlags::UNSEEN);
+        self.row.flags.clear(RowFlags::PREFILTER_MISS);
         (self.last_time, self.bytes) = (row.engine_time, row.raw.len());
-        (self.records, self.from) = (row.records.max(1), from);
+        (self.records, self.input_row) = (row.records.max(1), input_row);
         before
     }
 
     /// Starts a record with `row`, which has index `input_row` in the input batch.
     #[inline(always)]
-    pub(super) fn begin(&mut self, from: u32, row: &Row, state: ContinuationState, hit: bool) {
+    pub(super) fn begin(&mut self, input_row: u32, row: &Row, state: ContinuationState, hit: bool) {
         self.live = true;
         self.row = *row;
-        self.row.flags.clear(RowFlags::UNSEEN);
-        self.held = None;
+        self.row.flags.clear(RowFlags::PREFILTER_MISS);
+        self.buffered = None;
         self.lines.clear();
         self.state = Some(state);
         self.last_time = row.engine_time;
         self.bytes = row.raw.len();
         self.records = row.records.max(1);
-        (self.hit, self.glance) = (hit, LineHint::None);
-        self.from = from;
+        (self.hit, self.hint) = (hit, LineHint::None);
+        self.input_row = input_row;
     }
 }

@@ -5,29 +5,29 @@ use std::borrow::Cow;
 use memchr::{memchr, memmem};
 
 use super::super::ansi::{self, ESC};
-use super::super::line_shape::is_document_line;
+use super::super::line_shape::is_documented_tool_line;
 
 /// Returns the line for the multiline rules: without ANSI codes, and unescaped if escapes could affect the result.
-pub(super) fn view_of<'a>(
+pub(super) fn multiline_view<'a>(
     stored: &'a [u8],
     escaped: bool,
-    codes: bool,
+    has_ansi: bool,
     scratch: &'a mut Vec<u8>,
 ) -> Cow<'a, [u8]> {
     if escaped {
         // The result must not depend on other lines in the batch.
-        let codes = codes && memmem::find(stored, b"\\u001").is_some();
+        let has_ansi = has_ansi && memmem::find(stored, b"\\u001").is_some();
         // Most lines are dates, documents or tool calls, for which the first bytes suffice.
-        let told = match stored.first() {
+        let prefix_suffices = match stored.first() {
             None | Some(b'0'..=b'9' | b'{') => true,
-            Some(b't') => is_document_line(stored),
+            Some(b't') => is_documented_tool_line(stored),
             _ => false,
         };
-        let plain = told && !codes && !ends_blank(stored);
+        let plain = prefix_suffices && !has_ansi && !may_end_with_escaped_space(stored);
         if !plain && memchr(b'\\', stored).is_some() {
             scratch.clear();
             crate::event::escape::unescape_into(stored, scratch);
-            if codes && memchr(ESC, scratch).is_some() {
+            if has_ansi && memchr(ESC, scratch).is_some() {
                 let mut clean = Vec::with_capacity(scratch.len());
                 ansi::strip_into(scratch, &mut clean);
                 return Cow::Owned(clean);
@@ -36,7 +36,7 @@ pub(super) fn view_of<'a>(
         }
         return Cow::Borrowed(stored);
     }
-    if codes && memchr(ESC, stored).is_some() {
+    if has_ansi && memchr(ESC, stored).is_some() {
         scratch.clear();
         ansi::strip_into(stored, scratch);
         return Cow::Borrowed(scratch);
@@ -45,7 +45,7 @@ pub(super) fn view_of<'a>(
 }
 
 /// Whether the text ends with an escape that may encode trailing whitespace.
-fn ends_blank(stored: &[u8]) -> bool {
+fn may_end_with_escaped_space(stored: &[u8]) -> bool {
     matches!(stored, [.., b'\\', b't' | b'r' | b'n'] | [.., b'\\', b'u', b'0', b'0', _, _])
 }
 
@@ -53,18 +53,18 @@ fn ends_blank(stored: &[u8]) -> bool {
 pub(super) fn plain_view<'a>(
     stored: &'a [u8],
     escaped: bool,
-    codes: bool,
+    has_ansi: bool,
     scratch: &'a mut Vec<u8>,
 ) -> Cow<'a, [u8]> {
     if escaped && memchr(b'\\', stored).is_some() {
         scratch.clear();
         crate::event::escape::unescape_into(stored, scratch);
-        if codes && memchr(ESC, scratch).is_some() {
+        if has_ansi && memchr(ESC, scratch).is_some() {
             let mut clean = Vec::with_capacity(scratch.len());
             ansi::strip_into(scratch, &mut clean);
             return Cow::Owned(clean);
         }
         return Cow::Borrowed(scratch);
     }
-    view_of(stored, false, codes, scratch)
+    multiline_view(stored, false, has_ansi, scratch)
 }

@@ -43,7 +43,7 @@ fn wrap(message: &str, console: usize, path: &str) -> Vec<String> {
 
 fn undo(lines: &[String]) -> String {
     let lines: Vec<&[u8]> = lines.iter().map(|l| l.as_bytes()).collect();
-    let head = head(lines[0]).unwrap();
+    let head = parse_header(lines[0]).unwrap();
     let mut out = Vec::new();
     unwrap(&head, &lines, &mut out);
     String::from_utf8(out).unwrap()
@@ -58,7 +58,7 @@ fn recognises_headers_but_not_other_brackets() {
         ("                    DEBUG    more              a.py:1", Some(Level::Debug), 20),
         ("[11/22/26 14:39:43] Error calling tool 'broken'        ", None, 20),
     ] {
-        let head = head(line.as_bytes()).unwrap_or_else(|| panic!("{line}"));
+        let head = parse_header(line.as_bytes()).unwrap_or_else(|| panic!("{line}"));
         assert_eq!((head.level, head.column), (level, column), "{line}");
     }
     for line in [
@@ -68,7 +68,7 @@ fn recognises_headers_but_not_other_brackets() {
         "    INFO     x",
         "[99/99/26 14:39:43] INFO     x",
     ] {
-        assert_eq!(head(line.as_bytes()), None, "{line}");
+        assert_eq!(parse_header(line.as_bytes()), None, "{line}");
     }
 }
 

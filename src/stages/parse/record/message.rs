@@ -5,7 +5,7 @@ use memchr::{memchr, memmem};
 use super::super::ansi::{self, ESC};
 use super::super::continuation::ContinuationState;
 use super::super::formats::ParsedLine;
-use super::super::json::{field_of, push_members};
+use super::super::json::{field_for_key, push_members};
 use crate::event::{Batch, Cell, Field, Level, Row, RowFlags, Span};
 
 /// If the header line has no message, starts the message on the next non-empty line.
@@ -32,16 +32,16 @@ pub(super) fn trim_message(batch: &Batch, row: &mut Row) {
 }
 
 /// Whether the text contains ANSI codes.
-pub(super) fn has_codes(text: &[u8], escaped: bool) -> bool {
+pub(super) fn contains_ansi(text: &[u8], escaped: bool) -> bool {
     memchr(ESC, text).is_some()
         || escaped && (memmem::find(text, b"\\u001b").is_some() || memmem::find(text, b"\\u001B").is_some())
 }
 
 /// Returns an unescaped copy of the text without ANSI codes.
-pub(super) fn strip_codes(batch: &mut Batch, span: Span, scratch: &mut Vec<u8>) -> Span {
-    let mut made = Vec::new();
+pub(super) fn strip_ansi(batch: &mut Batch, span: Span, scratch: &mut Vec<u8>) -> Span {
+    let mut unescaped = Vec::new();
     scratch.clear();
-    ansi::strip_into(batch.text.plain(span, &mut made), scratch);
+    ansi::strip_into(batch.text.plain(span, &mut unescaped), scratch);
     batch.text.push(scratch)
 }
 
@@ -49,13 +49,13 @@ pub(super) fn strip_codes(batch: &mut Batch, span: Span, scratch: &mut Vec<u8>) 
 pub(super) fn is_open_ended(parsed: &ParsedLine, stored: &[u8], clean: usize) -> bool {
     let message = parsed.message.clone();
     // These formats parse trailing JSON or quoted parts.
-    const CLOSED: [&str; 5] = ["zap", "winston", "monolog", "access", "nginx-error"];
+    const NEEDS_WHOLE_LINE: [&str; 5] = ["zap", "winston", "monolog", "access", "nginx-error"];
     // Spaces before the backslash are not trailing whitespace.
     stored[message.end..clean].iter().all(|&b| b == b' ')
         && message.start < message.end
         && parsed.fields.is_empty()
-        && parsed.named.is_empty()
-        && !CLOSED.contains(&parsed.notation)
+        && parsed.implied_fields.is_empty()
+        && !NEEDS_WHOLE_LINE.contains(&parsed.format)
         // A request (`127.0.0.1:5 - \"GET …`) or a document may begin here.
         && !matches!(stored[message.start], b'0'..=b'9' | b'[' | b'{')
         // Pairs at the end are fields.
@@ -64,22 +64,22 @@ pub(super) fn is_open_ended(parsed: &ParsedLine, stored: &[u8], clean: usize) ->
 }
 
 /// If the message after a header is a JSON object, adds its members as record fields.
-pub(super) fn read_document_behind(batch: &mut Batch, row: &mut Row) {
+pub(super) fn read_json_message(batch: &mut Batch, row: &mut Row) {
     let text = batch.text.stored(row.message);
     if text.first() != Some(&b'{') || text.last() != Some(&b'}') || row.message.is_escaped() {
         return;
     }
     if let Some((at, len)) = push_members(batch, row.message) {
-        let before = row.rest_len;
-        row.rest_at = if before == 0 { at } else { row.rest_at };
-        row.rest_len = before.saturating_add(len);
+        let before = row.fields_len;
+        row.fields_start = if before == 0 { at } else { row.fields_start };
+        row.fields_len = before.saturating_add(len);
         row.flags.set(RowFlags::JSON);
         if row.level.is_none() {
             // The header has no level, for example if a program logs through syslog.
             let own = batch
-                .rest(row)
+                .record_fields(row)
                 .iter()
-                .filter(|pair| field_of(batch.text.stored(pair.key)) == Some(Field::LEVEL));
+                .filter(|pair| field_for_key(batch.text.stored(pair.key)) == Some(Field::LEVEL));
             row.level = own
                 .filter_map(|pair| match pair.value {
                     Cell::Text(level) => Level::parse(batch.text.stored(level)),
@@ -91,24 +91,24 @@ pub(super) fn read_document_behind(batch: &mut Batch, row: &mut Row) {
 }
 
 /// The Python SDK prints this with a traceback when a client disconnects. It is not a failure.
-const CLIENT_LEFT: &[u8] = b"Error in standalone SSE writer";
+const CLIENT_DISCONNECTED: &[u8] = b"Error in standalone SSE writer";
 
 /// Sets the level and flags of crash output, and counts unparsed records.
-pub fn conclude(batch: &mut Batch, row: &mut Row, state: &ContinuationState) {
-    let is_crash = state.is_crash() && !batch.text.stored(row.message).starts_with(CLIENT_LEFT);
+pub fn finish_record(batch: &mut Batch, row: &mut Row, state: &ContinuationState) {
+    let is_crash = state.is_crash() && !batch.text.stored(row.message).starts_with(CLIENT_DISCONNECTED);
     if is_crash && row.level.is_none() {
         row.level = Some(Level::Error);
         row.flags.set(RowFlags::CRASH);
         row.flags.set(RowFlags::PARSED);
     }
     if !row.flags.has(RowFlags::PARSED) {
-        row.level = row.level.or_else(|| announced(batch.text.stored(row.message)));
-        batch.tally.unparsed += 1;
+        row.level = row.level.or_else(|| level_from_prefix(batch.text.stored(row.message)));
+        batch.counts.unparsed += 1;
     }
 }
 
 /// Infers the level of a headerless line from its prefix, as in `Error: no such file`. The prefix stays in the message.
-fn announced(text: &[u8]) -> Option<Level> {
+fn level_from_prefix(text: &[u8]) -> Option<Level> {
     const WORDS: [(&[u8], Level); 6] = [
         (b"PHP Fatal error: ", Level::Fatal),
         (b"PHP Warning: ", Level::Warn),

@@ -1,6 +1,6 @@
 //! Log formats selected by name.
 
-use super::{check, shown};
+use super::{assert_ranges, render_parsed};
 use crate::event::Level;
 use crate::stages::parse::formats::{NAMES, ParsedLine, parse_as, parse_line};
 
@@ -24,8 +24,8 @@ fn named_format_accepts_only_its_own_lines() {
             assert_eq!(parse_as(other, line.as_bytes(), &mut parsed), other == name, "{line} as {other}");
         }
         assert!(parse_as(name, line.as_bytes(), &mut parsed), "{line}");
-        assert_eq!(parsed.notation, name);
-        check(line.as_bytes(), &parsed);
+        assert_eq!(parsed.format, name);
+        assert_ranges(line.as_bytes(), &parsed);
     }
 }
 
@@ -34,7 +34,7 @@ fn format_name_resolves_ambiguous_lines() {
     let line = b"2026-11-22 19:46:45  INFO my.server: text a=b c d=e";
     let mut parsed = ParsedLine::default();
     assert!(parse_line(line, &mut parsed));
-    assert_eq!((parsed.notation, &line[parsed.message.clone()]), ("python", &b"text a=b c d=e"[..]));
+    assert_eq!((parsed.format, &line[parsed.message.clone()]), ("python", &b"text a=b c d=e"[..]));
     assert!(parse_as("tracing", line, &mut parsed));
     assert_eq!((parsed.level, &line[parsed.message.clone()]), (Some(Level::Info), &b"text"[..]));
     assert_eq!(parsed.fields.len(), 2);
@@ -84,6 +84,6 @@ fn every_named_format_matches_a_line() {
         assert!(samples.iter().any(|line| parse_as(name, line.as_bytes(), &mut parsed)), "{name}");
     }
     for line in samples {
-        assert_ne!(shown(line.as_bytes()), "none", "{line}");
+        assert_ne!(render_parsed(line.as_bytes()), "none", "{line}");
     }
 }

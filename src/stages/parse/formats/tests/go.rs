@@ -1,10 +1,10 @@
 //! Go log formats.
 
-use super::table;
+use super::assert_table;
 
 #[test]
 fn parses_go_lines() {
-    table(&[
+    assert_table(&[
         (
             "2026/11/22 19:45:24 HTTP server listening on :21234/mcp",
             "go-log 2026-11-22T19:45:24 - [] HTTP server listening on :21234/mcp",

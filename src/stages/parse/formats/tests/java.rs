@@ -1,10 +1,10 @@
 //! Java log formats.
 
-use super::table;
+use super::assert_table;
 
 #[test]
 fn parses_java_lines() {
-    table(&[
+    assert_table(&[
         (
             "19:53:44.348 [main] DEBUG io.modelcontextprotocol.server.McpAsyncServer -- Added tool handler: read_file",
             "logback 19:53:44.348 DEBUG [io.modelcontextprotocol.server.McpAsyncServer] Added tool handler: read_file | thread.name: main",

@@ -1,10 +1,10 @@
 //! Layouts shared by many libraries.
 
-use super::table;
+use super::assert_table;
 
 #[test]
 fn parses_shared_layouts() {
-    table(&[
+    assert_table(&[
         ("2026/11/22 19:46:55 INFO msg key=value", "slog 2026-11-22T19:46:55 INFO [] msg | key=value"),
         ("INFO msg key=value", "leveled - INFO [] msg key=value | key=value"),
         ("DEBU msg key=value", "zerolog - DEBUG [] msg | key=value"),

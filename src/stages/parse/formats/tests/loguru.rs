@@ -1,10 +1,10 @@
 //! loguru formats.
 
-use super::table;
+use super::assert_table;
 
 #[test]
 fn parses_loguru_lines() {
-    table(&[
+    assert_table(&[
         (
             "2026-11-22 14:42:09.530 | INFO     | __main__:app_log:69 - reading file",
             "loguru 2026-11-22T14:42:09.53 INFO [__main__] reading file | code.function: app_log | code.line: int 69",

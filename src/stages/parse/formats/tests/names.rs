@@ -1,10 +1,10 @@
 //! Distinguishing logger and thread names from the start of the message.
 
-use super::table;
+use super::assert_table;
 
 #[test]
 fn first_message_word_is_not_a_name() {
-    table(&[
+    assert_table(&[
         (
             "[2026-01-27 16:47:01,123] [ERROR] [my.app] redis: connection refused",
             "brackets 2026-01-27T16:47:01.123 ERROR [my.app] redis: connection refused",
@@ -41,7 +41,7 @@ fn first_message_word_is_not_a_name() {
 
 #[test]
 fn thread_may_precede_the_level() {
-    table(&[
+    assert_table(&[
         (
             "2026-01-27 16:47:01,123 MainThread INFO my.app: hello",
             "python 2026-01-27T16:47:01.123 INFO [my.app] hello | thread.name: MainThread",

@@ -1,10 +1,10 @@
 //! Node log formats.
 
-use super::table;
+use super::assert_table;
 
 #[test]
 fn parses_node_lines() {
-    table(&[
+    assert_table(&[
         (
             "2026-11-22 19:59:44 [ERROR]: Tool call failed: broken (1ms) - no such key",
             "winston 2026-11-22T19:59:44 ERROR [] Tool call failed: broken (1ms) - no such key",

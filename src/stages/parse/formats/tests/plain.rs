@@ -1,10 +1,10 @@
 //! Lines without a regular header.
 
-use super::table;
+use super::assert_table;
 
 #[test]
 fn parses_plain_lines() {
-    table(&[
+    assert_table(&[
         ("[ERROR] foo", "brackets - ERROR [] foo"),
         ("[Error] foo", "brackets - ERROR [] foo"),
         ("[error]: foo", "winston - ERROR [] foo"),

@@ -1,10 +1,10 @@
 //! Program-specific log formats.
 
-use super::table;
+use super::assert_table;
 
 #[test]
 fn parses_program_specific_lines() {
-    table(&[
+    assert_table(&[
         ("27.01.2026 16:47:30 ERROR Datei fehlt", "python 2026-01-27T16:47:30 ERROR [] Datei fehlt"),
         (
             "27.01.2026 16:47:30,123 [main] WARN a.b.C - x",

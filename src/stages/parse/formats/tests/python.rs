@@ -1,10 +1,10 @@
 //! Python log formats.
 
-use super::table;
+use super::assert_table;
 
 #[test]
 fn parses_python_lines() {
-    table(&[
+    assert_table(&[
         (
             "2025-01-27 16:47:30,126 ERROR a.server: text",
             "python 2025-01-27T16:47:30.126 ERROR [a.server] text",

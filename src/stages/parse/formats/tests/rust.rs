@@ -1,10 +1,10 @@
 //! Rust log formats.
 
-use super::table;
+use super::assert_table;
 
 #[test]
 fn parses_rust_lines() {
-    table(&[
+    assert_table(&[
         (
             "2026-11-22T19:46:45.060702Z  INFO rmcp_server: listening on http://127.0.0.1:33443/mcp",
             "tracing 2026-11-22T19:46:45.060702Z INFO [rmcp_server] listening on http://127.0.0.1:33443/mcp",

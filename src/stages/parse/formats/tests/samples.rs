@@ -5,7 +5,7 @@ use std::path::Path;
 
 use crate::stages::parse::formats::{ParsedLine, parse_line};
 
-fn plain(line: &[u8]) -> Vec<u8> {
+fn strip_colours(line: &[u8]) -> Vec<u8> {
     let (mut out, mut at) = (Vec::new(), 0);
     while at < line.len() {
         if line[at..].starts_with(b"\x1b[") {
@@ -22,7 +22,7 @@ fn plain(line: &[u8]) -> Vec<u8> {
 }
 
 /// Whether a line is JSON, logfmt or Rich output, which other modules parse.
-fn foreign(line: &[u8]) -> bool {
+fn has_other_parser(line: &[u8]) -> bool {
     let rich = line.len() > 19 && line[0] == b'[' && line[3] == b'/' && line[6] == b'/';
     rich || [&b"{"[..], b"time=", b"level="].iter().any(|start| line.starts_with(start))
 }
@@ -37,8 +37,8 @@ fn parses_levels_in_recorded_output() {
     for case in cases.iter().filter(|case| case["levels"].is_object()) {
         let file = case["file"].as_str().unwrap();
         let text = std::fs::read(samples.join(file)).unwrap();
-        let lines: Vec<Vec<u8>> = text.split(|c| *c == b'\n').map(plain).collect();
-        if lines.iter().any(|line| foreign(line)) {
+        let lines: Vec<Vec<u8>> = text.split(|c| *c == b'\n').map(strip_colours).collect();
+        if lines.iter().any(|line| has_other_parser(line)) {
             continue;
         }
         let mut levels = BTreeMap::new();

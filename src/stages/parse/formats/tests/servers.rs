@@ -1,10 +1,10 @@
 //! Server log formats.
 
-use super::table;
+use super::assert_table;
 
 #[test]
 fn parses_server_lines() {
-    table(&[
+    assert_table(&[
         (
             "127.0.0.1 - - [22/Nov/2026:20:00:21 +0000] \"POST /mcp HTTP/1.1\" 400 105 \"-\" \"python-httpx2/2.16.2\"",
             "access 2026-11-22T20:00:21Z - [] \"POST /mcp HTTP/1.1\" 400 105 \"-\" \"python-httpx2/2.16.2\" | http.method: POST | http.path: /mcp | http.version: 1.1 | http.status: int 400 | http.bytes: int 105 | user_agent: python-httpx2/2.16.2 | client.ip: 127.0.0.1",

@@ -1,10 +1,10 @@
 //! structlog formats.
 
-use super::table;
+use super::assert_table;
 
 #[test]
 fn parses_structlog_lines() {
-    table(&[
+    assert_table(&[
         (
             "2026-11-22 19:58:54 [error    ] tool call failed               duration_ms=92.15 tool=broken",
             "structlog 2026-11-22T19:58:54 ERROR [] tool call failed | duration_ms=float 92.15 | tool=broken",

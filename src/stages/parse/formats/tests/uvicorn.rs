@@ -1,10 +1,10 @@
 //! uvicorn formats.
 
-use super::table;
+use super::assert_table;
 
 #[test]
 fn parses_uvicorn_lines() {
-    table(&[
+    assert_table(&[
         (
             "INFO:     127.0.0.1:59444 - \"POST /mcp HTTP/1.1\" 200 OK",
             "uvicorn - INFO [] 127.0.0.1:59444 - \"POST /mcp HTTP/1.1\" 200 OK | http.method: POST | http.path: /mcp | http.version: 1.1 | http.status: int 200 | client.ip: 127.0.0.1 | client.port: int 59444",

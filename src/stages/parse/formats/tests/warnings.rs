@@ -1,10 +1,10 @@
 //! Runtime warnings.
 
-use super::table;
+use super::assert_table;
 
 #[test]
 fn parses_warning_lines() {
-    table(&[
+    assert_table(&[
         (
             "/srv/crash.py:57: DeprecationWarning: the 'old' option is deprecated, use 'new'",
             "python-warning - - [] DeprecationWarning: the 'old' option is deprecated, use 'new' | code.file: /srv/crash.py | code.line: int 57",

@@ -8,7 +8,7 @@
 pub(super) const WINDOW: usize = 4;
 
 /// Minimum literal length in bytes.
-pub(super) const SHORTEST: usize = 3;
+pub(super) const MIN_LITERAL_LEN: usize = 3;
 
 /// Number of literal groups. The other two bits of a table entry are for `\u` escapes.
 pub(super) const GROUPS: usize = 6;
@@ -22,20 +22,20 @@ pub(super) struct LiteralWindow {
 }
 
 /// A sample of typical container logs.
-const USUAL: &[u8] = include_bytes!("usual.log");
+const SAMPLE: &[u8] = include_bytes!("usual.log");
 
 /// Number of optimisation passes. The best choice for one literal depends on all the others.
 const ROUNDS: usize = 3;
 
 /// A bit set of offsets in [`SAMPLE`].
-type WindowPositions = [u64; USUAL.len() / 64];
+type WindowPositions = [u64; SAMPLE.len() / 64];
 
 /// The matching sample offsets for each window position and low nibble.
 type CommonBytes = [[WindowPositions; 16]; WINDOW];
 
 /// Chooses a window of `length` bytes for each literal.
 pub(super) fn choose(literals: &[&[u8]], length: usize) -> Vec<LiteralWindow> {
-    let usual = usual();
+    let sample = index_sample();
     let mut chosen: Vec<Option<LiteralWindow>> = vec![None; literals.len()];
     for _ in 0..ROUNDS {
         for number in 0..literals.len() {
@@ -46,10 +46,10 @@ pub(super) fn choose(literals: &[&[u8]], length: usize) -> Vec<LiteralWindow> {
                     let window = window.filter(|window| window.group == group)?;
                     Some(&literal[window.at..window.at + length])
                 });
-                let others = NibbleSet::of(others);
-                let before = others.cost(&usual, length);
+                let others = NibbleSet::from_windows(others);
+                let before = others.cost(&sample, length);
                 for (at, window) in literals[number].windows(length).enumerate() {
-                    let cost = others.with(window).cost(&usual, length) - before;
+                    let cost = others.with(window).cost(&sample, length) - before;
                     if cost < best.0 {
                         best = (cost, LiteralWindow { at, group });
                     }
@@ -66,42 +66,42 @@ pub(super) fn choose(literals: &[&[u8]], length: usize) -> Vec<LiteralWindow> {
 struct NibbleSet([u16; WINDOW]);
 
 impl NibbleSet {
-    fn of<'a>(windows: impl Iterator<Item = &'a [u8]>) -> NibbleSet {
+    fn from_windows<'a>(windows: impl Iterator<Item = &'a [u8]>) -> NibbleSet {
         windows.fold(NibbleSet::default(), |bytes, window| bytes.with(window))
     }
 
     fn with(mut self, window: &[u8]) -> NibbleSet {
-        self.0.iter_mut().zip(window).for_each(|(halves, byte)| *halves |= 1 << (byte & 15));
+        self.0.iter_mut().zip(window).for_each(|(nibbles, byte)| *nibbles |= 1 << (byte & 15));
         self
     }
 
     /// Counts the group's false positives in the sample, plus a small penalty for other text.
-    fn cost(&self, usual: &CommonBytes, length: usize) -> f64 {
-        let mut places = [u64::MAX; USUAL.len() / 64];
+    fn cost(&self, sample: &CommonBytes, length: usize) -> f64 {
+        let mut offsets = [u64::MAX; SAMPLE.len() / 64];
         let mut share = 1.0;
-        for (halves, usual) in self.0.iter().zip(usual).take(length) {
-            let mut here = [0; USUAL.len() / 64];
-            for (_, half) in usual.iter().enumerate().filter(|(half, _)| halves >> half & 1 != 0) {
+        for (nibbles, usual) in self.0.iter().zip(sample).take(length) {
+            let mut here = [0; SAMPLE.len() / 64];
+            for (_, half) in usual.iter().enumerate().filter(|(half, _)| nibbles >> half & 1 != 0) {
                 here.iter_mut().zip(half).for_each(|(here, half)| *here |= half);
             }
-            places.iter_mut().zip(here).for_each(|(places, here)| *places &= here);
-            share *= f64::from(halves.count_ones()) / 16.0;
+            offsets.iter_mut().zip(here).for_each(|(places, here)| *places &= here);
+            share *= f64::from(nibbles.count_ones()) / 16.0;
         }
-        let met: u32 = places.iter().map(|places| places.count_ones()).sum();
-        f64::from(met) + share * USUAL.len() as f64 / 4.0
+        let matches: u32 = offsets.iter().map(|places| places.count_ones()).sum();
+        f64::from(matches) + share * SAMPLE.len() as f64 / 4.0
     }
 }
 
-fn usual() -> Box<CommonBytes> {
-    let mut usual = Box::new([[[0; USUAL.len() / 64]; 16]; WINDOW]);
-    for (place, halves) in usual.iter_mut().enumerate() {
-        for at in 0..USUAL.len() / 64 * 64 {
-            if let Some(byte) = USUAL.get(at + place).filter(|byte| byte.is_ascii()) {
-                halves[usize::from(byte & 15)][at / 64] |= 1 << (at % 64);
+fn index_sample() -> Box<CommonBytes> {
+    let mut index = Box::new([[[0; SAMPLE.len() / 64]; 16]; WINDOW]);
+    for (position, nibbles) in index.iter_mut().enumerate() {
+        for at in 0..SAMPLE.len() / 64 * 64 {
+            if let Some(byte) = SAMPLE.get(at + position).filter(|byte| byte.is_ascii()) {
+                nibbles[usize::from(byte & 15)][at / 64] |= 1 << (at % 64);
             }
         }
     }
-    usual
+    index
 }
 
 #[cfg(test)]
@@ -114,7 +114,7 @@ mod tests {
             let at = choose(&[literal.as_bytes()], WINDOW)[0].at;
             let window = &literal.as_bytes()[at..at + WINDOW];
             let is_alike = |text: &[u8]| text.iter().zip(window).all(|(a, b)| a & 15 == b & 15);
-            assert!(!USUAL.windows(WINDOW).any(is_alike), "{window:?} of {literal}");
+            assert!(!SAMPLE.windows(WINDOW).any(is_alike), "{window:?} of {literal}");
         }
     }
 
