@@ -6,7 +6,7 @@ use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_mai
 
 mod lane;
 
-use lane::{Lane, split_batches, docker_log};
+use lane::{Lane, docker_log, split_batches};
 
 const FILE: &str = r#"{"file":{"path":"/nonexistent/out.ndjson"}}"#;
 

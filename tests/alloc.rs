@@ -5,7 +5,7 @@
 #[path = "../benches/lane/mod.rs"]
 mod lane;
 
-use lane::{Lane, split_batches, docker_log};
+use lane::{Lane, docker_log, split_batches};
 
 /// Enough for a few batches after warm-up.
 const LINES: usize = 12_000;

@@ -69,7 +69,9 @@ pub enum DataDirError {
         holder: String,
     },
     /// A newer mcpp wrote it.
-    #[error("{path} has version {found}, but this mcpp supports up to version {known}; the file is unchanged, upgrade mcpp")]
+    #[error(
+        "{path} has version {found}, but this mcpp supports up to version {known}; the file is unchanged, upgrade mcpp"
+    )]
     Newer {
         /// Path.
         path: String,
@@ -148,7 +150,8 @@ impl DataDir {
     /// Replaces the checkpoint durably and prunes the flush records before its positions.
     pub fn write(&mut self, saved: &Checkpoint) -> Result<(), DataDirError> {
         let document = CheckpointFile { format: CHECKPOINT_FORMAT.to_owned(), version: VERSION, saved };
-        let bytes = serde_json::to_vec(&document).map_err(|cause| io_error(&self.checkpoint, cause.into()))?;
+        let bytes =
+            serde_json::to_vec(&document).map_err(|cause| io_error(&self.checkpoint, cause.into()))?;
         replace(&self.checkpoint, &bytes).map_err(|cause| io_error(&self.checkpoint, cause))?;
         let before = self.entries.len();
         self.entries.retain(|entry| is_needed(saved, entry));
@@ -163,7 +166,8 @@ impl DataDir {
     pub fn append_flushes(&mut self, partition: &str, flushes: &[FlushRecord]) -> Result<(), DataDirError> {
         let mut lines = Vec::new();
         let first = self.entries.len();
-        self.entries.extend(flushes.iter().map(|cut| JournalEntry { partition: partition.to_owned(), cut: *cut }));
+        self.entries
+            .extend(flushes.iter().map(|cut| JournalEntry { partition: partition.to_owned(), cut: *cut }));
         for entry in &self.entries[first..] {
             serde_json::to_writer(&mut lines, entry)
                 .map_err(|cause| io_error(&self.journal_path, cause.into()))?;

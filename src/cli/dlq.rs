@@ -17,7 +17,9 @@ use crate::plan::{CheckOptions, Plan};
 use crate::telemetry::error_chain;
 
 use super::{DONE, FAILED, UNDELIVERED, USAGE, check, fail, print, signals};
-use locations::{DlqDirectory, DataDirFlag, DlqScope, report_io_error, directory_of, directories, load, warn_if_none};
+use locations::{
+    DataDirFlag, DlqDirectory, DlqScope, directories, directory_of, load, report_io_error, warn_if_none,
+};
 
 mod locations;
 
@@ -154,7 +156,9 @@ fn list(args: &DlqListArgs) -> Result<u8, u8> {
     let mut out = String::new();
     for (sink, folder, summary) in &rows {
         let times = match (&summary.oldest, &summary.newest) {
-            (Some(oldest), Some(newest)) => format!(", {} to {}", truncate_to_seconds(oldest), truncate_to_seconds(newest)),
+            (Some(oldest), Some(newest)) => {
+                format!(", {} to {}", truncate_to_seconds(oldest), truncate_to_seconds(newest))
+            }
             _ => String::new(),
         };
         out += &format!(
@@ -365,7 +369,8 @@ fn purge(args: &DlqPurgeArgs) -> Result<u8, u8> {
                 purged
             };
             if args.yes {
-                files::rewrite(&file, |line| (!each(line)).then(|| line.to_vec())).map_err(report_io_error(&file))?;
+                files::rewrite(&file, |line| (!each(line)).then(|| line.to_vec()))
+                    .map_err(report_io_error(&file))?;
             } else {
                 files::for_each_line(&file, |line| {
                     each(line);
@@ -404,7 +409,8 @@ fn compile_filter(condition: Option<&str>) -> Result<Option<RecordFilter>, u8> {
 /// Cancels the replay on Ctrl-C; unsent dead letters are kept.
 fn cancel_on_signal(cancelled: &Arc<AtomicBool>) -> Result<(), u8> {
     let (sender, receiver) = std::sync::mpsc::channel();
-    signals::forward(sender, UNDELIVERED).map_err(|error| fail(&format!("cannot listen for signals: {error}")))?;
+    signals::forward(sender, UNDELIVERED)
+        .map_err(|error| fail(&format!("cannot listen for signals: {error}")))?;
     let cancelled = cancelled.clone();
     super::in_background(move || {
         while let Ok(signal) = receiver.recv() {

@@ -143,7 +143,8 @@ impl DoctorReport {
                     (sign, colour, format!("{count}{example}{caveat}"))
                 }
             };
-            text += &format!("  {icon} {name:9}  {}\n", colour.paint(&humanize::clean(&description), colours));
+            text +=
+                &format!("  {icon} {name:9}  {}\n", colour.paint(&humanize::clean(&description), colours));
         }
         for fix in fixes {
             // Some fixes add no signal but are still useful.

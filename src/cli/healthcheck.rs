@@ -38,7 +38,7 @@ pub fn run(args: &HealthcheckArgs) -> u8 {
     };
     let result = runtime.block_on(async {
         // The client requires a TLS provider even for plain HTTP.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = crate::config::http_defaults::crypto_provider().install_default();
         // The target is a local process, so ignore proxy variables.
         let client = reqwest::Client::builder().no_proxy().timeout(TIMEOUT).build()?;
         let response = client.get(&url).send().await?;

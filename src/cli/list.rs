@@ -83,9 +83,13 @@ async fn list(args: &ListArgs) -> Result<u8, u8> {
     let statuses = collector.collect(all, false, calls.finish()).await;
     Ok(print(&match args.format {
         DeploymentFormat::Json => json_output::list_status(&statuses, collector.machine(), &client).to_json(),
-        DeploymentFormat::Table => {
-            status::to_table(&statuses, &limits, json_output::DetailLevel::default(), terminal_width(), colours)
-        }
+        DeploymentFormat::Table => status::to_table(
+            &statuses,
+            &limits,
+            json_output::DetailLevel::default(),
+            terminal_width(),
+            colours,
+        ),
     }))
 }
 
@@ -135,8 +139,11 @@ fn to_table(all: &[Deployment], colours: bool) -> String {
             };
             let status_text = one.status.as_deref().unwrap_or_default();
             // Drop the redundant "Up" from the container engine's status text.
-            let status_text =
-                if one.state == ContainerState::Running { status_text.trim_start_matches("Up ") } else { status_text };
+            let status_text = if one.state == ContainerState::Running {
+                status_text.trim_start_matches("Up ")
+            } else {
+                status_text
+            };
             vec![
                 TableCell::new(&one.name),
                 TableCell::new(one.template.as_deref().unwrap_or_default()),

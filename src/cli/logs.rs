@@ -392,8 +392,8 @@ fn run_pipeline(args: &LogsArgs, env: LogsEnvironment, pipeline: &Value, flags: 
     };
     let progress = Arc::new(Progress::default());
     let line = (!args.follow && !args.quiet).then(|| progress::show(vec![progress.clone()])).flatten();
-    let screen =
-        (args.follow && !args.quiet).then(|| follow_status::start(progress.clone(), OUTPUT, args.waiting_message()));
+    let screen = (args.follow && !args.quiet)
+        .then(|| follow_status::start(progress.clone(), OUTPUT, args.waiting_message()));
     if args.to.is_some() && !args.follow {
         forward::stop_after_retry_timeout(&args.retry_for, progress.clone(), stop.clone());
     }

@@ -182,7 +182,11 @@ async fn show(args: &MetricsArgs) -> Result<u8, u8> {
     let terminal = std::io::stdout().is_terminal();
     let format =
         args.format.unwrap_or(if terminal { MetricsOutput::Table } else { MetricsOutput::Prometheus });
-    let view = MetricsView { statuses: &statuses, machine: collector.machine(), tools: ToolsByDeployment::from_snapshot(&tools) };
+    let view = MetricsView {
+        statuses: &statuses,
+        machine: collector.machine(),
+        tools: ToolsByDeployment::from_snapshot(&tools),
+    };
     let text = match format {
         MetricsOutput::Prometheus => {
             let mut all = containers::snapshot(&statuses, collector.machine());

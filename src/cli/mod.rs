@@ -142,7 +142,12 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> u8 {
             return USAGE;
         }
     };
-    init_logging(cli.global.log.as_deref().unwrap_or(cli.command.as_ref().map_or(DEFAULT_LOG_FILTER, CliCommand::default_log_filter)));
+    init_logging(
+        cli.global
+            .log
+            .as_deref()
+            .unwrap_or(cli.command.as_ref().map_or(DEFAULT_LOG_FILTER, CliCommand::default_log_filter)),
+    );
     // The reader keeps one file open per container, and soft limits are sized for programs that use select().
     if let Err(cause) = rlimit::increase_nofile_limit(u64::MAX) {
         tracing::debug!(%cause, "cannot raise the open file limit");

@@ -141,7 +141,9 @@ pub fn run(args: &RunArgs) -> u8 {
                     }
                 }
                 if code != DONE {
-                    print_notice(&format!("SIGHUP: the old pipelines exited with code {code}; starting the new file"));
+                    print_notice(&format!(
+                        "SIGHUP: the old pipelines exited with code {code}; starting the new file"
+                    ));
                 }
                 previous = Some(std::mem::replace(&mut documents, new));
                 starter.start(plans)

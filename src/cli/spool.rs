@@ -10,7 +10,7 @@ use crate::output::delivery::spool::{Spool, SpoolInfo};
 use crate::telemetry::error_chain;
 
 use super::run::pipeline_dirs;
-use super::{DONE, fail, existing_data_dir, print};
+use super::{DONE, existing_data_dir, fail, print};
 
 const EXAMPLES: &str = "\
 Examples:

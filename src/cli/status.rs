@@ -9,7 +9,7 @@ use crate::config::units::Interval;
 use crate::platform::deployment::ContainerState;
 use crate::platform::health::{HealthLevel, Machine, Thresholds, memory_limit};
 use crate::platform::probe::{Probe, Prober};
-use crate::platform::status_collector::{DeploymentStatus, TIMEOUTS, StatusCollector};
+use crate::platform::status_collector::{DeploymentStatus, StatusCollector, TIMEOUTS};
 use crate::platform::{Client, Deployment};
 
 use super::deployments::json_output::DetailLevel;
@@ -139,9 +139,7 @@ pub(super) fn parse_interval(text: &str) -> Result<Duration, String> {
 /// Parses bare seconds or a duration with a unit. The minimum is the sampling time of one second.
 fn parse_refresh(text: &str) -> Result<Duration, String> {
     let time = match text.parse::<f64>() {
-        Ok(seconds) => {
-            Duration::try_from_secs_f64(seconds).map_err(|_| "invalid duration".to_owned())?
-        }
+        Ok(seconds) => Duration::try_from_secs_f64(seconds).map_err(|_| "invalid duration".to_owned())?,
         Err(_) => parse_interval(text)?,
     };
     if time < Duration::from_secs(1) {
@@ -428,7 +426,9 @@ fn to_page(status: &DeploymentStatus, machine: Machine, detail: DetailLevel, col
     add(
         "Memory",
         usage.memory.map(|used| match limit {
-            Some(limit) => format!("{} / {}{}", humanize::bytes(used), humanize::bytes(limit), of_limit(memory)),
+            Some(limit) => {
+                format!("{} / {}{}", humanize::bytes(used), humanize::bytes(limit), of_limit(memory))
+            }
             None => humanize::bytes(used),
         }),
     );

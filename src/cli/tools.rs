@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 
 use crate::platform::deployment::ContainerState;
-use crate::platform::mcp::{McpError, ToolListing, ToolInfo};
+use crate::platform::mcp::{McpError, ToolInfo, ToolListing};
 use crate::platform::probe::{LABEL, ProbeError, Prober};
 
 use super::deployments::output_value::{OutputObject, OutputValue};
@@ -134,7 +134,8 @@ fn to_table(name: &str, url: &str, offer: &ToolListing, width: Option<usize>) ->
         .iter()
         .map(|tool| {
             let arguments = tool.arguments().into_iter();
-            let arguments = arguments.map(|(name, required)| if required { name } else { format!("[{name}]") });
+            let arguments =
+                arguments.map(|(name, required)| if required { name } else { format!("[{name}]") });
             let about = tool.description.as_deref().unwrap_or_default().trim().lines().next();
             let cells = [&tool.name, &arguments.collect::<Vec<_>>().join(" "), about.unwrap_or_default()];
             cells.map(|text| TableCell::new(&truncate(text))).to_vec()

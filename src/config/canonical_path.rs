@@ -6,7 +6,9 @@ use std::path::{Component, Path, PathBuf};
 pub fn resolve_path(path: &Path) -> PathBuf {
     let full = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     for ancestor in full.ancestors() {
-        let (Ok(mut real), Ok(rest)) = (ancestor.canonicalize(), full.strip_prefix(ancestor)) else { continue };
+        let (Ok(mut real), Ok(rest)) = (ancestor.canonicalize(), full.strip_prefix(ancestor)) else {
+            continue;
+        };
         for part in rest.components() {
             match part {
                 Component::ParentDir => drop(real.pop()),

@@ -83,7 +83,8 @@ pub fn regex_error(error: &regex::Error) -> (String, Option<String>) {
         other => {
             let text = other.to_string();
             let last = text.lines().last().unwrap_or("").trim_start_matches("error: ").to_owned();
-            let help = text.contains("look-around").then(|| "remove the look-around, or use exclude:".to_owned());
+            let help =
+                text.contains("look-around").then(|| "remove the look-around, or use exclude:".to_owned());
             (format!("not a regular expression: {last}"), help)
         }
     }

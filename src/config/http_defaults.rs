@@ -61,3 +61,9 @@ pub fn body_excerpt(body: &[u8]) -> String {
     line.truncate(line.floor_char_boundary(MAX_EXCERPT));
     if is_long { format!("{line}…") } else { line }
 }
+
+/// The cryptography of all TLS clients and servers.
+#[expect(deprecated, reason = "ring has no post-quantum key exchange, but builds much faster than aws-lc")]
+pub fn crypto_provider() -> rustls::crypto::CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}

@@ -84,7 +84,10 @@ mod tests {
         assert_eq!(files.file_at(3).unwrap().name, "a.yaml");
         assert_eq!(files.file_at(3).unwrap().line_column(3), LineColumn { line: 1, column: 3 });
         assert_eq!(files.file_at(second + 2).unwrap().name, "b.yaml");
-        assert_eq!(files.file_at(second + 2).unwrap().line_column(second + 2), LineColumn { line: 2, column: 1 });
+        assert_eq!(
+            files.file_at(second + 2).unwrap().line_column(second + 2),
+            LineColumn { line: 2, column: 1 }
+        );
         assert_eq!(files.source(&(second + 2..second + 3)), "d");
     }
 }

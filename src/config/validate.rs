@@ -130,12 +130,23 @@ impl Validator<'_> {
         }
     }
 
-    fn check_text(&self, rules: &Map<String, Value>, node: &Node, location: &Range<usize>, diags: &mut Diags) {
+    fn check_text(
+        &self,
+        rules: &Map<String, Value>,
+        node: &Node,
+        location: &Range<usize>,
+        diags: &mut Diags,
+    ) {
         let NodeValue::Text { text, .. } = &node.value else { return };
         if let Some(values) = allowed(rules) {
             if !values.contains(&text.as_str()) {
                 let message = format!("`{text}` is not a valid value for this setting");
-                diags.error(location.clone(), message, "unknown", suggest::help(text, values.iter().copied()));
+                diags.error(
+                    location.clone(),
+                    message,
+                    "unknown",
+                    suggest::help(text, values.iter().copied()),
+                );
             }
             return;
         }
@@ -241,11 +252,8 @@ impl Validator<'_> {
         }
         let location = if node.range.is_empty() { name.clone() } else { node.range.clone() };
         if let NodeValue::Text { text, .. } = &node.value {
-            let values: Vec<&str> = alternatives
-                .iter()
-                .filter_map(|a| allowed(root.resolve(a).as_object()?))
-                .flatten()
-                .collect();
+            let values: Vec<&str> =
+                alternatives.iter().filter_map(|a| allowed(root.resolve(a).as_object()?)).flatten().collect();
             if !values.is_empty() {
                 let message = format!("`{text}` is not a valid value for this setting");
                 diags.error(location, message, "unknown", suggest::help(text, values));
@@ -263,11 +271,8 @@ impl Validator<'_> {
             diags.findings.extend(found.findings);
             return;
         }
-        let mut expected: Vec<String> = alternatives
-            .iter()
-            .map(|a| root.describe(root.resolve(a)))
-            .filter(|d| d != "nothing")
-            .collect();
+        let mut expected: Vec<String> =
+            alternatives.iter().map(|a| root.describe(root.resolve(a))).filter(|d| d != "nothing").collect();
         expected.dedup();
         let expected = expected.join(" or ");
         let message = format!("expected {expected}, found {}", node.describe());
@@ -426,7 +431,12 @@ fn check_length(rules: &Map<String, Value>, length: usize, location: &Range<usiz
         diags.error(location.clone(), "the list is too short", "too few", Some("write at least one".into()));
     }
     if let Some(most) = bound("maxItems").filter(|most| length > *most) {
-        diags.error(location.clone(), "the list is too long", "too many", Some(format!("write at most {most}")));
+        diags.error(
+            location.clone(),
+            "the list is too long",
+            "too many",
+            Some(format!("write at most {most}")),
+        );
     }
 }
 

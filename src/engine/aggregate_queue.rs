@@ -83,7 +83,13 @@ impl AggregateQueue {
         // ids in every run.
         let instance = if persistent { format!("{epoch:x}") } else { machine_id() };
         let origin = format!("{instance}\0{pipeline}\0{sink}");
-        AggregateQueue { sink: sink.to_owned(), origin, epoch, state: Mutex::new(state), changed: Notify::new() }
+        AggregateQueue {
+            sink: sink.to_owned(),
+            origin,
+            epoch,
+            state: Mutex::new(state),
+            changed: Notify::new(),
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, QueueState> {
@@ -198,8 +204,11 @@ impl OrphanedEvents {
             };
             tracing::warn!("{events} events from an aggregating stage are queued for sink `{name}`, {why}");
         }
-        for (name, aggregate) in saved.folds.iter().filter(|(name, _)| !aggregating.contains(&name.as_str())) {
-            if let Some(events) = SavedAggregate::get(aggregate)["events"].as_u64().filter(|events| *events > 0) {
+        for (name, aggregate) in saved.folds.iter().filter(|(name, _)| !aggregating.contains(&name.as_str()))
+        {
+            if let Some(events) =
+                SavedAggregate::get(aggregate)["events"].as_u64().filter(|events| *events > 0)
+            {
                 tracing::warn!(
                     "{events} events counted in open windows are discarded: sink `{name}` no longer has an aggregating stage"
                 );

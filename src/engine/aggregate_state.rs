@@ -64,7 +64,12 @@ impl PartitionDelta {
 
 impl PendingDelta {
     /// Merges in the deltas since the last resume point.
-    pub(super) fn merge(&mut self, branches: &[Branch], deltas: &mut AggregateDeltas, progress: ReadProgress) {
+    pub(super) fn merge(
+        &mut self,
+        branches: &[Branch],
+        deltas: &mut AggregateDeltas,
+        progress: ReadProgress,
+    ) {
         merge(branches, &mut self.deltas, deltas);
         self.progress = Some(progress);
     }
@@ -119,7 +124,8 @@ impl AggregateStore {
         let names: Vec<&str> = branches.iter().map(|b| b.name.as_str()).collect();
         let orphaned = OrphanedEvents::find(saved, &queues, &aggregating, &names);
         let start = |((branch, queues), counters): ((&Branch, AggregateQueues), &Arc<BranchCounters>)| {
-            let state = branch.aggregator()?.restore(saved.folds.get(&branch.name).map(SavedAggregate::get).as_ref());
+            let state =
+                branch.aggregator()?.restore(saved.folds.get(&branch.name).map(SavedAggregate::get).as_ref());
             let (watermarks, counters) = (HashMap::new(), counters.clone());
             Some(AggregateTotal {
                 state,
@@ -190,7 +196,12 @@ impl AggregateStore {
     }
 
     /// Commits deltas immediately, for input that will not be replayed.
-    pub(super) fn commit_now(&self, branches: &[Branch], deltas: &mut AggregateDeltas, progress: ReadProgress) {
+    pub(super) fn commit_now(
+        &self,
+        branches: &[Branch],
+        deltas: &mut AggregateDeltas,
+        progress: ReadProgress,
+    ) {
         self.commit_selected(branches, deltas, |_| true);
         self.update_watermarks(progress, |_| true);
     }
@@ -217,13 +228,19 @@ impl AggregateStore {
         true
     }
 
-    fn commit_selected(&self, branches: &[Branch], deltas: &mut AggregateDeltas, selected: impl Fn(usize) -> bool) {
+    fn commit_selected(
+        &self,
+        branches: &[Branch],
+        deltas: &mut AggregateDeltas,
+        selected: impl Fn(usize) -> bool,
+    ) {
         if deltas.iter().all(Option::is_none) {
             return;
         }
         let mut totals = self.lock();
         for (at, delta) in deltas.iter_mut().enumerate().filter(|(at, _)| selected(*at)) {
-            if let (Some(total), Some(aggregator), Some(delta)) = (&mut totals[at], branches[at].aggregator(), delta.take())
+            if let (Some(total), Some(aggregator), Some(delta)) =
+                (&mut totals[at], branches[at].aggregator(), delta.take())
             {
                 aggregator.add(&mut total.state, delta);
                 total.changed = true;
@@ -250,7 +267,8 @@ impl AggregateStore {
             total.queues.all().for_each(|queue| queue.remove_committed());
             if was_full {
                 // Sources were paused by backpressure, so restart their idle timers.
-                let quiet = total.watermarks.values_mut().filter_map(|watermark| watermark.idle_since.as_mut());
+                let quiet =
+                    total.watermarks.values_mut().filter_map(|watermark| watermark.idle_since.as_mut());
                 quiet.for_each(|since| *since = now);
             }
             if let Some(queue) = &total.queues.emitted {
@@ -279,7 +297,8 @@ impl AggregateStore {
                     queue.save(saved);
                 }
             }
-            let AggregationProblems { late, overflowed: over, rejected: refused } = aggregator.problems(&total.state);
+            let AggregationProblems { late, overflowed: over, rejected: refused } =
+                aggregator.problems(&total.state);
             total.counters.late.set(late);
             total.counters.overflow.set(over);
             total.counters.refused.set(refused);

@@ -84,7 +84,8 @@ impl Checkpointer {
         branches: &[Branch],
     ) -> Result<(Checkpointer, Checkpoint), DataDirError> {
         let (store, saved) = DataDir::open(dir, name)?;
-        let initial_states = |b: &Branch| saved.sinks.get(&b.name).map(|state| (0, state.clone())).into_iter().collect();
+        let initial_states =
+            |b: &Branch| saved.sinks.get(&b.name).map(|state| (0, state.clone())).into_iter().collect();
         let state = CheckpointState {
             store,
             unopened: saved.partitions.clone(),
@@ -201,7 +202,11 @@ impl Checkpointer {
     }
 
     /// Writes the checkpoint if it has changed, then publishes the aggregator totals.
-    pub(super) fn save(&self, branches: &[Branch], aggregates: &AggregateStore) -> Result<(), CheckpointError> {
+    pub(super) fn save(
+        &self,
+        branches: &[Branch],
+        aggregates: &AggregateStore,
+    ) -> Result<(), CheckpointError> {
         // The main loop and a lane with a new partition may call this concurrently.
         let _guard = self.saving.lock().unwrap_or_else(|e| e.into_inner());
         self.poll_sinks(branches);
@@ -225,7 +230,8 @@ impl Checkpointer {
             let saved = merge_offsets(&self.branches, &passed, open.previous.as_ref());
             if saved.is_some() {
                 let advanced = |at: usize| {
-                    let old = open.previous.as_ref().and_then(|before| before.branches.get(&self.branches[at]));
+                    let old =
+                        open.previous.as_ref().and_then(|before| before.branches.get(&self.branches[at]));
                     passed[at].as_ref().is_some_and(|m| m.serial == delta.serial && advances(old, m))
                 };
                 let advanced: Vec<bool> = (0..branches.len()).map(advanced).collect();
@@ -346,7 +352,9 @@ fn merge_offsets(
     for (at, (name, point)) in names.iter().zip(passed).enumerate() {
         let old = previous.and_then(|b| b.branches.get(name));
         let branch = match (old, point) {
-            (_, Some(new)) if advances(old, new) => SavedBranch { seq: new.seq, owed: new.pending_keys[at].clone() },
+            (_, Some(new)) if advances(old, new) => {
+                SavedBranch { seq: new.seq, owed: new.pending_keys[at].clone() }
+            }
             (Some(old), _) => old.clone(),
             (None, _) => continue,
         };
@@ -397,7 +405,8 @@ mod tests {
         let saved = merge_offsets(&names(), &[resume_point(20), None], Some(&before)).unwrap();
         assert_eq!((saved.seq, saved.branches["a"].seq, saved.branches["b"].seq), (3, 20, 3));
         assert!(saved.furthest.is_null());
-        let saved = merge_offsets(&names(), &[resume_point(20), None], Some(&SavedPartition::default())).unwrap();
+        let saved =
+            merge_offsets(&names(), &[resume_point(20), None], Some(&SavedPartition::default())).unwrap();
         assert_eq!((saved.seq, &saved.furthest), (0, &20.into()));
     }
 

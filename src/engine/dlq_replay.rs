@@ -85,8 +85,13 @@ pub fn resend(
         fail_fast: false,
     };
     let delivery = remote.delivery().with_settings(&branch.delivery);
-    let ended =
-        runtime.block_on(delivery::run(remote.as_ref(), &delivery, context, DeliveryStorage::default(), inbox));
+    let ended = runtime.block_on(delivery::run(
+        remote.as_ref(),
+        &delivery,
+        context,
+        DeliveryStorage::default(),
+        inbox,
+    ));
     if let Delivered::Left(why) = ended {
         tracing::warn!("{}: {why}", branch.name);
     }

@@ -123,7 +123,13 @@ mod tests {
             (vec![resume_point(20, vec![vec![(15, 0), (18, 1)]])], 14),
             (vec![resume_point(20, vec![vec![(2, EventKey::LATE + 1), (18, 1)]])], 17),
             (vec![resume_point(20, vec![vec![], vec![]]), resume_point(12, vec![vec![], vec![]])], 12),
-            (vec![resume_point(20, vec![vec![], vec![(3, 0)]]), resume_point(20, vec![vec![], vec![(4, 0)]])], 3),
+            (
+                vec![
+                    resume_point(20, vec![vec![], vec![(3, 0)]]),
+                    resume_point(20, vec![vec![], vec![(4, 0)]]),
+                ],
+                3,
+            ),
             (vec![resume_point(20, vec![vec![], vec![]]), None], 0),
         ] {
             assert_eq!(committable_offset(&passed), safe);

@@ -77,8 +77,12 @@ impl Lane {
             .iter()
             .map(|branch| {
                 let payload = match (branch.aggregator(), &branch.sink) {
-                    (Some(aggregator), _) => BranchPayload::Delta { scratch: aggregator.new_delta(), absorbed: 0, filled: false },
-                    (None, AnySink::Summary(summary)) => BranchPayload::Summary { scratch: summary.scratch(), absorbed: 0 },
+                    (Some(aggregator), _) => {
+                        BranchPayload::Delta { scratch: aggregator.new_delta(), absorbed: 0, filled: false }
+                    }
+                    (None, AnySink::Summary(summary)) => {
+                        BranchPayload::Summary { scratch: summary.scratch(), absorbed: 0 }
+                    }
                     (None, _) => BranchPayload::Sink { chunk: Chunk::default() },
                 };
                 BranchOutput { payload, replayed: 0, counts: BatchCounts::default() }
@@ -163,7 +167,10 @@ impl Lane {
         failpoint::point("lane-handed-on");
         self.batch.clear();
         let large = state.has_large_delta(&self.shared);
-        let due = self.shared.is_checkpoint_due(state.resume_point_at) || input.flush.is_some() || incoming.closed || large;
+        let due = self.shared.is_checkpoint_due(state.resume_point_at)
+            || input.flush.is_some()
+            || incoming.closed
+            || large;
         if due && state.needs_resume_point {
             state.take_resume_point(&self.shared);
         }
@@ -226,7 +233,8 @@ impl Lane {
             } else {
                 (&rest[..state.decoder.first_record_len(rest)], 0)
             };
-            let piece_input = BatchInput { offset: input.offset + done as u64, arrived_at, flush: None, ..input };
+            let piece_input =
+                BatchInput { offset: input.offset + done as u64, arrived_at, flush: None, ..input };
             done += piece.len();
             self.run_batch(state, Text::new(Buffer { bytes: piece.to_vec(), lease: None }), piece_input);
             counts.add(&self.batch.counts);
@@ -244,7 +252,12 @@ impl Lane {
         let flushed = state.flushed;
         while let Some(flush) = state.stages.to_replay.pop_front_if(|flush| flush.seq <= state.stages.seq) {
             state.stages.last_flush = flush.number;
-            let replayed = BatchInput { read_at: flush.now, flush: Some(decode_flush_reason(flush)), arrived_at: 0, ..input };
+            let replayed = BatchInput {
+                read_at: flush.now,
+                flush: Some(decode_flush_reason(flush)),
+                arrived_at: 0,
+                ..input
+            };
             self.run_batch(state, Text::default(), replayed);
             counts.add(&self.batch.counts);
         }
@@ -358,7 +371,8 @@ impl Lane {
             state.stages.last_flush = state.max_flush;
             // Any flushes still to be replayed are either already passed or unreachable.
             state.stages.to_replay.clear();
-            let flush = FlushRecord { number: state.max_flush, seq: state.stages.seq, now: input.read_at, end };
+            let flush =
+                FlushRecord { number: state.max_flush, seq: state.stages.seq, now: input.read_at, end };
             shared.journal_flushes(&state.partition.key, &[flush]);
         }
         let receipts = state.tracker.open_with_notifier(notifier);
@@ -399,7 +413,11 @@ impl Lane {
                     let held = state.has_engine_time.then_some(first);
                     let from = ChunkOrigin {
                         partition: state.number,
-                        watermark: state.branch_watermarks[at].advance(held.unwrap_or(u64::MAX), read, state.latest),
+                        watermark: state.branch_watermarks[at].advance(
+                            held.unwrap_or(u64::MAX),
+                            read,
+                            state.latest,
+                        ),
                         first_buffered: held,
                         ended: state.ended,
                         caught_up: matches!(input.flush, Some(FlushReason::Idle | FlushReason::EndOfText)),

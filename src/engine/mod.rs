@@ -246,7 +246,13 @@ impl EngineState {
     }
 
     /// Dead-letters a poison record, or the `records` that a stage had buffered, in one branch or (`None`) in all.
-    fn dead_letter_poison(&self, partition: &Arc<PartitionId>, line: &[u8], records: u64, branch: Option<usize>) {
+    fn dead_letter_poison(
+        &self,
+        partition: &Arc<PartitionId>,
+        line: &[u8],
+        records: u64,
+        branch: Option<usize>,
+    ) {
         for (at, counters) in self.counters.iter().enumerate() {
             if branch.is_some_and(|branch| branch != at) {
                 continue;

@@ -176,11 +176,7 @@ pub(super) fn new_epoch() -> u64 {
 }
 
 impl PartitionState {
-    pub(super) fn new(
-        shared: &EngineState,
-        batch: &SourceBatch,
-        opened: PartitionStart,
-    ) -> PartitionState {
+    pub(super) fn new(shared: &EngineState, batch: &SourceBatch, opened: PartitionStart) -> PartitionState {
         let saved = opened.saved.as_ref();
         let find = |key: &str| saved.and_then(|s| s.memory.iter().find(|(k, _)| k == key).map(|(_, v)| v));
         let warn = |key: &str, why: String| {
@@ -233,7 +229,8 @@ impl PartitionState {
             counters.held.add(*count);
         }
         let names = shared.branches.iter().map(|b| b.name.as_str());
-        let replay_filters = names.map(|name| ReplayFilter::new(saved.and_then(|s| s.branches.get(name)))).collect();
+        let replay_filters =
+            names.map(|name| ReplayFilter::new(saved.and_then(|s| s.branches.get(name)))).collect();
         let tracker = AckTracker::new(shared.branches.len());
         if let Some(committed) = &batch.committed_offset {
             shared.external_commits.open(batch.number, &tracker, committed.clone());
@@ -351,15 +348,22 @@ impl PartitionState {
                 }
             }
         }
-        let pending_keys: Vec<_> = (0..shared.branches.len()).map(|at| self.stages.pending_keys(at)).collect();
-        let first_pending = pending_keys.iter().filter_map(|owed| first_awaited(owed)).min().unwrap_or(u64::MAX);
+        let pending_keys: Vec<_> =
+            (0..shared.branches.len()).map(|at| self.stages.pending_keys(at)).collect();
+        let first_pending =
+            pending_keys.iter().filter_map(|owed| first_awaited(owed)).min().unwrap_or(u64::MAX);
         let position = self.position.to_json();
         self.fallbacks.push_back((self.stages.seq, position.clone()));
-        while self.fallbacks.len() > 1 && (self.fallbacks[1].0 < first_pending || self.fallbacks.len() > MAX_FALLBACKS) {
+        while self.fallbacks.len() > 1
+            && (self.fallbacks[1].0 < first_pending || self.fallbacks.len() > MAX_FALLBACKS)
+        {
             self.fallbacks.pop_front();
         }
-        let fallback =
-            self.fallbacks.front().filter(|(seq, _)| *seq < first_pending).map(|(seq, at)| (at.clone(), *seq));
+        let fallback = self
+            .fallbacks
+            .front()
+            .filter(|(seq, _)| *seq < first_pending)
+            .map(|(seq, at)| (at.clone(), *seq));
         ResumePoint {
             batch: 0,
             serial: 0,

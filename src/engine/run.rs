@@ -109,13 +109,15 @@ pub(super) fn run_with_context(
     let all = plan.branches.iter().zip(&telemetry).chain(late.iter().map(|(branch, share)| (branch, share)));
     let all: Vec<(String, BranchTelemetry)> =
         all.map(|(branch, share)| (branch.name.clone(), share.clone())).collect();
-    let (queues, downstream_outcomes) = aggregate_queue::split_downstream(&mut plan, &telemetry, late, &saved, &options, stop);
+    let (queues, downstream_outcomes) =
+        aggregate_queue::split_downstream(&mut plan, &telemetry, late, &saved, &options, stop);
     let (counters, health): (Vec<_>, Vec<_>) = telemetry.into_iter().unzip();
-    let (sinks, inboxes) = open_sinks::open_all(&plan, &saved, &options, &health, &handle).inspect_err(|_| {
-        // Close any downstream runs that have started, because the next run needs their files.
-        stop.send_replace(true);
-        aggregate_state::close(&plan.branches, &handle);
-    })?;
+    let (sinks, inboxes) =
+        open_sinks::open_all(&plan, &saved, &options, &health, &handle).inspect_err(|_| {
+            // Close any downstream runs that have started, because the next run needs their files.
+            stop.send_replace(true);
+            aggregate_state::close(&plan.branches, &handle);
+        })?;
     let saves_positions = checkpointer.is_some() && resumes;
     let aggregates =
         AggregateStore::new(&plan.branches, &saved, queues, &counters, saves_positions, stop.subscribe());
@@ -315,7 +317,8 @@ pub(super) fn run_with_context(
     outcome.dead_letters += shared.dead_letter_count.load(Ordering::Relaxed);
     outcome.spooled += shared.spooled.load(Ordering::Relaxed);
     outcome.dead_letters_lost = outcome.dead_letters > 0 && options.data_dir.is_none();
-    outcome.undelivered = branches.iter().map(|(_, c)| c.in_flight.get()).sum::<u64>() + shared.aggregates.lost_events();
+    outcome.undelivered =
+        branches.iter().map(|(_, c)| c.in_flight.get()).sum::<u64>() + shared.aggregates.lost_events();
     outcome.truncated = shared.progress.truncated.get() + READ.truncated_lines.get();
     outcome.branches = branches;
     if let Some(checkpointer) = &shared.checkpointer {

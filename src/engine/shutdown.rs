@@ -41,7 +41,8 @@ impl ShutdownWatch<'_> {
 
     /// Whether the sources have run out of time to stop.
     pub(super) fn sources_timed_out(&self) -> bool {
-        self.enforce_deadline && self.stopped.is_some_and(|since| since.elapsed() >= self.deadline + DISCONNECT_GRACE)
+        self.enforce_deadline
+            && self.stopped.is_some_and(|since| since.elapsed() >= self.deadline + DISCONNECT_GRACE)
     }
 
     /// Checks the stop signal. Sinks give up after three quarters of the deadline.

@@ -354,7 +354,11 @@ impl SinkWorker<'_> {
             let counter = match results.get(at).unwrap_or(&FrameResult::Busy) {
                 FrameResult::Stored => Some(&counters.delivered),
                 FrameResult::Rejected(rejection) => {
-                    match self.shared.write_dead_letter(&DeadLetter::new(name, chunk.body(at), &rejection.reason)) {
+                    match self.shared.write_dead_letter(&DeadLetter::new(
+                        name,
+                        chunk.body(at),
+                        &rejection.reason,
+                    )) {
                         Ok(()) => Some(&counters.dead_lettered),
                         Err(error) => {
                             *dlq_error = Some(error);

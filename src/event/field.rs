@@ -263,9 +263,8 @@ impl Field {
     pub fn name(self) -> &'static str {
         match self.known() {
             Some(known) => known.name,
-            None => {
-                custom_names().read().unwrap_or_else(|e| e.into_inner())[usize::from(self.number) - KNOWN.len()]
-            }
+            None => custom_names().read().unwrap_or_else(|e| e.into_inner())
+                [usize::from(self.number) - KNOWN.len()],
         }
     }
 }

@@ -27,7 +27,8 @@ pub(crate) fn longest() -> Size {
 pub(crate) fn validate_line_limit(settings: &Settings<'_>, diags: &mut Diags, size: Size) -> Option<usize> {
     let bytes = usize::try_from(size.0).unwrap_or(usize::MAX);
     if !(MIN_LINE_LIMIT..=MAX_LINE_LIMIT).contains(&bytes) {
-        let help = Some("use 128KiB to 64MiB; container engines split lines into parts of up to 100 KiB".to_owned());
+        let help =
+            Some("use 128KiB to 64MiB; container engines split lines into parts of up to 100 KiB".to_owned());
         diags.error(settings.range_at(&["longest_line"]), "invalid line length limit", "out of range", help);
         return None;
     }
@@ -106,7 +107,13 @@ impl PathPatterns {
             diags.error(settings.range(), "no paths specified", "nothing to read", help);
             good = false;
         }
-        good.then_some(PathPatterns { include, written, exclude, exclude_names: names, warned: HashSet::new() })
+        good.then_some(PathPatterns {
+            include,
+            written,
+            exclude,
+            exclude_names: names,
+            warned: HashSet::new(),
+        })
     }
 
     /// The currently matching files, sorted and deduplicated.

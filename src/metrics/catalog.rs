@@ -74,7 +74,8 @@ pub const CONTAINERS: &[MetricInfo] = &[
         "Memory limit, or the host's memory if there is no limit.",
     ),
     gauge("mcp_deployment_cpu_percent", DEPLOYMENT, "CPU usage; 100 is one core."),
-    counter("mcp_deployment_restarts_total", DEPLOYMENT, "Restarts triggered by the restart policy.").alert("increasing"),
+    counter("mcp_deployment_restarts_total", DEPLOYMENT, "Restarts triggered by the restart policy.")
+        .alert("increasing"),
     gauge(
         "mcp_deployment_out_of_memory",
         DEPLOYMENT,
@@ -136,11 +137,7 @@ pub const TOOLS: &[MetricInfo] = &[
         "Values counted in the `__other__` series because the metric reached its cardinality limit.",
     )
     .alert("increasing: a label has too many values"),
-    counter(
-        "mcpp_metrics_refused_total",
-        &["metric"],
-        "Values rejected as non-numeric or negative.",
-    ),
+    counter("mcpp_metrics_refused_total", &["metric"], "Values rejected as non-numeric or negative."),
 ];
 
 /// mcpp's internal metrics, served at the `api:` address.
@@ -150,11 +147,7 @@ pub const INTERNAL: &[MetricInfo] = &[
         .alert("changes often: mcpp is restarting repeatedly"),
     counter("mcpp_pipeline_read_bytes_total", PIPELINE, "Uncompressed bytes read from sources.")
         .alert("flat although containers are logging"),
-    counter(
-        "mcpp_pipeline_read_records_total",
-        PIPELINE,
-        "Physical records (lines or line fragments) read.",
-    ),
+    counter("mcpp_pipeline_read_records_total", PIPELINE, "Physical records (lines or line fragments) read."),
     counter(
         "mcpp_pipeline_unparsed_records_total",
         PIPELINE,
@@ -202,17 +195,9 @@ pub const INTERNAL: &[MetricInfo] = &[
         &[],
         "Log files that were renamed and drained before their successor.",
     ),
-    counter(
-        "mcpp_source_failed_files_total",
-        &[],
-        "Files and containers that could not be read completely.",
-    )
-    .alert("increasing: see mcpp's log for details"),
-    counter(
-        "mcpp_source_engine_reconnects_total",
-        &[],
-        "Reconnections to the container engine.",
-    ),
+    counter("mcpp_source_failed_files_total", &[], "Files and containers that could not be read completely.")
+        .alert("increasing: see mcpp's log for details"),
+    counter("mcpp_source_engine_reconnects_total", &[], "Reconnections to the container engine."),
     counter(
         "mcpp_source_reader_changes_total",
         &[],
@@ -289,8 +274,9 @@ pub const INTERNAL: &[MetricInfo] = &[
         SINK,
         "Request body bytes received by destinations, after compression.",
     ),
-    gauge("mcpp_spool_bytes", SINK, "Disk space used by a sink's spool.")
-        .alert("above 80 % of mcpp_spool_max_bytes: sources will block, or the oldest events will be dropped"),
+    gauge("mcpp_spool_bytes", SINK, "Disk space used by a sink's spool.").alert(
+        "above 80 % of mcpp_spool_max_bytes: sources will block, or the oldest events will be dropped",
+    ),
     gauge("mcpp_spool_max_bytes", SINK, "Size limit of a sink's spool; 0 without a spool."),
     counter(
         "mcpp_spool_dropped_events_total",

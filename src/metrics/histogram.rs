@@ -21,7 +21,8 @@ const MAX_SCHEMA: i32 = 3;
 pub const ZERO_THRESHOLD: f64 = 2.938735877055719e-39; // 2^-128, as in Prometheus' own clients
 
 /// The eight bucket boundaries from 0.5 up to 1.
-static MANTISSA_BOUNDS: LazyLock<[f64; 8]> = LazyLock::new(|| std::array::from_fn(|n| 0.5 * (n as f64 / 8.0).exp2()));
+static MANTISSA_BOUNDS: LazyLock<[f64; 8]> =
+    LazyLock::new(|| std::array::from_fn(|n| 0.5 * (n as f64 / 8.0).exp2()));
 
 /// Default bounds for call durations in seconds. Real calls take from 0.2 ms to minutes.
 pub const DURATION_BOUNDS: &[f64] =
@@ -259,7 +260,10 @@ mod tests {
             let found = histogram_of(&values).quantile(share).unwrap();
             assert!((found / value - 1.0).abs() < 0.05, "{share}: {found}");
         }
-        assert_eq!((histogram_of(&[]).quantile(0.5), histogram_of(&[0.0, 7.0]).quantile(0.5)), (None, Some(0.0)));
+        assert_eq!(
+            (histogram_of(&[]).quantile(0.5), histogram_of(&[0.0, 7.0]).quantile(0.5)),
+            (None, Some(0.0))
+        );
         // Never outside the observed range.
         assert_eq!(histogram_of(&[2.0; 10]).quantile(0.99), Some(2.0));
     }

@@ -36,8 +36,9 @@ impl Percentiles {
     }
 
     fn switch_to_histogram(&mut self) {
-        let histogram =
-            self.histogram.get_or_insert_with(|| Box::new(Histogram::new(2).expect("two digits are allowed")));
+        let histogram = self
+            .histogram
+            .get_or_insert_with(|| Box::new(Histogram::new(2).expect("two digits are allowed")));
         for value in self.exact.drain(..) {
             record(histogram, value);
         }
@@ -75,7 +76,9 @@ impl Percentiles {
     /// Returns the value at `rank`; the minimum has rank 1.
     pub fn at_rank(&self, rank: u64) -> Option<u64> {
         if let Some(histogram) = &self.histogram {
-            return Some(histogram.value_at_quantile((rank as f64 - 0.5) / histogram.len() as f64).min(self.max));
+            return Some(
+                histogram.value_at_quantile((rank as f64 - 0.5) / histogram.len() as f64).min(self.max),
+            );
         }
         let mut sorted = self.exact.clone();
         sorted.sort_unstable();
@@ -104,7 +107,8 @@ impl Percentiles {
         let histogram = match saved[2].as_str() {
             Some(text) => {
                 let bytes = STANDARD.decode(text).ok()?;
-                let mut histogram: Histogram<u64> = Deserializer::new().deserialize(&mut bytes.as_slice()).ok()?;
+                let mut histogram: Histogram<u64> =
+                    Deserializer::new().deserialize(&mut bytes.as_slice()).ok()?;
                 // The auto-resize flag is not serialised.
                 histogram.auto(true);
                 Some(Box::new(histogram))

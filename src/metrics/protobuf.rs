@@ -132,7 +132,9 @@ fn proto_family(family: &MetricFamily) -> ProtoFamily {
                 metric.counter = Some(ProtoCounter { value: *value, exemplar });
             }
             MetricValue::Number(value) => metric.gauge = Some(ProtoGauge { value: *value }),
-            MetricValue::Histogram(histogram) => metric.histogram = Some(proto_histogram(histogram, exemplar)),
+            MetricValue::Histogram(histogram) => {
+                metric.histogram = Some(proto_histogram(histogram, exemplar))
+            }
         }
         metric
     };

@@ -70,7 +70,10 @@ const READERS: &[(&MetricInfo, CounterReader)] = &[
     (lookup("mcpp_source_gap_bytes_total"), CounterReader::Process(|| READ.gap_bytes.get() as f64)),
     (lookup("mcpp_source_rotations_total"), CounterReader::Process(|| READ.rotations.get() as f64)),
     (lookup("mcpp_source_failed_files_total"), CounterReader::Process(|| READ.failed.get() as f64)),
-    (lookup("mcpp_source_engine_reconnects_total"), CounterReader::Process(|| FOLLOW.reconnects.get() as f64)),
+    (
+        lookup("mcpp_source_engine_reconnects_total"),
+        CounterReader::Process(|| FOLLOW.reconnects.get() as f64),
+    ),
     (
         lookup("mcpp_source_reader_changes_total"),
         CounterReader::Process(|| FOLLOW.reader_changes.get() as f64),

@@ -47,7 +47,9 @@ impl TextWriter {
     fn header(&mut self, family: &MetricFamily) {
         // OpenMetrics metadata uses the family name, without the sample suffix.
         let name = match family.kind {
-            MetricType::Counter if self.open_metrics => family.name.strip_suffix("_total").unwrap_or(&family.name),
+            MetricType::Counter if self.open_metrics => {
+                family.name.strip_suffix("_total").unwrap_or(&family.name)
+            }
             _ => &family.name,
         };
         let mut line = |keyword: &str, text: &str, quotes: bool| {

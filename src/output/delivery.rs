@@ -386,7 +386,8 @@ impl<'a> DeliveryQueue<'a> {
     fn next_wakeup(&self, now: Instant, has_capacity: bool) -> Instant {
         let mut due = now + CURSOR_SAVE_INTERVAL;
         if has_capacity && self.in_flight < self.max_in_flight() {
-            let has_pending = !self.retry_queue.is_empty() || !self.batcher.is_empty() || self.has_spool_backlog();
+            let has_pending =
+                !self.retry_queue.is_empty() || !self.batcher.is_empty() || self.has_spool_backlog();
             if has_pending && self.resume_at > now {
                 due = due.min(self.resume_at);
             }
@@ -437,7 +438,10 @@ impl<'a> DeliveryQueue<'a> {
                 failpoint::point("deliver-before-send");
                 let result = tokio::time::timeout(timeout, sink.send(&request)).await;
                 let result = result.unwrap_or_else(|_| {
-                    Err(RequestError::Later { reason: format!("no response within {timeout:?}"), after: None })
+                    Err(RequestError::Later {
+                        reason: format!("no response within {timeout:?}"),
+                        after: None,
+                    })
                 });
                 (number, request, result)
             }));
@@ -497,9 +501,13 @@ impl<'a> DeliveryQueue<'a> {
                     may_be_poison,
                 )
             }
-            Err(RequestError::Failed { status, reason }) => {
-                self.handle_failure(request, Rejection { status: Some(status), reason }, None, Duration::ZERO, true)
-            }
+            Err(RequestError::Failed { status, reason }) => self.handle_failure(
+                request,
+                Rejection { status: Some(status), reason },
+                None,
+                Duration::ZERO,
+                true,
+            ),
             Err(RequestError::Denied { reason }) => {
                 self.handle_failure(request, Rejection { status: None, reason }, None, DENIED_BACKOFF, false)
             }
@@ -699,7 +707,8 @@ impl<'a> DeliveryQueue<'a> {
         let left: usize = busy.iter().map(|(part, _)| part.len()).sum();
         if left == request.len() {
             let has_event_errors = busy.iter().all(|(_, rejection)| rejection.is_some());
-            let rejection = first_rejection.unwrap_or_else(|| Rejection::from_reason("the destination is too busy to accept any event"));
+            let rejection = first_rejection
+                .unwrap_or_else(|| Rejection::from_reason("the destination is too busy to accept any event"));
             if has_event_errors && request.suspicion.is_none() && self.may_separate() {
                 // The destination responds, so only the target of these events is failing.
                 self.context.health.retries.add(1);

@@ -16,7 +16,8 @@ use super::Event;
 pub fn known<'a>(event: &Event<'a>, field: Field) -> Value<'a> {
     let computed = event.batch.assigned_value(event.index, field);
     let Some(definition) = field.known() else { return computed };
-    if computed != Value::Missing || definition.json.is_empty() || !event.row().flags.has(RowFlags::EXTRACTED) {
+    if computed != Value::Missing || definition.json.is_empty() || !event.row().flags.has(RowFlags::EXTRACTED)
+    {
         return computed;
     }
     let own = event.batch.own_value(event.row(), definition.json.as_bytes());

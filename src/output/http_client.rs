@@ -129,7 +129,12 @@ impl HttpClient {
             }
             Err(error) => {
                 let why = error_chain(&error.without_url());
-                diags.error(settings.range(), format!("cannot create the HTTP client: {why}"), "these settings", None);
+                diags.error(
+                    settings.range(),
+                    format!("cannot create the HTTP client: {why}"),
+                    "these settings",
+                    None,
+                );
                 None
             }
         }
@@ -191,7 +196,9 @@ impl HttpClient {
         let (status, headers) = (response.status(), response.headers().clone());
         let mut body: Vec<u8> = Vec::new();
         let mut is_truncated = false;
-        while let Some(data) = response.chunk().await.map_err(|error| response::transport_error(error, target))? {
+        while let Some(data) =
+            response.chunk().await.map_err(|error| response::transport_error(error, target))?
+        {
             if body.len() + data.len() > limit {
                 body.extend_from_slice(&data[..limit - body.len()]);
                 is_truncated = true;
@@ -199,7 +206,13 @@ impl HttpClient {
             }
             body.extend_from_slice(&data);
         }
-        Ok(HttpResponse { status, headers, body: Bytes::from(body), is_truncated, secrets: self.secrets.clone() })
+        Ok(HttpResponse {
+            status,
+            headers,
+            body: Bytes::from(body),
+            is_truncated,
+            secrets: self.secrets.clone(),
+        })
     }
 
     /// Like [`HttpClient::send`], but also returns the trailers.
@@ -224,7 +237,10 @@ impl HttpClient {
         }
         let secrets = self.secrets.clone();
         let body = Bytes::from(body);
-        Ok((HttpResponse { status: head.status, headers: head.headers, body, is_truncated, secrets }, trailers))
+        Ok((
+            HttpResponse { status: head.status, headers: head.headers, body, is_truncated, secrets },
+            trailers,
+        ))
     }
 }
 
@@ -241,7 +257,12 @@ impl HttpResponse {
 
     /// Like [`HttpResponse::check`], but the error for status 415 names the setting to change: `compression` or
     /// `format`.
-    pub fn check_with_format_hint(&self, target: &str, compression: Compression, format: &str) -> Result<(), RequestError> {
+    pub fn check_with_format_hint(
+        &self,
+        target: &str,
+        compression: Compression,
+        format: &str,
+    ) -> Result<(), RequestError> {
         response::check(self, target)
             .map_err(|error| response::add_format_hint(self, error, compression, format))
     }
@@ -255,7 +276,8 @@ impl HttpResponse {
 
     /// Formats text from the response for messages: one line, limited in length, with secrets masked.
     pub fn quote(&self, text: &str) -> String {
-        let line: String = self.secrets.mask(text).chars().take(MAX_QUOTED_CHARS).map(control_to_space).collect();
+        let line: String =
+            self.secrets.mask(text).chars().take(MAX_QUOTED_CHARS).map(control_to_space).collect();
         line.trim().to_owned()
     }
 }

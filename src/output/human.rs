@@ -68,7 +68,8 @@ impl Human {
             (None, "") => (label::NONE, ""),
             (None, name) => (label::FILE, name),
         };
-        let (name, template) = (sanitize_label(name), sanitize_label(origin.template.as_deref().unwrap_or("")));
+        let (name, template) =
+            (sanitize_label(name), sanitize_label(origin.template.as_deref().unwrap_or("")));
         out.push(row.level.map_or(0, |level| level as u8));
         out.push(kind);
         out.extend_from_slice(&(name.len() as u16).to_le_bytes());

@@ -19,7 +19,12 @@ pub enum LineFormat {
 
 impl LineFormat {
     /// Parses the `format` setting: `json`, `raw`, or a template with fields in braces. Reports errors to `diags`.
-    pub fn parse(text: &str, settings: &Settings<'_>, other_formats: &str, diags: &mut Diags) -> Option<LineFormat> {
+    pub fn parse(
+        text: &str,
+        settings: &Settings<'_>,
+        other_formats: &str,
+        diags: &mut Diags,
+    ) -> Option<LineFormat> {
         match text {
             "json" => Some(LineFormat::Json),
             "raw" => Some(LineFormat::Raw),

@@ -426,10 +426,18 @@ impl<F: SummarySink> DynSummarySink for F {
         SummarySink::absorb(self, scratch.downcast_mut().expect(STATE_TYPE_INVARIANT), batch);
     }
     fn commit(&self, total: &mut AnyTotal, scratch: &mut AnyTotal) {
-        SummarySink::commit(self, total.downcast_mut().expect(STATE_TYPE_INVARIANT), scratch.downcast_mut().expect(STATE_TYPE_INVARIANT));
+        SummarySink::commit(
+            self,
+            total.downcast_mut().expect(STATE_TYPE_INVARIANT),
+            scratch.downcast_mut().expect(STATE_TYPE_INVARIANT),
+        );
     }
     fn merge(&self, into: &mut AnyTotal, from: AnyTotal) {
-        SummarySink::merge(self, into.downcast_mut().expect(STATE_TYPE_INVARIANT), *from.downcast().expect(STATE_TYPE_INVARIANT));
+        SummarySink::merge(
+            self,
+            into.downcast_mut().expect(STATE_TYPE_INVARIANT),
+            *from.downcast().expect(STATE_TYPE_INVARIANT),
+        );
     }
     fn finish(&self, total: &AnyTotal) -> Result<(), SendError> {
         SummarySink::finish(self, total.downcast_ref().expect(STATE_TYPE_INVARIANT))

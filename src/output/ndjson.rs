@@ -162,7 +162,14 @@ impl Encoder {
         }
     }
 
-    fn write_column(&mut self, batch: &Batch, row: u32, at: usize, written: &mut WrittenKeys, out: &mut Vec<u8>) {
+    fn write_column(
+        &mut self,
+        batch: &Batch,
+        row: u32,
+        at: usize,
+        written: &mut WrittenKeys,
+        out: &mut Vec<u8>,
+    ) {
         let (field, column) = &batch.columns()[at];
         let name = self.names.entry(*field).or_insert_with(|| render_key(*field));
         if name.is_empty() {
@@ -171,9 +178,11 @@ impl Encoder {
         let wrote = match column {
             Column::All(constant) => self::constant(constant, name, out),
             Column::Sparse(cells) => match cells.binary_search_by_key(&row, |(r, _)| *r) {
-                Ok(at) => write_member(batch, cells[at].1, &mut self.time, &mut written.lossy, out, |out, _| {
-                    out.extend_from_slice(name);
-                }),
+                Ok(at) => {
+                    write_member(batch, cells[at].1, &mut self.time, &mut written.lossy, out, |out, _| {
+                        out.extend_from_slice(name);
+                    })
+                }
                 Err(_) => false,
             },
         };
@@ -185,7 +194,13 @@ impl Encoder {
         }
     }
 
-    fn write_record_fields(&mut self, event: &Event<'_>, written: &mut WrittenKeys, with_id: bool, out: &mut Vec<u8>) {
+    fn write_record_fields(
+        &mut self,
+        event: &Event<'_>,
+        written: &mut WrittenKeys,
+        with_id: bool,
+        out: &mut Vec<u8>,
+    ) {
         let (batch, row) = (event.batch, event.row());
         let pairs = batch.record_fields(row);
         let extracted = row.flags.has(RowFlags::EXTRACTED);
@@ -215,8 +230,9 @@ impl Encoder {
             }
             for (at, pair) in pairs.iter().enumerate() {
                 let key = batch.text.stored(pair.key);
-                let is_overridden = (at + 1..pairs.len())
-                    .any(|later| fingerprints[later] == fingerprints[at] && batch.text.stored(pairs[later].key) == key);
+                let is_overridden = (at + 1..pairs.len()).any(|later| {
+                    fingerprints[later] == fingerprints[at] && batch.text.stored(pairs[later].key) == key
+                });
                 if is_overridden || collisions.repeats_tool_name(pair) {
                     continue;
                 }

@@ -60,7 +60,10 @@ impl Template {
                 ));
             }
             let Some(end) = variables.find(text, brace, &['}']) else {
-                return Err((brace..text.len(), "a brace is not closed; write '{{' for a literal brace".to_owned()));
+                return Err((
+                    brace..text.len(),
+                    "a brace is not closed; write '{{' for a literal brace".to_owned(),
+                ));
             };
             let name = text[brace + 1..end].trim();
             if name.is_empty() {

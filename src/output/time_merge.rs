@@ -245,7 +245,8 @@ impl TimeMerge {
         }
         for segment in self.partitions.values().flat_map(|part| &part.waiting) {
             let left = &segment.frames[segment.next..];
-            let waits = |frame: &Frame| window.deadline(frame.order, segment.arrived_at).is_some_and(|due| due > now);
+            let waits =
+                |frame: &Frame| window.deadline(frame.order, segment.arrived_at).is_some_and(|due| due > now);
             let done = left.partition_point(|frame| !waits(frame));
             let last = left[..done].last().filter(|last| last.order >= window.new_from);
             until = until.max(last.map(|last| last.order));
@@ -277,7 +278,9 @@ impl TimeMerge {
     ) -> Result<(), MergeError> {
         if self.in_order && !chunk.frames.is_empty() {
             // All initial partitions are registered before the first frame arrives.
-            if let Some((_, last)) = self.sort_fallback.take().filter(|(threshold, _)| self.partitions.len() > *threshold) {
+            if let Some((_, last)) =
+                self.sort_fallback.take().filter(|(threshold, _)| self.partitions.len() > *threshold)
+            {
                 self.sorter = Some(ExternalSort::new(SortLimits::default(), last));
             }
         }
@@ -330,7 +333,13 @@ impl TimeMerge {
 
     /// Moves frames that need not wait for the record `first_buffered` from the partition's reorder buffer into the
     /// merge.
-    fn enqueue_ready(&mut self, number: usize, first_buffered: u64, now: Instant, lease: Option<Arc<dyn Lease>>) {
+    fn enqueue_ready(
+        &mut self,
+        number: usize,
+        first_buffered: u64,
+        now: Instant,
+        lease: Option<Arc<dyn Lease>>,
+    ) {
         let new_from = self.new_from();
         let Some(part) = self.partitions.get_mut(&number) else { return };
         let mut chunk = part.reorder.take_ready(first_buffered);
@@ -359,7 +368,10 @@ impl TimeMerge {
     }
 
     /// Emits all remaining frames at the end of the input.
-    pub fn finish(&mut self, mut emit: impl FnMut(&Frame, &[u8]) -> io::Result<()>) -> Result<(), MergeError> {
+    pub fn finish(
+        &mut self,
+        mut emit: impl FnMut(&Frame, &[u8]) -> io::Result<()>,
+    ) -> Result<(), MergeError> {
         let mut numbers: Vec<usize> = self.partitions.keys().copied().collect();
         numbers.sort_unstable();
         for number in numbers {
@@ -394,7 +406,9 @@ impl TimeMerge {
             let Some(part) = self.partitions.get_mut(&number) else { continue };
             // Emit this partition's frames until another partition is next.
             while let Some(head) = part.head() {
-                if limit.is_some_and(|limit| (head, number) >= limit) || (is_forced(order) && !is_forced(head)) {
+                if limit.is_some_and(|limit| (head, number) >= limit)
+                    || (is_forced(order) && !is_forced(head))
+                {
                     self.heads.push(Reverse((head, number)));
                     break;
                 }

@@ -109,7 +109,10 @@ pub(super) fn check(
         (Some(aggregator), AnySink::Metrics(_)) => match downstream.first() {
             None => return true,
             Some(next) => (
-                format!("`{}` processes events, but `{kind}` receives metrics from `{}`", next.kind, aggregator.kind),
+                format!(
+                    "`{}` processes events, but `{kind}` receives metrics from `{}`",
+                    next.kind, aggregator.kind
+                ),
                 "put it before that stage",
             ),
         },

@@ -153,11 +153,9 @@ pub fn kinds() -> pipeline_file::ComponentKinds {
             kind("delivery", "request settings of a network sink", || {
                 schemars::schema_for!(DeliverySettings)
             }),
-            kind(
-                "spool",
-                "buffers events on disk while a network destination is unavailable",
-                || schemars::schema_for!(SpoolChoice),
-            ),
+            kind("spool", "buffers events on disk while a network destination is unavailable", || {
+                schemars::schema_for!(SpoolChoice)
+            }),
         ],
         absent: crate::sources::ABSENT.iter().chain(crate::sinks::ABSENT).copied().collect(),
     }
@@ -237,7 +235,8 @@ impl BuildContext {
         let mut shape = PipelineFile::default();
         if let Some(root) = root {
             let walker = Validator { files: &files, secrets: &secrets };
-            shape = pipeline_file::PipelineReader { validator: walker, kinds: &kinds }.read(root, folder, &mut diags);
+            shape = pipeline_file::PipelineReader { validator: walker, kinds: &kinds }
+                .read(root, folder, &mut diags);
             examples::add(&shape, &kinds, &mut diags);
         }
         let mut builder = PlanBuilder { diags: &mut diags, incomplete: shape.incomplete, inputs: Vec::new() };
@@ -300,7 +299,8 @@ impl PlanBuilder<'_> {
     /// Builds a sink with its own stages and pushes their schemas onto `inputs`.
     fn branch(&mut self, entry: &Component, input: Schema, gets_late: bool) -> Option<Branch> {
         let (mut stages, schema) = self.stages(&entry.name, &entry.stages, input);
-        let aggregator_index = stages.iter().position(|planned| matches!(planned.stage, Stage::Aggregator(_)));
+        let aggregator_index =
+            stages.iter().position(|planned| matches!(planned.stage, Stage::Aggregator(_)));
         let downstream = aggregator_index.map(|at| stages.split_off(at + 1)).unwrap_or_default();
         let aggregator = if aggregator_index.is_some() { stages.pop() } else { None };
         let kind = &crate::sinks::KINDS[entry.kind];
@@ -309,8 +309,16 @@ impl PlanBuilder<'_> {
             return None;
         };
         match &sink {
-            _ if gets_late && aggregator_checks::check_late(entry, aggregator.as_ref(), &sink, self.diags) => {}
-            _ if aggregator_checks::check(entry, aggregator.as_ref(), &downstream, &sink, self.incomplete, self.diags) => {}
+            _ if gets_late
+                && aggregator_checks::check_late(entry, aggregator.as_ref(), &sink, self.diags) => {}
+            _ if aggregator_checks::check(
+                entry,
+                aggregator.as_ref(),
+                &downstream,
+                &sink,
+                self.incomplete,
+                self.diags,
+            ) => {}
             AnySink::Sink(sink) => sink.check(&schema, &entry.settings(), self.diags),
             AnySink::Network(remote) => remote.check(&schema, &entry.settings(), self.diags),
             AnySink::Summary(summary) => summary.check(&schema, &entry.settings(), self.diags),
@@ -345,7 +353,12 @@ impl PlanBuilder<'_> {
         };
         if read.0.timeout.is_some_and(|timeout| timeout.0.is_zero()) {
             let help = Some("write `timeout: 30s`".into());
-            self.diags.error(range("delivery"), "the timeout must be greater than zero", "`timeout` is 0", help);
+            self.diags.error(
+                range("delivery"),
+                "the timeout must be greater than zero",
+                "`timeout` is 0",
+                help,
+            );
         }
         if let Some(SpoolChoice::Settings(spool)) = &read.1
             && spool.max_size.0 < MIN_SPOOL_SIZE
@@ -362,7 +375,12 @@ impl PlanBuilder<'_> {
             && memory.0 < MIN_MEMORY
         {
             let help = Some("use at least 1MiB".into());
-            self.diags.error(shape.location_of("memory"), format!("{memory} is too little memory"), "too small", help);
+            self.diags.error(
+                shape.location_of("memory"),
+                format!("{memory} is too little memory"),
+                "too small",
+                help,
+            );
         }
         let api = given.api.as_ref().and_then(|api| {
             let parsed = units::parse_listen(&api.listen);
@@ -396,7 +414,12 @@ impl PlanBuilder<'_> {
         if built.is_none() {
             self.incomplete = true;
             if entry.valid && !self.diags.has_errors() {
-                self.diags.error(entry.location.clone(), "cannot build this component", "these settings", None);
+                self.diags.error(
+                    entry.location.clone(),
+                    "cannot build this component",
+                    "these settings",
+                    None,
+                );
             }
         }
         built

@@ -48,7 +48,8 @@ pub(super) fn add(shape: &PipelineFile, kinds: &ComponentKinds, diags: &mut Diag
 
 /// Adds an example only to the first error whose hint is missing or just lists the valid keys.
 fn add_to(entry: &Component, kind: &ComponentKind, diags: &mut Diags) {
-    let is_open = |help: &Option<String>| help.as_ref().is_none_or(|help| help.starts_with("expected one of: "));
+    let is_open =
+        |help: &Option<String>| help.as_ref().is_none_or(|help| help.starts_with("expected one of: "));
     let finding = diags.findings.iter_mut().find(|finding| {
         let is_open = finding.severity == Severity::Error && is_open(&finding.help);
         is_open && contains(&entry.settings.range, &finding.range)
@@ -81,7 +82,9 @@ fn nearest(entry: &Component, kind: &ComponentKind, location: &Range<usize>) -> 
 fn keys_to<'a>(node: &'a Node, location: &Range<usize>, path: &mut Vec<&'a str>) {
     match &node.value {
         NodeValue::Map(entries) => {
-            if let Some((key, _, value)) = entries.iter().find(|(_, _, value)| contains(&value.range, location)) {
+            if let Some((key, _, value)) =
+                entries.iter().find(|(_, _, value)| contains(&value.range, location))
+            {
                 path.push(key);
                 keys_to(value, location, path);
             }

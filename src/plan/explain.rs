@@ -51,7 +51,8 @@ impl PlanExplanation {
             .iter()
             .enumerate()
             .map(|(at, branch)| {
-                let path = to_path(branch.input_stages().chain(&branch.downstream).collect(), inputs.get(at + 1));
+                let path =
+                    to_path(branch.input_stages().chain(&branch.downstream).collect(), inputs.get(at + 1));
                 (branch.name.clone(), branch.kind, StagePath { late_of: branch.late_of.clone(), ..path })
             })
             .collect();

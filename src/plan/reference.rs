@@ -94,7 +94,12 @@ fn entries(
 }
 
 /// Moves a subschema's definitions to the root, prefixing their names to avoid collisions.
-fn hoist_definitions(schema: &Value, prefix: &str, part: &mut Map<String, Value>, definitions: &mut Map<String, Value>) {
+fn hoist_definitions(
+    schema: &Value,
+    prefix: &str,
+    part: &mut Map<String, Value>,
+    definitions: &mut Map<String, Value>,
+) {
     let own = schema["$defs"].as_object().cloned().unwrap_or_default();
     let mut whole = Value::Object(std::mem::take(part));
     prefix_refs(&mut whole, prefix);

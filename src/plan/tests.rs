@@ -169,7 +169,8 @@ fn pushdown_combines_the_filters_of_all_sinks() {
 
 #[test]
 fn explanations_mask_variable_values() {
-    let checked = build_valid(&with_stages("[ { parse: auto }, { filter: \"message contains '${NEEDLE}'\" } ]"));
+    let checked =
+        build_valid(&with_stages("[ { parse: auto }, { filter: \"message contains '${NEEDLE}'\" } ]"));
     let text = checked.explain.to_text();
     assert!(text.contains("searched before parsing, by stage 1 (parse): \"${NEEDLE}\""), "{text}");
     assert!(!text.contains("secretword"));

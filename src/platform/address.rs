@@ -60,9 +60,9 @@ impl Address {
         let (scheme, rest) = text.split_once("://").unwrap_or(("tcp", text));
         match scheme {
             "unix" if rest.starts_with('/') => Ok(Address::Unix(PathBuf::from(rest))),
-            "unix" => {
-                Err(format!("'{text}' is not a unix socket address: use unix:///run/docker.sock, with three slashes"))
-            }
+            "unix" => Err(format!(
+                "'{text}' is not a unix socket address: use unix:///run/docker.sock, with three slashes"
+            )),
             "tcp" | "http" => match tls {
                 Some(files) => to_tls(text, rest, files),
                 None => {

@@ -137,7 +137,8 @@ impl Client {
     /// Connects and negotiates the API version. Like all requests, this needs a tokio runtime.
     pub async fn connect(address: &Address, timeouts: Timeouts) -> Result<Client, ClientError> {
         let dialer = Dialer::new(address)?;
-        let response = request(&dialer, timeouts, "/version", ReadTimeout::Enabled).await?.error_for_status().await?;
+        let response =
+            request(&dialer, timeouts, "/version", ReadTimeout::Enabled).await?.error_for_status().await?;
         let (asked, host) = (response.body.asked.clone(), response.body.host.clone());
         let info: VersionInfo = decode(&response.read_all(MAX_INFO_BYTES).await?, &host, &asked)?;
         let invalid = |why: &str| ClientError::InvalidResponse { host, asked, why: why.to_owned() };
@@ -145,7 +146,11 @@ impl Client {
         let Some(api) = api else { return Err(invalid("the API version is missing")) };
         let min_api = info.min_api_version.as_deref().and_then(ApiVersion::parse).unwrap_or(MIN_API_VERSION);
         let Some(api) = negotiate_version(api, min_api) else {
-            return Err(ClientError::Version { host: address.to_string(), theirs: api, oldest: MIN_API_VERSION });
+            return Err(ClientError::Version {
+                host: address.to_string(),
+                theirs: api,
+                oldest: MIN_API_VERSION,
+            });
         };
         let podman = info.components.iter().filter_map(|c| c.name.as_deref()).any(|n| n.contains("Podman"));
         let inner = ClientState {
@@ -229,7 +234,11 @@ async fn request(
 ) -> Result<Response, ClientError> {
     let (host, asked) = (dialer.address().to_string(), path.to_owned());
     if path.bytes().any(|byte| !byte.is_ascii_graphic()) {
-        return Err(ClientError::InvalidResponse { host, asked, why: "the request path contains invalid characters".to_owned() });
+        return Err(ClientError::InvalidResponse {
+            host,
+            asked,
+            why: "the request path contains invalid characters".to_owned(),
+        });
     }
     let connection = dialer.dial(timeouts.connect).await?;
     let read_timeout = (wait == ReadTimeout::Enabled).then_some(timeouts.read);

@@ -335,7 +335,8 @@ impl Deployment {
             ..Deployment::default()
         };
         // The attributes mix labels with the event's own fields.
-        let is_event_field = |key: &str| matches!(key, "name" | "image" | "exitCode" | "containerExitCode" | "signal");
+        let is_event_field =
+            |key: &str| matches!(key, "name" | "image" | "exitCode" | "containerExitCode" | "signal");
         let labels = event.attributes.iter().filter(|(key, _)| !is_event_field(key)).cloned();
         deployment.set_labels(labels.collect());
         deployment
@@ -484,7 +485,8 @@ impl Client {
 
     /// Inspects a container by id or name. A removed container yields [`ClientError::NotFound`].
     pub async fn inspect(&self, id: &str) -> Result<Deployment, ClientError> {
-        let inspected: ContainerDetails = self.get_json(&format!("/containers/{}/json", percent_encode(id)), MAX_INSPECT_BYTES).await?;
+        let inspected: ContainerDetails =
+            self.get_json(&format!("/containers/{}/json", percent_encode(id)), MAX_INSPECT_BYTES).await?;
         let id = inspected.id.clone().unwrap_or_else(|| id.to_owned());
         let mut deployment = Deployment { id, ..Deployment::default() };
         deployment.merge_details(inspected);

@@ -237,9 +237,7 @@ fn describe_failure(address: &Address, error: &ClientError) -> FailedCandidate {
         ClientError::Timeout { after, .. } => {
             tried(format!("connected, but no response within {} s", after.as_secs()), Some(start))
         }
-        ClientError::InvalidResponse { why, .. } => {
-            tried(format!("not a container engine: {why}"), None)
-        }
+        ClientError::InvalidResponse { why, .. } => tried(format!("not a container engine: {why}"), None),
         ClientError::Disconnected { .. } => tried("connection closed unexpectedly".to_owned(), Some(start)),
         ClientError::Certificates { why, .. } => tried(why.clone(), None),
         ClientError::Version { theirs, oldest, .. } => {

@@ -44,7 +44,8 @@ pub fn address(config_dir: &Path, name: &str) -> Result<Address, String> {
         return Address::parse(host, tls).map_err(|why| format!("the context '{name}': {why}"));
     }
     names.sort();
-    let available = if names.is_empty() { String::new() } else { format!("; available: {}", names.join(", ")) };
+    let available =
+        if names.is_empty() { String::new() } else { format!("; available: {}", names.join(", ")) };
     Err(format!("there is no context '{name}'{available}"))
 }
 

@@ -6,7 +6,7 @@
 use crate::event::Nanos;
 
 use super::api_types::EventLine;
-use super::client::{Client, ClientError, Response, ResponseBody, ReadTimeout, percent_encode};
+use super::client::{Client, ClientError, ReadTimeout, Response, ResponseBody, percent_encode};
 
 const MAX_LINE_BYTES: usize = 1 << 20;
 

@@ -234,7 +234,9 @@ fn check_state(deployment: &Deployment, found: &mut HealthFindings) {
         }
         ContainerState::Paused => found.add(HealthLevel::Unknown, "paused"),
         ContainerState::Removing => found.add(HealthLevel::Unknown, "being removed"),
-        ContainerState::Other(word) => found.add(HealthLevel::Unknown, format!("the container engine reports '{word}'")),
+        ContainerState::Other(word) => {
+            found.add(HealthLevel::Unknown, format!("the container engine reports '{word}'"))
+        }
         ContainerState::Unknown => found.add(HealthLevel::Unknown, "the container engine reports no state"),
     }
 }
@@ -320,7 +322,8 @@ fn check_history(inputs: &HealthInputs<'_>, limits: &Thresholds, found: &mut Hea
 
 /// Number of known restarts since `since`.
 pub fn restarts_since(inputs: &HealthInputs<'_>, since: Nanos) -> u32 {
-    let from_events = inputs.recent.map_or(0, |lately| lately.restarts.iter().filter(|time| **time >= since).count());
+    let from_events =
+        inputs.recent.map_or(0, |lately| lately.restarts.iter().filter(|time| **time >= since).count());
     let details = inputs.deployment.details.as_deref();
     let counted = details.and_then(|details| {
         let count = details.restarts?;
@@ -332,7 +335,8 @@ pub fn restarts_since(inputs: &HealthInputs<'_>, since: Nanos) -> u32 {
     });
     let counted = counted.and_then(|count| u32::try_from(count).ok()).unwrap_or(0);
     // Even without events, the start and finish times reveal the last restart.
-    let is_last = |details: &Details| details.last_run_boundary().is_some() && details.finished >= Some(since);
+    let is_last =
+        |details: &Details| details.last_run_boundary().is_some() && details.finished >= Some(since);
     let last = u32::from(details.is_some_and(is_last));
     u32::try_from(from_events).unwrap_or(u32::MAX).max(counted).max(last)
 }

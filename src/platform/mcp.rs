@@ -21,7 +21,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use crate::config::http_defaults;
 
 use super::address::TlsFiles;
-use super::client::{tls_config, describe_io_error};
+use super::client::{describe_io_error, tls_config};
 use super::lenient;
 
 use sse::EventParser;
@@ -179,7 +179,8 @@ pub fn client() -> Result<Client, McpError> {
 
 /// Lists a server's tools, timing out at `deadline`.
 pub async fn list_tools(client: &Client, url: &Url, deadline: Instant) -> Result<ToolListing, McpError> {
-    let mut session = McpSession { client, url, headers: HeaderMap::new(), remaining_bytes: LARGEST, last_request_id: 0 };
+    let mut session =
+        McpSession { client, url, headers: HeaderMap::new(), remaining_bytes: LARGEST, last_request_id: 0 };
     let listed = timeout_at(deadline, session.list()).await;
     session.close().await;
     listed.unwrap_or(Err(McpError::Timeout))
@@ -250,7 +251,9 @@ impl McpSession<'_> {
             let page: ToolsPage = match self.call("tools/list", params).await {
                 Ok(page) => page,
                 // The server does not support tools.
-                Err(McpError::Rpc { code: METHOD_NOT_FOUND, .. }) => ToolsPage { tools: Vec::new(), next: None },
+                Err(McpError::Rpc { code: METHOD_NOT_FOUND, .. }) => {
+                    ToolsPage { tools: Vec::new(), next: None }
+                }
                 Err(error) => return Err(error),
             };
             tools.extend(page.tools.into_iter().filter_map(ToolInfo::from_members));
@@ -265,7 +268,8 @@ impl McpSession<'_> {
     /// Calls a method and reads its result.
     async fn call<T: DeserializeOwned>(&mut self, method: &str, params: Value) -> Result<T, McpError> {
         self.last_request_id += 1;
-        let request = json!({ "jsonrpc": "2.0", "id": self.last_request_id, "method": method, "params": params });
+        let request =
+            json!({ "jsonrpc": "2.0", "id": self.last_request_id, "method": method, "params": params });
         let response = self.send(&request).await?;
         let RpcResponse { result, error } = self.read(response).await?;
         if let Some(RpcError { code, message }) = error {

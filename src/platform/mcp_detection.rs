@@ -52,7 +52,11 @@ mod tests {
     #[test]
     fn mcp_is_a_word_in_the_name_or_image() {
         let of = |name: &str, image: &str| {
-            matches_name(&Deployment { name: name.into(), image: Some(image.into()), ..Deployment::default() })
+            matches_name(&Deployment {
+                name: name.into(),
+                image: Some(image.into()),
+                ..Deployment::default()
+            })
         };
         assert!(
             of("my-mcp-server", "x") && of("x", "ghcr.io/a/mcp:1") && of("x", "mcp/git") && of("MCP", "x")

@@ -69,9 +69,7 @@ pub enum ProbeError {
     #[error("it has no port reachable from here; stdio servers have none")]
     NoPort,
     /// The configured endpoint is invalid. It is not shown because it may contain a password.
-    #[error(
-        "invalid endpoint in --url or the label {LABEL}: use http://HOST:PORT/PATH, :PORT/PATH or /PATH"
-    )]
+    #[error("invalid endpoint in --url or the label {LABEL}: use http://HOST:PORT/PATH, :PORT/PATH or /PATH")]
     InvalidEndpoint,
     /// No address returned a valid MCP response.
     #[error("{}", .0.iter().map(FailedAddress::to_string).collect::<Vec<_>>().join("; "))]
@@ -187,7 +185,8 @@ impl Prober {
         if !path.is_empty() && !path.starts_with('/') {
             return Err(ProbeError::InvalidEndpoint);
         }
-        let paths = if path.is_empty() { DEFAULT_PATHS.map(str::to_owned).to_vec() } else { vec![path.to_owned()] };
+        let paths =
+            if path.is_empty() { DEFAULT_PATHS.map(str::to_owned).to_vec() } else { vec![path.to_owned()] };
         let mut ports: Vec<u16> = Vec::new();
         for open in deployment.ports.iter().filter(|open| open.protocol == "tcp") {
             if port.is_none() && !ports.contains(&open.container_port) && ports.len() < MAX_PORTS {
@@ -203,7 +202,8 @@ impl Prober {
 
     /// Candidate addresses for a container port.
     fn addresses(&self, deployment: &Deployment, port: u16) -> Vec<String> {
-        let open = deployment.ports.iter().filter(|open| open.container_port == port && open.protocol == "tcp");
+        let open =
+            deployment.ports.iter().filter(|open| open.container_port == port && open.protocol == "tcp");
         let published = open.filter_map(|open| {
             let (address, port) = open.published.as_ref()?;
             let host = match address.parse::<IpAddr>() {
@@ -250,7 +250,8 @@ mod tests {
 
     fn targets(engine: &str, endpoint: Option<&str>) -> Result<(Vec<String>, String), ProbeError> {
         let engine = Address::parse(engine, None).unwrap();
-        let places = Prober::from_address(&engine, Duration::ZERO).unwrap().targets(&deployment(), endpoint)?;
+        let places =
+            Prober::from_address(&engine, Duration::ZERO).unwrap().targets(&deployment(), endpoint)?;
         let ports = places.ports.iter().map(|addresses| addresses.join(" ").replace("http://", ""));
         Ok((ports.collect(), places.paths.join(" ")))
     }

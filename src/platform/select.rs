@@ -155,7 +155,8 @@ impl ResolvedSelection {
 
     /// Whether a deployment is selected. Also valid for deployments that appear later.
     pub fn matches(&self, deployment: &Deployment) -> bool {
-        if self_container::is_own(&deployment.id) || self.exclude.iter().any(|target| target.matches(deployment))
+        if self_container::is_own(&deployment.id)
+            || self.exclude.iter().any(|target| target.matches(deployment))
         {
             return false;
         }
@@ -249,7 +250,9 @@ impl Selection {
 }
 
 fn look_up(text: &str, all: &[Deployment]) -> Result<Target, UnmatchedTarget> {
-    if let Some(target) = Target::parse_qualified(text).filter(|target| all.iter().any(|one| target.matches(one))) {
+    if let Some(target) =
+        Target::parse_qualified(text).filter(|target| all.iter().any(|one| target.matches(one)))
+    {
         return Ok(target);
     }
     if all.iter().any(|deployment| deployment.name == text) {

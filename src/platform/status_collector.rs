@@ -85,7 +85,14 @@ impl StatusCollector {
             memory: info.memory.and_then(|bytes| u64::try_from(bytes).ok()).filter(|bytes| *bytes > 0),
         };
         let clock = if clock.abs() < CLOCK_TOLERANCE { 0 } else { clock };
-        StatusCollector { client, limits, machine, clock_offset: clock, history: HashMap::new(), prober: None }
+        StatusCollector {
+            client,
+            limits,
+            machine,
+            clock_offset: clock,
+            history: HashMap::new(),
+            prober: None,
+        }
     }
 
     /// Enables probing deployments for their tools.
@@ -137,7 +144,11 @@ impl StatusCollector {
 }
 
 /// Events per container between two times; `None` if the request fails.
-async fn fetch_recent_events(client: &Client, since: Nanos, now: Nanos) -> Option<HashMap<String, RecentEvents>> {
+async fn fetch_recent_events(
+    client: &Client,
+    since: Nanos,
+    now: Nanos,
+) -> Option<HashMap<String, RecentEvents>> {
     let mut all: HashMap<String, RecentEvents> = HashMap::new();
     let read = async {
         let mut events = client.events(Some(since), Some(now)).await?;
@@ -180,7 +191,9 @@ async fn inspect_all(
             match client.inspect_into(&mut deployment, sizes).await {
                 Ok(()) => {}
                 Err(ClientError::NotFound { .. }) => return None,
-                Err(cause) => tracing::warn!(deployment = deployment.name, %cause, "cannot inspect the container"),
+                Err(cause) => {
+                    tracing::warn!(deployment = deployment.name, %cause, "cannot inspect the container")
+                }
             }
             if !matches!(deployment.state, ContainerState::Running | ContainerState::Paused) {
                 return Some(CollectedStatus { index, deployment, usage: None, probe: None });

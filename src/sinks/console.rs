@@ -21,7 +21,7 @@ use crate::event::{BoxFuture, NO_TIME, Schema};
 
 use crate::output::human::{DisplayZone, Human, Printer, clean_bytes};
 use crate::output::line_format::{LineFormat, has_no_line};
-use crate::output::time_merge::{MergeError, FrameRole, LastFrames, TimeMerge};
+use crate::output::time_merge::{FrameRole, LastFrames, MergeError, TimeMerge};
 use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, Event, Frame, SendError, Sink, SinkKind};
 
 mod settings;
@@ -221,7 +221,9 @@ impl ConsoleState {
             }
         }
         let ConsoleState { merge, tail, printer, unwritten, .. } = self;
-        merge.add(from, chunk, |frame, body| render_or_buffer(tail, printer, human, width, frame, body, unwritten))?;
+        merge.add(from, chunk, |frame, body| {
+            render_or_buffer(tail, printer, human, width, frame, body, unwritten)
+        })?;
         self.flush_tail_if_caught_up(human, width);
         Ok(())
     }
@@ -229,7 +231,9 @@ impl ConsoleState {
     /// Renders the frames whose merge window has expired.
     fn poll(&mut self, human: bool, width: Option<usize>) {
         let ConsoleState { merge, tail, printer, unwritten, .. } = self;
-        merge.flush_expired(Instant::now(), |frame, body| render_or_buffer(tail, printer, human, width, frame, body, unwritten));
+        merge.flush_expired(Instant::now(), |frame, body| {
+            render_or_buffer(tail, printer, human, width, frame, body, unwritten)
+        });
         self.flush_tail_if_caught_up(human, width);
     }
 

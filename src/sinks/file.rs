@@ -120,8 +120,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         return None;
     }
     if let Some(part) = placeholder(&settings.path) {
-        let help =
-            "give each deployment a sink with a `filter`; `rotate: { interval: 1d }` starts a new file each day";
+        let help = "give each deployment a sink with a `filter`; `rotate: { interval: 1d }` starts a new file each day";
         let message = "the file path does not support placeholders";
         diags.error(given.range_in(&["path"], part), message, "not expanded", Some(help.to_owned()));
         return None;
@@ -132,12 +131,22 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         return None;
     }
     if settings.rotate.size == Some(Size(0)) {
-        diags.error(given.range_at(&["rotate", "size"]), "the rotation size must be greater than 0", "zero size", None);
+        diags.error(
+            given.range_at(&["rotate", "size"]),
+            "the rotation size must be greater than 0",
+            "zero size",
+            None,
+        );
         return None;
     }
     if settings.rotate.interval.is_some_and(|every| every.0.as_secs() == 0) {
         let help = Some("use 1s or more".to_owned());
-        diags.error(given.range_at(&["rotate", "interval"]), "the rotation interval is too short", "under a second", help);
+        diags.error(
+            given.range_at(&["rotate", "interval"]),
+            "the rotation interval is too short",
+            "under a second",
+            help,
+        );
         return None;
     }
     Some(AnySink::Sink(Box::new(FileSink::new(settings, line?, given.dir))))

@@ -266,7 +266,12 @@ fn read_header(name: &str, value: &str, given: &Settings<'_>, diags: &mut Diags)
         }
         None => None,
     };
-    Some(Header { name: header_name, configured_name: name.to_owned(), value: UrlTemplate::new(template), constant })
+    Some(Header {
+        name: header_name,
+        configured_name: name.to_owned(),
+        value: UrlTemplate::new(template),
+        constant,
+    })
 }
 
 /// Appends a value to a header, replacing control characters with spaces.
@@ -375,7 +380,8 @@ impl HttpSink {
 /// Whether the response means that an earlier attempt of this request is still being processed, per section 2.6 of the
 /// draft "The Idempotency-Key HTTP Header Field". After a restart, only the response text reveals the earlier attempt.
 fn in_progress(reply: &HttpResponse, is_repeated: bool) -> bool {
-    reply.status.as_u16() == 409 && (is_repeated || reply.body_excerpt().to_ascii_lowercase().contains("idempoten"))
+    reply.status.as_u16() == 409
+        && (is_repeated || reply.body_excerpt().to_ascii_lowercase().contains("idempoten"))
 }
 
 impl NetworkSink for HttpSink {
@@ -431,7 +437,9 @@ impl NetworkSink for HttpSink {
                 BoundedBody::from(body)
             }
             // Occurs only with `delivery: {events: N}`; the error halves the request until it holds one event.
-            BodyFormat::Event if request.len() > 1 => return Err("a request can hold only one event".to_owned()),
+            BodyFormat::Event if request.len() > 1 => {
+                return Err("a request can hold only one event".to_owned());
+            }
             BodyFormat::Event => request.frame_bytes().to_bytes().trim_ascii_end().to_vec().into(),
         };
         self.compression.compress(body)

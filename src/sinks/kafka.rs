@@ -276,7 +276,8 @@ impl KafkaSink {
         if let Some(session) = &*session {
             return Ok(session.clone());
         }
-        let created = self.new_session().map_err(|error| RequestError::Denied { reason: error.to_string() })?;
+        let created =
+            self.new_session().map_err(|error| RequestError::Denied { reason: error.to_string() })?;
         *session = Some(created.clone());
         Ok(created)
     }
@@ -304,7 +305,8 @@ impl KafkaSink {
 
     /// Reduces the batch size if a broker rejected batches as too large. Returns whether it changed.
     fn shrink_batches(&self, request: &Request, results: &[MessageResult]) -> bool {
-        let is_too_large = |result: &MessageResult| matches!(result, MessageResult::BatchRejected { too_large: true, .. });
+        let is_too_large =
+            |result: &MessageResult| matches!(result, MessageResult::BatchRejected { too_large: true, .. });
         let rejected = request.iter_frames().zip(results).filter(|(_, result)| is_too_large(result));
         let sizes: Vec<usize> = rejected.map(|(piece, _)| piece.header.len() + piece.body.len()).collect();
         let current = self.batch_bytes.load(Ordering::Relaxed);
@@ -333,7 +335,10 @@ impl KafkaSink {
             return Ok(SinkResponse::AllStored);
         }
         let any_final = results.iter().any(|result| {
-            matches!(result, MessageResult::Stored | MessageResult::Rejected(_) | MessageResult::BatchRejected { .. })
+            matches!(
+                result,
+                MessageResult::Stored | MessageResult::Rejected(_) | MessageResult::BatchRejected { .. }
+            )
         });
         let denied = results.iter().find_map(|result| match result {
             MessageResult::Denied(reason) => Some(RequestError::Denied { reason: reason.clone() }),
@@ -350,17 +355,20 @@ impl KafkaSink {
             _ => None,
         });
         // A single rejected message was alone in its batch. With several, splitting the request finds the bad one.
-        let several = in_batches
-            .next()
-            .and(in_batches.next())
-            .map(|rejection| RequestError::Refused { status: rejection.status, reason: rejection.reason.clone() });
+        let several = in_batches.next().and(in_batches.next()).map(|rejection| RequestError::Refused {
+            status: rejection.status,
+            reason: rejection.reason.clone(),
+        });
         let error = denied.or(several).or(busy.filter(|_| !any_final));
         if let Some(error) = error {
             let stored = ids.iter().zip(results).filter(|(_, result)| **result == MessageResult::Stored);
             session.remember_stored(stored.map(|(id, _)| *id));
             return Err(error);
         }
-        Ok(SinkResponse::Each { results: results.iter().map(MessageResult::to_frame_result).collect(), after: None })
+        Ok(SinkResponse::Each {
+            results: results.iter().map(MessageResult::to_frame_result).collect(),
+            after: None,
+        })
     }
 }
 
@@ -462,7 +470,8 @@ impl NetworkSink for KafkaSink {
         Box::pin(async move {
             let session = self.session()?;
             let ids = request.iter_frames().map(|piece| message_id(&piece));
-            let records = request.iter_frames().map(|piece| record(&piece, session.is_overtaken(message_id(&piece))));
+            let records =
+                request.iter_frames().map(|piece| record(&piece, session.is_overtaken(message_id(&piece))));
             let Some(records) = records.collect::<Option<Vec<_>>>() else {
                 return Err(RequestError::Refused {
                     status: None,
@@ -477,7 +486,8 @@ impl NetworkSink for KafkaSink {
                 let results = session.send(records).await;
                 // Keep a producer that other requests still use; the next rejection shrinks the batches.
                 let is_exclusive = Arc::strong_count(&session) <= 2;
-                needs_new_session = is_exclusive && results.as_ref().is_ok_and(|fates| self.shrink_batches(request, fates));
+                needs_new_session =
+                    is_exclusive && results.as_ref().is_ok_and(|fates| self.shrink_batches(request, fates));
                 results.and_then(|results| KafkaSink::combine_results(&session, request, &results))
             };
             if let Some(reason) = session.fatal_error() {

@@ -206,7 +206,8 @@ impl ScrapePage {
             return text_response(StatusCode::NOT_FOUND, format!("the metrics are at {}\n", self.path));
         }
         if method != Method::GET && method != Method::HEAD {
-            let mut response = text_response(StatusCode::METHOD_NOT_ALLOWED, "use GET to read the metrics\n".to_owned());
+            let mut response =
+                text_response(StatusCode::METHOD_NOT_ALLOWED, "use GET to read the metrics\n".to_owned());
             response.headers_mut().insert(ALLOW, "GET, HEAD".parse().expect("a constant"));
             return response;
         }

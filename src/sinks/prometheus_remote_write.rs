@@ -108,7 +108,12 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let mut valid = true;
     for name in settings.labels.keys().filter(|name| !is_label_name(name)) {
         let help = Some("use letters, digits and _; do not start with a digit or __".into());
-        diags.error(given.range_at(&["labels", name]), format!("`{name}` is not a valid label name"), "here", help);
+        diags.error(
+            given.range_at(&["labels", name]),
+            format!("`{name}` is not a valid label name"),
+            "here",
+            help,
+        );
         valid = false;
     }
     if settings.every.0 < Duration::from_secs(1) {
@@ -270,8 +275,12 @@ impl SampleWriter {
                         tracing::info!("{} accepts metrics again", self.display_url);
                     }
                 }
-                Err(RequestError::Later { reason, after }) => return self.schedule_retry(waiting, &reason, after),
-                Err(RequestError::Failed { reason, .. }) => return self.schedule_retry(waiting, &reason, None),
+                Err(RequestError::Later { reason, after }) => {
+                    return self.schedule_retry(waiting, &reason, after);
+                }
+                Err(RequestError::Failed { reason, .. }) => {
+                    return self.schedule_retry(waiting, &reason, None);
+                }
                 Err(
                     RequestError::Refused { reason, .. }
                     | RequestError::TooLarge { reason }
@@ -323,7 +332,10 @@ impl PendingSamples {
             self.pop();
             self.dropped += 1;
             if self.dropped.is_power_of_two() {
-                tracing::warn!(dropped = self.dropped, "the metrics queue is full; dropping the oldest samples");
+                tracing::warn!(
+                    dropped = self.dropped,
+                    "the metrics queue is full; dropping the oldest samples"
+                );
             }
         }
     }

@@ -244,12 +244,7 @@ impl SummarySink for Summary {
         let has = |field| input.get(field).is_some();
         if self.settings.tools && !has(Field::TOOL_CALL) && !has(Field::TOOL_ERROR) && !input.open {
             let help = Some("add the stage 'extract: tools', or set 'tools: false'".to_owned());
-            diags.warning(
-                given.range(),
-                "no event here has tool call fields",
-                "the table stays empty",
-                help,
-            );
+            diags.warning(given.range(), "no event here has tool call fields", "the table stays empty", help);
         }
         if self.settings.levels && !has(Field::LEVEL) {
             let help = Some("add the stage 'parse: auto', or set 'levels: false'".to_owned());

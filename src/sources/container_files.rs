@@ -66,7 +66,8 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
         }
     };
     let longest = validate_line_limit(given, diags, settings.longest_line);
-    let paths = PathPatterns::from_settings(given, diags, ("paths", &settings.paths), ("exclude", &settings.exclude));
+    let paths =
+        PathPatterns::from_settings(given, diags, ("paths", &settings.paths), ("exclude", &settings.exclude));
     let mut names = Vec::new();
     for (at, text) in settings.names.iter().enumerate() {
         match Pattern::new(text) {

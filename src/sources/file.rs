@@ -64,7 +64,8 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
         }
     };
     let longest = validate_line_limit(given, diags, settings.longest_line);
-    let paths = PathPatterns::from_settings(given, diags, ("paths", &settings.paths), ("exclude", &settings.exclude));
+    let paths =
+        PathPatterns::from_settings(given, diags, ("paths", &settings.paths), ("exclude", &settings.exclude));
     Some(Box::new(FileSource {
         paths: paths?,
         follow: settings.follow,
@@ -124,8 +125,9 @@ impl Source for FileSource {
         let finder = GlobPaths { paths: self.paths, deployment: self.deployment };
         Box::pin(async move {
             let handle = Handle::current();
-            let task =
-                move || file_reader::run(Box::new(finder), &patterns, longest, &sender, mode, shutdown, &handle);
+            let task = move || {
+                file_reader::run(Box::new(finder), &patterns, longest, &sender, mode, shutdown, &handle)
+            };
             match tokio::task::spawn_blocking(task).await {
                 Ok(result) => result,
                 Err(error) => std::panic::resume_unwind(error.into_panic()),

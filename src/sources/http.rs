@@ -192,7 +192,10 @@ impl Source for Http {
     ) -> BoxFuture<'static, Result<(), SourceError>> {
         Box::pin(async move {
             if mode.once {
-                tracing::warn!("not listening on {}: the http source has nothing to read in a one-off run", self.settings.listen);
+                tracing::warn!(
+                    "not listening on {}: the http source has nothing to read in a one-off run",
+                    self.settings.listen
+                );
                 return Ok(());
             }
             let failed = |cause| SourceError::Read { name: self.settings.listen.clone(), cause };
@@ -267,7 +270,13 @@ impl ServerState {
 
     /// Sends lines in batch-sized pieces. Returns `false` if the pipeline has closed. If cancelled, the last record
     /// sent is still flushed.
-    async fn send_lines(&self, from: IpAddr, key: Option<&[u8]>, lines: &[u8], notifier: AckNotifier) -> bool {
+    async fn send_lines(
+        &self,
+        from: IpAddr,
+        key: Option<&[u8]>,
+        lines: &[u8],
+        notifier: AckNotifier,
+    ) -> bool {
         let slot = (xxh3_64(from.to_string().as_bytes()) as usize) % PARTITIONS;
         let mut guard = self.partitions[slot].lock().await;
         let sender = guard.get_or_insert_with(|| self.open(slot));
@@ -276,7 +285,8 @@ impl ServerState {
         let mut pending = PendingRequest { sender, flush_on_drop: false };
         let (mut at, mut index) = (0, 0u64);
         while at < lines.len() {
-            let piece = &lines[at..at + next_piece_len(&lines[at..], pending.sender.batch_size().max(MAX_BATCH_BYTES / 8))];
+            let piece = &lines
+                [at..at + next_piece_len(&lines[at..], pending.sender.batch_size().max(MAX_BATCH_BYTES / 8))];
             let mut permit = pending.sender.acquire(piece.len()).await;
             permit.buffer.clear();
             permit.buffer.extend_from_slice(piece);

@@ -158,16 +158,18 @@ impl StdinBuffer {
     /// Waits for input. Returns `false` on timeout.
     fn wait(&mut self, timeout: Duration) -> bool {
         match self.pieces.recv_timeout(timeout) {
-            Ok(piece) => match piece.and_then(|piece| reserve(&mut self.pending, piece.len()).map(|()| piece)) {
-                Ok(piece) => {
-                    self.ended = piece.is_empty();
-                    self.push(piece);
+            Ok(piece) => {
+                match piece.and_then(|piece| reserve(&mut self.pending, piece.len()).map(|()| piece)) {
+                    Ok(piece) => {
+                        self.ended = piece.is_empty();
+                        self.push(piece);
+                    }
+                    Err(cause) => {
+                        self.ended = true;
+                        self.failed = Some(cause);
+                    }
                 }
-                Err(cause) => {
-                    self.ended = true;
-                    self.failed = Some(cause);
-                }
-            },
+            }
             Err(RecvTimeoutError::Timeout) => return false,
             Err(RecvTimeoutError::Disconnected) => self.ended = true,
         }
@@ -209,8 +211,14 @@ impl Stdin {
     ) -> Result<(), SourceError> {
         let failed = |cause| SourceError::Read { name: "standard input".to_owned(), cause };
         let pieces = spawn_reader(input).map_err(failed)?;
-        let mut input =
-            StdinBuffer { pieces, pending: Vec::new(), offset: 0, skipping: false, ended: false, failed: None };
+        let mut input = StdinBuffer {
+            pieces,
+            pending: Vec::new(),
+            offset: 0,
+            skipping: false,
+            ended: false,
+            failed: None,
+        };
         // Delaying readiness is harmless: a time-ordered merge has to wait for the first line anyway.
         while !input.ended && input.ready(self.max_line_bytes) == 0 && !*shutdown.borrow() {
             input.wait(POLL_INTERVAL);

@@ -62,7 +62,12 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     let fields = config.by.as_slice().iter().map(|name| Field::named(name)).collect();
     let time = i64::try_from(config.within.0.as_nanos()).unwrap_or(i64::MAX).max(1);
     let retention = Retention { time, records: config.records.max(1) };
-    Some(Stage::Scan(Box::new(Dedupe { names: config.by, fields, retention, max_keys: config.max_keys.max(1) })))
+    Some(Stage::Scan(Box::new(Dedupe {
+        names: config.by,
+        fields,
+        retention,
+        max_keys: config.max_keys.max(1),
+    })))
 }
 
 struct Dedupe {

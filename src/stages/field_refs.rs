@@ -109,7 +109,10 @@ pub(crate) fn unknown_field_warning(name: &str, input: &Schema) -> Option<(Strin
     }
     if let Some(known) = Field::named(name).known() {
         let from = if known.from == "extract" { "extract: tools" } else { known.from };
-        return Some((format!("no source or earlier stage sets `{name}`"), format!("put `{from}` before it")));
+        return Some((
+            format!("no source or earlier stage sets `{name}`"),
+            format!("put `{from}` before it"),
+        ));
     }
     let is_written = |known: &&KnownField| known.json == name && exists(known.name, input);
     let near = KNOWN.iter().find(is_written).map(|known| known.name.to_owned());
@@ -171,7 +174,9 @@ mod tests {
         schema.open = true;
         schema.set_known(Field::TOOL_NAME, Presence::Maybe, "extract");
         let own = |name: &str| {
-            format!("`{name}` only matches a field of the record itself: write `record.{name}` if you mean that")
+            format!(
+                "`{name}` only matches a field of the record itself: write `record.{name}` if you mean that"
+            )
         };
         let cases = [
             ("anything", None),

@@ -340,8 +340,11 @@ mod tests {
             ("quota", Some("\"quota\"")),
             (".*", None),
         ] {
-            let found =
-                FilterPattern::new(pattern).unwrap().required_literals().ok().map(|needles| needles.to_string());
+            let found = FilterPattern::new(pattern)
+                .unwrap()
+                .required_literals()
+                .ok()
+                .map(|needles| needles.to_string());
             assert_eq!(found.as_deref(), needles, "{pattern}");
         }
     }

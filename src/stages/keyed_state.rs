@@ -169,7 +169,8 @@ impl KeyedState {
         if self.0.len() < limit {
             return;
         }
-        let mut by_use: Vec<(u64, u128)> = self.0.iter().map(|(key, entry)| (entry.last_used, *key)).collect();
+        let mut by_use: Vec<(u64, u128)> =
+            self.0.iter().map(|(key, entry)| (entry.last_used, *key)).collect();
         by_use.sort_unstable();
         let surplus = self.0.len() - limit + 1;
         for (_, key) in by_use.into_iter().take(surplus.max(limit / 8)) {

@@ -14,6 +14,7 @@ mod keyed_state;
 mod labels;
 pub mod metrics;
 pub mod parse;
+pub mod period;
 pub mod prefilter;
 mod record_fields;
 pub mod redact;
@@ -22,7 +23,6 @@ pub mod sample;
 #[cfg(test)]
 mod testing;
 pub mod throttle;
-pub mod time_window;
 
 use serde_json::Value;
 
@@ -37,7 +37,7 @@ const UNKNOWN: PushdownHint = PushdownHint::Opaque("it may inspect every record"
 pub const KINDS: &[StageKind] = &[
     parse::KIND, //
     extract::KIND,
-    time_window::KIND,
+    period::KIND,
     filter::KIND,
     enrich::KIND,
     redact::KIND,

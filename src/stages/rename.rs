@@ -159,7 +159,9 @@ impl Renames {
         let mut end = pairs.start;
         for pair in pairs {
             let mut field = batch.pairs[pair];
-            if let Some(at) = locations.iter().position(|location| *location == Some(RecordFieldRef::Pair(pair))) {
+            if let Some(at) =
+                locations.iter().position(|location| *location == Some(RecordFieldRef::Pair(pair)))
+            {
                 match into_pairs[at] {
                     Some(key) => field.key = key,
                     None => {

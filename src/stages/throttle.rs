@@ -60,7 +60,13 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     let time = i64::try_from(config.per.0.as_nanos()).unwrap_or(i64::MAX).max(1);
     let retention = Retention { time, records: config.records.max(1) };
     let limit = config.limit.max(1);
-    Some(Stage::Scan(Box::new(Throttle { names, fields, limit, retention, max_keys: config.max_keys.max(1) })))
+    Some(Stage::Scan(Box::new(Throttle {
+        names,
+        fields,
+        limit,
+        retention,
+        max_keys: config.max_keys.max(1),
+    })))
 }
 
 struct Throttle {

@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 use serde_json::value::RawValue;
 
 use super::{
-    CHECKPOINT_FORMAT, CheckpointFile, DataDirError, JOURNAL_HEADER, VERSION, create_private_dir, io_error, file_name, back_up, lock,
-    read_document, replace,
+    CHECKPOINT_FORMAT, CheckpointFile, DataDirError, JOURNAL_HEADER, VERSION, back_up, create_private_dir,
+    file_name, io_error, lock, read_document, replace,
 };
 
 /// The state of one pipeline where version 1 had it.

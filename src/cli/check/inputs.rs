@@ -74,7 +74,9 @@ fn source_components(report: &Report) -> Vec<Component> {
     let Some(mut root) = document::parse(&file.text, file.start, &mut diags) else { return Vec::new() };
     expand(&mut root, &file.dir, CheckOptions::default().variables, &mut secrets, &mut diags);
     let walker = Validator { files: &report.files, secrets: &secrets };
-    pipeline_file::PipelineReader { validator: walker, kinds: &kinds() }.read(root, &file.dir, &mut diags).sources
+    pipeline_file::PipelineReader { validator: walker, kinds: &kinds() }
+        .read(root, &file.dir, &mut diags)
+        .sources
 }
 
 fn input_patterns(entry: &Component, report: &Report) -> Vec<InputPatterns> {
@@ -86,7 +88,12 @@ fn input_patterns(entry: &Component, report: &Report) -> Vec<InputPatterns> {
         };
         let written = report.files.source(&written);
         let hidden = written.contains("${").then(|| written.trim_matches(['"', '\'']).to_owned());
-        InputPatterns { source: entry.name.clone(), range, paths: paths.iter().map(full).collect(), unexpanded: hidden }
+        InputPatterns {
+            source: entry.name.clone(),
+            range,
+            paths: paths.iter().map(full).collect(),
+            unexpanded: hidden,
+        }
     };
     match KINDS[entry.kind].name {
         "file" => {
@@ -149,7 +156,10 @@ impl InputPatterns {
     fn help(&self) -> String {
         if let ([path], None) = (&self.paths[..], &self.unexpanded) {
             if path.is_dir() {
-                return format!("use `{}/*` for the files in that directory", display_path(path).trim_end_matches('/'));
+                return format!(
+                    "use `{}/*` for the files in that directory",
+                    display_path(path).trim_end_matches('/')
+                );
             }
             if let Some(near) = similar_name(path) {
                 return format!("did you mean `{near}`?");
@@ -207,7 +217,9 @@ fn path_problem(path: &Path) -> Option<PathProblem> {
             return fs::read_dir(&folder).is_err_and(denied).then_some(PathProblem::Unreadable(folder));
         }
         match fs::metadata(&next) {
-            Ok(metadata) if next != path && !metadata.is_dir() => return Some(PathProblem::NotADirectory(next)),
+            Ok(metadata) if next != path && !metadata.is_dir() => {
+                return Some(PathProblem::NotADirectory(next));
+            }
             Ok(_) => {}
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 return (next != path).then_some(PathProblem::Missing(next));

@@ -9,7 +9,9 @@
 
 use crate::event::{Nanos, SECOND, time};
 use crate::platform::deployment::{ContainerState, Deployment, HealthCheck};
-use crate::platform::health::{Health, HealthLevel, HealthInputs, Machine, Thresholds, evaluate, memory_limit};
+use crate::platform::health::{
+    Health, HealthInputs, HealthLevel, Machine, Thresholds, evaluate, memory_limit,
+};
 use crate::platform::probe::{Probe, ProbeError};
 use crate::platform::status_collector::DeploymentStatus;
 use crate::platform::{Client, deployment};

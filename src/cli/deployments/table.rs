@@ -82,7 +82,8 @@ pub(in crate::cli) fn framed(
     for columns in split_columns(&natural, shrinkable, width) {
         let mut widths: Vec<usize> = columns.iter().map(|at| natural[*at]).collect();
         if let Some(width) = width {
-            let shrinkable = shrinkable.iter().filter_map(|at| columns.iter().position(|column| column == at));
+            let shrinkable =
+                shrinkable.iter().filter_map(|at| columns.iter().position(|column| column == at));
             shrink(&mut widths, shrinkable, width.saturating_sub(frame_width(columns.len())));
         }
         let rule = |left: &str, middle: &str, right: &str| {
@@ -111,7 +112,8 @@ fn frame_width(columns: usize) -> usize {
 
 /// Splits the columns into tables that each fit with their shrinkable columns at minimum width.
 fn split_columns(natural: &[usize], shrinkable: &[usize], width: Option<usize>) -> Vec<Vec<usize>> {
-    let min_width = |at: usize| if shrinkable.contains(&at) { natural[at].min(MIN_COLUMN_WIDTH) } else { natural[at] };
+    let min_width =
+        |at: usize| if shrinkable.contains(&at) { natural[at].min(MIN_COLUMN_WIDTH) } else { natural[at] };
     let (mut tables, mut columns) = (Vec::new(), vec![0]);
     for at in 1..natural.len() {
         let cells: usize = columns.iter().copied().chain([at]).map(min_width).sum();

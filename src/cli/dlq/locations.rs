@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::super::run::pipeline_dirs;
-use super::super::{BAD_FILE, check, fail, existing_data_dir};
+use super::super::{BAD_FILE, check, existing_data_dir, fail};
 use crate::engine;
 use crate::output::dead_letter::files;
 use crate::plan::{CheckOptions, CheckedPipeline, Plan};
@@ -49,7 +49,8 @@ fn resolve_data_dir(flag: &DataDirFlag) -> Result<PathBuf, u8> {
 
 /// Returns the dead-letter directory of one pipeline.
 pub(super) fn directory_of(flag: &DataDirFlag, pipeline: String) -> Result<DlqDirectory, u8> {
-    let home = engine::pipeline_dir(&resolve_data_dir(flag)?, &pipeline).map_err(|error| fail(&error_chain(&error)))?;
+    let home = engine::pipeline_dir(&resolve_data_dir(flag)?, &pipeline)
+        .map_err(|error| fail(&error_chain(&error)))?;
     Ok(DlqDirectory { pipeline: Some(pipeline), path: home.join("dead-letters") })
 }
 
@@ -66,10 +67,7 @@ pub(super) fn directories(scope: &DlqScope) -> Result<Vec<DlqDirectory>, u8> {
     };
     let folder = directory_of(&scope.place, name)?;
     if !folder.path.parent().is_some_and(Path::is_dir) {
-        return Err(fail(&format!(
-            "no saved data for pipeline `{}`",
-            folder.pipeline.unwrap_or_default()
-        )));
+        return Err(fail(&format!("no saved data for pipeline `{}`", folder.pipeline.unwrap_or_default())));
     }
     Ok(vec![folder])
 }

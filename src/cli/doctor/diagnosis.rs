@@ -4,8 +4,8 @@ use crate::platform::deployment::{ContainerState, Deployment};
 
 use super::evidence::Evidence;
 use super::rules::{
-    COLUMNS, DRIVER, FormatCoverage, LINE, FORMATS, READABLE_DRIVERS, SERVERS, STDIO_REASONS, ServerKind, SuggestedFix,
-    UNBUFFERED, UNKNOWN_SERVER_REASONS,
+    COLUMNS, DRIVER, FORMATS, FormatCoverage, LINE, READABLE_DRIVERS, SERVERS, STDIO_REASONS, ServerKind,
+    SuggestedFix, UNBUFFERED, UNKNOWN_SERVER_REASONS,
 };
 
 /// Signal names, in the order used by all per-signal arrays.
@@ -61,7 +61,8 @@ pub(super) fn diagnose(deployment: &Deployment, evidence: &Evidence) -> Diagnosi
         let uses_stdio = details.and_then(|details| details.transport.as_deref()) == Some("stdio");
         let over_stdin = evidence.counts[0] == 0 && (evidence.protocol || uses_stdio);
         let usual = server.map_or(&UNKNOWN_SERVER_REASONS, |server| &server.reasons);
-        [0, 1, 2].map(|signal| signal_coverage(signal, evidence, if over_stdin { &STDIO_REASONS } else { usual }))
+        [0, 1, 2]
+            .map(|signal| signal_coverage(signal, evidence, if over_stdin { &STDIO_REASONS } else { usual }))
     };
     if driver.is_some() {
         return Diagnosis { server, signals, fixes: vec![&DRIVER] };
@@ -75,7 +76,8 @@ pub(super) fn diagnose(deployment: &Deployment, evidence: &Evidence) -> Diagnosi
         SignalCoverage::Shown { format: notation, .. } => *notation == Some("document"),
         SignalCoverage::Missing(_) => true,
     });
-    let buffers_output = server.is_some_and(ServerKind::is_python) && !details.is_some_and(|details| details.tty);
+    let buffers_output =
+        server.is_some_and(ServerKind::is_python) && !details.is_some_and(|details| details.tty);
     if prints && buffers_output && !is_set("PYTHONUNBUFFERED") {
         fixes.push(&UNBUFFERED);
     }

@@ -4,7 +4,7 @@ use serde_json::{Value as Json, json};
 
 use super::diagnosis::diagnose;
 use super::evidence::{EvidenceByContainer, read};
-use super::rules::{FormatCoverage, LINE, FORMATS, SERVERS, SuggestedFix};
+use super::rules::{FORMATS, FormatCoverage, LINE, SERVERS, SuggestedFix};
 use super::*;
 use crate::platform::deployment::{ContainerState, Details};
 use crate::stages::extract::observation::CallFormat;
@@ -43,10 +43,8 @@ fn every_log_format_has_a_coverage_entry() {
 fn example_lines_produce_their_signal() {
     // Skip examples that are not log lines, and responses, whose duration is derived from timestamps.
     let is_line = |shows: &FormatCoverage, signal: usize| {
-        !matches!(
-            (shows.format, signal),
-            (CallFormat::Rule | CallFormat::Library, _) | (CallFormat::Rpc, 2)
-        ) && !shows.examples[signal].is_empty()
+        !matches!((shows.format, signal), (CallFormat::Rule | CallFormat::Library, _) | (CallFormat::Rpc, 2))
+            && !shows.examples[signal].is_empty()
     };
     let folder = tempfile::tempdir().unwrap();
     let path =
@@ -67,7 +65,8 @@ fn example_lines_produce_their_signal() {
     let found = read_files(&quoted.iter().map(|(shows, signal)| path(shows, *signal)).collect::<Vec<_>>());
     for (shows, signal) in quoted {
         let diagnosis = diagnose(&Deployment::default(), &evidence_for(&found, &path(shows, signal)));
-        let SignalCoverage::Shown { count, format: notation, example, .. } = &diagnosis.signals[signal] else {
+        let SignalCoverage::Shown { count, format: notation, example, .. } = &diagnosis.signals[signal]
+        else {
             panic!("{}, {}: {:?}", shows.key, SIGNALS[signal], diagnosis.signals)
         };
         assert_eq!((*notation, *example), (Some(shows.key), Some(shows.examples[signal])));

@@ -28,8 +28,9 @@ pub(super) fn to_sink(expression: &str) -> Value {
 
 /// Whether the expression caused any diagnostic. Prints an error if so, because a check that cannot fail is useless.
 pub(super) fn has_findings(report: &Report) -> bool {
-    let is_own =
-        |finding: &Finding| report.files.file_at(finding.range.start).is_some_and(|file| file.name == "--fail-on");
+    let is_own = |finding: &Finding| {
+        report.files.file_at(finding.range.start).is_some_and(|file| file.name == "--fail-on")
+    };
     let found = report.findings.iter().any(is_own);
     if found {
         fail("--fail-on: the expression may never match, so the check would always pass; correct it first");

@@ -24,7 +24,11 @@ impl LogsArgs {
             expression.as_ref().is_some_and(|text| text.contains("tool.") || text.contains("event.kind"))
         };
         let exports = self.to.is_some() || self.format == LogFormat::Json && self.tail_limit(env).is_none();
-        !(exports || self.tools || self.tool.is_some() || mentions_tools(&self.where_) || mentions_tools(&self.fail_on))
+        !(exports
+            || self.tools
+            || self.tool.is_some()
+            || mentions_tools(&self.where_)
+            || mentions_tools(&self.fail_on))
     }
 
     /// Translates `--since` and `--until` to `period` settings. Fails if either is invalid or the range is empty.

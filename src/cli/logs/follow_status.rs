@@ -137,7 +137,10 @@ mod tests {
             status_line(4, 1243, 0, last),
             "following 4 deployments · 1,243 lines read, 0 match · last line 12 m ago (github)"
         );
-        assert_eq!(status_line(1, 7, 1_000_000, None), "following 1 deployment · 7 lines read, 1,000,000 match");
+        assert_eq!(
+            status_line(1, 7, 1_000_000, None),
+            "following 1 deployment · 7 lines read, 1,000,000 match"
+        );
         assert_eq!(rounded(Duration::from_secs(7200)), "2 h");
     }
 }

@@ -28,7 +28,9 @@ impl LogsArgs {
     pub(super) fn to_http(&self, url: &str) -> Result<Value, String> {
         for (given, flag) in [(self.tail.is_some(), "--tail"), (self.output.is_some(), "--output")] {
             if given {
-                return Err(format!("{flag} applies to printed output and cannot be used with --to; use --since"));
+                return Err(format!(
+                    "{flag} applies to printed output and cannot be used with --to; use --since"
+                ));
             }
         }
         if matches!(self.format, LogFormat::Raw | LogFormat::Plain) {

@@ -93,7 +93,9 @@ fn empty_time_ranges_are_rejected() {
     };
     let error = with(Some("1h"), "2h", false).err().unwrap();
     assert_eq!(error, "--since 1h is not before --until 2h: the range is empty");
-    assert!(with(None, "1h", true).err().unwrap().starts_with("--until 1h is in the past (2023-11-14T21:13:20"));
+    assert!(
+        with(None, "1h", true).err().unwrap().starts_with("--until 1h is in the past (2023-11-14T21:13:20")
+    );
     for (since, until, follow) in [(Some("2h"), "1h", false), (None, "1h", false), (None, "2026-01-27", true)]
     {
         assert!(with(since, until, follow).is_ok(), "{since:?} {until} {follow}");

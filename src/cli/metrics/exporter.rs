@@ -102,7 +102,8 @@ async fn poll_containers(
             Ok(all) => {
                 is_unreachable = false;
                 let chosen = deployments::filter_selected(all, choice);
-                let statuses = collector.collect(chosen, false, async { Some(recent_calls.in_window()) }).await;
+                let statuses =
+                    collector.collect(chosen, false, async { Some(recent_calls.in_window()) }).await;
                 Some(containers::snapshot(&statuses, collector.machine()))
             }
             Err(error) => {

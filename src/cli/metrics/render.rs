@@ -10,7 +10,7 @@ use super::super::deployments::table::{TableCell, framed};
 use super::super::list::terminal_width;
 use super::containers::COLUMNS;
 use super::tools::{DeploymentToolMetrics, ToolMetrics, ToolsByDeployment};
-use super::trend_sample::{TrendSample, csv_header, now, number, to_csv, format_time};
+use super::trend_sample::{TrendSample, csv_header, format_time, now, number, to_csv};
 
 /// Placeholder for unknown values.
 const UNKNOWN: &str = "–";
@@ -56,7 +56,10 @@ impl MetricsView<'_> {
     /// Renders one CSV line per deployment; unknown values are empty.
     pub(super) fn to_csv(&self) -> String {
         let now = now();
-        let rows = self.statuses.iter().map(|seen| TrendSample::from_status(now, seen, self.machine, self.tools_for(seen)));
+        let rows = self
+            .statuses
+            .iter()
+            .map(|seen| TrendSample::from_status(now, seen, self.machine, self.tools_for(seen)));
         csv_header() + &rows.map(|row| to_csv(now, Some(&row))).collect::<String>()
     }
 
@@ -88,7 +91,8 @@ impl MetricsView<'_> {
             rows.push(to_row(cells));
             for (name, tool) in own.iter().flat_map(|own| &own.tools) {
                 let name = if name.is_empty() { "(not named)" } else { name };
-                let latency = |quantile| tool.durations?.quantile(quantile).map(|s| duration((s * 1e9) as i64));
+                let latency =
+                    |quantile| tool.durations?.quantile(quantile).map(|s| duration((s * 1e9) as i64));
                 tools.push(to_row([
                     Some(one.name.clone()),
                     Some(name.to_owned()),

@@ -23,7 +23,7 @@ use crate::telemetry::read_counters::READ;
 use super::super::deployments::log_pipeline::LogPipeline;
 use super::super::deployments::recent_calls::{CallPipeline, RecentCalls};
 use super::super::run::{data_dir, pipeline_dirs, report};
-use super::super::{DONE, FAILED, fail, existing_data_dir};
+use super::super::{DONE, FAILED, existing_data_dir, fail};
 use super::{MetricsArgs, sinks};
 
 /// Tool call counts for a set of deployments.
@@ -144,10 +144,13 @@ impl SavedCounts {
             if !data_dir::is_running(home, name) {
                 continue;
             }
-            let left: Vec<&Deployment> =
-                deployments.iter().filter(|one| !all.pipeline_by_deployment.contains_key(&one.name)).collect();
+            let left: Vec<&Deployment> = deployments
+                .iter()
+                .filter(|one| !all.pipeline_by_deployment.contains_key(&one.name))
+                .collect();
             let counted = load_saved(home, name, &left);
-            all.pipeline_by_deployment.extend(deployment_names(&counted).into_iter().map(|one| (one.to_owned(), name.clone())));
+            all.pipeline_by_deployment
+                .extend(deployment_names(&counted).into_iter().map(|one| (one.to_owned(), name.clone())));
             all.counted.merge(counted);
         }
         all

@@ -129,7 +129,8 @@ impl RecordedContainers {
             return None;
         };
         let chosen = deployments::filter_selected(all, &self.choice);
-        let counted = tool_counts::load_saved(&state.home, &state.pipeline, &chosen.iter().collect::<Vec<_>>());
+        let counted =
+            tool_counts::load_saved(&state.home, &state.pipeline, &chosen.iter().collect::<Vec<_>>());
         let tools = ToolsByDeployment::from_snapshot(&counted);
         let count = |one: &Deployment| {
             let own = tools.get(&one.name)?;

@@ -13,7 +13,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::super::deployments::output_value::{OutputObject, OutputValue};
-use super::trend_sample::{TrendSample, parse_time, format_time};
+use super::trend_sample::{TrendSample, format_time, parse_time};
 
 /// Sampling interval in seconds. Sample times are multiples of it.
 pub(super) const STEP: i64 = 60;
@@ -51,7 +51,11 @@ pub(super) fn append(home: &Path, time: i64, rows: &[TrendSample], retention: Du
         text.push('\n');
     }
     file.write_all(text.as_bytes())?;
-    prune(&dir, &self::file(home, time - i64::try_from(retention.as_secs()).unwrap_or(i64::MAX / 2)), MAX_BYTES)
+    prune(
+        &dir,
+        &self::file(home, time - i64::try_from(retention.as_secs()).unwrap_or(i64::MAX / 2)),
+        MAX_BYTES,
+    )
 }
 
 /// Deletes files that sort before `first`, then the oldest until the rest fit in `max_bytes`.

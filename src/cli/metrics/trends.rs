@@ -15,8 +15,8 @@ use super::super::deployments::output_value::{OutputObject, OutputValue};
 use super::super::deployments::table::{TableCell, framed};
 use super::super::list::terminal_width;
 use super::super::run::pipeline_dirs;
-use super::super::{FAILED, USAGE, fail, existing_data_dir, print};
-use super::trend_sample::{self, TrendSample, csv_header, to_csv, format_time};
+use super::super::{FAILED, USAGE, existing_data_dir, fail, print};
+use super::trend_sample::{self, TrendSample, csv_header, format_time, to_csv};
 use super::trend_store::{self, STEP};
 use super::{MetricsArgs, MetricsOutput};
 
@@ -35,10 +35,13 @@ struct Trends {
 
 /// Prints the samples of the last `duration`.
 pub(super) fn run(args: &MetricsArgs, duration: Duration) -> Result<u8, u8> {
-    let default_format = if std::io::stdout().is_terminal() { MetricsOutput::Table } else { MetricsOutput::Csv };
+    let default_format =
+        if std::io::stdout().is_terminal() { MetricsOutput::Table } else { MetricsOutput::Csv };
     let format = args.format.unwrap_or(default_format);
     if format == MetricsOutput::Prometheus {
-        fail("--duration: the Prometheus format supports only current values; use --output csv, json or table");
+        fail(
+            "--duration: the Prometheus format supports only current values; use --output csv, json or table",
+        );
         return Err(USAGE);
     }
     let dir = existing_data_dir(args.data_dir.as_deref())?;
@@ -176,8 +179,10 @@ impl Trends {
             .iter()
             .map(|(name, rows)| {
                 let values = |key: &'static str| rows.iter().filter_map(move |row| row.get(key));
-                let mean =
-                    |key| Some(values(key).sum::<f64>() / values(key).count() as f64).filter(|mean| mean.is_finite());
+                let mean = |key| {
+                    Some(values(key).sum::<f64>() / values(key).count() as f64)
+                        .filter(|mean| mean.is_finite())
+                };
                 let max = |key| values(key).reduce(f64::max);
                 let bytes = |count: f64| humanize::bytes(count as u64);
                 // Counters of a deployment that appeared after the first sample started at zero.
@@ -233,7 +238,8 @@ mod tests {
             let saved = serde_json::json!({ "time": format_time(minute(number)), "deployment": name, "tool_calls": calls });
             TrendSample::from_json(&saved)
         };
-        let mut all = Trends { range: (minute(0), minute(4)), recorded: BTreeSet::new(), rows: BTreeMap::new() };
+        let mut all =
+            Trends { range: (minute(0), minute(4)), recorded: BTreeSet::new(), rows: BTreeMap::new() };
         all.add(minute(0), None);
         all.add(minute(2), row(2, "b", None));
         all.add(minute(2), row(2, "a", Some(7)));

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::DecimalBytes;
 
-use crate::cli::{progress, print_notice};
+use crate::cli::{print_notice, progress};
 use crate::plan::Plan;
 use crate::telemetry::Progress;
 use crate::telemetry::read_counters::READ;
@@ -52,7 +52,12 @@ impl BacklogReport {
         let mut sources = plans.iter().flat_map(|plan| &plan.sources);
         let only_containers = sources.all(|source| matches!(source.kind, "docker" | "container_files"));
         let is_first = is_first && plans.iter().all(|plan| !plan.run.from_now);
-        BacklogReport { all, baseline: backlog_counters(), input_noun: if only_containers { "container" } else { "log" }, is_first }
+        BacklogReport {
+            all,
+            baseline: backlog_counters(),
+            input_noun: if only_containers { "container" } else { "log" },
+            is_first,
+        }
     }
 
     /// Starts the reporting thread.
@@ -105,7 +110,11 @@ impl BacklogReport {
             }
             if line.is_none() && reported_at.elapsed() >= pause {
                 let read = self.bytes_read();
-                print_notice(&format!("{} of {size} read, about {} left", DecimalBytes(read), format_rounded(left(read))));
+                print_notice(&format!(
+                    "{} of {size} read, about {} left",
+                    DecimalBytes(read),
+                    format_rounded(left(read))
+                ));
                 (reported_at, pause) = (Instant::now(), 2 * pause);
             }
         }

@@ -28,7 +28,10 @@ pub(super) fn summary_lines(outcome: &RunOutcome, store: Option<&DlqLocation>) -
     per_sink
         .filter(|(_, events)| *events > 0)
         .map(|(sink, events)| {
-            format!("sink {sink}: {events} events are dead letters; show them with: {}", store.show_command(sink))
+            format!(
+                "sink {sink}: {events} events are dead letters; show them with: {}",
+                store.show_command(sink)
+            )
         })
         .collect()
 }

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use crate::cli::metrics::trend_recorder::{RecorderState, TrendRecorder};
 use crate::cli::signals::RunSignal;
-use crate::cli::{DONE, FAILED, fail, progress, print_notice};
+use crate::cli::{DONE, FAILED, fail, print_notice, progress};
 use crate::engine::{self, EngineOptions, RunOutcome, StartError};
 use crate::input::Source;
 use crate::metrics::self_metrics::ObservedPipeline;
@@ -102,7 +102,8 @@ impl PipelineStarter<'_> {
             let saved = |(plan, home): (&Plan, &Option<PathBuf>)| {
                 home.as_ref().is_some_and(|home| engine::has_checkpoint(home, &plan.name))
             };
-            backlog_reporter = Some(BacklogReport::new(&plans, all, !plans.iter().zip(&homes).any(saved)).spawn());
+            backlog_reporter =
+                Some(BacklogReport::new(&plans, all, !plans.iter().zip(&homes).any(saved)).spawn());
         }
         let recorders = match self.args.once {
             true => Vec::new(),
@@ -122,7 +123,9 @@ impl PipelineStarter<'_> {
             let lossy = plan.sources.iter().find(|planned| is_lossy(&*planned.source));
             if let (Some(source), Some(_)) = (lossy, &self.data_dir) {
                 let name = &source.name;
-                print_notice(&format!("source {name} cannot be read again: in-flight events are lost if mcpp is killed"));
+                print_notice(&format!(
+                    "source {name} cannot be read again: in-flight events are lost if mcpp is killed"
+                ));
             }
             let options = EngineOptions {
                 once: self.args.once,

@@ -208,8 +208,9 @@ fn draw(pipelines: &[Pipeline], done: &AtomicBool) {
             (records, changed) = (now, Some(Instant::now()));
         }
         // Only containers have a name here; a later record came from another source.
-        let named =
-            FOLLOW.last_read().filter(|(_, at)| changed.is_none_or(|changed| changed < *at + DRAW_INTERVAL * 2));
+        let named = FOLLOW
+            .last_read()
+            .filter(|(_, at)| changed.is_none_or(|changed| changed < *at + DRAW_INTERVAL * 2));
         let last = named.map(|(name, at)| (Some(name), at)).or(changed.map(|at| (None, at)));
         let last = last.map(|(name, at)| (name, at.elapsed()));
         let text = line(FOLLOW.deployments.get(), &events(pipelines), last);
@@ -336,6 +337,9 @@ mod tests {
             "following 2 containers · out: 10 in, 5 out, 5 waiting · last line 2 min ago (a␛[2J \\u202eb)"
         );
         assert_eq!(line(0, &[], None), "no line yet");
-        assert_eq!((truncate_to_width("日本語", 5), truncate_to_width("abc", 3), truncate_to_width("abc", 2)), ("日本", "abc", "ab"));
+        assert_eq!(
+            (truncate_to_width("日本語", 5), truncate_to_width("abc", 3), truncate_to_width("abc", 2)),
+            ("日本", "abc", "ab")
+        );
     }
 }

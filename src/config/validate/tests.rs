@@ -123,14 +123,20 @@ fn every_error_has_a_location_and_help() {
         ),
         ("{path: x, limit: 4Mib}", "4Mib: unknown unit 'Mib' (write 512KiB, 4MiB, 1GB)"),
         ("{path: x, wait: 30sec}", "30sec: unknown unit 'sec' (write 500ms, 30s, 5m, 24h, 7d)"),
-        ("{path: x, mode: slwo}", "slwo: `slwo` is not a valid value for this setting (did you mean `slow`?)"),
+        (
+            "{path: x, mode: slwo}",
+            "slwo: `slwo` is not a valid value for this setting (did you mean `slow`?)",
+        ),
         ("{path: x, names: a}", "a: expected a list, found text (write a list: [a])"),
         ("{path: x, names: [a, 2]}", "2: expected text, found a whole number (quote it: \"2\")"),
         ("{path: x, either: true}", "true: expected text or a map, found true or false (quote it: \"true\")"),
         ("{path: x, either: {level: a}}", "a: expected a whole number, found text"),
         ("{path: x, output: {flie: {level: 1}}}", "flie: unknown key `flie` (did you mean `file`?)"),
         ("{path: x, output: {file: {level: a}}}", "a: expected a whole number, found text"),
-        ("{path: x, output: pip}", "pip: `pip` is not a valid value for this setting (expected one of: null)"),
+        (
+            "{path: x, output: pip}",
+            "pip: `pip` is not a valid value for this setting (expected one of: null)",
+        ),
         ("{path: x, fields: {a: b}}", "b: expected a whole number, found text"),
         ("{path: a == 1, b == 2}", "b == 2: `,` ends an unquoted value here (quote the whole value)"),
     ] {

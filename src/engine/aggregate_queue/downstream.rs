@@ -75,7 +75,8 @@ pub(in crate::engine) fn split_downstream(
     let persistent = options.data_dir.is_some() && plan.sources.iter().any(|source| source.source.resumes());
     let (name, settings) = (plan.name.clone(), plan.run.clone());
     let new_run = |kind: &'static str, schema: Schema, branch: Branch, share: BranchTelemetry| {
-        let queue = Arc::new(AggregateQueue::new(&name, &branch.name, persistent, saved.made.get(&branch.name)));
+        let queue =
+            Arc::new(AggregateQueue::new(&name, &branch.name, persistent, saved.made.get(&branch.name)));
         let source = QueueSource { queue: queue.clone(), schema, persistent };
         let checkpoint = format!("{name}~{}", branch.name);
         // Spool by default, so that an outage fills the spool rather than the checkpoint.
@@ -112,7 +113,8 @@ pub(in crate::engine) fn split_downstream(
                 spool: branch.spool,
                 sink: branch.sink,
             };
-            let mut runs = vec![new_run(aggregator.kind, aggregator.schema.clone(), downstream, share.clone())];
+            let mut runs =
+                vec![new_run(aggregator.kind, aggregator.schema.clone(), downstream, share.clone())];
             branch_queues.emitted = Some(runs[0].queue.clone());
             if let Some(at) = late.iter().position(|(late, _)| late.late_of.as_ref() == Some(&branch.name)) {
                 let (late, share) = late.swap_remove(at);

@@ -2,7 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use super::{BatchInput, BranchOutput, Lane, BranchPayload};
+use super::{BatchInput, BranchOutput, BranchPayload, Lane};
 use crate::engine::partition_state::{PartitionStages, PartitionState};
 use crate::engine::stage_runner;
 use crate::event::{BatchCounts, Buffer, Text};
@@ -36,9 +36,16 @@ impl Lane {
         self.batch.counts = counts;
     }
 
-    fn run_isolated(&mut self, state: &mut PartitionState, line: &[u8], input: BatchInput, counts: &mut BatchCounts) {
+    fn run_isolated(
+        &mut self,
+        state: &mut PartitionState,
+        line: &[u8],
+        input: BatchInput,
+        counts: &mut BatchCounts,
+    ) {
         let snapshot = state.stages.snapshot();
-        let savepoints: Vec<OutputSavepoint> = self.outputs.iter().map(OutputSavepoint::from_output).collect();
+        let savepoints: Vec<OutputSavepoint> =
+            self.outputs.iter().map(OutputSavepoint::from_output).collect();
         let text = Text::new(Buffer { bytes: line.to_vec(), lease: None });
         self.poisoned = Some(Vec::new());
         let result = catch_unwind(AssertUnwindSafe(|| self.run(state, text, input)));
@@ -115,7 +122,11 @@ struct OutputSavepoint {
 
 impl OutputSavepoint {
     fn from_output(out: &BranchOutput) -> OutputSavepoint {
-        let savepoint = OutputSavepoint { replayed: out.replayed, counts: out.counts.clone(), ..OutputSavepoint::default() };
+        let savepoint = OutputSavepoint {
+            replayed: out.replayed,
+            counts: out.counts.clone(),
+            ..OutputSavepoint::default()
+        };
         match &out.payload {
             BranchPayload::Sink { chunk } => OutputSavepoint {
                 bytes: chunk.bytes.len(),

@@ -9,7 +9,7 @@ use memchr::memchr;
 use serde_json::{Value, json};
 
 use super::partial_lines::{PartialLines, SourceRecord};
-use super::{Ordinals, truncated_len, record_position, restore_text, row, take_text};
+use super::{Ordinals, record_position, restore_text, row, take_text, truncated_len};
 use crate::event::time::{TimeReader, parse_rfc3339};
 use crate::event::{Batch, EventKey, FlushReason, NO_TIME, Nanos, OutputStream, RowFlags, Span, StageState};
 use crate::input::Decoder;
@@ -75,10 +75,19 @@ impl Decoder for Cri {
 }
 
 impl Cri {
-    fn decode_line(&self, state: &mut CriState, batch: &mut Batch, buf: &[u8], at: usize, end: usize, seq: u64) {
+    fn decode_line(
+        &self,
+        state: &mut CriState,
+        batch: &mut Batch,
+        buf: &[u8],
+        at: usize,
+        end: usize,
+        seq: u64,
+    ) {
         let line = &buf[at..end];
         let found = parse_header(line, &mut state.clock);
-        let (time, stream) = found.as_ref().map_or((state.last_time, OutputStream::None), |f| (f.time, f.stream));
+        let (time, stream) =
+            found.as_ref().map_or((state.last_time, OutputStream::None), |f| (f.time, f.stream));
         state.last_time = time;
         let ordinal = state.ordinals.next(stream, time);
         let position = record_position(batch, at, ordinal, seq);

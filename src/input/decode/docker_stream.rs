@@ -10,7 +10,7 @@ use memchr::memchr;
 
 use super::json_file::{JsonFileState, SPLIT_LEN};
 use super::partial_lines::SourceRecord;
-use super::{Ordinals, StreamPositions, truncated_len, record_position, restore_text, row, take_text};
+use super::{Ordinals, StreamPositions, record_position, restore_text, row, take_text, truncated_len};
 use crate::event::time::parse_rfc3339;
 use crate::event::{Batch, FlushReason, Nanos, OutputStream, RowFlags, Span};
 use crate::input::Decoder;

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use string_scan::{has_unicode_escapes, scan_string};
 
 use super::partial_lines::{PartialLines, SourceRecord};
-use super::{Ordinals, truncated_len, record_position, restore_text, row, take_text};
+use super::{Ordinals, record_position, restore_text, row, take_text, truncated_len};
 use crate::event::json::{self, JsonType};
 use crate::event::time::{TimeReader, parse_rfc3339};
 use crate::event::{
@@ -145,7 +145,8 @@ impl JsonFile {
             return;
         }
         let bytes = &line[from..from + length];
-        let part = SourceRecord { bytes, span, time: found.time, stream: found.stream, seq, position, partial };
+        let part =
+            SourceRecord { bytes, span, time: found.time, stream: found.stream, seq, position, partial };
         state.parts.push(batch, &part, self.max_len, |time| time == found.time);
     }
 

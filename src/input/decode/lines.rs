@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use super::prefix::{LinePrefix, PrefixLayout, PrefixNaming, owner_of_pod};
 use super::template_of;
-use super::{truncated_len, restore_text, row, take_text};
+use super::{restore_text, row, take_text, truncated_len};
 use crate::event::time::TimeReader;
 use crate::event::{
     Batch, EventKey, FlushReason, Identity, NO_TIME, Nanos, Origin, OutputStream, RowFlags, SharedOrigin,
@@ -79,7 +79,13 @@ struct PrefixName {
 
 impl LineState {
     fn new(last_time: Nanos, detected: PrefixLayout, previous_line: &[u8]) -> LineState {
-        LineState { clock: TimeReader::default(), last_time, detected, previous_line: previous_line.into(), names: Arc::default() }
+        LineState {
+            clock: TimeReader::default(),
+            last_time,
+            detected,
+            previous_line: previous_line.into(),
+            names: Arc::default(),
+        }
     }
 
     /// Detects the layout from a line, alone or together with the previous one.
@@ -166,12 +172,7 @@ pub(crate) fn strip_bom(text: &[u8]) -> &[u8] {
 }
 
 /// The index of the line's origin in the batch.
-fn origin_of(
-    naming: PrefixNaming,
-    state: &mut LineState,
-    batch: &mut Batch,
-    prefix: &LinePrefix<'_>,
-) -> u16 {
+fn origin_of(naming: PrefixNaming, state: &mut LineState, batch: &mut Batch, prefix: &LinePrefix<'_>) -> u16 {
     if naming == PrefixNaming::None {
         return 0;
     }

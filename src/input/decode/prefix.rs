@@ -88,8 +88,10 @@ impl PrefixLayout {
             if !nearly_all(found.len(), lines.len()) || !is_plausible(naming, &found) {
                 continue;
             }
-            let digits: Vec<usize> =
-                found.iter().filter_map(|(line, prefix)| engine_time_digits(&line[prefix.text_start..])).collect();
+            let digits: Vec<usize> = found
+                .iter()
+                .filter_map(|(line, prefix)| engine_time_digits(&line[prefix.text_start..]))
+                .collect();
             let long = digits.iter().filter(|&&n| n >= 8).count();
             let timed = nearly_all(digits.len(), lines.len()) && long * 2 >= digits.len();
             return PrefixLayout { naming, timed };
@@ -116,8 +118,9 @@ fn is_plausible(naming: PrefixNaming, found: &[(&[u8], LinePrefix<'_>)]) -> bool
         PrefixNaming::Compose => {
             // The bars must be aligned, and no name may be a level (`INFO | text`).
             let column = found[0].1.text_start;
-            let aligned =
-                found.iter().all(|(line, p)| p.text_start == column || line.contains(&0x1b) || is_prefix_only(line));
+            let aligned = found
+                .iter()
+                .all(|(line, p)| p.text_start == column || line.contains(&0x1b) || is_prefix_only(line));
             aligned
                 && found.iter().all(|(_, p)| Level::parse(p.name).is_none())
                 && (found.iter().any(|(_, p)| is_replica(p.name)) || repeats())

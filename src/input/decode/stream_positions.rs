@@ -81,7 +81,8 @@ pub fn read_line(format: Framing, line: &[u8], clock: &mut TimeReader) -> Option
 /// Offset of the first line later than `time`. `bytes` must consist of complete lines.
 pub fn first_after(format: Framing, bytes: &[u8], time: Nanos) -> Option<usize> {
     let mut clock = TimeReader::default();
-    let mut is_later = |line: &[u8]| read_line(format, line, &mut clock).is_some_and(|(line_time, _)| line_time > time);
+    let mut is_later =
+        |line: &[u8]| read_line(format, line, &mut clock).is_some_and(|(line_time, _)| line_time > time);
     // Usually no line is later, so check the last one first.
     let body = bytes.strip_suffix(b"\n").unwrap_or(bytes);
     let last = memrchr(b'\n', body).map_or(0, |newline| newline + 1);
@@ -100,7 +101,12 @@ pub fn first_after(format: Framing, bytes: &[u8], time: Nanos) -> Option<usize> 
 }
 
 /// Returns the offset and time of a stream's last record, and the number of its trailing records with that time.
-fn last_record(format: Framing, bytes: &[u8], stream: OutputStream, marker: &[u8]) -> Option<(usize, Nanos, u64)> {
+fn last_record(
+    format: Framing,
+    bytes: &[u8],
+    stream: OutputStream,
+    marker: &[u8],
+) -> Option<(usize, Nanos, u64)> {
     let finder = memmem::Finder::new(marker);
     let mut clock = TimeReader::default();
     let mut found: Option<(usize, Nanos, u64)> = None;
@@ -151,7 +157,15 @@ mod tests {
         let finder = memmem::Finder::new("mark");
         assert_eq!(last_match(&finder, b""), None);
         assert_eq!(last_match(&finder, &[b'x'; 3 * SEARCH_BLOCK]), None);
-        for at in [0, 4, SEARCH_BLOCK - 4, SEARCH_BLOCK - 2, SEARCH_BLOCK, 2 * SEARCH_BLOCK - 1, 3 * SEARCH_BLOCK - 4] {
+        for at in [
+            0,
+            4,
+            SEARCH_BLOCK - 4,
+            SEARCH_BLOCK - 2,
+            SEARCH_BLOCK,
+            2 * SEARCH_BLOCK - 1,
+            3 * SEARCH_BLOCK - 4,
+        ] {
             let mut text = vec![b'x'; 3 * SEARCH_BLOCK];
             text[at..at + 4].copy_from_slice(b"mark");
             assert_eq!(last_match(&finder, &text), Some(at), "{at}");

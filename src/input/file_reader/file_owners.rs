@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::io;
 
-use super::file_position::{FileId, FilePosition, FINGERPRINT_LEN};
+use super::file_position::{FINGERPRINT_LEN, FileId, FilePosition};
 use super::text_file::TextFile;
 use super::unwritten_zeros;
 
@@ -47,9 +47,9 @@ impl FileOwners {
     /// Whether another partition owns the file. A file closed by one of `key`'s renamed-file partitions does not count.
     pub(super) fn is_taken(&self, id: FileId, key: &str) -> bool {
         let files = self.files.borrow();
-        files
-            .get(&id)
-            .is_some_and(|owner| owner.key != key && !(owner.closed_at.is_some() && is_renamed_from(&owner.key, key)))
+        files.get(&id).is_some_and(|owner| {
+            owner.key != key && !(owner.closed_at.is_some() && is_renamed_from(&owner.key, key))
+        })
     }
 
     /// Claims a file before a partition reads it from the start or from its saved position.

@@ -204,7 +204,8 @@ impl FilePosition {
 
 /// Whether `text` contains a timestamp: `12:34` or Unix seconds.
 pub(super) fn has_time(text: &[u8]) -> bool {
-    let is_time_of_day = |part: &[u8]| part[2] == b':' && [0, 1, 3, 4].iter().all(|at| part[*at].is_ascii_digit());
+    let is_time_of_day =
+        |part: &[u8]| part[2] == b':' && [0, 1, 3, 4].iter().all(|at| part[*at].is_ascii_digit());
     text.windows(5).any(is_time_of_day) || text.windows(10).any(|part| part.iter().all(u8::is_ascii_digit))
 }
 

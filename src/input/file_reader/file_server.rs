@@ -183,7 +183,8 @@ pub(crate) fn run(
         }
         slot.tail.count_backlog();
         // Keep container logs open if possible: they may be removed before they are reopened.
-        let too_many_open = server.limits.is_near() && !slot.tail.target.tracks_streams || server.limits.is_reached();
+        let too_many_open =
+            server.limits.is_near() && !slot.tail.target.tracks_streams || server.limits.is_reached();
         if cx.once && at >= CONCURRENT_PARTITIONS || too_many_open {
             slot.tail.park();
         }
@@ -315,7 +316,9 @@ impl FileServer {
             // A full sink queue is not a stall: further partitions would block too.
             if progress || cx.sender.is_full() {
                 stalled_since = None;
-            } else if blocked.is_some() && stalled_since.get_or_insert_with(Instant::now).elapsed() >= STALL_TIMEOUT {
+            } else if blocked.is_some()
+                && stalled_since.get_or_insert_with(Instant::now).elapsed() >= STALL_TIMEOUT
+            {
                 (concurrency, stalled_since) = (concurrency.saturating_add(CONCURRENT_PARTITIONS), None);
             }
             if let Some(at) = blocked {

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::path::PathBuf;
 
-use super::file_position::{FileId, FilePosition, FINGERPRINT_LEN};
+use super::file_position::{FINGERPRINT_LEN, FileId, FilePosition};
 use super::rotated_files;
 use super::text_file::TextFile;
 use super::unwritten_zeros;

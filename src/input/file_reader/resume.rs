@@ -7,7 +7,7 @@ use std::os::unix::fs::{DirEntryExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::file_position::{FileId, FilePosition, FINGERPRINT_LEN};
+use super::file_position::{FINGERPRINT_LEN, FileId, FilePosition};
 use super::file_server::FileTarget;
 use super::known_paths::KnownPaths;
 use super::rotated_files;
@@ -89,7 +89,8 @@ fn from_zero(files: &[FoundFile]) -> VecDeque<PendingFile> {
 /// Opens a pending file, even if it has since moved within the directory of `path` or to another known path.
 pub(super) fn open(pending: &PendingFile, path: &Path, known_paths: &KnownPaths) -> io::Result<TextFile> {
     let Some(id) = pending.id else { return TextFile::open(&pending.path) };
-    let is_expected = |file: &TextFile| file.metadata().is_ok_and(|metadata| FileId::from_metadata(&metadata) == id);
+    let is_expected =
+        |file: &TextFile| file.metadata().is_ok_and(|metadata| FileId::from_metadata(&metadata) == id);
     let mut first = TextFile::open(&pending.path);
     for _ in 0..MAX_RESCANS {
         match first {
@@ -97,7 +98,8 @@ pub(super) fn open(pending: &PendingFile, path: &Path, known_paths: &KnownPaths)
             Err(cause) if cause.kind() != io::ErrorKind::NotFound => return Err(cause),
             _ => {}
         }
-        let known = stable_listing(path).into_iter().find(|(_, candidate)| *candidate == id).map(|(path, _)| path);
+        let known =
+            stable_listing(path).into_iter().find(|(_, candidate)| *candidate == id).map(|(path, _)| path);
         let Some(now) = known.or_else(|| path_of(id, path, known_paths)) else { break };
         first = TextFile::open(&now);
     }
@@ -112,8 +114,10 @@ pub(super) fn path_of(id: FileId, path: &Path, known_paths: &KnownPaths) -> Opti
 
 /// The entries of the directories of `path` and of its symlink targets.
 fn entries(path: &Path) -> impl Iterator<Item = fs::DirEntry> {
-    let mut dirs: Vec<_> =
-        rotated_files::link_chain(path).iter().map(|name| rotated_files::parent_dir(name).to_owned()).collect();
+    let mut dirs: Vec<_> = rotated_files::link_chain(path)
+        .iter()
+        .map(|name| rotated_files::parent_dir(name).to_owned())
+        .collect();
     dirs.dedup();
     dirs.into_iter().filter_map(|dir| fs::read_dir(dir).ok()).flatten().flatten()
 }
@@ -219,8 +223,10 @@ fn find(
     let mut best = best.unwrap_or(None);
     // A file without a recognised rotation suffix is included only if it is the best match.
     if best.is_none_or(|(likeness, _)| likeness == FileMatch::SameContent)
-        && let Some((likeness, file)) =
-            find_renamed(position, path).into_iter().chain(find_moved(position, known_paths)).max_by_key(|(likeness, _)| *likeness)
+        && let Some((likeness, file)) = find_renamed(position, path)
+            .into_iter()
+            .chain(find_moved(position, known_paths))
+            .max_by_key(|(likeness, _)| *likeness)
         && best.is_none_or(|(other, _)| likeness > other)
     {
         let written = modified(&file.0);
@@ -253,7 +259,9 @@ fn find_renamed(position: &FilePosition, path: &Path) -> Option<(FileMatch, Foun
         let file = (found, id);
         match match_file(position, &file) {
             Ok(Some(FileMatch::SameFile)) => return Some((FileMatch::SameFile, file)),
-            Ok(Some(FileMatch::SameContent)) if is_written_since(position, &file.0) && !is_ambiguous(position, &file.0) => {
+            Ok(Some(FileMatch::SameContent))
+                if is_written_since(position, &file.0) && !is_ambiguous(position, &file.0) =>
+            {
                 copy = Some((FileMatch::SameContent, file));
             }
             _ => {}
@@ -330,7 +338,8 @@ fn match_file(position: &FilePosition, (path, id): &FoundFile) -> Result<Option<
     }
     let long_enough = file.needs_decoding() || metadata.size() >= position.offset;
     let starts = |file: &mut TextFile| {
-        unwritten_zeros::head(file, FINGERPRINT_LEN).is_ok_and(|head| position.fingerprint.is_prefix_of(&head))
+        unwritten_zeros::head(file, FINGERPRINT_LEN)
+            .is_ok_and(|head| position.fingerprint.is_prefix_of(&head))
     };
     if !long_enough || !starts(&mut file) || !position.preceding_bytes_match(&mut file).unwrap_or(false) {
         return Ok(None);

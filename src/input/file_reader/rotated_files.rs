@@ -92,7 +92,8 @@ fn modified(path: &Path) -> Option<SystemTime> {
 
 /// Whether the file with the highest number was written to last.
 fn counts_up(numbered: &[PathBuf]) -> bool {
-    let is_compressed = |path: &PathBuf| path.extension().is_some_and(|ending| ending == "gz" || ending == "zst");
+    let is_compressed =
+        |path: &PathBuf| path.extension().is_some_and(|ending| ending == "gz" || ending == "zst");
     if let [highest, .., lowest] = numbered
         && is_compressed(highest)
         && !is_compressed(lowest)
@@ -150,7 +151,8 @@ pub(super) fn list(path: &Path) -> Vec<PathBuf> {
 /// `app-20260105.log.gz`, `app.log.old`. Independent logs have such names too, so callers must compare content.
 pub(super) fn guess_original_name(name: &str) -> Option<String> {
     let plain = strip_compression_suffix(name);
-    if let Some(base) = BACKUP_SUFFIXES.iter().find_map(|word| plain.strip_suffix(word)).filter(|base| !base.is_empty())
+    if let Some(base) =
+        BACKUP_SUFFIXES.iter().find_map(|word| plain.strip_suffix(word)).filter(|base| !base.is_empty())
     {
         return Some(base.to_owned());
     }

@@ -172,7 +172,8 @@ impl Tail {
             return tail;
         };
         // The framing of an empty file is unknown.
-        tail.format = Some(position.format).filter(|_| !position.fingerprint.is_empty() || position.offset > 0);
+        tail.format =
+            Some(position.format).filter(|_| !position.fingerprint.is_empty() || position.offset > 0);
         tail.last_seed = (position.seed, position.generation);
         let located = resume::locate(&position, &tail.target.path, &cx.known_paths);
         tail.files = located.files;
@@ -180,7 +181,9 @@ impl Tail {
         let is_free =
             || FileId::from_path(&tail.target.path).is_none_or(|id| cx.owners.is_taken(id, &tail.target.key));
         let is_removed = !tail.target.tracks_streams
-            && located.lost_bytes.is_some_and(|unread| cx.resume_in_compressed_copy(&position) || unread == 0 && is_free());
+            && located
+                .lost_bytes
+                .is_some_and(|unread| cx.resume_in_compressed_copy(&position) || unread == 0 && is_free());
         let gap = located.lost_bytes.is_some() && !is_removed;
         match located.lost_bytes {
             Some(_) if is_removed => {}
@@ -188,7 +191,8 @@ impl Tail {
                 // Newer rotated files imply that this one was rotated too, and so was full.
                 let full = tail.target.rotates_at.filter(|_| tail.files.len() > 1).unwrap_or(0);
                 let min_bytes = seen.max(full.saturating_sub(position.offset));
-                Gap::new(min_bytes, position.streams.as_ref(), &tail.files).report(&tail.target, position.offset);
+                Gap::new(min_bytes, position.streams.as_ref(), &tail.files)
+                    .report(&tail.target, position.offset);
             }
             None => tail.previous = Some(Predecessor::At(position.clone())),
         }
@@ -210,7 +214,9 @@ impl Tail {
                 self.open = None;
             }
         }
-        if self.position.is_some() || self.open.as_mut().is_some_and(|open| open.has_line(cx).unwrap_or(false)) {
+        if self.position.is_some()
+            || self.open.as_mut().is_some_and(|open| open.has_line(cx).unwrap_or(false))
+        {
             self.detect_framing();
             if self.identify(cx).is_ok() {
                 self.ensure_sender(cx);
@@ -310,8 +316,8 @@ impl Tail {
         }
         if self.sender.is_none() && !open.has_line(cx)? {
             open.partial_len = usize::try_from(available).unwrap_or(usize::MAX);
-            open.unwritten =
-                Some(open.position.offset).filter(|_| open.file.head(SNIFF_BYTES).is_ok_and(|h| h.ends_with(&[0])));
+            open.unwritten = Some(open.position.offset)
+                .filter(|_| open.file.head(SNIFF_BYTES).is_ok_and(|h| h.ends_with(&[0])));
             return self.handle_eof(cx);
         }
         let known_size = open.position.size;
@@ -324,7 +330,8 @@ impl Tail {
         let (Some(sender), Some(open)) = (&mut self.sender, &mut self.open) else {
             return Ok(ReadStep::Idle);
         };
-        let want = sender.batch_size().max(open.min_read).min(usize::try_from(available).unwrap_or(usize::MAX));
+        let want =
+            sender.batch_size().max(open.min_read).min(usize::try_from(available).unwrap_or(usize::MAX));
         let permit = self.permit.take().or_else(|| sender.try_acquire(want));
         let Some(mut permit) = permit else {
             self.wanted_bytes = want;
@@ -403,7 +410,14 @@ impl Tail {
         let arrived_at = Some(written).filter(|at| *at > 0).unwrap_or(open.position.at).min(open.position.at);
         let position = open.position.clone();
         self.position = Some(position.clone());
-        if !sender.send(permit, open.position.seed, offset, arrived_at, Position::new(move || position.to_json()), None) {
+        if !sender.send(
+            permit,
+            open.position.seed,
+            offset,
+            arrived_at,
+            Position::new(move || position.to_json()),
+            None,
+        ) {
             return ReadStep::Closed;
         }
         self.idle_timer.reset();

@@ -91,11 +91,7 @@ fn node(value: &serde_json::Value) -> Node {
     Node { value, range: 0..1 }
 }
 
-pub(crate) fn build(
-    kind: &str,
-    dir: &Path,
-    settings: serde_json::Value,
-) -> Result<Box<dyn Source>, Diags> {
+pub(crate) fn build(kind: &str, dir: &Path, settings: serde_json::Value) -> Result<Box<dyn Source>, Diags> {
     let node = node(&settings);
     let mut diags = Diags::default();
     let kind = KINDS.iter().find(|k| k.name == kind).unwrap();

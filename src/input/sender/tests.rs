@@ -2,7 +2,7 @@ use std::sync::mpsc::channel;
 
 use super::*;
 use crate::event::Identity;
-use crate::input::decode::{JsonFile, DEFAULT_LINE_LIMIT};
+use crate::input::decode::{DEFAULT_LINE_LIMIT, JsonFile};
 
 struct NoopObserver;
 
@@ -27,7 +27,9 @@ fn window_holds_the_same_bytes_in_small_and_large_batches() {
     let (lane, _deliveries) = channel();
     let sender = SourceSender::new(vec![lane], None, 64 << 20, HashMap::new(), Arc::new(NoopObserver));
     let outlet = open(&sender, "busy");
-    for (size, most) in [(MAX_BATCH_BYTES, IN_FLIGHT), (8 * MAX_BATCH_BYTES, IN_FLIGHT), (MAX_BATCH_BYTES / 4, 12), (100, 48)] {
+    for (size, most) in
+        [(MAX_BATCH_BYTES, IN_FLIGHT), (8 * MAX_BATCH_BYTES, IN_FLIGHT), (MAX_BATCH_BYTES / 4, 12), (100, 48)]
+    {
         let rooms: Vec<BufferPermit> = std::iter::from_fn(|| outlet.try_acquire(size)).collect();
         assert_eq!(rooms.len(), most, "{size}");
     }

@@ -22,7 +22,7 @@ use crate::config::variables;
 use crate::event::{EventId, EventKey, Nanos};
 use crate::output::{Chunk, Frame};
 
-use super::{next_rotated_path, current_path};
+use super::{current_path, next_rotated_path};
 
 /// A dead letter read from a file.
 #[derive(Debug, Deserialize)]
@@ -190,7 +190,8 @@ pub fn sinks(dir: &Path) -> io::Result<Vec<String>> {
 pub fn files(dir: &Path, sink: &str) -> io::Result<Vec<PathBuf>> {
     let wanted = current_path(dir, sink);
     let wanted = wanted.file_stem().unwrap_or_default();
-    let mut matching: Vec<_> = list_files(dir)?.into_iter().filter(|(name, ..)| wanted == name.as_str()).collect();
+    let mut matching: Vec<_> =
+        list_files(dir)?.into_iter().filter(|(name, ..)| wanted == name.as_str()).collect();
     matching.sort_by_key(|(_, number, _)| *number);
     Ok(matching.into_iter().map(|(_, _, path)| path).collect())
 }

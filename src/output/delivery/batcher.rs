@@ -91,14 +91,20 @@ impl Batcher {
     }
 
     /// Like [`Batcher::next`], restricted to groups that match `is_wanted`.
-    pub fn next_matching(&mut self, now: Instant, flush: bool, is_wanted: impl Fn(&str) -> bool) -> Option<Request> {
+    pub fn next_matching(
+        &mut self,
+        now: Instant,
+        flush: bool,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Option<Request> {
         if let Some(at) = self.full.iter().position(|full| is_wanted(full.group())) {
             return self.full.remove(at);
         }
         let early_flush_bytes = self.max_bytes / EARLY_FLUSH_DIVISOR;
         // The oldest request above the threshold, else the oldest overall.
         let wanted = self.building.iter().filter(|(name, _)| is_wanted(name));
-        let (name, first) = wanted.min_by_key(|(_, building)| (building.bytes < early_flush_bytes, building.since))?;
+        let (name, first) =
+            wanted.min_by_key(|(_, building)| (building.bytes < early_flush_bytes, building.since))?;
         if !flush && first.bytes < early_flush_bytes && now < first.since + self.linger {
             return None;
         }
@@ -202,6 +208,9 @@ mod tests {
             (vec!["1".into(), "2".into()], vec!["3".into(), "4".into(), "5".into()])
         );
         assert_eq!((left.len(), left.size(), right.len(), right.size()), (2, 2, 3, 3));
-        assert_eq!((&left.frame_bytes().to_bytes()[..], &right.frame_bytes().to_bytes()[..]), (&b"12"[..], &b"345"[..]));
+        assert_eq!(
+            (&left.frame_bytes().to_bytes()[..], &right.frame_bytes().to_bytes()[..]),
+            (&b"12"[..], &b"345"[..])
+        );
     }
 }

@@ -272,7 +272,11 @@ impl<'a> DeliveryQueues<'a> {
 }
 
 /// Hashes a frame's request group and retry group into a group key.
-fn group_key(group: &str, frame: &RequestFrame<'_>, sink: &dyn crate::output::network_sink::NetworkSink) -> u64 {
+fn group_key(
+    group: &str,
+    frame: &RequestFrame<'_>,
+    sink: &dyn crate::output::network_sink::NetworkSink,
+) -> u64 {
     let retry_group = sink.retry_group(frame);
     xxhash_rust::xxh3::xxh3_64_with_seed(group.as_bytes(), xxhash_rust::xxh3::xxh3_64(retry_group))
 }
@@ -283,7 +287,8 @@ impl<'a> DeliveryQueue<'a> {
         let spool = self.spool.as_ref();
         let context = super::DeliveryContext { pool: Arc::default(), ..self.context.clone() };
         let mut queue = DeliveryQueue::new(self.sink, self.options, context, DeliveryStorage::default());
-        let limit = spool.filter(|spool| !spool.is_drain_only()).map_or(u64::MAX, |spool| spool.max_size() / 8);
+        let limit =
+            spool.filter(|spool| !spool.is_drain_only()).map_or(u64::MAX, |spool| spool.max_size() / 8);
         queue.max_buffered_bytes = usize::try_from(limit).unwrap_or(usize::MAX).min(MAX_BUFFERED_BYTES);
         queue.group = Some(GroupQueue {
             name,
@@ -328,7 +333,11 @@ impl<'a> DeliveryQueue<'a> {
     /// Whether the group has recovered and its queue is empty.
     fn is_idle(&self) -> bool {
         let is_empty = self.spool.as_ref().map_or(!self.spooling, Spool::is_empty);
-        is_empty && self.failures == 0 && self.in_flight == 0 && self.acked_delegations.is_empty() && self.is_done()
+        is_empty
+            && self.failures == 0
+            && self.in_flight == 0
+            && self.acked_delegations.is_empty()
+            && self.is_done()
     }
 
     /// Removes the spool directory of an empty queue.
@@ -491,7 +500,8 @@ impl<'a> DeliveryQueue<'a> {
                 self.context.counters.spooled.sub(delegated.frames as u64);
                 self.context.counters.in_flight.add(delegated.frames as u64);
             }
-            self.delegated.push((number, PendingBatch { chunk, pending_ack: PendingAck::Delegated(delegated) }));
+            self.delegated
+                .push((number, PendingBatch { chunk, pending_ack: PendingAck::Delegated(delegated) }));
         }
         while self.unacked.front().is_some_and(|(_, batch)| batch.remaining() == 0) {
             self.unacked.pop_front();
@@ -533,7 +543,8 @@ impl<'a> DeliveryQueue<'a> {
             return busy;
         }
         let group = request.group();
-        let is_final = |result: &FrameResult| matches!(result, FrameResult::Stored | FrameResult::Rejected(_));
+        let is_final =
+            |result: &FrameResult| matches!(result, FrameResult::Stored | FrameResult::Rejected(_));
         let frame_results = request.iter_frames().zip(results);
         let working: HashSet<u64> = frame_results
             .filter(|(_, result)| is_final(result))
@@ -544,7 +555,9 @@ impl<'a> DeliveryQueue<'a> {
             for at in part.from..part.to {
                 let frame = part.batch.frame(at);
                 if !working.contains(&group_key(group, &frame, self.sink)) {
-                    let reason = rejection.as_ref().map_or("the destination is too busy to accept any event", |why| &why.reason);
+                    let reason = rejection
+                        .as_ref()
+                        .map_or("the destination is too busy to accept any event", |why| &why.reason);
                     self.route(group, &frame, resume_at, reason);
                     found = true;
                 }

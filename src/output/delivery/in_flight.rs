@@ -122,7 +122,11 @@ impl InFlightBatch {
     /// The frame at index `at`.
     pub fn frame(&self, at: u32) -> RequestFrame<'_> {
         let at = at as usize;
-        RequestFrame { frame: &self.chunk.frames[at], header: self.chunk.header(at), body: self.chunk.body(at) }
+        RequestFrame {
+            frame: &self.chunk.frames[at],
+            header: self.chunk.header(at),
+            body: self.chunk.body(at),
+        }
     }
 
     /// The name of a frame's group.
@@ -153,7 +157,12 @@ impl InFlightBatch {
         let spooled = match state.pending_ack {
             PendingAck::Spooled(entry) => {
                 let is_done = state.remaining == 0 && state.delegated_spooled == 0;
-                Some(SpooledFrames { entry, from: state.entry_index(from), to: state.entry_index(to), is_done })
+                Some(SpooledFrames {
+                    entry,
+                    from: state.entry_index(from),
+                    to: state.entry_index(to),
+                    is_done,
+                })
             }
             _ => None,
         };

@@ -53,7 +53,10 @@ impl OutageLog {
             let full = match self.failure_logged_at {
                 Some(logged_at) if !first && bytes > self.spooled => {
                     let rate = (bytes - self.spooled) as f64 / (now - logged_at).as_secs_f64();
-                    format!(", full in about {}", format_duration(max_bytes.saturating_sub(bytes) as f64 / rate))
+                    format!(
+                        ", full in about {}",
+                        format_duration(max_bytes.saturating_sub(bytes) as f64 / rate)
+                    )
                 }
                 _ => String::new(),
             };

@@ -134,8 +134,10 @@ impl DeliveryOptions {
     /// Delay after `failures` consecutive failures: exponential backoff with full jitter, so that senders do not all
     /// retry at once.
     pub fn backoff(&self, failures: u32, random: u64) -> Duration {
-        let bound =
-            self.initial_backoff.saturating_mul(1 << failures.saturating_sub(1).min(20)).min(self.max_backoff);
+        let bound = self
+            .initial_backoff
+            .saturating_mul(1 << failures.saturating_sub(1).min(20))
+            .min(self.max_backoff);
         let nanos = u64::try_from(bound.as_nanos()).unwrap_or(u64::MAX);
         Duration::from_nanos(random.checked_rem(nanos.saturating_add(1)).unwrap_or(0))
     }

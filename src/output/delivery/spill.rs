@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use super::in_flight::{InFlightBatch, PendingAck};
 use super::spool::{Spool, SpoolError};
 use super::{
-    AppendResult, Chunk, DISK_RETRY_DELAY, DeliveryContext, DeliveryQueue, SPILL_TIMEOUT, PendingBatch, CURSOR_SAVE_INTERVAL,
-    SpoolSettings,
+    AppendResult, CURSOR_SAVE_INTERVAL, Chunk, DISK_RETRY_DELAY, DeliveryContext, DeliveryQueue,
+    PendingBatch, SPILL_TIMEOUT, SpoolSettings,
 };
 
 /// Number of failing requests in memory at which reading from the spool pauses.
@@ -218,7 +218,8 @@ impl DeliveryQueue<'_> {
     /// suspects block nothing.
     fn has_buffer_capacity(&self) -> bool {
         let bytes = self.context.pool.bytes();
-        bytes < self.max_buffered_bytes || bytes.saturating_sub(self.suspects.bytes()) < self.max_buffered_bytes
+        bytes < self.max_buffered_bytes
+            || bytes.saturating_sub(self.suspects.bytes()) < self.max_buffered_bytes
     }
 
     /// Reads entries from the spool, within the memory limit.

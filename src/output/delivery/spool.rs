@@ -34,7 +34,7 @@ mod segment;
 
 use acks::AckedRanges;
 pub use error::SpoolError;
-use error::{io_error, invalid_file, signature_error};
+use error::{invalid_file, io_error, signature_error};
 pub use inspect::{SegmentInfo, SpoolInfo};
 use segment::{HEADER_SIZE, MAGIC, repair, scan, segments};
 
@@ -354,7 +354,8 @@ impl Spool {
         self.advance();
         self.remove_acked_segments()?;
         // A stale cursor is harmless, and `save` reports disk errors.
-        let _ = if self.cursor > before { self.write_cursor().map(drop) } else { self.acked.persist(from, to) };
+        let _ =
+            if self.cursor > before { self.write_cursor().map(drop) } else { self.acked.persist(from, to) };
         Ok(())
     }
 
@@ -373,7 +374,9 @@ impl Spool {
         let last = self.end();
         let is_done = |segment: &SpoolSegment| {
             let acked_end = self.acked.end_of(segment.first).unwrap_or(self.cursor);
-            segment.entries > 0 && segment.end() <= acked_end && (acked_end <= self.cursor || segment.end() < last)
+            segment.entries > 0
+                && segment.end() <= acked_end
+                && (acked_end <= self.cursor || segment.end() < last)
         };
         let done: Vec<u64> =
             self.segments.iter().filter(|segment| is_done(segment)).map(|done| done.first).collect();

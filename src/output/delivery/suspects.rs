@@ -109,7 +109,12 @@ impl DeliveryQueue<'_> {
     }
 
     /// Reschedules or dead-letters a suspect after a failed attempt.
-    pub(super) fn handle_suspect_failure(&mut self, mut request: Request, rejection: Rejection, now: Instant) {
+    pub(super) fn handle_suspect_failure(
+        &mut self,
+        mut request: Request,
+        rejection: Rejection,
+        now: Instant,
+    ) {
         let Some(suspicion) = &mut request.suspicion else { return };
         if self.successes > suspicion.successes {
             suspicion.attempts += 1;

@@ -344,20 +344,20 @@ fn rejected_event_is_acked_only_after_its_dead_letter_is_written() {
         Err(std::io::ErrorKind::StorageFull.into())
     }
     let remote = refuses();
-    let outcome =
-        deliver_to(
-            &remote,
-            &fast_options(),
-            None,
-            &batches(1, 3),
-            None,
-            |asked| if asked == 1 { full() } else { Ok(()) },
-        );
+    let outcome = deliver_to(&remote, &fast_options(), None, &batches(1, 3), None, |asked| {
+        if asked == 1 { full() } else { Ok(()) }
+    });
     assert_eq!((outcome.ended, outcome.letters.len(), outcome.acked), (Delivered::All, 3, vec![true]));
     assert_eq!(remote.attempts.load(Ordering::SeqCst), 1);
     // If the disk stays full, nothing is acknowledged and the next run re-reads the input.
-    let outcome =
-        deliver_to(&refuses(), &fast_options(), None, &batches(1, 3), Some(Duration::from_millis(100)), |_| full());
+    let outcome = deliver_to(
+        &refuses(),
+        &fast_options(),
+        None,
+        &batches(1, 3),
+        Some(Duration::from_millis(100)),
+        |_| full(),
+    );
     assert!(
         matches!(&outcome.ended, Delivered::Left(why) if why.contains("dead letters")),
         "{:?}",
@@ -381,7 +381,15 @@ fn event_leaves_the_spool_only_after_its_dead_letter_is_synced() {
     deliver(&away, &fast_options(), Some(dir.path()), &batches(1, 3), soon);
     assert_eq!(open().events(), 3);
     let broken = || Err(std::io::ErrorKind::Other.into());
-    let outcome = deliver_with_sync(&refuses(), &fast_options(), storage_with(Some(open())), &[], soon, |_| Ok(()), broken);
+    let outcome = deliver_with_sync(
+        &refuses(),
+        &fast_options(),
+        storage_with(Some(open())),
+        &[],
+        soon,
+        |_| Ok(()),
+        broken,
+    );
     assert!(!outcome.letters.is_empty());
     assert_eq!((outcome.counters.dead_lettered.get(), open().events()), (0, 3));
     let outcome = deliver(&refuses(), &fast_options(), Some(dir.path()), &[], None);
@@ -474,7 +482,8 @@ fn single_in_flight_request_preserves_order_across_rejections_and_retries() {
         }
     });
     let batches = batches(1, 4);
-    deliver(&remote, &DeliveryOptions { in_flight: 1, ..fast_options() }, None, &batches, None).assert_accounted(4);
+    deliver(&remote, &DeliveryOptions { in_flight: 1, ..fast_options() }, None, &batches, None)
+        .assert_accounted(4);
     assert_eq!(*arrived.lock().unwrap(), batches[0]);
 }
 
@@ -534,9 +543,10 @@ fn events_stored_after_a_failing_request_are_not_resent_by_the_next_run() {
     // One event always fails; the others in its batch succeed.
     let stuck = "{\"n\":75}";
     let fails = move |bodies: &[String]| bodies.iter().any(|body| body == stuck);
-    let remote = ScriptedSink::new(
-        move |_, bodies| if fails(bodies) { Err(retryable("503")) } else { Ok(SinkResponse::AllStored) },
-    );
+    let remote =
+        ScriptedSink::new(
+            move |_, bodies| if fails(bodies) { Err(retryable("503")) } else { Ok(SinkResponse::AllStored) },
+        );
     let delivery = DeliveryOptions { in_flight: 4, events: 7, ..fast_options() };
     let outcome = deliver(&remote, &delivery, Some(dir.path()), &all, Some(Duration::from_millis(700)));
     outcome.assert_accounted(2000);
@@ -590,7 +600,10 @@ fn disabled_spool_is_drained_first_and_accepts_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let gone = ScriptedSink::new(|_, _| Err(retryable("gone")));
     let all = batches(20, 10);
-    assert_eq!(deliver(&gone, &fast_options(), Some(dir.path()), &all[..10], None).ended, Delivered::Spooled(100));
+    assert_eq!(
+        deliver(&gone, &fast_options(), Some(dir.path()), &all[..10], None).ended,
+        Delivered::Spooled(100)
+    );
     let closed = || Spool::open(dir.path(), SpoolSettings { max_size: Size(0), ..SpoolSettings::default() });
     // While the destination fails, new events wait at their source.
     let stop = Some(Duration::from_millis(100));
@@ -644,7 +657,8 @@ fn full_spool_blocks_or_drops_oldest_as_configured() {
         let settings = SpoolSettings { max_size: Size(1 << 20), when_full };
         let gone = ScriptedSink::new(|_, _| Err(retryable("gone")));
         let spool = Spool::open(dir.path(), settings.clone()).unwrap();
-        let outcome = deliver_with(&gone, &fast_options(), Some(spool), &all, Some(Duration::from_millis(500)));
+        let outcome =
+            deliver_with(&gone, &fast_options(), Some(spool), &all, Some(Duration::from_millis(500)));
         let counters = &outcome.counters;
         outcome.assert_accounted(4000);
         let settled = outcome.acked.iter().filter(|settled| **settled).count();
@@ -768,10 +782,11 @@ fn failing_group_blocks_no_other_and_keeps_its_order() {
 
 #[test]
 fn recovered_group_resumes_normal_delivery() {
-    let mut remote = ScriptedSink::new(|attempt, bodies| match bodies[0].starts_with("red") && attempt < 30 {
-        true => Err(retryable("429")),
-        false => Ok(SinkResponse::AllStored),
-    });
+    let mut remote =
+        ScriptedSink::new(|attempt, bodies| match bodies[0].starts_with("red") && attempt < 30 {
+            true => Err(retryable("429")),
+            false => Ok(SinkResponse::AllStored),
+        });
     remote.groups = Grouping::Requests;
     let delivery = DeliveryOptions { events: 5, ..fast_options() };
     for spool in [None, Some(tempfile::tempdir().unwrap())] {
@@ -820,8 +835,12 @@ fn poison_event_is_dead_lettered_and_blocks_nothing() {
             true => Err(RequestError::Failed { status: 500, reason: "500: cannot digest this".into() }),
             false => Ok(SinkResponse::AllStored),
         });
-        let delivery =
-            DeliveryOptions { in_flight, events: 50, give_up_after: Duration::from_millis(200), ..fast_options() };
+        let delivery = DeliveryOptions {
+            in_flight,
+            events: 50,
+            give_up_after: Duration::from_millis(200),
+            ..fast_options()
+        };
         let outcome = deliver(&remote, &delivery, None, &batches(100, 10), None);
         assert_eq!(outcome.ended, Delivered::All);
         let letter = ("{\"n\":123}".to_owned(), Some(500), "500: cannot digest this".to_owned());
@@ -910,7 +929,8 @@ fn spilling_resumes_after_a_disk_error_without_new_input() {
         }
         Err(retryable("503"))
     });
-    let outcome = deliver_with(&remote, &fast_options(), Some(spool), &batches(3, 10), Some(Duration::from_secs(4)));
+    let outcome =
+        deliver_with(&remote, &fast_options(), Some(spool), &batches(3, 10), Some(Duration::from_secs(4)));
     assert_eq!((&outcome.ended, &outcome.acked), (&Delivered::Spooled(30), &vec![true; 3]));
     outcome.assert_accounted(30);
 }
@@ -940,7 +960,8 @@ fn a_group_whose_spool_cannot_be_opened_at_first_is_delivered_later() {
     let spool = Spool::open(dir.path(), SpoolSettings::default()).unwrap();
     let more = [vec!["blue:20".to_owned(), "red:20".to_owned()], vec!["red:21".to_owned()]];
     let timing = Timing { pause: Duration::from_millis(700), ..Timing::default() };
-    let outcome = deliver_timed(&back, &delivery, storage_with(Some(spool)), &more, timing, |_| Ok(()), || Ok(()));
+    let outcome =
+        deliver_timed(&back, &delivery, storage_with(Some(spool)), &more, timing, |_| Ok(()), || Ok(()));
     let reds: Vec<String> = (0..22).map(|n| format!("red:{n}")).collect();
     outcome.assert_accounted(3);
     assert_eq!((outcome.ended, order.lock().unwrap().clone()), (Delivered::All, reds));
@@ -1011,7 +1032,8 @@ fn group_events_leave_the_main_spool_only_after_dead_letters_are_synced() {
     };
     let broken = || Err(std::io::ErrorKind::Other.into());
     let more = [vec!["blue:5".to_owned()]];
-    let outcome = deliver_timed(&remote, &fast_options(), storage_with(Some(spool)), &more, timing, |_| Ok(()), broken);
+    let outcome =
+        deliver_timed(&remote, &fast_options(), storage_with(Some(spool)), &more, timing, |_| Ok(()), broken);
     assert!(!outcome.letters.is_empty());
     let left = Spool::inspect(dir.path()).unwrap().events;
     assert_eq!((outcome.counters.dead_lettered.get(), left), (0, 5));
@@ -1111,7 +1133,11 @@ fn run_scenario(seed: u64) {
         let mut all = std::mem::take(&mut unsettled);
         for batch in 0..pseudorandom(&[seed, 5, turn], 40) {
             let of = |n| {
-                format!("{}:{}", b"abcdef"[pseudorandom(&[seed, turn, batch, n], 6) as usize] as char, events + n)
+                format!(
+                    "{}:{}",
+                    b"abcdef"[pseudorandom(&[seed, turn, batch, n], 6) as usize] as char,
+                    events + n
+                )
             };
             let len = pseudorandom(&[seed, 6, turn, batch], 20);
             all.push((0..len).map(of).collect());
@@ -1132,7 +1158,8 @@ fn run_scenario(seed: u64) {
             import: is_last,
         };
         let spool = has_spool.then(|| Spool::open(dir.path(), SpoolSettings::default()).unwrap());
-        let outcome = deliver_timed(&remote, &delivery, storage_with(spool), &all, timing, |_| Ok(()), || Ok(()));
+        let outcome =
+            deliver_timed(&remote, &delivery, storage_with(spool), &all, timing, |_| Ok(()), || Ok(()));
         let at = format!("seed {seed}, run {turn}: {:?} {:?}", outcome.ended, outcome.counters);
         for (body, count) in remote.stored() {
             *ends.entry(body).or_default() += count;
@@ -1224,7 +1251,8 @@ fn groups_waiting_for_a_request_slot_do_not_spin() {
         fail_fast: false,
     };
     let spool = Spool::open(dir.path(), SpoolSettings::default()).unwrap();
-    let mut queues = DeliveryQueues::open(DeliveryQueue::new(&remote, &delivery, place, storage_with(Some(spool))));
+    let mut queues =
+        DeliveryQueues::open(DeliveryQueue::new(&remote, &delivery, place, storage_with(Some(spool))));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let turns = runtime.block_on(async {
         let mut attempts = FuturesUnordered::new();
@@ -1264,7 +1292,15 @@ fn full_group_frees_space_for_others_at_shutdown() {
         stop: Some(Duration::from_millis(580)),
         ..Timing::default()
     };
-    let outcome = deliver_timed(&remote, &fast_options(), storage_with(Some(spool)), &all, timing, |_| Ok(()), || Ok(()));
+    let outcome = deliver_timed(
+        &remote,
+        &fast_options(),
+        storage_with(Some(spool)),
+        &all,
+        timing,
+        |_| Ok(()),
+        || Ok(()),
+    );
     assert!(matches!(outcome.ended, Delivered::Spooled(_)), "{:?} {:?}", outcome.ended, outcome.counters);
     assert_eq!((outcome.counters.in_flight.get(), outcome.counters.unaccounted()), (0, 0));
 }

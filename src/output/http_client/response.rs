@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use reqwest::header::{ACCEPT_ENCODING, HeaderMap, LOCATION, RETRY_AFTER};
 
-use crate::config::http_defaults::{root_cause, display_url};
+use crate::config::http_defaults::{display_url, root_cause};
 use crate::output::network_sink::RequestError;
 
 use super::{Compression, HttpResponse};
@@ -17,7 +17,10 @@ pub(super) fn transport_error(error: reqwest::Error, target: &str) -> RequestErr
     let error = error.without_url();
     let reason = if error.is_connect() {
         let cause = root_cause(&error).to_string();
-        format!("cannot connect to {target}: {cause}{}", hint(&cause, |name| std::env::var_os(name).is_some()))
+        format!(
+            "cannot connect to {target}: {cause}{}",
+            hint(&cause, |name| std::env::var_os(name).is_some())
+        )
     } else if error.is_timeout() {
         format!("{target} did not respond in time")
     } else {

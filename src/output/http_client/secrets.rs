@@ -71,7 +71,8 @@ impl ResponseSecrets {
     /// Adds the values substituted for `${…}` in the setting at `path`, if they start at or after byte `from`.
     pub fn add_expanded(&mut self, text: &str, from: usize, settings: &Settings<'_>, path: &[&str]) {
         // All bytes of a substituted value map to the same location in the file.
-        let locations: Vec<usize> = (0..text.len()).map(|at| settings.range_in(path, at..at + 1).start).collect();
+        let locations: Vec<usize> =
+            (0..text.len()).map(|at| settings.range_in(path, at..at + 1).start).collect();
         let mut start = 0;
         for run in locations.chunk_by(|a, b| a == b) {
             let end = start + run.len();

@@ -38,7 +38,7 @@ fn configure(
     version: HttpVersion,
     settings: &Settings<'_>,
 ) -> Result<ClientConfig, TlsError> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(crate::config::http_defaults::crypto_provider());
     let mut roots = RootCertStore::empty();
     match &tls.ca {
         Some(path) => {

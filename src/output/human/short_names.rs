@@ -178,7 +178,11 @@ fn with_suffix(base: &str, separator: char, end: &str) -> String {
 
 /// Shortens a name to [`MAX_WIDTH`] columns by eliding the middle.
 fn elide_middle(base: &str) -> String {
-    if base.width() <= MAX_WIDTH { base.to_owned() } else { with_suffix(base, '-', end_of(base, MAX_WIDTH / 2)) }
+    if base.width() <= MAX_WIDTH {
+        base.to_owned()
+    } else {
+        with_suffix(base, '-', end_of(base, MAX_WIDTH / 2))
+    }
 }
 
 fn elide_start(text: &str) -> String {

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use rustc_hash::FxHashMap;
 
-use super::{WrittenKeys, RESERVED, bit};
+use super::{RESERVED, WrittenKeys, bit};
 use crate::event::escape::unescape_into;
 use crate::event::{Batch, Field, RecordField, Value};
 use crate::output::Event;

@@ -165,7 +165,9 @@ impl ExternalSort {
             let mut next = SpilledRuns::new(&self.temp_dir)?;
             for group in spilled.runs.chunks(self.limits.fan_in) {
                 next.begin();
-                spilled.merge::<io::Error>(group, self.limits.read_size, |header, body| next.push(header, body))?;
+                spilled.merge::<io::Error>(group, self.limits.read_size, |header, body| {
+                    next.push(header, body)
+                })?;
                 next.end()?;
             }
             spilled = next;

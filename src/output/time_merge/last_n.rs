@@ -130,8 +130,7 @@ impl LastFrames {
 
     /// Whether a frame may still be part of the final tail.
     fn may_keep(&self, frame: &Frame) -> bool {
-        let is_open =
-            matches!(FrameRole::from_group(frame.group), FrameRole::Between(number) if self.open.contains(&number));
+        let is_open = matches!(FrameRole::from_group(frame.group), FrameRole::Between(number) if self.open.contains(&number));
         is_open || self.keeps(frame)
     }
 
@@ -149,7 +148,9 @@ impl LastFrames {
             FrameRole::Match(number) | FrameRole::Before(number) | FrameRole::After(number) => {
                 self.retained.contains(&number)
             }
-            FrameRole::Between(number) => self.retained.contains(&number) || self.retained.contains(&(number + 1)),
+            FrameRole::Between(number) => {
+                self.retained.contains(&number) || self.retained.contains(&(number + 1))
+            }
         }
     }
 

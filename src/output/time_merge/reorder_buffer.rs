@@ -52,7 +52,9 @@ impl ReorderBuffer {
     /// Removes and returns the frames whose order is final, given that `first_missing` is the first record still to
     /// arrive.
     pub(super) fn take_ready(&mut self, first_missing: u64) -> Chunk {
-        let ready = self.frames.partition_point(|entry| entry.position < first_missing || entry.position + MAX_REORDER_DISTANCE <= self.highest);
+        let ready = self.frames.partition_point(|entry| {
+            entry.position < first_missing || entry.position + MAX_REORDER_DISTANCE <= self.highest
+        });
         let rest = self.frames.split_off(ready);
         let mut chunk = Chunk::default();
         for OrderedFrame { frame, start, end, .. } in std::mem::replace(&mut self.frames, rest) {

@@ -28,8 +28,15 @@ fn add(
     frames: &[(Nanos, &str)],
 ) -> String {
     let mut out = String::new();
-    let from =
-        ChunkOrigin { partition, watermark: frontier, first_buffered: None, lease: None, ended, caught_up: false, backlog: None };
+    let from = ChunkOrigin {
+        partition,
+        watermark: frontier,
+        first_buffered: None,
+        lease: None,
+        ended,
+        caught_up: false,
+        backlog: None,
+    };
     merge.add(&from, &chunk(frames), |_, body| out.push_str(std::str::from_utf8(body).unwrap())).unwrap();
     out
 }
@@ -52,8 +59,15 @@ fn send(
     chunk: &Chunk,
 ) -> String {
     let mut out = String::new();
-    let from =
-        ChunkOrigin { partition, watermark: frontier, first_buffered: held, lease: None, ended: false, caught_up: false, backlog: None };
+    let from = ChunkOrigin {
+        partition,
+        watermark: frontier,
+        first_buffered: held,
+        lease: None,
+        ended: false,
+        caught_up: false,
+        backlog: None,
+    };
     merge.add(&from, chunk, |_, body| out.push_str(std::str::from_utf8(body).unwrap())).unwrap();
     out
 }
@@ -103,7 +117,10 @@ fn window_orders_new_frames_and_bounds_their_delay() {
         out
     };
     assert_eq!(add(&mut merge, 0, 50, false, &[(50, "old")]), "");
-    assert!(merge.next_deadline().unwrap() >= begun + BACKLOG_TIMEOUT, "the backlog waits until its order is certain");
+    assert!(
+        merge.next_deadline().unwrap() >= begun + BACKLOG_TIMEOUT,
+        "the backlog waits until its order is certain"
+    );
     assert!(!merge.has_caught_up());
     assert_eq!(add(&mut merge, 0, 210, false, &[(205, "b"), (210, "c")]), "");
     let due = merge.next_deadline().unwrap();
@@ -119,7 +136,11 @@ fn window_orders_new_frames_and_bounds_their_delay() {
     let held = numbered(&[(3, 230, "f"), (4, 240, "g")]);
     assert_eq!(send(&mut merge, 0, 230, Some(2), &held), "");
     let due = merge.next_deadline().unwrap();
-    assert_eq!(look(&mut merge, due + ns(10)), "fg", "a buffered record of the same partition does not block");
+    assert_eq!(
+        look(&mut merge, due + ns(10)),
+        "fg",
+        "a buffered record of the same partition does not block"
+    );
     assert_eq!(send(&mut merge, 0, 240, Some(u64::MAX), &numbered(&[(2, 225, "e")])), "");
     assert_eq!(merge.next_deadline(), Some(due + ns(10)), "that is over");
 }
@@ -175,7 +196,8 @@ fn late_record_is_restored_to_read_order() {
 #[test]
 fn reorder_buffer_is_bounded() {
     let mut merge = open(1);
-    let many: Vec<(u64, Nanos, &str)> = (2..=reorder_buffer::MAX_REORDER_DISTANCE + 3).map(|seq| (seq, 5, ".")).collect();
+    let many: Vec<(u64, Nanos, &str)> =
+        (2..=reorder_buffer::MAX_REORDER_DISTANCE + 3).map(|seq| (seq, 5, ".")).collect();
     assert_eq!(send(&mut merge, 0, 0, Some(1), &numbered(&many)), "..");
     let rest = send(&mut merge, 0, 5, Some(u64::MAX), &numbered(&[(1, 1, "late")]));
     assert_eq!((&rest[..4], rest.len() as u64), ("late", 4 + reorder_buffer::MAX_REORDER_DISTANCE));

@@ -155,7 +155,7 @@ pub(in crate::platform) fn tls_config(files: &TlsFiles) -> Result<ClientConfig, 
             roots.add_parsable_certificates(found.certs);
         }
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(crate::config::http_defaults::crypto_provider());
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|cause| cause.to_string())?

@@ -153,7 +153,9 @@ impl ClientError {
     /// Whether the error is temporary, so that a retry may succeed.
     pub fn is_transient(&self) -> bool {
         match self {
-            ClientError::Unreachable { .. } | ClientError::Timeout { .. } | ClientError::Disconnected { .. } => true,
+            ClientError::Unreachable { .. }
+            | ClientError::Timeout { .. }
+            | ClientError::Disconnected { .. } => true,
             ClientError::Rejected { status, .. } => *status >= 500 || *status == 429,
             _ => false,
         }

@@ -13,7 +13,7 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use super::chunked::ChunkState;
-use super::connect::{PolledSocket, EngineConnection};
+use super::connect::{EngineConnection, PolledSocket};
 
 /// Size limit for the status line and headers.
 const MAX_HEADER_BYTES: usize = 64 << 10;
@@ -93,7 +93,16 @@ pub(super) async fn get(mut connection: EngineConnection, path: &str) -> io::Res
             buffered.drain(..length);
             let framed = FramedBody { ended: framing == BodyFraming::Length(0), framing, writes: 0 };
             let transport = Transport::Registered(connection);
-            return Ok((status, BodyStream { transport, framed, buffered, is_high_volume: false, poll_interval: POLL_INTERVAL.0 }));
+            return Ok((
+                status,
+                BodyStream {
+                    transport,
+                    framed,
+                    buffered,
+                    is_high_volume: false,
+                    poll_interval: POLL_INTERVAL.0,
+                },
+            ));
         }
         if buffered.len() > MAX_HEADER_BYTES {
             return Err(invalid_data(format!("the headers are longer than {MAX_HEADER_BYTES} bytes")));
@@ -109,7 +118,9 @@ fn invalid_data(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io:
 fn parse_headers(bytes: &[u8]) -> io::Result<Option<(u16, BodyFraming, usize)>> {
     let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
     let mut head = httparse::Response::new(&mut headers);
-    let httparse::Status::Complete(length) = head.parse(bytes).map_err(invalid_data)? else { return Ok(None) };
+    let httparse::Status::Complete(length) = head.parse(bytes).map_err(invalid_data)? else {
+        return Ok(None);
+    };
     let status = head.code.unwrap_or_default();
     if status < 200 {
         // Skip the informational response.
@@ -129,7 +140,8 @@ fn parse_headers(bytes: &[u8]) -> io::Result<Option<(u16, BodyFraming, usize)>> 
         }
         if header.name.eq_ignore_ascii_case("content-length") {
             let length = std::str::from_utf8(value).ok().and_then(|value| value.parse().ok());
-            framing = BodyFraming::Length(length.ok_or_else(|| invalid_data("Content-Length is not a number"))?);
+            framing =
+                BodyFraming::Length(length.ok_or_else(|| invalid_data("Content-Length is not a number"))?);
         }
     }
     Ok(Some((status, framing, length)))
@@ -175,7 +187,12 @@ impl FramedBody {
     }
 
     /// Appends available data to `out`, up to a total of `limit` bytes.
-    fn read_available(&mut self, socket: &mut PolledSocket, out: &mut Vec<u8>, limit: usize) -> io::Result<()> {
+    fn read_available(
+        &mut self,
+        socket: &mut PolledSocket,
+        out: &mut Vec<u8>,
+        limit: usize,
+    ) -> io::Result<()> {
         let before = out.len();
         let open = socket.read(out, limit.saturating_sub(before));
         self.decode(out, before)?;

@@ -107,7 +107,8 @@ fn recent_restarts(minutes: &[i64]) -> RecentEvents {
 #[test]
 fn restarts_count_in_their_window() {
     let old = running();
-    let young = Deployment { created: Some(minutes_ago(5)), ..with_details(|details| details.restarts = Some(4)) };
+    let young =
+        Deployment { created: Some(minutes_ago(5)), ..with_details(|details| details.restarts = Some(4)) };
     let again = with_details(|details| (details.restarts, details.started) = (Some(7), Some(minutes_ago(2))));
     let calm = with_details(|details| details.restarts = Some(7));
     let table = [
@@ -174,7 +175,8 @@ fn usage_is_relative_to_container_limits() {
     let free = running();
     let sample = UsageSample::new(&free, &usage, machine, NOW);
     assert_eq!((sample.cpu, sample.memory), (Some(25.0), Some(10.0)));
-    let bound = with_details(|details| (details.nano_cpus, details.memory_limit) = (Some(500_000_000), Some(200)));
+    let bound =
+        with_details(|details| (details.nano_cpus, details.memory_limit) = (Some(500_000_000), Some(200)));
     let sample = UsageSample::new(&bound, &usage, machine, NOW);
     assert_eq!((sample.cpu, sample.memory), (Some(100.0), Some(50.0)));
     let endless = Usage { memory_limit: Some(u64::MAX / 2), ..usage };

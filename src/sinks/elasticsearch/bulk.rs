@@ -130,7 +130,12 @@ const STATE_ERRORS: [&str; 8] = [
 
 /// Parses the response to a request of `sent` documents. With `with_id`, mcpp assigned the ids, so a conflict means
 /// already stored.
-pub(super) fn parse_response(body: &[u8], sent: usize, with_id: bool, to: &str) -> Result<ChunkResult, RequestError> {
+pub(super) fn parse_response(
+    body: &[u8],
+    sent: usize,
+    with_id: bool,
+    to: &str,
+) -> Result<ChunkResult, RequestError> {
     let invalid = |why: String| RequestError::Later {
         reason: format!("{to} returned an invalid bulk response: {why}"),
         after: None,
@@ -142,7 +147,8 @@ pub(super) fn parse_response(body: &[u8], sent: usize, with_id: bool, to: &str) 
     if !summary.errors {
         return Ok(ChunkResult::AllStored);
     }
-    let details: BulkDetails<'_> = serde_json::from_slice(body).map_err(|error| invalid(error.to_string()))?;
+    let details: BulkDetails<'_> =
+        serde_json::from_slice(body).map_err(|error| invalid(error.to_string()))?;
     let item_result = |BulkAction { create: item }: BulkAction<'_>| {
         let status = item.status;
         if matches!(status, 200..=299) || status == 409 && with_id {
@@ -206,8 +212,9 @@ pub(super) fn combine_results(
         None => first.reason.clone(),
     };
     // The cluster rejects all of them until its settings or state change.
-    let is_locked =
-        |rejection: &&Rejection| matches!(rejection.status, Some(401 | 403 | 404)) || is_state_error(rejection);
+    let is_locked = |rejection: &&Rejection| {
+        matches!(rejection.status, Some(401 | 403 | 404)) || is_state_error(rejection)
+    };
     match rejections.iter().all(is_locked) {
         true => Err(RequestError::Denied { reason }),
         false => Err(RequestError::Later { reason, after: retry_after }),
@@ -285,7 +292,9 @@ mod tests {
             ]
         );
         let conflict = r#"{"errors":true,"items":[{"create":{"status":409}}]}"#;
-        let Ok(ChunkResult::Each(verdicts)) = parse_response(conflict.as_bytes(), 1, false, "a") else { panic!() };
+        let Ok(ChunkResult::Each(verdicts)) = parse_response(conflict.as_bytes(), 1, false, "a") else {
+            panic!()
+        };
         assert_eq!(verdicts, [FrameResult::Rejected(rejection(409, "no reason"))]);
     }
 

@@ -130,7 +130,10 @@ impl Cluster {
         if let Some(node) = nodes.all.iter_mut().find(|node| node.url == *url) {
             node.failures += 1;
             let max_backoff = MAX_BACKOFF.max(elapsed * 10);
-            let backoff = INITIAL_BACKOFF.max(elapsed).saturating_mul(1 << (node.failures - 1).min(10)).min(max_backoff);
+            let backoff = INITIAL_BACKOFF
+                .max(elapsed)
+                .saturating_mul(1 << (node.failures - 1).min(10))
+                .min(max_backoff);
             node.backoff_until = Some(Instant::now() + backoff);
         }
     }

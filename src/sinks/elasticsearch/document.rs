@@ -228,7 +228,9 @@ impl<'a> DocumentWriter<'a> {
             }
         }
         match (field, value) {
-            (Field::TOOL_DURATION, value) => write_duration(value, key, flat, self.used & (1 << at) != 0, out),
+            (Field::TOOL_DURATION, value) => {
+                write_duration(value, key, flat, self.used & (1 << at) != 0, out)
+            }
             (Field::LABELS, Value::Json(labels)) => {
                 if let Ok(labels) =
                     serde_json::from_slice::<serde_json::Map<String, serde_json::Value>>(labels)
@@ -478,8 +480,8 @@ impl<'a> DocumentField<'a> {
         let head = key.split('.').next().unwrap_or_default();
         let is_builtin =
             || KNOWN.iter().any(|known| known.json.split('.').next() == Some(head) && !head.is_empty());
-        let in_record =
-            format == DocumentFormat::Flat && (head.starts_with('_') || EXTRA_FLAT_KEYS.contains(&head) || is_builtin());
+        let in_record = format == DocumentFormat::Flat
+            && (head.starts_with('_') || EXTRA_FLAT_KEYS.contains(&head) || is_builtin());
         DocumentField { key, in_record }
     }
 

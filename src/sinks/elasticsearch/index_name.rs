@@ -191,10 +191,16 @@ fn parse_date(text: &str, start: usize) -> Result<(IndexNamePart, usize), IndexN
         };
         let Some(pattern) = text[start + 2..end].strip_prefix('+') else {
             let name = text[start + 2..end].trim_matches(['[', ']']);
-            return Err((start..end + 1, format!("write a field as {{{name}}} and a date as %{{+yyyy.MM.dd}}")));
+            return Err((
+                start..end + 1,
+                format!("write a field as {{{name}}} and a date as %{{+yyyy.MM.dd}}"),
+            ));
         };
         let format = from_joda(pattern).ok_or_else(|| {
-            (start + 3..end, "only yyyy, yy, MM, dd, HH, DDD, xxxx and ww are supported in this date format".to_owned())
+            (
+                start + 3..end,
+                "only yyyy, yy, MM, dd, HH, DDD, xxxx and ww are supported in this date format".to_owned(),
+            )
         })?;
         return Ok((IndexNamePart::Date(format), end + 1));
     }

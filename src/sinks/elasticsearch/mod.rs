@@ -170,7 +170,11 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let before = diags.findings.len();
     let mut endpoints = Vec::new();
     for (at, text) in settings.endpoints.iter().enumerate() {
-        endpoints.extend(EndpointAddress::parse(text, given.range_at(&["endpoints", &at.to_string()]), diags));
+        endpoints.extend(EndpointAddress::parse(
+            text,
+            given.range_at(&["endpoints", &at.to_string()]),
+            diags,
+        ));
     }
     let index = match IndexName::parse(&settings.index) {
         Ok(index) => Some(index),
@@ -274,7 +278,9 @@ impl Elasticsearch {
         let retry_after = reply.retry_after();
         match bulk::parse_response(&reply.body, documents, self.with_id, &to) {
             Ok(results) => Ok(BulkResult { results, retry_after, node: to }),
-            Err(RequestError::Later { reason, .. }) => Err(RequestError::Later { reason, after: retry_after }),
+            Err(RequestError::Later { reason, .. }) => {
+                Err(RequestError::Later { reason, after: retry_after })
+            }
             Err(other) => Err(other),
         }
     }

@@ -13,7 +13,9 @@ use std::fmt;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use super::document::{DocumentFormat, EcsField, FIELDS_JSON, RECORD_JSON, end_object, member_key, begin_object, schema};
+use super::document::{
+    DocumentFormat, EcsField, FIELDS_JSON, RECORD_JSON, begin_object, end_object, member_key, schema,
+};
 use crate::event::field::KNOWN;
 use crate::event::{Field, FieldType};
 
@@ -40,8 +42,12 @@ pub(super) enum ReductionLevel {
 
 impl ReductionLevel {
     /// The levels tried for a rejected document, in order, until one is accepted.
-    pub(super) const ALL: [ReductionLevel; 4] =
-        [ReductionLevel::Whole, ReductionLevel::Whole, ReductionLevel::BuiltinFields, ReductionLevel::Message];
+    pub(super) const ALL: [ReductionLevel; 4] = [
+        ReductionLevel::Whole,
+        ReductionLevel::Whole,
+        ReductionLevel::BuiltinFields,
+        ReductionLevel::Message,
+    ];
 
     /// Whether this level may fix a rejection with this reason.
     pub(super) fn may_help(self, reason: &str) -> bool {
@@ -119,7 +125,8 @@ pub(super) fn reduce<'a>(
             reduced.split_object(others, schema(), "");
             let object = begin_object(MCP, &mut reduced.retained);
             for (_, value) in mcp {
-                let parts = schema().iter().find(|part| part.key == MCP).map_or(&[][..], |part| &part.children);
+                let parts =
+                    schema().iter().find(|part| part.key == MCP).map_or(&[][..], |part| &part.children);
                 match serde_json::from_str(value.get()) {
                     Ok(ObjectMembers(members)) => reduced.split_object(members, parts, "mcp."),
                     Err(_) => reduced.move_out(MCP, value),
@@ -296,9 +303,13 @@ mod tests {
         let long = "é".repeat(40_000);
         let document = json!({ "message": long, "id": "1" });
         assert_eq!(reduced(&document, DocumentFormat::Flat, ReductionLevel::BuiltinFields, "no date"), None);
-        let cut =
-            reduced(&document, DocumentFormat::Flat, ReductionLevel::BuiltinFields, "at least one immense term")
-                .unwrap();
+        let cut = reduced(
+            &document,
+            DocumentFormat::Flat,
+            ReductionLevel::BuiltinFields,
+            "at least one immense term",
+        )
+        .unwrap();
         assert_eq!(cut["message"], "é".repeat(MAX_TERM_BYTES / 2));
         assert_eq!(inner(&cut, "/record_json"), json!({ "message": long }));
     }

@@ -73,7 +73,8 @@ pub(super) fn open(path: &Path, mode: Option<u32>) -> io::Result<(Arc<File>, boo
         Err(_) => options.open(path)?,
     };
     let metadata = file.metadata()?;
-    if let Some(mode) = mode.filter(|mode| metadata.is_file() && metadata.permissions().mode() & 0o7777 != *mode)
+    if let Some(mode) =
+        mode.filter(|mode| metadata.is_file() && metadata.permissions().mode() & 0o7777 != *mode)
         && let Err(cause) = file.set_permissions(Permissions::from_mode(mode))
     {
         tracing::warn!(path = %path.display(), %cause, "cannot set the file's mode to {mode:04o}");

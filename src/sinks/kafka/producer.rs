@@ -239,7 +239,8 @@ impl ProducerSession {
 
     /// Records, from a request's results, which messages will be stored after later ones.
     pub fn track_overtaken(&self, ids: &[EventId], results: &[MessageResult]) {
-        let in_batches = results.iter().filter(|result| matches!(result, MessageResult::BatchRejected { .. })).count();
+        let in_batches =
+            results.iter().filter(|result| matches!(result, MessageResult::BatchRejected { .. })).count();
         let (mut overtaken, mut later_stored) = (self.overtaken(), false);
         for (id, result) in ids.iter().zip(results).rev() {
             later_stored |= *result == MessageResult::Stored;
@@ -263,8 +264,11 @@ impl ProducerSession {
 
     /// Takes over the retry state of an earlier producer, which must have no messages in flight.
     pub fn inherit(&self, earlier: &ProducerSession) {
-        let stored =
-            earlier.carried_over().drain().filter(|(_, message)| matches!(message, MessageState::Stored)).collect();
+        let stored = earlier
+            .carried_over()
+            .drain()
+            .filter(|(_, message)| matches!(message, MessageState::Stored))
+            .collect();
         *self.carried_over() = stored;
         *self.overtaken() = std::mem::take(&mut *earlier.overtaken());
     }
@@ -302,7 +306,8 @@ impl PendingMessages<'_> {
     async fn wait(&mut self, at: usize) -> Result<(), RequestError> {
         loop {
             let DeliveryState::InFlight(future) = &mut self.all[at].1 else { return Ok(()) };
-            let Ok(report) = tokio::time::timeout(OUTAGE_POLL_INTERVAL, BorrowedDelivery(future)).await else {
+            let Ok(report) = tokio::time::timeout(OUTAGE_POLL_INTERVAL, BorrowedDelivery(future)).await
+            else {
                 match self.session.callbacks.outage_error() {
                     Some(error) => return Err(error),
                     None => continue,
@@ -313,7 +318,9 @@ impl PendingMessages<'_> {
                     self.session.callbacks.clear_outage();
                     MessageResult::Stored
                 }
-                Ok(Err((error, _))) => MessageResult::from_delivery_error(&error, self.session.has_single_batches),
+                Ok(Err((error, _))) => {
+                    MessageResult::from_delivery_error(&error, self.session.has_single_batches)
+                }
                 Err(_) => MessageResult::Fatal("the producer has shut down".to_owned()),
             };
             self.all[at].1 = DeliveryState::Done(result);
@@ -329,8 +336,12 @@ impl Drop for PendingMessages<'_> {
         let mut carried_over = self.session.carried_over();
         for (id, state) in self.all.drain(..) {
             match state {
-                DeliveryState::InFlight(future) => drop(carried_over.insert(id, MessageState::InFlight(future))),
-                DeliveryState::Done(MessageResult::Stored) => drop(carried_over.insert(id, MessageState::Stored)),
+                DeliveryState::InFlight(future) => {
+                    drop(carried_over.insert(id, MessageState::InFlight(future)))
+                }
+                DeliveryState::Done(MessageResult::Stored) => {
+                    drop(carried_over.insert(id, MessageState::Stored))
+                }
                 DeliveryState::Done(_) => {}
             }
         }
@@ -416,8 +427,10 @@ mod tests {
         let mut config = ClientConfig::new();
         let session = ProducerSession::new(config.set("bootstrap.servers", "127.0.0.1:1")).unwrap();
         let ids = [1, 2, 3, 4].map(EventId);
-        let refused =
-            || MessageResult::BatchRejected { rejection: Rejection::from_reason("too large".to_owned()), too_large: true };
+        let refused = || MessageResult::BatchRejected {
+            rejection: Rejection::from_reason("too large".to_owned()),
+            too_large: true,
+        };
         let overtaken = |session: &ProducerSession| ids.map(|id| session.is_overtaken(id));
         session.track_overtaken(&ids, &[MessageResult::Stored, refused(), MessageResult::Stored, refused()]);
         assert_eq!(overtaken(&session), [false, true, false, false]);

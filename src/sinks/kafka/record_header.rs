@@ -117,7 +117,11 @@ pub fn read(bytes: &[u8]) -> Option<RecordHeader<'_>> {
 /// Clears the sequence flag of events that a lower number may still follow, from `first_pending` (the lowest buffered
 /// key) or from later in the batch, and of late events, which follow higher numbers. `frames` holds each frame's key
 /// and header offset, in order.
-pub fn clear_unordered_sequences(frames: &[(EventKey, usize)], first_pending: Option<EventKey>, bytes: &mut [u8]) {
+pub fn clear_unordered_sequences(
+    frames: &[(EventKey, usize)],
+    first_pending: Option<EventKey>,
+    bytes: &mut [u8],
+) {
     let mut least = first_pending;
     for (key, at) in frames.iter().rev() {
         if key.is_late() || least.is_some_and(|least| *key >= least) {
@@ -183,7 +187,11 @@ mod tests {
             let frames: Vec<_> = keys.iter().enumerate().map(|(at, key)| (*key, at)).collect();
             let mut bytes = vec![HAS_SEQUENCE; keys.len()];
             clear_unordered_sequences(&frames, owed, &mut bytes);
-            assert_eq!(bytes.iter().map(|byte| *byte == HAS_SEQUENCE).collect::<Vec<_>>(), told, "{keys:?} {owed:?}");
+            assert_eq!(
+                bytes.iter().map(|byte| *byte == HAS_SEQUENCE).collect::<Vec<_>>(),
+                told,
+                "{keys:?} {owed:?}"
+            );
         }
     }
 }

@@ -93,8 +93,10 @@ fn rejected_batch_is_split_until_one_record_remains() {
     let sink = built("{brokers: ['b:1'], topic: t}").unwrap();
     let request = Request::from_chunk(chunk(sink.as_ref(), 5, None));
     let session = ProducerSession::new(ClientConfig::new().set("bootstrap.servers", "127.0.0.1:1")).unwrap();
-    let refused =
-        || MessageResult::BatchRejected { rejection: Rejection::from_reason("too large".to_owned()), too_large: true };
+    let refused = || MessageResult::BatchRejected {
+        rejection: Rejection::from_reason("too large".to_owned()),
+        too_large: true,
+    };
     let answer = |fates: &[MessageResult]| KafkaSink::combine_results(&session, &request, fates);
     assert!(matches!(answer(&[refused(), refused()]), Err(RequestError::Refused { .. })));
     let Ok(SinkResponse::Each { results: verdicts, .. }) = answer(&[refused(), MessageResult::Stored]) else {

@@ -78,7 +78,8 @@ pub async fn send<'r>(
             return Err(match failed {
                 MessageResult::Denied(reason) => RequestError::Denied { reason },
                 // Splitting the request finds the bad record.
-                MessageResult::Rejected(refusal) | MessageResult::BatchRejected { rejection: refusal, .. } => {
+                MessageResult::Rejected(refusal)
+                | MessageResult::BatchRejected { rejection: refusal, .. } => {
                     RequestError::Refused { status: refusal.status, reason: refusal.reason }
                 }
                 MessageResult::Busy(reason) | MessageResult::Fatal(reason) => {
@@ -116,7 +117,8 @@ impl TransactionState {
     async fn finish_call(&mut self, session: &Arc<ProducerSession>) -> Result<(), RequestError> {
         while let Some((call, thread)) = &mut self.call {
             let (call, shared) = (*call, session.clone());
-            let waiting = thread.get_or_insert_with(|| tokio::task::spawn_blocking(move || call.run(&shared)));
+            let waiting =
+                thread.get_or_insert_with(|| tokio::task::spawn_blocking(move || call.run(&shared)));
             let result = waiting.await;
             *thread = None;
             let error = match result {
@@ -181,7 +183,10 @@ mod tests {
     fn rejected_record_is_the_root_cause_not_secondary_failures() {
         let refused = MessageResult::Rejected(Rejection::from_reason("too large"));
         let others = || MessageResult::Fatal("purged".to_owned());
-        assert_eq!(root_cause(vec![MessageResult::Stored, others(), refused.clone(), others()]), Some(refused));
+        assert_eq!(
+            root_cause(vec![MessageResult::Stored, others(), refused.clone(), others()]),
+            Some(refused)
+        );
         assert_eq!(root_cause(vec![MessageResult::Stored, others()]), Some(others()));
         assert_eq!(root_cause(vec![MessageResult::Stored]), None);
     }

@@ -166,7 +166,8 @@ fn add_fields(line: &mut String, fields: &[LokiLabel], max_bytes: usize) {
         for LokiLabel { name, value } in fields {
             let space = if line.is_empty() { "" } else { " " };
             let capacity = max_bytes.saturating_sub(line.len());
-            if let Some(field) = shorten(value, capacity, |value| format!("{space}{name}={}", logfmt(value))) {
+            if let Some(field) = shorten(value, capacity, |value| format!("{space}{name}={}", logfmt(value)))
+            {
                 line.push_str(&field);
             }
         }

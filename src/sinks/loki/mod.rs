@@ -285,7 +285,9 @@ fn named_templates(
         }
         let Some(template) = parse_template(text, given, &path, diags) else { continue };
         if key == "labels" {
-            for (field, bytes) in template.fields().filter(|(field, _)| HIGH_CARDINALITY_FIELDS.contains(field)) {
+            for (field, bytes) in
+                template.fields().filter(|(field, _)| HIGH_CARDINALITY_FIELDS.contains(field))
+            {
                 let message = format!(
                     "'{}' has too many values for a label: each event would create a new stream",
                     field.name()

@@ -70,7 +70,9 @@ async fn push(
     body: Vec<u8>,
 ) -> Result<HttpResponse, RequestError> {
     let request = loki.new_request(Method::POST, loki.url.clone(), tenant.unwrap_or_default())?;
-    loki.client.send(request.header(CONTENT_TYPE, content_type).body(body), &loki.display_url, SHORT_RESPONSE_LIMIT).await
+    loki.client
+        .send(request.header(CONTENT_TYPE, content_type).body(body), &loki.display_url, SHORT_RESPONSE_LIMIT)
+        .await
 }
 
 /// Whether `/config` enables structured metadata, if it can be read.

@@ -28,7 +28,9 @@ impl Loki {
         match self.encoding {
             PushEncoding::Protobuf => {
                 let compressed = snap::raw::Encoder::new().compress_vec(&entry::protobuf(request, &bodies));
-                compressed.map(BoundedBody::from).map_err(|error| format!("cannot compress the request body: {error}"))
+                compressed
+                    .map(BoundedBody::from)
+                    .map_err(|error| format!("cannot compress the request body: {error}"))
             }
             PushEncoding::Json => self.compression.compress(entry::json(request, &bodies)?),
         }
@@ -67,7 +69,8 @@ impl Loki {
             if let Some(encoding) = self.compression.name() {
                 builder = builder.header(CONTENT_ENCODING, encoding);
             }
-            let reply = self.client.send(builder.body(body.clone()), &self.display_url, SHORT_RESPONSE_LIMIT).await?;
+            let reply =
+                self.client.send(builder.body(body.clone()), &self.display_url, SHORT_RESPONSE_LIMIT).await?;
             rounds += 1;
             // The body may predate limits learned from another response.
             if reply.status.as_u16() == 400
@@ -120,7 +123,11 @@ impl Loki {
             return;
         }
         if !limits.has_metadata() {
-            tracing::warn!("{} rejects structured metadata; {}", self.display_url, self.metadata_fallback_hint());
+            tracing::warn!(
+                "{} rejects structured metadata; {}",
+                self.display_url,
+                self.metadata_fallback_hint()
+            );
             return;
         }
         let outcome = match self.overflow() {

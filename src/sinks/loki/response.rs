@@ -20,12 +20,17 @@ use super::limits::number_after;
 const BLOCKED: &str = "ingestion blocked for user";
 
 /// Interprets a response. `to` is the display address.
-pub(super) fn interpret(reply: &HttpResponse, request: &Request, to: &str) -> Result<SinkResponse, RequestError> {
+pub(super) fn interpret(
+    reply: &HttpResponse,
+    request: &Request,
+    to: &str,
+) -> Result<SinkResponse, RequestError> {
     match reply.status.as_u16() {
         200 | 204 => return Ok(SinkResponse::AllStored),
         // An operator may configure such a status for blocked tenants; nothing was stored.
         status @ 201..=299 => {
-            let reason = format!("{to} answered {status}, which does not mean stored: {}", reply.body_excerpt());
+            let reason =
+                format!("{to} answered {status}, which does not mean stored: {}", reply.body_excerpt());
             return Err(RequestError::Denied { reason });
         }
         400 | 429 => {}
@@ -67,7 +72,11 @@ struct RejectedEntry<'a> {
 }
 
 /// Reads `entry with timestamp T ignored, reason: 'R',` … `total ignored: N out of M for stream: S`.
-fn results_from_ignored_list(text: &str, request: &Request, reply: &HttpResponse) -> Option<Vec<FrameResult>> {
+fn results_from_ignored_list(
+    text: &str,
+    request: &Request,
+    reply: &HttpResponse,
+) -> Option<Vec<FrameResult>> {
     let mut listed = Vec::new();
     for part in text.split("entry with timestamp ").skip(1) {
         let (at, rest) = part.split_once(" ignored, reason: '")?;

@@ -184,7 +184,12 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let is_grpc = settings.protocol == OtlpProtocol::Grpc;
     if is_grpc && settings.compression == Compression::Zstd {
         let help = Some("use gzip".to_owned());
-        diags.error(given.range_at(&["compression"]), "few receivers support Zstandard over gRPC", "here", help);
+        diags.error(
+            given.range_at(&["compression"]),
+            "few receivers support Zstandard over gRPC",
+            "here",
+            help,
+        );
     }
     let connection = ConnectionSettings {
         tls: &settings.tls,
@@ -268,7 +273,8 @@ impl Otlp {
         let compressed = self.compression.compress(body)?;
         match self.protocol {
             OtlpProtocol::Grpc => {
-                response::frame(self.compression != Compression::None, &compressed.to_bytes()).map(BoundedBody::from)
+                response::frame(self.compression != Compression::None, &compressed.to_bytes())
+                    .map(BoundedBody::from)
             }
             _ => Ok(compressed),
         }
@@ -295,7 +301,11 @@ impl Otlp {
                 result => return Ok((result?, &target.display_url)),
             };
             return Err(RequestError::Denied {
-                reason: format!("{reason}; {} does not accept {} either", other.display_url, self.signal.item_name()),
+                reason: format!(
+                    "{reason}; {} does not accept {} either",
+                    other.display_url,
+                    self.signal.item_name()
+                ),
             });
         }
         Ok((result?, &target.display_url))
@@ -345,7 +355,8 @@ impl Otlp {
         if let Some(encoding) = self.compression.name() {
             builder = builder.header("grpc-encoding", encoding);
         }
-        let (reply, trailers) = self.client.send_with_trailers(builder, &target.display_url, SHORT_RESPONSE_LIMIT).await?;
+        let (reply, trailers) =
+            self.client.send_with_trailers(builder, &target.display_url, SHORT_RESPONSE_LIMIT).await?;
         response::from_grpc(&reply, &trailers, count, &target.display_url)
     }
 }
@@ -380,7 +391,8 @@ impl NetworkSink for Otlp {
         }
         let (id, start) = (event.id(), chunk.bytes.len());
         let resource = record::resource(&event, &self.resource);
-        let span = (self.signal == OtlpSignal::Traces).then(|| trace_span::from_event(&event).unwrap_or_default());
+        let span =
+            (self.signal == OtlpSignal::Traces).then(|| trace_span::from_event(&event).unwrap_or_default());
         let scope = if span.is_some() { Some(trace_span::scope()) } else { record::scope(&event) };
         request::write_header(&resource, scope.as_ref(), &mut chunk.bytes);
         let header_len = chunk.bytes.len() - start;

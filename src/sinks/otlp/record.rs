@@ -139,8 +139,9 @@ pub fn record(event: &Event<'_>, id: EventId, original: bool) -> LogRecord {
         record.severity_text = level_text;
     }
     let mut lossy = false;
-    record.body =
-        Some(to_any_value(event_fields::known(event, Field::MESSAGE), &mut lossy).unwrap_or_else(|| text("")));
+    record.body = Some(
+        to_any_value(event_fields::known(event, Field::MESSAGE), &mut lossy).unwrap_or_else(|| text("")),
+    );
     record.attributes.push(attribute(otlp_name(Field::ID), text(id.to_string())));
     for field in RECORD {
         if let Some(value) = to_any_value(event_fields::known(event, field), &mut lossy) {
@@ -257,7 +258,8 @@ fn from_json(value: serde_json::Value) -> Option<AnyValue> {
             Any::ArrayValue(ArrayValue { values })
         }
         Json::Object(members) => {
-            let members = members.into_iter().filter_map(|(key, value)| Some(attribute(key, from_json(value)?)));
+            let members =
+                members.into_iter().filter_map(|(key, value)| Some(attribute(key, from_json(value)?)));
             Any::KvlistValue(KeyValueList { values: members.collect() })
         }
     };

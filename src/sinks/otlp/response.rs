@@ -61,7 +61,8 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(3600);
 
 /// Interprets the HTTP response to a request of `sent` records. `to` is the display address.
 pub(super) fn from_http(reply: &HttpResponse, sent: usize, to: &str) -> Result<SinkResponse, RequestError> {
-    let content_type = reply.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let content_type =
+        reply.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let is_json = content_type.starts_with("application/json");
     if !reply.status.is_success() {
         // Loki sends protobuf errors without that content type, and stores attributes as structured metadata.
@@ -71,7 +72,8 @@ pub(super) fn from_http(reply: &HttpResponse, sent: usize, to: &str) -> Result<S
                 .ok()
                 .and_then(|status| Some(status.get("message")?.as_str()?.to_owned())),
         };
-        let body = message.filter(|message| !message.is_empty()).map_or_else(|| reply.body.clone(), Bytes::from);
+        let body =
+            message.filter(|message| !message.is_empty()).map_or_else(|| reply.body.clone(), Bytes::from);
         let is_disallowed = memchr::memmem::find(&body, DISALLOWED.as_bytes()).is_some();
         let decoded = HttpResponse {
             status: reply.status,
@@ -123,7 +125,9 @@ fn from_partial_success(rejected: i64, message: &str, sent: usize, to: &str) -> 
     let reason = match rejected {
         all if all >= sent => detail.to_owned(),
         some => {
-            format!("{some} of {sent} records of this request were rejected, but the receiver did not identify them: {detail}")
+            format!(
+                "{some} of {sent} records of this request were rejected, but the receiver did not identify them: {detail}"
+            )
         }
     };
     let rejection = FrameResult::Rejected(Rejection { status: None, reason });
@@ -143,7 +147,8 @@ pub(super) fn from_grpc(
         trailers.get(name).or_else(|| reply.headers.get(name)).and_then(|value| value.to_str().ok())
     };
     let Some(code) = header("grpc-status").and_then(|code| code.trim().parse::<u16>().ok()) else {
-        let reason = format!("{to} answered without a status: it does not speak gRPC, or the response was truncated");
+        let reason =
+            format!("{to} answered without a status: it does not speak gRPC, or the response was truncated");
         return Err(RequestError::Later { reason, after: None });
     };
     if code == 0 {
@@ -269,7 +274,9 @@ mod tests {
     #[test]
     fn partial_success_is_reported_and_not_retried() {
         let protobuf = "application/x-protobuf";
-        let some = "2 of 5 records of this request were rejected, but the receiver did not identify them: too old".to_owned();
+        let some =
+            "2 of 5 records of this request were rejected, but the receiver did not identify them: too old"
+                .to_owned();
         for (kind, body, means) in [
             (protobuf, partial(0, ""), (0, String::new())),
             (protobuf, partial(0, "deprecated"), (0, String::new())),

@@ -203,7 +203,8 @@ fn grpc_puts_five_bytes_before_a_message() {
 fn dead_letter_reconstructs_the_event() {
     let (sample, otlp) = (full(), read("url: http://a").unwrap());
     let request = request(&*otlp, &sample);
-    let letter: Json = serde_json::from_slice(&otlp.dead_letter_body(&request.iter_frames().next().unwrap())).unwrap();
+    let letter: Json =
+        serde_json::from_slice(&otlp.dead_letter_body(&request.iter_frames().next().unwrap())).unwrap();
     for (name, value) in [
         ("timestamp", json!("2026-01-27T16:47:30.124550673Z")),
         ("level", json!("WARN")),

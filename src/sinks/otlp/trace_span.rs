@@ -13,7 +13,7 @@ use crate::event::{Field, NO_TIME, Nanos, RowFlags, Value};
 use crate::output::template::write_value;
 use crate::output::{Event, event_fields};
 
-use super::record::{SPAN_ID, TRACE_ID, parse_hex, otlp_name, attribute, text, text_of};
+use super::record::{SPAN_ID, TRACE_ID, attribute, otlp_name, parse_hex, text, text_of};
 
 /// Record fields that hold a call's MCP session id.
 const SESSION: [&str; 7] = [
@@ -203,7 +203,8 @@ pub fn from_event(event: &Event<'_>) -> Option<TraceSpan> {
         add("error.type", if outcome == "tool" { "tool_error" } else { &outcome });
         let has_error = event_fields::known(event, Field::TOOL_ERROR) != Value::Missing;
         let message = if has_error { text_of(event, Field::MESSAGE) } else { String::new() };
-        span.status = Some(SpanStatus { message: message.chars().take(MAX_ERROR_CHARS).collect(), code: ERROR });
+        span.status =
+            Some(SpanStatus { message: message.chars().take(MAX_ERROR_CHARS).collect(), code: ERROR });
     }
     span.attributes.push(attribute(otlp_name(Field::ID), text(id.to_string())));
     // A trace id in the line takes precedence.

@@ -148,8 +148,9 @@ impl ApiReader {
         let sender = HeartbeatSender::new(partition_sender, container_seed(&container.id), &shared);
         ApiReader {
             splitter: RecordSplitter::new(terminal, shared.max_line_bytes),
-            cursor: ReplayCursor::after(streams)
-                .with_run_boundary(container.details.as_ref().and_then(|details| details.last_run_boundary())),
+            cursor: ReplayCursor::after(streams).with_run_boundary(
+                container.details.as_ref().and_then(|details| details.last_run_boundary()),
+            ),
             id: container.id.clone(),
             sender,
             lifecycle,
@@ -176,7 +177,9 @@ impl ApiReader {
     pub(super) async fn read(mut self) -> ReadOutcome {
         let mut backoff = Backoff::default();
         let shared = self.shared.clone();
-        let Some(_permit) = self.sender.with_heartbeats(&self.cursor.streams, shared.acquire_read_permit()).await else {
+        let Some(_permit) =
+            self.sender.with_heartbeats(&self.cursor.streams, shared.acquire_read_permit()).await
+        else {
             return ReadOutcome::Read;
         };
         loop {
@@ -215,7 +218,8 @@ impl ApiReader {
                                 matches!(state, ContainerState::Removing | ContainerState::Dead),
                             );
                             self.ended_run = (!runs).then_some(lifecycle.starts);
-                            let is_whole = if is_removing { self.followed_run == self.ended_run } else { was_over };
+                            let is_whole =
+                                if is_removing { self.followed_run == self.ended_run } else { was_over };
                             self.fully_read_run = self.ended_run.filter(|_| is_whole);
                             self.sender.ended = !runs && !more && self.is_fully_read();
                             self.sender.reset_idle(true);
@@ -228,7 +232,9 @@ impl ApiReader {
                         Err(_) => true,
                     }
                 }
-                Err(ClientError::NotFound { .. } | ClientError::Conflict { .. }) => return self.end_removed(),
+                Err(ClientError::NotFound { .. } | ClientError::Conflict { .. }) => {
+                    return self.end_removed();
+                }
                 Err(error @ ClientError::Unsupported { .. }) => {
                     return self.give_up(error.message().unwrap_or_default().to_owned());
                 }
@@ -244,7 +250,11 @@ impl ApiReader {
                 (self.fully_read_run, self.followed_run) = (None, None);
             }
             let (id, lifecycle_rx) = (self.id.clone(), &mut self.lifecycle);
-            let wait = if self.polling { requested_at.elapsed().clamp(POLL_DELAY.0, POLL_DELAY.1) } else { backoff.next() };
+            let wait = if self.polling {
+                requested_at.elapsed().clamp(POLL_DELAY.0, POLL_DELAY.1)
+            } else {
+                backoff.next()
+            };
             let streams = self.cursor.streams;
             let again = async move {
                 if runs {
@@ -357,7 +367,9 @@ impl ApiReader {
             if !permit.buffer.is_empty() && !self.send_batch(permit) {
                 return false;
             }
-            if self.cursor.take_run_boundary() && !self.sender.send_marker(&self.cursor.streams, FlushReason::ContainerExit) {
+            if self.cursor.take_run_boundary()
+                && !self.sender.send_marker(&self.cursor.streams, FlushReason::ContainerExit)
+            {
                 return false;
             }
             if !more {

@@ -174,7 +174,8 @@ impl ReplayCursor {
     pub(super) fn take_gap(&mut self) -> Option<(Nanos, Nanos)> {
         let first = self.first.filter(|_| !self.overlaps)?;
         self.overlaps = true;
-        let last = if self.resume_from.latest == NO_TIME { self.streams.first } else { self.resume_from.latest };
+        let last =
+            if self.resume_from.latest == NO_TIME { self.streams.first } else { self.resume_from.latest };
         Some((last, first))
     }
 
@@ -225,7 +226,9 @@ impl ReplayCursor {
                 return RecordResult::Skip;
             }
             // Records from before a clock step are dated after the resume position, but were already delivered.
-            if self.latest_before_desync[at].is_some_and(|high| time <= high) && !self.resume_from.covers(stream, time, 0) {
+            if self.latest_before_desync[at].is_some_and(|high| time <= high)
+                && !self.resume_from.covers(stream, time, 0)
+            {
                 return RecordResult::Skip;
             }
             self.skipping[at] = false;

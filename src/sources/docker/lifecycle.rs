@@ -188,7 +188,8 @@ async fn forward(
             return false;
         }
         // Flush immediately: these events have no continuation lines.
-        if !sender.send_marker(unix_now(), json!({ "life": last }), crate::event::FlushReason::ContainerExit) {
+        if !sender.send_marker(unix_now(), json!({ "life": last }), crate::event::FlushReason::ContainerExit)
+        {
             return false;
         }
     }

@@ -84,7 +84,8 @@ impl LogFiles {
 
     /// Notifies the file reader that a container started or exited.
     pub(super) fn add_run_boundary(&self, id: &str, boundary: RunBoundary) {
-        let boundaries = self.paths().values().find(|boxed| boxed.id == id).map(|boxed| boxed.run_boundaries.clone());
+        let boundaries =
+            self.paths().values().find(|boxed| boxed.id == id).map(|boxed| boxed.run_boundaries.clone());
         if let Some(boundaries) = boundaries {
             boundaries.push(boundary);
             self.wake();

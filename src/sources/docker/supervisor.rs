@@ -18,7 +18,7 @@ use super::backoff::Backoff;
 use super::early_open::EarlyFiles;
 use super::lifecycle::LifecycleSender;
 use super::log_files::LogFiles;
-use super::reader_context::{MAX_STANDBY_CONTAINERS, ReaderContext, MAX_CONCURRENT_READS};
+use super::reader_context::{MAX_CONCURRENT_READS, MAX_STANDBY_CONTAINERS, ReaderContext};
 use super::{Docker, ReadMethod};
 use crate::event::Nanos;
 use crate::input::file_reader::{self, MissingText};

@@ -199,7 +199,10 @@ mod tests {
             assert!(matches!(to_lines(&body, packing, ContentType::Unknown, 4999), Err(BodyError::TooLarge)));
             assert!(matches!(to_lines(b"no", packing, ContentType::Unknown, 9), Err(BodyError::Corrupt(_))));
             let half = &body[..body.len() / 2];
-            assert!(matches!(to_lines(half, packing, ContentType::Unknown, 5000), Err(BodyError::Corrupt(_))));
+            assert!(matches!(
+                to_lines(half, packing, ContentType::Unknown, 5000),
+                Err(BodyError::Corrupt(_))
+            ));
         }
     }
 

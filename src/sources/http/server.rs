@@ -155,18 +155,15 @@ impl ServerState {
         };
         let (encoding, content_type, limit) = (read.encoding, read.content_type, self.max_body);
         // Reserve separate budget for the output, then decompress on a blocking thread.
-        let Ok(share) =
-            self.body_budget.clone().try_acquire_many_owned(permits_for(if encoding == ContentEncoding::None {
-                read.body.len()
-            } else {
-                limit
-            }))
-        else {
+        let Ok(share) = self.body_budget.clone().try_acquire_many_owned(permits_for(
+            if encoding == ContentEncoding::None { read.body.len() } else { limit },
+        )) else {
             RECEIVE.busy.add(1);
             return busy("request buffer is full");
         };
         let body = read.body;
-        let decoded = tokio::task::spawn_blocking(move || to_lines(&body, encoding, content_type, limit)).await;
+        let decoded =
+            tokio::task::spawn_blocking(move || to_lines(&body, encoding, content_type, limit)).await;
         let lines = match decoded {
             Ok(Ok(lines)) => lines,
             Ok(Err(BodyError::TooLarge)) => {
@@ -175,7 +172,10 @@ impl ServerState {
             }
             Ok(Err(BodyError::Corrupt(error))) => {
                 RECEIVE.unreadable.add(1);
-                return error_response(StatusCode::BAD_REQUEST, &format!("the body cannot be decompressed: {error}"));
+                return error_response(
+                    StatusCode::BAD_REQUEST,
+                    &format!("the body cannot be decompressed: {error}"),
+                );
             }
             Ok(Err(BodyError::UnclosedArray(bytes))) => {
                 RECEIVE.unreadable.add(1);
@@ -225,7 +225,8 @@ impl ServerState {
             && !is_allowed(&head.headers, token)
         {
             RECEIVE.unauthorized.add(1);
-            let mut response = error_response(StatusCode::UNAUTHORIZED, "a token is needed: Authorization: Bearer TOKEN");
+            let mut response =
+                error_response(StatusCode::UNAUTHORIZED, "a token is needed: Authorization: Bearer TOKEN");
             response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
             return Err(response);
         }
@@ -278,7 +279,10 @@ impl ServerState {
                 Some(Ok(frame)) => frame,
                 Some(Err(error)) => {
                     RECEIVE.unreadable.add(1);
-                    return Err(error_response(StatusCode::BAD_REQUEST, &format!("the body cannot be read: {error}")));
+                    return Err(error_response(
+                        StatusCode::BAD_REQUEST,
+                        &format!("the body cannot be read: {error}"),
+                    ));
                 }
                 None => break,
             };

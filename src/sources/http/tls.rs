@@ -43,7 +43,7 @@ pub(super) fn load(tls: &ServerTlsSettings, given: &Settings<'_>, diags: &mut Di
             return None;
         }
     };
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(crate::config::http_defaults::crypto_provider());
     let config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map(|builder| builder.with_no_client_auth())

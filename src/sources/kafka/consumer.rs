@@ -201,7 +201,8 @@ impl GroupMember {
                 {
                     sender.send_marker(unix_now(), position(state.next), FlushReason::Idle);
                     let next = due + Duration::from_secs(1);
-                    state.next_marker_at = (next.duration_since(state.last_record_at) <= LAST_IDLE_MARKER).then_some(next);
+                    state.next_marker_at =
+                        (next.duration_since(state.last_record_at) <= LAST_IDLE_MARKER).then_some(next);
                 }
                 continue;
             }
@@ -277,7 +278,10 @@ impl GroupMember {
     }
 
     fn is_drained(&self, parts: &[TopicPartition]) -> bool {
-        parts.iter().filter_map(|part| self.assigned.get(part)).all(|reading| reading.committable.is_drained())
+        parts
+            .iter()
+            .filter_map(|part| self.assigned.get(part))
+            .all(|reading| reading.committable.is_drained())
     }
 
     fn commit_and_unassign(&mut self, parts: &[TopicPartition], lost: bool) {

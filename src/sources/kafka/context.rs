@@ -128,14 +128,18 @@ impl ConsumerContext for ConsumerCallbacks {
         let is_assign = err == RDKafkaRespErr::RD_KAFKA_RESP_ERR__ASSIGN_PARTITIONS;
         if self.closing.load(Ordering::Relaxed) {
             // Reading has stopped, so accept no partitions.
-            let result =
-                if is_assign { assign(consumer, &TopicPartitionList::new()) } else { unassign(consumer, tpl) };
+            let result = if is_assign {
+                assign(consumer, &TopicPartitionList::new())
+            } else {
+                unassign(consumer, tpl)
+            };
             if let Err(error) = result {
                 tracing::debug!("kafka: leaving the group: {error}");
             }
             return;
         }
-        let change = if is_assign { AssignmentChange::Assign(parts) } else { AssignmentChange::Revoke(parts) };
+        let change =
+            if is_assign { AssignmentChange::Assign(parts) } else { AssignmentChange::Revoke(parts) };
         lock(&self.changes).push_back(change);
     }
 

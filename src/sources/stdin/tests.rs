@@ -2,7 +2,8 @@ use super::*;
 use crate::input::file_reader::tests::run_with;
 
 fn read(input: &'static [u8], id: Option<&str>) -> crate::input::file_reader::tests::Observed {
-    let stdin = Stdin { id: id.map(str::to_owned), deployment: Some("demo".to_owned()), max_line_bytes: 128 << 10 };
+    let stdin =
+        Stdin { id: id.map(str::to_owned), deployment: Some("demo".to_owned()), max_line_bytes: 128 << 10 };
     run_with(move |emit, shutdown, handle| stdin.read(input, emit, false, &shutdown, &handle))
 }
 
@@ -66,11 +67,13 @@ fn ids_are_independent_of_read_sizes() {
         }
     }
     let text = b"one\ntwo\nthree\nthree\nfour\nfive\nsix\n";
-    let stdin = Stdin { id: Some("x".to_owned()), deployment: Some("demo".to_owned()), max_line_bytes: 128 << 10 };
+    let stdin =
+        Stdin { id: Some("x".to_owned()), deployment: Some("demo".to_owned()), max_line_bytes: 128 << 10 };
     let slowly =
         run_with(move |emit, shutdown, handle| stdin.read(SlowReader(text), emit, false, &shutdown, &handle));
-    let ids =
-        |seen: crate::input::file_reader::tests::Observed| seen.records.iter().map(|r| r.id).collect::<Vec<_>>();
+    let ids = |seen: crate::input::file_reader::tests::Observed| {
+        seen.records.iter().map(|r| r.id).collect::<Vec<_>>()
+    };
     assert_eq!(ids(slowly), ids(read(text, Some("x"))));
 }
 

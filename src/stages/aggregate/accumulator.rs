@@ -380,9 +380,12 @@ mod tests {
     #[test]
     fn numbers_keep_their_unit() {
         let durations = [(0, OwnedValue::Duration(1_500_000)), (1, OwnedValue::Duration(500_000))];
-        let Accumulator::Sum { sum, unit, .. } = accumulate(AccumulatorKind::Sum, &durations, 0) else { panic!() };
+        let Accumulator::Sum { sum, unit, .. } = accumulate(AccumulatorKind::Sum, &durations, 0) else {
+            panic!()
+        };
         assert_eq!((sum.get(), unit), (0.002, ValueUnit::Duration));
-        let Accumulator::Percentiles { values, unit } = accumulate(AccumulatorKind::Percentiles, &durations, 0)
+        let Accumulator::Percentiles { values, unit } =
+            accumulate(AccumulatorKind::Percentiles, &durations, 0)
         else {
             panic!()
         };

@@ -62,7 +62,8 @@ impl AggregateFunction {
             Some(name) => name == letters && !digits.is_empty(),
             None => name == called,
         };
-        let Some((function, accumulator, needs_field)) = FUNCTIONS.iter().find(|(name, ..)| is_called(name)) else {
+        let Some((function, accumulator, needs_field)) = FUNCTIONS.iter().find(|(name, ..)| is_called(name))
+        else {
             let message = format!("unknown aggregate function `{called}`");
             let names = FUNCTIONS.iter().map(|(name, ..)| match *name {
                 "p#" => "p95",
@@ -77,7 +78,9 @@ impl AggregateFunction {
                 Some(format!("write `{called}(tool.duration)`")),
             ));
         }
-        if let Some(field) = field.filter(|field| *field == "*" || units::parse_duration_nanos(field).is_some()) {
+        if let Some(field) =
+            field.filter(|field| *field == "*" || units::parse_duration_nanos(field).is_some())
+        {
             let help = match *needs_field {
                 false => format!("write `{called}` alone: it covers all events in the window"),
                 true => format!("write `{called}(tool.duration)`"),

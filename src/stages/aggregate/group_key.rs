@@ -84,7 +84,9 @@ fn write_value(value: Value<'_>, out: &mut Vec<u8>) {
         Value::Float(n) => return out.extend_from_slice(Json::from(n).to_string().as_bytes()),
         Value::Level(level) => level.as_str().as_bytes(),
         // Numbers and booleans keep their type.
-        Value::Json(text) if text.len() <= MAX_VALUE_BYTES && !text.starts_with(b"{") && !text.starts_with(b"[") => {
+        Value::Json(text)
+            if text.len() <= MAX_VALUE_BYTES && !text.starts_with(b"{") && !text.starts_with(b"[") =>
+        {
             return out.extend_from_slice(text);
         }
         Value::Text(text) | Value::Json(text) => text,
@@ -142,7 +144,10 @@ pub fn as_number(value: OwnedValue) -> OwnedValue {
     if let Some(number) = text.parse().ok().filter(|number: &f64| number.is_finite()) {
         return OwnedValue::Float(number);
     }
-    match (units::parse_duration_nanos(text).and_then(|ns| i64::try_from(ns).ok()), units::parse_size_bytes(text)) {
+    match (
+        units::parse_duration_nanos(text).and_then(|ns| i64::try_from(ns).ok()),
+        units::parse_size_bytes(text),
+    ) {
         (Some(ns), _) => OwnedValue::Duration(ns),
         (_, Some(bytes)) => OwnedValue::Bytes(bytes),
         _ => value,

@@ -194,9 +194,8 @@ impl Aggregator for Aggregate {
             for (at, name) in by.as_slice().iter().enumerate() {
                 let field = Field::named(name);
                 if matches!(field, Field::ID | Field::RAW | Field::TIMESTAMP | Field::ENGINE_TIME) {
-                    let message = format!(
-                        "nearly every `{name}` is unique: each event would form its own group"
-                    );
+                    let message =
+                        format!("nearly every `{name}` is unique: each event would form its own group");
                     let range = by.range(settings, &["by"], at);
                     diags.error(range, message, "cannot group by this", Some("remove it".into()));
                 }
@@ -235,8 +234,11 @@ impl Aggregator for Aggregate {
     fn absorb(&self, delta: &mut PartialAggregate, batch: &Batch) {
         let mut key = String::new();
         let bound = self.late.forwards().then(|| self.bounds.newest());
-        let mut watermark =
-            PartitionWatermark { latest: batch.watermark, ahead: batch.unconfirmed_times, ..PartitionWatermark::default() };
+        let mut watermark = PartitionWatermark {
+            latest: batch.watermark,
+            ahead: batch.unconfirmed_times,
+            ..PartitionWatermark::default()
+        };
         let mut first = None;
         for (at, row) in batch.rows.iter().enumerate() {
             watermark.observe(row, batch.read_at);
@@ -264,7 +266,9 @@ impl Aggregator for Aggregate {
                 pane.retained.push(retained);
             }
             let mut rejected = false;
-            for ((kind, cell), source) in self.rules.accumulators.iter().zip(&mut pane.cells).zip(&self.inputs) {
+            for ((kind, cell), source) in
+                self.rules.accumulators.iter().zip(&mut pane.cells).zip(&self.inputs)
+            {
                 let value = match source {
                     // A synthetic event only adds detail to one that was already counted.
                     None if row.flags.has(RowFlags::EMITTED) => continue,
@@ -291,7 +295,8 @@ impl Aggregator for Aggregate {
     }
 
     fn is_large(&self, delta: &PartialAggregate) -> bool {
-        delta.windows.len() + delta.late.len() > MAX_DELTA_PANES || delta.retained_bytes > MAX_DELTA_RETAINED_BYTES
+        delta.windows.len() + delta.late.len() > MAX_DELTA_PANES
+            || delta.retained_bytes > MAX_DELTA_RETAINED_BYTES
     }
 
     fn restore(&self, saved: Option<&Json>) -> OpenWindows {
@@ -323,10 +328,7 @@ impl Aggregator for Aggregate {
             }
             None => {
                 let events = saved["events"].as_u64().unwrap_or(0);
-                tracing::warn!(
-                    events,
-                    "`aggregate` settings changed: discarding the open windows"
-                );
+                tracing::warn!(events, "`aggregate` settings changed: discarding the open windows");
                 // Closed windows stay closed, because their events were already emitted.
                 let closed = saved["closed"].as_i64().unwrap_or(NO_TIME);
                 self.bounds.start(closed);
@@ -361,7 +363,9 @@ impl Aggregator for Aggregate {
         let ahead = total.windows.drop_from(watermark.now.saturating_add(MAX_AHEAD));
         if ahead > 0 {
             total.problems.rejected += ahead;
-            tracing::warn!("{ahead} events are dated more than a day ahead: they are not counted in any window");
+            tracing::warn!(
+                "{ahead} events are dated more than a day ahead: they are not counted in any window"
+            );
         }
         let mut due = Vec::new();
         if total.late.len() > 0 {

@@ -232,9 +232,7 @@ fn window_kind(config: &AggregateSettings, settings: &Settings<'_>, diags: &mut 
         (Some(_), _, Some(_)) => {
             reject("session", "`session` cannot be combined with `window`", "write `window` or `session`")
         }
-        (None, Some(_), _) => {
-            reject("every", "`every` requires a fixed window length", "add `window`")
-        }
+        (None, Some(_), _) => reject("every", "`every` requires a fixed window length", "add `window`"),
         (None, None, Some(pause)) if nanos(pause) == 0 => {
             reject("session", "a timeout of 0 closes every session immediately", "write `session: 30s`")
         }
@@ -250,11 +248,7 @@ fn window_kind(config: &AggregateSettings, settings: &Settings<'_>, diags: &mut 
             }
             if every == 0 || length % every != 0 {
                 let help = format!("write a divisor of {window}, such as half of it");
-                return reject(
-                    "every",
-                    "`window` must be a multiple of `every`",
-                    &help,
-                );
+                return reject("every", "`window` must be a multiple of `every`", &help);
             }
             Some(WindowKind::Grid { length, every })
         }

@@ -139,7 +139,9 @@ fn saved_windows_are_restored_and_emitted_once() {
 #[test]
 fn renamed_output_fields_keep_their_saved_state() {
     let of = |a: &str, b: &str| {
-        aggregator(json!({ "window": "10s", "fields": { a: "sum(n)", b: "max(n)", "c": "count", "d": "rate" } }))
+        aggregator(
+            json!({ "window": "10s", "fields": { a: "sum(n)", b: "max(n)", "c": "count", "d": "rate" } }),
+        )
     };
     let (fold, other) = (of("a", "b"), of("b", "a"));
     let mut total = fold.restore(None);
@@ -170,7 +172,10 @@ fn each_sliding_window_that_missed_an_event_is_corrected() {
     let aggregator = aggregator(json!({ "window": "30s", "every": "10s", "lateness": "0s", "late": "keep" }));
     let mut total = aggregator.restore(None);
     add(&*aggregator, &mut total, &[records(5, &["{}"])]);
-    assert_eq!(due(&*aggregator, &mut total, Some(20)), ["-20 count=1 window.end=10", "-10 count=1 window.end=20"]);
+    assert_eq!(
+        due(&*aggregator, &mut total, Some(20)),
+        ["-20 count=1 window.end=10", "-10 count=1 window.end=20"]
+    );
     // Late for the same two windows, and in time for the third.
     add(&*aggregator, &mut total, &[records(8, &["{}"])]);
     assert_eq!(

@@ -165,7 +165,13 @@ impl Windows {
     }
 
     /// Returns `key`, or the overflow key if the pane at `start` has reached the group limit.
-    fn key_or_overflow<'a>(&mut self, rules: &'a WindowRules, key: &'a str, start: Nanos, events: u64) -> &'a str {
+    fn key_or_overflow<'a>(
+        &mut self,
+        rules: &'a WindowRules,
+        key: &'a str,
+        start: Nanos,
+        events: u64,
+    ) -> &'a str {
         let has_capacity = || match (rules.kind, self.groups.get(key)) {
             (WindowKind::Session { .. }, known) => known.is_some(),
             (WindowKind::Grid { .. }, Some(panes))
@@ -173,7 +179,9 @@ impl Windows {
             {
                 true
             }
-            (WindowKind::Grid { .. }, _) => self.group_counts.get(&start).is_none_or(|groups| *groups < rules.max_groups),
+            (WindowKind::Grid { .. }, _) => {
+                self.group_counts.get(&start).is_none_or(|groups| *groups < rules.max_groups)
+            }
         };
         if self.groups.len() < rules.max_groups || *key == *rules.overflow_key || has_capacity() {
             return key;
@@ -232,7 +240,8 @@ impl Windows {
             for mut pane in panes {
                 let is_open = |open: &Vec<Window>| !rules.kind.merge_range(open, pane.span()).is_empty();
                 if let Some(closed) = closed {
-                    if rules.kind.close_time(pane.span()) <= closed && !self.groups.get(&key).is_some_and(is_open)
+                    if rules.kind.close_time(pane.span()) <= closed
+                        && !self.groups.get(&key).is_some_and(is_open)
                     {
                         late.insert(rules, &key, pane);
                         continue;
@@ -328,7 +337,11 @@ impl Windows {
                 let cells: Option<Vec<Accumulator>> =
                     cells.map(|(keep, saved)| Accumulator::from_json(*keep, saved)).collect();
                 let (start, end, events) = (pane[0].as_i64()?, pane[1].as_i64()?, pane[2].as_u64()?);
-                windows.insert(rules, key, Window { start, end, events, cells: cells?, retained: Vec::new() });
+                windows.insert(
+                    rules,
+                    key,
+                    Window { start, end, events, cells: cells?, retained: Vec::new() },
+                );
             }
         }
         Some(windows)

@@ -28,7 +28,10 @@ pub struct LateEvent {
 impl LateEvent {
     /// Copies a row out of its batch.
     pub fn from_row(batch: &Batch, at: usize) -> LateEvent {
-        LateEvent { id: EventId::from_row(batch, &batch.rows[at]), event: OwnedEvent::from_row_with_origin(batch, at) }
+        LateEvent {
+            id: EventId::from_row(batch, &batch.rows[at]),
+            event: OwnedEvent::from_row_with_origin(batch, at),
+        }
     }
 }
 

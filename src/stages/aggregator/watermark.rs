@@ -256,7 +256,8 @@ mod tests {
     #[test]
     fn slowest_partition_decides_and_idle_ones_do_not_block() {
         let reads = |latest| PartitionWatermark { latest, ..PartitionWatermark::default() };
-        let quiet = |latest, since| PartitionWatermark { idle_since: Some(since), read_at: since, ..reads(latest) };
+        let quiet =
+            |latest, since| PartitionWatermark { idle_since: Some(since), read_at: since, ..reads(latest) };
         let boxed =
             |reading: PartitionWatermark, behind| PartitionWatermark { clock_lag: Some(behind), ..reading };
         assert_eq!(reached(&[reads(50), reads(70)], 1000), 50);
@@ -267,7 +268,8 @@ mod tests {
         assert_eq!(reached(&[reads(950), quiet(100, 1000)], 1011), 950);
         assert_eq!(reached(&[reads(950), quiet(NO_TIME, 1000)], 1011), 950);
         // One partition keeps producing events without timestamps.
-        let timeless = |since| PartitionWatermark { untimed_since: Some(since), ..PartitionWatermark::default() };
+        let timeless =
+            |since| PartitionWatermark { untimed_since: Some(since), ..PartitionWatermark::default() };
         assert_eq!(reached(&[reads(950), timeless(1000)], 1010), NO_TIME);
         assert_eq!(reached(&[reads(950), timeless(1000)], 1011), 950);
         // All partitions are idle: the watermark follows the wall clock.

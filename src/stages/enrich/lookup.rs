@@ -248,7 +248,12 @@ fn csv_lines(text: &str) -> Result<TableRows, String> {
             continue;
         }
         if row.len() != names.len() {
-            return Err(format!("record {} has {} columns, the header has {}", at + 2, row.len(), names.len()));
+            return Err(format!(
+                "record {} has {} columns, the header has {}",
+                at + 2,
+                row.len(),
+                names.len()
+            ));
         }
         let values = row.into_iter().map(|v| (!v.is_empty()).then(|| Constant::Text(v.into())));
         lines.push(values.collect());

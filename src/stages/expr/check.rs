@@ -60,7 +60,8 @@ fn type_of(name: &FieldRef, schema: &Schema, problems: &mut Vec<ExprError>) -> O
         return (found.ty != FieldType::Json).then_some(found.ty);
     }
     if schema.open
-        && let Some((message, help)) = schema.removed_by(&name.text).and_then(|_| unknown_field_warning(&name.text, schema))
+        && let Some((message, help)) =
+            schema.removed_by(&name.text).and_then(|_| unknown_field_warning(&name.text, schema))
     {
         let (range, label) = (name.range.clone(), "no event has it".to_owned());
         problems.push(ExprError { severity: Severity::Warning, range, message, label, help: Some(help) });
@@ -117,12 +118,8 @@ fn check_compare(compare: &Comparison, schema: &Schema, problems: &mut Vec<ExprE
         if let Some(ty) = ty
             && ty != FieldType::Text
         {
-            let message = format!(
-                "`{}` needs text, but `{}` is {}",
-                op.as_str(),
-                compare.name.text,
-                describe(ty)
-            );
+            let message =
+                format!("`{}` needs text, but `{}` is {}", op.as_str(), compare.name.text, describe(ty));
             let help = match ty {
                 FieldType::Level => {
                     "write level in [WARN, ERROR], or use level.text, the level as written".to_owned()
@@ -138,13 +135,7 @@ fn check_compare(compare: &Comparison, schema: &Schema, problems: &mut Vec<ExprE
         if let Some(ty) = ty {
             if ordered && ty == FieldType::Bool {
                 let message = format!("`{}` is true or false and has no order", compare.name.text);
-                error(
-                    problems,
-                    &compare.op_range,
-                    message,
-                    "needs ordered values",
-                    Some("write ==".into()),
-                );
+                error(problems, &compare.op_range, message, "needs ordered values", Some("write ==".into()));
                 return;
             }
             if !fits(&literal.value, ty) {

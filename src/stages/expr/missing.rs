@@ -29,7 +29,8 @@ impl Expr {
                 continue;
             }
             let result = |as_intended| {
-                let also = also.map_or(PartialResult::No, |also| eval_without(&also.root, field, as_intended));
+                let also =
+                    also.map_or(PartialResult::No, |also| eval_without(&also.root, field, as_intended));
                 eval_without(&self.root, field, as_intended).max(also)
             };
             // With `or`, some of these events may still pass.
@@ -59,7 +60,8 @@ impl Expr {
         collect_names(&self.root, &mut names);
         let is_required = |other: &Field| eval_without(&self.root, *other, true) == PartialResult::No;
         field.known().is_none()
-            && (schema.required().iter().any(narrows) || names.iter().filter(|name| narrows(name)).any(is_required))
+            && (schema.required().iter().any(narrows)
+                || names.iter().filter(|name| narrows(name)).any(is_required))
     }
 
     fn problem(&self, compare: &Comparison) -> ExprError {
@@ -78,7 +80,9 @@ impl Expr {
             range: compare.name.range.start..compare.op_range.end,
             message: format!("this drops every event without `{}`", compare.name.text),
             label: "false if the field is missing".to_owned(),
-            help: Some(format!("write `{suggestion}` to keep them, or add `exists({name}) and` to drop them explicitly")),
+            help: Some(format!(
+                "write `{suggestion}` to keep them, or add `exists({name}) and` to drop them explicitly"
+            )),
         }
     }
 }
@@ -98,26 +102,27 @@ fn may_be_missing(name: &FieldRef, schema: &Schema) -> bool {
 
 /// Evaluates the node for events that lack `field`. With `as_intended`, a missing value is unequal to everything.
 fn eval_without(node: &ExprNode, field: Field, as_intended: bool) -> PartialResult {
-    let result_for = |name: &FieldRef| if name.field == field { PartialResult::No } else { PartialResult::Unknown };
+    let result_for =
+        |name: &FieldRef| if name.field == field { PartialResult::No } else { PartialResult::Unknown };
     match node {
         ExprNode::Or(nodes) => {
             nodes.iter().map(|node| eval_without(node, field, as_intended)).max().unwrap_or(PartialResult::No)
         }
-        ExprNode::And(nodes) => {
-            nodes.iter().map(|node| eval_without(node, field, as_intended)).min().unwrap_or(PartialResult::Yes)
-        }
+        ExprNode::And(nodes) => nodes
+            .iter()
+            .map(|node| eval_without(node, field, as_intended))
+            .min()
+            .unwrap_or(PartialResult::Yes),
         ExprNode::Not(node) => match eval_without(node, field, as_intended) {
             PartialResult::No => PartialResult::Yes,
             PartialResult::Unknown => PartialResult::Unknown,
             PartialResult::Yes => PartialResult::No,
         },
         ExprNode::Exists(name) | ExprNode::Is(name) => result_for(name),
-        ExprNode::Compare(compare) if as_intended && matches!(compare.op, CompareOp::Ne | CompareOp::NotIn) => {
-            if compare.name.field == field {
-                PartialResult::Yes
-            } else {
-                PartialResult::Unknown
-            }
+        ExprNode::Compare(compare)
+            if as_intended && matches!(compare.op, CompareOp::Ne | CompareOp::NotIn) =>
+        {
+            if compare.name.field == field { PartialResult::Yes } else { PartialResult::Unknown }
         }
         ExprNode::Compare(compare) => result_for(&compare.name),
         ExprNode::Bad => PartialResult::Unknown,

@@ -129,11 +129,11 @@ impl<'a> ExprParser<'a> {
             if i.is_empty() || i.starts_with(')') {
                 return (i, node);
             }
-            let (rest, _) =
-                self.skip(i, "unexpected input", "expected `and`, `or` or the end", None);
+            let (rest, _) = self.skip(i, "unexpected input", "expected `and`, `or` or the end", None);
             node = ExprNode::Bad;
             i = rest;
-            if let Ok((rest, _)) = alt((|i| self.logical_op("and", i), |i| self.logical_op("or", i))).parse(i) {
+            if let Ok((rest, _)) = alt((|i| self.logical_op("and", i), |i| self.logical_op("or", i))).parse(i)
+            {
                 i = self.or(rest).0;
             }
         }
@@ -223,7 +223,8 @@ impl<'a> ExprParser<'a> {
         }
         if let Ok((rest, ())) = keyword("exists").parse(i) {
             let read: ParseResult<'a, FieldRef> =
-                delimited(|i| char('(')(skip_space(i)), |i| self.name(i), |i| char(')')(skip_space(i))).parse(rest);
+                delimited(|i| char('(')(skip_space(i)), |i| self.name(i), |i| char(')')(skip_space(i)))
+                    .parse(rest);
             return match read {
                 Ok((rest, name)) => (rest, ExprNode::Exists(name)),
                 Err(_) => {
@@ -343,7 +344,13 @@ impl<'a> ExprParser<'a> {
         let sign: ParseResult<'a, &str> = take_while1(|c| "=!<>~^*+%:".contains(c)).parse(i);
         if let Ok((rest, sign)) = sign {
             let help = if sign.contains('~') { "write `matches`" } else { "write == != < <= > >=" };
-            self.report(i, sign.len(), format!("`{sign}` is not an operator"), "unknown operator", Some(help.into()));
+            self.report(
+                i,
+                sign.len(),
+                format!("`{sign}` is not an operator"),
+                "unknown operator",
+                Some(help.into()),
+            );
             return Ok((rest, None));
         }
         let (rest, found) = word(i)?;

@@ -14,7 +14,11 @@ impl Expr {
     /// Returns literals of which every matching record contains at least one, or the reason why there are none.
     ///
     /// `schema` names the stage that sets each field, and `stage_literals` returns that stage's required literals.
-    pub fn literals(&self, schema: &Schema, stage_literals: StageLiterals<'_>) -> Result<RequiredLiterals, Reason> {
+    pub fn literals(
+        &self,
+        schema: &Schema,
+        stage_literals: StageLiterals<'_>,
+    ) -> Result<RequiredLiterals, Reason> {
         literals(&self.root, schema, stage_literals)
     }
 }
@@ -59,7 +63,11 @@ fn literals(
 }
 
 /// For a field that is not in the line's text, returns the required literals of the stage that sets it.
-fn producer_literals(name: &FieldRef, schema: &Schema, stage_literals: StageLiterals<'_>) -> Result<RequiredLiterals, Reason> {
+fn producer_literals(
+    name: &FieldRef,
+    schema: &Schema,
+    stage_literals: StageLiterals<'_>,
+) -> Result<RequiredLiterals, Reason> {
     if name.field.is_label() {
         return Err(format!("`{}` comes from the container, not from the text", name.text));
     }

@@ -148,7 +148,10 @@ fn errors_are_reported_with_location_and_help() {
         ("level >= WARN OR status == 1", "OR: `OR` is not an operator (write `or`)"),
         ("!tool.call", "!: `!` is not an operator (write `not`)"),
         ("message =~ 'x'", "=~: `=~` is not an operator (write `matches`)"),
-        ("message startswith 'x'", "startswith: `startswith` is not an operator (did you mean `starts_with`?)"),
+        (
+            "message startswith 'x'",
+            "startswith: `startswith` is not an operator (did you mean `starts_with`?)",
+        ),
         ("message like 'x'", "like: `like` is not an operator (did you mean `contains`?)"),
         (
             "'x' == message",

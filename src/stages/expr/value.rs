@@ -5,7 +5,7 @@ use nom::character::complete::{char, digit1};
 use nom::combinator::{opt, peek, recognize};
 use nom::{IResult, Parser};
 
-use super::parse::{ExprParser, skip_space, is_word, recover};
+use super::parse::{ExprParser, is_word, recover, skip_space};
 use super::{CompareOp, FieldRef, Literal, LiteralValue};
 use crate::config::variables::SettingValues;
 use crate::config::{suggest, units};

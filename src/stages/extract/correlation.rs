@@ -181,8 +181,11 @@ impl ContainerCalls {
         let may_count = self.claim_signal(seen.format, CallSignal::Calls, name);
         let expects_more = self.expects_more_lines(seen.format);
         let mut outcome = RecordOutcome::uncounted(name);
-        let found =
-            if self.formats_seen & !seen.format.bit() == 0 { None } else { self.find_started(seen, name, record) };
+        let found = if self.formats_seen & !seen.format.bit() == 0 {
+            None
+        } else {
+            self.find_started(seen, name, record)
+        };
         if let Some(slot) = found {
             let call = self.slot(slot);
             outcome.call = may_count && !call.counted;
@@ -244,7 +247,9 @@ impl ContainerCalls {
             outcome.name = call.name;
             return outcome;
         }
-        if !may_count && CallFormat::ALL[usize::from(self.best_rank_for(CallSignal::Calls, name))].is_self_contained() {
+        if !may_count
+            && CallFormat::ALL[usize::from(self.best_rank_for(CallSignal::Calls, name))].is_self_contained()
+        {
             return outcome;
         }
         // A JSON-RPC request has the highest precedence, so it is counted immediately.
@@ -454,8 +459,7 @@ impl ContainerCalls {
 
 /// Whether an end can be matched only by request id, because responses to other requests look the same.
 fn needs_id_match(seen: &Observation) -> bool {
-    seen.format == CallFormat::Rpc
-        || (seen.format == CallFormat::Library && seen.id != 0 && seen.parent == 0)
+    seen.format == CallFormat::Rpc || (seen.format == CallFormat::Library && seen.id != 0 && seen.parent == 0)
 }
 
 /// Updates a call with the name and time from another line about it.

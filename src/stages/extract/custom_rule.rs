@@ -131,7 +131,9 @@ impl ExtractRule {
             "duration" => match (ty, DurationUnit::parse(ty.as_bytes())) {
                 ("", _) => self.duration = Some((at, None)),
                 (_, Some(unit)) => self.duration = Some((at, Some(unit))),
-                _ => return wrong_type("write one of ns us ms s m h, or omit the type if the text has a unit"),
+                _ => {
+                    return wrong_type("write one of ns us ms s m h, or omit the type if the text has a unit");
+                }
             },
             "outcome" => match ty {
                 "" => self.outcome = Some((at, false)),

@@ -70,7 +70,10 @@ impl Extract {
     /// Creates the stage with custom `rules` and, if `tools` is set, the built-in formats.
     pub fn new(tools: bool, rules: Vec<ExtractRule>) -> Extract {
         let all = rules.iter().any(|rule| rule.required_literals.is_none());
-        let texts = rules.iter().filter_map(|rule| rule.required_literals.as_ref()).flat_map(|needles| &needles.texts);
+        let texts = rules
+            .iter()
+            .filter_map(|rule| rule.required_literals.as_ref())
+            .flat_map(|needles| &needles.texts);
         let texts: Vec<String> = texts.map(|text| text.to_string()).collect();
         let search = FamilySearch::new(tools, &texts, all);
         Extract { tools, rules, search }
@@ -398,7 +401,9 @@ impl Scan for Extract {
                     &mut synthetic,
                 ),
                 FlushReason::LivePause | FlushReason::EndOfText => {}
-                FlushReason::EndOfInput => self.flush_container(state, container, false, |_| true, at, &mut synthetic),
+                FlushReason::EndOfInput => {
+                    self.flush_container(state, container, false, |_| true, at, &mut synthetic)
+                }
                 FlushReason::ContainerExit => {
                     let origin = synthetic_events::origin_index(batch, &state.containers[container].origin);
                     let mut calls =
@@ -411,7 +416,9 @@ impl Scan for Extract {
                 }
             }
         }
-        if matches!(reason, FlushReason::Idle | FlushReason::LivePause | FlushReason::EndOfText) && synthetic.is_empty() {
+        if matches!(reason, FlushReason::Idle | FlushReason::LivePause | FlushReason::EndOfText)
+            && synthetic.is_empty()
+        {
             return;
         }
         synthetic.sort_by_key(|made| made.record.key);

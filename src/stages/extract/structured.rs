@@ -118,13 +118,18 @@ impl<'a> RecordFacts<'a> {
             b"isError" | b"is_error" | b"iserror" | b"failed" => self.add_flag(value, scratch, false),
             b"success" | b"ok" | b"succeeded" => self.add_flag(value, scratch, true),
             b"status" if matches!(value, Value::Int(200..=599)) => {
-                let outcome =
-                    if matches!(value, Value::Int(400..)) { FieldOutcome::Failure } else { FieldOutcome::Success };
-                self.outcome = Some(self.outcome.filter(|old| *old == FieldOutcome::Failure).unwrap_or(outcome));
+                let outcome = if matches!(value, Value::Int(400..)) {
+                    FieldOutcome::Failure
+                } else {
+                    FieldOutcome::Success
+                };
+                self.outcome =
+                    Some(self.outcome.filter(|old| *old == FieldOutcome::Failure).unwrap_or(outcome));
             }
             b"outcome" | b"status" | b"result" | b"state" | b"phase" => {
                 if let Some(outcome) = outcome_word(plain(value, scratch)) {
-                    self.outcome = Some(self.outcome.filter(|old| *old == FieldOutcome::Failure).unwrap_or(outcome));
+                    self.outcome =
+                        Some(self.outcome.filter(|old| *old == FieldOutcome::Failure).unwrap_or(outcome));
                 }
             }
             _ => {
@@ -282,7 +287,8 @@ pub fn mcp_go(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
     }
     let facts = RecordFacts::from_record(record);
     let took = facts.duration.and_then(|(unit, value)| duration::from_value(value, unit));
-    let failed = (facts.outcome == Some(FieldOutcome::Failure)).then_some(facts.error.unwrap_or(ErrorClass::Tool));
+    let failed =
+        (facts.outcome == Some(FieldOutcome::Failure)).then_some(facts.error.unwrap_or(ErrorClass::Tool));
     if word == b"mcp.tool" {
         let seen =
             Observation::new(CallFormat::Library, CallPhase::End).with_outcome(failed).with_duration(took);
@@ -344,11 +350,13 @@ pub fn record(record: &RecordView<'_>, found: &mut Observations<'_>) {
         _ => b"",
     };
     let level_failed = record.row.level.is_some_and(|level| level >= Level::Error);
-    let message_failed = facts.outcome.is_none() && phase == Some(CallPhase::Error) && mentions_failure(record.text);
-    let explicit_failure = facts.outcome == Some(FieldOutcome::Failure) || facts.error.is_some() || message_failed;
+    let message_failed =
+        facts.outcome.is_none() && phase == Some(CallPhase::Error) && mentions_failure(record.text);
+    let explicit_failure =
+        facts.outcome == Some(FieldOutcome::Failure) || facts.error.is_some() || message_failed;
     let class = facts.error.filter(|_| explicit_failure || level_failed);
-    let failed =
-        (explicit_failure || level_failed).then(|| class.unwrap_or_else(|| ErrorClass::from_text(record.text)));
+    let failed = (explicit_failure || level_failed)
+        .then(|| class.unwrap_or_else(|| ErrorClass::from_text(record.text)));
     let took = facts
         .duration
         .and_then(|(unit, value)| duration::from_value(value, unit.or_else(|| family_unit(record, value))));

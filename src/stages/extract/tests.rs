@@ -539,7 +539,11 @@ fn losing_a_counted_call_emits_a_separate_event() {
     ] {
         let lines = Lines::untimed(&format!("{before}\n{rpc}"));
         for cuts in [&[][..], &[1], &[1, 2]] {
-            assert_eq!(run_until(&Extract::tools(), &lines, cuts, FlushReason::ContainerExit), found, "{before}");
+            assert_eq!(
+                run_until(&Extract::tools(), &lines, cuts, FlushReason::ContainerExit),
+                found,
+                "{before}"
+            );
         }
     }
 }
@@ -571,7 +575,10 @@ fn exited_container_has_no_calls_in_flight() {
     let mut end = lines.batch(0, 0);
     stage.flush(&mut state, &mut end, 0, FlushReason::ContainerExit);
     assert_eq!(running(&end), Some(0));
-    assert_eq!((summarize(&end), end.rows[0].level), (vec!["2+1 call lost b".to_owned()], Some(Level::Error)));
+    assert_eq!(
+        (summarize(&end), end.rows[0].level),
+        (vec!["2+1 call lost b".to_owned()], Some(Level::Error))
+    );
 }
 
 #[test]

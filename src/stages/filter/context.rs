@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use super::owned_event::{self, OwnedEvent, BufferedEvents};
+use super::owned_event::{self, BufferedEvents, OwnedEvent};
 use super::{Filter, FilterScratch};
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, DropReason, EventKey, FlushReason, Nanos, Schema, StageState};
@@ -130,7 +130,12 @@ impl ContextFilter {
     }
 
     /// Moves the rows that are still pending at the end of a batch into the state.
-    fn buffer(&self, state: &mut ContextState, pending: std::collections::VecDeque<usize>, batch: &mut Batch) {
+    fn buffer(
+        &self,
+        state: &mut ContextState,
+        pending: std::collections::VecDeque<usize>,
+        batch: &mut Batch,
+    ) {
         if pending.is_empty() {
             return;
         }

@@ -98,8 +98,11 @@ impl OwnedEvent {
             Cell::Bytes(n) => OwnedCell::Bytes(n),
         };
         let (raw, message) = (own_cell(Cell::Text(row.raw)), own_cell(Cell::Text(row.message)));
-        let pairs =
-            batch.record_fields(row).iter().map(|pair| (own_cell(Cell::Text(pair.key)), own_cell(pair.value))).collect();
+        let pairs = batch
+            .record_fields(row)
+            .iter()
+            .map(|pair| (own_cell(Cell::Text(pair.key)), own_cell(pair.value)))
+            .collect();
         let mut columns = Vec::new();
         let mut constants = Vec::new();
         for (field, column) in batch.columns() {

@@ -3,7 +3,7 @@
 use std::io::Write as _;
 use std::sync::Arc;
 
-use super::series::{TERMINATOR, SeriesRow, SeriesTable, SeriesValue, set_last};
+use super::series::{SeriesRow, SeriesTable, SeriesValue, TERMINATOR, set_last};
 use crate::config::units;
 use crate::event::escape::unescape_into;
 use crate::event::{
@@ -126,12 +126,13 @@ impl LabelSet {
             let mut add = |number: usize, row: &Row, value: Value<'_>| {
                 let amount = match metric.source {
                     MetricSource::Events | MetricSource::Having(_) => Amount::One,
-                    MetricSource::Numbers(_) => match amount(value).filter(|amount| fits(amount, metric.kind))
-                    {
-                        Some(amount) => amount,
-                        // `false` is valid and adds nothing.
-                        None => return rejected += u64::from(value != Value::Bool(false)),
-                    },
+                    MetricSource::Numbers(_) => {
+                        match amount(value).filter(|amount| fits(amount, metric.kind)) {
+                            Some(amount) => amount,
+                            // `false` is valid and adds nothing.
+                            None => return rejected += u64::from(value != Value::Bool(false)),
+                        }
+                    }
                 };
                 let index = keys.find(table, number, row);
                 let series = table.touch(index);
@@ -146,7 +147,9 @@ impl LabelSet {
                         add(number, &batch.rows[number], Value::Missing);
                     }
                 }
-                MetricSource::Having(field) | MetricSource::Numbers(field) => for_each_value(batch, field, add),
+                MetricSource::Having(field) | MetricSource::Numbers(field) => {
+                    for_each_value(batch, field, add)
+                }
             }
         }
         rejected
@@ -248,7 +251,8 @@ fn update_exemplar(series: &mut SeriesRow, batch: &Batch, row: &Row, amount: &Am
     }
     let mut scratch = Vec::new();
     for pair in batch.record_fields(row) {
-        let Some(name) = REQUEST_ID_FIELDS.iter().find(|name| **name == batch.text.plain(pair.key, &mut scratch))
+        let Some(name) =
+            REQUEST_ID_FIELDS.iter().find(|name| **name == batch.text.plain(pair.key, &mut scratch))
         else {
             continue;
         };
@@ -285,7 +289,9 @@ impl SeriesKeys<'_> {
     /// Returns the index of an event's series row.
     fn find(&mut self, table: &mut SeriesTable, number: usize, row: &Row) -> usize {
         let empty = &self.group.empty;
-        let Some(names) = self.label_spans(number) else { return table.find_or_insert(self.build_key(number, row), empty) };
+        let Some(names) = self.label_spans(number) else {
+            return table.find_or_insert(self.build_key(number, row), empty);
+        };
         let slot = names[0].cache_slot(CACHE_BITS);
         if let Some((origin, known, index)) = &self.cache[slot]
             && (origin, known) == (&row.origin, &names)
@@ -315,8 +321,9 @@ impl SeriesKeys<'_> {
         self.key.clear();
         for ((_, field), cursor) in self.group.labels.iter().zip(&mut self.cursors) {
             if *field == Field::DEPLOYMENT {
-                self.key
-                    .extend_from_slice(truncate(deployment_of(self.batch, usize::from(row.origin)).as_bytes()));
+                self.key.extend_from_slice(truncate(
+                    deployment_of(self.batch, usize::from(row.origin)).as_bytes(),
+                ));
             } else {
                 self.value.clear();
                 write_label(self.batch.value_with_cursor(cursor, number, *field), &mut self.value);

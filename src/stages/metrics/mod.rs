@@ -77,7 +77,12 @@ pub struct SeriesCounts {
 
 impl Default for SeriesCounts {
     fn default() -> SeriesCounts {
-        SeriesCounts { tables: Vec::new(), deployments: BTreeMap::new(), rejected: Vec::new(), last_emitted: NO_TIME }
+        SeriesCounts {
+            tables: Vec::new(),
+            deployments: BTreeMap::new(),
+            rejected: Vec::new(),
+            last_emitted: NO_TIME,
+        }
     }
 }
 
@@ -105,20 +110,15 @@ impl Metrics {
     }
 
     /// The series of one metric.
-    fn family(
-        &self,
-        counts: &SeriesCounts,
-        rows: &[&SeriesRow],
-        group: usize,
-        meter: usize,
-    ) -> MetricFamily {
+    fn family(&self, counts: &SeriesCounts, rows: &[&SeriesRow], group: usize, meter: usize) -> MetricFamily {
         let (label_set, is_tools) = (&self.groups[group], self.tools && group == 0);
         let series = rows.iter().filter_map(|row| {
             let covered = || {
                 let deployment = values(&row.key).next().and_then(|name| counts.deployments.get(name));
                 // A tool with errors or durations was called, so its call count is unknown rather than 0.
                 let has_other_signals = || row.cells[1..].iter().any(|cell| !cell.is_empty());
-                deployment.is_some_and(|deployment| deployment.covered[meter]) && (meter > 0 || !has_other_signals())
+                deployment.is_some_and(|deployment| deployment.covered[meter])
+                    && (meter > 0 || !has_other_signals())
             };
             let is_empty = row.cells[meter].is_empty();
             let value = match &row.cells[meter] {
@@ -284,7 +284,11 @@ impl Aggregator for Metrics {
         // A timestamp far in the future would freeze a gauge until then.
         total.tables.iter_mut().for_each(|table| table.clamp_gauge_times(now));
         // A deployment restored from the last run may still be read, so start its idle timer here.
-        total.deployments.values_mut().filter(|one| one.idle_since == NO_TIME).for_each(|one| one.idle_since = now);
+        total
+            .deployments
+            .values_mut()
+            .filter(|one| one.idle_since == NO_TIME)
+            .for_each(|one| one.idle_since = now);
         let before = total.deployments.len();
         total.deployments.retain(|_, one| now.saturating_sub(one.idle_since) < self.idle);
         if total.deployments.len() == before {

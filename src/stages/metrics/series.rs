@@ -127,7 +127,13 @@ impl SeriesTable {
 
     /// Merges `from` into this table and drains it. Its rows stay allocated for the next batch, unless there are more
     /// than `max_reused`.
-    pub fn merge(&mut self, from: &mut SeriesTable, empty: &[SeriesValue], max_series: usize, max_reused: usize) {
+    pub fn merge(
+        &mut self,
+        from: &mut SeriesTable,
+        empty: &[SeriesValue],
+        max_series: usize,
+        max_reused: usize,
+    ) {
         self.overflowed += std::mem::take(&mut from.overflowed);
         for at in from.touched.drain(..) {
             let theirs = &mut from.rows[at];
@@ -217,7 +223,9 @@ impl SeriesTable {
 /// Splits a key into its label values. An empty key has none.
 pub fn values(key: &[u8]) -> impl Iterator<Item = &str> {
     let values = key.split_inclusive(|b| *b == TERMINATOR);
-    values.map(|value| std::str::from_utf8(value.strip_suffix(&[TERMINATOR]).unwrap_or(value)).unwrap_or_default())
+    values.map(|value| {
+        std::str::from_utf8(value.strip_suffix(&[TERMINATOR]).unwrap_or(value)).unwrap_or_default()
+    })
 }
 
 /// Returns the overflow key with as many labels as `like`.

@@ -120,9 +120,16 @@ pub fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     for (at, meter) in config.own.iter().enumerate() {
         let location = MetricRef { settings, at: at.to_string() };
         let Some(group) = build_label_set(meter, &location, diags) else { continue };
-        if let Some(taken) = sample_names(&group.metrics[0]).iter().find(|name| !names.insert((*name).clone())) {
+        if let Some(taken) =
+            sample_names(&group.metrics[0]).iter().find(|name| !names.insert((*name).clone()))
+        {
             let message = format!("another metric already uses the name `{taken}`");
-            diags.error(location.range_of(meter.key()), message, "duplicate", Some("give it another name".into()));
+            diags.error(
+                location.range_of(meter.key()),
+                message,
+                "duplicate",
+                Some("give it another name".into()),
+            );
         }
         groups.push(group);
     }
@@ -190,7 +197,12 @@ fn build_label_set(config: &MeterSettings, location: &MetricRef<'_>, diags: &mut
         (None, None, Some(name)) => (name, MetricType::Histogram),
         _ => {
             let help = Some("write one of `counter: NAME`, `gauge: NAME` and `histogram: NAME`".into());
-            diags.error(location.range_of(""), "a metric must have exactly one kind", "none, or several", help);
+            diags.error(
+                location.range_of(""),
+                "a metric must have exactly one kind",
+                "none, or several",
+                help,
+            );
             return None;
         }
     };
@@ -204,7 +216,11 @@ fn build_label_set(config: &MeterSettings, location: &MetricRef<'_>, diags: &mut
             MetricType::Counter => format!("write `{name}_total`"),
             _ => "remove the `_total` suffix".to_owned(),
         };
-        reject(config.key(), "counter names must end in `_total`, and other names must not".to_owned(), &help);
+        reject(
+            config.key(),
+            "counter names must end in `_total`, and other names must not".to_owned(),
+            &help,
+        );
     }
     if config.field.is_none() && kind != MetricType::Counter {
         let message = format!("a {} needs a numeric field", kind.as_str());
@@ -227,8 +243,10 @@ fn build_label_set(config: &MeterSettings, location: &MetricRef<'_>, diags: &mut
     let mut labels: Vec<(Arc<str>, Field)> = Vec::new();
     for (at, field) in config.labels.iter().flat_map(FieldNames::as_slice).enumerate() {
         let label = label_of(field);
-        let range =
-            config.labels.as_ref().map(|names| names.range(location.settings, &["own", &location.at, "labels"], at));
+        let range = config
+            .labels
+            .as_ref()
+            .map(|names| names.range(location.settings, &["own", &location.at, "labels"], at));
         let taken = labels.iter().any(|(other, _)| **other == *label);
         if taken || !is_label_name(&label) || (kind == MetricType::Histogram && label == "le") {
             let message = match taken {
@@ -296,8 +314,7 @@ impl MeterSettings {
         for (number, label) in labels.as_slice().iter().enumerate() {
             let ty = input.get(Field::named(label)).map(|found| found.ty);
             if let Some(ty @ (FieldType::Time | FieldType::Duration | FieldType::Float)) = ty {
-                let message =
-                    format!("`{label}` is of type {ty}: every event would create its own series");
+                let message = format!("`{label}` is of type {ty}: every event would create its own series");
                 let help = Some("remove it".into());
                 diags.error(labels.range(settings, &path, number), message, "unsuitable as a label", help);
             }

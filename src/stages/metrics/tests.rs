@@ -65,7 +65,8 @@ const LINES: &[&str] = &[
 
 #[test]
 fn call_count_is_unknown_for_a_tool_with_only_errors() {
-    let found = count(&*aggregator(json!("tools")), &[extracted(&["tool_call: a", "tool_error: b it broke"])]);
+    let found =
+        count(&*aggregator(json!("tools")), &[extracted(&["tool_call: a", "tool_error: b it broke"])]);
     assert_eq!(samples_of(&found, "mcp_tool_calls_total"), ["mcp_tool_calls_total{tool=\"a\"} 1"]);
     assert_eq!(
         samples_of(&found, "mcp_tool_errors_total"),
@@ -206,7 +207,9 @@ fn negative_durations_are_rejected_and_counted() {
     batch.set(1, Field::TOOL_DURATION, Value::Duration(-5));
     let found = count(&*aggregator(json!("tools")), &[batch]);
     assert!(found.contains(&"mcpp_metrics_refused_total{metric=\"mcp_tool_calls_total\"} 1".to_owned()));
-    assert!(samples_of(&found, "mcp_tool").contains(&"mcp_tool_duration_seconds_count{tool=\"x\"} 1".to_owned()));
+    assert!(
+        samples_of(&found, "mcp_tool").contains(&"mcp_tool_duration_seconds_count{tool=\"x\"} 1".to_owned())
+    );
 }
 
 #[test]
@@ -233,7 +236,8 @@ fn series_beyond_the_limit_share_the_overflow_series() {
 
 #[test]
 fn labels_are_truncated_to_valid_utf_8() {
-    let aggregator = aggregator(json!({ "tools": false, "own": [{ "counter": "a_total", "labels": ["message"] }] }));
+    let aggregator =
+        aggregator(json!({ "tools": false, "own": [{ "counter": "a_total", "labels": ["message"] }] }));
     let mut lines = batch(&[b"x\xff\xfe\"\n".as_slice(), "ä".repeat(200).as_bytes(), &[b'y'; 2_000_000]]);
     lines.read_at = 1;
     let found = count(&*aggregator, &[lines]);
@@ -350,10 +354,7 @@ fn invalid_settings_are_rejected() {
         (own(json!({ "histogram": "a", "field": "x", "buckets": [2, 1] })), "invalid bucket bounds"),
         (own(json!({ "counter": "a_total", "buckets": [1] })), "a counter has no buckets"),
         (own(json!({ "counter": "a_total", "labels": ["a.b", "a_b"] })), "duplicate label `a_b`"),
-        (
-            own(json!({ "histogram": "a", "field": "x", "labels": "le" })),
-            "`le` is not a valid label name",
-        ),
+        (own(json!({ "histogram": "a", "field": "x", "labels": "le" })), "`le` is not a valid label name"),
         (
             own(json!({ "counter": "a_total", "labels": "timestamp" })),
             "`timestamp` is of type time: every event",

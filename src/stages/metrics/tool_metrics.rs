@@ -94,7 +94,10 @@ pub fn for_each_deployment(batch: &Batch, mut f: impl FnMut(&str, DeploymentTool
         for (number, _) in cells {
             let row = &batch.rows[*number as usize];
             let shows = &mut found[usize::from(row.origin)].covered;
-            if !row.alive() || has_coverage[usize::from(row.origin)] || (shows[signal] && (signal != 2 || shows[1])) {
+            if !row.alive()
+                || has_coverage[usize::from(row.origin)]
+                || (shows[signal] && (signal != 2 || shows[1]))
+            {
                 continue;
             }
             shows[signal] = true;

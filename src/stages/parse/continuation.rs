@@ -18,9 +18,9 @@ pub use first_line::FirstLine;
 use serde::{Deserialize, Serialize};
 
 use markers::{
-    mentions_validation_error, pem_line_budget, is_pem_line, is_ascii_art, is_go_builtin_call, is_java_exception, is_database_note, is_frame,
-    is_group_end, is_monolog_stack, is_pair, is_register, is_strong_continuation, parse_jul_second_line, ends_with_open_bracket, starts_record,
-    starts_traceback,
+    ends_with_open_bracket, is_ascii_art, is_database_note, is_frame, is_go_builtin_call, is_group_end,
+    is_java_exception, is_monolog_stack, is_pair, is_pem_line, is_register, is_strong_continuation,
+    mentions_validation_error, parse_jul_second_line, pem_line_budget, starts_record, starts_traceback,
 };
 
 use super::formats;
@@ -142,7 +142,9 @@ impl ContinuationState {
     /// `immediate`: the line followed without delay, or the delay is unknown. `first_line` parses the record's first
     /// line.
     pub fn joins(&mut self, line: &[u8], immediate: bool, mut first_line: impl FnMut() -> FirstLine) -> bool {
-        if self.kind == RecordClass::Complete || self.kind == RecordClass::Node && self.phase == NODE_PHASE_DONE {
+        if self.kind == RecordClass::Complete
+            || self.kind == RecordClass::Node && self.phase == NODE_PHASE_DONE
+        {
             return false;
         }
         let first = match line.first() {
@@ -191,7 +193,8 @@ impl ContinuationState {
                     return match self.kind {
                         RecordClass::Rich => false,
                         _ => {
-                            let continues = python_rich::parse_header(line).is_none_or(|head| head.level.is_none());
+                            let continues =
+                                python_rich::parse_header(line).is_none_or(|head| head.level.is_none());
                             continues && !self.is_bare_error(rest)
                         }
                     };
@@ -327,7 +330,10 @@ impl ContinuationState {
                     return true;
                 }
                 // The panic message is on the next line.
-                return immediate && self.blanks == 0 && self.weak == 0 && self.joins_weakly(line, first, true);
+                return immediate
+                    && self.blanks == 0
+                    && self.weak == 0
+                    && self.joins_weakly(line, first, true);
             }
             RecordClass::Node => {
                 if self.phase == 0 {
@@ -400,10 +406,12 @@ impl ContinuationState {
             return false;
         }
         // If records have headers, a headerless line is part of the exception message.
-        let is_text = (first_line.headed || first_line.validation && !line.contains(&b' ')) && self.texts < MAX_EXCEPTION_LINES;
+        let is_text = (first_line.headed || first_line.validation && !line.contains(&b' '))
+            && self.texts < MAX_EXCEPTION_LINES;
         self.texts += 1;
-        immediate && (is_database_note(line) && self.blanks <= 1
-            || self.blanks == 0 && is_text && self.joins_weakly(line, first, true))
+        immediate
+            && (is_database_note(line) && self.blanks <= 1
+                || self.blanks == 0 && is_text && self.joins_weakly(line, first, true))
     }
 
     fn joins_text(
@@ -451,7 +459,8 @@ impl ContinuationState {
         if first_line.headed
             && self.weak == 0
             && (line.contains(&b'.') && is_exception(line)
-                || is_error && (is_exception(line) || line.starts_with(b"Error: ") || is_java_exception(line)))
+                || is_error
+                    && (is_exception(line) || line.starts_with(b"Error: ") || is_java_exception(line)))
         {
             self.weak += 1;
             self.frames = true;
@@ -480,7 +489,11 @@ impl ContinuationState {
         }
         // A new sentence is unrelated output.
         let continues = first_line.announces || !first.is_ascii_uppercase();
-        immediate && self.blanks == 0 && !first_line.caught && continues && self.joins_weakly(line, first, first_line.headed)
+        immediate
+            && self.blanks == 0
+            && !first_line.caught
+            && continues
+            && self.joins_weakly(line, first, first_line.headed)
     }
 
     fn joins_weakly(&mut self, line: &[u8], first: u8, has_header: bool) -> bool {

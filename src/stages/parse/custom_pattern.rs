@@ -353,7 +353,9 @@ fn to_cell(text: &[u8], part: Span, GroupReader { ty, unit }: GroupReader) -> Op
             "false" | "False" | "FALSE" | "no" | "0" => false,
             _ => return None,
         }),
-        FieldType::Duration => Cell::Duration(i64::try_from(scaled.or_else(|| units::parse_duration_nanos(text))?).ok()?),
+        FieldType::Duration => {
+            Cell::Duration(i64::try_from(scaled.or_else(|| units::parse_duration_nanos(text))?).ok()?)
+        }
         FieldType::Bytes => {
             Cell::Bytes(scaled.or_else(|| text.parse().ok()).or_else(|| units::parse_size_bytes(text))?)
         }
@@ -395,7 +397,8 @@ mod tests {
 
     #[test]
     fn bare_number_uses_the_group_unit() {
-        let read = |text: &str, ty: &str| to_cell(text.as_bytes(), Span::EMPTY, parse_type_or_unit(ty).unwrap());
+        let read =
+            |text: &str, ty: &str| to_cell(text.as_bytes(), Span::EMPTY, parse_type_or_unit(ty).unwrap());
         for (text, ty, value) in [
             ("12", "ms", Some(Cell::Duration(12_000_000))),
             ("1.5", "s", Some(Cell::Duration(1_500_000_000))),

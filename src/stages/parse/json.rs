@@ -77,7 +77,13 @@ impl JsonReader {
     /// Parses the unescaped text in `span` as one object. Returns `None` if it is not a JSON object or not UTF-8.
     ///
     /// Fields are not extracted for records with a level in `dropped_levels`.
-    pub fn read(&mut self, batch: &mut Batch, row: &Row, span: Span, dropped_levels: Levels) -> Option<JsonRecord> {
+    pub fn read(
+        &mut self,
+        batch: &mut Batch,
+        row: &Row,
+        span: Span,
+        dropped_levels: Levels,
+    ) -> Option<JsonRecord> {
         self.read_strict(batch, row, span, dropped_levels).or_else(|| {
             let repaired = repair::repair(batch.text.stored(span))?;
             let span = batch.text.push(&repaired);
@@ -85,7 +91,13 @@ impl JsonReader {
         })
     }
 
-    fn read_strict(&mut self, batch: &mut Batch, row: &Row, span: Span, dropped_levels: Levels) -> Option<JsonRecord> {
+    fn read_strict(
+        &mut self,
+        batch: &mut Batch,
+        row: &Row,
+        span: Span,
+        dropped_levels: Levels,
+    ) -> Option<JsonRecord> {
         let mut doc = JsonRecord::default();
         let mut picked = PickedMembers::default();
         let source = RecordSource::from_row(batch, row);
@@ -155,7 +167,9 @@ impl JsonReader {
                         doc.in_seconds = is_in_seconds(&text[m.value.0..m.value.1]);
                     }
                 }
-                KeyRole::Level(rank) if rank < level && (rank < LETTER_RANK || m.kind == JsonType::String) => {
+                KeyRole::Level(rank)
+                    if rank < level && (rank < LETTER_RANK || m.kind == JsonType::String) =>
+                {
                     if let Some((found, level_member)) = read_level(text, m) {
                         (level, doc.level, picked.level) = (rank, Some(found), at);
                         doc.extra.level_text = scalar(span, level_member);
@@ -211,8 +225,8 @@ impl JsonReader {
             read_mongodb(text, span, &self.members, doc, picked);
         }
         let export_markers = origin.iter().chain(&tool[..1]);
-        doc.exported =
-            export_markers.flatten().next().is_some() && own_export::is_export(text, &self.members, source.is_file);
+        doc.exported = export_markers.flatten().next().is_some()
+            && own_export::is_export(text, &self.members, source.is_file);
         // Another tool may have reordered the keys of an export.
         let named = origin[0].is_some() || (origin[2].is_some() && origin[3].is_some());
         if !source.has_container && (doc.exported || named && time == 0 && message == 0) {

@@ -39,7 +39,9 @@ pub fn is_exception(line: &[u8]) -> bool {
     }
     // A bare `Error: text` is ordinary program output, so the suffix alone is not enough.
     NAMES.contains(&last)
-        || EXTENSIONS.iter().any(|end| last.ends_with(end) && (last.len() > end.len() || name.len() > last.len()))
+        || EXTENSIONS
+            .iter()
+            .any(|end| last.ends_with(end) && (last.len() > end.len() || name.len() > last.len()))
 }
 
 fn is_dotted(b: u8) -> bool {

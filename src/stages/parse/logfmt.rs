@@ -75,7 +75,9 @@ pub fn parse_line(line: &[u8], forced: bool, out: &mut ParsedLine) -> bool {
         }
         out.fields.push((key, value));
     }
-    if !forced && (standard_keys == 0 || standard_keys + out.fields.len() < 2 || has_words && standard_keys < 2) {
+    if !forced
+        && (standard_keys == 0 || standard_keys + out.fields.len() < 2 || has_words && standard_keys < 2)
+    {
         return false;
     }
     if message.is_none() && (out.time.is_some() || out.level.is_some()) {

@@ -19,14 +19,14 @@ use super::ansi::ESC;
 use super::continuation::{ContinuationState, RecordClass};
 use super::formats::ParsedLine;
 use super::json::ExtraFields;
-use super::record::{RecordContext, RecordParser, finish_record, analyse_first_line};
+use super::record::{RecordContext, RecordParser, analyse_first_line, finish_record};
 use super::settings::{Multiline, ParseFormat};
 use super::state::{OpenRecordState, ParseState, origin_hash};
 use crate::event::{Batch, Column, DropReason, FlushReason, Levels, Nanos, OutputStream, Row, RowFlags};
 use crate::event::{NO_TIME, SECOND};
 use carry_over::push_plain;
 use open_record::{LineHint, OpenRecord};
-use plain_view::{plain_view, multiline_view};
+use plain_view::{multiline_view, plain_view};
 
 /// Lines within this interval count as written together. The parts of one write reach the container engine microseconds
 /// apart.
@@ -121,7 +121,18 @@ impl<'a> MultilineBatch<'a> {
         scratch.slots.clear();
         let remap_rows = batch.columns().iter().any(|(_, column)| matches!(column, Column::Sparse(_)));
         let skipped = Row { flags: RowFlags::DEAD, ..Row::default() };
-        MultilineBatch { parse, state, batch, scratch, now, has_ansi, prefiltered, deadline, remap_rows, skipped }
+        MultilineBatch {
+            parse,
+            state,
+            batch,
+            scratch,
+            now,
+            has_ansi,
+            prefiltered,
+            deadline,
+            remap_rows,
+            skipped,
+        }
     }
 
     /// Groups and parses the rows of the batch.
@@ -234,7 +245,8 @@ impl<'a> MultilineBatch<'a> {
                     Some(start) => !start.is_match(&view),
                     None => {
                         let (held, text) = (&open.buffered, &self.batch.text);
-                        let (first_raw, has_ansi, first_line) = (open.row.raw, self.has_ansi, &mut self.scratch.first_line);
+                        let (first_raw, has_ansi, first_line) =
+                            (open.row.raw, self.has_ansi, &mut self.scratch.first_line);
                         state.joins(&view, immediate, || {
                             let mut scratch = Vec::new();
                             match held {
@@ -254,7 +266,8 @@ impl<'a> MultilineBatch<'a> {
                     }
                 };
             }
-            if joins && (open.bytes + row.raw.len() + 1 > self.parse.max_record || open.records >= MAX_LINES) {
+            if joins && (open.bytes + row.raw.len() + 1 > self.parse.max_record || open.records >= MAX_LINES)
+            {
                 (joins, cut) = (false, true);
             }
         }
@@ -393,7 +406,12 @@ impl<'a> MultilineBatch<'a> {
         };
         let single = alone && first == row.raw.len();
         let extra = if single && !matches!(state.kind, RecordClass::Rich | RecordClass::RichBare) {
-            let cx = RecordContext { format: &self.parse.format, zone: self.parse.zone, has_ansi: true, dropped_levels };
+            let cx = RecordContext {
+                format: &self.parse.format,
+                zone: self.parse.zone,
+                has_ansi: true,
+                dropped_levels,
+            };
             let zone_state = &mut self.state.slots[slot].zone_state;
             self.scratch.parser.read_line(self.batch, &mut row, zone_state, cx)
         } else {
@@ -405,7 +423,14 @@ impl<'a> MultilineBatch<'a> {
 
     /// Parses a single-line record from this batch.
     #[inline(always)]
-    fn parse_single(&mut self, slot: usize, from: u32, mut row: Row, state: &ContinuationState, dropped_levels: Levels) {
+    fn parse_single(
+        &mut self,
+        slot: usize,
+        from: u32,
+        mut row: Row,
+        state: &ContinuationState,
+        dropped_levels: Levels,
+    ) {
         let format = &self.parse.format;
         let cx = RecordContext { format, zone: self.parse.zone, has_ansi: self.has_ansi, dropped_levels };
         let zone_state = &mut self.state.slots[slot].zone_state;
@@ -428,7 +453,12 @@ impl<'a> MultilineBatch<'a> {
         state: &ContinuationState,
         dropped_levels: Levels,
     ) -> ExtraFields {
-        let cx = RecordContext { format: &self.parse.format, zone: self.parse.zone, has_ansi: true, dropped_levels };
+        let cx = RecordContext {
+            format: &self.parse.format,
+            zone: self.parse.zone,
+            has_ansi: true,
+            dropped_levels,
+        };
         let raw = row.raw;
         if raw.is_escaped() {
             row.raw = self.batch.text.make_plain(raw);

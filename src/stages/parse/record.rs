@@ -427,7 +427,8 @@ impl RecordParser {
         let text = batch.text.stored(whole);
         let header = {
             let lines: Vec<&[u8]> = text.split(|b| *b == b'\n').collect();
-            let header = python_rich::parse_header(lines.first()?).or_else(|| python_rich::bare_header(lines.first()?))?;
+            let header = python_rich::parse_header(lines.first()?)
+                .or_else(|| python_rich::bare_header(lines.first()?))?;
             self.text.clear();
             python_rich::unwrap(&header, &lines, &mut self.text);
             header
@@ -464,7 +465,8 @@ pub fn set_time(
 ) -> bool {
     zone_state.warm = true;
     let Some(time) = time else { return true };
-    let (found, implausible) = time_resolution::resolve(time, row.engine_time, batch.read_at, cx.zone, zone_state);
+    let (found, implausible) =
+        time_resolution::resolve(time, row.engine_time, batch.read_at, cx.zone, zone_state);
     batch.counts.implausible_times += u64::from(implausible);
     if let Some(found) = found {
         row.timestamp = found;

@@ -198,7 +198,11 @@ fn reference(
     let zone = zone.unwrap_or(DefaultZone::Fixed(0));
     let until = if read_at == NO_TIME { Nanos::MAX } else { zone.to_local(read_at).saturating_add(ahead) };
     if state.last != NO_TIME {
-        return Some(TimeReference { target: zone.to_local(state.last).min(until), until, offset_unknown: false });
+        return Some(TimeReference {
+            target: zone.to_local(state.last).min(until),
+            until,
+            offset_unknown: false,
+        });
     }
     (read_at != NO_TIME).then_some(TimeReference { target: until, until, offset_unknown: false })
 }
@@ -214,15 +218,18 @@ fn to_utc(local: Nanos, engine: Nanos, zone: Option<DefaultZone>, state: &mut Zo
 /// Infers the UTC offset, in quarter hours, of a timestamp that is `ahead` of the engine time.
 fn infer_offset(ahead: Nanos, state: &mut ZoneState) -> i16 {
     let late = |offset: i16| (i64::from(offset) * QUARTER).saturating_sub(ahead);
-    let least =
-        |late_by: Nanos| (-48..=56).find(|&o| (o % 4 == 0 || FRACTIONAL_OFFSETS.contains(&o)) && late(o) >= late_by);
+    let least = |late_by: Nanos| {
+        (-48..=56).find(|&o| (o % 4 == 0 || FRACTIONAL_OFFSETS.contains(&o)) && late(o) >= late_by)
+    };
     // Some programs round the second up.
     if let Some(known) = state.offset.filter(|&known| late(known) >= -SECOND) {
         let summer_ended = (-SECOND..MAX_INFERENCE_DELAY).contains(&late(known - DST_SHIFT));
         // Most containers use UTC, which has no daylight saving.
         if known == 0 || !summer_ended {
             // A future-dated first line produced a false offset if the following lines are all on time in UTC.
-            let is_utc = known != 0 && late(known) >= MAX_INFERENCE_DELAY && (-SECOND..MAX_INFERENCE_DELAY).contains(&late(0));
+            let is_utc = known != 0
+                && late(known) >= MAX_INFERENCE_DELAY
+                && (-SECOND..MAX_INFERENCE_DELAY).contains(&late(0));
             if !is_utc {
                 state.other = (0, 0);
             } else if confirm_offset(state, 0, UTC_CONFIRMATIONS) {

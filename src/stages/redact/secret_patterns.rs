@@ -134,9 +134,12 @@ impl SecretPatterns {
         literals.extend(secret_names::LITERALS.iter().map(|l| ((*l).to_owned(), NAME)));
         for name in names {
             let lower = name.to_ascii_lowercase();
-            for spelling in
-                [lower.clone(), lower.replace('-', "_"), lower.replace('_', "-"), secret_names::normalize(name)]
-            {
+            for spelling in [
+                lower.clone(),
+                lower.replace('-', "_"),
+                lower.replace('_', "-"),
+                secret_names::normalize(name),
+            ] {
                 literals.push((spelling, NAME));
             }
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::*;
 use crate::event::{Buffer, EventId, Identity, PartitionId, Text};
-use crate::input::decode::{JsonFile, DEFAULT_LINE_LIMIT};
+use crate::input::decode::{DEFAULT_LINE_LIMIT, JsonFile};
 use crate::input::{Decoder, DynDecoder};
 use proptest::prelude::*;
 
@@ -122,8 +122,10 @@ fn ordinals_continue_after_resume() {
     let record = Record { text: "x\n".to_owned(), stderr: false, time };
     let mut begin = StreamPositions::default();
     begin.advance(OutputStream::Stdout, time);
-    let all =
-        rows(&DockerStream::new(DEFAULT_LINE_LIMIT, false, StreamPositions::default()), &[as_frame(&record).repeat(2)]);
+    let all = rows(
+        &DockerStream::new(DEFAULT_LINE_LIMIT, false, StreamPositions::default()),
+        &[as_frame(&record).repeat(2)],
+    );
     let rest = rows(&DockerStream::new(DEFAULT_LINE_LIMIT, false, begin), &[as_frame(&record)]);
     assert_eq!(all[1].0, rest[0].0);
 }
@@ -134,7 +136,10 @@ fn partial_line_from_the_file_continues_via_the_api() {
     let part = Record { text: "\"".repeat(SPLIT_LEN), stderr: false, time };
     let rest = Record { text: "\"end\n".to_owned(), stderr: false, time };
     let whole = rows(&JsonFile::new(DEFAULT_LINE_LIMIT), &[as_file(&part), as_file(&rest)]);
-    let (file, api) = (JsonFile::new(DEFAULT_LINE_LIMIT), DockerStream::new(DEFAULT_LINE_LIMIT, false, StreamPositions::default()));
+    let (file, api) = (
+        JsonFile::new(DEFAULT_LINE_LIMIT),
+        DockerStream::new(DEFAULT_LINE_LIMIT, false, StreamPositions::default()),
+    );
     for (first, second, bytes) in [
         (&file as &dyn DynDecoder, &api as &dyn DynDecoder, [as_file(&part), as_frame(&rest)]),
         (&api, &file, [as_frame(&part), as_file(&rest)]),

@@ -137,14 +137,30 @@ mod tests {
     fn scan_accepts_typical_container_engine_output() {
         let long = "x".repeat(100);
         for log in ["", "a", r"a \u0009 b\n", r#"{\"a\":\"b\u003c\u003e\u0026\"}\r\n"#, "Grüße", &long] {
-            assert_eq!(scan_string(log.as_bytes()), StringScan { valid: true, unicode_escapes: false }, "{log}");
+            assert_eq!(
+                scan_string(log.as_bytes()),
+                StringScan { valid: true, unicode_escapes: false },
+                "{log}"
+            );
             let log = format!("{long}{log}");
-            assert_eq!(scan_string(log.as_bytes()), StringScan { valid: true, unicode_escapes: false }, "{log}");
+            assert_eq!(
+                scan_string(log.as_bytes()),
+                StringScan { valid: true, unicode_escapes: false },
+                "{log}"
+            );
         }
         for log in [r"\u001b[1m", r"\u0041", r"\u001B", r"\u0022tool"] {
-            assert_eq!(scan_string(log.as_bytes()), StringScan { valid: true, unicode_escapes: true }, "{log}");
+            assert_eq!(
+                scan_string(log.as_bytes()),
+                StringScan { valid: true, unicode_escapes: true },
+                "{log}"
+            );
             let log = format!("{long}{log}{long}");
-            assert_eq!(scan_string(log.as_bytes()), StringScan { valid: true, unicode_escapes: true }, "{log}");
+            assert_eq!(
+                scan_string(log.as_bytes()),
+                StringScan { valid: true, unicode_escapes: true },
+                "{log}"
+            );
         }
         for log in [r"\u00e9", r"\u12", "\\", "a\"b", "\t", r"\x", r"a\/b", r"\u0", "\u{1b}"] {
             assert!(!scan_string(log.as_bytes()).valid, "{log}");

@@ -93,9 +93,14 @@ fn other_forms_take_the_slow_path() {
         ),
         (r#"{"log":null,"stream":null,"time":"2025-01-27T16:47:30.1Z"}"#, "", OutputStream::None),
     ] {
-        let found = parse_fast(line.as_bytes(), &mut TimeReader::default(), true).or_else(|| parse_slow(line.as_bytes()));
+        let found = parse_fast(line.as_bytes(), &mut TimeReader::default(), true)
+            .or_else(|| parse_slow(line.as_bytes()));
         let found = found.unwrap_or_else(|| panic!("{line}"));
-        assert_eq!(decoded_fields(line.as_bytes(), found), (text.as_bytes().to_vec(), stream, time), "{line}");
+        assert_eq!(
+            decoded_fields(line.as_bytes(), found),
+            (text.as_bytes().to_vec(), stream, time),
+            "{line}"
+        );
         assert_parsers_agree(line.as_bytes());
     }
 }
@@ -119,7 +124,12 @@ fn invalid_json_is_rejected() {
         b"three \\\\\\",
     ] {
         let line = [br#"{"log":""#, text, tail].concat();
-        assert_eq!(parse_fast(&line, &mut TimeReader::default(), true), None, "{}", String::from_utf8_lossy(text));
+        assert_eq!(
+            parse_fast(&line, &mut TimeReader::default(), true),
+            None,
+            "{}",
+            String::from_utf8_lossy(text)
+        );
         assert_eq!(parse_slow(&line), None, "{}", String::from_utf8_lossy(text));
         assert_parsers_agree(&line);
     }

@@ -10,7 +10,7 @@ use std::os::unix::fs::DirEntryExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use super::super::file_position::{FileId, FilePosition, FINGERPRINT_LEN};
+use super::super::file_position::{FINGERPRINT_LEN, FileId, FilePosition};
 use super::super::missing_text::Gap;
 use super::super::resume;
 use super::super::rotated_files;
@@ -90,7 +90,9 @@ impl DirListing {
                 rotated_files::uncompressed_path(&path).and_then(name),
             ];
             listing.original_names.extend(before.into_iter().flatten());
-            listing.original_names.extend(entry.file_name().to_str().and_then(rotated_files::guess_original_name));
+            listing
+                .original_names
+                .extend(entry.file_name().to_str().and_then(rotated_files::guess_original_name));
         }
         listing
     }
@@ -135,10 +137,12 @@ impl FileServer {
         let saved_position = |key: &String| serde_json::from_value::<FilePosition>(cx.sender.peek(key)?).ok();
         let mut positions: Vec<_> = keys.iter().filter_map(|key| Some((key, saved_position(key)?))).collect();
         positions.sort_by_key(|(key, _)| tail::parent_key(key).is_some());
-        let is_at_path =
-            |place: &FilePosition| fs::metadata(&place.path).is_ok_and(|metadata| place.is_same_file(&metadata));
+        let is_at_path = |place: &FilePosition| {
+            fs::metadata(&place.path).is_ok_and(|metadata| place.is_same_file(&metadata))
+        };
         let at_path = positions.iter().filter(|(_, position)| is_at_path(position));
-        let mut taken: HashSet<FileId> = at_path.filter_map(|(_, position)| FileId::from_path(&position.path)).collect();
+        let mut taken: HashSet<FileId> =
+            at_path.filter_map(|(_, position)| FileId::from_path(&position.path)).collect();
         let mut moved = Vec::new();
         for (key, position) in positions {
             // A renamed-file partition continues where its parent partition stops.
@@ -172,7 +176,9 @@ impl FileServer {
             self.locate_renamed(&all, cx);
         }
         let (mut new, mut rotated) = self.group(&all, cx);
-        new.retain(|path| !self.paths.contains_key(path) && (!saved_only || self.discovery.saved.contains(path)));
+        new.retain(|path| {
+            !self.paths.contains_key(path) && (!saved_only || self.discovery.saved.contains(path))
+        });
         new.sort_by_cached_key(|path| path.is_symlink());
         let mut at_paths = None;
         for path in new {
@@ -203,7 +209,10 @@ impl FileServer {
             }
             // A renamed file that is being compressed.
             let mut rotated = target.backlog.iter().flatten();
-            if metadata.is_none() && !target.tracks_streams && rotated.any(|path| self.is_compressed_copy(path, cx)) {
+            if metadata.is_none()
+                && !target.tracks_streams
+                && rotated.any(|path| self.is_compressed_copy(path, cx))
+            {
                 continue;
             }
             self.open(target, metadata.as_ref(), cx);
@@ -233,7 +242,9 @@ impl FileServer {
 
     /// The original path of a rotated file.
     fn original_path(&self, path: &Path, all: &[PathBuf], cx: &TailContext<'_>) -> Option<PathBuf> {
-        if let Some(origin) = rotated_files::original_path(path).filter(|origin| self.provider.matches_path(origin)) {
+        if let Some(origin) =
+            rotated_files::original_path(path).filter(|origin| self.provider.matches_path(origin))
+        {
             return Some(origin);
         }
         // A compressed file is a separate log if it has no plain counterpart, or if it was read as one before.
@@ -291,10 +302,12 @@ impl FileServer {
         }
         // Do not skip files created since the last run.
         let is_new = || {
-            let created = metadata.and_then(|metadata| i64::try_from(FileId::from_metadata(metadata).created).ok());
+            let created =
+                metadata.and_then(|metadata| i64::try_from(FileId::from_metadata(metadata).created).ok());
             self.discovery.last_run.zip(created).is_some_and(|(last, created)| created > last)
         };
-        let from_now = self.discovery.from_now && !self.discovery.started && (target.tracks_streams || !is_new());
+        let from_now =
+            self.discovery.from_now && !self.discovery.started && (target.tracks_streams || !is_new());
         let mut tail = Tail::new(target, cx, from_now);
         let had_files = tail.has_files();
         tail.claim_files(cx);
@@ -326,7 +339,10 @@ impl FileServer {
                 let dir = rotated_files::parent_dir(&path).to_owned();
                 let listing = listings.entry(dir).or_insert_with_key(|folder| DirListing::read(folder));
                 let is_alone = parent.is_some() || fs::symlink_metadata(&path).is_err();
-                if is_alone && listing.lacks(&place, &path) && cx.known_paths.path_of_position(&place).is_none() {
+                if is_alone
+                    && listing.lacks(&place, &path)
+                    && cx.known_paths.path_of_position(&place).is_none()
+                {
                     let unread = place.size.saturating_sub(place.offset);
                     if !cx.resume_in_compressed_copy(&place) && unread > 0 {
                         let gap = Gap::new(unread, place.streams.as_ref(), &VecDeque::new());
@@ -371,7 +387,10 @@ impl FileServer {
 
     /// Number of open renamed files that the patterns do not match.
     fn count_unpinned(&self) -> usize {
-        self.tails.iter().filter(|slot| !slot.ended && slot.tail.is_renamed() && !slot.tail.is_pinned()).count()
+        self.tails
+            .iter()
+            .filter(|slot| !slot.ended && slot.tail.is_renamed() && !slot.tail.is_pinned())
+            .count()
     }
 
     /// Pins renamed files found in other directories, and closes the others if there are too many.

@@ -38,7 +38,8 @@ impl Tail {
         let is_at = |path: &PathBuf| FileId::from_path(path) == Some(*id);
         let mut current_path = Some(path.clone()).filter(is_at);
         if self.is_renamed {
-            current_path = current_path.or_else(|| resume::path_of(*id, &self.target.path, &self.known_paths));
+            current_path =
+                current_path.or_else(|| resume::path_of(*id, &self.target.path, &self.known_paths));
         } else if current_path.as_ref() != Some(&self.target.path) {
             // The file was renamed; keep it open while waiting for its successor.
             return;
@@ -46,7 +47,8 @@ impl Tail {
         // The file may have grown since EOF was seen.
         let is_read = place.offset + *half as u64 >= metadata.size();
         let Some(path) = current_path.filter(|_| is_read) else { return };
-        self.closed = Some(ClosedFile { path, id: *id, size: metadata.size(), changed: change_times(&metadata) });
+        self.closed =
+            Some(ClosedFile { path, id: *id, size: metadata.size(), changed: change_times(&metadata) });
         self.park();
     }
 

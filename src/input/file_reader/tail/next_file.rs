@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::super::descriptors::Descriptor;
 use super::super::file_owners::Claim;
-use super::super::file_position::{FileId, FilePosition, Fingerprint, FINGERPRINT_LEN, file_seed};
+use super::super::file_position::{FINGERPRINT_LEN, FileId, FilePosition, Fingerprint, file_seed};
 use super::super::file_server::TailContext;
 use super::super::missing_text::Gap;
 use super::super::resume::{self, PendingFile, StartAt};
@@ -68,10 +68,7 @@ impl Tail {
             None => {
                 let gap = Gap::new(0, Some(&streams), &resume::initial_files(&self.target, false));
                 if gap.is_empty() {
-                    tracing::info!(
-                        container = name,
-                        "log file is readable again; reading it from the start"
-                    );
+                    tracing::info!(container = name, "log file is readable again; reading it from the start");
                 } else {
                     gap.report(&self.target, 0);
                 }
@@ -113,7 +110,9 @@ impl Tail {
             let wanted = self.files.front().map(|pending| pending.path.clone());
             match self.open_first(cx) {
                 None => return false,
-                Some(true) if before.is_still_next(wanted.as_deref(), &self.target.path, &cx.known_paths) => return true,
+                Some(true) if before.is_still_next(wanted.as_deref(), &self.target.path, &cx.known_paths) => {
+                    return true;
+                }
                 Some(true) => {}
                 // The active path is missing while the new file is being created.
                 Some(false) if wanted.as_deref() == Some(&*self.target.path) => return true,
@@ -209,7 +208,9 @@ impl Tail {
         let position = &old.position;
         let may_be = match position.fingerprint.len() <= head.len() {
             true => position.fingerprint.is_prefix_of(&head),
-            false => (0..=position.generation).any(|g| self.seed_of(cx, &open.position, g, &head) == position.seed),
+            false => {
+                (0..=position.generation).any(|g| self.seed_of(cx, &open.position, g, &head) == position.seed)
+            }
         };
         if open.position.offset > 0 || !may_be || open.is_final || cx.once {
             return Ok(Some(false));
@@ -238,14 +239,15 @@ impl Tail {
     }
 
     fn open_file(&mut self, pending: &PendingFile, cx: &TailContext<'_>) -> io::Result<OpenFile> {
-        let mut file = match (resume::open(pending, &self.target.path, &cx.known_paths), &self.target.preopened) {
-            (Err(cause), Some(held))
-                if cause.kind() == io::ErrorKind::NotFound && pending.path == self.target.path =>
-            {
-                TextFile::from_file(held.try_clone()?)?
-            }
-            (body, _) => body?,
-        };
+        let mut file =
+            match (resume::open(pending, &self.target.path, &cx.known_paths), &self.target.preopened) {
+                (Err(cause), Some(held))
+                    if cause.kind() == io::ErrorKind::NotFound && pending.path == self.target.path =>
+                {
+                    TextFile::from_file(held.try_clone()?)?
+                }
+                (body, _) => body?,
+            };
         let metadata = file.metadata()?;
         let format = self.format.unwrap_or(Framing::Lines(Default::default()));
         let mut position = match &pending.start {
@@ -361,7 +363,9 @@ impl Tail {
         }
         let format = match (self.format, &mut self.open) {
             (Some(format), _) => format,
-            (None, Some(open)) => sniff(&unwritten_zeros::head(&mut open.file, SNIFF_BYTES).unwrap_or_default()),
+            (None, Some(open)) => {
+                sniff(&unwritten_zeros::head(&mut open.file, SNIFF_BYTES).unwrap_or_default())
+            }
             (None, None) => return,
         };
         self.format = Some(format);

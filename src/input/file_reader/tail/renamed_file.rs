@@ -40,11 +40,16 @@ fn renamed_key(own: &str, inode: u64) -> String {
 
 /// The start offset of the renamed-file partition that an earlier run opened for the file the parent's position is
 /// still in.
-pub(in super::super) fn handover_offset(parent: &str, position: &FilePosition, cx: &TailContext<'_>) -> Option<u64> {
-    let renamed: FilePosition = serde_json::from_value(cx.sender.peek(&renamed_key(parent, position.inode))?).ok()?;
+pub(in super::super) fn handover_offset(
+    parent: &str,
+    position: &FilePosition,
+    cx: &TailContext<'_>,
+) -> Option<u64> {
+    let renamed: FilePosition =
+        serde_json::from_value(cx.sender.peek(&renamed_key(parent, position.inode))?).ok()?;
     // Another file may have had this inode.
-    let is_same =
-        renamed.seed == position.seed && (renamed.fingerprint == position.fingerprint || position.fingerprint.may_grow());
+    let is_same = renamed.seed == position.seed
+        && (renamed.fingerprint == position.fingerprint || position.fingerprint.may_grow());
     renamed.begun.filter(|_| is_same)
 }
 
@@ -56,11 +61,13 @@ impl Tail {
             return;
         }
         let exists = open.file.metadata().is_ok_and(|metadata| metadata.nlink() > 0);
-        if cx.once || self.is_renamed || self.closes_before_rename() || open.file.needs_decoding() || !exists {
+        if cx.once || self.is_renamed || self.closes_before_rename() || open.file.needs_decoding() || !exists
+        {
             cx.owners.finish(open.id, &self.target.key, &open.position, exists);
             return;
         }
-        let target = FileTarget { key: renamed_key(&self.target.key, open.position.inode), ..self.target.clone() };
+        let target =
+            FileTarget { key: renamed_key(&self.target.key, open.position.inode), ..self.target.clone() };
         open.position.begun = Some(open.position.offset);
         cx.owners.transfer(open.id, &target.key);
         let mut renamed = Tail::empty(target, cx);
@@ -95,7 +102,9 @@ impl Tail {
     /// Whether the file was removed.
     pub(in super::super) fn is_removed(&self) -> bool {
         match &self.file {
-            Some(id) if self.is_renamed => resume::path_of(*id, &self.target.path, &self.known_paths).is_none(),
+            Some(id) if self.is_renamed => {
+                resume::path_of(*id, &self.target.path, &self.known_paths).is_none()
+            }
             // Remaining rotated files would be re-read if the position were dropped.
             _ => !self.target.path.exists() && rotated_files::list(&self.target.path).is_empty(),
         }

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use super::super::file_owners::Claim;
-use super::super::file_position::{FileId, FINGERPRINT_LEN, has_time};
+use super::super::file_position::{FINGERPRINT_LEN, FileId, has_time};
 use super::super::file_server::TailContext;
 use super::super::missing_text::Gap;
 use super::super::predecessor::Predecessor;
@@ -15,7 +15,7 @@ use super::super::step::ReadStep;
 use super::super::text_file::TextFile;
 use super::super::unwritten_zeros;
 use super::next_file::TruncatedFile;
-use super::{MISSING_TIMEOUT, MISSING_GRACE, Tail, renamed_file};
+use super::{MISSING_GRACE, MISSING_TIMEOUT, Tail, renamed_file};
 use crate::event::FlushReason;
 use crate::event::unix_now;
 use crate::input::decode::Framing;
@@ -34,7 +34,9 @@ pub(super) struct Successor {
 impl Tail {
     /// Records the successor of a renamed file, to detect its removal before it is opened.
     pub(super) fn note_successor(&mut self, cx: &TailContext<'_>) {
-        let Some(open) = self.open.as_ref().filter(|open| !cx.once && !open.file.needs_decoding()) else { return };
+        let Some(open) = self.open.as_ref().filter(|open| !cx.once && !open.file.needs_decoding()) else {
+            return;
+        };
         let id = open.id;
         let moved = FileId::from_path(&self.target.path)
             .is_some_and(|current| current != id && !cx.owners.is_taken(current, &self.target.key));
@@ -222,7 +224,8 @@ impl Tail {
 
     /// Whether compressed content that starts with `head` is a copy of this log.
     pub(in super::super) fn is_compressed_as(&self, head: &[u8]) -> bool {
-        let position = self.position.as_ref().filter(|position| position.offset > 0 && !position.is_ambiguous(head));
+        let position =
+            self.position.as_ref().filter(|position| position.offset > 0 && !position.is_ambiguous(head));
         position.is_some_and(|place| place.fingerprint.is_prefix_of(head))
     }
 
@@ -233,9 +236,12 @@ impl Tail {
         if copy.needs_decoding() {
             return false;
         }
-        let own = || unwritten_zeros::head(&mut TextFile::open(&self.target.path).ok()?, FINGERPRINT_LEN).ok();
+        let own =
+            || unwritten_zeros::head(&mut TextFile::open(&self.target.path).ok()?, FINGERPRINT_LEN).ok();
         let is_same = self.position.as_ref().is_some_and(|place| {
-            place.offset > 0 && !place.is_ambiguous(&head) && place.matches_content(&mut copy).unwrap_or(false)
+            place.offset > 0
+                && !place.is_ambiguous(&head)
+                && place.matches_content(&mut copy).unwrap_or(false)
         });
         // An in-progress copy is shorter.
         is_same || head.is_empty() || has_time(&head) && own().is_some_and(|own| own.starts_with(&head))

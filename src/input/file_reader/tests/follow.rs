@@ -179,7 +179,9 @@ fn new_and_reappearing_files_are_read() {
     append(dir.path().join("b.log"), "two\n");
     run.wait_for(&["one", "two"]);
     fs::remove_file(&path).unwrap();
-    run.wait("the end of a life", |seen| seen.ends.iter().any(|(_, end, _)| *end == FlushReason::ContainerExit));
+    run.wait("the end of a life", |seen| {
+        seen.ends.iter().any(|(_, end, _)| *end == FlushReason::ContainerExit)
+    });
     append(&path, "three\n");
     run.wait_for(&["one", "two", "three"]);
     let seen = run.stop();

@@ -336,11 +336,18 @@ impl GrowingFile {
 
     /// Warns once if the file ends inside compressed data: on drop, or after it has stopped changing.
     fn warn_if_incomplete(&mut self, stamp: Option<ChangeStamp>) {
-        if self.reported || !self.is_read || !self.at_end || self.differs_since.is_some() || self.is_complete() {
+        if self.reported
+            || !self.is_read
+            || !self.at_end
+            || self.differs_since.is_some()
+            || self.is_complete()
+        {
             return;
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() as i64;
-        if stamp.is_some_and(|(_, changed, _)| now.saturating_sub(changed) < INCOMPLETE_WARN_DELAY.as_secs() as i64) {
+        if stamp.is_some_and(|(_, changed, _)| {
+            now.saturating_sub(changed) < INCOMPLETE_WARN_DELAY.as_secs() as i64
+        }) {
             return;
         }
         self.reported = true;

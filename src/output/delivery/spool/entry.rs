@@ -71,8 +71,9 @@ pub fn times(entry: &[u8]) -> impl Iterator<Item = Nanos> {
             rest.split_off(..length)?;
         }
         // The time follows the two lengths and the group.
-        let time =
-            |at: usize| rest.get(at * FRAME_SIZE + 12..)?.first_chunk().map(|time| Nanos::from_le_bytes(*time));
+        let time = |at: usize| {
+            rest.get(at * FRAME_SIZE + 12..)?.first_chunk().map(|time| Nanos::from_le_bytes(*time))
+        };
         Some([time(0), time(count.checked_sub(1)?)])
     };
     ends().into_iter().flatten().flatten().filter(|time| *time != NO_TIME)

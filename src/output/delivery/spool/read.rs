@@ -6,7 +6,7 @@ use std::path::Path;
 
 use crate::output::Chunk;
 
-use super::segment::{DamagedEntry, EntryScan, MAGIC, repair, read_entry, scan, skip_entry};
+use super::segment::{DamagedEntry, EntryScan, MAGIC, read_entry, repair, scan, skip_entry};
 use super::{Spool, SpoolError, entry, io_error};
 
 impl Spool {
@@ -46,7 +46,10 @@ impl Spool {
                     if let Some(chunk) = entry::read(&payload) {
                         return Ok(Some((number, chunk)));
                     }
-                    self.report_damage(&path, &[DamagedEntry { number, offset: at, events: entry::events(&payload) }]);
+                    self.report_damage(
+                        &path,
+                        &[DamagedEntry { number, offset: at, events: entry::events(&payload) }],
+                    );
                     self.ack(number)?;
                 }
                 EntryScan::Broken(events) => {

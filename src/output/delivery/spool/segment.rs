@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use crate::event::Nanos;
 
 use super::acks::AckedRanges;
-use super::{SpoolError, entry, io_error, invalid_file, signature_error};
+use super::{SpoolError, entry, invalid_file, io_error, signature_error};
 
 /// Segment signature, including the format version.
 pub(super) const MAGIC: &[u8; 16] = b"mcpp spool 1\n\0\0\0";
@@ -118,7 +118,8 @@ pub(super) fn scan(
             found = verify_checksum(rest[HEADER_SIZE..HEADER_SIZE + size].to_vec(), checksum(&rest));
             file.seek(SeekFrom::Start(at + (HEADER_SIZE + size) as u64)).map_err(io)?;
         }
-        let is_pending = number >= scanned.renumbered_from || (number >= scanned.cursor && !acked.contains(number));
+        let is_pending =
+            number >= scanned.renumbered_from || (number >= scanned.cursor && !acked.contains(number));
         match found {
             EntryScan::Entry(payload) => {
                 let events = entry::events(&payload);
@@ -198,7 +199,9 @@ fn has_valid_length_chain(mut rest: &[u8]) -> bool {
 
 /// Whether `bytes` starts with an intact entry.
 fn is_intact(bytes: &[u8]) -> bool {
-    let Some(payload) = size(bytes).and_then(|size| bytes.get(HEADER_SIZE..HEADER_SIZE + size)) else { return false };
+    let Some(payload) = size(bytes).and_then(|size| bytes.get(HEADER_SIZE..HEADER_SIZE + size)) else {
+        return false;
+    };
     entry::length(payload) == Some(payload.len()) && crc32c::crc32c(payload) == checksum(bytes)
 }
 

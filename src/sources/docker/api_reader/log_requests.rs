@@ -16,7 +16,7 @@ use super::standby::{self, OPEN_TIMEOUT, StandbyPool, StandbyResponse};
 use super::{ApiReader, ResponseEnd};
 use crate::event::unix_now;
 use crate::event::{FlushReason, NO_TIME, Nanos, SECOND};
-use crate::platform::client::{ResponseBody, ReadTimeout, percent_encode};
+use crate::platform::client::{ReadTimeout, ResponseBody, percent_encode};
 use crate::platform::events::to_seconds;
 use crate::platform::{Client, ClientError, EngineProduct};
 use crate::telemetry::failpoint;
@@ -91,7 +91,11 @@ enum BodyResult {
 
 /// Opens a standby at the end of the log, then an overlapping response for the backlog. Returns `None` if the log is
 /// empty or the engine does not respond.
-async fn open_with_standby(client: &Client, log: &str, since: &str) -> Option<(ResponseBody, StandbyResponse)> {
+async fn open_with_standby(
+    client: &Client,
+    log: &str,
+    since: &str,
+) -> Option<(ResponseBody, StandbyResponse)> {
     let held = StandbyResponse::open(client, log).await?;
     let history =
         async { client.get(&format!("{log}{since}"), ReadTimeout::Disabled).await?.error_for_status().await };
@@ -152,7 +156,8 @@ impl ApiReader {
         let before = if counts { self.cursor.resume_time() } else { known.latest };
         self.cursor.begin(resumes, counts);
         if !again {
-            let resume_from = (resumes && before != NO_TIME).then(|| before.min(unix_now()).saturating_sub(RESUME_OVERLAP));
+            let resume_from =
+                (resumes && before != NO_TIME).then(|| before.min(unix_now()).saturating_sub(RESUME_OVERLAP));
             self.requested_since = resume_from.or(self.start_time).max(self.shared.since);
         }
         let since = self.requested_since;
@@ -162,7 +167,8 @@ impl ApiReader {
         let log = format!("/containers/{}/logs?stdout=1&stderr=1&timestamps=1", percent_encode(&self.id));
         let follows = !self.shared.once && !self.polling;
         let client = self.shared.client();
-        let use_standby = follows && !std::mem::take(&mut self.single_response) && self.should_use_standby(&client);
+        let use_standby =
+            follows && !std::mem::take(&mut self.single_response) && self.should_use_standby(&client);
         let mut summary = ResponseSummary {
             requested_at: unix_now(),
             sent_at_start: self.sent,
@@ -177,7 +183,9 @@ impl ApiReader {
         if resumes && std::mem::take(&mut summary.needs_standby) {
             let query = to_query(since);
             let opening = open_with_standby(&client, &log, &query);
-            let Some(both) = self.sender.with_heartbeats(&known, opening).await else { return Ok(ResponseEnd::Stop) };
+            let Some(both) = self.sender.with_heartbeats(&known, opening).await else {
+                return Ok(ResponseEnd::Stop);
+            };
             (body, held) = both.unzip();
         }
         let mut path = log.clone() + &to_query(since);
@@ -186,7 +194,8 @@ impl ApiReader {
             None => {
                 let wait = if follows { ReadTimeout::Disabled } else { ReadTimeout::Enabled };
                 path += if follows { "&follow=1" } else { "" };
-                let Some(response) = self.sender.with_heartbeats(&known, client.get(&path, wait)).await else {
+                let Some(response) = self.sender.with_heartbeats(&known, client.get(&path, wait)).await
+                else {
                     return Ok(ResponseEnd::Stop);
                 };
                 response?.error_for_status().await?.body
@@ -365,7 +374,11 @@ impl ApiReader {
                 return Ok(BodyResult::LargeBacklog);
             }
             let is_high_volume = self.sent - summary.window.1 >= HIGH_VOLUME_BYTES;
-            if follows && is_high_volume && summary.standbys.is_due(self.sent) && self.should_use_standby(&self.shared.client()) {
+            if follows
+                && is_high_volume
+                && summary.standbys.is_due(self.sent)
+                && self.should_use_standby(&self.shared.client())
+            {
                 return Ok(BodyResult::StandbyDue);
             }
         }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::platform::address::Address;
-use crate::platform::client::{ResponseBody, ReadTimeout};
+use crate::platform::client::{ReadTimeout, ResponseBody};
 use crate::platform::{Client, ClientError};
 use crate::sources::docker::reader_context::ReaderContext;
 

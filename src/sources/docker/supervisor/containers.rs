@@ -111,7 +111,8 @@ impl Supervisor {
             tracing::warn!(target: "mcpp::sources::docker::unmatched", "{unmatched}");
         }
         let ids: HashSet<&str> = all.iter().map(|one| one.id.as_str()).collect();
-        let removed: Vec<String> = self.known.keys().filter(|id| !ids.contains(id.as_str())).cloned().collect();
+        let removed: Vec<String> =
+            self.known.keys().filter(|id| !ids.contains(id.as_str())).cloned().collect();
         for id in removed {
             self.on_vanished(&id);
             self.remove(&id);
@@ -178,7 +179,9 @@ impl Supervisor {
         if known.attached {
             return;
         }
-        if known.deployment.state == ContainerState::Created && !(known.has_started && self.can_start_reading(&id)) {
+        if known.deployment.state == ContainerState::Created
+            && !(known.has_started && self.can_start_reading(&id))
+        {
             return self.expect_log_file(&id);
         }
         self.start_reading(&id, at_start);
@@ -212,7 +215,8 @@ impl Supervisor {
         match kind {
             Ok(ReaderKind::File(path, held)) => {
                 self.files.add(&path, &known.deployment, held);
-                let boundary = known.deployment.details.as_ref().and_then(|details| details.last_run_boundary());
+                let boundary =
+                    known.deployment.details.as_ref().and_then(|details| details.last_run_boundary());
                 if let Some(boundary) = boundary.filter(|_| self.shared.sender.peek(id).is_none()) {
                     // Only without a saved position, which could be on either side of the boundary.
                     self.files.add_run_boundary(id, RunBoundary::End(boundary));
@@ -273,7 +277,8 @@ impl Supervisor {
         let named = known.deployment.details.as_ref().and_then(|details| details.log_path.clone());
         let named = named.filter(|path| !path.is_empty()).map(PathBuf::from);
         let default_path = || Some(self.log_dir.as_ref()?.join(id).join(format!("{id}-json.log")));
-        if let Some(path) = named.or_else(default_path).filter(|path| path.parent().is_some_and(Path::is_dir)) {
+        if let Some(path) = named.or_else(default_path).filter(|path| path.parent().is_some_and(Path::is_dir))
+        {
             self.early_files.expect(&path);
             known.expected_path = Some(path);
         }
@@ -415,7 +420,13 @@ impl Supervisor {
             let deployment = &known.deployment;
             let text =
                 format!("{} was removed before its log could be opened: all its output", deployment.name);
-            report_gap(self.lifecycle.as_ref(), id, &deployment.name, Some(deployment.to_origin()), text + " is lost");
+            report_gap(
+                self.lifecycle.as_ref(),
+                id,
+                &deployment.name,
+                Some(deployment.to_origin()),
+                text + " is lost",
+            );
             if let Some(known) = self.known.get_mut(id) {
                 known.attached = true;
             }

@@ -34,7 +34,9 @@ impl Supervisor {
         for (id, history) in &past {
             let from_event = Deployment::from_event(&history[0]);
             let known = self.known.get(id).map(|known| &known.deployment);
-            if let Some(container) = known.or_else(|| self.selection.matches(&from_event).then_some(&from_event)) {
+            if let Some(container) =
+                known.or_else(|| self.selection.matches(&from_event).then_some(&from_event))
+            {
                 // In `once` mode, close the partition, or the pipeline would wait for it.
                 lifecycle.send_past(container, history, self.mode.once).await;
             }

@@ -3,7 +3,12 @@ use crate::stages::aggregator::OwnedValue;
 use proptest::prelude::*;
 
 fn rules(shape: WindowKind) -> WindowRules {
-    WindowRules { kind: shape, accumulators: vec![AccumulatorKind::Count], max_groups: 100, overflow_key: "rest".into() }
+    WindowRules {
+        kind: shape,
+        accumulators: vec![AccumulatorKind::Count],
+        max_groups: 100,
+        overflow_key: "rest".into(),
+    }
 }
 
 fn windows_of(rules: &WindowRules, events: &[(Nanos, &str)]) -> Windows {

@@ -67,9 +67,9 @@ impl ContainerCalls {
             if seen.format == CallFormat::Rpc && !directions_match(call.views.0, seen.wording) {
                 continue;
             }
-            let off = seen
-                .duration
-                .and_then(|d| elapsed(call.place.event_time(), record.event_time()).map(|gap| (gap - d).abs()));
+            let off = seen.duration.and_then(|d| {
+                elapsed(call.place.event_time(), record.event_time()).map(|gap| (gap - d).abs())
+            });
             let class = match (same_id, own, call.name == name && name != NAMELESS) {
                 (true, ..) => 5,
                 (_, true, true) => 4,
@@ -113,7 +113,12 @@ impl ContainerCalls {
     }
 
     /// Finds the finished call or error stub that this end reports again.
-    pub(super) fn find_finished(&self, seen: &Observation, name: u32, record: &RecordRef) -> Option<CallSlot> {
+    pub(super) fn find_finished(
+        &self,
+        seen: &Observation,
+        name: u32,
+        record: &RecordRef,
+    ) -> Option<CallSlot> {
         if needs_id_match(seen) {
             return None;
         }

@@ -24,7 +24,8 @@ impl ContainerCalls {
                 break;
             }
             let class = (lost && self.lacks_end(&call)).then_some(ErrorClass::Lost);
-            let counts = !call.counted && call.best_rank() <= self.best_rank_for(CallSignal::Calls, call.name);
+            let counts =
+                !call.counted && call.best_rank() <= self.best_rank_for(CallSignal::Calls, call.name);
             let stays = counts && !lost && call.unnamed.is_none() && self.end_formats & call.starts != 0;
             if counts || (call.counted && class.is_some()) {
                 call.class = call.class.or(class);
@@ -36,7 +37,13 @@ impl ContainerCalls {
                     (call.failed || error.is_some(), call.measured || duration.is_some());
                 f(
                     &call,
-                    RecordOutcome { call: counts, error, duration, finished: over, ..RecordOutcome::uncounted(call.name) },
+                    RecordOutcome {
+                        call: counts,
+                        error,
+                        duration,
+                        finished: over,
+                        ..RecordOutcome::uncounted(call.name)
+                    },
                 );
             }
             if stays {

@@ -47,6 +47,9 @@ impl ContainerCalls {
 impl ToolCall {
     /// Whether a named error line belongs to this call, which has just failed and is waiting for its name.
     pub(super) fn is_unnamed_failure(&self, name: u32, record: &RecordRef) -> bool {
-        self.unnamed.is_some() && name != NAMELESS && self.class.is_some() && self.is_near(record, NAME_TIMEOUT)
+        self.unnamed.is_some()
+            && name != NAMELESS
+            && self.class.is_some()
+            && self.is_near(record, NAME_TIMEOUT)
     }
 }

@@ -1,10 +1,11 @@
 //! Classifies a record by its first line.
 
 use super::super::line_shape::{
-    indent, is_blank, is_documented_tool_line, is_goroutine, is_python_warning, is_script_line, starts_box, trim_end,
+    indent, is_blank, is_documented_tool_line, is_goroutine, is_python_warning, is_script_line, starts_box,
+    trim_end,
 };
 use super::super::{formats, python_rich};
-use super::markers::{pem_line_budget, is_ascii_art, is_frame, ends_with_open_bracket, starts_traceback};
+use super::markers::{ends_with_open_bracket, is_ascii_art, is_frame, pem_line_budget, starts_traceback};
 use super::{ContinuationState, RecordClass};
 
 impl ContinuationState {

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::super::line_shape::{is_blank, is_exception, names_error, mentions_failure, mentions_error_cause};
+use super::super::line_shape::{is_blank, is_exception, mentions_error_cause, mentions_failure, names_error};
 use super::markers::mentions_validation_error;
 use crate::event::Level;
 

@@ -112,7 +112,8 @@ pub(super) fn check_group(
             "a time of day has no date: name the group `timestamp`, or capture it as text".to_owned()
         }
         FieldType::Bool => {
-            "bool accepts true, yes, 1, false, no and 0; capture other words as text and compare them".to_owned()
+            "bool accepts true, yes, 1, false, no and 0; capture other words as text and compare them"
+                .to_owned()
         }
         _ => "capture only the number, or capture it as text".to_owned(),
     };
@@ -192,7 +193,10 @@ mod tests {
         ] {
             let warnings = PatternRule::from_regex(regex).unwrap().warnings();
             assert_eq!(warnings.len(), usize::from(reported.is_some()), "{regex}: {warnings:?}");
-            assert!(warnings.iter().all(|warning| warning.help.contains(reported.unwrap())), "{regex}: {warnings:?}");
+            assert!(
+                warnings.iter().all(|warning| warning.help.contains(reported.unwrap())),
+                "{regex}: {warnings:?}"
+            );
         }
     }
 

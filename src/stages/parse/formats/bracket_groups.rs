@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use super::delimited::is_thread_name;
-use super::scanner::{LetterCase, LevelWord, LineScanner, is_logger, is_name, level_at, code_location};
-use super::time_first::{MAX_HEADER_BYTES, KeyValuePolicy, finish, logger_and_message, trimmed};
+use super::scanner::{LetterCase, LevelWord, LineScanner, code_location, is_logger, is_name, level_at};
+use super::time_first::{KeyValuePolicy, MAX_HEADER_BYTES, finish, logger_and_message, trimmed};
 use super::{key_values, timestamps, trailing_json};
 
 /// Stores the groups and names that precede the level.
@@ -114,8 +114,9 @@ fn find_level(b: &[u8], group: Range<usize>) -> Option<LevelGroup> {
         if word.end == group.end {
             let spelled = &b[group];
             // `[config]` and `[all]` are component names; `[SUCCESS]` and `[notice]` are levels.
-            let is_component = [&b"config"[..], b"all", b"fine"].iter().any(|p| spelled.eq_ignore_ascii_case(p))
-                || matches!(spelled, b"alert" | b"panic");
+            let is_component =
+                [&b"config"[..], b"all", b"fine"].iter().any(|p| spelled.eq_ignore_ascii_case(p))
+                    || matches!(spelled, b"alert" | b"panic");
             return (!is_component).then_some(LevelGroup { at, word, name: 0..0, separator: 0 });
         }
         let separator = b[word.end];
@@ -177,8 +178,8 @@ pub(super) fn parse_groups(f: &mut LineScanner, at: usize) -> usize {
                 break;
             }
             let group = f.at(next) == Some(b'[');
-            let dotted =
-                group && f.find(next, b']', MAX_HEADER_BYTES).is_some_and(|end| is_dotted(&f.line[next + 1..end]));
+            let dotted = group
+                && f.find(next, b']', MAX_HEADER_BYTES).is_some_and(|end| is_dotted(&f.line[next + 1..end]));
             if followed && !word.contains(&b'.') && (!group || dotted) {
                 f.add_text("thread.name", inner);
                 at = close + 1;
@@ -186,7 +187,12 @@ pub(super) fn parse_groups(f: &mut LineScanner, at: usize) -> usize {
             }
             let colon = f.at(close + 1) == Some(b':');
             let package = word.iter().any(|c| matches!(c, b'.' | b':'));
-            if !(colon || package || f.at(next) == Some(b'[') || f.at(next) == Some(b'(') || is_thread_name(word)) {
+            if !(colon
+                || package
+                || f.at(next) == Some(b'[')
+                || f.at(next) == Some(b'(')
+                || is_thread_name(word))
+            {
                 if !f.has_logger() {
                     f.set_logger(inner);
                 }

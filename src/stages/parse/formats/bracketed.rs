@@ -112,7 +112,8 @@ pub(super) fn uptime_first(f: &mut LineScanner) -> bool {
 fn named_group(f: &mut LineScanner, group: std::ops::Range<usize>, at: usize) -> bool {
     let name = is_name(&f.line[group.clone()]);
     let start = f.skip(at);
-    if let Some(stamp) = timestamps::parse_at(f.line, start).filter(|stamp| stamp.format != TimeFormat::Number)
+    if let Some(stamp) =
+        timestamps::parse_at(f.line, start).filter(|stamp| stamp.format != TimeFormat::Number)
     {
         f.set_time(stamp);
         let matched = time_first::after_time(f, stamp.end, stamp);
@@ -125,7 +126,9 @@ fn named_group(f: &mut LineScanner, group: std::ops::Range<usize>, at: usize) ->
         && let Some(close) = f.find(start, b']', 200)
     {
         let second = trimmed(f.line, start + 1..close);
-        if let Some(stamp) = timestamps::parse_at(f.line, second.start).filter(|stamp| stamp.end == second.end) {
+        if let Some(stamp) =
+            timestamps::parse_at(f.line, second.start).filter(|stamp| stamp.end == second.end)
+        {
             f.set_time(stamp);
             if name {
                 f.set_logger(group);
@@ -140,8 +143,12 @@ fn named_group(f: &mut LineScanner, group: std::ops::Range<usize>, at: usize) ->
     if let Some(word) = upper_level(f, start) {
         f.set_level(start, word);
         // The group before the level is the thread if a logger follows, otherwise the logger.
-        let stamp =
-            ParsedTime { time: LineTime::OfDay(0), end: start, format: TimeFormat::MonthFirst, t_separator: false };
+        let stamp = ParsedTime {
+            time: LineTime::OfDay(0),
+            end: start,
+            format: TimeFormat::MonthFirst,
+            t_separator: false,
+        };
         after_level(f, word.end, &stamp);
         f.out.format = if f.has_logger() { "slf4j-simple" } else { "brackets" };
         let logger = !f.has_logger();

@@ -1,7 +1,7 @@
 //! Dates that contain a month name or do not start with the year.
 
 use super::LineTime;
-use super::timestamps::{ParsedTime, TimeFormat, midnight, number, time_of_day, offset, count_digits, zoned};
+use super::timestamps::{ParsedTime, TimeFormat, count_digits, midnight, number, offset, time_of_day, zoned};
 use crate::event::SECOND;
 
 /// `22/Nov/2026:19:46:55 +0000`, `22 Nov 2026 19:46:55`, `22-Nov-2026 19:46:55`, `11/22/2026 19:46:55`,

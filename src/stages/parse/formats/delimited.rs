@@ -6,8 +6,8 @@
 
 use std::ops::Range;
 
-use super::scanner::{LevelWord, LineScanner, is_name, level_at, code_location};
-use super::time_first::{MAX_HEADER_BYTES, KeyValuePolicy, after_level_colon, finish, name_at, trimmed};
+use super::scanner::{LevelWord, LineScanner, code_location, is_name, level_at};
+use super::time_first::{KeyValuePolicy, MAX_HEADER_BYTES, after_level_colon, finish, name_at, trimmed};
 
 /// Parses pipe-delimited segments.
 pub(super) fn pipes(f: &mut LineScanner, at: usize) -> bool {

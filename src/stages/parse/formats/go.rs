@@ -1,6 +1,6 @@
 //! Go: `log`, slog's default handler, zap's console, logrus on a terminal, zerolog's console, klog.
 
-use super::scanner::{LetterCase, LineScanner, level_at, code_location};
+use super::scanner::{LetterCase, LineScanner, code_location, level_at};
 use super::time_first::{KeyValuePolicy, finish};
 use super::timestamps;
 use super::{access, bracket_groups, trailing_json};
@@ -39,7 +39,9 @@ pub(super) fn log(f: &mut LineScanner, at: usize) -> bool {
         }
         // slog writes intermediate levels as `INFO+2`.
         Some(b'+' | b'-')
-            if plain && word.case == LetterCase::Upper && timestamps::count_digits(f.line, word.end + 1, 3) > 0 =>
+            if plain
+                && word.case == LetterCase::Upper
+                && timestamps::count_digits(f.line, word.end + 1, 3) > 0 =>
         {
             f.set_level(at, word);
             let end = f.word_end(word.end);
@@ -145,7 +147,8 @@ pub(super) fn klog(f: &mut LineScanner) -> bool {
     f.add_location(location_at..close);
     // Structured klog calls quote the message: `"Pod status updated" pod="x"`. Pairs after an unquoted message are part
     // of it.
-    let tail = if f.at(f.skip(close + 1)) == Some(b'"') { KeyValuePolicy::Strip } else { KeyValuePolicy::Keep };
+    let tail =
+        if f.at(f.skip(close + 1)) == Some(b'"') { KeyValuePolicy::Strip } else { KeyValuePolicy::Keep };
     finish(f, "klog", close + 1, tail);
     let message = f.out.message.clone();
     let text = &f.line[message.clone()];

@@ -68,7 +68,9 @@ fn parse_jul_first(line: &[u8]) -> Option<(timestamps::ParsedTime, usize, usize)
 /// Both lines of `java.util.logging`, joined by a newline: the second is `LEVEL: text`.
 pub(super) fn jul(f: &mut LineScanner) -> bool {
     let break_at = memchr::memchr(b'\n', f.line).unwrap_or(f.line.len());
-    let Some((stamp, class, end)) = parse_jul_first(f.line[..break_at].trim_ascii_end()) else { return false };
+    let Some((stamp, class, end)) = parse_jul_first(f.line[..break_at].trim_ascii_end()) else {
+        return false;
+    };
     f.set_time(stamp);
     f.set_logger(class..end);
     f.add_text("code.function", trimmed(f.line, end..f.line[..break_at].trim_ascii_end().len().max(end)));

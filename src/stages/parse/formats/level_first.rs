@@ -3,7 +3,7 @@
 //! * `ERROR: text` and `error: text` have levels; `Error: text` names an exception and `Status: ERROR` is a status.
 //! * In a plain line, only a name may precede the level, and the level must be delimited.
 
-use super::scanner::{LetterCase, LevelWord, LineScanner, is_name, level_at, code_location};
+use super::scanner::{LetterCase, LevelWord, LineScanner, code_location, is_name, level_at};
 use super::time_first::{self, KeyValuePolicy, after_level, after_level_colon, finish, trimmed};
 use super::timestamps::{self, ParsedTime, TimeFormat};
 use super::{FieldValue, LineTime, bracket_groups, delimited, go, rust, trailing_json};
@@ -256,7 +256,8 @@ pub(super) fn ruby(f: &mut LineScanner) -> bool {
 /// need to find a header. `false` is inconclusive.
 pub fn is_headerless_tool_line(line: &[u8]) -> bool {
     let Some(rest) = line.strip_prefix(b"tool_") else { return false };
-    let has_tool_prefix = [&b"call: "[..], b"error: ", b"duration: "].iter().any(|word| rest.starts_with(word));
+    let has_tool_prefix =
+        [&b"call: "[..], b"error: ", b"duration: "].iter().any(|word| rest.starts_with(word));
     has_tool_prefix && !has_header_marker(rest)
 }
 
@@ -369,8 +370,8 @@ fn name_first(f: &mut LineScanner) -> bool {
         }
     }
     let Some(colon) = word.iter().position(|c| *c == b':').filter(|colon| *colon > 0) else { return false };
-    let Some(level) =
-        unambiguous_level(f, colon + 1).filter(|level| level.case == LetterCase::Upper && f.at(level.end) == Some(b':'))
+    let Some(level) = unambiguous_level(f, colon + 1)
+        .filter(|level| level.case == LetterCase::Upper && f.at(level.end) == Some(b':'))
     else {
         return false;
     };

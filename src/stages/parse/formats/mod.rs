@@ -100,7 +100,8 @@ pub struct ParsedLine {
 impl ParsedLine {
     /// Resets all fields but keeps the allocations.
     pub fn clear(&mut self) {
-        let (mut fields, mut named) = (std::mem::take(&mut self.fields), std::mem::take(&mut self.implied_fields));
+        let (mut fields, mut named) =
+            (std::mem::take(&mut self.fields), std::mem::take(&mut self.implied_fields));
         fields.clear();
         named.clear();
         *self = ParsedLine { fields, implied_fields: named, ..ParsedLine::default() };

@@ -1,6 +1,6 @@
 //! Node: `debug`, pino-pretty, bunyan's viewer, Nest. winston shares its layouts with others.
 
-use super::scanner::{LetterCase, LevelWord, LineScanner, is_name, level_at, code_location};
+use super::scanner::{LetterCase, LevelWord, LineScanner, code_location, is_name, level_at};
 use super::time_first::{KeyValuePolicy, trimmed};
 use super::timestamps::{self, ParsedTime};
 use super::trailing_json;

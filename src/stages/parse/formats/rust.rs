@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use super::bracket_groups;
 use super::key_values;
-use super::scanner::{LineScanner, is_tool_word, level_at, code_location};
+use super::scanner::{LineScanner, code_location, is_tool_word, level_at};
 use super::time_first::{self, trimmed};
 use super::timestamps::{self, ParsedTime, TimeFormat};
 
@@ -217,7 +217,9 @@ pub(super) fn uptime(f: &mut LineScanner) -> bool {
 /// `  2026-11-22T19:46:45.060702Z  INFO target: text, key: value`: the first line of tracing's pretty form.
 pub(super) fn pretty(f: &mut LineScanner) -> bool {
     let at = f.skip(0);
-    let Some(stamp) = timestamps::parse_at(f.line, at).filter(|stamp| stamp.t_separator && at <= 4) else { return false };
+    let Some(stamp) = timestamps::parse_at(f.line, at).filter(|stamp| stamp.t_separator && at <= 4) else {
+        return false;
+    };
     let level = f.skip(stamp.end);
     let Some(word) = level_at(f.line, level).filter(|word| matches!(f.at(word.end), None | Some(b' ')))
     else {

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::go;
-use super::scanner::{LineScanner, level_at, code_location};
+use super::scanner::{LineScanner, code_location, level_at};
 use super::time_first::{KeyValuePolicy, finish};
 use crate::event::Level;
 
@@ -30,7 +30,8 @@ pub(super) fn tensorflow(f: &mut LineScanner, at: usize) -> bool {
     let Some(level) = f.at(at).and_then(go::klog_level).filter(|_| f.at(at + 1) == Some(b' ')) else {
         return false;
     };
-    let Some(close) = f.find(at, b']', 200).filter(|close| code_location(f.line, at + 2..*close).is_some()) else {
+    let Some(close) = f.find(at, b']', 200).filter(|close| code_location(f.line, at + 2..*close).is_some())
+    else {
         return false;
     };
     (f.out.level, f.out.level_text) = (Some(level), at..at + 1);

@@ -96,7 +96,9 @@ fn parse_message(f: &mut LineScanner, at: usize) -> bool {
 /// Parses a message that has its own header with a level: `app[12]: time=… level=error msg="x"`.
 fn nested_header(f: &mut LineScanner, at: usize) -> bool {
     let (line, mut inner) = (&f.line[at..], ParsedLine::default());
-    if !(logfmt::parse_line(line, false, &mut inner) || parse_nested(line, &mut inner)) || inner.level.is_none() {
+    if !(logfmt::parse_line(line, false, &mut inner) || parse_nested(line, &mut inner))
+        || inner.level.is_none()
+    {
         return false;
     }
     let shift = |range: Range<usize>| range.start + at..range.end + at;

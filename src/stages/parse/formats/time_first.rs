@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use super::delimited::{dashes, pipes, thread_end};
-use super::scanner::{LetterCase, LevelWord, LineScanner, is_logger, is_name, level_at, code_location};
+use super::scanner::{LetterCase, LevelWord, LineScanner, code_location, is_logger, is_name, level_at};
 use super::timestamps::{self, ParsedTime, TimeFormat};
 use super::{
     LineTime, access, bracket_groups, go, java, key_values, level_first, node, rust, single_programs, syslog,
@@ -253,7 +253,9 @@ fn bare_level(f: &LineScanner, at: usize, stamp: &ParsedTime, after_name: bool) 
         LetterCase::Lower if next == Some(b':') && matches!(&f.line[at..word.end], b"verbose" | b"silly") => {
             true
         }
-        LetterCase::Lower => !word.ambiguous && (marked || !after_name && (stamp.t_separator || has_fraction(f.line, stamp))),
+        LetterCase::Lower => {
+            !word.ambiguous && (marked || !after_name && (stamp.t_separator || has_fraction(f.line, stamp)))
+        }
         LetterCase::Title => !word.ambiguous && marked,
     };
     accepted.then_some(word)

@@ -191,9 +191,7 @@ pub(super) fn fixed_width(b: &[u8], at: usize) -> Option<ParsedTime> {
     // AM/PM or an invalid extra digit may follow. Both are rare, so leave them to the slow path.
     let next = b.get(end).copied().unwrap_or(b'\n');
     let after = if next == b' ' { b.get(end + 1).copied().unwrap_or(b'\n') } else { next };
-    if next.is_ascii_digit()
-        || next > 0x7f
-        || matches!(after | 0x20, b'a' | b'p') && am_pm(b, end).is_some()
+    if next.is_ascii_digit() || next > 0x7f || matches!(after | 0x20, b'a' | b'p') && am_pm(b, end).is_some()
     {
         return None;
     }
@@ -224,7 +222,8 @@ fn compact(b: &[u8], at: usize) -> Option<ParsedTime> {
     let (of_day, end) = match time_of_day(b, at + 9) {
         Some((of_day, end, _)) => (of_day, end),
         None => {
-            let of_day = clock_nanos(two_digits(b, at + 9)?, two_digits(b, at + 11)?, two_digits(b, at + 13)?)?;
+            let of_day =
+                clock_nanos(two_digits(b, at + 9)?, two_digits(b, at + 11)?, two_digits(b, at + 13)?)?;
             let (fraction, end) = fraction(b, at + 15);
             (of_day + fraction, end)
         }

@@ -181,7 +181,8 @@ mod tests {
     #[test]
     fn alias_list_contains_every_mapped_key() {
         let text = |name: &[u8]| String::from_utf8(name.to_vec()).unwrap();
-        let mut read: Vec<_> = NAMES.iter().filter_map(|name| Some((field_for_key(name)?, text(name)))).collect();
+        let mut read: Vec<_> =
+            NAMES.iter().filter_map(|name| Some((field_for_key(name)?, text(name)))).collect();
         let mut listed: Vec<_> = ALIASES
             .iter()
             .flat_map(|(field, names)| names.iter().map(|name| (*field, (*name).to_owned())))

@@ -100,7 +100,8 @@ pub(super) fn read_mongodb(
     ) else {
         return;
     };
-    let (Value::Text(date) | Value::Escaped(date)) = json::get_path(&text[t.value.0..t.value.1], b"$date") else {
+    let (Value::Text(date) | Value::Escaped(date)) = json::get_path(&text[t.value.0..t.value.1], b"$date")
+    else {
         return;
     };
     doc.time = formats::parse_time(date);

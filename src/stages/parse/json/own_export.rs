@@ -35,7 +35,10 @@ struct ExportHeader {
 }
 
 /// Inspects the keys. Returns `None` if the document cannot be an export.
-fn parse_header<'a>(text: &'a [u8], members: &mut dyn Iterator<Item = &'a JsonMember>) -> Option<ExportHeader> {
+fn parse_header<'a>(
+    text: &'a [u8],
+    members: &mut dyn Iterator<Item = &'a JsonMember>,
+) -> Option<ExportHeader> {
     let key = |m: &JsonMember| &text[m.key.0..m.key.1];
     let (mut seen, mut past_header, mut has_stray_alias) = (0u32, false, false);
     for m in members {
@@ -63,7 +66,11 @@ fn parse_header<'a>(text: &'a [u8], members: &mut dyn Iterator<Item = &'a JsonMe
         seen |= 1 << at;
     }
     let has = |at: usize| seen & 1 << at != 0;
-    has(MESSAGE).then(|| ExportHeader { has_time: has(0), has_origin: (MESSAGE + 1..MESSAGE + 4).any(has), has_stray_alias })
+    has(MESSAGE).then(|| ExportHeader {
+        has_time: has(0),
+        has_origin: (MESSAGE + 1..MESSAGE + 4).any(has),
+        has_stray_alias,
+    })
 }
 
 /// Whether a document is an exported record. `is_file`: the source is not a container.

@@ -74,7 +74,12 @@ impl DocumentShape {
             let (start, end) = unquoted_range(m);
             shape.skeleton.extend_from_slice(&text[at..start]);
             let key = (start - m.key.0, start - m.key.1);
-            shape.members.push(ShapeMember { skeleton_end: shape.skeleton.len(), key, kind: m.kind, is_field });
+            shape.members.push(ShapeMember {
+                skeleton_end: shape.skeleton.len(),
+                key,
+                kind: m.kind,
+                is_field,
+            });
             at = end;
         }
         shape.skeleton.extend_from_slice(&text[at..]);
@@ -190,7 +195,12 @@ impl JsonReader {
     /// Parses an object in escaped text if it matches a cached shape.
     // Inlined to avoid copying the large return value.
     #[inline(always)]
-    pub(super) fn read_cached(&mut self, batch: &mut Batch, span: Span, dropped_levels: Levels) -> Option<JsonRecord> {
+    pub(super) fn read_cached(
+        &mut self,
+        batch: &mut Batch,
+        span: Span,
+        dropped_levels: Levels,
+    ) -> Option<JsonRecord> {
         let text = batch.text.stored(span);
         let at = self.shapes.find(text)?;
         let (values, DocumentShape { members, picked, .. }) = (&self.shapes.values, &self.shapes.known[at]);

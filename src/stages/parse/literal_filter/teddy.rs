@@ -126,7 +126,8 @@ impl LiteralSearch {
             // Branchless, because the CPU would often mispredict whether a block has candidates.
             let (mut count, mut lines) = (0, 0);
             for block in (0..bytes.len() - LENGTH).step_by(BLOCK) {
-                let (candidates, mut newlines) = scan_block(simd, &tables, &bytes[block..block + BLOCK + LENGTH]);
+                let (candidates, mut newlines) =
+                    scan_block(simd, &tables, &bytes[block..block + BLOCK + LENGTH]);
                 let base = (at + block) as u32;
                 starts[count] = (base, candidates);
                 count += usize::from(candidates != 0);

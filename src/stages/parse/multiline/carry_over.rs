@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::super::json::ExtraFields;
-use super::super::state::{OpenRecordState, MAX_SLOTS, StreamState};
+use super::super::state::{MAX_SLOTS, OpenRecordState, StreamState};
 use super::MultilineBatch;
 use crate::event::{Cell, Column, Field, Row, RowFlags, SharedOrigin, Span, Text, escape};
 
@@ -189,9 +189,13 @@ impl MultilineBatch<'_> {
         let buffered_bytes = |slots: &[StreamState]| {
             slots.iter().filter_map(|s| s.buffered.as_ref()).map(OpenRecordState::len).sum::<usize>()
         };
-        while self.state.slots.len() > 1 && buffered_bytes(&self.state.slots) > self.parse.max_record.max(MAX_BUFFERED_BYTES) {
+        while self.state.slots.len() > 1
+            && buffered_bytes(&self.state.slots) > self.parse.max_record.max(MAX_BUFFERED_BYTES)
+        {
             let open = self.state.slots.iter().enumerate().filter(|(_, slot)| slot.buffered.is_some());
-            let Some(slot) = open.min_by_key(|(at, slot)| (slot.last_used, *at)).map(|(at, _)| at) else { break };
+            let Some(slot) = open.min_by_key(|(at, slot)| (slot.last_used, *at)).map(|(at, _)| at) else {
+                break;
+            };
             self.flush_slot(slot);
             self.batch.counts.evicted += 1;
         }

@@ -108,7 +108,8 @@ impl MultilineBatch<'_> {
         if before.fields_len == 0 {
             return;
         }
-        let range = |row: &Row| row.fields_start as usize..row.fields_start as usize + usize::from(row.fields_len);
+        let range =
+            |row: &Row| row.fields_start as usize..row.fields_start as usize + usize::from(row.fields_len);
         let at = self.batch.pairs.len();
         self.batch.pairs.extend_from_within(range(before));
         self.batch.pairs.extend_from_within(range(row));

@@ -1,0 +1,54 @@
+//! Tests of the whole program. They are one executable, so they are linked once and their waits overlap.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+mod harness;
+
+mod aggregate;
+mod bad;
+mod commands;
+mod conformance;
+mod conservation;
+mod data_dir;
+mod delivery_kill;
+mod docker;
+mod docker_hostile;
+mod docker_kill;
+mod elasticsearch;
+mod exporter;
+mod failing_groups;
+mod fastmcp;
+mod faults;
+mod fields;
+mod flood;
+mod growing;
+mod http;
+mod http_in;
+mod input;
+#[cfg(feature = "kafka")]
+mod kafka;
+mod kill;
+mod layout;
+mod logs;
+mod loki;
+mod manual;
+mod many;
+mod mcp;
+mod metrics;
+mod operations;
+mod otlp;
+mod packaging;
+mod panic;
+mod pipelines;
+mod platform;
+mod prometheus;
+mod pushdown;
+mod readme;
+mod replay;
+mod run_status;
+mod samples;
+mod scripts;
+mod secrets;
+mod services;
+mod status;
+mod terminal;
+mod tools;

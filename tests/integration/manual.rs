@@ -1,0 +1,135 @@
+//! Checks that the manual, the JSON Schema and the metrics page match the code.
+//!
+//! `MCPP_BLESS=1 tests/run manual::` regenerates them.
+
+use std::fmt::Write;
+use std::fs;
+
+use mcpp::metrics::catalog::{CONTAINERS, INTERNAL, MetricInfo, TOOLS};
+use mcpp::metrics::unit_of;
+use mcpp::plan::{CheckOptions, Plan, reference};
+
+const PAGE: &str = "docs/pipeline.md";
+const SCHEMA: &str = "docs/pipeline.schema.json";
+const MARK: &str = "<!-- what follows is made from the types: MCPP_BLESS=1 tests/run manual:: -->\n";
+
+const METRICS: &str = "docs/metrics.md";
+const METRICS_HEAD: &str = "\
+# Metrics
+
+Every metric that mcpp exposes. This page is generated from `src/metrics/catalog.rs` by `MCPP_BLESS=1 tests/run manual::`.
+Names are the same in Prometheus text, OpenMetrics, protobuf (with native histograms) and `prometheus_remote_write`.
+
+Labels without a value are omitted. A series with an unknown value is omitted too, never reported as 0. Define custom metrics with the
+[`metrics` stage](pipeline.md).
+";
+
+/// Sections of the metrics page: title, where the metrics are exposed, and their entries.
+const METRICS_SECTIONS: [(&str, &str, &[MetricInfo]); 3] = [
+    (
+        "Containers",
+        "Exposed by `mcpp metrics`, and by `mcpp metrics --serve ADDRESS` at `/metrics`. JSON and CSV name them without `mcp_deployment_` and `_total`.",
+        CONTAINERS,
+    ),
+    (
+        "Tool calls",
+        "Exposed by `mcpp metrics` and by the `prometheus` sink of pipelines with a `metrics: tools` stage. The last two also cover custom metrics.",
+        TOOLS,
+    ),
+    ("mcpp itself", "Exposed by `mcpp run` at `/metrics` on the `api:` address, in this order.", INTERNAL),
+];
+
+fn bless() -> bool {
+    std::env::var_os("MCPP_BLESS").is_some()
+}
+
+#[test]
+fn reference_matches_the_types() {
+    let page = fs::read_to_string(PAGE).unwrap();
+    let at = page.find(MARK).expect("the page contains the marker") + MARK.len();
+    let wanted = format!("{}\n{}", &page[..at], reference::reference());
+    if bless() {
+        fs::write(PAGE, wanted).unwrap();
+        return;
+    }
+    assert!(page == wanted, "{PAGE} is out of date: MCPP_BLESS=1 tests/run manual::");
+}
+
+#[test]
+fn schema_matches_the_types() {
+    let wanted = serde_json::to_string_pretty(&reference::json_schema()).unwrap() + "\n";
+    if bless() {
+        fs::write(SCHEMA, wanted).unwrap();
+        return;
+    }
+    let found = fs::read_to_string(SCHEMA).unwrap_or_default();
+    assert!(found == wanted, "{SCHEMA} is out of date: MCPP_BLESS=1 tests/run manual::");
+}
+
+#[test]
+fn metrics_page_matches_the_catalog() {
+    let mut page = METRICS_HEAD.to_owned();
+    for (title, place, metrics) in METRICS_SECTIONS {
+        let head = "| metric | type | labels | unit | meaning | alert when |\n|---|---|---|---|---|---|";
+        writeln!(page, "\n## {title}\n\n{place}\n\n{head}").unwrap();
+        for MetricInfo { name, kind, labels, help, alert } in metrics {
+            let labels: Vec<String> = labels.iter().map(|label| format!("`{label}`")).collect();
+            let (kind, labels, unit) = (kind.as_str(), labels.join(" "), unit_of(name));
+            writeln!(page, "| `{name}` | {kind} | {labels} | {unit} | {help} | {alert} |").unwrap();
+        }
+    }
+    if bless() {
+        fs::write(METRICS, page).unwrap();
+        return;
+    }
+    let found = fs::read_to_string(METRICS).unwrap_or_default();
+    assert!(found == page, "{METRICS} is out of date: MCPP_BLESS=1 tests/run manual::");
+}
+
+#[test]
+fn every_schema_reference_resolves() {
+    fn check(value: &serde_json::Value, root: &serde_json::Value) {
+        if let Some(target) = value.get("$ref").and_then(|t| t.as_str()) {
+            assert!(root.pointer(&target[1..]).is_some(), "{target}");
+        }
+        match value {
+            serde_json::Value::Object(members) => members.values().for_each(|v| check(v, root)),
+            serde_json::Value::Array(items) => items.iter().for_each(|v| check(v, root)),
+            _ => {}
+        }
+    }
+    let schema = reference::json_schema();
+    check(&schema, &schema);
+}
+
+/// Examples in the manual that start with `sources:` or a comment are complete pipelines.
+#[test]
+fn manual_examples_are_valid() {
+    let page = fs::read_to_string(PAGE).unwrap();
+    let written = page.split(MARK).next().unwrap();
+    let mut count = 0;
+    for block in written.split("```yaml\n").skip(1) {
+        let text = block.split("```").next().unwrap();
+        if !text.contains("sources:") || !text.contains("sinks:") {
+            continue;
+        }
+        count += 1;
+        let checked = Plan::from_text("example.yaml", text, &CheckOptions::default());
+        assert!(checked.plan.is_some(), "{}", checked.report.to_text(Default::default()));
+    }
+    assert!(count > 0);
+}
+
+#[test]
+fn manual_expressions_are_valid() {
+    let page = fs::read_to_string(PAGE).unwrap();
+    let mut count = 0;
+    for block in page.split("```text\n").skip(1) {
+        for line in block.split("```").next().unwrap().lines().filter(|line| line.starts_with("> ")) {
+            count += 1;
+            let found = mcpp::stages::expr::Expr::parse(&line[2..]);
+            assert!(found.is_ok(), "{line}: {found:?}");
+        }
+    }
+    assert!(count > 5);
+}

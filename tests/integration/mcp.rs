@@ -1,0 +1,269 @@
+//! `mcpp tools` and `mcpp status --probe` against real FastMCP servers and servers that respond oddly or not at all.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use crate::harness::scripted::MockEngine;
+use crate::harness::services::{self, Container, ContainerBuilder, Engine};
+use crate::harness::web::{HttpReply, MockServer, RecordedRequest};
+use crate::harness::{ProcessOutput, mcp, mcpp, wait_for};
+use serde_json::{Value, json};
+
+/// A mock engine with one deployment, `mcp-files`, whose port 8000 is published at the address of `server`.
+fn engine(server: &MockServer) -> MockEngine {
+    let port = json!({ "IP": "0.0.0.0", "PrivatePort": 8000, "PublicPort": server.port(), "Type": "tcp" });
+    let mut files = container("mcp-files", "running");
+    files["Ports"] = json!([port]);
+    MockEngine::with_containers(
+        json!([files, container("mcp-stdio", "running"), container("mcp-old", "exited")]),
+        |_| None,
+    )
+}
+
+fn container(name: &str, state: &str) -> Value {
+    json!({ "Id": format!("{name}-id"), "Names": [format!("/{name}")], "State": state,
+        "Labels": { "template": &name[4..] } })
+}
+
+/// Runs `mcpp tools files MORE…` against a server that responds with `respond`.
+fn tools(
+    respond: impl Fn(&RecordedRequest) -> HttpReply + Send + Sync + 'static,
+    more: &[&str],
+) -> ProcessOutput {
+    let server = MockServer::start(respond);
+    let engine = engine(&server);
+    mcpp(["tools", "files", "--host", &engine.host()]).args(more).output()
+}
+
+fn json_of(done: &ProcessOutput) -> Value {
+    serde_json::from_slice(&done.stdout).unwrap_or_else(|e| panic!("{e}: {}", done.text()))
+}
+
+fn names(offer: &Value) -> Vec<&str> {
+    offer["tools"].as_array().unwrap().iter().map(|tool| tool["name"].as_str().unwrap()).collect()
+}
+
+/// A server that uses an older protocol version, responds over SSE among other messages, requires its session id, and
+/// lists tools in two pages.
+fn strict(heard: &RecordedRequest) -> HttpReply {
+    let request = mcp::request(heard);
+    let method = request["method"].as_str().unwrap_or_default();
+    let session = [("Mcp-Session-Id", "s-1".to_owned()), ("Content-Type", "text/event-stream".to_owned())];
+    let agreed = (heard.header("mcp-session-id"), heard.header("mcp-protocol-version"));
+    if method != "initialize" && agreed != (Some("s-1"), Some("2025-03-26")) {
+        let error =
+            json!({ "jsonrpc": "2.0", "id": null, "error": { "code": -32600, "message": "no session" } });
+        return HttpReply::json(400, &error);
+    }
+    let result = match (method, request["params"]["cursor"].as_str()) {
+        ("initialize", _) => mcp::initialize_result("2025-03-26"),
+        ("tools/list", None) => json!({ "tools": [{ "name": "a" }, { "name": "b" }], "nextCursor": "2" }),
+        ("tools/list", Some("2")) => json!({ "tools": [{ "name": "c" }] }),
+        _ => return HttpReply::status(if heard.method == "DELETE" { 200 } else { 202 }),
+    };
+    let note = json!({ "jsonrpc": "2.0", "method": "notifications/message", "params": { "data": "x" } });
+    let ping = json!({ "jsonrpc": "2.0", "id": 1, "method": "ping" });
+    let answer = mcp::respond(&request, result);
+    let body = format!(
+        ": hello\r\n\r\ndata: {note}\r\n\r\nevent: message\r\ndata: {ping}\r\n\r\ndata: {answer}\r\n\r\n"
+    );
+    HttpReply::Full(200, session.to_vec(), body.into_bytes())
+}
+
+#[test]
+fn works_with_a_strict_server() {
+    let server = MockServer::start(strict);
+    let engine = engine(&server);
+    let done = mcpp(["tools", "files", "--format", "json", "--host", &engine.host()]).output();
+    let offer = json_of(&done.assert_code(0).assert_no_stderr());
+    assert_eq!(names(&offer), ["a", "b", "c"]);
+    assert_eq!((&offer["deployment"], &offer["protocol"]), (&json!("mcp-files"), &json!("2025-03-26")));
+    assert_eq!(offer["server"], json!({ "name": "scripted", "version": "1.2" }));
+    let heard = server.requests();
+    let last = heard.last().unwrap();
+    assert_eq!(
+        (heard.len(), last.method.as_str(), last.header("mcp-session-id")),
+        (5, "DELETE", Some("s-1"))
+    );
+}
+
+#[test]
+fn unresponsive_server_times_out() {
+    let begun = Instant::now();
+    let done = tools(|_| HttpReply::Hang, &["--timeout", "300ms"]).assert_code(1);
+    done.assert_stderr_contains("mcp-files: http://127.0.0.1:")
+        .assert_stderr_contains("/mcp timed out")
+        .assert_stderr_contains("--timeout");
+    // The timeout also covers later messages, including the last one.
+    let later = |heard: &RecordedRequest| match mcp::request(heard)["method"].as_str() {
+        Some("initialize" | "notifications/initialized") => strict(heard),
+        _ => HttpReply::Hang,
+    };
+    tools(later, &["--timeout", "300ms"]).assert_code(1).assert_stderr_contains("timed out");
+    assert!(begun.elapsed() < Duration::from_secs(30));
+}
+
+#[test]
+fn invalid_responses_are_reported() {
+    let text = |status: u16, text: &str| HttpReply::Full(status, Vec::new(), text.as_bytes().to_vec());
+    let error = json!({ "jsonrpc": "2.0", "id": 1, "error": { "code": -32000, "message": "out\nof order" } });
+    let elsewhere = HttpReply::Full(307, vec![("Location", "http://127.0.0.1:1/".to_owned())], Vec::new());
+    let events =
+        HttpReply::Full(200, vec![("Content-Type", "text/event-stream".to_owned())], b"data: 1\n\n".to_vec());
+    for (say, parts) in [
+        (text(200, &"x".repeat(10_000_000)), ["returned more than 4 MiB", "--url"]),
+        (HttpReply::json(200, &error), ["returned an error: out of order", "--url"]),
+        (HttpReply::json(400, &error), ["returned 400 Bad Request: out of order", "--url"]),
+        (text(401, "who?"), ["/mcp returned 401 Unauthorized: who?", "credentials"]),
+        (text(404, "Not Found"), ["/mcp returned 404 Not Found; http", "/mcp/ returned 404 Not Found\n"]),
+        (elsewhere, ["/mcp returned 307 Temporary Redirect; http", "--url"]),
+        (text(200, "<html>"), ["returned an invalid MCP response", "--url"]),
+        (events, ["the event stream ended without a response", "--url"]),
+        (HttpReply::Raw(Vec::new()), ["cannot be reached", "--url"]),
+    ] {
+        let done = tools(move |_| say.clone(), &[]).assert_code(1);
+        assert!(done.stdout.is_empty());
+        for part in parts {
+            assert!(done.stderr.contains(part), "{part} is not in {}", done.stderr);
+        }
+    }
+    let endless = |heard: &RecordedRequest| {
+        let request = mcp::request(heard);
+        if request["method"] != "tools/list" {
+            return mcp::handle_request(heard, &json!([]));
+        }
+        HttpReply::json(200, &mcp::respond(&request, json!({ "tools": [], "nextCursor": "again" })))
+    };
+    tools(endless, &[]).assert_code(1).assert_stderr_contains("more than 100 pages of tools");
+}
+
+#[test]
+fn tools_are_shown_as_reported() {
+    let schema = json!({ "type": "object", "required": ["path"],
+        "properties": { "path": { "type": "string" }, "most": { "default": null, "maximum": 0.125 } } });
+    let long = format!("\"a\"\n{}", "x".repeat(1_000_000));
+    let offered = json!([
+        { "name": "read", "title": null, "description": "Reads\u{1b}[31m.\n\nAt length.", "inputSchema": schema },
+        { "description": "nameless" },
+        { "name": long },
+    ]);
+    let expected = offered.clone();
+    let server = MockServer::start(move |heard| mcp::handle_request(heard, &offered));
+    let engine = engine(&server);
+    let ask = |more: &[&str]| {
+        mcpp(["tools", "files", "--host", &engine.host()])
+            .args(more)
+            .output()
+            .assert_code(0)
+            .assert_no_stderr()
+    };
+    let offer = json_of(&ask(&["--format", "json"]));
+    assert_eq!(names(&offer), ["read", &long]);
+    assert_eq!(offer["tools"][0]["inputSchema"], expected[0]["inputSchema"]);
+    assert!(offer["tools"][0].get("title").is_none());
+    let table = ask(&[]);
+    let text = table.text();
+    assert!(text.contains("│ read ") && text.contains(" Reads [31m. ") && text.contains("path"), "{text}");
+    assert!(text.contains("[most]") && text.contains("2 tools of mcp-files (scripted 1.2)"), "{text}");
+    assert!(!text.contains('\u{1b}') && text.len() < 5_000);
+    let none = tools(|heard| mcp::handle_request(heard, &json!([])), &["--format", "json"]).assert_code(0);
+    assert_eq!(json_of(&none)["tools"], json!([]));
+}
+
+#[test]
+fn unprobeable_deployment_reports_the_reason() {
+    let server = MockServer::start(|heard| {
+        if heard.path == "/x" { mcp::handle_request(heard, &json!([])) } else { HttpReply::status(404) }
+    });
+    let engine = engine(&server);
+    let ask = |args: &[&str]| mcpp(["tools", "--host", &engine.host()]).args(args).output();
+    ask(&["mcp-stdio"])
+        .assert_code(1)
+        .assert_stderr_contains("mcp-stdio: it has no port")
+        .assert_stderr_contains("stdio servers")
+        .assert_stderr_contains("--url http")
+        .assert_stderr_contains("--url :PORT, such as :8000");
+    ask(&["old"]).assert_code(1).assert_stderr_contains("mcp-old: it is not running: exited");
+    ask(&["mcp-filse"])
+        .assert_code(1)
+        .assert_stderr_contains("no deployment 'mcp-filse'; did you mean 'mcp-files' (running)?");
+    ask(&["files", "--url", "x"])
+        .assert_code(2)
+        .assert_stderr_contains("--url")
+        .assert_stderr_contains("invalid endpoint in --url or the label mcpp.url: use http");
+    ask(&["files"]).assert_code(1).assert_stderr_contains("404");
+    ask(&["files", "--url", "/x"]).assert_code(0).assert_no_stderr();
+    ask(&["files", "--url", ":8000/x"]).assert_code(0).assert_no_stderr();
+    ask(&["mcp-stdio", "--url", &format!("{}/x", server.url())]).assert_code(0).assert_no_stderr();
+    ask(&[]).assert_code(2);
+}
+
+/// `mcpp ARGS… --format json` on a real engine.
+fn run_json(engine: &Engine, args: &[&str]) -> Value {
+    json_of(&mcpp(args).args(["--format", "json", "--host", engine.host()]).output().assert_code(0))
+}
+
+/// A FastMCP server reachable from outside its container.
+fn fastmcp(generation: u32, set: impl Fn(ContainerBuilder) -> ContainerBuilder) -> Container {
+    let server = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/services/server.py");
+    let new = services::docker().deployment("orders", services::FASTMCP).network("bridge");
+    set(new)
+        .file(server, "/srv/server.py")
+        .env("LOGGING", "default")
+        .env("HOST", "0.0.0.0")
+        .env("PORT", "8000")
+        .env("FASTMCP_CHECK_FOR_UPDATES", "off")
+        .command([format!("/opt/fastmcp{generation}/bin/python"), "/srv/server.py".to_owned()])
+        .start()
+}
+
+#[test]
+fn lists_tools_of_real_servers() {
+    let docker = services::docker();
+    let servers = [
+        fastmcp(2, |new| new.option("--publish=127.0.0.1::8000")),
+        fastmcp(3, |new| new.option("--expose=8000")),
+        fastmcp(4, |new| new.label("mcpp.url", ":8000")),
+    ];
+    for server in &servers {
+        let offer = wait_for("a server that answers", || {
+            let done = mcpp(["tools", server.name(), "--format", "json", "--host", docker.host()]).output();
+            done.stderr.is_empty().then(|| json_of(&done))
+        });
+        assert_eq!(names(&offer), ["search_orders", "charge_card", "build_report"]);
+        let search = &offer["tools"][0];
+        assert_eq!(search["description"], "Succeeds.");
+        assert_eq!(search["inputSchema"]["required"], json!(["query"]));
+        assert_eq!(offer["server"]["name"], "server-of-a-test");
+    }
+    let silent = MockServer::start(|_| HttpReply::Hang);
+    let busybox = |name: &str| docker.deployment(name, services::BUSYBOX).command(["sleep", "600"]);
+    let (stuck, mute) = (busybox("stuck").label("mcpp.url", &silent.url()).start(), busybox("mute").start());
+    let endless = MockServer::start(|_| HttpReply::Full(200, Vec::new(), vec![b'x'; 10_000_000]));
+    let endless = busybox("endless").label("mcpp.url", &endless.url()).start();
+    let all: Vec<&str> = servers.iter().chain([&stuck, &mute, &endless]).map(Container::name).collect();
+    let args = [&["status", "--probe", "--probe-timeout", "10s"], &all[..]].concat();
+    let status = run_json(&docker, &args);
+    let probe = |name: &str| {
+        let all = status["deployments"].as_array().unwrap();
+        all.iter().find(|one| one["deployment_id"] == name).unwrap().get("probe")
+    };
+    for server in &servers {
+        let probe = probe(server.name()).unwrap();
+        assert_eq!(probe["tools"], 3, "{probe}");
+        assert!(probe["duration_ms"].as_f64().unwrap() > 0.0);
+    }
+    let error = probe(stuck.name()).unwrap();
+    assert!(error.get("tools").is_none() && error["error"].as_str().unwrap().ends_with("timed out"));
+    assert!(probe(endless.name()).unwrap()["error"].as_str().unwrap().ends_with("returned more than 4 MiB"));
+    assert_eq!(probe(mute.name()), None);
+    let table = mcpp(args).args(["--host", docker.host()]).output().assert_code(0);
+    let row = |name: &str| table.text().lines().find(|line| line.contains(name)).unwrap().to_owned();
+    assert!(
+        row(servers[0].name()).contains("│ 3 in ") && row(mute.name()).contains("│ – "),
+        "{}",
+        table.text()
+    );
+    assert!(table.text().contains(&format!("– {}: {}", stuck.name(), silent.url())), "{}", table.text());
+    assert!(run_json(&docker, &["status", mute.name()]).get("probe").is_none());
+}

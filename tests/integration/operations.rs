@@ -1,0 +1,402 @@
+//! Black-box tests of a running mcpp: endpoint, signals, locks, dead letters and spool.
+
+use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+fn mcpp() -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_mcpp"));
+    command.env_remove("MCPP_LOG").stdin(Stdio::null());
+    command
+}
+
+/// An unused port.
+fn free_port() -> u16 {
+    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+}
+
+fn get(port: u16, path: &str) -> Option<(u16, String)> {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
+    stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+    write!(stream, "GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").ok()?;
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).ok()?;
+    let status = answer.get(9..12)?.parse().ok()?;
+    Some((status, answer.split_once("\r\n\r\n")?.1.to_owned()))
+}
+
+fn wait<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
+    let begun = Instant::now();
+    loop {
+        if let Some(found) = poll() {
+            return found;
+        }
+        assert!(begun.elapsed() < Duration::from_secs(60), "waited in vain: {what}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+fn signal(child: &Child, name: &str) {
+    let sent = Command::new("kill").args([format!("-{name}"), child.id().to_string()]).status().unwrap();
+    assert!(sent.success());
+}
+
+fn wait_for_exit(mut child: Child) -> (i32, String) {
+    signal(&child, "TERM");
+    let mut said = String::new();
+    child.stderr.take().unwrap().read_to_string(&mut said).unwrap();
+    (child.wait().unwrap().code().unwrap(), said)
+}
+
+fn start(dir: &Path, pipeline: &str) -> Child {
+    fs::write(dir.join("p.yaml"), pipeline).unwrap();
+    let mut command = mcpp();
+    command.current_dir(dir).args(["run", "p.yaml", "--data-dir", "data", "--log", "info"]);
+    command.stderr(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap()
+}
+
+fn pipeline(port: u16, condition: &str) -> String {
+    format!(
+        "api: {{ listen: \"127.0.0.1:{port}\" }}\nsources: {{ in: {{ file: {{ paths: [in.log] }} }} }}\n\
+         stages: [ {{ parse: auto }}, {{ filter: '{condition}' }} ]\nsinks: {{ out: {{ file: {{ path: out.ndjson }} }} }}\n"
+    )
+}
+
+/// The value of a metric's line.
+fn value(metrics: &str, line: &str) -> Option<f64> {
+    metrics.lines().find_map(|text| text.strip_prefix(line)?.trim().parse().ok())
+}
+
+#[test]
+fn endpoint_responds_and_counters_balance_at_every_scrape() {
+    let dir = tempfile::tempdir().unwrap();
+    let port = free_port();
+    let mut log = fs::File::create(dir.path().join("in.log")).unwrap();
+    let child = start(dir.path(), &pipeline(port, "level >= WARN"));
+    wait("the endpoint", || get(port, "/healthz").filter(|(status, _)| *status == 200));
+    wait("the pipeline", || get(port, "/readyz").filter(|(status, _)| *status == 200));
+    let sink = "{pipeline=\"p\",sink=\"out\"";
+    let mut scrapes = 0;
+    for n in 0..200 {
+        let level = if n % 2 == 0 { "INFO" } else { "ERROR" };
+        for m in 0..50 {
+            writeln!(log, "2026-01-27T16:00:00Z {level} line {n}-{m}").unwrap();
+        }
+        let (status, text) = get(port, "/metrics").unwrap();
+        assert_eq!(status, 200);
+        let unaccounted = value(&text, &format!("mcpp_pipeline_unaccounted_events{sink}}}"));
+        assert_eq!(unaccounted, Some(0.0), "{text}");
+        scrapes += 1;
+    }
+    assert_eq!(scrapes, 200);
+    let text = wait("all delivered", || {
+        let (_, text) = get(port, "/metrics")?;
+        let line = format!("mcpp_sink_events_out_total{sink},outcome=\"delivered\"}}");
+        (value(&text, &line) == Some(5000.0)).then_some(text)
+    });
+    let dropped = format!("mcpp_sink_events_out_total{sink},outcome=\"dropped\"}}");
+    assert_eq!(value(&text, &dropped), Some(5000.0));
+    assert_eq!(value(&text, "mcpp_pipeline_read_records_total{pipeline=\"p\"}"), Some(10_000.0));
+    let (status, body) = get(port, "/readyz").unwrap();
+    let body: Value = serde_json::from_str(&body).unwrap();
+    assert_eq!((status, &body["ready"]), (200, &Value::Bool(true)));
+    let api = format!("127.0.0.1:{port}");
+    for more in [&[][..], &["--ready"]] {
+        let asked = mcpp().args(["healthcheck", "--api", &api]).args(more).output().unwrap();
+        assert_eq!(asked.status.code(), Some(0), "{asked:?}");
+    }
+    let (code, said) = wait_for_exit(child);
+    assert_eq!(code, 0, "{said}");
+    let asked = mcpp().args(["healthcheck", "--api", &api]).output().unwrap();
+    assert_eq!(asked.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&asked.stderr).contains(&api), "{asked:?}");
+}
+
+#[test]
+fn sighup_loads_a_valid_file_and_ignores_an_invalid_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let port = free_port();
+    let path = dir.path().join("in.log");
+    fs::write(&path, "2026-01-27T16:00:00Z INFO one\n2026-01-27T16:00:00Z ERROR two\n").unwrap();
+    let out = dir.path().join("out.ndjson");
+    let lines = || fs::read_to_string(&out).unwrap_or_default().lines().count();
+    let child = start(dir.path(), &pipeline(port, "level >= WARN"));
+    wait("the first line", || (lines() == 1).then_some(()));
+    fs::write(dir.path().join("p.yaml"), "sources: {}\nsinks: { out: { blackhol: {} } }\n").unwrap();
+    signal(&child, "HUP");
+    std::thread::sleep(Duration::from_millis(300));
+    let more = |text: &str| {
+        fs::File::options().append(true).open(&path).unwrap().write_all(text.as_bytes()).unwrap()
+    };
+    more("2026-01-27T16:00:01Z ERROR three\n");
+    wait("the old file goes on", || (lines() == 2).then_some(()));
+    fs::write(dir.path().join("p.yaml"), pipeline(port, "level >= INFO")).unwrap();
+    signal(&child, "HUP");
+    more("2026-01-27T16:00:02Z INFO four\n");
+    // "four" may be read before or after the filter changes. No other line may be lost or duplicated.
+    wait("the new file", || {
+        more("2026-01-27T16:00:03Z INFO more\n");
+        std::thread::sleep(Duration::from_millis(200));
+        fs::read_to_string(&out).unwrap().contains("more").then_some(())
+    });
+    let (code, said) = wait_for_exit(child);
+    assert_eq!(code, 0, "{said}");
+    assert!(said.contains("the new file is invalid") && said.contains("did you mean"), "{said}");
+    assert!(said.contains("the new file is valid"), "{said}");
+    let text = fs::read_to_string(&out).unwrap();
+    for once in ["two", "three"] {
+        assert_eq!(text.matches(&format!("\"{once}\"")).count(), 1, "{text}");
+    }
+}
+
+#[test]
+fn sighup_rolls_back_if_the_new_file_cannot_start() {
+    let dir = tempfile::tempdir().unwrap();
+    let port = free_port();
+    let (path, out) = (dir.path().join("in.log"), dir.path().join("out.ndjson"));
+    fs::write(&path, "2026-01-27T16:00:00Z ERROR line-0\n").unwrap();
+    let lines = || fs::read_to_string(&out).unwrap_or_default().lines().count();
+    let good = pipeline(port, "level >= WARN");
+    let child = start(dir.path(), &good);
+    wait("the first line", || (lines() == 1).then_some(()));
+    let other = TcpListener::bind("127.0.0.1:0").unwrap();
+    let taken = other.local_addr().unwrap().port();
+    let nowhere = good.replace("out.ndjson", "/dev/null/out.ndjson");
+    let source =
+        good.replace("file: { paths: [in.log] }", &format!("http: {{ listen: \"127.0.0.1:{port}\" }}"));
+    let bad = [pipeline(taken, "level >= WARN"), nowhere, source];
+    for (at, text) in bad.iter().enumerate() {
+        fs::write(dir.path().join("p.yaml"), text).unwrap();
+        signal(&child, "HUP");
+        std::thread::sleep(Duration::from_millis(500));
+        let line = format!("2026-01-27T16:00:0{at}Z ERROR line-{}\n", at + 1);
+        fs::File::options().append(true).open(&path).unwrap().write_all(line.as_bytes()).unwrap();
+        wait("the old file goes on", || (lines() == at + 2).then_some(()));
+    }
+    let (code, said) = wait_for_exit(child);
+    assert_eq!(code, 0, "{said}");
+    assert_eq!(said.matches("cannot be started; restoring the old one").count(), bad.len(), "{said}");
+    assert!(said.contains(&format!("cannot listen on 127.0.0.1:{taken}")), "{said}");
+    assert!(said.contains("/dev/null/out.ndjson"), "{said}");
+}
+
+#[test]
+fn last_sighup_wins_and_none_applies_after_a_stop() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("in.log"), "2026-01-27T16:00:00Z ERROR one\n").unwrap();
+    // The destination accepts nothing, so shutdown is slow.
+    let text = |name: &str| {
+        format!(
+            "sources: {{ in: {{ file: {{ paths: [in.log] }} }} }}\nshutdown: 2s\nsinks:\n  out: {{ file: {{ path: {name}.ndjson }} }}\n\
+             \x20 away: {{ http: {{ url: 'http://127.0.0.1:{}' }}, spool: false }}\n",
+            free_port()
+        )
+    };
+    let there = |name: &str| fs::read_to_string(dir.path().join(name)).is_ok_and(|text| !text.is_empty());
+    let mut child = start(dir.path(), &text("first"));
+    wait("the first file", || there("first.ndjson").then_some(()));
+    for name in ["second", "third"] {
+        fs::write(dir.path().join("p.yaml"), text(name)).unwrap();
+        signal(&child, "HUP");
+        std::thread::sleep(Duration::from_millis(300));
+    }
+    fs::File::options()
+        .append(true)
+        .open(dir.path().join("in.log"))
+        .unwrap()
+        .write_all(b"2026-01-27T16:00:01Z ERROR two\n")
+        .unwrap();
+    wait("the newest file", || there("third.ndjson").then_some(()));
+    assert!(!there("second.ndjson"));
+    signal(&child, "TERM");
+    std::thread::sleep(Duration::from_millis(300));
+    signal(&child, "HUP");
+    let status = wait("the end", || child.try_wait().unwrap());
+    assert_eq!(status.code(), Some(3));
+}
+
+#[test]
+fn undelivered_events_reach_the_corrected_url_after_sighup() {
+    let messages = |web: &crate::harness::web::MockServer| -> Vec<String> {
+        let lines = web.requests().into_iter().flat_map(|heard| heard.lines());
+        lines.map(|event| event["message"].as_str().unwrap().to_owned()).collect()
+    };
+    let expected: Vec<String> = (0..50).map(|number| format!("event {number}")).collect();
+    // The new run re-reads them from the source, or from the spool if there is one.
+    for spool in ["false", "true"] {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("in.log"), expected.join("\n") + "\n").unwrap();
+        let web = crate::harness::web::MockServer::start(|_| crate::harness::web::HttpReply::status(204));
+        let text = |port: u16| {
+            format!(
+                "shutdown: 2s\nsources: {{ in: {{ file: {{ paths: [in.log] }} }} }}\n\
+                 sinks: {{ out: {{ http: {{ url: 'http://127.0.0.1:{port}' }}, spool: {spool} }} }}\n"
+            )
+        };
+        let mut child = start(dir.path(), &text(free_port()));
+        let mut said = child.stderr.take().unwrap();
+        let mut so_far = Vec::new();
+        wait("the failure", || {
+            let mut piece = [0; 4096];
+            let count = said.read(&mut piece).unwrap();
+            assert!(count > 0, "it has ended: {}", String::from_utf8_lossy(&so_far));
+            so_far.extend_from_slice(&piece[..count]);
+            String::from_utf8_lossy(&so_far).contains("out fails").then_some(())
+        });
+        fs::write(dir.path().join("p.yaml"), text(web.port())).unwrap();
+        signal(&child, "HUP");
+        let begun = Instant::now();
+        wait("all events", || (messages(&web).len() >= expected.len()).then_some(()));
+        assert!(begun.elapsed() < Duration::from_secs(20), "{:?}", begun.elapsed());
+        child.stderr = Some(said);
+        assert_eq!(wait_for_exit(child).0, 0);
+        assert_eq!(messages(&web), expected, "spool: {spool}");
+    }
+}
+
+#[test]
+fn windows_of_unreplayable_events_survive_sighup() {
+    let dir = tempfile::tempdir().unwrap();
+    let port = free_port();
+    let text = |more: &str| {
+        format!(
+            "sources: {{ in: {{ http: {{ listen: '127.0.0.1:{port}' }} }} }}\nstages: [ {{ parse: auto }} ]\nsinks:\n  rows:\n    \
+             stages: [ {{ aggregate: {{ window: 1s, lateness: 6s, idle: 200ms{more} }} }} ]\n    file: {{ path: rows.ndjson }}\n"
+        )
+    };
+    let now = chrono::Utc::now().to_rfc3339();
+    let post = || {
+        let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
+        let body = format!("{{\"timestamp\":\"{now}\",\"message\":\"m\"}}\n").repeat(5);
+        let length = body.len();
+        write!(
+            stream,
+            "POST / HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}"
+        )
+        .ok()?;
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).ok()?;
+        answer.starts_with("HTTP/1.1 20").then_some(())
+    };
+    let child = start(dir.path(), &text(""));
+    wait("the source", post);
+    // This sink cannot be opened, so the downstream run started before it must release its files.
+    let late = text(", late: { to: late }") + "  late: { file: { path: /dev/null/late.ndjson } }\n";
+    fs::write(dir.path().join("p.yaml"), late).unwrap();
+    signal(&child, "HUP");
+    std::thread::sleep(Duration::from_secs(1));
+    wait("the old file", post);
+    let rows = wait("the window", || {
+        fs::read_to_string(dir.path().join("rows.ndjson")).ok().filter(|text| text.ends_with('\n'))
+    });
+    let (code, said) = wait_for_exit(child);
+    assert_eq!(code, 0, "{said}");
+    assert!(said.contains("cannot be started; restoring the old one"), "{said}");
+    assert!(rows.lines().count() == 1 && rows.contains("\"count\":10"), "{rows}");
+}
+
+#[test]
+fn source_rejections_are_counted() {
+    let dir = tempfile::tempdir().unwrap();
+    let (port, takes) = (free_port(), free_port());
+    let text = format!(
+        "api: {{ listen: \"127.0.0.1:{port}\" }}\n\
+         sources: {{ in: {{ http: {{ listen: \"127.0.0.1:{takes}\", token: s3cret-s3cret }} }} }}\n\
+         sinks: {{ out: {{ file: {{ path: out.ndjson }} }} }}\n"
+    );
+    let child = start(dir.path(), &text);
+    wait("the source", || get(takes, "/").filter(|(status, _)| *status == 401));
+    let (_, text) = get(port, "/metrics").unwrap();
+    let refused = "mcpp_source_http_refused_requests_total{reason=\"unauthorized\"}";
+    assert_eq!(value(&text, refused), Some(1.0), "{text}");
+    assert_eq!(value(&text, "mcpp_source_http_requests_total"), Some(1.0));
+    assert_eq!(value(&text, "mcpp_source_reader_changes_total"), Some(0.0));
+    wait_for_exit(child);
+}
+
+#[test]
+fn second_process_reports_the_data_directory_lock_holder() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("in.log"), "").unwrap();
+    let (one, two) = (free_port(), free_port());
+    let child = start(dir.path(), &pipeline(one, "level >= WARN"));
+    wait("the endpoint", || get(one, "/healthz"));
+    wait("the lock", || dir.path().join("data/p/p.lock").exists().then_some(()));
+    let mut other = start(dir.path(), &pipeline(two, "level >= WARN"));
+    let code = other.wait().unwrap().code();
+    let mut said = String::new();
+    other.stderr.take().unwrap().read_to_string(&mut said).unwrap();
+    assert_eq!(code, Some(1), "{said}");
+    assert!(said.contains(&format!("process {}", child.id())), "{said}");
+    wait_for_exit(child);
+}
+
+#[test]
+fn address_in_use_fails_at_startup() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("in.log"), "").unwrap();
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = taken.local_addr().unwrap().port();
+    let mut child = start(dir.path(), &pipeline(port, "level >= WARN"));
+    let code = child.wait().unwrap().code();
+    let mut said = String::new();
+    child.stderr.take().unwrap().read_to_string(&mut said).unwrap();
+    assert_eq!(code, Some(1));
+    assert!(said.contains(&format!("cannot listen on 127.0.0.1:{port}")), "{said}");
+}
+
+#[test]
+fn dead_letters_are_listed_filtered_and_purged() {
+    let dir = tempfile::tempdir().unwrap();
+    let letters = mcpp::output::dead_letter::DeadLetters::new(Some(dir.path()));
+    for (level, n) in [("ERROR", 1), ("INFO", 2), ("ERROR", 3)] {
+        let body = format!(
+            "{{\"timestamp\":\"2026-01-27T16:00:00Z\",\"level\":\"{level}\",\"message\":\"m{n}\"}}\n"
+        );
+        letters
+            .write_letter(&mcpp::output::dead_letter::DeadLetter::new(
+                "elastic",
+                body.as_bytes(),
+                "mapping conflict",
+            ))
+            .unwrap();
+    }
+    let run = |args: &[&str]| {
+        let done = mcpp().args(["dlq"]).args(args).args(["--data-dir"]).arg(dir.path()).output().unwrap();
+        (
+            done.status.code().unwrap(),
+            String::from_utf8(done.stdout).unwrap(),
+            String::from_utf8(done.stderr).unwrap(),
+        )
+    };
+    let (code, text, _) = run(&["list"]);
+    assert!(
+        code == 0 && text.contains("elastic: 3 dead letters") && text.contains("3  mapping conflict"),
+        "{text}"
+    );
+    let (_, text, _) = run(&["list", "--format", "json"]);
+    let all: Value = serde_json::from_str(&text).unwrap();
+    assert_eq!((&all[0]["letters"], &all[0]["reasons"]["mapping conflict"]), (&3.into(), &3.into()));
+    let (code, text, _) = run(&["show", "elastic", "--where", "level >= ERROR", "--limit", "5"]);
+    let shown: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let messages: Vec<_> = shown.iter().map(|letter| letter["event"]["message"].as_str().unwrap()).collect();
+    assert_eq!((code, messages), (0, vec!["m1", "m3"]));
+    let (code, _, said) = run(&["show", "--where", "level >="]);
+    assert!(code == 2 && said.contains("--where"), "{said}");
+    let (_, text, _) = run(&["purge", "elastic", "--where", "level < WARN"]);
+    assert!(text.contains("1 dead letters would be removed"), "{text}");
+    let (_, text, _) = run(&["purge", "elastic", "--older-than", "1h", "--yes"]);
+    assert!(text.contains("0 dead letters removed"), "{text}");
+    let (_, text, _) = run(&["purge", "elastic", "--where", "level < WARN", "--yes"]);
+    assert!(text.contains("1 dead letters removed"), "{text}");
+    let (_, text, _) = run(&["list"]);
+    assert!(text.contains("elastic: 2 dead letters"), "{text}");
+    let (code, text, _) = run(&["purge", "elastic", "--yes"]);
+    assert!(code == 0 && text.contains("2 dead letters removed"), "{text}");
+    assert_eq!(run(&["list"]).1, "no dead letters\n");
+}

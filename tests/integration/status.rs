@@ -1,0 +1,239 @@
+//! Compares command output for real containers with the container engine's own CLI.
+
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
+
+use crate::harness::services::{self, Engine};
+use crate::harness::{mcpp, wait_for, wait_until};
+use serde_json::Value;
+
+/// `mcpp ARGS… --format json` on an engine.
+fn run_json(engine: &Engine, args: &[&str]) -> Value {
+    let done = mcpp(args).args(["--format", "json", "--host", engine.host()]).output().assert_code(0);
+    serde_json::from_slice(&done.stdout).unwrap_or_else(|e| panic!("{e}: {}", done.text()))
+}
+
+fn bytes(text: &str) -> f64 {
+    let split = text.find(|c: char| c.is_ascii_alphabetic()).unwrap();
+    let unit = match &text[split..] {
+        "B" => 1.0,
+        "KiB" | "kB" => 1024.0,
+        "MiB" | "MB" => 1024.0 * 1024.0,
+        "GiB" | "GB" => 1024.0 * 1024.0 * 1024.0,
+        other => panic!("{other}"),
+    };
+    text[..split].parse::<f64>().unwrap() * unit
+}
+
+/// Checks the status of running, cleanly exited and failed containers.
+fn states(engine: &Engine) {
+    let running = engine
+        .deployment("eng-a", services::BUSYBOX)
+        .command(["sleep", "600"])
+        .option("--memory=64m")
+        .start();
+    let failed = engine.deployment("eng-b", services::BUSYBOX).command(["sh", "-c", "exit 3"]).start();
+    assert_eq!(failed.wait(), 3);
+    let created = engine.deployment("eng-c", services::BUSYBOX).create();
+    let list = run_json(engine, &["list"]);
+    let names: Vec<&str> = list.as_array().unwrap().iter().map(|one| one["id"].as_str().unwrap()).collect();
+    for container in [&running, &failed, &created] {
+        assert!(names.contains(&container.name()), "{names:?}");
+    }
+    let one = run_json(engine, &["status", running.name()]);
+    assert_eq!(
+        (&one["status"]["health"], &one["status"]["state"]),
+        (&"healthy".into(), &"running".into()),
+        "{one}"
+    );
+    assert_eq!((&one["template"]["name"], &one["deployment_id"]), (&"eng-a".into(), &running.name().into()));
+    let started = running.inspect("{{.State.StartedAt}}");
+    assert!(one["status"]["uptime_seconds"].as_i64().unwrap() < 300, "started {started}: {one}");
+    assert_eq!(one["container"]["memory_limit"], 64 << 20);
+    assert!(running.id().starts_with(one["container"]["id"].as_str().unwrap()));
+    let one = run_json(engine, &["status", failed.name()]);
+    assert_eq!(
+        (&one["status"]["health"], &one["status"]["state"]),
+        (&"critical".into(), &"failed".into()),
+        "{one}"
+    );
+    assert_eq!(one["status"]["exit_code"], 3);
+    let one = run_json(engine, &["status", &created.id()[..20]]);
+    assert_eq!(
+        (&one["status"]["health"], &one["status"]["state"]),
+        (&"unknown".into(), &"created".into()),
+        "{one}"
+    );
+}
+
+#[test]
+fn reports_docker_container_status() {
+    states(&services::docker());
+}
+
+#[test]
+fn reports_podman_container_status() {
+    states(&services::podman());
+}
+
+#[test]
+fn figures_agree_with_dockers_own_client() {
+    let docker = services::docker();
+    let container =
+        docker.deployment("eng-figures", services::BUSYBOX).option("--memory=64m").option("--cpus=0.2");
+    let container = container.command(["sh", "-c", "while :; do :; done"]).start();
+    // Usage varies from second to second, so retry until the figures are close.
+    wait_for("figures that agree", || {
+        let said =
+            docker.cli(["stats", "--no-stream", "--format", "{{.CPUPerc}} {{.MemUsage}}", container.id()]);
+        let words: Vec<&str> = said.split_whitespace().collect();
+        let one = run_json(&docker, &["status", container.name()]);
+        let (cpu, memory) = (&one["container"]["cpu_percent"], &one["container"]["memory_usage"]);
+        let theirs = (words[0].trim_end_matches('%').parse::<f64>().unwrap(), bytes(words[1]));
+        let ours = (cpu.as_f64().unwrap(), memory.as_f64().unwrap());
+        assert_eq!((words[3], &one["container"]["memory_limit"]), ("64MiB", &(64 << 20).into()));
+        println!("CPU {} and {} %, memory {} and {}", theirs.0, ours.0, theirs.1, ours.1);
+        let near = (theirs.0 - ours.0).abs() < 5.0 && (theirs.1 - ours.1).abs() < 512.0 * 1024.0;
+        (near && ours.0 > 1.0).then_some(())
+    });
+    let one = run_json(&docker, &["status", container.name(), "--detailed"]);
+    assert_eq!(one["container"]["cpu_limit"], 0.2);
+    let size = docker.cli(["inspect", "--size", "--format", "{{.SizeRw}}", container.id()]);
+    assert_eq!(one["container"]["disk_usage"].to_string(), size);
+    assert_eq!(one["status"]["restarts"].to_string(), container.inspect("{{.RestartCount}}"));
+}
+
+#[test]
+fn restarts_are_counted_from_engine_history() {
+    let docker = services::docker();
+    let container = docker.deployment("eng-restarts", services::BUSYBOX).command(["sleep", "600"]).start();
+    assert_eq!(run_json(&docker, &["status", container.name()])["status"]["health"], "healthy");
+    for (times, health) in [(1, "warning"), (2, "warning"), (3, "critical")] {
+        container.restart();
+        let one = run_json(&docker, &["status", container.name()]);
+        assert_eq!(one["status"]["restarts_lately"], times, "{one}");
+        assert_eq!(one["status"]["health"], health, "{one}");
+    }
+    let crashing = docker.deployment("eng-crashing", services::BUSYBOX).option("--restart=always");
+    let crashing = crashing.command(["sh", "-c", "exit 1"]).start();
+    wait_until("three restarts", || crashing.inspect("{{.RestartCount}}").parse::<u32>().unwrap() >= 3);
+    assert_eq!(run_json(&docker, &["status", crashing.name()])["status"]["health"], "critical");
+}
+
+#[test]
+fn health_checks_affect_health() {
+    let docker = services::docker();
+    let checked = |name: &str, check: &str| {
+        let new = docker.deployment(name, services::BUSYBOX).command(["sleep", "600"]);
+        new.option(format!("--health-cmd={check}"))
+            .option("--health-interval=1s")
+            .option("--health-retries=1")
+            .start()
+    };
+    let (well, sick) = (checked("eng-well", "true"), checked("eng-sick", "echo no database; exit 1"));
+    let health = |name: &str| run_json(&docker, &["status", name])["status"].clone();
+    wait_until("a healthy one", || health(well.name())["health"] == "healthy");
+    wait_until("a sick one", || health(sick.name())["health"] == "critical");
+    assert_eq!(health(sick.name())["reasons"][0], "its health check fails: no database");
+}
+
+/// Repeats nine successful and two failed calls; another container logs a single failure.
+#[test]
+fn failing_tool_calls_affect_health() {
+    let docker = services::docker();
+    let calls = "for i in 1 2 3 4 5 6 7 8 9; do echo \"Tool 'read_file' completed in 1.5ms\"; done; \
+                 for i in 1 2; do echo \"Tool 'write_file' failed after 2.5ms: disk is full\"; done; sleep 600";
+    let start = |name: &str, script: &str| {
+        docker.deployment(name, services::BUSYBOX).command(["sh", "-c", script]).start()
+    };
+    let (failing, well) = (start("eng-failing", calls), start("eng-working", &calls.replace("1 2;", "1;")));
+    let status =
+        |name: &str, more: &[&str]| run_json(&docker, &[&["status", name], more].concat())["status"].clone();
+    wait_until("calls that fail", || status(failing.name(), &[])["health"] == "warning");
+    let reasons = &status(failing.name(), &[])["reasons"];
+    assert_eq!(reasons[0], "2 of 11 tool calls failed in the last 5 minutes");
+    // One of ten is not over 10 %.
+    assert_eq!(status(well.name(), &[])["health"], "healthy");
+    assert_eq!(status(well.name(), &["--tool-errors-warning", "9"])["health"], "warning");
+    assert_eq!(status(failing.name(), &["--tool-errors-warning", "20"])["health"], "healthy");
+    let list = run_json(&docker, &["list", "--status"]);
+    let health = |name: &str| {
+        let one = list.as_array().unwrap().iter().find(|one| one["id"] == name).unwrap();
+        one["health"].clone()
+    };
+    assert_eq!((&health(failing.name()), &health(well.name())), (&"warning".into(), &"healthy".into()));
+    // `--watch` reports it from the first refresh.
+    let watch = ["status", failing.name(), "--watch", "--refresh", "1", "--format", "json", "--host"];
+    let warns = || {
+        let watching = mcpp(watch).args([docker.host()]).start();
+        wait_until("two looks", || watching.stdout_so_far().lines().count() >= 2);
+        watching.signal("INT");
+        let looks = watching.wait().assert_code(130).json();
+        looks.iter().all(|look| look["status"]["health"] == "warning")
+    };
+    assert!((0..3).any(|_| warns()), "not every look says so");
+    // Old ones do not count.
+    wait_until("silence", || status(failing.name(), &["--tool-window", "1s"])["health"] == "healthy");
+}
+
+/// A user script, in which `python -m mcp_platform` calls mcpp.
+const SCRIPT: &str = r#"
+import json, subprocess, sys
+
+def call(*args):
+    return subprocess.run(['python', '-m', 'mcp_platform', *args], capture_output=True, text=True)
+
+wanted = sys.argv[1]
+listed = json.loads(call('list', '--format', 'json').stdout)
+assert wanted in [dep['id'] for dep in listed], listed
+status = call('status', '--format', 'json')
+assert status.returncode == 0, status.stderr
+for deployment in json.loads(status.stdout).get('deployments', []):
+    deployment_id, template = deployment['deployment_id'], deployment['template']['name']
+    health, state = deployment['status']['health'], deployment['status']['state']
+    container = deployment.get('container', {})
+    usage = container.get('memory_usage', 0) / container.get('memory_limit', 1024*1024*1024)
+    float(deployment['status'].get('uptime_seconds', 0)) + float(container.get('cpu_percent', 0)) + usage
+    if deployment_id == wanted:
+        print(template, health, state)
+one = json.loads(call('status', wanted, '--format', 'json').stdout)
+assert one['deployment_id'] == wanted
+for args in [(wanted, '--since', '24h'), ('--all', '--since', '5m')]:
+    result = call('logs', *args, '--format', 'json')
+    assert result.returncode == 0, result.stderr
+    logs = [json.loads(line) for line in result.stdout.strip().split('\n') if line]
+    logs = [log for log in logs if log.get('deployment', 'unknown') == wanted]
+    assert [log.get('level') for log in logs] == ['INFO', 'ERROR', 'WARN'], logs
+    assert logs[0].get('message', '').split('tool_call:')[1].split()[0] == 'read_file', logs
+missing = call('status', 'no-such-deployment')
+assert missing.returncode == 1 and 'no deployment' in missing.stderr, missing
+piped = subprocess.run(['python', '-m', 'mcp_platform', 'logs', '-', '--format', 'json'],
+                       input='tool_call: read_file\n', capture_output=True, text=True)
+assert json.loads(piped.stdout)['tool'] == 'read_file', piped
+"#;
+
+#[test]
+fn scripts_that_call_the_python_package_work() {
+    let docker = services::docker();
+    let container = docker.deployment("eng-script", services::BUSYBOX);
+    let printing = "echo INFO tool_call: read_file; echo ERROR it broke; echo WARNING slow; sleep 600";
+    let container = container.command(["sh", "-c", printing]).start();
+    wait_until("three lines", || container.logs([""; 0]).0.lines().count() == 3);
+    let folder = crate::harness::test_dir();
+    // Scripts call `python`, which not every machine has.
+    let python = crate::harness::write_file(folder.path(), "python", "#!/bin/sh\nexec python3 \"$@\"\n");
+    std::fs::set_permissions(python, std::fs::Permissions::from_mode(0o755)).unwrap();
+    let path = std::env::var("PATH").unwrap();
+    let done = Command::new("python3")
+        .args(["-c", SCRIPT, container.name()])
+        .env("PATH", format!("{}:{path}", folder.path().display()))
+        .env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/contrib"))
+        .env("MCPP_BIN", env!("CARGO_BIN_EXE_mcpp"))
+        .env("DOCKER_HOST", docker.host())
+        .env_remove("DOCKER_CONTEXT")
+        .output()
+        .unwrap();
+    let said = String::from_utf8_lossy(&done.stderr);
+    assert!(done.status.success(), "{said}");
+    assert_eq!(String::from_utf8_lossy(&done.stdout).trim(), "eng-script healthy running");
+}

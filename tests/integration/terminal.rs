@@ -1,0 +1,44 @@
+//! Terminal output: records appear as they arrive, and progress is shown while there is no other output.
+
+use crate::harness::{spawn_in_pty, test_dir, wait_until, write_file};
+
+/// A shell command that prints one record, and a second once the file `seen` exists.
+const SLOWLY: &str = "{ echo 'INFO first'; until [ -e seen ]; do sleep 0.02; done; echo 'INFO last'; }";
+
+#[test]
+fn piped_input_is_shown_as_it_arrives() {
+    let dir = test_dir();
+    for flags in ["", "--follow", "--filter INFO"] {
+        let process = spawn_in_pty(&format!("{SLOWLY} | \"$MCPP\" logs - {flags}"), dir.path());
+        wait_until("the first record", || process.stdout_so_far().contains("first"));
+        write_file(dir.path(), "seen", "");
+        assert!(process.wait().assert_code(0).text().contains("last"), "{flags}");
+        std::fs::remove_file(dir.path().join("seen")).unwrap();
+    }
+}
+
+#[test]
+fn progress_is_shown_while_nothing_else_is() {
+    let dir = test_dir();
+    write_file(
+        dir.path(),
+        "p.yaml",
+        "sources: { in: { stdin: {} } }\nsinks: { out: { file: { path: out.ndjson } } }\n",
+    );
+    for command in ["logs - --output out.log", "run p.yaml --once"] {
+        let process = spawn_in_pty(&format!("{SLOWLY} | \"$MCPP\" {command}"), dir.path());
+        wait_until("progress", || process.stdout_so_far().contains("B/s"));
+        write_file(dir.path(), "seen", "");
+        process.wait().assert_code(0);
+        std::fs::remove_file(dir.path().join("seen")).unwrap();
+    }
+}
+
+#[test]
+fn progress_is_not_mixed_with_output_piped_to_another_program() {
+    let dir = test_dir();
+    let line = "{ echo 'INFO first'; sleep 1.5; echo 'INFO last'; } | \"$MCPP\" logs - | cat";
+    let output = spawn_in_pty(line, dir.path()).wait().assert_code(0);
+    let (_, behind) = output.text().split_once("first").unwrap();
+    assert!(behind.contains("last") && !behind.contains("B/s"), "{behind:?}");
+}

@@ -1,0 +1,591 @@
+//! Runs `parse` and `extract` over all recorded server logs and checks the extracted tool calls.
+//!
+//! `fixtures/samples/cases.json` lists the calls, errors and durations that each log shows unambiguously. Custom
+//! structured logs need no configuration; custom plain-text logs use [`RULES`].
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use mcpp::config::{Diags, Settings, document};
+use mcpp::event::stage_state::DynStageState;
+use mcpp::event::{
+    Batch, Buffer, EventKey, Field, FlushReason, Identity, Level, NO_TIME, Origin, PartitionId, Row,
+    RowFlags, SharedOrigin, Span, Text, Value,
+};
+use mcpp::stages::{DynScan, Stage, extract, parse};
+use memchr::memmem;
+use serde_json::Value as Json;
+
+/// Extraction rules for custom plain-text logs, at most three lines each.
+const RULES: &[(&[&str], &str)] = &[
+    (
+        &[
+            "mcp-go/http-hooks-log.stderr.log",
+            "mcp-go/http-hooks-log-legacy.stderr.log",
+            "mcp-go/stdio-hooks-log.stderr.log",
+        ],
+        r#"
+- {regex: 'Calling tool "(?<tool>\w+)"', kind: call}
+- {regex: '[tT]ool "(?<tool>\w+)" (?:failed|returned an error): (?<error>.+)', kind: error}
+"#,
+    ),
+    (
+        &["mcp-go/http-hooks-example.stderr.log"],
+        r#"
+- {regex: '^beforeCallTool: .*?\}\} map\[.*?\]\] \{(?<tool>\w+) map', kind: call}
+- {regex: '^onError: tools/call.*?\}\} map\[.*?\]\] \{(?<tool>\w+) map.*\}\}, (?<error>.+)', kind: error}
+"#,
+    ),
+    (
+        &["mcp-go/http-middleware-log.stderr.log"],
+        r#"
+- {regex: 'tool (?<tool>\w+) failed after (?<duration>\S+): (?<error>.*)'}
+- {regex: 'tool (?<tool>\w+) took (?<duration>\S+) \(isError=(?<outcome:error>\w+)\)'}
+"#,
+    ),
+    (
+        &["go-sdk/http-http-example.stderr.log"],
+        r#"
+- {regex: 'tools/call \| Status: (?<outcome>\w+) \| Duration: (?<duration>\S+)'}
+"#,
+    ),
+    (
+        &["ts-sdk/http-winston-printf.stdout.log"],
+        r#"
+- {regex: 'Tool called: (?<tool>\w+)', kind: start}
+- {regex: 'Tool call finished: (?<tool>\w+) \((?<duration>\w+)\)'}
+- {regex: 'Tool (?:call failed|returned error): (?<tool>\w+) \((?<duration>\w+)\) - (?<error>.+)'}
+"#,
+    ),
+    (
+        &["ts-sdk/http-console.stderr.log", "ts-sdk/stdio-console.stderr.log"],
+        r#"
+- {regex: '\[tool\] (?<tool>\w+) called with', kind: start}
+- {regex: '\[tool\] (?<tool>\w+) completed in (?<duration>\w+)'}
+- {regex: '\[tool\] (?<tool>\w+) (?:error|failed): (?<error>.+)'}
+"#,
+    ),
+    (
+        &["ts-sdk/http-debug.stderr.log"],
+        r#"
+- {regex: 'mcp:tool call (?<tool>\w+)', kind: start}
+- {regex: 'mcp:tool done (?<tool>\w+) (?<duration>\w+)'}
+- {regex: 'mcp:error (?<tool>\w+)(?: threw|:) (?<error>.+)'}
+"#,
+    ),
+];
+
+fn samples_dir() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/samples")
+}
+
+fn read(file: &str) -> Vec<u8> {
+    std::fs::read(samples_dir().join(file)).unwrap_or_else(|e| panic!("{file}: {e}"))
+}
+
+fn build(kind: &mcpp::stages::StageKind, yaml: &str) -> Box<dyn DynScan> {
+    let mut diags = Diags::default();
+    let node = document::parse(yaml, 0, &mut diags).expect("YAML");
+    let settings = Settings { node: &node, dir: Path::new(".") };
+    let stage = (kind.build)(&settings, &mut diags);
+    assert!(!diags.has_errors(), "{yaml}: {diags:?}");
+    match stage {
+        Some(Stage::Scan(stage)) => stage,
+        _ => panic!("{} is no Scan", kind.name),
+    }
+}
+
+fn extract_with(rules: &str) -> Box<dyn DynScan> {
+    if rules.is_empty() {
+        return build(&extract::KIND, "tools");
+    }
+    assert!(rules.trim().lines().count() <= 3, "a rule has at most three lines: {rules}");
+    let rules: Vec<String> = rules.trim().lines().map(|line| format!("  {line}\n")).collect();
+    build(&extract::KIND, &format!("rules:\n{}", rules.concat()))
+}
+
+/// An event with a tool call, error or duration.
+#[derive(Clone, Debug, PartialEq)]
+struct Event {
+    key: EventKey,
+    made: bool,
+    level: Option<Level>,
+    tool: String,
+    call: bool,
+    error: String,
+    duration: Option<i64>,
+    message: String,
+}
+
+fn text(value: Value<'_>) -> String {
+    let mut out = Vec::new();
+    match value {
+        Value::Escaped(text) => mcpp::event::escape::unescape_into(text, &mut out),
+        Value::Text(text) => out.extend_from_slice(text),
+        _ => {}
+    }
+    String::from_utf8_lossy(&out).into_owned()
+}
+
+fn collect(batch: &Batch, out: &mut Vec<Event>) {
+    for at in batch.alive() {
+        let row = &batch.rows[at];
+        out.push(Event {
+            key: row.key,
+            made: row.flags.has(RowFlags::EMITTED),
+            level: row.level,
+            tool: text(batch.value(at, Field::TOOL_NAME)),
+            call: batch.value(at, Field::TOOL_CALL) == Value::Bool(true),
+            error: text(batch.value(at, Field::TOOL_ERROR)),
+            duration: match batch.value(at, Field::TOOL_DURATION) {
+                Value::Duration(ns) => Some(ns),
+                _ => None,
+            },
+            message: text(batch.value(at, Field::MESSAGE)),
+        });
+    }
+}
+
+/// How lines are fed.
+#[derive(Clone, Copy, Default)]
+struct Feed<'a> {
+    /// Lines in each batch; one batch when empty.
+    pieces: &'a [usize],
+    /// Engine time of each line; none when empty.
+    times: &'a [i64],
+    /// Whether to run a clock flush between batches.
+    clock: bool,
+    /// The deployment name of the lines, if any.
+    deployment: Option<&'a str>,
+}
+
+fn run(extract: &dyn DynScan, input: &[u8], pieces: &[usize]) -> Vec<Event> {
+    feed(extract, input, Feed { pieces, ..Feed::default() })
+}
+
+fn lines_of(input: &[u8]) -> Vec<&[u8]> {
+    let mut lines: Vec<&[u8]> = input.split(|b| *b == b'\n').collect();
+    if lines.last() == Some(&&b""[..]) {
+        lines.pop();
+    }
+    lines
+}
+
+fn feed(extract: &dyn DynScan, input: &[u8], how: Feed<'_>) -> Vec<Event> {
+    let mut events = Vec::new();
+    feed_to(extract, input, how, &mut |batch| collect(batch, &mut events));
+    events
+}
+
+fn feed_to(extract: &dyn DynScan, input: &[u8], how: Feed<'_>, visit: &mut dyn FnMut(&Batch)) {
+    let parse = build(&parse::KIND, "auto");
+    let stages: [&dyn DynScan; 2] = [&*parse, extract];
+    let mut memory: Vec<Box<dyn DynStageState>> = stages.iter().map(|stage| stage.new_state()).collect();
+    let partition = Arc::new(PartitionId {
+        key: "test".into(),
+        name: "test".into(),
+        identity: Identity::File,
+        origin: SharedOrigin::new(Origin {
+            deployment: how.deployment.map(str::to_owned),
+            ..Origin::default()
+        }),
+    });
+    let lines = lines_of(input);
+    let mut at = 0;
+    let mut pieces = how.pieces.iter().copied();
+    while at < lines.len() {
+        let end = pieces.next().map_or(lines.len(), |n| (at + n.max(1)).min(lines.len()));
+        let (mut bytes, mut rows) = (Vec::new(), Vec::new());
+        for (index, line) in lines.iter().enumerate().take(end).skip(at) {
+            let raw = Span::in_buf(bytes.len(), bytes.len() + line.len());
+            bytes.extend_from_slice(line);
+            bytes.push(b'\n');
+            let seq = index as u64 + 1;
+            let time = how.times.get(index).copied().unwrap_or(NO_TIME);
+            rows.push(Row {
+                raw,
+                message: raw,
+                engine_time: time,
+                timestamp: time,
+                key: EventKey { seq, index: 0 },
+                position: seq,
+                records: 1,
+                ..Row::default()
+            });
+        }
+        let mut batch = Batch::new(partition.clone(), Text::new(Buffer { bytes, lease: None }));
+        batch.rows = rows;
+        for (stage, memory) in stages.iter().zip(&mut memory) {
+            let saved = memory.save();
+            *memory = stage.restore(&saved).expect("what was saved can be restored");
+            stage.apply(memory.as_mut(), &mut batch, 0);
+        }
+        visit(&batch);
+        if how.clock
+            && let Some(next) = how.times.get(end)
+        {
+            // Flush at a time before the next line.
+            flush_stages(&stages, &mut memory, &partition, next - 1, FlushReason::Idle, visit);
+        }
+        at = end;
+    }
+    flush_stages(&stages, &mut memory, &partition, 0, FlushReason::EndOfInput, visit);
+}
+
+fn flush_stages(
+    stages: &[&dyn DynScan],
+    memory: &mut [Box<dyn DynStageState>],
+    partition: &Arc<PartitionId>,
+    now: i64,
+    end: FlushReason,
+    see: &mut dyn FnMut(&Batch),
+) {
+    let mut batch = Batch::new(partition.clone(), Text::default());
+    for (stage, memory) in stages.iter().zip(memory) {
+        if !batch.rows.is_empty() {
+            stage.apply(memory.as_mut(), &mut batch, now);
+        }
+        stage.flush(memory.as_mut(), &mut batch, now, end);
+    }
+    see(&batch);
+}
+
+fn cases() -> Vec<Json> {
+    serde_json::from_slice(&read("cases.json")).expect("cases.json is JSON")
+}
+
+fn rules_of(file: &str) -> &'static str {
+    RULES.iter().find(|(files, _)| files.contains(&file)).map_or("", |(_, rules)| rules)
+}
+
+type Counts = BTreeMap<String, u64>;
+
+/// Counts matching events by tool. Calls without a tool use the empty name.
+fn count(events: &[Event], counts: impl Fn(&Event) -> bool) -> Counts {
+    let mut found = Counts::new();
+    for event in events.iter().filter(|event| counts(event)) {
+        *found.entry(event.tool.clone()).or_default() += 1;
+    }
+    found
+}
+
+/// The acceptable counts: the stated ones and any valid alternatives.
+fn allowed(case: &Json, key: &str) -> Vec<Counts> {
+    let read = |value: &Json| -> Option<Counts> {
+        let counts = value.as_object()?.iter();
+        Some(counts.map(|(tool, n)| (tool.clone(), n.as_u64().expect("a number"))).collect())
+    };
+    // null: the text does not record them, so none may be found.
+    let mut all = vec![read(&case[key]).unwrap_or_default()];
+    if let Some(others) = case["acceptable"][key].as_array() {
+        all.extend(others.iter().filter_map(read));
+    }
+    all
+}
+
+fn check(case: &Json, events: &[Event], failures: &mut Vec<String>) {
+    let file = case["file"].as_str().expect("a file");
+    let mut say = |what: String| failures.push(format!("{file}: {what}"));
+    let unnamed = |key: &str| case["unnamed"][key].as_u64().unwrap_or(0);
+    for (key, mut found) in
+        [("calls", count(events, |e| e.call)), ("errors", count(events, |e| !e.error.is_empty()))]
+    {
+        let nameless = found.remove("").unwrap_or(0);
+        if nameless > unnamed(key) {
+            say(format!("{nameless} {key} without a name, stated {}", unnamed(key)));
+        }
+        let allowed = allowed(case, key);
+        if !allowed.contains(&found) {
+            say(format!("{key} {found:?}, stated {allowed:?}"));
+        }
+    }
+    let found = count(events, |e| e.duration.is_some());
+    let (named, nameless): (u64, u64) = (
+        found.iter().filter(|(tool, _)| !tool.is_empty()).map(|(_, n)| n).sum(),
+        found.get("").copied().unwrap_or(0),
+    );
+    let stated = case["durations"].as_u64().unwrap_or(0);
+    let others = case["acceptable"]["durations"].as_array().into_iter().flatten().filter_map(Json::as_u64);
+    let right = named == stated
+        || others.into_iter().any(|n| n == named)
+        || named + nameless == stated + unnamed("durations");
+    if nameless > unnamed("durations") || !right {
+        say(format!("{named} durations and {nameless} without a name, stated {stated}"));
+    }
+    for (tool, seconds) in case["seconds"].as_object().into_iter().flatten() {
+        let mut stated: Vec<f64> =
+            seconds.as_array().expect("a list").iter().filter_map(Json::as_f64).collect();
+        let of_tool = events.iter().filter(|e| e.tool == *tool);
+        let mut found: Vec<f64> = of_tool.filter_map(|e| e.duration).map(|ns| ns as f64 / 1e9).collect();
+        stated.sort_by(f64::total_cmp);
+        found.sort_by(f64::total_cmp);
+        let same =
+            stated.len() == found.len() && stated.iter().zip(&found).all(|(a, b)| (a - b).abs() < 1.1e-9);
+        if !same {
+            say(format!("{tool} took {found:?}, stated {stated:?}"));
+        }
+    }
+    for event in events.iter().filter(|event| !event.error.is_empty()) {
+        if event.level.is_none() {
+            say(format!("an error without a level: {}", event.message));
+        }
+    }
+}
+
+#[test]
+fn calls_errors_and_durations_of_every_case_are_as_stated() {
+    let mut wrong = Vec::new();
+    for case in cases() {
+        let file = case["file"].as_str().expect("a file");
+        let extract = extract_with(rules_of(file));
+        check(&case, &run(&*extract, &read(file), &[]), &mut wrong);
+        if let Some(with) = case["with_stdin"].as_object() {
+            let mut input = read(with["stdin"].as_str().expect("a file"));
+            input.extend(read(file));
+            let mut case = Json::Object(with.clone());
+            case["file"] = format!("{file} with its input").into();
+            check(&case, &run(&*extract, &input, &[]), &mut wrong);
+        }
+    }
+    assert!(wrong.is_empty(), "{} wrong:\n{}", wrong.len(), wrong.join("\n"));
+}
+
+/// Ground truth for every recording: number of calls, errors and durations.
+const TRUTH: [u64; 3] = [10, 4, 10];
+
+/// Logs in which a signal is incomplete in a way that cannot be detected.
+#[rustfmt::skip]
+const LESS: &[(&str, [u64; 3])] = &[
+    // No handler runs for an unknown tool, so that call is not timed.
+    ("mcp-go/http-withlogger-text.stderr.log", [10, 4, 9]),
+    ("mcp-go/http-withlogger-text-legacy.stderr.log", [10, 4, 9]),
+    ("mcp-go/http-withlogger-default.stderr.log", [10, 4, 9]),
+    // Handler wrappers miss unknown tools and invalid arguments, and some miss error results.
+    ("mcp-go/http-middleware-log.stderr.log", [9, 3, 9]),
+    ("mcp-go/http-hooks-example.stderr.log", [10, 2, 10]),
+    ("go-sdk/http-http-example.stderr.log", [10, 1, 10]),
+    ("go-sdk/http-slog-text.stdout.log", [10, 1, 10]),
+    ("go-sdk/http-slog-json.stderr.log", [10, 1, 10]),
+    ("rmcp/spans-info.stdout.log", [8, 1, 8]),
+    ("rmcp/spans-json-info.stdout.log", [8, 1, 8]),
+    // Only successful calls are timed.
+    ("ts-sdk/http-console.stderr.log", [10, 4, 6]),
+    ("ts-sdk/stdio-console.stderr.log", [10, 4, 6]),
+    ("ts-sdk/http-debug.stderr.log", [10, 4, 6]),
+    // One container's streams, stored in two files.
+    ("ts-sdk/http-winston-simple.stdout.log", [10, 4, 6]),
+    ("ts-sdk/http-winston-simple.stderr.log", [4, 4, 4]),
+];
+
+/// Returns the counts and coverage that the `metrics` stage reports for calls, errors and durations.
+fn counted(extract: &dyn DynScan, input: &[u8]) -> ([u64; 3], [bool; 3]) {
+    let mut diags = Diags::default();
+    let node = document::parse("tools", 0, &mut diags).expect("YAML");
+    let settings = Settings { node: &node, dir: Path::new(".") };
+    let Some(Stage::Aggregator(fold)) = (mcpp::stages::metrics::KIND.build)(&settings, &mut diags) else {
+        panic!("{diags:?}")
+    };
+    let mut part = fold.new_delta();
+    feed_to(extract, input, Feed::default(), &mut |batch| fold.absorb(&mut part, batch));
+    let mut total = fold.restore(None);
+    fold.add(&mut total, part);
+    let (mut counts, mut covered) = ([0; 3], [false; 3]);
+    for family in fold.snapshot(&total).families {
+        let names = ["mcp_tool_calls_total", "mcp_tool_errors_total", "mcp_tool_duration_seconds"];
+        let signal = names.iter().position(|name| *name == &*family.name);
+        for series in family.series {
+            match (series.value, signal) {
+                (mcpp::metrics::MetricValue::Number(n), Some(at)) => counts[at] += n as u64,
+                (mcpp::metrics::MetricValue::Histogram(values), Some(at)) => counts[at] += values.count(),
+                (mcpp::metrics::MetricValue::Number(n), None) if &*family.name == "mcpp_extract_coverage" => {
+                    let at = ["calls", "errors", "duration"]
+                        .iter()
+                        .position(|one| *one == &*series.labels[1].value);
+                    covered[at.expect("a signal")] = n > 0.0;
+                }
+                _ => {}
+            }
+        }
+    }
+    (counts, covered)
+}
+
+#[test]
+fn covered_signals_match_the_ground_truth() {
+    let mut wrong = Vec::new();
+    for case in cases() {
+        let file = case["file"].as_str().expect("a file");
+        let (counts, covered) = counted(&*extract_with(rules_of(file)), &read(file));
+        let truth = LESS.iter().find(|(less, _)| *less == file).map_or(TRUTH, |(_, counts)| *counts);
+        for (at, signal) in ["calls", "errors", "durations"].into_iter().enumerate() {
+            if covered[at] && counts[at] != truth[at] {
+                wrong.push(format!("{file}: {} {signal} are said to be all", counts[at]));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{} wrong:\n{}", wrong.len(), wrong.join("\n"));
+}
+
+#[test]
+fn unrelated_output_is_not_counted_as_calls() {
+    let slow = r#"{"level":"info","msg":"Registered tool","tool":"slow"}
+{"level":"info","msg":"tool call started","tool":"slow"}
+{"level":"warn","msg":"cache unavailable","tool":"slow","error":"ECONNREFUSED"}
+{"level":"info","msg":"db query","tool":"slow","duration_ms":12}
+{"level":"info","msg":"tool call finished","tool":"slow","duration_ms":1500,"success":true}
+"#;
+    let late = r#"{"level":"info","msg":"tool call finished","tool":"a","duration_ms":5,"status":"ok"}
+{"level":"warn","msg":"tool call timed out","tool":"a","duration_ms":30000}
+{"level":"info","msg":"tool call finished","tool":"a","duration_ms":7,"status":500}
+"#;
+    // Python puts spaces after colons. Its durations have no conventional unit.
+    let python = r#"{"time": "2025-12-22T14:12:42.123456", "level": "INFO", "msg": "tool finished", "tool": "a", "duration": 300}
+"#;
+    let said = r#"2025-12-22 14:12:02,360 - myserver - INFO - upstream said {"tool":"fetch","status":"error"}
+2025-12-22 14:12:03,360 - myserver - INFO - loaded {"tool": "fetch", "n": 1}
+INFO:srv:Calling tool: greet with args {'name': 'Bob'}
+"#;
+    for (lines, counts) in [(slow, [1, 0, 1]), (late, [3, 2, 3]), (python, [1, 0, 0]), (said, [0, 0, 0])] {
+        assert_eq!(counted(&*extract_with(""), lines.as_bytes()).0, counts, "{lines}");
+    }
+}
+
+/// A deterministic random number generator.
+struct Dice(u64);
+
+impl Dice {
+    fn roll(&mut self, sides: u64) -> u64 {
+        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (self.0 >> 33) % sides
+    }
+}
+
+fn all_logs() -> Vec<String> {
+    let mut files = Vec::new();
+    for folder in std::fs::read_dir(samples_dir()).expect("fixtures").flatten().filter(|f| f.path().is_dir())
+    {
+        for file in std::fs::read_dir(folder.path()).expect("a folder of fixtures").flatten() {
+            let name =
+                format!("{}/{}", folder.file_name().to_string_lossy(), file.file_name().to_string_lossy());
+            if name.ends_with(".log") {
+                files.push(name);
+            }
+        }
+    }
+    files.sort();
+    assert!(files.len() > 200, "{}", files.len());
+    files
+}
+
+#[test]
+fn batch_boundaries_do_not_change_calls() {
+    let mut dice = Dice(11);
+    for file in all_logs() {
+        let extract = extract_with(rules_of(&file));
+        let text = read(&file);
+        let whole = run(&*extract, &text, &[]);
+        for most in [1, 30] {
+            let pieces: Vec<usize> = (0..text.len()).map(|_| 1 + dice.roll(most) as usize).collect();
+            assert!(run(&*extract, &text, &pieces) == whole, "{file}, pieces of {most}");
+        }
+    }
+}
+
+#[test]
+fn with_engine_times_delays_do_not_change_calls() {
+    let mut dice = Dice(13);
+    for file in all_logs() {
+        let extract = extract_with(rules_of(&file));
+        let text = read(&file);
+        let mut now = 1_795_377_060_000_000_000;
+        let times: Vec<i64> = lines_of(&text)
+            .iter()
+            .map(|_| {
+                // Some calls exceed the correlation timeout.
+                now += match dice.roll(60) {
+                    0 => 40_000_000_000,
+                    1..4 => 5_000_000_000,
+                    _ => 1_234,
+                };
+                now
+            })
+            .collect();
+        let whole = feed(&*extract, &text, Feed { times: &times, ..Feed::default() });
+        let pieces: Vec<usize> = times.iter().map(|_| 1 + dice.roll(4) as usize).collect();
+        let cut =
+            feed(&*extract, &text, Feed { times: &times, pieces: &pieces, clock: true, ..Feed::default() });
+        assert_eq!(whole, cut, "{file}");
+    }
+}
+
+#[test]
+fn prefilter_skips_no_tool_events() {
+    // A never-matching rule without a literal disables the prefilter.
+    let thorough = extract_with("- {regex: '[^\\s\\S]'}");
+    let plain = extract_with("");
+    for file in all_logs() {
+        let text = read(&file);
+        assert!(run(&*plain, &text, &[]) == run(&*thorough, &text, &[]), "{file}");
+    }
+}
+
+/// Returns the output of `mcpp logs --format json` for an input.
+fn export(extract: &dyn DynScan, input: &[u8], how: Feed<'_>) -> Vec<u8> {
+    let mut out = Vec::new();
+    feed_to(extract, input, how, &mut |batch| {
+        for index in batch.alive() {
+            mcpp::output::ndjson::encode(&mcpp::output::Event { batch, index }, None, &mut out);
+        }
+    });
+    out
+}
+
+/// The latest timestamp in an export, for use as a plausible engine time.
+fn last_time(export: &[u8]) -> Option<i64> {
+    let times = lines_of(export).into_iter().filter_map(|line| {
+        let event: Json = serde_json::from_slice(line).ok()?;
+        chrono::DateTime::parse_from_rfc3339(event["timestamp"].as_str()?).ok()?.timestamp_nanos_opt()
+    });
+    times.max()
+}
+
+#[test]
+fn export_round_trips() {
+    let tools = extract_with("");
+    let mut wrong = Vec::new();
+    for file in all_logs() {
+        let text = read(&file);
+        let extract = extract_with(rules_of(&file));
+        let came = last_time(&export(&*extract, &text, Feed::default())).unwrap_or(1_795_377_060_000_000_000);
+        let times: Vec<i64> = (0..lines_of(&text).len() as i64).map(|n| came + n * 1_234).collect();
+        for (times, deployment) in [(&[][..], None), (&times, None), (&times, Some("a"))] {
+            let mut first = export(&*extract, &text, Feed { times, deployment, ..Feed::default() });
+            let mut again = export(&*tools, &first, Feed::default());
+            if times.is_empty() {
+                // Without timestamps, the first lines cannot be recognised as an export.
+                for text in [&mut first, &mut again] {
+                    let calls = lines_of(text)
+                        .into_iter()
+                        .filter(|line| memmem::find(line, b"\"tool_call\":true").is_some());
+                    *text = calls.collect::<Vec<_>>().join(&b"\n"[..]);
+                }
+            }
+            let differ = lines_of(&first).iter().zip(lines_of(&again)).position(|(a, b)| **a != *b);
+            if first != again {
+                let line = |text: &[u8]| {
+                    let line = differ.and_then(|at| lines_of(text).get(at).map(|line| line.to_vec()));
+                    String::from_utf8_lossy(&line.unwrap_or_default()).into_owned()
+                };
+                let lengths = (lines_of(&first).len(), lines_of(&again).len());
+                wrong.push(format!(
+                    "{file}, {} times, {deployment:?}: {lengths:?} lines\n  {}\n  {}",
+                    times.len(),
+                    line(&first),
+                    line(&again)
+                ));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{} wrong:\n{}", wrong.len(), wrong.join("\n"));
+}
