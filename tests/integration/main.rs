@@ -27,7 +27,6 @@ mod input;
 #[cfg(feature = "kafka")]
 mod kafka;
 mod kill;
-mod layout;
 mod logs;
 mod loki;
 mod manual;

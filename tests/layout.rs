@@ -1,0 +1,295 @@
+//! Structural rules: import order, no import cycles, complete lists of kinds, documented dependencies.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// The top-level modules by layer. A module imports only from later layers.
+const LAYERS: &[&[&str]] = &[
+    &["cli"],
+    &["engine"],
+    &["plan"],
+    &["sources", "stages", "sinks"],
+    &["input", "output"],
+    &["checkpoint", "metrics", "platform", "net"],
+    &["event", "config"],
+    &["lexer", "telemetry"],
+];
+
+/// The grammar of log headers is recursive: a format may embed another one.
+const RECURSIVE: &str = "stages::parse::formats";
+
+/// Stages are deterministic, so they must not use clocks, files or sockets.
+const NOT_IN_STAGES: &[&str] = &[
+    "tokio",
+    "std::fs",
+    "std::net",
+    "std::thread",
+    "std::time::Instant",
+    "SystemTime",
+    "Utc::now",
+    "Local::now",
+    "Instant::now",
+    "File::open",
+    "unix_now",
+];
+
+fn root() -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR"))
+}
+
+/// Every file under a directory, sorted, without build output.
+fn files(folder: &Path) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    let entries = fs::read_dir(folder).unwrap_or_else(|e| panic!("{}: {e}", folder.display()));
+    for entry in entries {
+        let path = entry.unwrap().path();
+        let name = path.file_name().unwrap().to_string_lossy().into_owned();
+        if matches!(name.as_str(), ".git" | "target" | "bench-data") {
+            continue;
+        }
+        if path.is_dir() {
+            found.extend(files(&path));
+        } else {
+            found.push(path);
+        }
+    }
+    found.sort();
+    found
+}
+
+/// The Rust files of `src/` with their relative paths, except test files.
+fn sources() -> Vec<(String, String)> {
+    let src = root().join("src");
+    files(&src)
+        .into_iter()
+        .map(|path| (path.strip_prefix(&src).unwrap().to_string_lossy().into_owned(), path))
+        .filter(|(name, _)| {
+            name.ends_with(".rs")
+                && !name.ends_with("tests.rs")
+                && !name.contains("/tests/")
+                && !name.ends_with("testing.rs")
+        })
+        .map(|(name, path)| (name, fs::read_to_string(path).unwrap()))
+        .collect()
+}
+
+/// The code of a file: without its tests and without comments.
+fn code(text: &str) -> String {
+    let text = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+    let lines = text.lines().map(|line| line.split("//").next().unwrap_or_default());
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+type ModulePath = Vec<String>;
+
+/// Every `a::b::c` in the code, with `a::{b, c}` expanded.
+fn paths(code: &str) -> Vec<ModulePath> {
+    let spaced: String = code
+        .replace("::", "§")
+        .chars()
+        .map(|c| if c.is_alphanumeric() || c == '_' { c.to_string() } else { format!(" {c} ") })
+        .collect();
+    let (mut found, mut groups, mut path) = (Vec::new(), Vec::<ModulePath>::new(), ModulePath::new());
+    let mut previous = "";
+    for token in spaced.split_whitespace() {
+        match (previous, token) {
+            (_, "§") => {}
+            ("§", "{") => groups.push(std::mem::take(&mut path)),
+            ("§", _) => path.push(token.to_owned()),
+            _ => {
+                found.extend(Some(path).filter(|path| path.len() > 1));
+                if token == "}" {
+                    groups.pop();
+                }
+                path = groups.last().cloned().unwrap_or_default();
+                path.push(token.to_owned());
+            }
+        }
+        previous = token;
+    }
+    found
+}
+
+/// The modules that each module imports from. A name imported through a parent counts for the module that defines it.
+fn imports() -> BTreeMap<ModulePath, BTreeSet<ModulePath>> {
+    let module = |file: &str| -> ModulePath {
+        file.trim_end_matches(".rs").trim_end_matches("/mod").split('/').map(str::to_owned).collect()
+    };
+    let all: BTreeMap<_, _> =
+        sources().iter().map(|(file, text)| (module(file), paths(&code(text)))).collect();
+    // The module that a path leads to, and the item named in it.
+    let resolve = |from: &ModulePath, path: &ModulePath| {
+        let mut at = from.clone();
+        for segment in path {
+            match segment.as_str() {
+                "crate" => at.clear(),
+                "super" => drop(at.pop()),
+                "self" => {}
+                _ => {
+                    at.push(segment.clone());
+                    if !all.contains_key(&at) {
+                        return (at.pop(), at);
+                    }
+                }
+            }
+        }
+        (None, at)
+    };
+    let definition = |from: &ModulePath, path: &ModulePath| {
+        let (item, target) = resolve(from, path);
+        let is_type = item.as_ref().is_some_and(|item| item.starts_with(char::is_uppercase));
+        let mut named = all.get(&target).into_iter().flatten().map(|path| resolve(&target, path));
+        let child =
+            named.find(|(name, at)| is_type && *name == item && *at != target && at.starts_with(&target));
+        child.map_or(target.clone(), |(_, at)| at)
+    };
+    all.iter()
+        .map(|(from, paths)| (from.clone(), paths.iter().map(|path| definition(from, path)).collect()))
+        .collect()
+}
+
+/// The imports between sibling modules, each including its submodules. A module and its own parts may use each other.
+fn sibling_imports() -> BTreeSet<(String, String)> {
+    let mut edges = BTreeSet::new();
+    for (from, targets) in imports() {
+        for to in targets {
+            if let Some(fork) = from.iter().zip(&to).position(|(a, b)| a != b) {
+                edges.insert((from[..=fork].join("::"), to[..=fork].join("::")));
+            }
+        }
+    }
+    edges
+}
+
+#[test]
+fn modules_import_only_from_lower_layers() {
+    let layer = |name: &str| {
+        LAYERS.iter().position(|layer| layer.contains(&name)).unwrap_or_else(|| panic!("{name} has no layer"))
+    };
+    let mut edges = sibling_imports();
+    assert!(edges.contains(&("stages".into(), "event".into())), "the scan finds nothing");
+    edges.retain(|(from, to)| !from.contains("::") && layer(from) >= layer(to));
+    assert_eq!(edges, BTreeSet::new());
+}
+
+#[test]
+fn only_the_log_grammar_has_import_cycles() {
+    let edges = sibling_imports();
+    let reaches = |start: &String, goal: &String| {
+        let (mut seen, mut queue) = (BTreeSet::new(), vec![start]);
+        while let Some(at) = queue.pop() {
+            queue.extend(edges.iter().filter(|(from, to)| from == at && seen.insert(to)).map(|(_, to)| to));
+        }
+        seen.contains(goal)
+    };
+    let cyclic =
+        edges.iter().filter(|(from, to)| reaches(to, from)).map(|(from, to)| format!("{from} -> {to}"));
+    let (grammar, others): (Vec<_>, Vec<_>) =
+        cyclic.partition(|edge| edge.starts_with(&format!("{RECURSIVE}::")));
+    assert!(!grammar.is_empty(), "the scan finds no cycle in {RECURSIVE}");
+    assert!(others.is_empty(), "imports in a cycle:\n{}", others.join("\n"));
+}
+
+#[test]
+fn stages_use_no_clocks_files_or_sockets() {
+    let mut wrong = Vec::new();
+    for (name, text) in sources().iter().filter(|(name, _)| name.starts_with("stages/")) {
+        let code = code(text);
+        wrong.extend(
+            NOT_IN_STAGES.iter().filter(|w| code.contains(**w)).map(|w| format!("src/{name} names {w}")),
+        );
+    }
+    assert_eq!(wrong, Vec::<String>::new());
+}
+
+#[test]
+fn only_one_file_names_the_yaml_crate() {
+    let users: Vec<String> = sources()
+        .into_iter()
+        .filter(|(_, text)| code(text).contains("saphyr"))
+        .map(|(name, _)| name)
+        .filter(|name| !name.starts_with("config/document"))
+        .collect();
+    assert_eq!(users, Vec::<String>::new());
+}
+
+/// The kinds that files of a folder declare, by file.
+fn declared(folder: &str) -> BTreeSet<String> {
+    sources()
+        .into_iter()
+        .filter(|(name, text)| name.starts_with(folder) && code(text).contains("pub const KIND: "))
+        .map(|(name, _)| {
+            let name = name[folder.len() + 1..].trim_end_matches(".rs").trim_end_matches("/mod");
+            name.to_owned()
+        })
+        .collect()
+}
+
+#[test]
+fn every_kind_has_its_file_and_every_file_of_a_kind_is_listed() {
+    let lists: [(&str, Vec<&str>); 3] = [
+        ("sources", mcpp::sources::KINDS.iter().map(|kind| kind.name).collect()),
+        ("stages", mcpp::stages::KINDS.iter().map(|kind| kind.name).collect()),
+        ("sinks", mcpp::sinks::KINDS.iter().map(|kind| kind.name).collect()),
+    ];
+    for (folder, listed) in lists {
+        let names: BTreeSet<String> = listed.iter().map(|name| (*name).to_owned()).collect();
+        assert_eq!(names.len(), listed.len(), "a kind of src/{folder} is listed twice");
+        assert_eq!(names, declared(folder), "src/{folder}");
+    }
+}
+
+#[test]
+fn every_dependency_is_explained_and_used() {
+    let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
+    let rust = ["src", "tests", "benches"].into_iter().flat_map(|dir| files(&root().join(dir)));
+    let rust: String = rust.filter_map(|path| fs::read_to_string(path).ok()).collect();
+    let (mut inside, mut count, mut silent) = (false, 0, Vec::new());
+    for line in manifest.lines() {
+        if line.starts_with('[') {
+            inside = line.ends_with("dependencies]");
+        } else if inside && line.contains('=') {
+            count += 1;
+            let name = line.split(' ').next().unwrap().replace('-', "_");
+            assert!(line.contains("# pinned") || rust.contains(&format!("{name}::")), "{name} is unused");
+            if !line.contains(" # ") {
+                silent.push(line.to_owned());
+            }
+            assert!(!line.contains("git =") && !line.contains("\"*\""), "{line}");
+        }
+    }
+    assert!(count > 20);
+    assert_eq!(silent, Vec::<String>::new());
+}
+
+#[test]
+fn no_file_has_local_paths_or_unfinished_work() {
+    // Split, so that this file does not match.
+    let words = [
+        concat!("/wo", "rk/"),
+        concat!("BRIEF", ".md"),
+        concat!("crates", ".io-"),
+        concat!("index.", "crates"),
+        concat!("the ", "issue "),
+        concat!("TO", "DO"),
+        concat!("FIX", "ME"),
+        concat!("for ", "now,"),
+    ];
+    let recorded = root().join("fixtures");
+    let mut wrong = Vec::new();
+    let mut read = 0;
+    for path in files(&root()) {
+        if path.starts_with(&recorded) || path.ends_with("Cargo.lock") {
+            continue;
+        }
+        let Ok(text) = fs::read_to_string(&path) else { continue };
+        read += 1;
+        for word in words.iter().filter(|word| text.contains(**word)) {
+            wrong.push(format!("{} says {word:?}", path.display()));
+        }
+    }
+    assert!(read > 50);
+    assert_eq!(wrong, Vec::<String>::new());
+}
