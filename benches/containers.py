@@ -35,13 +35,13 @@ def main():
             file = measured(pipeline, {"NAME": name, "READ": "file", "DOCKER_HOST": host}, args.runs, counts(lines))
             show("mcpp, file", file, size)
             w1 = [MCPP, "run", os.path.join(HERE, "w1.yaml"), "--once"]
-            show("the file alone", measured(w1, {"INPUT": path}, args.runs, counts(lines)), size)
+            show("mcpp, file without engine", measured(w1, {"INPUT": path}, args.runs, counts(lines)), size)
         show("mcpp logs --filter, API", measured([*logs, "api"], {}, args.runs), size)
         if here:
             show("mcpp logs --filter, file", measured([*logs, "file"], {}, args.runs), size)
         if args.strict:
-            # The engine writes each line on its own; what that costs both ends is the machine's. Where it needed 3.6 seconds
-            # for 250 MB, 0.5 of ours were the goal.
+            # The cost of the engine's line-by-line writes depends on the machine, so the goal is relative: 0.5 CPU
+            # seconds for mcpp per 3.6 for the engine (its reference time for 250 MB).
             limit = (api[3] or 3.6 * size / 250e6) * 0.5 / 3.6
             sys.exit(f"by API {api[0]:.2f} CPU seconds, above {limit:.2f}" if api[0] > limit else 0)
     finally:
@@ -54,15 +54,15 @@ def main():
 def arguments():
     parser = argparse.ArgumentParser(prog="benches/containers.sh")
     parser.add_argument("--size", default="250MB", help="text that the container prints, 250MB by default")
-    parser.add_argument("--runs", type=int, default=3, help="runs of each reader; their medians are shown")
-    parser.add_argument("--strict", action="store_true", help="fail where reading by the API takes more than a seventh of what the engine needs for it")
+    parser.add_argument("--runs", type=int, default=3, help="runs per reader; medians are shown")
+    parser.add_argument("--strict", action="store_true", help="fail if API reads use over 1/7 of the engine's CPU time")
     parser.add_argument("--keep", action="store_true", help="keep the container")
     args = parser.parse_args()
     number = args.size.rstrip("KMGB")
     try:
         args.size = int(float(number) * UNITS[args.size[len(number):] or "B"])
     except (ValueError, KeyError):
-        parser.error(f"--size {args.size}: write 20MB or 1GB")
+        parser.error(f"--size {args.size}: expected a size such as 20MB or 1GB")
     return args
 
 
@@ -81,7 +81,7 @@ def ask(command):
 
 
 def make(docker, name, size):
-    """A container that has printed so many bytes of what gen.py makes; returns how many lines and bytes."""
+    """Creates a container that prints gen.py's output. Returns the line and byte counts."""
     with tempfile.TemporaryDirectory() as folder:
         text = os.path.join(folder, "text")
         subprocess.run([sys.executable, os.path.join(HERE, "gen.py"), "plain", text, str(size)], check=True)
@@ -95,7 +95,7 @@ def make(docker, name, size):
     with subprocess.Popen([*docker, "logs", name], stdout=subprocess.PIPE) as logs:
         found = sum(piece.count(b"\n") for piece in iter(lambda: logs.stdout.read(1 << 20), b""))
     if found != lines:
-        sys.exit(f"the engine has {found} lines of {lines}")
+        sys.exit(f"the engine has {found} of {lines} lines")
     return lines, written
 
 
@@ -105,12 +105,12 @@ def counts(lines):
         found = dict(zip(words, words[1:]))
         for name in ("events", "with_time", "stdout"):
             if found.get(name) != str(lines):
-                sys.exit(f"{name} {found.get(name)}, in truth {lines}: {text[-300:]}")
+                sys.exit(f"{name} {found.get(name)}, expected {lines}: {text[-300:]}")
     return check
 
 
 def engine_seconds():
-    """CPU seconds of the engine so far, if it is one of this machine's processes."""
+    """CPU seconds used by the container engine, if it runs on this machine."""
     total = 0
     for pid in filter(str.isdigit, os.listdir("/proc")):
         try:

@@ -1,4 +1,4 @@
-# Every line of one container: time, stream and message are found, and dropped.
+# Decode time, stream and message of every line of one container, then discard it.
 name: containers
 lanes: 1
 

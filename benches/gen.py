@@ -1,16 +1,16 @@
 #!/usr/bin/env python3
-"""Makes the data of the benches: the log of an MCP tool server, the same bytes on every machine.
+"""Generates the benchmark data: an MCP server's log, byte-identical on every machine.
 
 usage: gen.py docker|exported|plain OUT BYTES
 
 docker    Docker's json-file, as the engine writes it
 exported  lines of JSON, as `mcpp logs` exports them
-plain     the messages alone
+plain     messages only
 
-Writes OUT and OUT.truth.json, which holds every count that a run over OUT must come to.
+Writes OUT and OUT.truth.json, which holds the expected counts.
 
-Of the lines 55 % are text, 25 % JSON, 15 % tool lines and 5 % stack traces of 2 to 8 KiB on one line. Escapes follow the
-engine's writer: `<`, `>` and `&` as \\u00XX, control characters as \\u00XX except \\n and \\r, times with trailing zeros cut.
+The lines are 55 % text, 25 % JSON, 15 % tool lines and 5 % single-line stack traces of 2 to 8 KiB. As in Docker, `<`,
+`>`, `&` and control characters other than \\n and \\r become \\u00XX, and timestamps have no trailing zeros.
 """
 
 import json
@@ -44,7 +44,7 @@ FRAMES = [
 
 
 class Server:
-    """The lines that a server prints: (message, kind, level, what of a tool, tool, duration, time in ns)."""
+    """The lines that a server prints: (message, kind, level, tool signal, tool, duration, time in ns)."""
 
     def __init__(self):
         r = self.random = random.Random(SEED)
@@ -185,7 +185,7 @@ def main():
                         kept[work][0] += 1
                         kept[work][1] += len(text.encode())
                 elif kind != "tool":
-                    # The head, `2025-01-27 16:47:30,123 ERROR `, is not part of the message; a word and a colon are.
+                    # The message excludes the header, `2025-01-27 16:47:30,123 ERROR `, but includes `module:`.
                     text = message.split(" ", 3)[3]
                     kept["w2b"][0] += 1
                     kept["w2b"][1] += len(text.encode())

@@ -1,4 +1,4 @@
-"""Writes a log at a steady rate and times the way of its lines to a server. See latency.sh."""
+"""Writes a log at a steady rate and measures the latency to a server. See latency.sh."""
 
 import argparse
 import datetime
@@ -15,12 +15,12 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 TARGET = os.environ.get("CARGO_TARGET_DIR", os.path.join(HERE, "..", "target"))
 CONTAINER = "5e" * 32
 
-# Milliseconds that half of the lines, and all but one in a hundred, may take.
+# Latency goals for p50 and p99, in milliseconds.
 GOALS = {50: 60, 99: 250}
 
 
 class Server(http.server.ThreadingHTTPServer):
-    """Keeps when the event of each line came."""
+    """Records the arrival time of each event."""
 
     daemon_threads = True
 
@@ -50,9 +50,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 def main():
     parser = argparse.ArgumentParser(prog="benches/latency.sh")
-    parser.add_argument("--rate", type=int, default=1000, help="lines a second, 1000 by default")
-    parser.add_argument("--seconds", type=float, default=30, help="how long lines are written, 30 by default")
-    parser.add_argument("--strict", action="store_true", help="fail if half take over 60 ms, or one in a hundred over 250 ms")
+    parser.add_argument("--rate", type=int, default=1000, help="lines per second, 1000 by default")
+    parser.add_argument("--seconds", type=float, default=30, help="duration in seconds, 30 by default")
+    parser.add_argument("--strict", action="store_true", help="fail if p50 exceeds 60 ms or p99 exceeds 250 ms")
     args = parser.parse_args()
     server = Server()
     threading.Thread(target=server.serve_forever, daemon=True).start()
@@ -64,7 +64,7 @@ def main():
         command = [os.path.join(TARGET, "release", "mcpp"), "run", os.path.join(HERE, "latency.yaml"), "--data-dir", folder]
         process = subprocess.Popen(command, env=environment)
         try:
-            # The first line says that it follows.
+            # The first line's arrival shows that mcpp is following.
             written = {0: write(path, 0)}
             wait(lambda: len(server.came) == 1)
             written |= at_a_rate(path, args.rate, int(args.rate * args.seconds))
@@ -75,9 +75,9 @@ def main():
     times = sorted((server.came[number] - at) * 1000 for number, at in written.items() if number > 0)
     found = {share: times[min(len(times) - 1, len(times) * share // 100)] for share in (50, 90, 99, 100)}
     shown = " ".join(f"p{share} {found[share]:.0f} ms" for share in (50, 90, 99))
-    print(f"{len(times)} lines, {args.rate} a second: {shown} most {found[100]:.0f} ms, {server.repeats} came twice")
+    print(f"{len(times)} lines, {args.rate}/s: {shown} max {found[100]:.0f} ms, {server.repeats} duplicates")
     if args.strict and any(found[share] > goal for share, goal in GOALS.items()):
-        sys.exit("slower than wanted")
+        sys.exit("latency goal missed")
 
 
 def at_a_rate(path, rate, count):
@@ -92,7 +92,7 @@ def at_a_rate(path, rate, count):
 
 
 def write(path, number):
-    """Appends a line as the engine does; returns when."""
+    """Appends a line in Docker's format and returns the write time."""
     now = datetime.datetime.now(datetime.timezone.utc)
     log = f"{now:%Y-%m-%d %H:%M:%S} INFO server: request {number}\n"
     line = json.dumps({"log": log, "stream": "stdout", "time": f"{now:%Y-%m-%dT%H:%M:%S.%f}000Z"}, separators=(",", ":"))

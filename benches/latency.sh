@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Measures how long a line takes from its log to its destination: benches/latency.sh [--rate 1000] [--seconds 30] [--strict]
+# Measures latency from log to destination: benches/latency.sh [--rate 1000] [--seconds 30] [--strict]
 #
-# Writes a container's log at a steady rate while mcpp follows it and sends it to a server here, and prints percentiles of the time
-# between the write of a line and the arrival of its event. Every line must arrive, once.
+# Writes a container log at a steady rate while mcpp forwards it to a local server, and prints latency percentiles.
+# Every line must arrive exactly once.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

@@ -1,4 +1,4 @@
-# A container's log, followed, with every notation looked for, to an HTTP server.
+# Follow a container log with format detection and forward it to an HTTP server.
 name: latency
 
 sources:

@@ -1,4 +1,4 @@
-"""Lists and follows many quiet containers of a scripted engine. See quiet.sh."""
+"""Lists and follows many idle containers of a mock engine. See quiet.sh."""
 
 import argparse
 import asyncio
@@ -14,12 +14,12 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 TARGET = os.environ.get("CARGO_TARGET_DIR", os.path.join(HERE, "..", "target"))
 MCPP = os.path.join(TARGET, "release", "mcpp")
 
-# Seconds after the start until nothing of the beginning goes on.
+# Warm-up time in seconds.
 SETTLED = 45
 
 
 class Engine:
-    """An engine with so many containers, whose log files may stand in a folder. Each has printed one line."""
+    """A mock container engine, optionally with log files. Each container has printed one line."""
 
     def __init__(self, folder, count, files):
         self.socket = os.path.join(folder, f"engine-{count}-{files}.sock")
@@ -86,8 +86,8 @@ class Engine:
 
 def main():
     parser = argparse.ArgumentParser(prog="benches/quiet.sh")
-    parser.add_argument("--containers", type=int, default=1000, help="how many are followed, 1000 by default")
-    parser.add_argument("--seconds", type=float, default=60, help="how long is measured, 60 by default")
+    parser.add_argument("--containers", type=int, default=1000, help="containers to follow, 1000 by default")
+    parser.add_argument("--seconds", type=float, default=60, help="duration in seconds, 60 by default")
     parser.add_argument("--strict", action="store_true", help="fail above 1 %% of a core, 100 MiB or a second for the list")
     args = parser.parse_args()
     missed = []
@@ -109,7 +109,7 @@ def main():
 
 
 def follow(engine, read, args):
-    """The share of a core in percent, and MiB of memory."""
+    """Returns CPU usage in percent of a core, and memory in MiB."""
     with tempfile.TemporaryFile() as out:
         command = [MCPP, "logs", "--all", "--follow", "--quiet", "--read", read, "--format", "raw", "--host", f"unix://{engine.socket}"]
         process = subprocess.Popen(command, stdout=out)
@@ -126,7 +126,7 @@ def follow(engine, read, args):
         out.seek(0)
         lines = out.read().count(b"ready\n")
         if lines != engine.count:
-            sys.exit(f"{lines} lines of {engine.count}")
+            sys.exit(f"read {lines} of {engine.count} lines")
     return share, peak / 1024
 
 

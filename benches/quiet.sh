@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Measures many containers that print nothing: benches/quiet.sh [--containers 1000] [--seconds 60] [--strict]
+# Measures the cost of idle containers: benches/quiet.sh [--containers 1000] [--seconds 60] [--strict]
 #
-# A scripted engine on a socket lists them. A line each: listing ten times as many; following them by the engine's API, and
-# by their log files: CPU as a share of one core once the beginning is over, memory.
+# Uses a mock container engine. Prints the time to list ten times --containers, then steady-state CPU (share of one
+# core) and memory when following through the API and through log files.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

@@ -1,4 +1,4 @@
-"""Runs scrape.sh. See there."""
+"""Measures scrape time. See scrape.sh."""
 
 import argparse
 import os
@@ -25,7 +25,7 @@ sinks:
 """
 METRICS = {
     "counters": ("{ counter: requests_total, labels: user }", 1),
-    # Seventeen buckets and the one of all, sum and count.
+    # 17 buckets, +Inf, sum and count.
     "histograms": ("{ histogram: took_seconds, field: took, labels: user }", 20),
 }
 
@@ -41,7 +41,7 @@ def main():
         times, size = measure(metric, args.series // lines, args.series, args.runs)
         median = statistics.median(times) * 1000
         slow |= median > GOAL
-        print(f"{args.series} series of {kind}: {median:.1f} ms, {max(times) * 1000:.1f} ms at most, {size / 1e6:.2f} MB", flush=True)
+        print(f"{args.series} series of {kind}: {median:.1f} ms, {max(times) * 1000:.1f} ms max, {size / 1e6:.2f} MB", flush=True)
     sys.exit(1 if args.strict and slow else 0)
 
 
@@ -65,7 +65,7 @@ def measure(metric, users, series, runs):
                     break
                 time.sleep(0.1)
             else:
-                sys.exit(f"there are never {series} series")
+                sys.exit(f"timed out waiting for {series} series")
             found = [scrape(port) for _ in range(runs)]
             return [seconds for seconds, _ in found], len(found[0][1])
         finally:
@@ -74,7 +74,7 @@ def measure(metric, users, series, runs):
 
 
 def scrape(port):
-    """Seconds and text; nothing where nobody answers yet."""
+    """Returns the scrape's duration and body; empty if the server is not up yet."""
     began = time.monotonic()
     try:
         with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics") as answer:

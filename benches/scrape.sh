@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Measures how long Prometheus waits for the metrics of a running pipeline: benches/scrape.sh [--series 10000] [--runs 20] [--strict]
+# Measures the scrape time of a running pipeline: benches/scrape.sh [--series 10000] [--runs 20] [--strict]
 #
-# A line for counters, and one for histograms, each with so many series as Prometheus counts them: a line of text is one.
-# With --strict it fails where the median is above 50 ms.
+# Prints one result for counters and one for histograms. Each sample line counts as one series, as in Prometheus.
+# With --strict it fails if the median is above 50 ms.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

@@ -1,4 +1,4 @@
-# W1: find time, stream and message of every line of a container's log, and drop it.
+# W1: decode time, stream and message of every line of a container log, then discard it.
 name: w1
 lanes: 1
 

@@ -1,4 +1,4 @@
-# W2a: read the JSON inside a container's log, keep errors and warnings, write them as lines of JSON.
+# W2a: parse the JSON in a container log and write errors and warnings as NDJSON.
 name: w2a
 lanes: 1
 

@@ -1,4 +1,4 @@
-# W2b: as W2a, but every notation is looked for in every line.
+# W2b: W2a with format detection on every line.
 name: w2b
 lanes: 1
 

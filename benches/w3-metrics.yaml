@@ -1,4 +1,4 @@
-# W3 as a pipeline counts it for Prometheus: histograms with classic and native buckets for every tool. The closing numbers are printed.
+# W3 with classic and native Prometheus histograms per tool. Prints the final totals.
 name: w3-metrics
 lanes: 1
 

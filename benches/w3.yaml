@@ -1,4 +1,4 @@
-# W3: count calls, errors and durations of every tool, in any notation.
+# W3: count calls, errors and durations of every tool, in any log format.
 name: w3
 lanes: 1
 

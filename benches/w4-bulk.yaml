@@ -1,4 +1,4 @@
-# W4 to `_bulk`: every line of a container's log, as documents to a server that answers like Elasticsearch, positions saved.
+# W4 to the `_bulk` endpoint of a mock Elasticsearch, with checkpoints.
 name: w4-bulk
 lanes: 1
 

@@ -1,4 +1,4 @@
-# W4 to Kafka: every line of a container's log, as records of a topic on this machine, positions saved.
+# W4 to a local Kafka broker, with checkpoints.
 name: w4-kafka
 lanes: 1
 

@@ -1,4 +1,4 @@
-# W4: every line of a container's log, as NDJSON in batches to an HTTP server, positions saved.
+# W4: send every line of a container log to an HTTP server in NDJSON batches, with checkpoints.
 name: w4
 lanes: 1
 

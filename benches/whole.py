@@ -1,4 +1,4 @@
-"""Runs the works of whole.sh, checks them and prints their speed. See there."""
+"""Runs the workloads, verifies their output and prints their throughput. See whole.sh."""
 
 import argparse
 import json
@@ -15,9 +15,9 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 DATA = os.path.join(HERE, "..", "bench-data")
 TARGET = os.environ.get("CARGO_TARGET_DIR", os.path.join(HERE, "..", "target"))
 
-# MB per CPU-second that a work is to reach on a machine whose yardstick is 908.
+# Goals in MB per CPU-second, for a machine whose yardstick is 908.
 GOALS = {"W1": 2000, "W2a": 1000, "W2b": 800, "W3": 2000, "W3-metrics": 2000, "W4": 700}
-# Without a goal: what saving positions costs, and other destinations.
+# Workloads without a goal show the cost of checkpoints and of other destinations.
 WORKS = [*GOALS, "W4-unsaved", "W4-bulk", "W4-kafka"]
 YARDSTICK = 908
 # MiB of peak memory.
@@ -27,7 +27,7 @@ UNITS = {"B": 1, "KB": 10**3, "MB": 10**6, "GB": 10**9}
 
 
 class Wrong(Exception):
-    """A run that does not come to the truth."""
+    """A run's output differs from the expected result."""
 
 
 def main():
@@ -61,21 +61,21 @@ def main():
 
 def arguments():
     parser = argparse.ArgumentParser(prog="benches/whole.sh")
-    parser.add_argument("works", nargs="*", metavar="WORK", help=f"{' '.join(WORKS)}; without one, all")
+    parser.add_argument("works", nargs="*", metavar="WORK", help=f"{' '.join(WORKS)}; all by default")
     parser.add_argument("--input", metavar="FILE", help="a json-file log with FILE.truth.json beside it")
-    parser.add_argument("--size", default="1GB", help="size of the data that is made, 1GB by default")
-    parser.add_argument("--runs", type=int, default=3, help="runs of each work; their medians are shown")
+    parser.add_argument("--size", default="1GB", help="size of the generated data, 1GB by default")
+    parser.add_argument("--runs", type=int, default=3, help="runs per workload; medians are shown")
     parser.add_argument("--strict", action="store_true", help="fail if a goal is missed")
     args = parser.parse_intermixed_args()
     args.works = args.works or WORKS
     for work in args.works:
         if work not in WORKS:
-            parser.error(f"no work {work}; there are {' '.join(WORKS)}")
+            parser.error(f"unknown workload {work}; choose from {' '.join(WORKS)}")
     number = args.size.rstrip("KMGB")
     try:
         args.size = int(float(number) * UNITS[args.size[len(number):] or "B"])
     except (ValueError, KeyError):
-        parser.error(f"--size {args.size}: write 20MB or 1GB")
+        parser.error(f"--size {args.size}: expected a size such as 20MB or 1GB")
     return args
 
 
@@ -90,14 +90,14 @@ def data(size):
 
 
 def read_once(path):
-    """Puts the file into the page cache, so that the first run is like the others."""
+    """Loads the file into the page cache, so that the first run is not slower."""
     with open(path, "rb", buffering=0) as file:
         while file.read(1 << 20):
             pass
 
 
 def measured(command, environment, runs, check):
-    """Medians of CPU seconds, wall seconds and peak MiB; `check` sees what each run printed."""
+    """Medians of CPU seconds, wall seconds and peak MiB; `check` receives each run's output."""
     figures = []
     text = ""
     for _ in range(runs):
@@ -150,7 +150,7 @@ def run(work, source, truth, runs):
 
 
 def delivered(work, command, environment, runs, truth):
-    """The same for a run that sends to a counting server, with positions saved; each run begins anew."""
+    """Measures runs that send to a counting server, each starting without a checkpoint."""
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
         port = free.getsockname()[1]
@@ -167,7 +167,7 @@ def delivered(work, command, environment, runs, truth):
         found, sent, _ = count("count")
         expect("lines", found, lines)
         if sent < truth["stored_message_bytes"]:
-            raise Wrong(f"{sent} bytes sent, and the messages alone have {truth['stored_message_bytes']}")
+            raise Wrong(f"{sent} bytes sent, but the messages alone have {truth['stored_message_bytes']}")
         shutil.rmtree(positions, ignore_errors=True)
         count("reset")
 
@@ -188,7 +188,7 @@ def delivered(work, command, environment, runs, truth):
 
 
 def written(command, environment, runs, truth):
-    """The same to the Kafka broker of the tests, a topic a run."""
+    """Measures runs that send to the test Kafka broker, with one topic per run."""
     kafka = os.path.join(HERE, "..", "tests", "services", "kafka")
     broker = subprocess.run([kafka, "up"], check=True, capture_output=True, text=True).stdout.strip()
     positions = os.path.join(DATA, "positions")
@@ -213,13 +213,13 @@ def written(command, environment, runs, truth):
 
 def expect(what, found, truth):
     if str(found) != str(truth):
-        raise Wrong(f"{what} {found}, in truth {truth}")
+        raise Wrong(f"{what} {found}, expected {truth}")
 
 
 def check_sums(text, truth):
     words = text.split()
     if "events" not in words:
-        raise Wrong(f"no sums in {text[-200:]!r}")
+        raise Wrong(f"no totals in {text[-200:]!r}")
     words = words[words.index("events"):]
     found = dict(zip(words[::2], words[1::2]))
     for name, true in [("events", "lines"), ("with_time", "lines"), ("message_bytes", "stored_message_bytes"),
@@ -253,13 +253,13 @@ def check_tools(text, truth):
         for name, true in truth["tool_durations"].get(tool["tool"], {}).items():
             # The histogram keeps two significant digits.
             if abs(tool.get(name, 0) - true) > 0.01 * true:
-                raise Wrong(f"{tool['tool']}: {name} {tool.get(name)}, in truth {true}")
+                raise Wrong(f"{tool['tool']}: {name} {tool.get(name)}, expected {true}")
     expect("tools", sorted(found.items()), sorted(truth["tool"].items()))
     expect("durations", durations, truth["durations"])
 
 
 def check_metrics(text, truth):
-    # What has grown so far may be printed before the closing numbers: the last ones count.
+    # Intermediate totals may be printed too; use the last ones.
     found = {}
     for line in text.splitlines():
         event = json.loads(line) if line.startswith("{") else {}
@@ -269,9 +269,9 @@ def check_metrics(text, truth):
                 found[what + ":" + event["tool"]] = int(event[metric])
         for name, true in truth["tool_durations"].get(event.get("tool"), {}).items():
             quantile = event.get("mcp_tool_duration_seconds_" + name.removesuffix("_ms"))
-            # A native bucket is nine per cent wide, and twice that where values differ much.
+            # A native bucket is 9 % wide, or twice that if the values are widely spread.
             if quantile is not None and abs(quantile * 1000 - true) > 0.1 * true:
-                raise Wrong(f"{event['tool']}: {name} {quantile * 1000}, in truth {true}")
+                raise Wrong(f"{event['tool']}: {name} {quantile * 1000}, expected {true}")
     expect("tools", sorted(found.items()), sorted(truth["tool"].items()))
     durations = [count for what, count in found.items() if what.startswith("duration:")]
     expect("durations", sum(durations), truth["durations"])

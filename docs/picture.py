@@ -1,14 +1,14 @@
 #!/usr/bin/env python3
-"""Draws what a command prints on a terminal as SVG, parts of it: picture.py OUT.svg TITLE COUNT:TEXT... -- COMMAND...
+"""Renders excerpts of a command's terminal output as SVG: picture.py OUT.svg TITLE COUNT:TEXT... -- COMMAND...
 
     docs/picture.py docs/quickstart.svg 'mcpp run pipelines/quickstart.yaml --once' \\
         '4:✓ slow_query 202 ms' '11:→ slow_query' '2:✓ read_file 100' '2:✗ broken 45 ms' '5:✓ slow_query 1.2 s mcp.tool' '21:deployment  tool' -- \\
         target/release/mcpp run pipelines/quickstart.yaml --once
 
-Each part is so many lines from the first one that holds a text; `⋮` stands between them.
+Each excerpt is COUNT lines, starting at the first line that contains TEXT. `⋮` separates the excerpts.
 
-The command runs on a real pseudo-terminal (so it colours and wraps as it does for a person); its ANSI colours become
-SVG text. Needs nothing but Python."""
+The command runs on a pseudo-terminal, so it colours and wraps as in interactive use. Its ANSI colours become
+SVG text. Needs only Python."""
 import fcntl, html, os, pty, re, select, struct, sys, termios, unicodedata
 
 COLUMNS, ROWS, CELL, LINE = 118, 60, 7.83, 17
@@ -18,7 +18,7 @@ PALETTE = ["#45475a", "#f38ba8", "#a6e3a1", "#f9e2af", "#89b4fa", "#f5c2e7", "#9
 def run(command):
     pid, fd = pty.fork()
     if pid == 0:
-        # Before the command looks at it.
+        # Set the terminal size before the command reads it.
         fcntl.ioctl(0, termios.TIOCSWINSZ, struct.pack("HHHH", ROWS, COLUMNS, 0, 0))
         os.environ.update(TERM="xterm-256color", COLUMNS=str(COLUMNS), LINES=str(ROWS), TZ="UTC")
         os.environ.pop("NO_COLOR", None)

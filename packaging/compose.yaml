@@ -1,4 +1,4 @@
-# mcpp beside the containers of this engine.
+# Runs mcpp next to the containers that it reads.
 #
 #   DOCKER_GID=$(stat -c %g /var/run/docker.sock) docker compose -f packaging/compose.yaml up -d
 #
@@ -12,7 +12,7 @@ services:
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
-    # The socket belongs to this group. Whoever can read it is as good as root: see docs/containers.md for how to limit it.
+    # The socket's group. Socket access is equivalent to root; see docs/containers.md to restrict it.
     group_add: ["${DOCKER_GID:-999}"]
     environment:
       ELASTIC_URL: ${ELASTIC_URL:-http://elasticsearch:9200}

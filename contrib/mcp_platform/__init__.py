@@ -1,1 +1,1 @@
-"""Calls mcpp under the name of the Python package whose command line it takes over."""
+"""Forwards the mcp_platform command line to mcpp."""

@@ -1,7 +1,7 @@
-"""``python -m mcp_platform ARGS…`` is ``mcpp ARGS…``.
+"""``python -m mcp_platform ARGS…`` runs ``mcpp ARGS…``.
 
-mcpp is the program that the variable MCPP_BIN names, else the one on PATH. Standard input and output, signals and the
-exit code are mcpp's own, since it takes the place of this process.
+Finds mcpp through MCPP_BIN, or else on PATH. mcpp replaces this process, so standard streams, signals and the exit code
+pass through.
 """
 
 import os
@@ -13,7 +13,7 @@ import sys
 def main() -> int:
     program = os.environ.get("MCPP_BIN") or shutil.which("mcpp")
     if not program:
-        print("mcp_platform: mcpp is not on PATH; install it, or name it with MCPP_BIN", file=sys.stderr)
+        print("mcp_platform: mcpp is not on PATH; install it or set MCPP_BIN", file=sys.stderr)
         return 127
     command = [program, *sys.argv[1:]]
     try:

@@ -1,4 +1,4 @@
-// One node of Elasticsearch: java -cp 'lib/*' Elasticsearch.java PORT FOLDER
+// Runs one node of Elasticsearch: java -cp 'lib/*' Elasticsearch.java PORT DIR
 import org.codelibs.elasticsearch.runner.ElasticsearchClusterRunner;
 
 public class Elasticsearch {

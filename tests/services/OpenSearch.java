@@ -1,4 +1,4 @@
-// One node of OpenSearch: java -cp 'lib/*' OpenSearch.java PORT FOLDER
+// Runs one node of OpenSearch: java -cp 'lib/*' OpenSearch.java PORT DIR
 import org.codelibs.opensearch.runner.OpenSearchRunner;
 
 public class OpenSearch {

@@ -1,7 +1,7 @@
-"""A client of server.py: `client.py PORT…` waits for each server, then makes the same calls to all of them at the same time.
+"""Client for server.py: `client.py PORT…` waits for the servers, then makes the same calls to all concurrently.
 
-Nine calls: search_orders 4 (one with a wrong argument), build_report 2, charge_card 2 (both fail), refund_order 1 (no such
-tool); four of them fail. What the client saw is printed as JSON, a line a server.
+Makes nine calls, of which four fail: search_orders 4 (one with a wrong argument), build_report 2, charge_card 2 (both
+fail), refund_order 1 (no such tool). Prints the results as one JSON line per server.
 """
 
 import asyncio

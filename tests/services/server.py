@@ -1,4 +1,4 @@
-"""An MCP server with one of FastMCP's own ways to log, chosen by LOGGING; its tools are those that client.py calls."""
+"""An MCP server with the tools that client.py calls. LOGGING selects the FastMCP logging setup."""
 
 import asyncio
 import logging
