@@ -3,13 +3,11 @@
 //! * The checkpoint is replaced atomically: write a temporary file, fsync, rename, fsync the directory.
 //! * A flush record is durable before [`DataDir::append_flushes`] returns, and stays in the journal until its
 //!   partition's saved position has passed it. A torn last entry has had no effect yet and is truncated.
-//! * A corrupt or foreign file, or one of a newer version, is rejected and left unchanged.
-//! * A checkpoint of an older version is read and backed up as `NAME.checkpoint.vN`.
+//! * A corrupt or foreign file, or one of another version, is rejected and left unchanged.
 //! * A file lock admits one process at a time. The OS releases it however the process ends.
 //! * Directories have mode 0700 and files 0600, because checkpoints contain unfinished records.
 //!
-//! Files are named after the pipeline: `NAME.checkpoint`, `NAME.cuts`, `NAME.lock`. [`migrate_v1`] handles the version
-//! 1 layout.
+//! Files are named after the pipeline: `NAME.checkpoint`, `NAME.cuts`, `NAME.lock`.
 
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
@@ -24,10 +22,7 @@ use super::FlushRecord;
 use super::snapshot::Checkpoint;
 use crate::telemetry::failpoint;
 
-pub mod migrate_v1;
-
-/// The checkpoint version written; all older ones are readable. In version 1 a standalone pipeline had no directory of
-/// its own.
+/// The checkpoint version. No release wrote version 1.
 const VERSION: u64 = 2;
 
 /// Format identifier of the checkpoint file.
@@ -128,7 +123,7 @@ impl DataDir {
         let path = |extension: &str| dir.join(format!("{}.{extension}", file_name(pipeline)));
         let lock = lock(&path("lock"))?;
         let checkpoint = path("checkpoint");
-        let mut saved = read_checkpoint(&checkpoint)?;
+        let mut saved = peek(dir, pipeline)?.unwrap_or_default();
         let journal_path = path("cuts");
         let (journal, all) = open_journal(&journal_path)?;
         let needed = |entry: &JournalEntry| is_needed(&saved, entry);
@@ -226,6 +221,15 @@ pub fn peek(dir: &Path, pipeline: &str) -> Result<Option<Checkpoint>, DataDirErr
     read_document(&path)?.map(|document| parse(&path, &document)).transpose()
 }
 
+/// Checks the format and version of the pipeline's checkpoint file in `dir`, if there is one.
+///
+/// # Errors
+///
+/// The file is unreadable, foreign or of another version.
+pub fn check_version(dir: &Path, pipeline: &str) -> Result<(), DataDirError> {
+    read_document(&dir.join(format!("{}.checkpoint", file_name(pipeline)))).map(drop)
+}
+
 /// Whether a process is running the pipeline.
 pub fn is_running(dir: &Path, pipeline: &str) -> bool {
     // A process that tries to lock during this probe retries.
@@ -284,15 +288,6 @@ fn lock(path: &Path) -> Result<File, DataDirError> {
     }
 }
 
-fn read_checkpoint(path: &Path) -> Result<Checkpoint, DataDirError> {
-    let Some(document) = read_document(path)? else { return Ok(Checkpoint::default()) };
-    let saved = parse(path, &document)?;
-    if document.version < VERSION {
-        back_up(path, document.version)?;
-    }
-    Ok(saved)
-}
-
 fn parse(path: &Path, document: &CheckpointFile<Box<RawValue>>) -> Result<Checkpoint, DataDirError> {
     serde_json::from_str(document.saved.get()).map_err(|error| invalid_file(path, error.to_string()))
 }
@@ -312,14 +307,10 @@ fn read_document(path: &Path) -> Result<Option<CheckpointFile<Box<RawValue>>>, D
     if document.version > VERSION {
         return Err(newer_version(path, document.version, VERSION));
     }
+    if document.version < VERSION {
+        return Err(invalid_file(path, format!("version {} predates the first release", document.version)));
+    }
     Ok(Some(document))
-}
-
-/// Backs up a checkpoint of an older version.
-fn back_up(path: &Path, version: u64) -> Result<(), DataDirError> {
-    let copy = PathBuf::from(format!("{}.v{version}", path.display()));
-    let copied = fs::read(path).and_then(|bytes| replace(&copy, &bytes));
-    copied.map_err(|cause| io_error(&copy, cause))
 }
 
 /// Parses the version number that follows `prefix` at the start of a file.

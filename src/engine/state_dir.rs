@@ -1,22 +1,18 @@
 //! The subdirectory of the data directory that holds a pipeline's positions, spools and dead letters.
 //!
 //! * It depends only on the pipeline's name, not on other pipelines or the location of its file.
-//! * State in an older layout is migrated on first access.
 //! * It has mode 0700, because it contains events, positions, and the URLs and headers of spooled requests.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
-use crate::checkpoint::data_dir::migrate_v1::{self, Older};
-use crate::checkpoint::data_dir::{DataDirError, create_private_dir, is_running};
-use crate::output::dead_letter::files;
+use crate::checkpoint::data_dir::{DataDirError, check_version, create_private_dir, is_running};
 use crate::output::delivery::spool::Spool;
 
 use super::StartError;
 
-/// Prepares the directory of a pipeline that is about to run. Afterwards older mcpp versions refuse to run the pipeline
-/// with this data directory.
+/// Prepares the directory of a pipeline that is about to run.
 ///
 /// # Errors
 ///
@@ -27,11 +23,8 @@ pub fn claim_pipeline_dir(dir: &Path, pipeline: &str) -> Result<PathBuf, StartEr
         let failed = |cause| DataDirError::Io { path: path.display().to_string(), cause };
         create_private_dir(path).map_err(failed)?;
     }
-    // Older versions created directories with mode 0755, and shared `spool` and `dead-letters` between pipelines.
-    for path in [home.clone(), dir.join("spool"), dir.join("dead-letters")] {
-        make_private(dir, &path);
-    }
-    migrate_v1::mark(dir, pipeline)?;
+    // The first release created it with mode 0755.
+    make_private(dir, &home);
     if !has_checkpoint(&home, pipeline) {
         warn_if_renamed(dir, pipeline);
     }
@@ -74,32 +67,14 @@ fn warn_if_renamed(dir: &Path, pipeline: &str) {
     }
 }
 
-/// The pipeline's directory. Migrates state from an older layout into it.
+/// The pipeline's directory.
 ///
 /// # Errors
 ///
-/// The data directory cannot be used, or another process has locked the state to migrate.
+/// A checkpoint beside the directory shows that the state has another version's layout.
 pub fn pipeline_dir(dir: &Path, pipeline: &str) -> Result<PathBuf, StartError> {
-    let home = dir.join(pipeline);
-    if let Some(older) = Older::find(dir, &home, pipeline)? {
-        let spools = dir.join("spool").join(pipeline);
-        for old_spool in subdirs(&spools) {
-            let name = old_spool.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            let migrated = Spool::take_over(&spool_dir(&home, pipeline, &name), &old_spool);
-            migrated.map_err(|cause| StartError::Spool { name, cause })?;
-        }
-        // Remove the old directories if they are empty; other pipelines may still use them.
-        drop(fs::remove_dir(&spools).and_then(|()| fs::remove_dir(dir.join("spool"))));
-        let letters = dir.join("dead-letters");
-        if older.was_alone()? {
-            let failed = |cause| DataDirError::Io { path: letters.display().to_string(), cause };
-            files::import_from(&home.join("dead-letters"), &letters).map_err(failed)?;
-        } else if files::sinks(&letters).is_ok_and(|sinks| !sinks.is_empty()) {
-            tracing::warn!(folder = %letters.display(), "this directory has dead letters of several pipelines; move each file to its pipeline's directory");
-        }
-        older.take_positions()?;
-    }
-    Ok(home)
+    check_version(dir, pipeline)?;
+    Ok(dir.join(pipeline))
 }
 
 /// Whether the pipeline's directory contains a checkpoint.

@@ -71,6 +71,7 @@ fn foreign_files_are_rejected_and_unchanged() {
         ("x.checkpoint", "", "EOF"),
         ("x.checkpoint", "{\"format\":\"a diary\",\"version\":1,\"saved\":{}}", "not an mcpp checkpoint"),
         ("x.checkpoint", "{\"format\":\"mcpp checkpoint\",\"version\":9,\"saved\":{}}", "version 9"),
+        ("x.checkpoint", "{\"format\":\"mcpp checkpoint\",\"version\":1,\"saved\":{}}", "version 1"),
         ("x.cuts", "dear diary\n", "not an mcpp journal"),
         ("x.cuts", "mcpp cuts 9\nsomething n", "version 9, but this mcpp supports up to version 1"),
         ("x.cuts", "mcpp cuts 1\nbroken\n{}\n", "expected value"),

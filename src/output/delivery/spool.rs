@@ -21,12 +21,11 @@ use std::path::{Path, PathBuf};
 use crate::output::Chunk;
 use crate::telemetry::failpoint;
 
-use super::settings::{SpoolSettings, WhenFull};
+use crate::output::delivery_settings::{SpoolSettings, WhenFull};
 
 mod acks;
 mod entry;
 mod error;
-mod import;
 mod inspect;
 mod ranges;
 mod read;

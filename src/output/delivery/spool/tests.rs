@@ -344,15 +344,3 @@ fn entries_keep_their_numbers_after_out_of_order_acks_and_restart() {
     spool.ack(0).unwrap();
     assert_eq!(read_all(&mut spool), [(2, "c".to_owned()), (3, "d".to_owned())]);
 }
-
-#[test]
-fn group_spools_move_with_the_main_spool() {
-    let dir = tempfile::tempdir().unwrap();
-    let (folder, other) = (dir.path().join("new"), dir.path().join("old"));
-    let open = |folder: &Path| Spool::open(folder, settings(1 << 20)).unwrap();
-    append(&mut open(&folder), &["a"]);
-    append(&mut open(&other), &["b"]);
-    append(&mut open(&other.join("groups/1")), &["c", "d"]);
-    Spool::take_over(&folder, &other).unwrap();
-    assert_eq!((Spool::inspect(&folder).unwrap().events, other.exists()), (4, false));
-}
