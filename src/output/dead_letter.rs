@@ -122,13 +122,7 @@ impl DeadLetters {
         }
         let Some(current) = open.get_mut(letter.sink) else { return Ok(()) };
         let path = current_path(dir, letter.sink);
-        current.file.lock()?;
-        if !current.is_at(&path) {
-            // Another process renamed or removed the file.
-            current.sync()?;
-            *current = OpenLetterFile::open(&path)?;
-            current.file.lock()?;
-        }
+        current.lock_at(&path)?;
         let written = self.append(current, &path, &line);
         let unlocked = current.file.unlock();
         written.and(unlocked)
@@ -137,8 +131,8 @@ impl DeadLetters {
     fn append(&self, current: &mut OpenLetterFile, path: &Path, line: &[u8]) -> io::Result<()> {
         if current.length > 0 && current.length + line.len() as u64 > self.max_file_size {
             current.file.sync_data()?;
-            fs::rename(path, next_rotated_path(path))?;
-            *current = OpenLetterFile::open(path)?;
+            fs::rename(path, files::next_rotated_path(path)?)?;
+            current.lock_at(path)?;
         }
         if let Err(error) = current.file.write_all(line) {
             // Remove the partial write, so that the next dead letter starts on its own line.
@@ -167,6 +161,17 @@ impl DeadLetters {
 }
 
 impl OpenLetterFile {
+    /// Locks the file at `path`, reopening it as long as another process has rotated or removed the open one.
+    fn lock_at(&mut self, path: &Path) -> io::Result<()> {
+        self.file.lock()?;
+        while !self.is_at(path) {
+            self.sync()?;
+            *self = OpenLetterFile::open(path)?;
+            self.file.lock()?;
+        }
+        Ok(())
+    }
+
     fn open(path: &Path) -> io::Result<OpenLetterFile> {
         let mut file = File::options().read(true).append(true).create(true).mode(0o600).open(path)?;
         let mut length = file.metadata()?.len();
@@ -215,19 +220,6 @@ fn current_path(dir: &Path, sink: &str) -> PathBuf {
     let name: String =
         sink.chars().map(|c| if c.is_alphanumeric() || "-_".contains(c) { c } else { '_' }).collect();
     dir.join(format!("{name}.ndjson"))
-}
-
-fn next_rotated_path(path: &Path) -> PathBuf {
-    let mut number = 1u64;
-    loop {
-        let mut name = path.as_os_str().to_owned();
-        name.push(format!(".{number}"));
-        let free = PathBuf::from(name);
-        if !free.exists() {
-            return free;
-        }
-        number += 1;
-    }
 }
 
 fn encode(letter: &DeadLetter<'_>, time: Nanos, out: &mut Vec<u8>) {

@@ -17,12 +17,11 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
-use crate::checkpoint::data_dir::create_private_dir;
 use crate::config::variables;
 use crate::event::{EventId, EventKey, Nanos};
 use crate::output::{Chunk, Frame};
 
-use super::{current_path, next_rotated_path};
+use super::current_path;
 
 /// A dead letter read from a file.
 #[derive(Debug, Deserialize)]
@@ -221,6 +220,14 @@ fn list_files(dir: &Path) -> io::Result<Vec<(String, u64, PathBuf)>> {
     Ok(found)
 }
 
+/// The name for a current file's next rotation. It follows the highest number, so that files stay ordered by age.
+pub(super) fn next_rotated_path(current: &Path) -> io::Result<PathBuf> {
+    let files = list_files(current.parent().unwrap_or(current))?;
+    let rotated = files.iter().filter(|(_, _, path)| path.with_extension("") == current);
+    let highest = rotated.map(|(_, number, _)| *number).max().unwrap_or(0);
+    Ok(current.with_added_extension(highest.saturating_add(1).to_string()))
+}
+
 /// Calls `visit` for every non-empty line of a file, without the newline.
 ///
 /// # Errors
@@ -253,29 +260,8 @@ pub fn rotate(dir: &Path, sink: &str) -> io::Result<()> {
     };
     file.lock()?;
     // A writer that is waiting for the lock will detect the rename.
-    fs::rename(&path, next_rotated_path(&path))?;
+    fs::rename(&path, next_rotated_path(&path)?)?;
     file.unlock()
-}
-
-/// Moves the dead letters in `other` to `dir`. `other` must have no active writer.
-///
-/// # Errors
-///
-/// A file cannot be moved; it stays in `other`.
-pub fn import_from(dir: &Path, other: &Path) -> io::Result<()> {
-    let mut files = list_files(other)?;
-    files.sort();
-    if !files.is_empty() {
-        create_private_dir(dir)?;
-    }
-    for (sink, _, path) in files {
-        fs::rename(path, next_rotated_path(&current_path(dir, &sink)))?;
-    }
-    match fs::remove_dir(other) {
-        // The directory contains other files or does not exist.
-        Err(_) => Ok(()),
-        Ok(()) => File::open(dir).and_then(|folder| folder.sync_all()),
-    }
 }
 
 /// Rewrites a file, replacing each line with the result of `keep`; `None` drops the line. Deletes the file if no line
@@ -377,6 +363,24 @@ mod tests {
         assert_eq!(first.groups, ["g"]);
         assert_eq!(read[1].0.as_ref().unwrap().body(0), b"\xff\x00");
         assert!(read[2].0.as_ref().unwrap_err().contains("panic") && read[2].1 == b"raw");
+    }
+
+    #[test]
+    fn rotation_and_purge_keep_every_dead_letter_in_order() {
+        let dir = tempfile::tempdir().unwrap();
+        let (letters, folder) = (DeadLetters::new(Some(dir.path())), dir.path().join("dead-letters"));
+        for text in ["a", "b", "c"] {
+            if text == "c" {
+                rewrite(&files(&folder, "s").unwrap()[0], |_| None).unwrap();
+            }
+            letters.write_letter(&DeadLetter::new("s", text.as_bytes(), "no")).unwrap();
+            rotate(&folder, "s").unwrap();
+        }
+        let mut found = Vec::new();
+        for file in files(&folder, "s").unwrap() {
+            for_each_line(&file, |line| found.extend(StoredLetter::parse(line).unwrap().text())).unwrap();
+        }
+        assert_eq!(found, b"bc");
     }
 
     #[test]
