@@ -1,8 +1,15 @@
-//! mcpp turns the logs of MCP servers in containers into something useful.
+//! mcpp collects logs of containerised MCP servers, extracts tool calls, errors and durations, and forwards them.
 //!
-//! The modules stand in the order in which a line of log meets them: a pipeline file is read ([`config`]) and becomes
-//! a checked [`plan`] that the [`engine`] runs: lines come from [`input`] as batches of [`event`]s, pass [`stages`],
-//! leave through [`output`], and [`checkpoint`] keeps what is safe.
+//! A command ([`cli`]) reads a pipeline file ([`config`]) and checks it into a [`plan`], which the [`engine`] runs:
+//!
+//! 1. [`sources`] read files, sockets or the container engine ([`platform`]); [`input`] decodes the bytes into batches
+//!    of [`event`]s.
+//! 2. [`stages`] parse, filter, enrich and aggregate them, also into [`metrics`].
+//! 3. [`sinks`] encode them; [`output`] batches, retries and spools the requests.
+//! 4. [`checkpoint`] tracks acknowledgements and saves the positions to resume from.
+//!
+//! The modules are public only for the project's tests and benchmarks. They are not a library interface and may change
+//! in any release.
 #![forbid(unsafe_code)]
 
 pub mod checkpoint;
@@ -12,6 +19,7 @@ pub mod engine;
 pub mod event;
 pub mod input;
 pub mod metrics;
+pub mod net;
 pub mod output;
 pub mod plan;
 pub mod platform;

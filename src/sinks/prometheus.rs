@@ -4,29 +4,21 @@
 //! * It keeps serving them while the pipeline drains.
 //! * A scraper cannot block the pipeline: connections and waits are bounded.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
-use http_body_util::Full;
-use hyper::body::{Bytes, Incoming};
-use hyper::header::{
-    ACCEPT, ACCEPT_ENCODING, ALLOW, CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderName, VARY,
-};
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, watch};
-use tokio::task::{JoinHandle, JoinSet};
+use hyper::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderName, VARY};
+use hyper::{Method, Response, StatusCode};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
 
 use crate::config::units;
 use crate::config::{Diags, Settings};
 use crate::event::BoxFuture;
 use crate::metrics::{ExpositionFormat, MetricsSnapshot};
 
+use crate::net::http_server::{Handler, HttpServer, ServerRequest, ServerResponse, get_only, text_response};
 use crate::output::http_client::compression::Compression;
 use crate::output::metric_sink::MetricSink;
 use crate::output::{AnySink, SendError, SinkKind, settings};
@@ -38,18 +30,6 @@ pub const KIND: SinkKind = SinkKind {
     schema: || schemars::schema_for!(PrometheusSettings),
     build,
 };
-
-/// Maximum concurrent connections; further ones wait in the listen backlog.
-const MAX_CONNECTIONS: usize = 64;
-
-/// Idle timeout for a connection. Scrapers poll at least once a minute, or reconnect.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
-
-/// Time allowed for in-flight responses at shutdown.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Delay after a failed `accept`.
-const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Exposes the metrics of its stages for scraping: `stages: [ { metrics: tools } ]`. The format is negotiated: text,
 /// OpenMetrics with exemplars, or protobuf with native histograms. Only checkpointed values are exposed, so counters
@@ -110,7 +90,7 @@ impl MetricSink for Prometheus {
         listener.set_nonblocking(true).map_err(failed)?;
         let listener = TcpListener::from_std(listener).map_err(failed)?;
         let (stop, stopped) = watch::channel(false);
-        let server = tokio::spawn(serve(listener, self.page.clone(), stopped));
+        let server = tokio::spawn(HttpServer::for_scrapers(self.page.clone()).serve(listener, stopped));
         *self.server.lock().unwrap_or_else(PoisonError::into_inner) = Some((stop, server));
         tracing::info!("metrics are at http://{}{}", self.listen, self.page.path);
         Ok(())
@@ -133,83 +113,19 @@ impl MetricSink for Prometheus {
     }
 }
 
-/// Serves until stopped, then lets in-flight responses finish.
-async fn serve(listener: TcpListener, page: Arc<ScrapePage>, mut stopped: watch::Receiver<bool>) {
-    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-    let mut connections = JoinSet::new();
-    loop {
-        let accepted = tokio::select! {
-            biased;
-            () = wait_for_stop(&mut stopped) => break,
-            Some(_) = connections.join_next(), if !connections.is_empty() => continue,
-            accepted = accept(&listener, &permits) => accepted,
-        };
-        match accepted {
-            Ok((stream, permit)) => {
-                let (page, stopped) = (page.clone(), stopped.clone());
-                connections.spawn(async move {
-                    connection(stream, page, stopped).await;
-                    drop(permit);
-                });
-            }
-            Err(error) => {
-                tracing::warn!("cannot accept a connection: {error}");
-                tokio::time::sleep(ACCEPT_BACKOFF).await;
-            }
-        }
-    }
-    drop(listener);
-    let finish = async { while connections.join_next().await.is_some() {} };
-    // A client that reads too slowly gets a truncated response.
-    drop(tokio::time::timeout(SHUTDOWN_TIMEOUT, finish).await);
-}
-
-async fn wait_for_stop(stopped: &mut watch::Receiver<bool>) {
-    // A dropped sender also means stop.
-    let _ = stopped.wait_for(|stop| *stop).await;
-}
-
-async fn accept(
-    listener: &TcpListener,
-    permits: &Arc<Semaphore>,
-) -> std::io::Result<(TcpStream, tokio::sync::OwnedSemaphorePermit)> {
-    let permit = permits.clone().acquire_owned().await.map_err(std::io::Error::other)?;
-    let (stream, _) = listener.accept().await?;
-    Ok((stream, permit))
-}
-
-async fn connection(stream: TcpStream, page: Arc<ScrapePage>, mut stopped: watch::Receiver<bool>) {
-    let service = service_fn(move |request: Request<Incoming>| {
-        let response = page.respond(request.method(), request.uri().path(), request.headers());
-        async move { Ok::<_, Infallible>(response) }
-    });
-    let serving = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(IDLE_TIMEOUT)
-        .serve_connection(TokioIo::new(stream), service);
-    let mut serving = std::pin::pin!(serving);
-    let ended = tokio::select! {
-        ended = &mut serving => ended,
-        () = wait_for_stop(&mut stopped) => {
-            serving.as_mut().graceful_shutdown();
-            serving.await
-        }
-    };
-    if let Err(error) = ended {
-        tracing::debug!("a scraper's connection has ended: {error}");
+impl Handler for ScrapePage {
+    fn call(&self, _: SocketAddr, request: ServerRequest) -> BoxFuture<'_, ServerResponse> {
+        Box::pin(std::future::ready(self.respond(request.method(), request.uri().path(), request.headers())))
     }
 }
 
 impl ScrapePage {
-    fn respond(&self, method: &Method, path: &str, headers: &HeaderMap) -> Response<Full<Bytes>> {
+    fn respond(&self, method: &Method, path: &str, headers: &HeaderMap) -> ServerResponse {
         if path != self.path {
             return text_response(StatusCode::NOT_FOUND, format!("the metrics are at {}\n", self.path));
         }
         if method != Method::GET && method != Method::HEAD {
-            let mut response =
-                text_response(StatusCode::METHOD_NOT_ALLOWED, "use GET to read the metrics\n".to_owned());
-            response.headers_mut().insert(ALLOW, "GET, HEAD".parse().expect("a constant"));
-            return response;
+            return get_only();
         }
         let last = self.last.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let Some(last) = last else {
@@ -234,12 +150,6 @@ impl ScrapePage {
         };
         response.expect("constant headers are valid")
     }
-}
-
-fn text_response(status: StatusCode, text: String) -> Response<Full<Bytes>> {
-    let mut response = Response::new(Full::from(text));
-    *response.status_mut() = status;
-    response
 }
 
 fn accepts_gzip(accepted: &str) -> bool {

@@ -8,15 +8,15 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-use axum::Router;
-use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode, header};
-use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use hyper::{HeaderMap, Method, StatusCode, header};
 use serde_json::json;
 
+use crate::event::BoxFuture;
 use crate::metrics::ExpositionFormat;
 use crate::metrics::self_metrics::{self, ObservedPipeline};
+use crate::net::http_server::{
+    Handler, HttpServer, ServerRequest, ServerResponse, get_only, response, text_response,
+};
 
 /// How long a sink may fail before mcpp reports not ready.
 pub const UNREADY_AFTER: Duration = Duration::from_secs(30);
@@ -34,34 +34,39 @@ pub fn serve(listen: SocketAddr, running: RunningPipelines) -> io::Result<Socket
     listener.set_nonblocking(true)?;
     let address = listener.local_addr()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let routes = Router::new()
-        .route("/healthz", get(|| async { "ok\n" }))
-        .route("/readyz", get(ready))
-        .route("/metrics", get(metrics))
-        .with_state(running);
+    let listener = runtime.block_on(async { tokio::net::TcpListener::from_std(listener) })?;
+    // Idle clients must not lock out health probes.
+    let server = HttpServer { max_connections: 1024, ..HttpServer::for_scrapers(Arc::new(Routes(running))) };
     std::thread::Builder::new().name("api".to_owned()).spawn(move || {
-        runtime.block_on(async move {
-            match tokio::net::TcpListener::from_std(listener) {
-                Ok(listener) => {
-                    if let Err(error) = axum::serve(listener, routes).await {
-                        tracing::error!("the API server on {address} stopped: {error}");
-                    }
-                }
-                Err(error) => tracing::error!("cannot serve the API on {address}: {error}"),
-            }
-        });
+        let (_never_sent, shutdown) = tokio::sync::watch::channel(false);
+        runtime.block_on(server.serve(listener, shutdown));
     })?;
     Ok(address)
 }
 
-async fn metrics(State(running): State<RunningPipelines>, headers: HeaderMap) -> Response {
+struct Routes(RunningPipelines);
+
+impl Handler for Routes {
+    fn call(&self, _: SocketAddr, request: ServerRequest) -> BoxFuture<'_, ServerResponse> {
+        let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
+        Box::pin(std::future::ready(match request.uri().path() {
+            "/healthz" | "/readyz" | "/metrics" if !is_read => get_only(),
+            "/healthz" => text_response(StatusCode::OK, "ok\n"),
+            "/readyz" => ready(&self.0),
+            "/metrics" => metrics(&self.0, request.headers()),
+            _ => text_response(StatusCode::NOT_FOUND, "the routes are /healthz, /readyz and /metrics\n"),
+        }))
+    }
+}
+
+fn metrics(running: &RunningPipelines, headers: &HeaderMap) -> ServerResponse {
     let accepted = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let format = ExpositionFormat::negotiate(accepted);
     let all = self_metrics::snapshot(&running.read().unwrap_or_else(PoisonError::into_inner));
-    ([(header::CONTENT_TYPE, format.content_type())], format.encode(&all)).into_response()
+    response(StatusCode::OK, format.content_type(), format.encode(&all))
 }
 
-async fn ready(State(running): State<RunningPipelines>) -> Response {
+fn ready(running: &RunningPipelines) -> ServerResponse {
     let running = running.read().unwrap_or_else(PoisonError::into_inner);
     let mut reasons = Vec::new();
     for one in running.iter() {
@@ -86,5 +91,5 @@ async fn ready(State(running): State<RunningPipelines>) -> Response {
     let ready = reasons.is_empty();
     let status = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let body = format!("{}\n", json!({ "ready": ready, "reasons": reasons }));
-    (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()
+    response(status, "application/json", body)
 }

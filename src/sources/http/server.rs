@@ -1,9 +1,8 @@
-//! The HTTP server: connections, requests and responses.
+//! Request handling of the `http` source.
 //!
 //! * Every wait has a timeout, so one client cannot block another.
 //! * Shutdown closes the listener and lets in-flight requests finish.
 
-use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,120 +13,39 @@ use hyper::header::{
     ALLOW, AUTHORIZATION, CONNECTION, CONTENT_ENCODING, CONTENT_TYPE, HeaderValue, RETRY_AFTER,
     WWW_AUTHENTICATE,
 };
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
 use hyper::{HeaderMap, Method, Request, Response, StatusCode};
-use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::JoinSet;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio_rustls::TlsAcceptor;
 
 use super::body::{BodyError, BodyLines, ContentEncoding, ContentType, to_lines};
 use super::{RequestResult, ServerState};
+use crate::event::BoxFuture;
 use crate::input::Shutdown;
+use crate::net::http_server::{Handler, HttpServer, ServerRequest, ServerResponse};
 use crate::telemetry::receive_counters::RECEIVE;
 
 /// Further connections wait in the listen backlog.
 const MAX_CONNECTIONS: usize = 1024;
-
-const MAX_HEADER_BYTES: usize = 32 << 10;
-
-/// Delay after a failed `accept`.
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
-
-type ServerResponse = Response<Full<Bytes>>;
 
 /// Serves until shutdown, then finishes in-flight requests.
 pub(super) async fn run(
     listener: TcpListener,
     tls: Option<TlsAcceptor>,
     server: Arc<ServerState>,
-    mut shutdown: Shutdown,
+    shutdown: Shutdown,
 ) {
-    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-    let mut connections = JoinSet::new();
-    loop {
-        let accepted = tokio::select! {
-            biased;
-            () = stopped(&mut shutdown) => break,
-            Some(_) = connections.join_next(), if !connections.is_empty() => continue,
-            accepted = accept(&listener, &permits) => accepted,
-        };
-        match accepted {
-            Ok((stream, peer, permit)) => {
-                let (server, shutdown, tls) = (server.clone(), shutdown.clone(), tls.clone());
-                connections.spawn(async move {
-                    let _permit = permit;
-                    let _ = stream.set_nodelay(true);
-                    match tls {
-                        None => connection(stream, peer, server, shutdown).await,
-                        Some(tls) => {
-                            let timeout = server.settings.read_timeout.0;
-                            match tokio::time::timeout(timeout, tls.accept(stream)).await {
-                                Ok(Ok(stream)) => connection(stream, peer, server, shutdown).await,
-                                _ => tracing::debug!(%peer, "TLS handshake failed"),
-                            }
-                        }
-                    }
-                });
-            }
-            Err(error) => {
-                tracing::warn!("cannot accept a connection: {error}");
-                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
-            }
-        }
-    }
-    drop(listener);
-    while connections.join_next().await.is_some() {}
+    let header_timeout = server.settings.read_timeout.0;
+    // Requests have their own timeouts.
+    let drain_timeout = Duration::MAX;
+    HttpServer { handler: server, tls, max_connections: MAX_CONNECTIONS, header_timeout, drain_timeout }
+        .serve(listener, shutdown)
+        .await;
 }
 
-async fn stopped(shutdown: &mut Shutdown) {
-    // A closed channel also means shutdown.
-    let _ = shutdown.wait_for(|stop| *stop).await;
-}
-
-async fn accept(
-    listener: &TcpListener,
-    permits: &Arc<Semaphore>,
-) -> std::io::Result<(tokio::net::TcpStream, SocketAddr, OwnedSemaphorePermit)> {
-    let permit = permits.clone().acquire_owned().await.map_err(std::io::Error::other)?;
-    let (stream, peer) = listener.accept().await?;
-    Ok((stream, peer, permit))
-}
-
-/// Serves one connection until the client, a timeout or shutdown ends it.
-async fn connection(
-    stream: impl AsyncRead + AsyncWrite + Unpin,
-    peer: SocketAddr,
-    server: Arc<ServerState>,
-    mut shutdown: Shutdown,
-) {
-    let timeout = server.settings.read_timeout.0;
-    let service = service_fn(move |request| {
-        let server = server.clone();
-        async move { Ok::<_, Infallible>(server.handle(peer.ip(), request).await) }
-    });
-    let serving = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(timeout)
-        .max_header_size(MAX_HEADER_BYTES)
-        .serve_connection(TokioIo::new(stream), service);
-    let mut serving = std::pin::pin!(serving);
-    let ended = tokio::select! {
-        ended = &mut serving => Some(ended),
-        () = stopped(&mut shutdown) => None,
-    };
-    let ended = match ended {
-        Some(ended) => ended,
-        None => {
-            serving.as_mut().graceful_shutdown();
-            serving.await
-        }
-    };
-    if let Err(error) = ended {
-        tracing::debug!(%peer, "connection ended: {error}");
+impl Handler for ServerState {
+    fn call(&self, peer: SocketAddr, request: ServerRequest) -> BoxFuture<'_, ServerResponse> {
+        Box::pin(self.handle(peer.ip(), request))
     }
 }
 

@@ -1,0 +1,4 @@
+//! Networking shared by sources, sinks and commands.
+
+pub mod backoff;
+pub mod http_server;
