@@ -14,7 +14,7 @@ pub(super) struct VersionInfo {
     pub(super) api_version: Option<String>,
     #[serde(rename = "MinAPIVersion", deserialize_with = "lenient::text")]
     pub(super) min_api_version: Option<String>,
-    #[serde(deserialize_with = "lenient::objects")]
+    #[serde(deserialize_with = "lenient::list")]
     pub(super) components: Vec<EngineComponent>,
 }
 
@@ -69,9 +69,9 @@ pub(super) struct ContainerSummary {
     pub(super) status: Option<String>,
     #[serde(deserialize_with = "lenient::pairs")]
     pub(super) labels: Vec<(String, String)>,
-    #[serde(deserialize_with = "lenient::objects")]
+    #[serde(deserialize_with = "lenient::list")]
     pub(super) ports: Vec<PortSummary>,
-    #[serde(deserialize_with = "lenient::object")]
+    #[serde(deserialize_with = "lenient::value")]
     pub(super) network_settings: NetworkSettings,
     #[serde(deserialize_with = "lenient::number")]
     pub(super) size_rw: Option<i64>,
@@ -107,13 +107,13 @@ pub(super) struct ContainerDetails {
     pub(super) restart_count: Option<i64>,
     #[serde(deserialize_with = "lenient::number")]
     pub(super) size_rw: Option<i64>,
-    #[serde(deserialize_with = "lenient::object")]
+    #[serde(deserialize_with = "lenient::value")]
     pub(super) state: StateDetails,
-    #[serde(deserialize_with = "lenient::object")]
+    #[serde(deserialize_with = "lenient::value")]
     pub(super) config: ContainerConfig,
-    #[serde(deserialize_with = "lenient::object")]
+    #[serde(deserialize_with = "lenient::value")]
     pub(super) host_config: HostConfig,
-    #[serde(deserialize_with = "lenient::object")]
+    #[serde(deserialize_with = "lenient::value")]
     pub(super) network_settings: NetworkSettings,
 }
 
@@ -123,7 +123,7 @@ pub(super) struct ContainerDetails {
 pub(super) struct StateDetails {
     #[serde(deserialize_with = "lenient::text")]
     pub(super) status: Option<String>,
-    #[serde(rename = "OOMKilled", deserialize_with = "lenient::flag")]
+    #[serde(rename = "OOMKilled", deserialize_with = "lenient::value")]
     pub(super) oom_killed: Option<bool>,
     #[serde(deserialize_with = "lenient::number")]
     pub(super) exit_code: Option<i64>,
@@ -133,7 +133,7 @@ pub(super) struct StateDetails {
     pub(super) started_at: Option<String>,
     #[serde(deserialize_with = "lenient::text")]
     pub(super) finished_at: Option<String>,
-    #[serde(deserialize_with = "lenient::object")]
+    #[serde(deserialize_with = "lenient::value")]
     pub(super) health: HealthDetails,
 }
 
@@ -145,7 +145,7 @@ pub(super) struct HealthDetails {
     pub(super) status: Option<String>,
     #[serde(deserialize_with = "lenient::number")]
     pub(super) failing_streak: Option<i64>,
-    #[serde(deserialize_with = "lenient::objects")]
+    #[serde(deserialize_with = "lenient::list")]
     pub(super) log: Vec<HealthEntry>,
 }
 
@@ -163,9 +163,9 @@ pub(super) struct HealthEntry {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct ContainerConfig {
-    #[serde(deserialize_with = "lenient::flag")]
+    #[serde(deserialize_with = "lenient::value")]
     pub(super) tty: Option<bool>,
-    #[serde(deserialize_with = "lenient::flag")]
+    #[serde(deserialize_with = "lenient::value")]
     pub(super) open_stdin: Option<bool>,
     #[serde(deserialize_with = "lenient::text")]
     pub(super) image: Option<String>,
@@ -179,7 +179,7 @@ pub(super) struct ContainerConfig {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct HostConfig {
-    #[serde(deserialize_with = "lenient::object")]
+    #[serde(deserialize_with = "lenient::value")]
     pub(super) log_config: LogConfig,
     #[serde(deserialize_with = "lenient::number")]
     pub(super) memory: Option<i64>,
@@ -191,7 +191,7 @@ pub(super) struct HostConfig {
     pub(super) cpu_period: Option<i64>,
     #[serde(deserialize_with = "lenient::text")]
     pub(super) cpuset_cpus: Option<String>,
-    #[serde(deserialize_with = "lenient::flag")]
+    #[serde(deserialize_with = "lenient::value")]
     pub(super) auto_remove: Option<bool>,
 }
 
@@ -211,7 +211,7 @@ pub(super) struct LogConfig {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct NetworkSettings {
-    #[serde(deserialize_with = "lenient::named")]
+    #[serde(deserialize_with = "lenient::pairs")]
     pub(super) networks: Vec<(String, Network)>,
 }
 
@@ -235,7 +235,7 @@ pub(super) struct EventLine {
     pub(super) status: Option<String>,
     #[serde(deserialize_with = "lenient::text")]
     pub(super) id: Option<String>,
-    #[serde(rename = "Actor", deserialize_with = "lenient::object")]
+    #[serde(rename = "Actor", deserialize_with = "lenient::value")]
     pub(super) actor: Actor,
     #[serde(deserialize_with = "lenient::number")]
     pub(super) time: Option<i64>,
@@ -259,4 +259,25 @@ pub(super) struct Actor {
 pub(super) struct ApiError {
     #[serde(deserialize_with = "lenient::text")]
     pub(super) message: Option<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use bollard::models;
+    use serde::de::DeserializeOwned;
+
+    use super::*;
+
+    /// The reason for these types. Once bollard accepts one of these responses, its type can replace ours.
+    #[test]
+    fn responses_that_bollard_rejects_are_read() {
+        fn check<Ours: DeserializeOwned + Default + PartialEq, Theirs: DeserializeOwned>(json: &str) {
+            assert!(serde_json::from_str::<Ours>(json).unwrap() != Ours::default(), "{json}");
+            assert!(serde_json::from_str::<Theirs>(json).is_err(), "{json}");
+        }
+        check::<VersionInfo, models::SystemVersion>(r#"{"Components":[{"Name":"Engine"}]}"#);
+        check::<ContainerSummary, models::ContainerSummary>(r#"{"State":"initialized"}"#);
+        check::<ContainerDetails, models::ContainerInspectResponse>(r#"{"State":{"Status":"stopped"}}"#);
+        check::<EventLine, models::EventMessage>(r#"{"Type":"pod","Action":"start"}"#);
+    }
 }

@@ -471,16 +471,12 @@ fn count_cpus(set: &str) -> Option<u64> {
 impl Client {
     /// Lists all containers, running or not. `sizes` includes writable layer sizes, which is slow.
     pub async fn containers(&self, sizes: bool) -> Result<Vec<Deployment>, ClientError> {
-        #[derive(Default)]
-        struct All(Vec<ContainerSummary>);
-        impl<'de> serde::Deserialize<'de> for All {
-            fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-                super::lenient::objects(from).map(All)
-            }
-        }
+        // Lenient per element, so that only one container at a time is buffered.
+        #[derive(serde::Deserialize)]
+        struct Entry(#[serde(deserialize_with = "super::lenient::value")] ContainerSummary);
         let path = if sizes { "/containers/json?all=1&size=1" } else { "/containers/json?all=1" };
-        let All(listed) = self.get_json(path, MAX_LIST_BYTES).await?;
-        Ok(listed.into_iter().filter_map(Deployment::from_summary).collect())
+        let listed: Option<Vec<Entry>> = self.get_json(path, MAX_LIST_BYTES).await?;
+        Ok(listed.into_iter().flatten().map(|entry| entry.0).filter_map(Deployment::from_summary).collect())
     }
 
     /// Inspects a container by id or name. A removed container yields [`ClientError::NotFound`].

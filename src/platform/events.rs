@@ -3,6 +3,8 @@
 //! * A malformed line is skipped and never ends the stream.
 //! * The stream ends when the engine stops; the caller resumes it with `since`.
 
+use tokio_stream::Stream;
+
 use crate::event::Nanos;
 
 use super::api_types::EventLine;
@@ -115,7 +117,7 @@ impl ContainerAction {
 }
 
 /// A stream of container events. Dropping it closes the connection.
-pub struct ContainerEvents {
+struct ContainerEvents {
     body: ResponseBody,
     pending: Vec<u8>,
     /// Bytes of `pending` already searched for a newline.
@@ -126,7 +128,7 @@ pub struct ContainerEvents {
 
 impl ContainerEvents {
     /// The next event, or `None` when the engine ends the stream. Cancel safe.
-    pub async fn next(&mut self) -> Result<Option<ContainerEvent>, ClientError> {
+    async fn next(&mut self) -> Result<Option<ContainerEvent>, ClientError> {
         loop {
             if let Some(end) = memchr::memchr(b'\n', &self.pending[self.scanned..]) {
                 let end = self.scanned + end;
@@ -161,7 +163,7 @@ impl Client {
         &self,
         since: Option<Nanos>,
         until: Option<Nanos>,
-    ) -> Result<ContainerEvents, ClientError> {
+    ) -> Result<impl Stream<Item = Result<ContainerEvent, ClientError>> + Unpin + use<>, ClientError> {
         let mut path = format!("/events?filters={}", percent_encode(r#"{"type":["container"]}"#));
         for (key, time) in [("since", since), ("until", until)] {
             if let Some(time) = time {
@@ -170,7 +172,10 @@ impl Client {
         }
         let wait = if until.is_some() { ReadTimeout::Enabled } else { ReadTimeout::Disabled };
         let Response { body, .. } = self.get(&path, wait).await?.error_for_status().await?;
-        Ok(ContainerEvents { body, pending: Vec::new(), scanned: 0, skipping: false })
+        let reader = ContainerEvents { body, pending: Vec::new(), scanned: 0, skipping: false };
+        Ok(Box::pin(futures_util::stream::try_unfold(reader, |mut reader| async {
+            Ok(reader.next().await?.map(|event| (event, reader)))
+        })))
     }
 }
 

@@ -1,219 +1,45 @@
-//! Reading what engines answer without insisting on it.
+//! Lenient deserializers: a field that is null or of an unexpected type gets its default.
 //!
-//! * A field that is missing, null or of another type than expected is the type's default; nothing fails over it.
-//! * Nothing is built for what is not read.
-//!
-//! Engines differ, and are newer than this program: one odd field of one container must not hide all the others.
+//! Container engines differ and may be newer than mcpp. One unexpected field must not hide all containers.
 
-use std::fmt;
-use std::marker::PhantomData;
+use serde::{Deserialize, Deserializer};
+use serde_with::{As, DefaultOnError, Map};
 
-use serde::Deserialize;
-use serde::de::value::MapAccessDeserializer;
-use serde::de::{Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
-
-/// Implements the visits that say nothing to a reader: the value is skipped, the answer is the default.
-macro_rules! ignore {
-    ($($kind:ident)*) => { $(ignore!(@ $kind);)* };
-    (@ bool) => { fn visit_bool<E>(self, _: bool) -> Result<Self::Value, E> { Ok(Default::default()) } };
-    (@ int) => {
-        fn visit_i64<E>(self, _: i64) -> Result<Self::Value, E> { Ok(Default::default()) }
-        fn visit_u64<E>(self, _: u64) -> Result<Self::Value, E> { Ok(Default::default()) }
-    };
-    (@ float) => { fn visit_f64<E>(self, _: f64) -> Result<Self::Value, E> { Ok(Default::default()) } };
-    (@ text) => { fn visit_str<E>(self, _: &str) -> Result<Self::Value, E> { Ok(Default::default()) } };
-    (@ null) => { fn visit_unit<E>(self) -> Result<Self::Value, E> { Ok(Default::default()) } };
-    (@ seq) => {
-        fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Self::Value, A::Error> {
-            while seq.next_element::<IgnoredAny>()?.is_some() {}
-            Ok(Default::default())
-        }
-    };
-    (@ map) => {
-        fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-            while map.next_entry::<IgnoredAny, IgnoredAny>()?.is_some() {}
-            Ok(Default::default())
-        }
-    };
+/// Any type, such as a boolean or a struct.
+pub(super) fn value<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    from: D,
+) -> Result<T, D::Error> {
+    As::<DefaultOnError>::deserialize(from)
 }
 
-/// Reads a text; anything else is none.
+/// A non-empty string.
 pub(super) fn text<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
-    struct Reader;
-    impl<'de> Visitor<'de> for Reader {
-        type Value = Option<String>;
-        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("anything")
-        }
-        fn visit_str<E>(self, text: &str) -> Result<Self::Value, E> {
-            Ok((!text.is_empty()).then(|| text.to_owned()))
-        }
-        ignore!(bool int float null seq map);
-    }
-    from.deserialize_any(Reader)
+    value(from).map(|text: Option<String>| text.filter(|text| !text.is_empty()))
 }
 
-/// Reads a whole number, also one written as a float; anything else is none.
+/// An integer, also one written as a float. Saturates.
 pub(super) fn number<'de, D: Deserializer<'de>>(from: D) -> Result<Option<i64>, D::Error> {
-    struct Reader;
-    impl<'de> Visitor<'de> for Reader {
-        type Value = Option<i64>;
-        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("anything")
-        }
-        fn visit_i64<E>(self, number: i64) -> Result<Self::Value, E> {
-            Ok(Some(number))
-        }
-        fn visit_u64<E>(self, number: u64) -> Result<Self::Value, E> {
-            Ok(Some(i64::try_from(number).unwrap_or(i64::MAX)))
-        }
-        fn visit_f64<E>(self, number: f64) -> Result<Self::Value, E> {
-            // `as` saturates.
-            Ok(number.is_finite().then_some(number as i64))
-        }
-        ignore!(bool text null seq map);
-    }
-    from.deserialize_any(Reader)
+    let number: Option<serde_json::Number> = value(from)?;
+    Ok(number.and_then(|number| number.as_i64().or(number.as_f64().map(|float| float as i64))))
 }
 
-/// Reads true or false; anything else is none.
-pub(super) fn flag<'de, D: Deserializer<'de>>(from: D) -> Result<Option<bool>, D::Error> {
-    struct Reader;
-    impl<'de> Visitor<'de> for Reader {
-        type Value = Option<bool>;
-        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("anything")
-        }
-        fn visit_bool<E>(self, flag: bool) -> Result<Self::Value, E> {
-            Ok(Some(flag))
-        }
-        ignore!(int float text null seq map);
-    }
-    from.deserialize_any(Reader)
+/// An array whose elements are lenient too.
+pub(super) fn list<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    from: D,
+) -> Result<Vec<T>, D::Error> {
+    As::<DefaultOnError<Vec<DefaultOnError>>>::deserialize(from)
 }
 
-/// Reads an object into a struct; anything else is the struct's default.
-pub(super) fn object<'de, D, T>(from: D) -> Result<T, D::Error>
-where
-    D: Deserializer<'de>,
-    T: Deserialize<'de> + Default,
-{
-    struct Reader<T>(PhantomData<T>);
-    impl<'de, T: Deserialize<'de> + Default> Visitor<'de> for Reader<T> {
-        type Value = T;
-        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("anything")
-        }
-        fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<T, A::Error> {
-            T::deserialize(MapAccessDeserializer::new(map))
-        }
-        ignore!(bool int float text null seq);
-    }
-    from.deserialize_any(Reader(PhantomData))
-}
-
-struct One<T>(T);
-
-impl<'de, T: Deserialize<'de> + Default> Deserialize<'de> for One<T> {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        object(from).map(One)
-    }
-}
-
-/// Reads a list of objects; anything else is an empty list, and what is no object in it the struct's default.
-pub(super) fn objects<'de, D, T>(from: D) -> Result<Vec<T>, D::Error>
-where
-    D: Deserializer<'de>,
-    T: Deserialize<'de> + Default,
-{
-    struct Reader<T>(PhantomData<T>);
-    impl<'de, T: Deserialize<'de> + Default> Visitor<'de> for Reader<T> {
-        type Value = Vec<T>;
-        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("anything")
-        }
-        fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Vec<T>, A::Error> {
-            let mut all = Vec::new();
-            while let Some(One(one)) = seq.next_element()? {
-                all.push(one);
-            }
-            Ok(all)
-        }
-        ignore!(bool int float text null map);
-    }
-    from.deserialize_any(Reader(PhantomData))
-}
-
-struct Maybe(Option<String>);
-
-impl<'de> Deserialize<'de> for Maybe {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        text(from).map(Maybe)
-    }
-}
-
-/// Reads a list of texts; what is no text in it is left out.
+/// The non-empty strings of an array.
 pub(super) fn texts<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
-    struct Reader;
-    impl<'de> Visitor<'de> for Reader {
-        type Value = Vec<String>;
-        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("anything")
-        }
-        fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Self::Value, A::Error> {
-            let mut all = Vec::new();
-            while let Some(Maybe(text)) = seq.next_element()? {
-                all.extend(text);
-            }
-            Ok(all)
-        }
-        ignore!(bool int float text null map);
-    }
-    from.deserialize_any(Reader)
+    list(from).map(|texts: Vec<String>| texts.into_iter().filter(|text| !text.is_empty()).collect())
 }
 
-/// Reads names with texts, in the order written. A value that is no text is an empty one.
-pub(super) fn pairs<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<(String, String)>, D::Error> {
-    struct Reader;
-    impl<'de> Visitor<'de> for Reader {
-        type Value = Vec<(String, String)>;
-        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("anything")
-        }
-        fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-            let mut all = Vec::with_capacity(map.size_hint().unwrap_or(0).min(64));
-            while let Some((key, Maybe(value))) = map.next_entry::<String, Maybe>()? {
-                all.push((key, value.unwrap_or_default()));
-            }
-            Ok(all)
-        }
-        ignore!(bool int float text null seq);
-    }
-    from.deserialize_any(Reader)
-}
-
-/// Reads names with objects, in the order written. What is no object is the struct's default.
-pub(super) fn named<'de, D, T>(from: D) -> Result<Vec<(String, T)>, D::Error>
-where
-    D: Deserializer<'de>,
-    T: Deserialize<'de> + Default,
-{
-    struct Reader<T>(PhantomData<T>);
-    impl<'de, T: Deserialize<'de> + Default> Visitor<'de> for Reader<T> {
-        type Value = Vec<(String, T)>;
-        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("anything")
-        }
-        fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-            let mut all = Vec::new();
-            while let Some((key, One(value))) = map.next_entry()? {
-                all.push((key, value));
-            }
-            Ok(all)
-        }
-        ignore!(bool int float text null seq);
-    }
-    from.deserialize_any(Reader(PhantomData))
+/// The members of an object in their written order, with lenient values.
+pub(super) fn pairs<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    from: D,
+) -> Result<Vec<(String, T)>, D::Error> {
+    As::<DefaultOnError<Map<serde_with::Same, DefaultOnError>>>::deserialize(from)
 }
 
 #[cfg(test)]
@@ -232,22 +58,22 @@ mod tests {
     struct All {
         #[serde(deserialize_with = "text")]
         t: Option<String>,
-        #[serde(deserialize_with = "flag")]
+        #[serde(deserialize_with = "value")]
         f: Option<bool>,
-        #[serde(deserialize_with = "object")]
+        #[serde(deserialize_with = "value")]
         o: Inner,
-        #[serde(deserialize_with = "objects")]
+        #[serde(deserialize_with = "list")]
         l: Vec<Inner>,
         #[serde(deserialize_with = "texts")]
         s: Vec<String>,
         #[serde(deserialize_with = "pairs")]
         p: Vec<(String, String)>,
-        #[serde(deserialize_with = "named")]
+        #[serde(deserialize_with = "pairs")]
         k: Vec<(String, Inner)>,
     }
 
     #[test]
-    fn what_fits_is_read() {
+    fn expected_types_are_read() {
         let all: All = serde_json::from_str(
             r#"{"t":"x","f":true,"o":{"n":3},"l":[{"n":1},{"n":2.0}],"s":["a","b"],"p":{"a":"1"},"k":{"b":null,"a":{"n":4}},"new":[{}]}"#,
         )
@@ -266,7 +92,7 @@ mod tests {
         {
             for key in ["t", "f", "o", "l", "s", "p", "k"] {
                 let text = format!(r#"{{"{key}":{odd},"z":1}}"#);
-                // Only a number that no float holds is no JSON for the reader.
+                // serde_json rejects a number that overflows a float.
                 let read: Result<All, _> = serde_json::from_str(&text);
                 assert!(read.is_ok() || odd == "1e400", "{text}: {read:?}");
             }

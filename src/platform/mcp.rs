@@ -100,7 +100,7 @@ impl ToolInfo {
         #[derive(Default, Deserialize)]
         #[serde(default)]
         struct Schema {
-            #[serde(deserialize_with = "lenient::named")]
+            #[serde(deserialize_with = "lenient::pairs")]
             properties: Vec<(String, IgnoredAny)>,
             #[serde(deserialize_with = "lenient::texts")]
             required: Vec<String>,
@@ -223,7 +223,7 @@ impl RpcResponse {
 #[serde(rename_all = "camelCase")]
 struct InitializeResult {
     protocol_version: String,
-    #[serde(default, deserialize_with = "lenient::object")]
+    #[serde(default, deserialize_with = "lenient::value")]
     server_info: ServerInfo,
 }
 

@@ -3,14 +3,14 @@
 //! * Figures are computed like the Docker CLI's, so that both agree.
 //! * A figure that the engine does not report is `None`, never estimated.
 
+use std::io;
 use std::time::Duration;
 
 use bollard::models::{ContainerCpuStats, ContainerMemoryStats, ContainerStatsResponse};
+use bollard::query_parameters::StatsOptions;
+use tokio_stream::StreamExt as _;
 
 use super::client::{Client, ClientError, percent_encode};
-
-/// Size limit for a stats response, which lists all networks and block devices of a container.
-const MAX_STATS_BYTES: usize = 4 << 20;
 
 /// Delay between two samples if the engine returns only one per request.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -102,10 +102,19 @@ fn used_memory(stats: &ContainerMemoryStats) -> Option<u64> {
 }
 
 impl Client {
+    async fn stats(&self, id: &str) -> Result<ContainerStatsResponse, ClientError> {
+        let id = percent_encode(id);
+        let options = StatsOptions { stream: false, one_shot: false };
+        self.with_bollard(&format!("/containers/{id}/stats"), async move |docker| {
+            let sample = docker.stats(&id, Some(options)).try_next().await?;
+            Ok(sample.ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?)
+        })
+        .await
+    }
+
     /// A running container's current usage. Takes a second or two, because CPU usage needs two samples.
     pub async fn usage(&self, id: &str) -> Result<Usage, ClientError> {
-        let path = format!("/containers/{}/stats?stream=false", percent_encode(id));
-        let first: ContainerStatsResponse = self.get_json(&path, MAX_STATS_BYTES).await?;
+        let first = self.stats(id).await?;
         let has_before = |stats: &ContainerStatsResponse| {
             stats.precpu_stats.as_ref().and_then(|cpu| cpu.system_cpu_usage).is_some_and(|time| time > 0)
         };
@@ -114,7 +123,7 @@ impl Client {
         }
         // Podman returns a single sample, so take a second one to get a rate.
         tokio::time::sleep(SAMPLE_INTERVAL).await;
-        let second: ContainerStatsResponse = self.get_json(&path, MAX_STATS_BYTES).await?;
+        let second = self.stats(id).await?;
         Ok(Usage::from_stats(&second, first.cpu_stats.as_ref()))
     }
 }

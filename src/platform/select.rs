@@ -203,7 +203,12 @@ impl fmt::Display for UnmatchedTarget {
                 }
             }
             UnmatchedTarget::Ambiguous { target, names } => {
-                write!(f, "'{target}' is a prefix of {} ids: {}", names.len(), names.join(", "))
+                write!(
+                    f,
+                    "'{target}' is a prefix of {} ids: {}",
+                    names.len(),
+                    names[..names.len().min(5)].join(", ")
+                )
             }
         }
     }
@@ -274,7 +279,7 @@ fn look_up(text: &str, all: &[Deployment]) -> Result<Target, UnmatchedTarget> {
             [] => {}
             [one] => return Ok(Target::Id(one.id.clone())),
             several => {
-                let names = several.iter().take(5).map(|d| d.name.clone()).collect();
+                let names = several.iter().map(|d| d.name.clone()).collect();
                 return Err(UnmatchedTarget::Ambiguous { target: text.to_owned(), names });
             }
         }

@@ -10,6 +10,8 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
+use tokio_stream::StreamExt as _;
+
 use crate::event::unix_now;
 use crate::event::{Nanos, SECOND, time};
 
@@ -152,7 +154,7 @@ async fn fetch_recent_events(
     let mut all: HashMap<String, RecentEvents> = HashMap::new();
     let read = async {
         let mut events = client.events(Some(since), Some(now)).await?;
-        while let Some(event) = events.next().await? {
+        while let Some(event) = events.try_next().await? {
             all.entry(event.id.clone()).or_default().add(&event);
         }
         Ok::<_, ClientError>(())

@@ -10,6 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use tokio_stream::StreamExt as _;
+
 use crate::harness::scripted::{self, MockEngine, Reply};
 use crate::harness::{Mcpp, ProcessOutput, mcpp, wait_until};
 use mcpp::platform::address::{Address, TlsFiles};
@@ -260,7 +262,7 @@ fn events_are_streamed_and_malformed_ones_skipped() {
     let actions = block_on(async {
         let mut events = client.events(Some(1_700_000_000_000_000_001), None).await.unwrap();
         let mut actions = Vec::new();
-        while let Some(happening) = events.next().await.unwrap() {
+        while let Some(happening) = events.try_next().await.unwrap() {
             assert_eq!((happening.id.as_str(), happening.name.as_deref()), ("ab", Some("x")));
             actions.push(happening.action);
         }

@@ -13,6 +13,8 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::{JoinHandle, JoinSet};
 
+use tokio_stream::StreamExt as _;
+
 use super::api_reader::ReadOutcome;
 use super::backoff::Backoff;
 use super::early_open::EarlyFiles;
@@ -228,7 +230,7 @@ impl Supervisor {
         }
         loop {
             tokio::select! {
-                event = events.next() => match event? {
+                event = events.try_next() => match event? {
                     Some(event) => self.on_event(event),
                     None => return Ok(()),
                 },

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use tokio_stream::StreamExt as _;
+
 use super::Supervisor;
 use crate::event::Nanos;
 use crate::event::unix_now;
@@ -28,7 +30,7 @@ impl Supervisor {
         let Some(lifecycle) = &self.lifecycle else { return Ok(()) };
         let mut events = self.shared.client().events(Some(since), Some(unix_now())).await?;
         let mut past: BTreeMap<String, Vec<ContainerEvent>> = BTreeMap::new();
-        while let Some(event) = events.next().await? {
+        while let Some(event) = events.try_next().await? {
             past.entry(event.id.clone()).or_default().push(event);
         }
         for (id, history) in &past {

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
+use tokio_stream::StreamExt as _;
+
 use super::super::lifecycle::report_gap;
 use super::super::position::SavedPosition;
 use super::Supervisor;
@@ -96,7 +98,7 @@ fn read_at(position: &Value) -> Nanos {
 async fn fetch_removals(client: &Client, since: Nanos) -> HashMap<String, RemovedContainer> {
     let mut found = HashMap::new();
     let Ok(mut events) = client.events(Some(since), Some(unix_now())).await else { return found };
-    while let Ok(Some(event)) = events.next().await {
+    while let Ok(Some(event)) = events.try_next().await {
         if event.action == ContainerAction::Destroy {
             found.insert(event.id, RemovedContainer { name: event.name, time: event.time });
         }

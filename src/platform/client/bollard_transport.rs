@@ -1,0 +1,72 @@
+//! Runs bollard requests over the client's connections, with its API version, timeouts, size limit and errors.
+
+use std::io;
+use std::sync::Mutex;
+
+use bollard::errors::Error;
+use bollard::{BollardRequest, Docker};
+use hyper::header::{HOST, HeaderValue};
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
+
+use super::connect::EngineConnection;
+use super::{Client, ClientError};
+use crate::telemetry::error_chain;
+
+/// bollard buffers responses without a limit, so the connection ends after this many bytes.
+const MAX_RESPONSE_BYTES: u64 = 4 << 20;
+
+trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Socket for S {}
+
+impl Client {
+    /// Makes one request with bollard. `path` names it in errors.
+    pub(in crate::platform) async fn with_bollard<T>(
+        &self,
+        path: &str,
+        request: impl AsyncFnOnce(Docker) -> Result<T, Error>,
+    ) -> Result<T, ClientError> {
+        let socket: Box<dyn Socket> = match self.inner.dialer.dial(self.timeouts.connect).await? {
+            EngineConnection::Unix(stream) => Box::new(stream),
+            EngineConnection::Tcp(stream) => Box::new(stream),
+            EngineConnection::Tls(stream) => stream,
+        };
+        let exchange = async { request(self.bollard_over(socket).await?).await };
+        let (host, asked, after) = (self.address().to_string(), path.to_owned(), self.timeouts.read);
+        let Ok(result) = tokio::time::timeout(after, exchange).await else {
+            return Err(ClientError::Timeout { host, asked, after });
+        };
+        result.map_err(|error| match error {
+            Error::DockerResponseServerError { status_code, message } => {
+                ClientError::from_status(host, asked, status_code, message)
+            }
+            Error::IOError { .. } | Error::HyperResponseError { .. } => {
+                ClientError::Disconnected { host, asked, cause: io::Error::other(error) }
+            }
+            _ => ClientError::InvalidResponse { host, asked, why: error_chain(&error) },
+        })
+    }
+
+    async fn bollard_over(&self, socket: Box<dyn Socket>) -> Result<Docker, Error> {
+        let (reader, writer) = tokio::io::split(socket);
+        let socket = TokioIo::new(tokio::io::join(reader.take(MAX_RESPONSE_BYTES), writer));
+        let (sender, connection) = hyper::client::conn::http1::handshake(socket).await?;
+        // The task ends when the sender and the response are dropped.
+        tokio::spawn(connection);
+        let (sender, api) = (Mutex::new(sender), self.api());
+        let transport = move |mut request: BollardRequest| {
+            // bollard builds an absolute URL without the API version.
+            let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
+            *request.uri_mut() = format!("/v{api}{path}").parse().expect("a prefix keeps a path valid");
+            request.headers_mut().insert(HOST, HeaderValue::from_static("engine"));
+            let response = sender.lock().expect("sending does not panic").send_request(request);
+            async { Ok(response.await?) }
+        };
+        Docker::connect_with_custom_transport(
+            transport,
+            Some("http://engine"),
+            u64::MAX,
+            bollard::API_DEFAULT_VERSION,
+        )
+    }
+}
