@@ -1,30 +1,29 @@
-//! Values on their way out, written as JSON or YAML.
+//! Command output as an ordered tree, serialised to JSON or YAML.
 //!
-//! * Keys stand in the order in which they were added, and a value that is not known adds none.
-//! * The YAML is block style with every text that could be read as something else in double quotes, escaped as in JSON.
+//! * Keys keep their insertion order. Unknown values are omitted, never `null`.
+//! * Control characters are escaped, so the output is safe on a terminal.
 
-use std::fmt::Write;
+use serde::{Serialize, Serializer};
+use serde_json::value::RawValue;
+use serde_saphyr::DoubleQuoted;
 
-/// A value.
+const SERIALISABLE: &str = "keys are strings and raw values are JSON";
+
+/// A node of the tree.
 #[derive(Clone, Debug, PartialEq)]
 pub(in crate::cli) enum OutputValue {
-    /// A text.
     Text(String),
-    /// A whole number.
-    Whole(i64),
-    /// A number with decimals.
+    Integer(i64),
+    /// Written with at most two decimals.
     Decimal(f64),
-    /// True or false.
-    Flag(bool),
-    /// A list.
+    Bool(bool),
     List(Vec<OutputValue>),
-    /// Names with values, in order.
     Object(OutputObject),
-    /// JSON as somebody else wrote it.
+    /// Valid JSON, copied verbatim. For JSON output only.
     Json(String),
 }
 
-/// Names with values, in order.
+/// An object with ordered members.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(in crate::cli) struct OutputObject(Vec<(String, OutputValue)>);
 
@@ -42,13 +41,13 @@ impl From<String> for OutputValue {
 
 impl From<i64> for OutputValue {
     fn from(number: i64) -> OutputValue {
-        OutputValue::Whole(number)
+        OutputValue::Integer(number)
     }
 }
 
 impl From<u64> for OutputValue {
     fn from(number: u64) -> OutputValue {
-        OutputValue::Whole(i64::try_from(number).unwrap_or(i64::MAX))
+        OutputValue::Integer(i64::try_from(number).unwrap_or(i64::MAX))
     }
 }
 
@@ -60,7 +59,7 @@ impl From<f64> for OutputValue {
 
 impl From<bool> for OutputValue {
     fn from(flag: bool) -> OutputValue {
-        OutputValue::Flag(flag)
+        OutputValue::Bool(flag)
     }
 }
 
@@ -97,178 +96,60 @@ impl OutputObject {
 }
 
 impl OutputValue {
-    /// As JSON on one line, without an end of line.
+    /// Compact JSON without a trailing newline.
     pub(in crate::cli) fn to_json_line(&self) -> String {
-        let mut out = String::new();
-        self.write_json(&mut out, None);
-        out
+        escape_controls(&serde_json::to_string(self).expect(SERIALISABLE))
     }
 
-    /// As JSON for people, with an end of line.
+    /// Indented JSON with a trailing newline.
     pub(in crate::cli) fn to_json(&self) -> String {
-        let mut out = String::new();
-        self.write_json(&mut out, Some(0));
-        out.push('\n');
-        out
+        escape_controls(&serde_json::to_string_pretty(self).expect(SERIALISABLE)) + "\n"
     }
 
-    /// As a YAML document, with an end of line.
+    /// Block-style YAML with a trailing newline.
     pub(in crate::cli) fn to_yaml(&self) -> String {
-        let mut out = String::new();
-        match self {
-            OutputValue::List(all) if !all.is_empty() => self.write_yaml(&mut out, 0),
-            OutputValue::Object(object) if !object.0.is_empty() => self.write_yaml(&mut out, 0),
-            other => {
-                other.write_json(&mut out, None);
-                out.push('\n');
-            }
-        }
-        out
+        let options = serde_saphyr::ser_options! { compact_list_indent: false, prefer_block_scalars: false };
+        serde_saphyr::to_string_with_options(self, options).expect(SERIALISABLE)
     }
+}
 
-    /// `depth`: how far to indent; `None` = all on one line.
-    fn write_json(&self, out: &mut String, depth: Option<usize>) {
-        let inner = depth.map(|depth| depth + 1);
-        let line = |out: &mut String, depth: Option<usize>| {
-            if let Some(depth) = depth {
-                out.push('\n');
-                out.extend(std::iter::repeat_n("  ", depth));
-            }
-        };
+impl Serialize for OutputValue {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         match self {
-            OutputValue::Text(text) => write_quoted(text, out),
-            OutputValue::Whole(number) => out.push_str(&number.to_string()),
-            OutputValue::Decimal(number) => write_decimal(*number, out),
-            OutputValue::Flag(flag) => out.push_str(if *flag { "true" } else { "false" }),
-            OutputValue::Json(text) => write_json_of(text, out),
-            OutputValue::List(all) => {
-                out.push('[');
-                for (at, one) in all.iter().enumerate() {
-                    out.push_str(if at > 0 { "," } else { "" });
-                    line(out, inner);
-                    one.write_json(out, inner);
-                }
-                if !all.is_empty() {
-                    line(out, depth);
-                }
-                out.push(']');
+            OutputValue::Text(text) if is_word(text) => to.serialize_str(text),
+            // YAML 1.1 parsers would read some plain scalars, such as timestamps, as other types.
+            OutputValue::Text(text) => DoubleQuoted(text).serialize(to),
+            OutputValue::Integer(number) => to.serialize_i64(*number),
+            OutputValue::Decimal(number) => {
+                let rounded = (number * 100.0).round() / 100.0;
+                to.serialize_f64(if rounded.is_finite() { rounded } else { 0.0 })
             }
-            OutputValue::Object(OutputObject(all)) => {
-                out.push('{');
-                for (at, (key, value)) in all.iter().enumerate() {
-                    out.push_str(if at > 0 { "," } else { "" });
-                    line(out, inner);
-                    write_quoted(key, out);
-                    out.push_str(if depth.is_some() { ": " } else { ":" });
-                    value.write_json(out, inner);
-                }
-                if !all.is_empty() {
-                    line(out, depth);
-                }
-                out.push('}');
-            }
-        }
-    }
-
-    /// Writes lines that begin at a column; what stands before the first one is written already.
-    fn write_yaml(&self, out: &mut String, column: usize) {
-        let indent = |out: &mut String, first: bool| {
-            if !first {
-                out.extend(std::iter::repeat_n(' ', column));
-            }
-        };
-        match self {
-            OutputValue::List(all) if !all.is_empty() => {
-                for (at, one) in all.iter().enumerate() {
-                    indent(out, at == 0);
-                    out.push_str("- ");
-                    one.write_yaml(out, column + 2);
-                }
-            }
-            OutputValue::Object(OutputObject(all)) if !all.is_empty() => {
-                for (at, (key, value)) in all.iter().enumerate() {
-                    indent(out, at == 0);
-                    write_plain(key, out);
-                    out.push(':');
-                    let nested = match value {
-                        OutputValue::List(inside) => !inside.is_empty(),
-                        OutputValue::Object(inside) => !inside.0.is_empty(),
-                        _ => false,
-                    };
-                    if nested {
-                        out.push('\n');
-                        out.extend(std::iter::repeat_n(' ', column + 2));
-                        value.write_yaml(out, column + 2);
-                    } else {
-                        out.push(' ');
-                        value.write_yaml(out, column + 2);
-                    }
-                }
-            }
-            OutputValue::Text(text) => {
-                write_plain(text, out);
-                out.push('\n');
-            }
-            other => {
-                other.write_json(out, None);
-                out.push('\n');
+            OutputValue::Bool(flag) => to.serialize_bool(*flag),
+            OutputValue::List(items) => to.collect_seq(items),
+            OutputValue::Object(object) => to.collect_map(object.0.iter().map(|(key, value)| (key, value))),
+            OutputValue::Json(text) => {
+                let one_line = RawValue::from_string(text.replace(['\n', '\r', '\t'], ""));
+                one_line.map_err(serde::ser::Error::custom)?.serialize(to)
             }
         }
     }
 }
 
-fn write_decimal(number: f64, out: &mut String) {
-    // JSON has neither; there is no figure to show then.
-    let number = if number.is_finite() { number } else { 0.0 };
-    let rounded = (number * 100.0).round() / 100.0;
-    // Infallible: a String takes everything.
-    let _ = if rounded.fract() == 0.0 { write!(out, "{rounded:.1}") } else { write!(out, "{rounded}") };
+fn is_word(text: &str) -> bool {
+    text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '/')
+        && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"_-./".contains(&b))
 }
 
-fn write_quoted(text: &str, out: &mut String) {
-    out.push('"');
-    for c in text.chars() {
+/// Escapes DEL, C1 controls and the byte order mark, which serde_json leaves in strings.
+fn escape_controls(json: &str) -> String {
+    let mut out = String::with_capacity(json.len());
+    for c in json.chars() {
         match c {
-            '"' => out.push_str("\\\""),
-            '\\' => out.push_str("\\\\"),
-            '\n' => out.push_str("\\n"),
-            '\r' => out.push_str("\\r"),
-            '\t' => out.push_str("\\t"),
-            // C1 controls and the byte order mark are not printable in YAML.
-            c if c.is_control() || c == '\u{feff}' => {
-                let _ = write!(out, "\\u{:04x}", u32::from(c));
-            }
+            '\u{7f}'..='\u{9f}' | '\u{feff}' => out += &format!("\\u{:04x}", u32::from(c)),
             c => out.push(c),
         }
     }
-    out.push('"');
-}
-
-/// Copies JSON without what a terminal would act on: ends of lines stand between values only, other controls in texts.
-fn write_json_of(text: &str, out: &mut String) {
-    for c in text.chars() {
-        match c {
-            '\n' | '\r' | '\t' => {}
-            c if c.is_control() => {
-                let _ = write!(out, "\\u{:04x}", u32::from(c));
-            }
-            c => out.push(c),
-        }
-    }
-}
-
-/// Without quotes if no reader of YAML takes it for anything but text.
-fn write_plain(text: &str, out: &mut String) {
-    let starts = text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '/');
-    let inside = text.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-' | b'.' | b'/'));
-    let is_word = ["true", "false", "null", "yes", "no", "on", "off", "y", "n"]
-        .iter()
-        .any(|word| text.eq_ignore_ascii_case(word));
-    if starts && inside && !is_word {
-        out.push_str(text);
-    } else {
-        write_quoted(text, out);
-    }
+    out
 }
 
 #[cfg(test)]
@@ -320,9 +201,11 @@ list:
 flag: true
 big: 9223372036854775807
 whole: 2.0
-theirs: {\"a\":[0.125, null, \"\\u009b\"]}
+time: \"2026-01-01T00:00:00Z\"
 ";
-        assert_eq!(sample().to_yaml(), expected);
+        let OutputValue::Object(mut object) = sample() else { panic!("the sample is an object") };
+        object.0.pop();
+        assert_eq!(OutputValue::from(object.add("time", "2026-01-01T00:00:00Z")).to_yaml(), expected);
         assert_eq!(OutputValue::List(Vec::new()).to_yaml(), "[]\n");
         assert_eq!(OutputValue::from(OutputObject::default()).to_yaml(), "{}\n");
     }

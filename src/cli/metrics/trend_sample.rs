@@ -101,7 +101,7 @@ pub(super) fn to_csv(time: i64, row: Option<&TrendSample>) -> String {
 
 /// Converts a number without rounding.
 pub(super) fn number(value: f64) -> OutputValue {
-    OutputValue::Json(value.to_string())
+    if value.is_finite() { OutputValue::Json(value.to_string()) } else { value.into() }
 }
 
 /// Formats Unix seconds as RFC 3339.
