@@ -1,6 +1,7 @@
 //! A pipeline's saved state: each branch's position in each partition.
 
 use std::collections::HashMap;
+use std::hash::{BuildHasher as _, RandomState};
 
 use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
@@ -98,4 +99,9 @@ impl PartialEq for SavedAggregate {
     fn eq(&self, other: &SavedAggregate) -> bool {
         self.0.get() == other.0.get()
     }
+}
+
+/// Generates a random, non-zero epoch.
+pub fn new_epoch() -> u64 {
+    RandomState::new().hash_one(std::process::id()) | 1
 }

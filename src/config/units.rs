@@ -323,7 +323,7 @@ impl schemars::JsonSchema for Interval {
     }
     fn json_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
         schemars::json_schema!({
-            "type": "string", "format": "interval", "pattern": r"^([0-9]+(\.[0-9]+)? ?(ns|us|µs|ms|s|m|h|d|w) ?)+$",
+            "type": "string", "format": "interval", "pattern": r"^([0-9]+(\.[0-9]+)? ?(ns|us|µs|ms|s|min|m|h|d|w) ?)+$",
         })
     }
 }

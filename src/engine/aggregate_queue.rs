@@ -16,17 +16,14 @@ use tokio::sync::Notify;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::checkpoint::machine_id::machine_id;
-use crate::checkpoint::snapshot::{Checkpoint, SavedAggregate, SavedQueue};
+use crate::checkpoint::snapshot::{Checkpoint, SavedAggregate, SavedQueue, new_epoch};
 use crate::event::EventId;
 use crate::input::sender::CommittedOffset;
 use crate::stages::aggregator::{EmittedEvent, LateEvent, OwnedEvent};
 
-use super::partition_state;
-
-mod downstream;
 mod source;
 
-pub(super) use downstream::{BranchTelemetry, DownstreamContext, split_downstream};
+pub(super) use source::QueueSource;
 use source::QueuedEvent;
 
 /// Queue capacity in bytes. Every checkpoint contains the whole queue.
@@ -36,7 +33,7 @@ const MAX_QUEUE_BYTES: usize = 8 << 20;
 #[derive(Debug)]
 pub(super) struct AggregateQueue {
     /// Name of the target sink.
-    sink: String,
+    pub(super) sink: String,
     /// Seed of the event ids.
     origin: String,
     /// Generated if there is no saved queue. Within one epoch a number always means the same event.
@@ -70,7 +67,12 @@ impl QueueState {
 }
 
 impl AggregateQueue {
-    fn new(pipeline: &str, sink: &str, persistent: bool, saved: Option<&SavedQueue>) -> AggregateQueue {
+    pub(super) fn new(
+        pipeline: &str,
+        sink: &str,
+        persistent: bool,
+        saved: Option<&SavedQueue>,
+    ) -> AggregateQueue {
         let mut state = QueueState::default();
         if let Some(saved) = saved {
             state.first = saved.first;
@@ -78,7 +80,7 @@ impl AggregateQueue {
             state.bytes = saved.lines.iter().map(String::len).sum();
             state.saved = saved.first + state.lines.len() as u64;
         }
-        let epoch = saved.map_or_else(partition_state::new_epoch, |saved| saved.epoch);
+        let epoch = saved.map_or_else(new_epoch, |saved| saved.epoch);
         // Ids must differ between machines that run the same pipeline. Without checkpoints, the same logs give the same
         // ids in every run.
         let instance = if persistent { format!("{epoch:x}") } else { machine_id() };
@@ -147,7 +149,7 @@ impl AggregateQueue {
     }
 
     /// Allows all queued events to be sent. Call it once they are checkpointed, or if there is no checkpoint.
-    fn publish(&self) {
+    pub(super) fn publish(&self) {
         let mut state = self.lock();
         state.saved = state.first + state.lines.len() as u64;
         drop(state);
@@ -155,7 +157,7 @@ impl AggregateQueue {
     }
 
     /// Signals that no more events will be added.
-    fn close(&self) {
+    pub(super) fn close(&self) {
         self.lock().ended = true;
         self.changed.notify_one();
     }

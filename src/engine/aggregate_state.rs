@@ -16,11 +16,12 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use crate::checkpoint::snapshot::{Checkpoint, SavedAggregate};
+use crate::event::reducer::AnyAggregate;
 use crate::event::unix_now;
 use crate::metrics::MetricsSnapshot;
 use crate::output::{AnySink, SendError};
 use crate::plan::Branch;
-use crate::stages::aggregator::{AggregationProblems, AnyAggregate, PartitionWatermark, Watermark};
+use crate::stages::aggregator::{AggregationProblems, PartitionWatermark, Watermark};
 use crate::telemetry::BranchCounters;
 
 use super::aggregate_queue::{AggregateQueues, OrphanedEvents};

@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::checkpoint::data_dir::{DataDir, DataDirError};
+use crate::checkpoint::snapshot::new_epoch;
 use crate::checkpoint::snapshot::{Checkpoint, SavedBranch, SavedPartition};
 use crate::checkpoint::{AckTracker, FlushRecord, ResumePoint};
 use serde_json::Value;
@@ -26,7 +27,6 @@ use crate::stages::Stage;
 use crate::telemetry::failpoint;
 
 use super::aggregate_state::{AggregateStore, PartitionDelta};
-use super::partition_state;
 
 /// Why a checkpoint was not written. The previous one remains valid.
 #[derive(Debug, thiserror::Error)]
@@ -119,11 +119,8 @@ impl Checkpointer {
         if let Some(saved) = state.unopened.remove(key) {
             state.opening.insert(key.to_owned(), saved);
         } else if !start.is_null() && !state.open.contains_key(key) {
-            let initial = SavedPartition {
-                position: start.clone(),
-                epoch: partition_state::new_epoch(),
-                ..SavedPartition::default()
-            };
+            let initial =
+                SavedPartition { position: start.clone(), epoch: new_epoch(), ..SavedPartition::default() };
             state.opening.insert(key.to_owned(), initial);
             state.has_unsaved = true;
         }

@@ -13,19 +13,20 @@ use std::sync::Arc;
 use rustc_hash::FxHashMap;
 
 use crate::checkpoint::{AckNotifier, FlushRecord};
+use crate::event::reducer::AnyAggregate;
 use crate::event::stage_state::FlushReason;
 use crate::event::{
     Batch, BatchCounts, Buffer, DropReason, EventKey, Lease, NO_TIME, Nanos, PartitionId, RowFlags, Text,
 };
 use crate::input::SourceBatch;
-use crate::output::{AnySink, AnyTotal, Chunk, ChunkOrigin, Event};
+use crate::output::{AnySink, Chunk, ChunkOrigin, Event};
 use crate::telemetry::failpoint;
 
 use super::EngineState;
 use super::lane_totals::LaneTotals;
 use super::partition_state::{self, PartitionState};
 use super::sink_worker::PendingChunk;
-use super::stage_runner::{self, PoisonRecord};
+use super::stage_runner::{self, BatchInput, PoisonRecord};
 
 mod poison;
 mod runner;
@@ -58,13 +59,9 @@ enum BranchPayload {
     Sink {
         chunk: Chunk,
     },
-    Summary {
-        scratch: AnyTotal,
-        absorbed: u64,
-    },
-    /// The delta of an aggregating stage before the sink.
+    /// The delta of an aggregating stage or a summary sink.
     Delta {
-        scratch: AnyTotal,
+        scratch: AnyAggregate,
         absorbed: u64,
         filled: bool,
     },
@@ -76,14 +73,11 @@ impl Lane {
             .branches
             .iter()
             .map(|branch| {
-                let payload = match (branch.aggregator(), &branch.sink) {
-                    (Some(aggregator), _) => {
-                        BranchPayload::Delta { scratch: aggregator.new_delta(), absorbed: 0, filled: false }
+                let payload = match branch.reducer() {
+                    Some(reducer) => {
+                        BranchPayload::Delta { scratch: reducer.new_delta(), absorbed: 0, filled: false }
                     }
-                    (None, AnySink::Summary(summary)) => {
-                        BranchPayload::Summary { scratch: summary.scratch(), absorbed: 0 }
-                    }
-                    (None, _) => BranchPayload::Sink { chunk: Chunk::default() },
+                    None => BranchPayload::Sink { chunk: Chunk::default() },
                 };
                 BranchOutput { payload, replayed: 0, counts: BatchCounts::default() }
             })
@@ -92,7 +86,7 @@ impl Lane {
             .branches
             .iter()
             .map(|branch| match &branch.sink {
-                AnySink::Summary(summary) => Some(summary.total()),
+                AnySink::Summary(summary) => Some(summary.new_delta()),
                 AnySink::Sink(_) | AnySink::Network(_) | AnySink::Metrics(_) => None,
             })
             .collect();
@@ -338,16 +332,12 @@ impl Lane {
                     }
                 }
             }
-            (AnySink::Summary(summary), BranchPayload::Summary { scratch, absorbed }) => {
-                *absorbed += batch.alive().count() as u64;
-                summary.absorb(scratch, batch);
-            }
             (_, BranchPayload::Delta { scratch, absorbed, filled }) => {
                 let read = self.batch.counts.read > 0 || !batch.rows.is_empty() || !batch.calls.is_empty();
-                if let Some(aggregator) = branch.aggregator().filter(|_| read) {
+                if let Some(reducer) = branch.reducer().filter(|_| read) {
                     *absorbed += batch.alive().count() as u64;
                     *filled = true;
-                    aggregator.absorb(scratch, batch);
+                    reducer.absorb(scratch, batch);
                 }
             }
             _ => unreachable!("outputs match their branches"),
@@ -391,7 +381,7 @@ impl Lane {
             counters.held.add(buffered);
             counters.held.sub(std::mem::replace(&mut state.buffered[at], buffered));
             match &mut out.payload {
-                BranchPayload::Summary { .. } | BranchPayload::Delta { .. } => {
+                BranchPayload::Delta { .. } => {
                     shared.commit(at, out, &mut self.totals[at], &mut state.deltas[at]);
                     drop(moving);
                     receipt.ack();
@@ -461,18 +451,6 @@ impl Lane {
     }
 }
 
-/// Metadata that accompanies a batch's bytes.
-#[derive(Clone, Copy)]
-pub(super) struct BatchInput {
-    seed: u128,
-    offset: u64,
-    pub(super) read_at: Nanos,
-    pub(super) flush: Option<FlushReason>,
-    /// The arrival time passed to stages. It is 0 while flushes remain to be replayed, because the records must appear
-    /// older than those flushes.
-    pub(super) arrived_at: Nanos,
-}
-
 impl BatchInput {
     /// Metadata for a single record that has no source.
     pub(super) fn standalone(now: Nanos, reason: FlushReason) -> BatchInput {
@@ -486,25 +464,14 @@ impl EngineState {
         &self,
         at: usize,
         out: &mut BranchOutput,
-        total: &mut Option<AnyTotal>,
-        delta: &mut Option<AnyTotal>,
+        total: &mut Option<AnyAggregate>,
+        delta: &mut Option<AnyAggregate>,
     ) {
-        let branch = &self.branches[at];
-        let absorbed = match &mut out.payload {
-            BranchPayload::Sink { .. } => return,
-            BranchPayload::Summary { scratch, absorbed } => {
-                if let (AnySink::Summary(summary), Some(total)) = (&branch.sink, total) {
-                    summary.commit(total, scratch);
-                }
-                absorbed
-            }
-            BranchPayload::Delta { scratch, absorbed, filled } => {
-                if let Some(aggregator) = branch.aggregator().filter(|_| std::mem::take(filled)) {
-                    aggregator.merge(delta.get_or_insert_with(|| aggregator.new_delta()), scratch);
-                }
-                absorbed
-            }
-        };
+        let BranchPayload::Delta { scratch, absorbed, filled } = &mut out.payload else { return };
+        if let Some(reducer) = self.branches[at].reducer().filter(|_| std::mem::take(filled)) {
+            let into = total.as_mut().unwrap_or_else(|| delta.get_or_insert_with(|| reducer.new_delta()));
+            reducer.merge(into, scratch);
+        }
         self.counters[at].absorbed.add(std::mem::take(absorbed));
     }
 }

@@ -1,10 +1,11 @@
 //! Merges the summary totals of all lanes.
 
-use crate::output::{AnySink, AnyTotal, SendError};
+use crate::event::reducer::AnyAggregate;
+use crate::output::{AnySink, SendError};
 use crate::plan::Branch;
 
 /// One total per branch; `None` if the branch has no summary sink.
-pub(super) type LaneTotals = Vec<Option<AnyTotal>>;
+pub(super) type LaneTotals = Vec<Option<AnyAggregate>>;
 
 /// Merges the lanes' totals and has each summary sink print its result.
 pub(super) fn finish(branches: &[Branch], lanes: Vec<LaneTotals>) -> Vec<(String, SendError)> {
@@ -13,8 +14,8 @@ pub(super) fn finish(branches: &[Branch], lanes: Vec<LaneTotals>) -> Vec<(String
     for branch in branches {
         let mut parts = columns.iter_mut().filter_map(|lane| lane.next().flatten());
         let (AnySink::Summary(summary), Some(mut total)) = (&branch.sink, parts.next()) else { continue };
-        for part in parts {
-            summary.merge(&mut total, part);
+        for mut part in parts {
+            summary.merge(&mut total, &mut part);
         }
         if let Err(error) = summary.finish(&total) {
             failed.push((branch.name.clone(), error));

@@ -1,11 +1,12 @@
 //! A lane's per-partition state: position, stage state and branch progress.
 
 use std::collections::VecDeque;
-use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Instant;
 
+use crate::checkpoint::snapshot::new_epoch;
 use crate::checkpoint::{AckTracker, FlushRecord, ResumePoint};
+use crate::event::reducer::AnyAggregate;
 use crate::event::stage_state::DynStageState;
 use crate::event::{EventKey, Identity, NO_TIME, Nanos, PartitionId};
 use crate::input::sender::Position;
@@ -13,7 +14,7 @@ use crate::input::{DynDecoder, PartitionStart, SourceBatch};
 use crate::output::Backlog;
 use crate::plan::{Branch, PlannedStage};
 use crate::stages::Stage;
-use crate::stages::aggregator::{AnyAggregate, PartitionWatermark};
+use crate::stages::aggregator::PartitionWatermark;
 use crate::telemetry::failpoint;
 
 use super::EngineState;
@@ -168,11 +169,6 @@ fn pipeline_epoch(shared: &EngineState, epoch: u64) -> u64 {
         text.push(0);
     }
     xxhash_rust::xxh3::xxh3_64(&text) | 1
-}
-
-/// Generates a random, non-zero epoch.
-pub(super) fn new_epoch() -> u64 {
-    RandomState::new().hash_one(std::process::id()) | 1
 }
 
 impl PartitionState {

@@ -7,8 +7,8 @@ use crate::event::{Batch, Buffer, Identity, NO_TIME, PartitionId, Row, Span, Tex
 use crate::plan::{Plan, PlannedStage};
 use crate::stages::Stage;
 
-use super::lane::BatchInput;
 use super::stage_runner;
+use super::stage_runner::BatchInput;
 
 /// Stages used as a predicate on records.
 pub struct RecordFilter {

@@ -23,7 +23,6 @@ use crate::telemetry::error_chain;
 use crate::telemetry::failpoint;
 use crate::telemetry::read_counters::READ;
 
-use super::aggregate_queue::{self, BranchTelemetry, DownstreamContext};
 use super::aggregate_state::{self, AggregateStore};
 use super::checkpointer::{self, Checkpointer};
 use super::external_commits::ExternalCommits;
@@ -33,6 +32,10 @@ use super::shutdown::ShutdownWatch;
 use super::sink_worker::{self, GivingUp, SinkEnd};
 use super::threads::{self, ThreadLimitWatch};
 use super::{EngineOptions, EngineState, RunOutcome, StartError, dry_run, lane_totals, open_sinks};
+
+mod downstream;
+
+use downstream::{BranchTelemetry, DownstreamContext};
 
 /// The exit report of a source or sink, sent to the supervising thread.
 enum ThreadReport {
@@ -54,7 +57,7 @@ pub fn run(plan: Plan, options: EngineOptions, stop: &watch::Sender<bool>) -> Re
 }
 
 /// Like [`run`], with a context if this is a downstream run.
-pub(super) fn run_with_context(
+fn run_with_context(
     mut plan: Plan,
     mut options: EngineOptions,
     stop: &watch::Sender<bool>,
@@ -110,7 +113,7 @@ pub(super) fn run_with_context(
     let all: Vec<(String, BranchTelemetry)> =
         all.map(|(branch, share)| (branch.name.clone(), share.clone())).collect();
     let (queues, downstream_outcomes) =
-        aggregate_queue::split_downstream(&mut plan, &telemetry, late, &saved, &options, stop);
+        downstream::split_downstream(&mut plan, &telemetry, late, &saved, &options, stop);
     let (counters, health): (Vec<_>, Vec<_>) = telemetry.into_iter().unzip();
     let (sinks, inboxes) =
         open_sinks::open_all(&plan, &saved, &options, &health, &handle).inspect_err(|_| {

@@ -10,11 +10,22 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
 use crate::event::stage_state::DynStageState;
-use crate::event::{Batch, Buffer, PartitionId, Row, RowFlags, Span, Text};
+use crate::event::stage_state::FlushReason;
+use crate::event::{Batch, Buffer, Nanos, PartitionId, Row, RowFlags, Span, Text};
 use crate::plan::PlannedStage;
 use crate::stages::Stage;
 
-use super::lane::BatchInput;
+/// Metadata that accompanies a batch's bytes.
+#[derive(Clone, Copy)]
+pub(super) struct BatchInput {
+    pub(super) seed: u128,
+    pub(super) offset: u64,
+    pub(super) read_at: Nanos,
+    pub(super) flush: Option<FlushReason>,
+    /// The arrival time passed to stages. It is 0 while flushes remain to be replayed, because the records must appear
+    /// older than those flushes.
+    pub(super) arrived_at: Nanos,
+}
 
 /// Branch index for a panic in a shared stage, which affects all branches.
 pub(super) const ALL_BRANCHES: usize = usize::MAX;

@@ -10,6 +10,7 @@ pub mod json;
 pub mod level;
 pub mod partition;
 pub mod prefilter_hits;
+pub mod reducer;
 pub mod schema;
 pub mod span;
 pub mod stage_state;

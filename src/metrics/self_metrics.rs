@@ -3,7 +3,6 @@
 //! A branch's counters are read together at a batch boundary, so that they balance in every scrape.
 
 use std::sync::{Arc, LazyLock};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::catalog::{MetricInfo, lookup};
 use super::{MetricLabel, MetricValue, MetricsSnapshot, Series};
@@ -134,8 +133,7 @@ const READERS: &[(&MetricInfo, CounterReader)] = &[
     (lookup("mcpp_spool_lost_events_total"), CounterReader::Health(|health| health.spool_lost.get() as f64)),
 ];
 
-static STARTED: LazyLock<f64> =
-    LazyLock::new(|| SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64());
+static STARTED: LazyLock<f64> = LazyLock::new(|| crate::event::unix_now() as f64 / 1e9);
 
 /// Records the process start time.
 pub fn record_start_time() {

@@ -40,21 +40,19 @@ use super::{Chunk, FrameResult, Rejection};
 mod batcher;
 mod dead_letters;
 mod group_queues;
-pub mod in_flight;
 mod outage_log;
-pub mod settings;
+mod spill;
 pub mod spool;
 mod suspects;
 
+pub use super::delivery_settings::{DeliveryOptions, DeliverySettings, SpoolChoice, SpoolSettings, WhenFull};
+use super::network_sink::in_flight::{ChunkPool, Delegated, InFlightBatch, PendingAck};
 use batcher::Batcher;
 use dead_letters::PendingLetters;
 use group_queues::{DeliveryQueues, FailedGroup, GroupQueue};
-use in_flight::{ChunkPool, Delegated, InFlightBatch, PendingAck};
 use outage_log::OutageLog;
-pub use settings::{DeliveryOptions, DeliverySettings, SpoolChoice, SpoolSettings, WhenFull};
 use spool::{AppendResult, Spool};
 use suspects::SuspectEvents;
-pub use suspects::SuspectState;
 
 /// Memory limit above which new batches go to the spool, if there is one.
 const MAX_BUFFERED_BYTES: usize = 8 << 20;
@@ -267,7 +265,6 @@ struct DeliveryQueue<'a> {
     /// The channel from the lanes is closed.
     closing: bool,
     outage_log: OutageLog,
-    random: u64,
 }
 
 impl<'a> DeliveryQueue<'a> {
@@ -321,7 +318,6 @@ impl<'a> DeliveryQueue<'a> {
             cursor_saved_at: now,
             closing: false,
             outage_log: OutageLog::default(),
-            random: seed(),
         }
     }
 
@@ -544,8 +540,7 @@ impl<'a> DeliveryQueue<'a> {
         }
         if may_be_poison && others_succeeded && request.attempts >= suspects::ATTEMPTS_BEFORE_SPLIT {
             if request.len() == 1 && self.suspects.has_capacity() {
-                let random = self.next_random();
-                let wait = self.options.backoff(1, random);
+                let wait = self.options.retry_delay(None, 1);
                 return self.suspects.add(request, now + wait, self.successes);
             }
             if request.len() > 1 {
@@ -586,11 +581,8 @@ impl<'a> DeliveryQueue<'a> {
     }
 
     /// How long to wait before the next attempt.
-    fn retry_delay(&mut self, retry_after: Option<Duration>, min_delay: Duration, failures: u32) -> Duration {
-        // Ignore a requested delay of zero, which would cause a busy loop.
-        let requested = retry_after.filter(|after| !after.is_zero());
-        let random = self.next_random();
-        let wait = requested.unwrap_or_else(|| self.options.backoff(failures, random));
+    fn retry_delay(&self, retry_after: Option<Duration>, min_delay: Duration, failures: u32) -> Duration {
+        let wait = self.options.retry_delay(retry_after, failures);
         wait.max(min_delay.min(self.options.max_backoff))
     }
 
@@ -650,13 +642,6 @@ impl<'a> DeliveryQueue<'a> {
         if let Some(outage) = outage {
             self.outage_log.record_recovery(outage);
         }
-    }
-
-    /// The next pseudorandom number, for jitter: a step of a linear congruential generator.
-    fn next_random(&mut self) -> u64 {
-        self.random =
-            self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        self.random >> 16
     }
 
     /// Bisects a rejected request to isolate the bad event. A single event is dead-lettered.
@@ -724,9 +709,7 @@ impl<'a> DeliveryQueue<'a> {
         }
         self.context.health.retries.add(1);
         // The destination is throttling, not failing.
-        let random = self.next_random();
-        let requested = after.filter(|after| !after.is_zero());
-        let wait = requested.unwrap_or_else(|| self.options.backoff(request.attempts, random));
+        let wait = self.options.retry_delay(after, request.attempts);
         let busy = self.separate_failing(&request, &results, busy, now + wait);
         let busy = self.extract_suspects(&request, busy, now + wait);
         if !busy.is_empty() {
@@ -774,13 +757,6 @@ impl<'a> DeliveryQueue<'a> {
         }
     }
 }
-
-fn seed() -> u64 {
-    // The process id separates senders that start at the same time.
-    (unix_now() as u64) ^ (u64::from(std::process::id()) << 32)
-}
-
-mod spill;
 
 #[cfg(test)]
 mod tests;

@@ -21,7 +21,6 @@ use crate::telemetry::error_chain;
 
 use super::network_sink::RequestError;
 
-pub mod bounded_body;
 pub mod compression;
 pub mod endpoint;
 mod response;
@@ -29,7 +28,7 @@ mod secrets;
 pub mod settings;
 mod tls;
 
-pub use bounded_body::BoundedBody;
+pub use super::request_body::RequestBody;
 pub use compression::Compression;
 pub use endpoint::EndpointAddress;
 pub use secrets::ResponseSecrets;

@@ -3,6 +3,7 @@
 
 pub mod dead_letter;
 pub mod delivery;
+mod delivery_settings;
 pub mod human;
 pub mod line_format;
 pub mod metric_sink;
@@ -16,12 +17,14 @@ use serde_json::Value;
 
 use crate::config::{Diags, Settings};
 use crate::event::BoxFuture;
+use crate::event::reducer::{AnyAggregate, DynReducer};
 use crate::event::{Batch, EventId, EventKey, Lease, NO_TIME, Nanos, Row, Schema};
 
 pub mod event_fields;
 pub mod http_client;
 pub mod ndjson;
 pub mod network_sink;
+pub mod request_body;
 pub mod settings;
 pub mod template;
 #[cfg(test)]
@@ -46,7 +49,7 @@ pub enum AnySink {
     /// Encodes events and sends them over a network.
     Network(Box<dyn network_sink::NetworkSink>),
     /// Aggregates the events of this run and prints the result at the end.
-    Summary(Box<dyn DynSummarySink>),
+    Summary(Box<dyn SummarySink>),
     /// Receives the metrics of a `metrics` stage.
     Metrics(Box<dyn metric_sink::MetricSink>),
 }
@@ -355,91 +358,16 @@ pub trait Sink: Send + Sync {
     }
 }
 
-/// A sink that aggregates events in each lane. The lanes' totals are then merged.
-pub trait SummarySink: Send + Sync {
-    /// The delta of one batch. Cleared and reused between batches.
-    type Scratch: Send + Default + 'static;
-    /// The accumulated result.
-    type Total: Send + Default + 'static;
-
+/// A sink that reduces the events of one run to a total, which is not checkpointed.
+pub trait SummarySink: DynReducer {
     /// Validates the sink against the schema of its input.
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags);
-
-    /// Aggregates a batch into `scratch`. Must change nothing else, so that a panic leaves no partial batch in the
-    /// total.
-    fn absorb(&self, scratch: &mut Self::Scratch, batch: &Batch);
-
-    /// Adds `scratch` to the lane's total and clears it.
-    fn commit(&self, total: &mut Self::Total, scratch: &mut Self::Scratch);
-
-    /// Adds a lane's total to another's.
-    fn merge(&self, into: &mut Self::Total, from: Self::Total);
 
     /// Which events the sink needs.
     fn wants(&self) -> EventInterest {
         EventInterest::Everything
     }
 
-    /// Prints the total, at the end of the input or at shutdown.
-    fn finish(&self, total: &Self::Total) -> Result<(), SendError>;
-}
-
-/// A type-erased scratch or total of a summary sink.
-pub type AnyTotal = Box<dyn std::any::Any + Send>;
-
-/// Type-erased [`SummarySink`], used by the engine.
-pub trait DynSummarySink: Send + Sync {
-    /// See [`SummarySink::wants`].
-    fn wants(&self) -> EventInterest;
-    /// See [`SummarySink::check`].
-    fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags);
-    /// An empty scratch.
-    fn scratch(&self) -> AnyTotal;
-    /// An empty total.
-    fn total(&self) -> AnyTotal;
-    /// See [`SummarySink::absorb`].
-    fn absorb(&self, scratch: &mut AnyTotal, batch: &Batch);
-    /// See [`SummarySink::commit`].
-    fn commit(&self, total: &mut AnyTotal, scratch: &mut AnyTotal);
-    /// See [`SummarySink::merge`].
-    fn merge(&self, into: &mut AnyTotal, from: AnyTotal);
-    /// See [`SummarySink::finish`].
-    fn finish(&self, total: &AnyTotal) -> Result<(), SendError>;
-}
-
-const STATE_TYPE_INVARIANT: &str = "the lane passes each summary sink its own state";
-
-impl<F: SummarySink> DynSummarySink for F {
-    fn wants(&self) -> EventInterest {
-        SummarySink::wants(self)
-    }
-    fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) {
-        SummarySink::check(self, input, settings, diags);
-    }
-    fn scratch(&self) -> AnyTotal {
-        Box::new(F::Scratch::default())
-    }
-    fn total(&self) -> AnyTotal {
-        Box::new(F::Total::default())
-    }
-    fn absorb(&self, scratch: &mut AnyTotal, batch: &Batch) {
-        SummarySink::absorb(self, scratch.downcast_mut().expect(STATE_TYPE_INVARIANT), batch);
-    }
-    fn commit(&self, total: &mut AnyTotal, scratch: &mut AnyTotal) {
-        SummarySink::commit(
-            self,
-            total.downcast_mut().expect(STATE_TYPE_INVARIANT),
-            scratch.downcast_mut().expect(STATE_TYPE_INVARIANT),
-        );
-    }
-    fn merge(&self, into: &mut AnyTotal, from: AnyTotal) {
-        SummarySink::merge(
-            self,
-            into.downcast_mut().expect(STATE_TYPE_INVARIANT),
-            *from.downcast().expect(STATE_TYPE_INVARIANT),
-        );
-    }
-    fn finish(&self, total: &AnyTotal) -> Result<(), SendError> {
-        SummarySink::finish(self, total.downcast_ref().expect(STATE_TYPE_INVARIANT))
-    }
+    /// Prints the merged deltas of all lanes, at the end of the input or at shutdown.
+    fn finish(&self, total: &AnyAggregate) -> Result<(), SendError>;
 }

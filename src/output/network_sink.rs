@@ -7,7 +7,7 @@
 
 use std::borrow::Cow;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hyper::body::Bytes;
 
@@ -15,10 +15,13 @@ use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, EventId, EventKey, Schema};
 use crate::telemetry::error_chain;
 
-use super::delivery::DeliveryOptions;
-use super::delivery::in_flight::InFlightBatch;
-use super::http_client::BoundedBody;
+use super::delivery_settings::DeliveryOptions;
+use super::request_body::RequestBody;
 use super::{Event, EventInterest, Frame, FrameResult, SendError};
+
+pub mod in_flight;
+
+use in_flight::InFlightBatch;
 
 /// A sink that sends events over a network.
 pub trait NetworkSink: Send + Sync {
@@ -45,7 +48,7 @@ pub trait NetworkSink: Send + Sync {
     fn open(&self) -> Result<(), SendError>;
 
     /// Builds a request body. Called once per set of frames; retries reuse the body.
-    fn build_body(&self, request: &Request) -> Result<BoundedBody, String>;
+    fn build_body(&self, request: &Request) -> Result<RequestBody, String>;
 
     /// Sends a request once and interprets the response. The caller applies the timeout.
     fn send<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<SinkResponse, RequestError>>;
@@ -186,7 +189,7 @@ pub struct Request {
     pub(crate) parts: Vec<FrameRange>,
     len: usize,
     size: usize,
-    body: BoundedBody,
+    body: RequestBody,
     pub(crate) attempts: u32,
     pub(crate) first_attempt_at: Option<crate::event::Nanos>,
     /// Start of the latest attempt.
@@ -196,7 +199,7 @@ pub struct Request {
     /// This single-event request failed, and the next request was sent first to find out whether the event is at fault.
     pub(crate) is_deferred: bool,
     /// Set if the request's only event failed while others were stored.
-    pub(crate) suspicion: Option<super::delivery::SuspectState>,
+    pub(crate) suspicion: Option<SuspectState>,
 }
 
 /// One frame of a request.
@@ -210,6 +213,16 @@ pub struct RequestFrame<'a> {
     pub body: &'a [u8],
 }
 
+/// Retry state of an event that fails while other requests succeed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SuspectState {
+    pub(super) since: Instant,
+    /// Attempts that count towards the limit.
+    pub(super) attempts: u32,
+    /// The queue's success count at the last counted attempt.
+    pub(super) successes: u64,
+}
+
 impl Request {
     pub(crate) fn new(group: String, parts: Vec<FrameRange>) -> Request {
         let len = parts.iter().map(FrameRange::len).sum();
@@ -219,7 +232,7 @@ impl Request {
             parts,
             len,
             size,
-            body: BoundedBody::default(),
+            body: RequestBody::default(),
             attempts: 0,
             first_attempt_at: None,
             sent_at: None,
@@ -262,12 +275,12 @@ impl Request {
     }
 
     /// The concatenated headers and bodies, shared with their chunks without copying.
-    pub fn frame_bytes(&self) -> BoundedBody {
+    pub fn frame_bytes(&self) -> RequestBody {
         self.parts.iter().cloned().map(Bytes::from_owner).collect()
     }
 
     /// The body built by [`NetworkSink::build_body`].
-    pub fn body(&self) -> &BoundedBody {
+    pub fn body(&self) -> &RequestBody {
         &self.body
     }
 

@@ -12,6 +12,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::event::Schema;
+use crate::event::reducer::DynReducer;
 use crate::input::Source;
 use crate::output::AnySink;
 use crate::output::delivery::{DeliverySettings, SpoolChoice};
@@ -80,6 +81,15 @@ pub struct Branch {
 }
 
 impl Branch {
+    /// The aggregating stage or summary sink that consumes the branch's events, if any.
+    pub fn reducer(&self) -> Option<&dyn DynReducer> {
+        match (self.aggregator(), &self.sink) {
+            (Some(aggregator), _) => Some(aggregator),
+            (None, AnySink::Summary(summary)) => Some(summary.as_ref()),
+            (None, _) => None,
+        }
+    }
+
     /// Iterates in order over the stages that see source events, including the aggregator.
     pub fn input_stages(&self) -> impl Iterator<Item = &PlannedStage> {
         self.stages.iter().chain(&self.aggregator)

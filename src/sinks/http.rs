@@ -20,7 +20,7 @@ use crate::event::{BoxFuture, Field, Schema};
 
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::{
-    AuthSettings, BoundedBody, Compression, ConnectionSettings, EndpointAddress, HttpClient, HttpResponse,
+    AuthSettings, Compression, ConnectionSettings, EndpointAddress, HttpClient, HttpResponse, RequestBody,
     SHORT_RESPONSE_LIMIT, TlsSettings, endpoint,
 };
 use crate::output::network_sink::{NetworkSink, Request, RequestError, SinkResponse};
@@ -424,7 +424,7 @@ impl NetworkSink for HttpSink {
         Ok(())
     }
 
-    fn build_body(&self, request: &Request) -> Result<BoundedBody, String> {
+    fn build_body(&self, request: &Request) -> Result<RequestBody, String> {
         let body = match self.format {
             BodyFormat::Ndjson => request.frame_bytes(),
             BodyFormat::JsonArray => {
@@ -434,7 +434,7 @@ impl NetworkSink for HttpSink {
                     body.extend_from_slice(piece.body.trim_ascii_end());
                 }
                 body.push(b']');
-                BoundedBody::from(body)
+                RequestBody::from(body)
             }
             // Occurs only with `delivery: {events: N}`; the error halves the request until it holds one event.
             BodyFormat::Event if request.len() > 1 => {

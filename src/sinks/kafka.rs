@@ -31,7 +31,7 @@ use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, EventId, EventKey, NO_TIME, Schema};
 
 use crate::output::delivery::DeliveryOptions;
-use crate::output::http_client::BoundedBody;
+use crate::output::http_client::RequestBody;
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
 use crate::output::template::Template;
 use crate::output::{AnySink, Chunk, Event, SendError, SinkKind, ndjson, settings};
@@ -462,8 +462,8 @@ impl NetworkSink for KafkaSink {
         })
     }
 
-    fn build_body(&self, _request: &Request) -> Result<BoundedBody, String> {
-        Ok(BoundedBody::default())
+    fn build_body(&self, _request: &Request) -> Result<RequestBody, String> {
+        Ok(RequestBody::default())
     }
 
     fn send<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<SinkResponse, RequestError>> {

@@ -10,9 +10,8 @@
 //!   from queries.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::hash::{BuildHasher as _, RandomState};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use hyper::body::Bytes;
 use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE};
@@ -23,7 +22,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
-use crate::event::{BoxFuture, Nanos};
+use crate::event::{BoxFuture, Nanos, unix_now};
 use crate::metrics::{MetricLabel, MetricsSnapshot, is_label_name, remote_write};
 
 use crate::output::delivery::DeliveryOptions;
@@ -126,6 +125,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         return None;
     }
     client.use_endpoint(&endpoint);
+    client.mask_path(&settings.url, given);
     if endpoint.url.path() == "/" {
         endpoint.url.set_path(PATH);
     }
@@ -253,10 +253,8 @@ impl SampleWriter {
 
     /// Queues samples for a snapshot, and stale markers for series that have disappeared from it.
     fn enqueue(&self, waiting: &mut PendingSamples, metrics: Arc<MetricsSnapshot>) {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let now = Nanos::try_from(now.as_nanos()).unwrap_or(Nanos::MAX);
         // A series accepts at most one sample per millisecond.
-        waiting.time = now.max(waiting.time.saturating_add(1_000_000));
+        waiting.time = unix_now().max(waiting.time.saturating_add(1_000_000));
         for message in remote_write::encode(&metrics, &waiting.newest, waiting.time, &self.labels) {
             match snap::raw::Encoder::new().compress_vec(&message) {
                 Ok(compressed) => waiting.push(compressed.into()),
@@ -319,8 +317,8 @@ impl SampleWriter {
             tracing::warn!("cannot send metrics, retrying: {reason}");
         }
         waiting.failures = waiting.failures.saturating_add(1);
-        let backoff = DeliveryOptions::default().backoff(waiting.failures, RandomState::new().hash_one(0));
-        waiting.retry_at = Some(Instant::now() + after.filter(|after| !after.is_zero()).unwrap_or(backoff));
+        waiting.retry_at =
+            Some(Instant::now() + DeliveryOptions::default().retry_delay(after, waiting.failures));
     }
 }
 

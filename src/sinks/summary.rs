@@ -12,6 +12,7 @@ use std::io;
 use rustc_hash::FxHashMap;
 
 use crate::config::{Diags, Settings};
+use crate::event::reducer::{AnyAggregate, OWN_STATE, Reducer};
 use crate::event::{Batch, Cell, Column, Cursor, Field, Row, RowFlags, Schema, Span, Value};
 use crate::metrics::Percentiles;
 
@@ -236,25 +237,8 @@ fn for_each_cell(batch: &Batch, field: Field, mut f: impl FnMut(u32, &Row, Cell)
     }
 }
 
-impl SummarySink for Summary {
-    type Scratch = SummaryCounts;
-    type Total = SummaryCounts;
-
-    fn check(&self, input: &Schema, given: &Settings<'_>, diags: &mut Diags) {
-        let has = |field| input.get(field).is_some();
-        if self.settings.tools && !has(Field::TOOL_CALL) && !has(Field::TOOL_ERROR) && !input.open {
-            let help = Some("add the stage 'extract: tools', or set 'tools: false'".to_owned());
-            diags.warning(given.range(), "no event here has tool call fields", "the table stays empty", help);
-        }
-        if self.settings.levels && !has(Field::LEVEL) {
-            let help = Some("add the stage 'parse: auto', or set 'levels: false'".to_owned());
-            diags.warning(given.range(), "no event here has a level", "the table stays empty", help);
-        }
-    }
-
-    fn wants(&self) -> EventInterest {
-        if self.settings.levels { EventInterest::Everything } else { EventInterest::ToolEvents }
-    }
+impl Reducer for Summary {
+    type Delta = SummaryCounts;
 
     fn absorb(&self, scratch: &mut SummaryCounts, batch: &Batch) {
         if self.settings.levels {
@@ -326,15 +310,30 @@ impl SummarySink for Summary {
         });
     }
 
-    fn commit(&self, total: &mut SummaryCounts, scratch: &mut SummaryCounts) {
-        total.drain_from(scratch);
+    fn merge(&self, into: &mut SummaryCounts, from: &mut SummaryCounts) {
+        into.drain_from(from);
+    }
+}
+
+impl SummarySink for Summary {
+    fn check(&self, input: &Schema, given: &Settings<'_>, diags: &mut Diags) {
+        let has = |field| input.get(field).is_some();
+        if self.settings.tools && !has(Field::TOOL_CALL) && !has(Field::TOOL_ERROR) && !input.open {
+            let help = Some("add the stage 'extract: tools', or set 'tools: false'".to_owned());
+            diags.warning(given.range(), "no event here has tool call fields", "the table stays empty", help);
+        }
+        if self.settings.levels && !has(Field::LEVEL) {
+            let help = Some("add the stage 'parse: auto', or set 'levels: false'".to_owned());
+            diags.warning(given.range(), "no event here has a level", "the table stays empty", help);
+        }
     }
 
-    fn merge(&self, into: &mut SummaryCounts, mut from: SummaryCounts) {
-        into.drain_from(&mut from);
+    fn wants(&self) -> EventInterest {
+        if self.settings.levels { EventInterest::Everything } else { EventInterest::ToolEvents }
     }
 
-    fn finish(&self, total: &SummaryCounts) -> Result<(), SendError> {
+    fn finish(&self, total: &AnyAggregate) -> Result<(), SendError> {
+        let total: &SummaryCounts = total.downcast_ref().expect(OWN_STATE);
         let output = self.settings.output;
         let colour = ColorChoice::Auto.is_on(output.is_terminal(), |name| std::env::var(name).ok());
         let text = self.render(total, colour);

@@ -9,7 +9,8 @@
 use serde_json::Value;
 
 use crate::config::{Diags, Settings};
-use crate::event::{Batch, Nanos, Schema};
+use crate::event::reducer::{AnyAggregate, DynReducer, OWN_STATE, Reducer};
+use crate::event::{Nanos, Schema};
 use crate::metrics::MetricsSnapshot;
 
 use super::UNKNOWN;
@@ -33,9 +34,7 @@ pub struct AggregationProblems {
 }
 
 /// A stage that counts events.
-pub trait Aggregator: Send + Sync {
-    /// The contribution of one batch, or of a partition since its last resume point. Bounded in size.
-    type Delta: Send + Default + 'static;
+pub trait Aggregator: Reducer {
     /// Everything counted, including inactive series that are still exposed. Bounded in size.
     type Total: Send + 'static;
 
@@ -51,13 +50,6 @@ pub trait Aggregator: Send + Sync {
     fn pushdown_hint(&self, _input: &Schema, _stage_literals: StageLiterals<'_>) -> PushdownHint {
         UNKNOWN
     }
-
-    /// Adds a batch to a delta. Must change nothing else, so that a panic cannot leave a batch half counted. Called
-    /// after every read or state change, even if no events remain.
-    fn absorb(&self, delta: &mut Self::Delta, batch: &Batch);
-
-    /// Merges `from` into `into` and empties it. `from` may keep data that it needs for the next batch.
-    fn merge(&self, into: &mut Self::Delta, from: &mut Self::Delta);
 
     /// Whether a delta is large enough to be added immediately instead of at the next one-second interval.
     fn is_large(&self, _delta: &Self::Delta) -> bool {
@@ -99,23 +91,14 @@ pub trait Aggregator: Send + Sync {
     }
 }
 
-/// A type-erased delta or total.
-pub type AnyAggregate = Box<dyn std::any::Any + Send>;
-
 /// A type-erased [`Aggregator`], as the engine runs it.
-pub trait DynAggregator: Send + Sync {
+pub trait DynAggregator: DynReducer {
     /// See [`Aggregator::check`].
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema;
     /// See [`Aggregator::emits_metrics`].
     fn emits_metrics(&self) -> bool;
     /// See [`Aggregator::pushdown_hint`].
     fn pushdown_hint(&self, input: &Schema, stage_literals: StageLiterals<'_>) -> PushdownHint;
-    /// Creates an empty delta.
-    fn new_delta(&self) -> AnyAggregate;
-    /// See [`Aggregator::absorb`].
-    fn absorb(&self, delta: &mut AnyAggregate, batch: &Batch);
-    /// See [`Aggregator::merge`].
-    fn merge(&self, into: &mut AnyAggregate, from: &mut AnyAggregate);
     /// See [`Aggregator::is_large`].
     fn is_large(&self, delta: &AnyAggregate) -> bool;
     /// See [`Aggregator::restore`].
@@ -136,8 +119,6 @@ pub trait DynAggregator: Send + Sync {
     fn snapshot(&self, total: &AnyAggregate) -> MetricsSnapshot;
 }
 
-const OWN_STATE: &str = "the engine passes each aggregator its own state";
-
 impl<F: Aggregator> DynAggregator for F {
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
         Aggregator::check(self, input, settings, diags)
@@ -147,15 +128,6 @@ impl<F: Aggregator> DynAggregator for F {
     }
     fn pushdown_hint(&self, input: &Schema, stage_literals: StageLiterals<'_>) -> PushdownHint {
         Aggregator::pushdown_hint(self, input, stage_literals)
-    }
-    fn new_delta(&self) -> AnyAggregate {
-        Box::new(F::Delta::default())
-    }
-    fn absorb(&self, delta: &mut AnyAggregate, batch: &Batch) {
-        Aggregator::absorb(self, delta.downcast_mut().expect(OWN_STATE), batch);
-    }
-    fn merge(&self, into: &mut AnyAggregate, from: &mut AnyAggregate) {
-        Aggregator::merge(self, into.downcast_mut().expect(OWN_STATE), from.downcast_mut().expect(OWN_STATE));
     }
     fn is_large(&self, delta: &AnyAggregate) -> bool {
         Aggregator::is_large(self, delta.downcast_ref().expect(OWN_STATE))

@@ -12,6 +12,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use crate::config::{Diags, Settings};
+use crate::event::reducer::{AnyAggregate, Reducer};
 use crate::event::unix_now;
 use crate::event::{Batch, Cell, Column, Field, NO_TIME, Nanos, Row, SECOND, Schema, time};
 use crate::output::{AnySink, EventInterest, SendError, SummarySink};
@@ -87,15 +88,8 @@ impl RecentCalls {
 /// Sink that counts tool calls.
 struct CallCounterSink(Arc<RecentCalls>);
 
-impl SummarySink for CallCounterSink {
-    type Scratch = BatchCalls;
-    type Total = ();
-
-    fn check(&self, _: &Schema, _: &Settings<'_>, _: &mut Diags) {}
-
-    fn wants(&self) -> EventInterest {
-        EventInterest::ToolEvents
-    }
+impl Reducer for CallCounterSink {
+    type Delta = BatchCalls;
 
     fn absorb(&self, scratch: &mut BatchCalls, batch: &Batch) {
         let mut count = |field: Field, calls: ToolCalls, counts: fn(&Cell) -> bool| {
@@ -118,13 +112,20 @@ impl SummarySink for CallCounterSink {
         count(Field::TOOL_ERROR, error, |cell| *cell != Cell::Missing);
     }
 
-    fn commit(&self, (): &mut (), scratch: &mut BatchCalls) {
-        self.0.add(scratch);
+    /// Adds to the shared counts, because they are read while the pipeline runs.
+    fn merge(&self, _: &mut BatchCalls, from: &mut BatchCalls) {
+        self.0.add(from);
+    }
+}
+
+impl SummarySink for CallCounterSink {
+    fn check(&self, _: &Schema, _: &Settings<'_>, _: &mut Diags) {}
+
+    fn wants(&self) -> EventInterest {
+        EventInterest::ToolEvents
     }
 
-    fn merge(&self, (): &mut (), (): ()) {}
-
-    fn finish(&self, (): &()) -> Result<(), SendError> {
+    fn finish(&self, _: &AnyAggregate) -> Result<(), SendError> {
         Ok(())
     }
 }

@@ -10,6 +10,7 @@ use tokio::sync::{oneshot, watch};
 use crate::config::flag_sources::FlagSources;
 use crate::config::{Diags, Settings};
 use crate::engine::{self, EngineOptions};
+use crate::event::reducer::{AnyAggregate, OWN_STATE, Reducer};
 use crate::event::{Batch, Field, RowFlags, Schema, Value};
 use crate::output::{AnySink, SendError, SummarySink};
 use crate::plan::{self, Plan};
@@ -108,11 +109,8 @@ impl EvidenceSink {
     }
 }
 
-impl SummarySink for EvidenceSink {
-    type Scratch = EvidenceByContainer;
-    type Total = EvidenceByContainer;
-
-    fn check(&self, _: &Schema, _: &Settings<'_>, _: &mut Diags) {}
+impl Reducer for EvidenceSink {
+    type Delta = EvidenceByContainer;
 
     fn absorb(&self, scratch: &mut EvidenceByContainer, batch: &Batch) {
         let mut all = vec![Evidence::default(); batch.origins.len()];
@@ -144,17 +142,18 @@ impl SummarySink for EvidenceSink {
         }
     }
 
-    fn commit(&self, total: &mut EvidenceByContainer, scratch: &mut EvidenceByContainer) {
-        self.merge(total, std::mem::take(scratch));
-    }
-
-    fn merge(&self, into: &mut EvidenceByContainer, from: EvidenceByContainer) {
-        for (key, seen) in from {
+    fn merge(&self, into: &mut EvidenceByContainer, from: &mut EvidenceByContainer) {
+        for (key, seen) in std::mem::take(from) {
             into.entry(key).or_default().merge(&seen);
         }
     }
+}
 
-    fn finish(&self, total: &EvidenceByContainer) -> Result<(), SendError> {
+impl SummarySink for EvidenceSink {
+    fn check(&self, _: &Schema, _: &Settings<'_>, _: &mut Diags) {}
+
+    fn finish(&self, total: &AnyAggregate) -> Result<(), SendError> {
+        let total: &EvidenceByContainer = total.downcast_ref().expect(OWN_STATE);
         self.found.lock().unwrap_or_else(PoisonError::into_inner).clone_from(total);
         Ok(())
     }

@@ -38,12 +38,12 @@ impl QueuedEvent {
 }
 
 /// Reads an [`AggregateQueue`].
-pub(super) struct QueueSource {
-    pub(super) queue: Arc<AggregateQueue>,
+pub(in crate::engine) struct QueueSource {
+    pub(in crate::engine) queue: Arc<AggregateQueue>,
     /// Schema of the queued events.
-    pub(super) schema: Schema,
+    pub(in crate::engine) schema: Schema,
     /// Whether undelivered events are saved for the next run.
-    pub(super) persistent: bool,
+    pub(in crate::engine) persistent: bool,
 }
 
 impl Source for QueueSource {

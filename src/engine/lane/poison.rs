@@ -6,7 +6,6 @@ use super::{BatchInput, BranchOutput, BranchPayload, Lane};
 use crate::engine::partition_state::{PartitionStages, PartitionState};
 use crate::engine::stage_runner;
 use crate::event::{BatchCounts, Buffer, Text};
-use crate::output::AnySink;
 
 impl Lane {
     /// Reruns a batch line by line. Lines that still panic become dead letters.
@@ -86,21 +85,16 @@ impl Lane {
     /// Rolls a branch's output back to `savepoint`. An aggregator's scratch holds nothing older, so it is reset.
     fn roll_back(&mut self, at: usize, savepoint: OutputSavepoint) {
         let out = &mut self.outputs[at];
-        match (&mut out.payload, &self.shared.branches[at].sink) {
-            (BranchPayload::Sink { chunk }, _) => {
+        match &mut out.payload {
+            BranchPayload::Sink { chunk } => {
                 chunk.bytes.truncate(savepoint.bytes);
                 chunk.frames.truncate(savepoint.frames);
                 chunk.count = savepoint.count;
                 chunk.sums = savepoint.sums;
             }
-            (BranchPayload::Summary { scratch, absorbed }, AnySink::Summary(summary)) => {
-                *scratch = summary.scratch();
-                *absorbed = 0;
-            }
-            (BranchPayload::Summary { .. }, _) => unreachable!("outputs match their branches"),
-            (BranchPayload::Delta { scratch, absorbed, .. }, _) => {
-                if let Some(aggregator) = self.shared.branches[at].aggregator() {
-                    (*scratch, *absorbed) = (aggregator.new_delta(), 0);
+            BranchPayload::Delta { scratch, absorbed, .. } => {
+                if let Some(reducer) = self.shared.branches[at].reducer() {
+                    (*scratch, *absorbed) = (reducer.new_delta(), 0);
                 }
             }
         }
@@ -135,7 +129,7 @@ impl OutputSavepoint {
                 sums: chunk.sums,
                 ..savepoint
             },
-            BranchPayload::Summary { .. } | BranchPayload::Delta { .. } => savepoint,
+            BranchPayload::Delta { .. } => savepoint,
         }
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::DeliveryOptions;
-use super::in_flight::InFlightBatch;
+use crate::output::network_sink::in_flight::InFlightBatch;
 use crate::output::network_sink::{FrameRange, Request};
 
 /// A request skips the linger time once it reaches the byte limit divided by this.

@@ -20,13 +20,13 @@ use std::time::Instant;
 
 use futures_util::stream::FuturesUnordered;
 
-use super::in_flight::{InFlightBatch, PendingAck};
 use super::spool::Spool;
 use super::{
     Attempt, Delivered, DeliveryQueue, DeliveryStorage, PendingBatch, Request, RequestError, SinkResponse,
     SpoolSettings, WhenFull,
 };
 use crate::config::Size;
+use crate::output::network_sink::in_flight::{InFlightBatch, PendingAck};
 use crate::output::network_sink::{FrameRange, RequestFrame};
 use crate::output::{FrameResult, Rejection};
 

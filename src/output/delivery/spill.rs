@@ -4,12 +4,12 @@ use crate::telemetry::error_chain;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use super::in_flight::{InFlightBatch, PendingAck};
 use super::spool::{Spool, SpoolError};
 use super::{
     AppendResult, CURSOR_SAVE_INTERVAL, Chunk, DISK_RETRY_DELAY, DeliveryContext, DeliveryQueue,
     PendingBatch, SPILL_TIMEOUT, SpoolSettings,
 };
+use crate::output::network_sink::in_flight::{InFlightBatch, PendingAck};
 
 /// Number of failing requests in memory at which reading from the spool pauses.
 const MAX_FAILING_REQUESTS: usize = 16;

@@ -14,6 +14,7 @@ use std::time::Instant;
 
 use super::DeliveryQueue;
 use crate::output::Rejection;
+use crate::output::network_sink::SuspectState;
 use crate::output::network_sink::{FrameRange, Request};
 
 #[cfg(doc)]
@@ -30,16 +31,6 @@ const MAX_SUSPECTS: usize = 1000;
 
 /// Memory that suspects may retain on top of the queue's limit.
 const MAX_RETAINED_BYTES: usize = 128 << 20;
-
-/// Retry state of a suspect.
-#[derive(Clone, Copy, Debug)]
-pub struct SuspectState {
-    since: Instant,
-    /// Attempts that count towards the limit.
-    attempts: u32,
-    /// The queue's success count at the last counted attempt.
-    successes: u64,
-}
 
 /// Suspects that are waiting for a retry or in flight.
 #[derive(Debug, Default)]
@@ -125,9 +116,8 @@ impl DeliveryQueue<'_> {
             request.parts.iter().for_each(|part| self.reject(&request, part, &rejection));
             return self.write_dead_letters(now);
         }
-        let random = self.next_random();
         // Uncounted attempts also increase the backoff.
-        let wait = self.options.backoff(request.attempts, random);
+        let wait = self.options.retry_delay(None, request.attempts);
         self.suspects.add(request, now + wait, self.successes);
     }
 

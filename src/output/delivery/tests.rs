@@ -11,7 +11,7 @@ use super::*;
 use crate::checkpoint::AckTracker;
 use crate::config::{Diags, Settings, Size};
 use crate::event::{BoxFuture, EventId, EventKey, Schema};
-use crate::output::http_client::BoundedBody;
+use crate::output::http_client::RequestBody;
 use crate::output::network_sink::RequestFrame;
 use crate::output::{Event, Frame, SendError};
 
@@ -59,7 +59,7 @@ impl NetworkSink for ScriptedSink {
     fn open(&self) -> Result<(), SendError> {
         Ok(())
     }
-    fn build_body(&self, _: &Request) -> Result<BoundedBody, String> {
+    fn build_body(&self, _: &Request) -> Result<RequestBody, String> {
         Ok(b"-".to_vec().into())
     }
     fn send<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<SinkResponse, RequestError>> {

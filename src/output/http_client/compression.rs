@@ -4,7 +4,7 @@ use std::io::Write as _;
 
 use flate2::write::GzEncoder;
 
-use super::BoundedBody;
+use super::RequestBody;
 
 /// Compression of request bodies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize, schemars::JsonSchema)]
@@ -30,7 +30,7 @@ impl Compression {
     }
 
     /// Compresses a body.
-    pub fn compress(self, body: impl Into<BoundedBody>) -> Result<BoundedBody, String> {
+    pub fn compress(self, body: impl Into<RequestBody>) -> Result<RequestBody, String> {
         let body = body.into();
         let compressed = match self {
             Compression::None => return Ok(body),
@@ -42,6 +42,6 @@ impl Compression {
             }
             Compression::Zstd => zstd::bulk::compress(&body.to_bytes(), 1),
         };
-        compressed.map(BoundedBody::from).map_err(|error| format!("cannot compress the body: {error}"))
+        compressed.map(RequestBody::from).map_err(|error| format!("cannot compress the body: {error}"))
     }
 }

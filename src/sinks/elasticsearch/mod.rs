@@ -23,7 +23,7 @@ use crate::event::{BoxFuture, Field, Schema};
 
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::{
-    AuthSettings, BoundedBody, Compression, ConnectionSettings, EndpointAddress, HttpClient, TlsSettings,
+    AuthSettings, Compression, ConnectionSettings, EndpointAddress, HttpClient, RequestBody, TlsSettings,
     endpoint,
 };
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
@@ -261,7 +261,7 @@ impl Elasticsearch {
     /// Sends a bulk body of `documents` documents and `size` uncompressed bytes.
     async fn bulk(
         &self,
-        body: &BoundedBody,
+        body: &RequestBody,
         documents: usize,
         size: usize,
     ) -> Result<BulkResult, RequestError> {
@@ -442,7 +442,7 @@ impl NetworkSink for Elasticsearch {
         Ok(())
     }
 
-    fn build_body(&self, request: &Request) -> Result<BoundedBody, String> {
+    fn build_body(&self, request: &Request) -> Result<RequestBody, String> {
         let documents = request.iter_frames().map(|piece| (piece, Cow::Borrowed(piece.body)));
         let amount = (request.len(), request.size());
         self.compression.compress(bulk::body(documents, amount, self.operation, self.with_id))

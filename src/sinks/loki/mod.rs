@@ -27,7 +27,7 @@ use crate::event::{BoxFuture, Field, NO_TIME, Schema};
 
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::{
-    AuthSettings, BoundedBody, Compression, ConnectionSettings, EndpointAddress, HttpClient, TlsSettings,
+    AuthSettings, Compression, ConnectionSettings, EndpointAddress, HttpClient, RequestBody, TlsSettings,
 };
 use crate::output::line_format::LineFormat;
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
@@ -452,7 +452,7 @@ impl NetworkSink for Loki {
         Ok(())
     }
 
-    fn build_body(&self, request: &Request) -> Result<BoundedBody, String> {
+    fn build_body(&self, request: &Request) -> Result<RequestBody, String> {
         self.to_body(request)
     }
 

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderValue};
 use reqwest::{Method, RequestBuilder, Url};
 
-use crate::output::http_client::{BoundedBody, SHORT_RESPONSE_LIMIT};
+use crate::output::http_client::{RequestBody, SHORT_RESPONSE_LIMIT};
 use crate::output::line_format::LineFormat;
 use crate::output::network_sink::{Request, RequestError, SinkResponse};
 
@@ -18,7 +18,7 @@ const MAX_REWRITES: usize = 4;
 
 impl Loki {
     /// Builds a request body within the known limits.
-    pub(super) fn to_body(&self, request: &Request) -> Result<BoundedBody, String> {
+    pub(super) fn to_body(&self, request: &Request) -> Result<RequestBody, String> {
         let (limits, overflow) = (self.tenants.limits(request.group()), self.overflow());
         let bodies: Vec<Cow<'_, [u8]>> =
             request.iter_frames().map(|piece| limits::fit(piece.body, limits, overflow)).collect();
@@ -29,7 +29,7 @@ impl Loki {
             PushEncoding::Protobuf => {
                 let compressed = snap::raw::Encoder::new().compress_vec(&entry::protobuf(request, &bodies));
                 compressed
-                    .map(BoundedBody::from)
+                    .map(RequestBody::from)
                     .map_err(|error| format!("cannot compress the request body: {error}"))
             }
             PushEncoding::Json => self.compression.compress(entry::json(request, &bodies)?),

@@ -18,7 +18,7 @@ use crate::event::{BoxFuture, Field, Schema};
 
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::{
-    self, AuthSettings, BoundedBody, Compression, ConnectionSettings, HttpClient, HttpResponse, HttpVersion,
+    self, AuthSettings, Compression, ConnectionSettings, HttpClient, HttpResponse, HttpVersion, RequestBody,
     SHORT_RESPONSE_LIMIT, TlsSettings,
 };
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
@@ -269,19 +269,19 @@ impl Otlp {
     }
 
     /// Compresses a body and, for gRPC, adds the message prefix.
-    fn compress_and_frame(&self, body: Vec<u8>) -> Result<BoundedBody, String> {
+    fn compress_and_frame(&self, body: Vec<u8>) -> Result<RequestBody, String> {
         let compressed = self.compression.compress(body)?;
         match self.protocol {
             OtlpProtocol::Grpc => {
                 response::frame(self.compression != Compression::None, &compressed.to_bytes())
-                    .map(BoundedBody::from)
+                    .map(RequestBody::from)
             }
             _ => Ok(compressed),
         }
     }
 
     /// Sends a body of `count` records once; returns the response and the URL that gave it.
-    async fn post(&self, body: BoundedBody, count: usize) -> Result<(SinkResponse, &str), RequestError> {
+    async fn post(&self, body: RequestBody, count: usize) -> Result<(SinkResponse, &str), RequestError> {
         let (target, other) = self.endpoint.targets();
         if self.protocol == OtlpProtocol::Grpc {
             return Ok((self.call_grpc(target, body, count).await?, &target.display_url));
@@ -312,7 +312,7 @@ impl Otlp {
     }
 
     /// Posts a body over HTTP.
-    async fn exchange(&self, target: &EndpointUrl, body: BoundedBody) -> Result<HttpResponse, RequestError> {
+    async fn exchange(&self, target: &EndpointUrl, body: RequestBody) -> Result<HttpResponse, RequestError> {
         let content_type =
             if self.protocol == OtlpProtocol::Json { "application/json" } else { "application/x-protobuf" };
         let builder = self.client.request(Method::POST, target.url.clone()).headers(self.headers.clone());
@@ -347,7 +347,7 @@ impl Otlp {
     async fn call_grpc(
         &self,
         target: &EndpointUrl,
-        body: BoundedBody,
+        body: RequestBody,
         count: usize,
     ) -> Result<SinkResponse, RequestError> {
         let builder = self.client.request(Method::POST, target.url.clone()).headers(self.headers.clone());
@@ -412,7 +412,7 @@ impl NetworkSink for Otlp {
         Ok(())
     }
 
-    fn build_body(&self, request: &Request) -> Result<BoundedBody, String> {
+    fn build_body(&self, request: &Request) -> Result<RequestBody, String> {
         self.compress_and_frame(self.transcode(request::protobuf(request)?)?)
     }
 

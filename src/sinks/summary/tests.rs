@@ -11,7 +11,7 @@ fn total(batches: &[&TestBatch], settings: SummarySettings) -> (Summary, Summary
     let (mut scratch, mut total) = (SummaryCounts::default(), SummaryCounts::default());
     for sample in batches {
         summary.absorb(&mut scratch, &sample.batch);
-        summary.commit(&mut total, &mut scratch);
+        summary.merge(&mut total, &mut scratch);
     }
     (summary, total)
 }
@@ -117,8 +117,8 @@ fn json_omits_unknown_values() {
 fn merged_lane_totals_equal_a_single_lane() {
     let (summary, one) = total(&[&demo(), &errors_only(), &demo()], SummarySettings::default());
     let (_, mut first) = total(&[&demo()], SummarySettings::default());
-    let (_, second) = total(&[&errors_only(), &demo()], SummarySettings::default());
-    summary.merge(&mut first, second);
+    let (_, mut second) = total(&[&errors_only(), &demo()], SummarySettings::default());
+    summary.merge(&mut first, &mut second);
     assert_eq!(summary.render(&first, false), summary.render(&one, false));
 }
 
@@ -127,9 +127,9 @@ fn a_scratch_that_is_not_committed_counts_nothing() {
     let summary = Summary::new(SummarySettings::default());
     let (mut scratch, mut total) = (SummaryCounts::default(), SummaryCounts::default());
     summary.absorb(&mut scratch, &demo().batch);
-    summary.commit(&mut total, &mut scratch);
+    summary.merge(&mut total, &mut scratch);
     let once = summary.render(&total, false);
-    summary.commit(&mut total, &mut scratch);
+    summary.merge(&mut total, &mut scratch);
     assert_eq!(summary.render(&total, false), once, "a committed scratch is empty");
 }
 

@@ -14,6 +14,7 @@ use super::aggregator::{
 use super::field_refs::{self, FieldNames};
 use super::prefilter::{PushdownHint, StageLiterals};
 use crate::config::{Diags, Settings};
+use crate::event::reducer::Reducer;
 use crate::event::{Batch, Field, FieldType, NO_TIME, Nanos, Presence, Row, RowFlags, SECOND, Schema};
 use std::sync::Arc;
 
@@ -181,55 +182,8 @@ fn fallback_time(batch: &Batch) -> Nanos {
     Some(batch.previous_time).filter(is_valid).or_else(next).unwrap_or(batch.read_at)
 }
 
-impl Aggregator for Aggregate {
+impl Reducer for Aggregate {
     type Delta = PartialAggregate;
-    type Total = OpenWindows;
-
-    fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
-        let mut output = Schema::default();
-        let always = [Field::TIMESTAMP, Field::MESSAGE, Field::ID, Field::EVENT_KIND];
-        always.into_iter().for_each(|field| output.set_known(field, Presence::Always, KIND.name));
-        if let Some(by) = &self.names {
-            field_refs::check_fields(by, &["by"], input, settings, diags);
-            for (at, name) in by.as_slice().iter().enumerate() {
-                let field = Field::named(name);
-                if matches!(field, Field::ID | Field::RAW | Field::TIMESTAMP | Field::ENGINE_TIME) {
-                    let message =
-                        format!("nearly every `{name}` is unique: each event would form its own group");
-                    let range = by.range(settings, &["by"], at);
-                    diags.error(range, message, "cannot group by this", Some("remove it".into()));
-                }
-                let ty = input.get(field).map_or(FieldType::Json, |found| found.ty);
-                output.set(field, ty, Presence::Maybe, KIND.name);
-            }
-        }
-        for column in &self.columns {
-            let range = settings.range_at(&["fields", &column.name]);
-            if let Some(field) = &column.field {
-                field_refs::check_field(field, range.clone(), input, diags);
-            }
-            match column.check(input) {
-                Ok(ty) => output.set(Field::named(&column.name), ty, Presence::Maybe, KIND.name),
-                Err(message) => {
-                    diags.error(
-                        range,
-                        message,
-                        "not numeric",
-                        Some("use a numeric field, such as `tool.duration`".into()),
-                    );
-                }
-            }
-        }
-        output.set(Field::named("window.end"), FieldType::Time, Presence::Always, KIND.name);
-        if self.late.keeps() {
-            output.set(Field::named("late"), FieldType::Bool, Presence::Maybe, KIND.name);
-        }
-        output
-    }
-
-    fn pushdown_hint(&self, _input: &Schema, _stage_literals: StageLiterals<'_>) -> PushdownHint {
-        PushdownHint::Opaque("it counts every event")
-    }
 
     fn absorb(&self, delta: &mut PartialAggregate, batch: &Batch) {
         let mut key = String::new();
@@ -292,6 +246,56 @@ impl Aggregator for Aggregate {
         into.bound = min_bound(into.bound.take(), from.bound.take());
         into.windows.merge(&self.rules, std::mem::take(&mut from.windows), None);
         into.late.merge(&self.rules, std::mem::take(&mut from.late), None);
+    }
+}
+
+impl Aggregator for Aggregate {
+    type Total = OpenWindows;
+
+    fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
+        let mut output = Schema::default();
+        let always = [Field::TIMESTAMP, Field::MESSAGE, Field::ID, Field::EVENT_KIND];
+        always.into_iter().for_each(|field| output.set_known(field, Presence::Always, KIND.name));
+        if let Some(by) = &self.names {
+            field_refs::check_fields(by, &["by"], input, settings, diags);
+            for (at, name) in by.as_slice().iter().enumerate() {
+                let field = Field::named(name);
+                if matches!(field, Field::ID | Field::RAW | Field::TIMESTAMP | Field::ENGINE_TIME) {
+                    let message =
+                        format!("nearly every `{name}` is unique: each event would form its own group");
+                    let range = by.range(settings, &["by"], at);
+                    diags.error(range, message, "cannot group by this", Some("remove it".into()));
+                }
+                let ty = input.get(field).map_or(FieldType::Json, |found| found.ty);
+                output.set(field, ty, Presence::Maybe, KIND.name);
+            }
+        }
+        for column in &self.columns {
+            let range = settings.range_at(&["fields", &column.name]);
+            if let Some(field) = &column.field {
+                field_refs::check_field(field, range.clone(), input, diags);
+            }
+            match column.check(input) {
+                Ok(ty) => output.set(Field::named(&column.name), ty, Presence::Maybe, KIND.name),
+                Err(message) => {
+                    diags.error(
+                        range,
+                        message,
+                        "not numeric",
+                        Some("use a numeric field, such as `tool.duration`".into()),
+                    );
+                }
+            }
+        }
+        output.set(Field::named("window.end"), FieldType::Time, Presence::Always, KIND.name);
+        if self.late.keeps() {
+            output.set(Field::named("late"), FieldType::Bool, Presence::Maybe, KIND.name);
+        }
+        output
+    }
+
+    fn pushdown_hint(&self, _input: &Schema, _stage_literals: StageLiterals<'_>) -> PushdownHint {
+        PushdownHint::Opaque("it counts every event")
     }
 
     fn is_large(&self, delta: &PartialAggregate) -> bool {

@@ -4,9 +4,10 @@ use proptest::prelude::*;
 use serde_json::json;
 
 use super::*;
+use crate::event::reducer::AnyAggregate;
 use crate::event::{EventId, SECOND};
 use crate::stages::Stage;
-use crate::stages::aggregator::{AnyAggregate, DynAggregator, PartitionWatermark};
+use crate::stages::aggregator::{DynAggregator, PartitionWatermark};
 use crate::stages::testing::{json_batch, stage};
 
 fn aggregator(settings: Json) -> Box<dyn DynAggregator> {

@@ -132,7 +132,9 @@ impl ExtractRule {
                 ("", _) => self.duration = Some((at, None)),
                 (_, Some(unit)) => self.duration = Some((at, Some(unit))),
                 _ => {
-                    return wrong_type("write one of ns us ms s m h, or omit the type if the text has a unit");
+                    return wrong_type(
+                        "write one of ns us ms s m h, or omit the type if the text has a unit",
+                    );
                 }
             },
             "outcome" => match ty {

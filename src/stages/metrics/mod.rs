@@ -15,6 +15,7 @@ use super::StageKind;
 use super::aggregator::{Aggregator, EmittedEvent, Watermark};
 use super::prefilter::{PushdownHint, StageLiterals};
 use crate::config::{Diags, Settings};
+use crate::event::reducer::Reducer;
 use crate::event::{Batch, Field, FieldType, NO_TIME, Nanos, Presence, Schema};
 use crate::metrics::catalog::{MetricInfo, lookup};
 use crate::metrics::{MetricFamily, MetricLabel, MetricValue, MetricsSnapshot, Series};
@@ -182,8 +183,29 @@ pub fn saved_tools(saved: &Json) -> Option<MetricsSnapshot> {
     Some(tools.snapshot(&tools.restore(Some(saved))))
 }
 
-impl Aggregator for Metrics {
+impl Reducer for Metrics {
     type Delta = SeriesCounts;
+
+    fn absorb(&self, delta: &mut SeriesCounts, batch: &Batch) {
+        self.ensure_tables(delta);
+        for (at, group) in self.groups.iter().enumerate() {
+            delta.rejected[at] += group.absorb(&mut delta.tables[at], batch);
+        }
+        tool_metrics::for_each_deployment(batch, |name, found| {
+            let name = std::str::from_utf8(truncate(name.as_bytes())).unwrap_or_default();
+            match delta.deployments.get_mut(name) {
+                Some(known) => known.merge(found),
+                None => drop(delta.deployments.insert(name.into(), found)),
+            }
+        });
+    }
+
+    fn merge(&self, into: &mut SeriesCounts, from: &mut SeriesCounts) {
+        self.merge_counts(into, from);
+    }
+}
+
+impl Aggregator for Metrics {
     type Total = SeriesCounts;
 
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
@@ -221,24 +243,6 @@ impl Aggregator for Metrics {
         // Only `extract` sets the fields that are counted here.
         let tools = stage_literals("extract");
         PushdownHint::Drops(tools.ok_or_else(|| "the required literals of `extract` are unknown".to_owned()))
-    }
-
-    fn absorb(&self, delta: &mut SeriesCounts, batch: &Batch) {
-        self.ensure_tables(delta);
-        for (at, group) in self.groups.iter().enumerate() {
-            delta.rejected[at] += group.absorb(&mut delta.tables[at], batch);
-        }
-        tool_metrics::for_each_deployment(batch, |name, found| {
-            let name = std::str::from_utf8(truncate(name.as_bytes())).unwrap_or_default();
-            match delta.deployments.get_mut(name) {
-                Some(known) => known.merge(found),
-                None => drop(delta.deployments.insert(name.into(), found)),
-            }
-        });
-    }
-
-    fn merge(&self, into: &mut SeriesCounts, from: &mut SeriesCounts) {
-        self.merge_counts(into, from);
     }
 
     fn restore(&self, saved: Option<&Json>) -> SeriesCounts {

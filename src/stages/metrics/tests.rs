@@ -1,10 +1,11 @@
 use serde_json::json;
 
 use super::*;
+use crate::event::reducer::AnyAggregate;
 use crate::event::{Cell as Value, Row};
 use crate::metrics::ExpositionFormat;
 use crate::stages::Stage;
-use crate::stages::aggregator::{AnyAggregate, DynAggregator};
+use crate::stages::aggregator::DynAggregator;
 use crate::stages::testing::{apply, batch, json_batch, open_schema, stage_in};
 
 fn aggregator(settings: Json) -> Box<dyn DynAggregator> {

@@ -24,8 +24,6 @@ use tokio::sync::watch;
 pub enum Step {
     /// Sends a batch.
     Bytes(Vec<u8>),
-    /// Sends an idle marker with this time, in seconds.
-    Idle(u64),
 }
 
 /// Splits text into batches that end after the given line indices.
@@ -98,13 +96,6 @@ impl Source for Script {
                             let start = offset;
                             offset += bytes.len() as u64;
                             outlet.send(permit, 7, start, 0, position(offset), None);
-                        }
-                        Step::Idle(second) => {
-                            outlet.send_marker(
-                                *second as i64 * 1_000_000_000,
-                                position(offset),
-                                FlushReason::Idle,
-                            );
                         }
                     }
                 }

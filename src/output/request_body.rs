@@ -9,9 +9,9 @@ use hyper::body::{Bytes, Frame, SizeHint};
 
 /// A request body of known length, stored as a sequence of buffers.
 #[derive(Clone, Debug, Default)]
-pub struct BoundedBody(VecDeque<Bytes>);
+pub struct RequestBody(VecDeque<Bytes>);
 
-impl BoundedBody {
+impl RequestBody {
     /// Length in bytes.
     pub fn len(&self) -> usize {
         self.0.iter().map(Bytes::len).sum()
@@ -33,31 +33,31 @@ impl BoundedBody {
     }
 }
 
-impl FromIterator<Bytes> for BoundedBody {
-    fn from_iter<T: IntoIterator<Item = Bytes>>(pieces: T) -> BoundedBody {
-        BoundedBody(pieces.into_iter().collect())
+impl FromIterator<Bytes> for RequestBody {
+    fn from_iter<T: IntoIterator<Item = Bytes>>(pieces: T) -> RequestBody {
+        RequestBody(pieces.into_iter().collect())
     }
 }
 
-impl From<Bytes> for BoundedBody {
-    fn from(bytes: Bytes) -> BoundedBody {
-        BoundedBody::from_iter([bytes])
+impl From<Bytes> for RequestBody {
+    fn from(bytes: Bytes) -> RequestBody {
+        RequestBody::from_iter([bytes])
     }
 }
 
-impl From<Vec<u8>> for BoundedBody {
-    fn from(bytes: Vec<u8>) -> BoundedBody {
+impl From<Vec<u8>> for RequestBody {
+    fn from(bytes: Vec<u8>) -> RequestBody {
         Bytes::from(bytes).into()
     }
 }
 
-impl From<BoundedBody> for reqwest::Body {
-    fn from(body: BoundedBody) -> reqwest::Body {
+impl From<RequestBody> for reqwest::Body {
+    fn from(body: RequestBody) -> reqwest::Body {
         reqwest::Body::wrap(body)
     }
 }
 
-impl hyper::body::Body for BoundedBody {
+impl hyper::body::Body for RequestBody {
     type Data = Bytes;
     type Error = Infallible;
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::config::units::{Interval, Size};
+use crate::net::backoff::full_jitter;
 
 /// Batching and retry settings of a network sink. Defaults depend on the kind of sink. Failed requests are retried
 /// until they succeed; permanently rejected events become dead letters.
@@ -131,32 +132,10 @@ impl DeliveryOptions {
         self
     }
 
-    /// Delay after `failures` consecutive failures: exponential backoff with full jitter, so that senders do not all
-    /// retry at once.
-    pub fn backoff(&self, failures: u32, random: u64) -> Duration {
-        let bound = self
-            .initial_backoff
-            .saturating_mul(1 << failures.saturating_sub(1).min(20))
-            .min(self.max_backoff);
-        let nanos = u64::try_from(bound.as_nanos()).unwrap_or(u64::MAX);
-        Duration::from_nanos(random.checked_rem(nanos.saturating_add(1)).unwrap_or(0))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn backoff_doubles_up_to_the_maximum_with_full_jitter() {
-        let delivery = DeliveryOptions::default();
-        for (failures, most) in [(1, 100), (2, 200), (5, 1_600), (30, 30_000), (u32::MAX, 30_000)] {
-            let drawn: Vec<_> = (0..1000u64)
-                .map(|n| delivery.backoff(failures, n.wrapping_mul(0x9E37_79B9_7F4A_7C15)))
-                .collect();
-            let longest = drawn.iter().max().unwrap();
-            assert!(*longest <= Duration::from_millis(most), "{failures}: {longest:?}");
-            assert!(*longest > Duration::from_millis(most * 9 / 10), "{failures}: {longest:?}");
-        }
+    /// The delay before a retry: the one that the server requested, else the backoff after `failures` consecutive
+    /// failures. A requested delay of zero is ignored, because it would cause a busy loop.
+    pub fn retry_delay(&self, requested: Option<Duration>, failures: u32) -> Duration {
+        let backoff = || full_jitter(self.initial_backoff, self.max_backoff, failures);
+        requested.filter(|delay| !delay.is_zero()).unwrap_or_else(backoff)
     }
 }

@@ -7,10 +7,9 @@ use std::thread::JoinHandle;
 
 use tokio::sync::watch;
 
-use super::source::QueueSource;
-use super::{AggregateQueue, AggregateQueues};
 use crate::checkpoint::snapshot::Checkpoint;
-use crate::engine::{EngineOptions, RunOutcome, StartError, run};
+use crate::engine::aggregate_queue::{AggregateQueue, AggregateQueues, QueueSource};
+use crate::engine::{EngineOptions, RunOutcome, StartError};
 use crate::event::{BoxFuture, Schema};
 use crate::metrics::MetricsSnapshot;
 use crate::output::delivery::{DeliverySettings, SpoolChoice};
@@ -25,10 +24,10 @@ use crate::telemetry::health::SinkHealth;
 const MEMORY_BUDGET: usize = 8 << 20;
 
 /// A branch's counters and sink health.
-pub(in crate::engine) type BranchTelemetry = (Arc<BranchCounters>, Arc<SinkHealth>);
+pub(super) type BranchTelemetry = (Arc<BranchCounters>, Arc<SinkHealth>);
 
 /// Outcomes of finished downstream runs.
-pub(in crate::engine) type Outcomes = Arc<Mutex<Vec<RunOutcome>>>;
+pub(super) type Outcomes = Arc<Mutex<Vec<RunOutcome>>>;
 
 /// One aggregator's downstream runs, acting as the sink of its branch.
 struct DownstreamRuns {
@@ -52,17 +51,17 @@ struct PendingRun {
 }
 
 /// State that a downstream run shares with its upstream run.
-pub(in crate::engine) struct DownstreamContext {
+pub(super) struct DownstreamContext {
     /// Name of its own checkpoint.
-    pub(in crate::engine) checkpoint: String,
-    pub(in crate::engine) telemetry: BranchTelemetry,
+    pub(super) checkpoint: String,
+    pub(super) telemetry: BranchTelemetry,
     /// Signalled once the run has started.
-    pub(in crate::engine) started: Option<mpsc::Sender<()>>,
+    pub(super) started: Option<mpsc::Sender<()>>,
 }
 
 /// Splits off downstream runs: one after each aggregator that emits events, and one for each branch in `late`, which
 /// receives an aggregator's late events.
-pub(in crate::engine) fn split_downstream(
+pub(super) fn split_downstream(
     plan: &mut Plan,
     shares: &[BranchTelemetry],
     mut late: Vec<(Branch, BranchTelemetry)>,
@@ -150,7 +149,7 @@ impl DownstreamRun {
         let destination = plan.branches[0].name.clone();
         let (started, started_rx) = mpsc::channel();
         let context = DownstreamContext { started: Some(started), ..context };
-        let body = move || run::run_with_context(plan, options, &stop, Some(context));
+        let body = move || super::run_with_context(plan, options, &stop, Some(context));
         let thread = std::thread::Builder::new().name(format!("downstream-{destination}")).spawn(body);
         let thread =
             thread.map_err(|cause| SendError::Unreachable { destination: destination.clone(), cause })?;
