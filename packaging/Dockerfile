@@ -15,9 +15,9 @@ RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates
     && useradd --system --uid 10001 --create-home --home-dir /var/lib/mcpp mcpp
 COPY --from=build /src/target/release/mcpp /usr/local/bin/mcpp
 USER 10001
-# Positions, spool and dead letters. Without a volume here they go with the container.
+# Positions, spool and dead letters. Without a volume here they are deleted with the container.
 VOLUME /var/lib/mcpp
-# For whoever asks how it is, whatever the pipeline file says of it.
+# Enables the health and metrics API regardless of the pipeline file.
 ENV MCPP_API=0.0.0.0:9600
 EXPOSE 9600
 HEALTHCHECK --interval=30s --timeout=6s --start-period=10s CMD ["mcpp", "healthcheck"]
