@@ -18,6 +18,7 @@ pub mod config;
 pub mod engine;
 pub mod event;
 pub mod input;
+pub mod lexer;
 pub mod metrics;
 pub mod net;
 pub mod output;

@@ -2,12 +2,10 @@
 
 pub mod batch;
 pub mod batch_counts;
-pub mod escape;
 pub mod field;
 pub mod flags;
 pub mod id;
 pub mod json;
-pub mod level;
 pub mod partition;
 pub mod prefilter_hits;
 pub mod reducer;
@@ -18,6 +16,7 @@ pub mod time;
 pub mod tool_calls;
 pub mod value;
 
+pub use crate::lexer::{escape, level};
 pub use batch::{Batch, EventKey, OutputStream, RecordField, Row};
 pub use batch_counts::{BatchCounts, DropReason};
 pub use field::Field;

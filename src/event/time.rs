@@ -4,32 +4,15 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use chrono::{DateTime, Datelike, Timelike};
 
-/// Nanoseconds since the Unix epoch, UTC; [`NO_TIME`] if unknown.
-pub type Nanos = i64;
+pub use crate::lexer::timestamp::{Nanos, SECOND, days_from_civil};
 
 /// Sentinel for a missing time.
 pub const NO_TIME: Nanos = i64::MIN;
-
-/// Nanoseconds in a second.
-pub const SECOND: Nanos = 1_000_000_000;
 
 /// The current time by the system clock.
 pub fn unix_now() -> Nanos {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_nanos()).unwrap_or(Nanos::MAX)
-}
-
-/// Days from 1970-01-01 to a civil date.
-///
-/// Howard Hinnant, "chrono-Compatible Low-Level Date Algorithms", `days_from_civil`.
-pub fn days_from_civil(year: i64, month: u32, day: u32) -> i64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let era = year.div_euclid(400);
-    let year_of_era = year - era * 400;
-    let shifted = i64::from((month + 9) % 12);
-    let day_of_year = (153 * shifted + 2) / 5 + i64::from(day) - 1;
-    let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
-    era * 146_097 + day_of_era - 719_468
 }
 
 /// Parses one partition's timestamps, caching the last date and minute.

@@ -5,16 +5,14 @@
 //! * A joined record is limited in bytes and lines. An oversized record is split, flagged and counted.
 //!
 //! [`multiline`] groups lines using the rules in [`continuation`]. [`record`] parses each record with [`json`],
-//! [`logfmt`], [`python_rich`], [`formats`] or a [`custom_pattern`].
+//! [`python_rich`], [`formats`] or a [`custom_pattern`].
 
-mod ansi;
 mod continuation;
 mod custom_pattern;
 pub mod formats;
 mod json;
 mod line_shape;
 mod literal_filter;
-mod logfmt;
 mod multiline;
 mod python_rich;
 mod record;

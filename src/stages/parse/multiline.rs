@@ -15,7 +15,6 @@ use memchr::{memchr, memmem};
 
 use super::super::Scan;
 use super::Parse;
-use super::ansi::ESC;
 use super::continuation::{ContinuationState, RecordClass};
 use super::formats::ParsedLine;
 use super::json::ExtraFields;
@@ -24,6 +23,7 @@ use super::settings::{Multiline, ParseFormat};
 use super::state::{OpenRecordState, ParseState, origin_hash};
 use crate::event::{Batch, Column, DropReason, FlushReason, Levels, Nanos, OutputStream, Row, RowFlags};
 use crate::event::{NO_TIME, SECOND};
+use crate::lexer::ansi::ESC;
 use carry_over::push_plain;
 use open_record::{LineHint, OpenRecord};
 use plain_view::{multiline_view, plain_view};

@@ -13,13 +13,13 @@ use memchr::memchr;
 
 use super::continuation::{ContinuationState, RecordClass};
 use super::formats;
-use super::formats::{FieldValue, LineTime, ParsedLine};
+use super::formats::{FieldValue, LineTime, ParsedLine, logfmt};
 use super::json::{ExtraFields, JsonReader, JsonRecord};
 use super::line_shape::{self, trim_end};
+use super::python_rich;
 use super::settings::ParseFormat;
 use super::state::ZoneState;
 use super::time_resolution::{self, DefaultZone};
-use super::{logfmt, python_rich};
 use crate::event::{
     Batch, Cell, Levels, NO_TIME, Origin, OutputStream, RecordField, Row, RowFlags, SharedOrigin, Span, Text,
 };

@@ -5,10 +5,11 @@
 
 use std::ops::Range;
 
+use super::FieldValue;
 use super::scanner::{LineScanner, word_end};
 use super::time_first::trimmed;
-use super::timestamps::{self, TimeFormat};
-use super::{FieldValue, key_values};
+use crate::lexer::key_value::{quoted_value, unquoted_value};
+use crate::lexer::timestamp::{self, TimeFormat};
 
 /// Parses `127.0.0.1 - - [22/Nov/2026:20:00:21 +0000] "POST /mcp HTTP/1.1" 200 237 "-" "agent"`, optionally prefixed
 /// with a virtual host, and the shorter lines of uvicorn and morgan.
@@ -35,7 +36,7 @@ pub(super) fn line(f: &mut LineScanner) -> bool {
     if !(3..=4).contains(&words) || client_end >= open || !is_host(&f.line[client_at..client_end]) {
         return false;
     }
-    let Some(stamp) = timestamps::parse_at(f.line, open + 1) else { return false };
+    let Some(stamp) = timestamp::parse_at(f.line, open + 1) else { return false };
     if f.at(stamp.end) != Some(b']') || !matches!(stamp.format, TimeFormat::Month | TimeFormat::Dashes) {
         return false;
     }
@@ -57,14 +58,14 @@ pub(super) fn line(f: &mut LineScanner) -> bool {
 fn request_and_response(f: &mut LineScanner, at: usize) -> Option<()> {
     let close = quote_end(f.line, at)?;
     let status = f.skip(close + 1);
-    let digits = timestamps::count_digits(f.line, status, 4);
+    let digits = timestamp::count_digits(f.line, status, 4);
     if digits != 3 {
         return None;
     }
     request(f, at + 1..close);
     f.add_number("http.status", status..status + 3);
     let bytes = status + 4;
-    let digits = timestamps::count_digits(f.line, bytes, 18);
+    let digits = timestamp::count_digits(f.line, bytes, 18);
     if digits == 0 && f.at(bytes) != Some(b'-') {
         return Some(()); // uvicorn: `200 OK`
     }
@@ -80,7 +81,7 @@ fn request_and_response(f: &mut LineScanner, at: usize) -> Option<()> {
 
 fn quoted(f: &mut LineScanner, name: &'static str, range: Range<usize>) {
     if f.line[range.clone()] != b"-"[..] && !range.is_empty() {
-        let value = key_values::quoted_value(f.line, range);
+        let value = quoted_value(f.line, range);
         f.add_field(name, value);
     }
 }
@@ -174,7 +175,7 @@ pub(super) fn morgan(f: &mut LineScanner) -> bool {
     }
     let path = f.word_end(method + 1);
     let status = path + 1;
-    if timestamps::count_digits(f.line, status, 4) != 3 || f.at(status + 3) != Some(b' ') {
+    if timestamp::count_digits(f.line, status, 4) != 3 || f.at(status + 3) != Some(b' ') {
         return false;
     }
     let milliseconds = f.line[status + 4..].windows(3).any(|three| three == b" ms");
@@ -197,7 +198,7 @@ pub(super) fn morgan(f: &mut LineScanner) -> bool {
 }
 
 fn duration(f: &mut LineScanner, range: Range<usize>) {
-    match key_values::unquoted_value(f.line, range) {
+    match unquoted_value(f.line, range) {
         FieldValue::Int(n) => f.add_field("http.duration_ms", FieldValue::Float(n as f64)),
         found @ FieldValue::Float(_) => f.add_field("http.duration_ms", found),
         _ => {}
@@ -207,16 +208,16 @@ fn duration(f: &mut LineScanner, range: Range<usize>) {
 /// Parses an nginx error after the level: `12#12: *1 text, client: 10.0.0.1, …`. Returns the message offset.
 pub(super) fn nginx_error(f: &mut LineScanner, at: usize) -> Option<usize> {
     let at = f.skip(at);
-    let pid = timestamps::count_digits(f.line, at, 10);
+    let pid = timestamp::count_digits(f.line, at, 10);
     let thread = at + pid + 1;
-    let digits = timestamps::count_digits(f.line, thread, 10);
+    let digits = timestamp::count_digits(f.line, thread, 10);
     if pid == 0 || digits == 0 || f.at(thread - 1) != Some(b'#') || f.at(thread + digits) != Some(b':') {
         return None;
     }
     f.add_number("process.pid", at..at + pid);
     f.add_number("thread.id", thread..thread + digits);
     let mut message = f.skip(thread + digits + 1);
-    let connection = timestamps::count_digits(f.line, message + 1, 18);
+    let connection = timestamp::count_digits(f.line, message + 1, 18);
     if f.at(message) == Some(b'*') && connection > 0 {
         f.add_number("nginx.connection", message + 1..message + 1 + connection);
         message = f.skip(message + 1 + connection);
@@ -235,7 +236,7 @@ pub(super) fn nginx_error(f: &mut LineScanner, at: usize) -> Option<usize> {
 /// prefixed with `[GIN]`.
 pub(super) fn gin(f: &mut LineScanner, at: usize) -> bool {
     let start = f.skip(at);
-    if timestamps::count_digits(f.line, start, 4) != 3 {
+    if timestamp::count_digits(f.line, start, 4) != 3 {
         return false;
     }
     let mut parts = [0..0, 0..0, 0..0];

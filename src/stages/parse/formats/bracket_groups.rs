@@ -5,7 +5,9 @@ use std::ops::Range;
 use super::delimited::is_thread_name;
 use super::scanner::{LetterCase, LevelWord, LineScanner, code_location, is_logger, is_name, level_at};
 use super::time_first::{KeyValuePolicy, MAX_HEADER_BYTES, finish, logger_and_message, trimmed};
-use super::{key_values, timestamps, trailing_json};
+use super::{key_values, trailing_json};
+use crate::lexer::key_value::unquoted_value;
+use crate::lexer::timestamp;
 
 /// Stores the groups and names that precede the level.
 pub(super) fn commit(f: &mut LineScanner, groups: &[Range<usize>], host: Range<usize>, name: Range<usize>) {
@@ -17,7 +19,7 @@ pub(super) fn commit(f: &mut LineScanner, groups: &[Range<usize>], host: Range<u
             f.add_location(name);
         } else {
             if f.at(name.end) == Some(b'[') {
-                let pid = name.end + 1..name.end + 1 + timestamps::count_digits(f.line, name.end + 1, 10);
+                let pid = name.end + 1..name.end + 1 + timestamp::count_digits(f.line, name.end + 1, 10);
                 f.add_number("process.pid", pid);
             }
             f.set_logger(name);
@@ -73,7 +75,7 @@ fn apache(f: &mut LineScanner, group: Range<usize>) {
         return;
     }
     let pid = group.start + 4;
-    let digits = timestamps::count_digits(f.line, pid, 10);
+    let digits = timestamp::count_digits(f.line, pid, 10);
     f.add_number("process.pid", pid..pid + digits);
     if f.starts(pid + digits, b":tid ") {
         f.add_number("thread.id", pid + digits + 5..group.end);
@@ -261,7 +263,7 @@ pub(super) fn metadata(f: &mut LineScanner, word: Range<usize>) -> bool {
         return false;
     }
     if f.extract_fields && f.out.fields.len() < key_values::MAX_FIELDS {
-        let value = key_values::unquoted_value(f.line, key.end + 1..word.end);
+        let value = unquoted_value(f.line, key.end + 1..word.end);
         f.out.fields.push((key, value));
     }
     true

@@ -3,14 +3,14 @@
 use super::bracket_groups::{self, parse_level};
 use super::scanner::{LetterCase, LevelWord, LineScanner, is_name, level_at};
 use super::time_first::{self, KeyValuePolicy, after_level, finish, trimmed};
-use super::timestamps::{self, ParsedTime, TimeFormat};
 use super::{LineTime, go, node, rust, single_programs};
 use crate::event::{Level, Nanos};
+use crate::lexer::timestamp::{self, ParsedTime, TimeFormat};
 use crate::stages::parse::time_resolution::DefaultZone;
 
 /// Parses a line that starts with `[`.
 pub(super) fn line(f: &mut LineScanner) -> bool {
-    if let Some(stamp) = timestamps::parse_at(f.line, 1) {
+    if let Some(stamp) = timestamp::parse_at(f.line, 1) {
         if f.at(stamp.end) == Some(b']') {
             return timed_group(f, stamp);
         }
@@ -22,7 +22,7 @@ pub(super) fn line(f: &mut LineScanner) -> bool {
     if tornado(f) {
         return true;
     }
-    if let Some((stamp, end)) = timestamps::separate_brackets(f.line) {
+    if let Some((stamp, end)) = timestamp::separate_brackets(f.line) {
         return timed_group(f, ParsedTime { end, ..stamp });
     }
     let Some(close) = f.find(0, b']', 200) else { return false };
@@ -74,7 +74,7 @@ fn after_level_group(f: &mut LineScanner, at: usize) -> bool {
     let mut at = at;
     let start = f.skip(at);
     let bracket = usize::from(f.at(start) == Some(b'['));
-    if let Some(stamp) = timestamps::parse_at(f.line, start + bracket)
+    if let Some(stamp) = timestamp::parse_at(f.line, start + bracket)
         && !matches!(stamp.format, TimeFormat::Number)
         && (bracket == 0 || f.at(stamp.end) == Some(b']'))
     {
@@ -99,7 +99,7 @@ fn after_level_group(f: &mut LineScanner, at: usize) -> bool {
 
 /// `123 [main] INFO logger - text`: milliseconds since startup, then as in [`line()`].
 pub(super) fn uptime_first(f: &mut LineScanner) -> bool {
-    let open = timestamps::count_digits(f.line, 0, 10) + 1;
+    let open = timestamp::count_digits(f.line, 0, 10) + 1;
     if !f.starts(open - 1, b" [") {
         return false;
     }
@@ -112,8 +112,7 @@ pub(super) fn uptime_first(f: &mut LineScanner) -> bool {
 fn named_group(f: &mut LineScanner, group: std::ops::Range<usize>, at: usize) -> bool {
     let name = is_name(&f.line[group.clone()]);
     let start = f.skip(at);
-    if let Some(stamp) =
-        timestamps::parse_at(f.line, start).filter(|stamp| stamp.format != TimeFormat::Number)
+    if let Some(stamp) = timestamp::parse_at(f.line, start).filter(|stamp| stamp.format != TimeFormat::Number)
     {
         f.set_time(stamp);
         let matched = time_first::after_time(f, stamp.end, stamp);
@@ -126,8 +125,7 @@ fn named_group(f: &mut LineScanner, group: std::ops::Range<usize>, at: usize) ->
         && let Some(close) = f.find(start, b']', 200)
     {
         let second = trimmed(f.line, start + 1..close);
-        if let Some(stamp) =
-            timestamps::parse_at(f.line, second.start).filter(|stamp| stamp.end == second.end)
+        if let Some(stamp) = timestamp::parse_at(f.line, second.start).filter(|stamp| stamp.end == second.end)
         {
             f.set_time(stamp);
             if name {
@@ -182,9 +180,9 @@ fn tornado(f: &mut LineScanner) -> bool {
     let Some(level) = f.at(1).and_then(level).filter(|_| f.at(2) == Some(b' ')) else {
         return false;
     };
-    let (time, end) = if let Some(stamp) = timestamps::parse_at(f.line, 3) {
+    let (time, end) = if let Some(stamp) = timestamp::parse_at(f.line, 3) {
         (stamp.time, stamp.end)
-    } else if let Some(short) = timestamps::short_date(f.line, 3) {
+    } else if let Some(short) = timestamp::short_date(f.line, 3) {
         short
     } else {
         return false;

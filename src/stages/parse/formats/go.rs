@@ -2,8 +2,8 @@
 
 use super::scanner::{LetterCase, LineScanner, code_location, level_at};
 use super::time_first::{KeyValuePolicy, finish};
-use super::timestamps;
 use super::{access, bracket_groups, trailing_json};
+use crate::lexer::timestamp;
 
 /// Parses the text after `2026/11/22 19:46:55 `: Go's `log`, slog's default handler, nginx errors.
 pub(super) fn log(f: &mut LineScanner, at: usize) -> bool {
@@ -41,7 +41,7 @@ pub(super) fn log(f: &mut LineScanner, at: usize) -> bool {
         Some(b'+' | b'-')
             if plain
                 && word.case == LetterCase::Upper
-                && timestamps::count_digits(f.line, word.end + 1, 3) > 0 =>
+                && timestamp::count_digits(f.line, word.end + 1, 3) > 0 =>
         {
             f.set_level(at, word);
             let end = f.word_end(word.end);
@@ -116,8 +116,8 @@ pub(super) fn logrus(f: &mut LineScanner) -> bool {
         return false;
     };
     let inside = word.end + 1;
-    let digits = timestamps::count_digits(f.line, inside, 9);
-    let close = match timestamps::parse_at(f.line, inside) {
+    let digits = timestamp::count_digits(f.line, inside, 9);
+    let close = match timestamp::parse_at(f.line, inside) {
         Some(stamp) if f.at(stamp.end) == Some(b']') => {
             f.set_time(stamp);
             stamp.end
@@ -132,9 +132,9 @@ pub(super) fn logrus(f: &mut LineScanner) -> bool {
 /// `I1122 19:46:55.123456       1 file.go:12] text`.
 pub(super) fn klog(f: &mut LineScanner) -> bool {
     let Some(level) = klog_level(f.line[0]) else { return false };
-    let Some((time, end)) = timestamps::month_day(f.line, 1) else { return false };
+    let Some((time, end)) = timestamp::month_day(f.line, 1) else { return false };
     let at = f.skip(end);
-    let digits = timestamps::count_digits(f.line, at, 9);
+    let digits = timestamp::count_digits(f.line, at, 9);
     let location_at = f.skip(at + digits);
     let Some(close) = f.find(location_at, b']', 200) else { return false };
     if digits == 0 || code_location(f.line, location_at..close).is_none() {

@@ -3,11 +3,11 @@
 
 use super::scanner::{LineScanner, level_at};
 use super::time_first::{KeyValuePolicy, finish, trimmed};
-use super::timestamps::{self, TimeFormat};
+use crate::lexer::timestamp::{self, TimeFormat};
 
 /// Parses Spring Boot's layout after the level: `PID --- [app] [thread] logger : text`. Returns the message offset.
 pub(super) fn spring(f: &mut LineScanner, at: usize) -> Option<usize> {
-    let digits = timestamps::count_digits(f.line, at, 10);
+    let digits = timestamp::count_digits(f.line, at, 10);
     let dashes = if digits > 0 { f.skip(at + digits) } else { at };
     if !f.starts(dashes, b"--- ") {
         return None;
@@ -48,11 +48,11 @@ pub fn is_jul_first(line: &[u8]) -> bool {
 }
 
 /// Returns the timestamp and the start and end offsets of the class name.
-fn parse_jul_first(line: &[u8]) -> Option<(timestamps::ParsedTime, usize, usize)> {
+fn parse_jul_first(line: &[u8]) -> Option<(timestamp::ParsedTime, usize, usize)> {
     if !line.first()?.is_ascii_alphabetic() {
         return None;
     }
-    let stamp = timestamps::parse_at(line, 0).filter(|stamp| stamp.format == TimeFormat::Month)?;
+    let stamp = timestamp::parse_at(line, 0).filter(|stamp| stamp.format == TimeFormat::Month)?;
     // Unlike syslog's `Nov 22 19:46:55 host …`, Java's timestamp has a year and AM/PM.
     let time_text = &line[..stamp.end];
     if !(time_text.ends_with(b"M") || time_text.ends_with(b"m")) || line.get(stamp.end) != Some(&b' ') {

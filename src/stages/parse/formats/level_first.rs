@@ -5,9 +5,9 @@
 
 use super::scanner::{LetterCase, LevelWord, LineScanner, code_location, is_name, level_at};
 use super::time_first::{self, KeyValuePolicy, after_level, after_level_colon, finish, trimmed};
-use super::timestamps::{self, ParsedTime, TimeFormat};
 use super::{FieldValue, LineTime, bracket_groups, delimited, go, rust, trailing_json};
 use crate::event::Level;
+use crate::lexer::timestamp::{self, ParsedTime, TimeFormat};
 
 /// Placeholder for lines without a timestamp.
 const NO_TIMESTAMP: ParsedTime =
@@ -95,7 +95,7 @@ pub(super) fn indented(f: &mut LineScanner) -> bool {
     else {
         return false;
     };
-    let digits = timestamps::count_digits(f.line, word.end + 1, 9);
+    let digits = timestamp::count_digits(f.line, word.end + 1, 9);
     let end = match f.at(word.end) {
         Some(b' ') if f.at(word.end + 1) == Some(b' ') => word.end,
         Some(b'[') if digits >= 4 && f.at(word.end + 1 + digits) == Some(b']') => word.end + digits + 2,
@@ -112,14 +112,14 @@ pub(super) fn indented(f: &mut LineScanner) -> bool {
 
 /// A full date and time, or one that lacks the year (vLLM).
 fn date(f: &LineScanner, at: usize) -> Option<ParsedTime> {
-    let stamp = timestamps::parse_at(f.line, at).or_else(|| timestamps::without_year(f.line, at));
+    let stamp = timestamp::parse_at(f.line, at).or_else(|| timestamp::without_year(f.line, at));
     stamp.filter(|stamp| !matches!(stamp.format, TimeFormat::OfDay | TimeFormat::Number))
 }
 
 /// Cassandra: `[main] 2026-11-22 19:46:55,123`.
 fn thread_and_date(f: &LineScanner, at: usize) -> Option<(std::ops::Range<usize>, ParsedTime)> {
     let close = f.find(at, b']', 120).filter(|_| f.at(at) == Some(b'['))?;
-    let stamp = timestamps::fixed_width(f.line, f.skip(close + 1))?;
+    let stamp = timestamp::fixed_width(f.line, f.skip(close + 1))?;
     Some((at + 1..close, stamp))
 }
 
@@ -134,9 +134,9 @@ fn after_date(f: &mut LineScanner, stamp: ParsedTime) -> bool {
     }
     let name = at..f.word_end(at);
     let pid = f.skip(name.end);
-    let pid_digits = timestamps::count_digits(f.line, pid, 10);
+    let pid_digits = timestamp::count_digits(f.line, pid, 10);
     let thread = f.skip(pid + pid_digits);
-    let thread_digits = timestamps::count_digits(f.line, thread, 18);
+    let thread_digits = timestamp::count_digits(f.line, thread, 18);
     if pid_digits > 0
         && thread_digits > 5
         && f.at(thread + thread_digits) == Some(b' ')
@@ -163,7 +163,7 @@ fn winston(f: &mut LineScanner, at: usize) -> bool {
 
 /// Redis: `1:M 22 Nov 2026 19:46:55.123 * Ready to accept connections`.
 pub(super) fn redis(f: &mut LineScanner) -> bool {
-    let digits = timestamps::count_digits(f.line, 0, 10);
+    let digits = timestamp::count_digits(f.line, 0, 10);
     if f.at(digits) != Some(b':')
         || !matches!(f.at(digits + 1), Some(b'M' | b'S' | b'C' | b'X'))
         || f.at(digits + 2) != Some(b' ')
@@ -171,7 +171,7 @@ pub(super) fn redis(f: &mut LineScanner) -> bool {
         return false;
     }
     let Some(stamp) =
-        timestamps::parse_at(f.line, digits + 3).filter(|stamp| stamp.format == TimeFormat::Month)
+        timestamp::parse_at(f.line, digits + 3).filter(|stamp| stamp.format == TimeFormat::Month)
     else {
         return false;
     };
@@ -232,9 +232,9 @@ pub(super) fn ruby(f: &mut LineScanner) -> bool {
     if !f.starts(1, b", [") {
         return false;
     }
-    let Some(stamp) = timestamps::parse_at(f.line, 4) else { return false };
+    let Some(stamp) = timestamp::parse_at(f.line, 4) else { return false };
     let pid = stamp.end + 2;
-    let digits = timestamps::count_digits(f.line, pid, 10);
+    let digits = timestamp::count_digits(f.line, pid, 10);
     if !f.starts(stamp.end, b" #") || digits == 0 || f.at(pid + digits) != Some(b']') {
         return false;
     }
@@ -312,7 +312,7 @@ fn warning(f: &mut LineScanner) -> bool {
         return false;
     }
     if f.starts(0, b"(node:") {
-        let digits = timestamps::count_digits(f.line, 6, 10);
+        let digits = timestamp::count_digits(f.line, 6, 10);
         if digits == 0 || f.at(6 + digits) != Some(b')') {
             return false;
         }
@@ -403,7 +403,7 @@ pub(super) fn go_prefix(f: &mut LineScanner) -> bool {
         let Some(slash) = f.find(at, b'/', 64 - at.min(64)) else { return false };
         at = slash + 1;
         let Some(start) = slash.checked_sub(4) else { continue };
-        let Some(stamp) = timestamps::parse_at(f.line, start) else { continue };
+        let Some(stamp) = timestamp::parse_at(f.line, start) else { continue };
         if stamp.format != TimeFormat::Slashes || f.at(stamp.end) != Some(b' ') {
             continue;
         }

@@ -6,17 +6,17 @@
 //! * Trailing fields written by the logger (slog, zap, zerolog, tracing, structlog, winston) are removed from the
 //!   message. If the application may have written them (Python, Java), they are extracted but stay in the message.
 //!
-//! JSON, whole-line logfmt, Rich's columns and multiline joining are handled elsewhere.
+//! JSON, Rich's columns and multiline joining are handled elsewhere.
 
 mod access;
 mod bracket_groups;
 mod bracketed;
-mod dates;
 mod delimited;
 mod go;
 mod java;
 mod key_values;
 mod level_first;
+pub(super) mod logfmt;
 mod node;
 mod registry;
 mod rust;
@@ -24,57 +24,21 @@ mod scanner;
 mod single_programs;
 mod syslog;
 mod time_first;
-mod timestamps;
 mod trailing_json;
 
 use std::ops::Range;
 
+pub use crate::lexer::key_value::FieldValue;
+pub use crate::lexer::timestamp::{LineTime, parse_epoch, parse_epoch_float, parse_time, parse_time_prefix};
 pub use java::is_jul_first;
-pub use key_values::{closing_bracket, closing_quote};
 pub use level_first::is_headerless_tool_line;
 pub use registry::{NAMES, parse_as};
 pub use time_first::leading_time_and_level;
-pub use timestamps::{parse_epoch, parse_epoch_float, parse_time, parse_time_prefix};
 
 use scanner::LineScanner;
-use timestamps::TimeFormat;
 
-use crate::event::{Level, Nanos};
-
-/// A timestamp as written in a line, possibly incomplete.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LineTime {
-    /// A full time with its zone: nanoseconds since the epoch.
-    Known(Nanos),
-    /// A date and time without zone: nanoseconds as if it were UTC.
-    Local(Nanos),
-    /// A date and time without year or zone (RFC 3164, klog).
-    NoYear {
-        /// 1–12.
-        month: u8,
-        /// 1–31.
-        day: u8,
-        /// Nanoseconds since midnight.
-        of_day: Nanos,
-    },
-    /// Only a time of day (env_logger short forms, zerolog's `3:04PM`): nanoseconds since midnight.
-    OfDay(Nanos),
-}
-
-/// The value of a field found in a line.
-#[derive(Clone, Debug, PartialEq)]
-pub enum FieldValue {
-    /// Literal text.
-    Text(Range<usize>),
-    /// The inside of a quoted string with JSON escapes (logfmt, slog).
-    Escaped(Range<usize>),
-    /// A raw JSON value.
-    Json(Range<usize>),
-    /// An integer.
-    Int(i64),
-    /// A floating-point number.
-    Float(f64),
-}
+use crate::event::Level;
+use crate::lexer::timestamp::{self, TimeFormat};
 
 /// The result of parsing one line. Reused between lines: `clear` it first.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -159,7 +123,7 @@ fn fall_back(f: &mut LineScanner, parser: fn(&mut LineScanner) -> bool) -> bool 
 }
 
 fn numeric(f: &mut LineScanner) -> bool {
-    let Some(stamp) = timestamps::parse_at(f.line, 0) else {
+    let Some(stamp) = timestamp::parse_at(f.line, 0) else {
         return access::line(f) || fall_back(f, bracketed::uptime_first) || fall_back(f, level_first::redis);
     };
     // Many lines start with a number or `7:46PM`. These count as timestamps only if a level follows.
@@ -193,7 +157,7 @@ fn capital(f: &mut LineScanner) -> bool {
         return true;
     }
     f.out.clear();
-    if let Some(stamp) = timestamps::parse_at(f.line, 0) {
+    if let Some(stamp) = timestamp::parse_at(f.line, 0) {
         f.set_time(stamp);
         let plain_syslog = matches!(stamp.time, LineTime::NoYear { .. });
         if plain_syslog && f.at(stamp.end) == Some(b' ') && syslog::unprioritised(f, stamp.end) {

@@ -2,8 +2,8 @@
 
 use super::scanner::{LetterCase, LevelWord, LineScanner, code_location, is_name, level_at};
 use super::time_first::{KeyValuePolicy, trimmed};
-use super::timestamps::{self, ParsedTime};
 use super::trailing_json;
+use crate::lexer::timestamp::{self, ParsedTime};
 
 /// `2026-11-22T19:59:30.273Z mcp:tool call read_file`: Node's `debug` without a terminal.
 pub(super) fn debug(f: &mut LineScanner, at: usize, stamp: &ParsedTime) -> bool {
@@ -34,7 +34,7 @@ pub(super) fn debug_terminal(f: &mut LineScanner) -> bool {
     let start = 2;
     let end = f.word_end(start);
     let Some(plus) = f.line.iter().rposition(|c| *c == b'+') else { return false };
-    let digits = timestamps::count_digits(f.line, plus + 1, 12);
+    let digits = timestamp::count_digits(f.line, plus + 1, 12);
     let unit = matches!(&f.line[plus + 1 + digits..], b"ms" | b"s" | b"m" | b"h" | b"d");
     if start != 2
         || digits == 0
@@ -54,12 +54,12 @@ pub(super) fn debug_terminal(f: &mut LineScanner) -> bool {
 /// `[Nest] 123  - 11/22/2026, 7:46:55 PM     LOG [Context] text`.
 pub(super) fn nest(f: &mut LineScanner, at: usize) -> bool {
     let pid = f.skip(at);
-    let digits = timestamps::count_digits(f.line, pid, 10);
+    let digits = timestamp::count_digits(f.line, pid, 10);
     let dash = f.skip(pid + digits);
     if digits == 0 || !f.starts(dash, b"- ") {
         return false;
     }
-    let Some(stamp) = timestamps::parse_at(f.line, f.skip(dash + 2)) else { return false };
+    let Some(stamp) = timestamp::parse_at(f.line, f.skip(dash + 2)) else { return false };
     let level = f.skip(stamp.end);
     let end = f.word_end(level);
     if let Some(word) = level_at(f.line, level).filter(|word| word.end == end) {

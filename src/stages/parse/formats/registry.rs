@@ -5,8 +5,8 @@
 
 use super::scanner::{LineScanner, level_at};
 use super::time_first::{KeyValuePolicy, finish};
-use super::timestamps;
 use super::{ParsedLine, access, dispatch, go, java, level_first, rust, syslog};
+use crate::lexer::timestamp;
 
 /// A log format that can be selected by name.
 struct NamedFormat {
@@ -130,7 +130,7 @@ fn access_line(f: &mut LineScanner) -> bool {
 
 /// Go's `log`, including levels that only slog writes.
 fn go_log(f: &mut LineScanner) -> bool {
-    let Some(stamp) = timestamps::parse_at(f.line, 0).filter(|stamp| f.at(stamp.end) == Some(b' ')) else {
+    let Some(stamp) = timestamp::parse_at(f.line, 0).filter(|stamp| f.at(stamp.end) == Some(b' ')) else {
         f.out.clear();
         return level_first::go_prefix(f);
     };
@@ -142,7 +142,7 @@ fn syslog_line(f: &mut LineScanner) -> bool {
     if f.at(0) == Some(b'<') {
         return syslog::priority(f);
     }
-    let Some(stamp) = timestamps::parse_at(f.line, 0).filter(|stamp| f.at(stamp.end) == Some(b' ')) else {
+    let Some(stamp) = timestamp::parse_at(f.line, 0).filter(|stamp| f.at(stamp.end) == Some(b' ')) else {
         return false;
     };
     f.set_time(stamp);
@@ -152,7 +152,7 @@ fn syslog_line(f: &mut LineScanner) -> bool {
 /// `tracing` with any timestamp format, or none.
 fn tracing_line(f: &mut LineScanner) -> bool {
     let start = f.skip(0);
-    let at = match timestamps::parse_at(f.line, start) {
+    let at = match timestamp::parse_at(f.line, start) {
         Some(stamp) if f.at(stamp.end) == Some(b' ') => {
             f.set_time(stamp);
             f.skip(stamp.end)

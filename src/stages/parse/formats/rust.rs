@@ -9,7 +9,8 @@ use super::bracket_groups;
 use super::key_values;
 use super::scanner::{LineScanner, code_location, is_tool_word, level_at};
 use super::time_first::{self, trimmed};
-use super::timestamps::{self, ParsedTime, TimeFormat};
+use crate::lexer::key_value::closing_bracket;
+use crate::lexer::timestamp::{self, ParsedTime, TimeFormat};
 
 /// Parses a `tracing` line after the level. `default_timer`: the timestamp is RFC 3339, as `tracing` writes by default.
 pub(super) fn tracing(f: &mut LineScanner, at: usize, default_timer: bool) -> bool {
@@ -89,7 +90,7 @@ fn span_fields(f: &mut LineScanner, spans: Range<usize>) {
     let (mut count, mut at) = (0, spans.start);
     while at < spans.end && count < MAX_SPANS {
         let Some(open) = f.find(at, b'{', spans.end - at) else { break };
-        let Some(close) = key_values::closing_bracket(f.line, open, spans.end) else { break };
+        let Some(close) = closing_bracket(f.line, open, spans.end) else { break };
         found[count] = (open + 1, close);
         (count, at) = (count + 1, close + 1);
     }
@@ -131,7 +132,7 @@ fn context(b: &[u8], at: usize) -> Option<SpanContext> {
                 }
             }
             b'{' => {
-                at = key_values::closing_bracket(b, at, b.len())? + 1;
+                at = closing_bracket(b, at, b.len())? + 1;
                 if b.get(at) != Some(&b':') {
                     return None;
                 }
@@ -200,9 +201,9 @@ pub(super) fn env_logger(f: &mut LineScanner, stamp: &ParsedTime) -> bool {
 /// `   0.001234567s  INFO target: text`: tracing with the time since the start.
 pub(super) fn uptime(f: &mut LineScanner) -> bool {
     let start = f.skip(0);
-    let digits = timestamps::count_digits(f.line, start, 9);
+    let digits = timestamp::count_digits(f.line, start, 9);
     let fraction = start + digits + 1;
-    let end = fraction + timestamps::count_digits(f.line, fraction, 10);
+    let end = fraction + timestamp::count_digits(f.line, fraction, 10);
     if digits == 0 || f.at(fraction - 1) != Some(b'.') || end == fraction || !f.starts(end, b"s ") {
         return false;
     }
@@ -217,7 +218,7 @@ pub(super) fn uptime(f: &mut LineScanner) -> bool {
 /// `  2026-11-22T19:46:45.060702Z  INFO target: text, key: value`: the first line of tracing's pretty form.
 pub(super) fn pretty(f: &mut LineScanner) -> bool {
     let at = f.skip(0);
-    let Some(stamp) = timestamps::parse_at(f.line, at).filter(|stamp| stamp.t_separator && at <= 4) else {
+    let Some(stamp) = timestamp::parse_at(f.line, at).filter(|stamp| stamp.t_separator && at <= 4) else {
         return false;
     };
     let level = f.skip(stamp.end);

@@ -5,20 +5,21 @@
 
 use std::ops::Range;
 
+use super::logfmt;
 use super::scanner::{LineScanner, is_name, level_at, word_end};
 use super::time_first::{KeyValuePolicy, finish};
-use super::timestamps;
 use super::{FieldValue, LineTime, ParsedLine, key_values, parse_nested};
 use crate::event::Level;
-use crate::stages::parse::logfmt;
+use crate::lexer::key_value::quoted_value;
+use crate::lexer::timestamp;
 
 /// `<165>…`: both RFCs.
 pub(super) fn priority(f: &mut LineScanner) -> bool {
-    let digits = timestamps::count_digits(f.line, 1, 4);
+    let digits = timestamp::count_digits(f.line, 1, 4);
     if digits == 0 || digits > 3 || f.at(1 + digits) != Some(b'>') {
         return false;
     }
-    let Some(priority) = timestamps::number(f.line, 1, digits).filter(|priority| *priority < 192) else {
+    let Some(priority) = timestamp::number(f.line, 1, digits).filter(|priority| *priority < 192) else {
         return false;
     };
     f.out.level = Level::from_syslog((priority % 8) as u8);
@@ -28,7 +29,7 @@ pub(super) fn priority(f: &mut LineScanner) -> bool {
         f.add_field("syslog.facility", FieldValue::Int(priority / 8));
         return true;
     }
-    let Some(stamp) = timestamps::parse_at(f.line, at) else { return tagged(f, at, false) };
+    let Some(stamp) = timestamp::parse_at(f.line, at) else { return tagged(f, at, false) };
     f.add_field("syslog.facility", FieldValue::Int(priority / 8));
     f.out.time = Some(stamp.time);
     f.at(stamp.end) == Some(b' ') && tagged(f, stamp.end + 1, true)
@@ -127,7 +128,7 @@ fn nested_header(f: &mut LineScanner, at: usize) -> bool {
 fn rfc5424(f: &mut LineScanner, at: usize) -> bool {
     let time_end = f.word_end(at);
     if f.line[at..time_end] != b"-"[..] {
-        let Some(time) = timestamps::parse_time(&f.line[at..time_end]) else { return false };
+        let Some(time) = timestamp::parse_time(&f.line[at..time_end]) else { return false };
         if !matches!(time, LineTime::Known(_) | LineTime::Local(_)) {
             return false;
         }
@@ -191,7 +192,7 @@ fn element(f: &mut LineScanner, at: usize) -> Option<usize> {
             close += 2;
         }
         if f.extract_fields && f.out.fields.len() < key_values::MAX_FIELDS {
-            let found = key_values::quoted_value(f.line, value..close);
+            let found = quoted_value(f.line, value..close);
             f.out.fields.push((key..equals, found));
         }
         next = close + 1;

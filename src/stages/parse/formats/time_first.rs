@@ -7,12 +7,12 @@ use std::ops::Range;
 
 use super::delimited::{dashes, pipes, thread_end};
 use super::scanner::{LetterCase, LevelWord, LineScanner, code_location, is_logger, is_name, level_at};
-use super::timestamps::{self, ParsedTime, TimeFormat};
 use super::{
     LineTime, access, bracket_groups, go, java, key_values, level_first, node, rust, single_programs, syslog,
     trailing_json,
 };
 use crate::event::Level;
+use crate::lexer::timestamp::{self, ParsedTime, TimeFormat};
 
 /// Search limit for the end of a header part.
 pub(super) const MAX_HEADER_BYTES: usize = 240;
@@ -56,7 +56,7 @@ pub(super) fn parse(f: &mut LineScanner, stamp: ParsedTime) -> bool {
 /// Fast path for lines like `2026-11-22 19:46:55,898 INFO server: text`. Returns the same time and level as
 /// [`parse_line`](super::parse_line) without scanning the rest. `None` is inconclusive.
 pub fn leading_time_and_level(line: &[u8]) -> Option<(LineTime, Level)> {
-    let stamp = super::timestamps::fixed_width(line, 0).filter(|stamp| stamp.format == TimeFormat::Dashes)?;
+    let stamp = super::timestamp::fixed_width(line, 0).filter(|stamp| stamp.format == TimeFormat::Dashes)?;
     if line.get(stamp.end) != Some(&b' ') {
         return None;
     }
@@ -270,7 +270,7 @@ fn has_fraction(b: &[u8], stamp: &ParsedTime) -> bool {
 /// Whether the timestamp has at least microsecond precision, like tracing's. Most loggers stop at milliseconds.
 fn has_micros(b: &[u8], stamp: &ParsedTime) -> bool {
     let Some(dot) = b[..stamp.end].iter().rposition(|c| *c == b'.') else { return false };
-    timestamps::count_digits(b, dot + 1, 6) == 6
+    timestamp::count_digits(b, dot + 1, 6) == 6
 }
 
 /// Parses the text after a level.
@@ -444,7 +444,7 @@ pub(super) fn after_level_colon(f: &mut LineScanner, format: &'static str, at: u
         }
         return node::bunyan(f, at) || finish(f, format, at, KeyValuePolicy::Keep);
     }
-    if let Some(stamp) = timestamps::parse_at(f.line, at).filter(|stamp| f.at(stamp.end) == Some(b':')) {
+    if let Some(stamp) = timestamp::parse_at(f.line, at).filter(|stamp| f.at(stamp.end) == Some(b':')) {
         f.set_time(stamp); // `LEVEL:time:text`
         return finish(f, format, stamp.end + 1, KeyValuePolicy::Keep);
     }

@@ -6,10 +6,12 @@
 
 use std::ops::Range;
 
-use super::key_values::{MAX_FIELDS, closing_bracket, quoted_value};
+use super::FieldValue;
+use super::key_values::MAX_FIELDS;
 use super::scanner::LineScanner;
 use super::time_first::{KeyValuePolicy, trimmed};
-use super::{FieldValue, timestamps};
+use crate::lexer::key_value::{closing_bracket, quoted_value};
+use crate::lexer::timestamp;
 
 /// Starts the message at `at` and extracts the members of a trailing JSON object. [`KeyValuePolicy::Keep`] also leaves
 /// the object in the message, since the application may have written it.
@@ -41,7 +43,7 @@ pub(super) fn finish(f: &mut LineScanner, format: &'static str, at: usize, polic
         if f.out.time.is_none()
             && matches!(&f.line[key.clone()], b"timestamp" | b"time")
             && let FieldValue::Text(range) = &value
-            && let Some(time) = timestamps::parse_time(&f.line[range.clone()])
+            && let Some(time) = timestamp::parse_time(&f.line[range.clone()])
         {
             f.out.time = Some(time);
         } else {

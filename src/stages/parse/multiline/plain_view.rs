@@ -4,8 +4,8 @@ use std::borrow::Cow;
 
 use memchr::{memchr, memmem};
 
-use super::super::ansi::{self, ESC};
 use super::super::line_shape::is_documented_tool_line;
+use crate::lexer::ansi::{self, ESC};
 
 /// Returns the line for the multiline rules: without ANSI codes, and unescaped if escapes could affect the result.
 pub(super) fn multiline_view<'a>(

@@ -5,7 +5,6 @@
 
 use memchr::memchr;
 
-use super::super::ansi::{self, ESC};
 use super::super::json::ExtraFields;
 use super::super::line_shape::trim_end;
 use super::super::record::RecordContext;
@@ -13,6 +12,7 @@ use super::super::settings::ParseFormat;
 use super::plain_view::multiline_view;
 use super::{ContinuationState, MultilineBatch, RecordClass, push_plain};
 use crate::event::{Levels, NO_TIME, Row, RowFlags};
+use crate::lexer::ansi::{self, ESC};
 
 impl MultilineBatch<'_> {
     /// Parses every record in the batch again.

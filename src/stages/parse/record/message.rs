@@ -2,11 +2,11 @@
 
 use memchr::{memchr, memmem};
 
-use super::super::ansi::{self, ESC};
 use super::super::continuation::ContinuationState;
 use super::super::formats::ParsedLine;
 use super::super::json::{field_for_key, push_members};
 use crate::event::{Batch, Cell, Field, Level, Row, RowFlags, Span};
+use crate::lexer::ansi::{self, ESC};
 
 /// If the header line has no message, starts the message on the next non-empty line.
 pub(super) fn skip_empty_first_line(batch: &Batch, row: &mut Row) {

@@ -124,3 +124,89 @@ impl fmt::Display for Level {
         f.pad(self.as_str())
     }
 }
+
+/// A word that names a level.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LevelWord {
+    pub level: Level,
+    pub end: usize,
+    pub case: LetterCase,
+    /// Whether the word is also common in prose or as a component name. If so, it is a level only when clearly
+    /// delimited.
+    pub ambiguous: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LetterCase {
+    Upper,
+    Lower,
+    Title,
+}
+
+/// Parses the whole word at `at` as a level.
+pub(crate) fn level_at(b: &[u8], at: usize) -> Option<LevelWord> {
+    let rest = b.get(at..)?;
+    // The length and first letter rule out most words.
+    if rest.len() < 3
+        || !matches!(rest[0] | 0x20, b'a' | b'c'..=b'f' | b'i' | b'n' | b'p' | b's'..=b't' | b'v' | b'w')
+    {
+        return None;
+    }
+    let (mut len, mut upper, mut name) = (0, 0, 0u64);
+    while let Some(letter) = rest.get(len).filter(|c| c.is_ascii_alphabetic()) {
+        name = name << 8 | u64::from(letter | 0x20);
+        upper += usize::from(*letter < b'a');
+        len += 1;
+        if len > 11 {
+            return None;
+        }
+    }
+    if rest.get(len).is_some_and(|c| c.is_ascii_digit() || matches!(c, b'_' | b'\'' | 0x80..)) {
+        return None;
+    }
+    let (level, ambiguous) = if len > 8 { (Level::parse(&rest[..len])?, true) } else { level(name)? };
+    let case = match upper {
+        0 => LetterCase::Lower,
+        n if n == len => LetterCase::Upper,
+        1 if rest[0].is_ascii_uppercase() => LetterCase::Title,
+        _ => return None,
+    };
+    Some(LevelWord { level, end: at + len, case, ambiguous })
+}
+
+/// Packs up to eight letters, lower-cased, into an integer.
+const fn key(word: &[u8]) -> u64 {
+    let (mut number, mut at) = (0, 0);
+    while at < word.len() {
+        number = number << 8 | (word[at] | 0x20) as u64;
+        at += 1;
+    }
+    number
+}
+
+/// Like [`Level::parse`] for a [`key`]. Also returns whether the word is ambiguous.
+fn level(name: u64) -> Option<(Level, bool)> {
+    macro_rules! keys {
+        ($($name:ident $word:literal;)*) => { $(const $name: u64 = key($word);)* };
+    }
+    keys! {
+        TRACE b"trace"; TRC b"trc"; TRAC b"trac"; FINER b"finer"; FINEST b"finest"; SILLY b"silly"; VERBOSE b"verbose";
+        ALL b"all"; DEBUG b"debug"; DBG b"dbg"; DEBU b"debu"; FINE b"fine"; INFO b"info"; INF b"inf"; NOTICE b"notice";
+        SUCCESS b"success"; CONFIG b"config"; WARN b"warn"; WARNING b"warning"; WRN b"wrn"; ERROR b"error"; ERR b"err";
+        ERRO b"erro"; EROR b"eror"; SEVERE b"severe"; FATAL b"fatal"; FTL b"ftl"; FATA b"fata"; CRITICAL b"critical";
+        CRIT b"crit"; CRT b"crt"; PANIC b"panic"; PNC b"pnc"; PANI b"pani"; ALERT b"alert"; EMERG b"emerg"; DPANIC b"dpanic";
+    }
+    Some(match name {
+        INFO | INF => (Level::Info, false),
+        DEBUG | DBG | DEBU => (Level::Debug, false),
+        ERROR | ERR | ERRO | EROR | SEVERE => (Level::Error, false),
+        WARN | WARNING | WRN => (Level::Warn, false),
+        TRACE | TRC => (Level::Trace, false),
+        FATAL | FTL | FATA | CRITICAL | CRIT | PNC | PANI | DPANIC | EMERG => (Level::Fatal, false),
+        TRAC | FINER | FINEST | SILLY | VERBOSE | ALL => (Level::Trace, true),
+        FINE => (Level::Debug, true),
+        NOTICE | SUCCESS | CONFIG => (Level::Info, true),
+        CRT | PANIC | ALERT => (Level::Fatal, true),
+        _ => return None,
+    })
+}

@@ -4,13 +4,35 @@
 //! * An unknown format or an out-of-range month, day or hour gives `None`, never a guess.
 //! * The current time is never used: [`LineTime`] records a missing year, date or zone.
 
-use super::{LineTime, dates};
-use crate::event::time::days_from_civil;
-use crate::event::{Nanos, SECOND};
+/// Nanoseconds since the Unix epoch, UTC; [`NO_TIME`] if unknown.
+pub type Nanos = i64;
+
+/// Nanoseconds in a second.
+pub const SECOND: Nanos = 1_000_000_000;
+
+/// A timestamp as written in a line, possibly incomplete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LineTime {
+    /// A full time with its zone: nanoseconds since the epoch.
+    Known(Nanos),
+    /// A date and time without zone: nanoseconds as if it were UTC.
+    Local(Nanos),
+    /// A date and time without year or zone (RFC 3164, klog).
+    NoYear {
+        /// 1–12.
+        month: u8,
+        /// 1–31.
+        day: u8,
+        /// Nanoseconds since midnight.
+        of_day: Nanos,
+    },
+    /// Only a time of day (env_logger short forms, zerolog's `3:04PM`): nanoseconds since midnight.
+    OfDay(Nanos),
+}
 
 /// The format of a timestamp. Some headers occur with only one of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum TimeFormat {
+pub(crate) enum TimeFormat {
     /// `2026-11-22T19:46:55.123Z`, with a `T`, space or other separator.
     Dashes,
     /// `2026/11/22 19:46:55`: Go's `log`, nginx.
@@ -27,7 +49,7 @@ pub(super) enum TimeFormat {
 
 /// A timestamp found in a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct ParsedTime {
+pub(crate) struct ParsedTime {
     pub time: LineTime,
     /// End offset.
     pub end: usize,
@@ -104,10 +126,10 @@ pub fn parse_epoch_float(number: f64) -> Option<LineTime> {
 }
 
 /// Parses a timestamp at `at`.
-pub(super) fn parse_at(b: &[u8], at: usize) -> Option<ParsedTime> {
+pub(crate) fn parse_at(b: &[u8], at: usize) -> Option<ParsedTime> {
     match b.get(at)? {
         b'0'..=b'9' => numeric(b, at),
-        b'A'..=b'Z' | b'a'..=b'z' => dates::name_first(b, at),
+        b'A'..=b'Z' | b'a'..=b'z' => name_first(b, at),
         _ => None,
     }
 }
@@ -133,7 +155,7 @@ fn numeric(b: &[u8], at: usize) -> Option<ParsedTime> {
                 t_separator: false,
             })
         }
-        (1 | 2, b'/' | b'-' | b'.' | b' ') => dates::day_first(b, at, digits),
+        (1 | 2, b'/' | b'-' | b'.' | b' ') => day_first(b, at, digits),
         (8, b' ' | b'T' | b'-' | b'_') => compact(b, at),
         _ => None,
     }
@@ -167,7 +189,7 @@ fn year_first(b: &[u8], at: usize) -> Option<ParsedTime> {
 }
 
 /// Fast path of [`year_first`] for the fixed 19-byte layout. `None` is inconclusive.
-pub(super) fn fixed_width(b: &[u8], at: usize) -> Option<ParsedTime> {
+pub(crate) fn fixed_width(b: &[u8], at: usize) -> Option<ParsedTime> {
     let d: &[u8; 19] = b.get(at..at + 19)?.try_into().ok()?;
     if d[4] != d[7]
         || !matches!(d[4], b'-' | b'/')
@@ -274,7 +296,7 @@ fn exponent(b: &[u8], at: usize) -> Option<ParsedTime> {
 }
 
 /// Parses a time of day. Returns nanoseconds, the end offset and whether seconds are present.
-pub(super) fn time_of_day(b: &[u8], at: usize) -> Option<(Nanos, usize, bool)> {
+pub(crate) fn time_of_day(b: &[u8], at: usize) -> Option<(Nanos, usize, bool)> {
     let digits = count_digits(b, at, 2);
     if digits == 0 || b.get(at + digits) != Some(&b':') {
         return None;
@@ -342,7 +364,7 @@ fn fraction(b: &[u8], at: usize) -> (Nanos, usize) {
 }
 
 /// Applies the zone that follows a local time, if any.
-pub(super) fn zoned(b: &[u8], local: Nanos, end: usize) -> (LineTime, usize) {
+pub(crate) fn zoned(b: &[u8], local: Nanos, end: usize) -> (LineTime, usize) {
     match offset(b, end) {
         Some((offset, end)) => (LineTime::Known(local - offset * SECOND), end),
         None => (LineTime::Local(local), end),
@@ -370,7 +392,7 @@ const ZONES: [(&[u8], i64); 16] = [
 ];
 
 /// Parses a zone at `at`, after an optional space. Returns its UTC offset in seconds and its end.
-pub(super) fn offset(b: &[u8], at: usize) -> Option<(i64, usize)> {
+pub(crate) fn offset(b: &[u8], at: usize) -> Option<(i64, usize)> {
     let (blank, at) = match b.get(at)? {
         b' ' => (true, at + 1),
         b'Z' | b'z' if b.get(at + 1).is_none_or(|c| !c.is_ascii_alphanumeric()) => return Some((0, at + 1)),
@@ -415,19 +437,19 @@ pub(super) fn offset(b: &[u8], at: usize) -> Option<(i64, usize)> {
     Some((sign * (hours * 3_600 + minutes * 60), end))
 }
 
-pub(super) fn two_digits(b: &[u8], at: usize) -> Option<i64> {
+pub(crate) fn two_digits(b: &[u8], at: usize) -> Option<i64> {
     let pair = b.get(at..at + 2)?;
     let (tens, ones) = (pair[0].wrapping_sub(b'0'), pair[1].wrapping_sub(b'0'));
     (tens < 10 && ones < 10).then(|| i64::from(tens) * 10 + i64::from(ones))
 }
 
 /// Counts consecutive digits at `at`, up to `limit`.
-pub(super) fn count_digits(b: &[u8], at: usize, limit: usize) -> usize {
+pub(crate) fn count_digits(b: &[u8], at: usize, limit: usize) -> usize {
     b.get(at..).map_or(0, |b| b.iter().take(limit).take_while(|c| c.is_ascii_digit()).count())
 }
 
 /// Parses exactly `digits` digits at `at`.
-pub(super) fn number(b: &[u8], at: usize, digits: usize) -> Option<i64> {
+pub(crate) fn number(b: &[u8], at: usize, digits: usize) -> Option<i64> {
     if digits == 0 || digits > 18 {
         return None;
     }
@@ -436,7 +458,7 @@ pub(super) fn number(b: &[u8], at: usize, digits: usize) -> Option<i64> {
         .try_fold(0, |n, c| c.is_ascii_digit().then(|| n * 10 + i64::from(c - b'0')))
 }
 
-pub(super) fn midnight(year: i64, month: i64, day: i64) -> Option<Nanos> {
+pub(crate) fn midnight(year: i64, month: i64, day: i64) -> Option<Nanos> {
     let days = match month {
         2 if year % 4 == 0 && (year % 100 != 0 || year % 400 == 0) => 29,
         2 => 28,
@@ -455,7 +477,7 @@ fn clock_nanos(hour: i64, minute: i64, second: i64) -> Option<Nanos> {
 }
 
 /// klog's `1122 19:46:55.123456`, and with a year `20261122 19:46:55.123456`.
-pub(super) fn month_day(b: &[u8], at: usize) -> Option<(LineTime, usize)> {
+pub(crate) fn month_day(b: &[u8], at: usize) -> Option<(LineTime, usize)> {
     if count_digits(b, at, 9) == 8 {
         let stamp = compact(b, at).filter(|_| b.get(at + 8) == Some(&b' '))?;
         return Some((stamp.time, stamp.end));
@@ -471,7 +493,7 @@ pub(super) fn month_day(b: &[u8], at: usize) -> Option<(LineTime, usize)> {
 }
 
 /// `11-22 19:46:55`.
-pub(super) fn without_year(b: &[u8], at: usize) -> Option<ParsedTime> {
+pub(crate) fn without_year(b: &[u8], at: usize) -> Option<ParsedTime> {
     if b.get(at + 2) != Some(&b'-') || b.get(at + 5) != Some(&b' ') {
         return None;
     }
@@ -483,7 +505,7 @@ pub(super) fn without_year(b: &[u8], at: usize) -> Option<ParsedTime> {
 }
 
 /// Tornado's `261122 19:46:55`.
-pub(super) fn short_date(b: &[u8], at: usize) -> Option<(LineTime, usize)> {
+pub(crate) fn short_date(b: &[u8], at: usize) -> Option<(LineTime, usize)> {
     if count_digits(b, at, 7) != 6 || b.get(at + 6) != Some(&b' ') {
         return None;
     }
@@ -493,7 +515,7 @@ pub(super) fn short_date(b: &[u8], at: usize) -> Option<(LineTime, usize)> {
 }
 
 /// Parses a leading `[2026-11-22][19:46:55]`. Also returns the offset of the last bracket.
-pub(super) fn separate_brackets(b: &[u8]) -> Option<(ParsedTime, usize)> {
+pub(crate) fn separate_brackets(b: &[u8]) -> Option<(ParsedTime, usize)> {
     let (day, end) = date(b, 1)?;
     let clock = end + if b.get(end + 1) == Some(&b' ') { 3 } else { 2 };
     if b.get(end) != Some(&b']') || b.get(clock - 1) != Some(&b'[') {
@@ -503,4 +525,150 @@ pub(super) fn separate_brackets(b: &[u8]) -> Option<(ParsedTime, usize)> {
     let (time, end) = zoned(b, day + of_day, end);
     (b.get(end) == Some(&b']'))
         .then_some((ParsedTime { time, end, format: TimeFormat::Dashes, t_separator: false }, end))
+}
+
+/// `22/Nov/2026:19:46:55 +0000`, `22 Nov 2026 19:46:55`, `22-Nov-2026 19:46:55`, `11/22/2026 19:46:55`,
+/// `22.11.2026 19:46:55`, and Spark's `26/11/22 19:46:55`.
+fn day_first(b: &[u8], at: usize, digits: usize) -> Option<ParsedTime> {
+    let first = number(b, at, digits)?;
+    let (separator, mut next) = (b[at + digits], at + digits + 1);
+    let named = month(b, next);
+    let digits = if named.is_some() { 3 } else { count_digits(b, next, 2) };
+    let second = named.or_else(|| number(b, next, digits))?;
+    next += digits;
+    if b.get(next) != Some(&separator) {
+        return None;
+    }
+    let digits = count_digits(b, next + 1, 4);
+    let last = number(b, next + 1, digits)?;
+    let full = match digits {
+        2 => 2000 + last,
+        4 => last,
+        _ => return None,
+    };
+    next += 1 + digits;
+    let (year, month, day, format) = match (separator, digits) {
+        _ if named.is_some() => (full, second, first, TimeFormat::Month),
+        (b'/', 2) if first > 12 && last <= 31 => (2000 + first, second, last, TimeFormat::MonthFirst),
+        (b'/', _) if first > 12 => (full, second, first, TimeFormat::MonthFirst),
+        (b'/', _) => (full, first, second, TimeFormat::MonthFirst),
+        (b'-', 4) if second > 12 => (full, first, second, TimeFormat::Dashes),
+        (b'-', 4) | (b'.', _) => (full, second, first, TimeFormat::Dashes),
+        _ => return None,
+    };
+    if !matches!(b.get(next)?, b' ' | b':' | b',' | b'T') {
+        return None;
+    }
+    next += 1;
+    while b.get(next) == Some(&b' ') {
+        next += 1;
+    }
+    let (of_day, end, _) = time_of_day(b, next)?;
+    let (time, end) = zoned(b, midnight(year, month, day)? + of_day, end);
+    Some(ParsedTime { time, end, format, t_separator: false })
+}
+
+/// Parses a timestamp that starts with a month or weekday name.
+fn name_first(b: &[u8], at: usize) -> Option<ParsedTime> {
+    let mut next = at;
+    let mut weekday = false;
+    if let Some(end) = day_of_week(b, at) {
+        weekday = true;
+        next = end;
+        if b.get(next).is_some_and(u8::is_ascii_digit) {
+            let digits = count_digits(b, next, 2); // RFC 1123: `Sun, 22 Nov 2026 19:46:55 GMT`
+            return day_first(b, next, digits);
+        }
+    }
+    let month = month(b, next)?;
+    next += 3;
+    while b.get(next).is_some_and(u8::is_ascii_lowercase) {
+        next += 1; // the rest of a full name
+    }
+    next += usize::from(b.get(next) == Some(&b'.'));
+    next = skip_padding(b, next)?;
+    let digits = count_digits(b, next, 2);
+    let day = number(b, next, digits)?;
+    next += digits;
+    let mut year = None;
+    if b.get(next) == Some(&b',') {
+        next = skip_padding(b, next + 1)?; // Java: `Nov 22, 2026 7:46:55 PM`
+        year = Some(number(b, next, 4)?);
+        next += 4;
+        if b.get(next) == Some(&b',') {
+            next += 1;
+        }
+    } else if count_digits(b, next + 1, 5) == 4 && b.get(next + 5) == Some(&b' ') {
+        year = Some(number(b, next + 1, 4)?); // `Nov 22 2026 19:46:55`
+        next += 5;
+    }
+    next = skip_padding(b, next)?;
+    let (of_day, mut end, _) = time_of_day(b, next)?;
+    let mut zone = None;
+    if year.is_none() {
+        // ctime and `date` put the year last, sometimes after a zone.
+        let mut zone_end = end;
+        if let Some((offset, after)) = offset(b, end) {
+            (zone, zone_end) = (Some(offset), after);
+        }
+        let year_at = zone_end + 1;
+        let is_year = b.get(year_at - 1) == Some(&b' ') && count_digits(b, year_at, 5) == 4;
+        if is_year && weekday && b.get(year_at + 4).is_none_or(|c| !c.is_ascii_alphanumeric()) {
+            year = number(b, year_at, 4);
+            end = year_at + 4;
+        } else {
+            zone = None;
+        }
+    }
+    let Some(year) = year else {
+        midnight(1972, month, day)?; // 1972 was a leap year
+        let time = LineTime::NoYear { month: month as u8, day: day as u8, of_day };
+        return Some(ParsedTime { time, end, format: TimeFormat::Month, t_separator: false });
+    };
+    let local = midnight(year, month, day)? + of_day;
+    let (time, end) = match zone {
+        Some(offset) => (LineTime::Known(local - offset * SECOND), end),
+        None => zoned(b, local, end),
+    };
+    Some(ParsedTime { time, end, format: TimeFormat::Month, t_separator: false })
+}
+
+/// Returns the number of the month whose three-letter abbreviation is at `at`.
+fn month(b: &[u8], at: usize) -> Option<i64> {
+    let name = b.get(at..at + 3)?;
+    let at = [b"Jan", b"Feb", b"Mar", b"Apr", b"May", b"Jun", b"Jul", b"Aug", b"Sep", b"Oct", b"Nov", b"Dec"]
+        .iter()
+        .position(|month| name.eq_ignore_ascii_case(*month))?;
+    Some(at as i64 + 1)
+}
+
+/// Returns the offset after a weekday name and its separator.
+fn day_of_week(b: &[u8], at: usize) -> Option<usize> {
+    let name = b.get(at..at + 3)?;
+    if ![b"Mon", b"Tue", b"Wed", b"Thu", b"Fri", b"Sat", b"Sun"].iter().any(|day| name == *day) {
+        return None;
+    }
+    let comma = usize::from(b.get(at + 3) == Some(&b','));
+    skip_padding(b, at + 3 + comma)
+}
+
+/// Skips one or two spaces; single-digit days are padded.
+fn skip_padding(b: &[u8], at: usize) -> Option<usize> {
+    match (b.get(at)?, b.get(at + 1)) {
+        (b' ', Some(b' ')) => Some(at + 2),
+        (b' ', _) => Some(at + 1),
+        _ => None,
+    }
+}
+/// Days from 1970-01-01 to a civil date.
+///
+/// Howard Hinnant, "chrono-Compatible Low-Level Date Algorithms", `days_from_civil`.
+pub fn days_from_civil(year: i64, month: u32, day: u32) -> i64 {
+    let year = if month <= 2 { year - 1 } else { year };
+    let era = year.div_euclid(400);
+    let year_of_era = year - era * 400;
+    let shifted = i64::from((month + 9) % 12);
+    let day_of_year = (153 * shifted + 2) / 5 + i64::from(day) - 1;
+    let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
+    era * 146_097 + day_of_era - 719_468
 }

@@ -7,9 +7,10 @@
 
 use std::ops::Range;
 
-use super::formats;
-use super::formats::{FieldValue, ParsedLine};
+use super::{FieldValue, ParsedLine};
 use crate::event::Level;
+use crate::lexer::key_value::{closing_bracket, closing_quote};
+use crate::lexer::timestamp;
 
 /// Parses a line. `forced`: logfmt is configured, so no standard key is required.
 pub fn parse_line(line: &[u8], forced: bool, out: &mut ParsedLine) -> bool {
@@ -46,7 +47,7 @@ pub fn parse_line(line: &[u8], forced: bool, out: &mut ParsedLine) -> bool {
         };
         match &line[key.clone()] {
             b"time" | b"ts" | b"timestamp" | b"t" | b"@timestamp" if out.time.is_none() => {
-                out.time = formats::parse_time(&line[text.clone()]).or_else(|| epoch(&line[text]));
+                out.time = timestamp::parse_time(&line[text.clone()]).or_else(|| epoch(&line[text]));
                 if out.time.is_some() {
                     standard_keys += 1;
                     continue;
@@ -130,7 +131,7 @@ fn pair(line: &[u8], at: usize) -> Option<(Range<usize>, FieldValue, usize)> {
     let mut end = start;
     match line.get(start) {
         Some(quote @ (b'"' | b'\'')) => {
-            let close = formats::closing_quote(line, start + 1, line.len(), *quote);
+            let close = closing_quote(line, start + 1, line.len(), *quote);
             if let Some(close) = close.filter(|close| matches!(line.get(close + 1), None | Some(b' '))) {
                 let inside = start + 1..close;
                 let json = is_json_string(&line[inside.clone()]);
@@ -141,7 +142,7 @@ fn pair(line: &[u8], at: usize) -> Option<(Range<usize>, FieldValue, usize)> {
                 ));
             }
         }
-        Some(b'[' | b'{' | b'(') => end = formats::closing_bracket(line, start, line.len())?,
+        Some(b'[' | b'{' | b'(') => end = closing_bracket(line, start, line.len())?,
         _ => {}
     }
     while end < line.len() && line[end] != b' ' {
@@ -190,10 +191,10 @@ fn word_level(word: &[u8]) -> Option<Level> {
     })
 }
 
-fn epoch(text: &[u8]) -> Option<super::formats::LineTime> {
+fn epoch(text: &[u8]) -> Option<super::LineTime> {
     match crate::event::json::parse_number(text) {
-        crate::event::Value::Int(n) => formats::parse_epoch(n),
-        crate::event::Value::Float(n) => formats::parse_epoch_float(n),
+        crate::event::Value::Int(n) => timestamp::parse_epoch(n),
+        crate::event::Value::Float(n) => timestamp::parse_epoch_float(n),
         _ => None,
     }
 }

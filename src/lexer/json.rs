@@ -1,0 +1,249 @@
+//! Zero-copy JSON scanning: yields an object's members as offsets.
+//!
+//! * [`members`] accepts exactly the objects that `serde_json` accepts (a test checks this), so a member's text can be
+//!   copied verbatim into another document.
+//! * Nesting deeper than [`MAX_DEPTH`] is rejected, as in `serde_json`.
+//! * The caller must ensure that the text is UTF-8.
+
+use memchr::memchr2;
+
+/// Maximum nesting depth, the same as in `serde_json`.
+pub const MAX_DEPTH: usize = 127;
+
+/// One member of an object: offsets into the text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct JsonMember {
+    /// The key, without quotes.
+    pub key: (usize, usize),
+    /// The value, quotes of a string included.
+    pub value: (usize, usize),
+    /// The value's type.
+    pub kind: JsonType,
+}
+
+/// The type of a JSON value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JsonType {
+    /// A string.
+    String,
+    /// A number.
+    Number,
+    /// true or false.
+    Bool,
+    /// null.
+    Null,
+    /// An object.
+    Object,
+    /// An array.
+    Array,
+}
+
+/// Calls `f` for each member of the object at the start of `s`, skipping leading whitespace.
+///
+/// Returns the object's end offset, or `None` if it is invalid; `f` may already have been called by then.
+pub fn members(s: &[u8], mut f: impl FnMut(JsonMember)) -> Option<usize> {
+    let at = skip_whitespace(s, 0);
+    object(s, at, MAX_DEPTH, &mut f)
+}
+
+/// Whether `s` is exactly one JSON object, ignoring surrounding whitespace.
+pub fn is_object(s: &[u8]) -> bool {
+    members(s, |_| {}).is_some_and(|end| skip_whitespace(s, end) == s.len())
+}
+
+fn skip_whitespace(s: &[u8], mut at: usize) -> usize {
+    while let Some(b' ' | b'\n' | b'\r' | b'\t') = s.get(at) {
+        at += 1;
+    }
+    at
+}
+
+fn object(s: &[u8], at: usize, depth: usize, f: &mut impl FnMut(JsonMember)) -> Option<usize> {
+    if s.get(at) != Some(&b'{') || depth == 0 {
+        return None;
+    }
+    let mut at = skip_whitespace(s, at + 1);
+    if s.get(at) == Some(&b'}') {
+        return Some(at + 1);
+    }
+    loop {
+        let key_end = string(s, at)?;
+        let key = (at + 1, key_end - 1);
+        at = skip_whitespace(s, key_end);
+        if s.get(at) != Some(&b':') {
+            return None;
+        }
+        at = skip_whitespace(s, at + 1);
+        let (end, kind) = value(s, at, depth - 1)?;
+        f(JsonMember { key, value: (at, end), kind });
+        at = skip_whitespace(s, end);
+        match s.get(at)? {
+            b',' => at = skip_whitespace(s, at + 1),
+            b'}' => return Some(at + 1),
+            _ => return None,
+        }
+    }
+}
+
+fn array(s: &[u8], at: usize, depth: usize) -> Option<usize> {
+    if depth == 0 {
+        return None;
+    }
+    let mut at = skip_whitespace(s, at + 1);
+    if s.get(at) == Some(&b']') {
+        return Some(at + 1);
+    }
+    loop {
+        let (end, _) = value(s, at, depth - 1)?;
+        at = skip_whitespace(s, end);
+        match s.get(at)? {
+            b',' => at = skip_whitespace(s, at + 1),
+            b']' => return Some(at + 1),
+            _ => return None,
+        }
+    }
+}
+
+/// The end and kind of the value that starts at `at`.
+pub fn value(s: &[u8], at: usize, depth: usize) -> Option<(usize, JsonType)> {
+    Some(match s.get(at)? {
+        b'"' => (string(s, at)?, JsonType::String),
+        b'{' => (object(s, at, depth, &mut |_| {})?, JsonType::Object),
+        b'[' => (array(s, at, depth)?, JsonType::Array),
+        b't' => (literal(s, at, b"true")?, JsonType::Bool),
+        b'f' => (literal(s, at, b"false")?, JsonType::Bool),
+        b'n' => (literal(s, at, b"null")?, JsonType::Null),
+        _ => (number(s, at)?, JsonType::Number),
+    })
+}
+
+fn literal(s: &[u8], at: usize, word: &[u8]) -> Option<usize> {
+    s[at..].starts_with(word).then_some(at + word.len())
+}
+
+fn number(s: &[u8], mut at: usize) -> Option<usize> {
+    let digits = |at: usize| {
+        let rest = s.get(at..)?;
+        let length = rest.iter().position(|b| !b.is_ascii_digit()).unwrap_or(rest.len());
+        (length > 0).then_some(at + length)
+    };
+    if s.get(at) == Some(&b'-') {
+        at += 1;
+    }
+    at = if s.get(at) == Some(&b'0') { at + 1 } else { digits(at)? };
+    if s.get(at) == Some(&b'.') {
+        at = digits(at + 1)?;
+    }
+    if let Some(b'e' | b'E') = s.get(at) {
+        at += 1;
+        if let Some(b'+' | b'-') = s.get(at) {
+            at += 1;
+        }
+        at = digits(at)?;
+    }
+    Some(at)
+}
+
+/// The end offset of the string whose opening quote is at `at`.
+pub fn string(s: &[u8], at: usize) -> Option<usize> {
+    if s.get(at) != Some(&b'"') {
+        return None;
+    }
+    let mut from = at + 1;
+    loop {
+        let hit = from + memchr2(b'"', b'\\', s.get(from..)?)?;
+        if has_control(&s[from..hit]) {
+            return None;
+        }
+        if s[hit] == b'"' {
+            return Some(hit + 1);
+        }
+        from = escape(s, hit)?;
+    }
+}
+
+/// Whether `s` contains a byte below 32. Written so that the compiler vectorises it.
+fn has_control(s: &[u8]) -> bool {
+    s.iter().fold(false, |any, &b| any | (b < 32))
+}
+
+/// The end offset of the escape whose backslash is at `at`, if it is valid. Surrogates must be paired, as `serde_json`
+/// requires.
+pub fn escape(s: &[u8], at: usize) -> Option<usize> {
+    match s.get(at + 1)? {
+        b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't' => Some(at + 2),
+        b'u' => match utf16_unit(s, at)? {
+            0xDC00..=0xDFFF => None,
+            0xD800..=0xDBFF => match utf16_unit(s, at + 6)? {
+                0xDC00..=0xDFFF => Some(at + 12),
+                _ => None,
+            },
+            _ => Some(at + 6),
+        },
+        _ => None,
+    }
+}
+
+fn utf16_unit(s: &[u8], at: usize) -> Option<u32> {
+    if s.get(at..at + 2)? != b"\\u" {
+        return None;
+    }
+    let mut value = 0;
+    for &c in s.get(at + 2..at + 6)? {
+        value = value << 4 | (c as char).to_digit(16)?;
+    }
+    Some(value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    fn agree(s: &str) {
+        let theirs = serde_json::from_str::<serde_json::Map<String, serde_json::Value>>(s);
+        // `1e999` is valid JSON but out of range for serde_json's f64.
+        let out_of_range = matches!(&theirs, Err(e) if e.to_string().contains("out of range"));
+        assert!(is_object(s.as_bytes()) == theirs.is_ok() || out_of_range, "{s}");
+    }
+
+    #[test]
+    fn accepts_the_same_objects_as_serde_json() {
+        for s in [
+            "{}",
+            " { } ",
+            "{",
+            "}",
+            "[]",
+            "{\"a\":1}",
+            "{\"a\":01}",
+            "{\"a\":-}",
+            "{\"a\":1.}",
+            "{\"a\":1e5}",
+            "{\"a\":\"\\u12\"}",
+            "{\"a\":\"\\ud800\"}",
+            "{\"a\":\"\\ud83d\\ude80\"}",
+            "{\"a\":\"\t\"}",
+            "{\"a\":tru}",
+            "{\"a\":[1,{\"b\":[]}],}",
+            "{\"a\" : null , \"a\":{}}",
+            "{\"a\":1}x",
+        ] {
+            agree(s);
+        }
+        agree(&format!("{{\"a\":{}1{}}}", "[".repeat(126), "]".repeat(126)));
+        agree(&format!("{{\"a\":{}1{}}}", "[".repeat(127), "]".repeat(127)));
+        agree(&format!("{{\"a\":{}1{}}}", "[".repeat(128), "]".repeat(128)));
+    }
+
+    proptest! {
+        #[test]
+        fn mutated_objects_agree(mut s in proptest::collection::vec(
+            proptest::sample::select(r#"{}[]":,\ue1-.0 tfn"#.as_bytes().to_vec()), 0..24)) {
+            agree(std::str::from_utf8(&s).unwrap());
+            s.insert(0, b'{');
+            s.push(b'}');
+            agree(std::str::from_utf8(&s).unwrap());
+        }
+    }
+}
