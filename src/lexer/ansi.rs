@@ -3,7 +3,7 @@
 //! * Only the visible text remains; the raw record keeps the sequences.
 //! * Text without the escape byte is unchanged.
 
-use memchr::{memchr, memchr2};
+use memchr::{memchr, memchr3};
 
 /// The byte every code starts with.
 pub const ESC: u8 = 0x1b;
@@ -15,13 +15,19 @@ pub const ESC: u8 = 0x1b;
 pub fn strip_into(mut text: &[u8], out: &mut Vec<u8>) {
     while let Some(at) = memchr(ESC, text) {
         out.extend_from_slice(&text[..at]);
-        text = &text[at + code_len(&text[at..])..];
+        text = &text[at + sequence_len(&text[at..])..];
     }
     out.extend_from_slice(text);
 }
 
-/// Length of the code that starts `text`.
-fn code_len(text: &[u8]) -> usize {
+/// Length of the colour sequence (`ESC [ … m`) that starts `text`, if one does.
+pub fn colour_len(text: &[u8]) -> Option<usize> {
+    let [ESC, b'[', parameters @ .., b'm'] = text.get(..sequence_len(text))? else { return None };
+    parameters.iter().all(|b| matches!(b, b'0'..=b'9' | b':' | b';')).then_some(parameters.len() + 3)
+}
+
+/// Length of the sequence that starts `text`, whose first byte is [`ESC`].
+pub fn sequence_len(text: &[u8]) -> usize {
     match text.get(1) {
         Some(b'[') => {
             for (at, &byte) in text.iter().enumerate().skip(2) {
@@ -35,14 +41,14 @@ fn code_len(text: &[u8]) -> usize {
             text.len()
         }
         Some(b']') => {
-            // An unterminated title must not swallow the record. As in a terminal, the next sequence ends it.
-            match memchr2(0x07, ESC, &text[2..]).map(|at| (at + 2, &text[at + 2..])) {
+            // An unterminated title must not swallow the record. The next sequence or line ends it.
+            match memchr3(0x07, ESC, b'\n', &text[2..]).map(|at| (at + 2, &text[at + 2..])) {
                 Some((at, [0x07, ..])) => at + 1,
                 Some((at, [ESC, b'\\', ..])) => at + 2,
                 _ => 2,
             }
         }
-        Some(b'(' | b')' | b'#' | b'%') => text.len().min(3),
+        Some(b'(' | b')' | b'#' | b'%') => 2 + usize::from(text.get(2).is_some_and(u8::is_ascii_graphic)),
         Some(0x30..=0x7e) => 2,
         _ => 1,
     }
@@ -64,11 +70,26 @@ mod tests {
             ("\x1b]0;cut \x1b[32mgreen\x07", "0;cut green\x07"),
             ("\x1b[\u{1}x", "\u{1}x"),
             ("\x1b(Btext", "text"),
+            ("\x1b(é \x1bé", "é é"),
+            ("\x1b[\ntool=x", "\ntool=x"),
+            ("\x1b]a\nb\x07", "a\nb\x07"),
             ("no codes", "no codes"),
         ] {
             let mut out = Vec::new();
             strip_into(coloured.as_bytes(), &mut out);
             assert_eq!(String::from_utf8_lossy(&out), plain, "{coloured:?}");
+        }
+    }
+
+    proptest::proptest! {
+        #![proptest_config(crate::lexer::seeded())]
+
+        #[test]
+        fn stripping_keeps_lines_and_characters_whole(text in r"(\x1b[\[\](]?|[0;m\\é\n\x07]){0,12}") {
+            let mut out = Vec::new();
+            strip_into(text.as_bytes(), &mut out);
+            assert!(!out.contains(&ESC));
+            assert_eq!(String::from_utf8(out).unwrap().matches('\n').count(), text.matches('\n').count());
         }
     }
 }

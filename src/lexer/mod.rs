@@ -9,3 +9,10 @@ pub mod json;
 pub mod key_value;
 pub mod level;
 pub mod timestamp;
+
+/// Settings for property tests that try the same cases on every run.
+#[cfg(test)]
+pub(crate) fn seeded() -> proptest::test_runner::Config {
+    use proptest::test_runner::{Config, RngSeed};
+    Config { cases: 2_000, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Config::default() }
+}

@@ -17,6 +17,7 @@ use memchr::memchr;
 
 use crate::event::time::{TimeReader, parse_rfc3339};
 use crate::event::{Level, NO_TIME, Nanos, template_of};
+use crate::lexer::ansi;
 
 /// Style of the name in a line prefix.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -120,7 +121,7 @@ fn is_plausible(naming: PrefixNaming, found: &[(&[u8], LinePrefix<'_>)]) -> bool
             let column = found[0].1.text_start;
             let aligned = found
                 .iter()
-                .all(|(line, p)| p.text_start == column || line.contains(&0x1b) || is_prefix_only(line));
+                .all(|(line, p)| p.text_start == column || line.contains(&ansi::ESC) || is_prefix_only(line));
             aligned
                 && found.iter().all(|(_, p)| Level::parse(p.name).is_none())
                 && (found.iter().any(|(_, p)| is_replica(p.name)) || repeats())
@@ -162,13 +163,10 @@ fn engine_time_digits(text: &[u8]) -> Option<usize> {
     is_time.then_some(digits)
 }
 
-/// Skips colours: `ESC [ … m`.
+/// Skips colours and other `ESC [` sequences.
 fn skip_colours(line: &[u8], mut at: usize) -> usize {
     while line[at..].starts_with(b"\x1b[") {
-        let Some(end) = line[at..].iter().take(16).position(|&b| b == b'm') else {
-            break;
-        };
-        at += end + 1;
+        at += ansi::sequence_len(&line[at..]);
     }
     at
 }

@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use crate::lexer::ansi;
+
 /// Removes or escapes everything that a terminal would interpret.
 ///
 /// Keeps newlines, and tabs unless `terminal` is set. Removes colour sequences and a carriage return before a newline.
@@ -18,15 +20,15 @@ fn clean_slow_path(text: &str, terminal: bool) -> String {
     let mut out = String::with_capacity(text.len() + 16);
     let mut rest = text;
     while let Some(c) = rest.chars().next() {
-        let after = &rest[c.len_utf8()..];
+        let (current, after) = (rest, &rest[c.len_utf8()..]);
         rest = after;
         match c {
             '\n' => out.push('\n'),
             '\t' if terminal => out.push_str("    "),
             '\t' => out.push('\t'),
             '\r' if after.is_empty() || after.starts_with('\n') => {}
-            '\x1b' => match colour_sequence_len(after) {
-                Some(length) => rest = &after[length..],
+            '\x1b' => match ansi::colour_len(current.as_bytes()) {
+                Some(length) => rest = &current[length..],
                 None => out.push('␛'),
             },
             '\x7f' => out.push('␡'),
@@ -41,14 +43,21 @@ fn clean_slow_path(text: &str, terminal: bool) -> String {
     out
 }
 
-/// The length of `[…m` at the start of `text`.
-fn colour_sequence_len(text: &str) -> Option<usize> {
-    let inside = text.strip_prefix('[')?;
-    let length = inside.bytes().take_while(|b| b.is_ascii_digit() || matches!(b, b';' | b':')).count();
-    (inside.as_bytes().get(length) == Some(&b'm')).then_some(length + 2)
-}
-
 /// Like [`clean`], but keeps tabs and returns bytes. Used for the raw and template formats.
 pub fn clean_bytes(text: &[u8]) -> Vec<u8> {
     clean(text, false).into_owned().into_bytes()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    proptest::proptest! {
+        #![proptest_config(crate::lexer::seeded())]
+
+        #[test]
+        fn no_control_character_reaches_the_terminal(text in r"(\x1b[\[\](]?|[0;?mJé\r\t\x07\x9b]){0,12}") {
+            assert!(!clean(text.as_bytes(), true).contains(char::is_control));
+        }
+    }
 }

@@ -29,6 +29,7 @@ use super::prefilter::{PushdownHint, RequiredLiterals};
 use super::{Scan, StageKind};
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Field, FlushReason, Level, NO_TIME, Nanos, Presence, Row, RowFlags, Schema};
+use crate::lexer::ansi;
 use custom_rule::ExtractRule;
 use observation::{CallPhase, Observations, RecognizerScratch};
 pub use prefilter::LITERALS;
@@ -109,11 +110,7 @@ impl Extract {
         let mut found = Observations { names, seen };
         text.clear();
         let plain = batch.text.plain(row.message, more);
-        if memchr::memchr(0x1b, plain).is_some() {
-            record::strip_colours(plain, text);
-        } else {
-            text.extend_from_slice(plain);
-        }
+        ansi::strip_into(plain, text);
         if self.try_rules(batch, row, text, more, &mut found) || !self.tools {
             return;
         }
@@ -178,8 +175,8 @@ impl Extract {
         let mut plain = std::mem::take(more);
         let line = batch.text.plain(row.raw, &mut plain);
         let mut clean = Vec::new();
-        let line = if memchr::memchr(0x1b, line).is_some() {
-            record::strip_colours(line, &mut clean);
+        let line = if memchr::memchr(ansi::ESC, line).is_some() {
+            ansi::strip_into(line, &mut clean);
             &clean
         } else {
             line

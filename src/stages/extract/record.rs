@@ -299,29 +299,6 @@ pub fn plain<'a>(value: Value<'a>, scratch: &'a mut Vec<u8>) -> &'a [u8] {
     }
 }
 
-/// Appends `text` to `to` without ANSI escape sequences (CSI and OSC), so that they cannot hide a match.
-pub fn strip_colours(text: &[u8], to: &mut Vec<u8>) {
-    let mut rest = text;
-    while let Some(at) = memchr::memchr(0x1b, rest) {
-        to.extend_from_slice(&rest[..at]);
-        rest = &rest[at + 1..];
-        match rest.first() {
-            Some(b'[') => {
-                let end = rest[1..].iter().position(|b| (0x40..=0x7e).contains(b));
-                rest = end.map_or(&[][..], |end| &rest[end + 2..]);
-            }
-            Some(b']') => {
-                let end = rest.iter().position(|b| matches!(b, 0x07 | 0x1b | b'\n'));
-                rest = end.map_or(&[][..], |end| &rest[end..]);
-                rest = rest.strip_prefix(b"\x07").or_else(|| rest.strip_prefix(b"\x1b\\")).unwrap_or(rest);
-            }
-            Some(_) => rest = &rest[1..],
-            None => {}
-        }
-    }
-    to.extend_from_slice(rest);
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -345,15 +322,5 @@ mod tests {
                 ("msg".to_owned(), Value::Escaped(br#"a\"b=c"#)),
             ]
         );
-    }
-
-    #[test]
-    fn colours_are_stripped_and_text_is_kept() {
-        let mut out = Vec::new();
-        strip_colours(
-            b"\x1b[2m2026\x1b[0m \x1b[1mtool\x1b[0m=x \x1b]8;;http://a\x07link\x1b]8;;\x1b\\ end\x1b[",
-            &mut out,
-        );
-        assert_eq!(out, b"2026 tool=x link end");
     }
 }

@@ -6,10 +6,11 @@
 use memchr::memmem;
 
 use crate::event::{Level, RowFlags, Value};
+use crate::lexer::ansi;
 
 use super::duration;
 use super::observation::{CallFormat, CallPhase, ErrorClass, Observation, Observations, hash};
-use super::record::{RecordView, pairs, plain, strip_colours};
+use super::record::{RecordView, pairs, plain};
 
 /// Recognises rmcp's `received request`, `response message` and `response error`. Returns whether the record is one of
 /// these.
@@ -211,7 +212,7 @@ fn span_of(record: &RecordView<'_>) -> Option<TracingSpan> {
     }
     let mut raw = Vec::new();
     let line = record.batch.text.plain(record.row.raw, &mut scratch);
-    strip_colours(&line[..memchr::memchr(b'\n', line).unwrap_or(line.len())], &mut raw);
+    ansi::strip_into(&line[..memchr::memchr(b'\n', line).unwrap_or(line.len())], &mut raw);
     parse_span_path(&raw, &mut span).then_some(span)
 }
 

@@ -4,6 +4,7 @@ use memchr::memmem;
 
 use crate::event::json::{self, JsonType};
 use crate::event::{Level, RowFlags, Value};
+use crate::lexer::ansi;
 
 use super::duration::{self, DurationUnit};
 use super::observation::{
@@ -467,7 +468,7 @@ fn unit_by_order(raw: &[u8], value: Value<'_>) -> Option<DurationUnit> {
 /// zerolog's console form has three-letter levels, winston's simple form begins `info: `, zap's has tabs.
 fn console_unit(raw: &[u8]) -> Option<DurationUnit> {
     let mut plain = Vec::new();
-    super::record::strip_colours(&raw[..raw.len().min(300)], &mut plain);
+    ansi::strip_into(&raw[..raw.len().min(300)], &mut plain);
     let has = |word: &str| memmem::find(&plain, word.as_bytes()).is_some();
     if let Some(at) = memmem::find(&plain, b" (")
         && plain[at + 2..].iter().find(|b| !b.is_ascii_digit()) == Some(&b')')

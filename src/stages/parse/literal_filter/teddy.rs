@@ -13,8 +13,7 @@ use fearless_simd::{Level, Simd, dispatch, prelude::*};
 
 use fingerprints::{GROUPS, LiteralWindow, WINDOW};
 
-/// The byte that begins a terminal code.
-const ESC: u8 = 0x1b;
+use crate::lexer::ansi::ESC;
 
 /// Bytes in the widest vector.
 const MAX_VECTOR_BYTES: usize = 64;
