@@ -4,7 +4,7 @@
 //! * An unknown format or an out-of-range month, day or hour gives `None`, never a guess.
 //! * The current time is never used: [`LineTime`] records a missing year, date or zone.
 
-/// Nanoseconds since the Unix epoch, UTC; [`NO_TIME`] if unknown.
+/// Nanoseconds since the Unix epoch, UTC.
 pub type Nanos = i64;
 
 /// Nanoseconds in a second.
@@ -75,26 +75,35 @@ pub fn parse_time(text: &[u8]) -> Option<LineTime> {
     {
         return Some(time);
     }
-    let (date, _) = date(text, 0).filter(|(_, end)| *end == text.len())?;
-    Some(LineTime::Local(date))
+    match date(text, 0)? {
+        (date, end) if end == text.len() => Some(LineTime::Local(date)),
+        // ` Z` and ` +02` are zones only at the end of a value; inside a line they may start the message.
+        _ => TimeReader::default().read(text),
+    }
 }
 
 /// Parses an epoch number as seconds, milliseconds, microseconds or nanoseconds, depending on its magnitude.
 ///
-/// Values up to the year 5138 count as seconds. Values below 100,000,000 (1973) are rejected, because a field called
+/// Times after 2262 do not fit [`Nanos`]. Values below 100,000,000 (1973) are rejected, because a field called
 /// `time` often holds a duration.
 pub fn parse_epoch(number: i64) -> Option<LineTime> {
     if let Some(time) = compact_number(number) {
         return Some(LineTime::Local(time));
     }
-    let nanos = match number {
-        100_000_000..100_000_000_000 => number * SECOND,
-        100_000_000_000..100_000_000_000_000 => number * 1_000_000,
-        100_000_000_000_000..100_000_000_000_000_000 => number * 1_000,
-        100_000_000_000_000_000.. => number,
+    let unit = match number {
+        100_000_000..100_000_000_000 => SECOND,
+        100_000_000_000..100_000_000_000_000 => 1_000_000,
+        100_000_000_000_000..100_000_000_000_000_000 => 1_000,
+        100_000_000_000_000_000.. => 1,
         _ => return None,
     };
-    Some(LineTime::Known(nanos))
+    number.checked_mul(unit).map(LineTime::Known)
+}
+
+/// As [`parse_epoch`], for the text of an integer or a floating-point number.
+pub fn parse_epoch_text(text: &[u8]) -> Option<LineTime> {
+    let text = std::str::from_utf8(text).ok()?;
+    text.parse().map_or_else(|_| parse_epoch_float(text.parse().ok()?), parse_epoch)
 }
 
 /// Parses `20261122194655` or, with milliseconds, `20261122194655123`. As epoch values these would be centuries in the
@@ -209,7 +218,7 @@ pub(crate) fn fixed_width(b: &[u8], at: usize) -> Option<ParsedTime> {
     let two = |at: usize| i64::from(d[at] & 15) * 10 + i64::from(d[at + 1] & 15);
     let day = midnight(two(0) * 100 + two(2), two(5), two(8))?;
     let of_day = clock_nanos(two(11), two(14), two(17))?;
-    let (nanos, end) = fraction(b, at + 19);
+    let (nanos, end) = fraction_at(b, at + 19);
     // AM/PM or an invalid extra digit may follow. Both are rare, so leave them to the slow path.
     let next = b.get(end).copied().unwrap_or(b'\n');
     let after = if next == b' ' { b.get(end + 1).copied().unwrap_or(b'\n') } else { next };
@@ -246,7 +255,7 @@ fn compact(b: &[u8], at: usize) -> Option<ParsedTime> {
         None => {
             let of_day =
                 clock_nanos(two_digits(b, at + 9)?, two_digits(b, at + 11)?, two_digits(b, at + 13)?)?;
-            let (fraction, end) = fraction(b, at + 15);
+            let (fraction, end) = fraction_at(b, at + 15);
             (of_day + fraction, end)
         }
     };
@@ -266,10 +275,10 @@ fn epoch(b: &[u8], at: usize, digits: usize) -> Option<ParsedTime> {
         _ => return None,
     };
     if b.get(end) == Some(&b'.') && digits < 19 {
-        let (nanos, after) = fraction(b, end);
+        let (nanos, after) = fraction_at(b, end);
         let LineTime::Known(whole) = time else { return None };
         let unit = [SECOND, 1_000_000, 1_000][(digits - 10) / 3];
-        time = LineTime::Known(whole + nanos / (SECOND / unit));
+        time = LineTime::Known(whole.checked_add(nanos / (SECOND / unit))?);
         end = after;
     }
     if b.get(end).is_some_and(|c| c.is_ascii_alphanumeric() || matches!(c, b'.' | b':' | b'-' | b'_' | b'/'))
@@ -307,7 +316,7 @@ pub(crate) fn time_of_day(b: &[u8], at: usize) -> Option<(Nanos, usize, bool)> {
     let (mut second, mut nanos, mut seconds) = (0, 0, false);
     if b.get(end) == Some(&b':') && count_digits(b, end + 1, 2) == 2 {
         second = two_digits(b, end + 1)?;
-        (nanos, end) = fraction(b, end + 3);
+        (nanos, end) = fraction_at(b, end + 3);
         seconds = true;
     }
     if let Some((afternoon, after)) = am_pm(b, end) {
@@ -344,23 +353,16 @@ fn am_pm(b: &[u8], at: usize) -> Option<(bool, usize)> {
 }
 
 /// Parses fractional seconds (`.123456`, `,126`, `:126`). Returns nanoseconds and the end offset.
-fn fraction(b: &[u8], at: usize) -> (Nanos, usize) {
-    let (mut end, mut nanos, mut scale) = (at + 1, 0, SECOND);
+fn fraction_at(b: &[u8], at: usize) -> (Nanos, usize) {
     match b.get(at) {
         Some(b'.' | b',') => {}
         Some(b':') if count_digits(b, at + 1, 4) == 3 => {}
         _ => return (0, at),
     }
-    while let Some(digit) = b.get(end).filter(|c| c.is_ascii_digit()) {
-        if scale > 1 {
-            scale /= 10;
-            nanos += i64::from(digit - b'0') * scale;
-        }
-        end += 1;
-    }
+    let end = at + 1 + count_digits(b, at + 1, usize::MAX);
     // Digits between commas are a CSV column.
     let is_column = b[at] == b',' && b.get(end) == Some(&b',');
-    if end == at + 1 || is_column { (0, at) } else { (nanos, end) }
+    if end == at + 1 || is_column { (0, at) } else { (fraction_digits(&b[at + 1..end]).unwrap_or(0), end) }
 }
 
 /// Applies the zone that follows a local time, if any.
@@ -437,6 +439,7 @@ pub(crate) fn offset(b: &[u8], at: usize) -> Option<(i64, usize)> {
     Some((sign * (hours * 3_600 + minutes * 60), end))
 }
 
+#[inline]
 pub(crate) fn two_digits(b: &[u8], at: usize) -> Option<i64> {
     let pair = b.get(at..at + 2)?;
     let (tens, ones) = (pair[0].wrapping_sub(b'0'), pair[1].wrapping_sub(b'0'));
@@ -458,6 +461,7 @@ pub(crate) fn number(b: &[u8], at: usize, digits: usize) -> Option<i64> {
         .try_fold(0, |n, c| c.is_ascii_digit().then(|| n * 10 + i64::from(c - b'0')))
 }
 
+/// The start of a calendar day. The range of years leaves room to add a time of day and a zone without overflow.
 pub(crate) fn midnight(year: i64, month: i64, day: i64) -> Option<Nanos> {
     let days = match month {
         2 if year % 4 == 0 && (year % 100 != 0 || year % 400 == 0) => 29,
@@ -472,7 +476,8 @@ pub(crate) fn midnight(year: i64, month: i64, day: i64) -> Option<Nanos> {
     Some(days_from_civil(year, month as u32, day as u32) * 86_400 * SECOND)
 }
 
-fn clock_nanos(hour: i64, minute: i64, second: i64) -> Option<Nanos> {
+#[inline]
+pub(crate) fn clock_nanos(hour: i64, minute: i64, second: i64) -> Option<Nanos> {
     (hour < 24 && minute < 60 && second <= 60).then(|| (hour * 3_600 + minute * 60 + second) * SECOND)
 }
 
@@ -531,7 +536,7 @@ pub(crate) fn separate_brackets(b: &[u8]) -> Option<(ParsedTime, usize)> {
 /// `22.11.2026 19:46:55`, and Spark's `26/11/22 19:46:55`.
 fn day_first(b: &[u8], at: usize, digits: usize) -> Option<ParsedTime> {
     let first = number(b, at, digits)?;
-    let (separator, mut next) = (b[at + digits], at + digits + 1);
+    let (separator, mut next) = (*b.get(at + digits)?, at + digits + 1);
     let named = month(b, next);
     let digits = if named.is_some() { 3 } else { count_digits(b, next, 2) };
     let second = named.or_else(|| number(b, next, digits))?;
@@ -663,7 +668,7 @@ fn skip_padding(b: &[u8], at: usize) -> Option<usize> {
 /// Days from 1970-01-01 to a civil date.
 ///
 /// Howard Hinnant, "chrono-Compatible Low-Level Date Algorithms", `days_from_civil`.
-pub fn days_from_civil(year: i64, month: u32, day: u32) -> i64 {
+fn days_from_civil(year: i64, month: u32, day: u32) -> i64 {
     let year = if month <= 2 { year - 1 } else { year };
     let era = year.div_euclid(400);
     let year_of_era = year - era * 400;
@@ -671,4 +676,221 @@ pub fn days_from_civil(year: i64, month: u32, day: u32) -> i64 {
     let day_of_year = (153 * shifted + 2) / 5 + i64::from(day) - 1;
     let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
     era * 146_097 + day_of_era - 719_468
+}
+
+/// Fast path for ISO 8601 timestamps that caches the last date and minute.
+#[derive(Clone, Debug)]
+pub struct TimeReader {
+    /// Prefix of the last timestamp; `base` is its value.
+    minute: [u8; 16],
+    base: Nanos,
+}
+
+impl Default for TimeReader {
+    fn default() -> Self {
+        TimeReader { minute: *b"1970-01-01T00:00", base: 0 }
+    }
+}
+
+impl TimeReader {
+    /// Reads an RFC 3339 time in UTC (`2025-01-27T16:47:30.124550668Z`), as container engines write it.
+    ///
+    /// Anything else, offsets included, is `None`: see [`parse_rfc3339`].
+    #[inline(always)]
+    pub fn read_utc(&mut self, t: &[u8]) -> Option<Nanos> {
+        let (body, [rest @ .., b'Z']) = t.split_first_chunk()? else { return None };
+        Some(self.whole_seconds(body)? + fraction(rest)?)
+    }
+
+    /// Reads all of `t`, with any zone or none: `2026-11-22 19:46:55,898`, `2026-11-22T19:46:55+02:00`.
+    #[inline(always)]
+    pub fn read(&mut self, t: &[u8]) -> Option<LineTime> {
+        let (body, rest) = t.split_first_chunk()?;
+        let (part, zone) = rest.split_at(match rest.first() {
+            Some(b'.' | b',') => 1 + count_digits(rest, 1, usize::MAX),
+            _ => 0,
+        });
+        let local = self.whole_seconds(body)? + fraction(part)?;
+        match zone.strip_prefix(b" ").unwrap_or(zone) {
+            b"" => Some(LineTime::Local(local)),
+            b"Z" => Some(LineTime::Known(local)),
+            zone => {
+                let (time, end) = zoned(zone, local, 0);
+                (end == zone.len()).then_some(time)
+            }
+        }
+    }
+
+    #[inline(always)]
+    fn whole_seconds(&mut self, body: &[u8; 19]) -> Option<Nanos> {
+        if self.minute != body[..16] {
+            self.base = minute_start(body)?;
+            self.minute.copy_from_slice(&body[..16]);
+        }
+        let second = two_digits(body, 17).filter(|_| body[16] == b':')?;
+        Some(self.base + clock_nanos(0, 0, second)?)
+    }
+}
+
+fn minute_start(b: &[u8; 19]) -> Option<Nanos> {
+    if b[4] != b'-' || !matches!(b[10], b'T' | b't' | b' ') || b[13] != b':' {
+        return None;
+    }
+    Some(date(b, 0)?.0 + clock_nanos(two_digits(b, 11)?, two_digits(b, 14)?, 0)?)
+}
+
+/// Reads any RFC 3339 time, with `Z` or an offset.
+pub fn parse_rfc3339(t: &[u8]) -> Option<Nanos> {
+    if let Some(ns) = TimeReader::default().read_utc(t) {
+        return Some(ns);
+    }
+    let text = std::str::from_utf8(t).ok()?;
+    chrono::DateTime::parse_from_rfc3339(text).ok()?.timestamp_nanos_opt()
+}
+
+/// Nanoseconds per unit of each fractional digit.
+const DIGIT_WEIGHTS: [u32; 9] = [100_000_000, 10_000_000, 1_000_000, 100_000, 10_000, 1_000, 100, 10, 1];
+
+/// A fraction of a second with its point (`.5`, `,126`, or nothing), in nanoseconds; digits past the ninth are dropped.
+#[inline(always)]
+pub fn fraction(f: &[u8]) -> Option<Nanos> {
+    // Container engines write nine digits in 90 % of timestamps.
+    if let [b'.', first @ .., last] = f
+        && let Ok(eight) = first.try_into()
+        && last.is_ascii_digit()
+    {
+        return Some(Nanos::from(eight_digits(eight)? * 10 + u32::from(last - b'0')));
+    }
+    any_fraction(f)
+}
+
+fn any_fraction(f: &[u8]) -> Option<Nanos> {
+    match f {
+        [] => Some(0),
+        [b'.' | b',', digits @ ..] if !digits.is_empty() => fraction_digits(digits),
+        _ => None,
+    }
+}
+
+#[inline(always)]
+fn fraction_digits(digits: &[u8]) -> Option<Nanos> {
+    // Branch-free, and the digits are converted independently.
+    let (mut ns, mut valid) = (0u32, true);
+    for (digit, weight) in digits.iter().zip(DIGIT_WEIGHTS) {
+        let digit = digit.wrapping_sub(b'0');
+        valid &= digit < 10;
+        ns = ns.wrapping_add(u32::from(digit).wrapping_mul(weight));
+    }
+    let rest = digits.get(DIGIT_WEIGHTS.len()..).unwrap_or_default();
+    (valid && rest.iter().all(u8::is_ascii_digit)).then_some(Nanos::from(ns))
+}
+
+/// Parses eight digits at once (SWAR).
+#[inline]
+fn eight_digits(digits: [u8; 8]) -> Option<u32> {
+    const UPPER: u64 = 0xf0f0_f0f0_f0f0_f0f0;
+    const ZEROS: u64 = 0x3030_3030_3030_3030;
+    let word = u64::from_le_bytes(digits);
+    // A byte is a digit if its high nibble is 3 both before and after adding 6.
+    if word & UPPER != ZEROS || word.wrapping_add(0x0606_0606_0606_0606) & UPPER != ZEROS {
+        return None;
+    }
+    // Combine neighbours into 2-, 4- and 8-digit numbers. The first digit is in the lowest byte.
+    let twos = (word - ZEROS).wrapping_mul(10 << 8 | 1) >> 8 & 0x00ff_00ff_00ff_00ff;
+    let fours = twos.wrapping_mul(100 << 16 | 1) >> 16 & 0x0000_ffff_0000_ffff;
+    Some((fours.wrapping_mul(10_000 << 32 | 1) >> 32) as u32)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn invalid_timestamps_are_rejected() {
+        for bad in [
+            "",
+            "Z",
+            "2025-01-27",
+            "2025-13-27T16:47:30Z",
+            "2025-01-27T16:47:30",
+            "2025-01-27T16:47:30.Z",
+            "2025-01-27T16:47:3xZ",
+            "2025-01-27T16:47:30.12a4Z",
+        ] {
+            assert_eq!(TimeReader::default().read_utc(bad.as_bytes()), None, "{bad}");
+        }
+    }
+
+    #[test]
+    fn nine_digit_fast_path_matches_general_path() {
+        for at in 0..9 {
+            for byte in 0..=u8::MAX {
+                let mut digits = *b".123456789";
+                digits[at + 1] = byte;
+                let text = std::str::from_utf8(&digits[1..]).ok();
+                let number = text.filter(|_| byte.is_ascii_digit()).and_then(|text| text.parse().ok());
+                assert_eq!(fraction(&digits), number, "{byte} at {at}");
+            }
+        }
+    }
+
+    #[test]
+    fn parses_iso_8601_variants() {
+        let noon = 1_795_348_800 * SECOND;
+        let mut reader = TimeReader::default();
+        for (text, time) in [
+            ("2026-11-22T12:00:00Z", Some(LineTime::Known(noon))),
+            ("2026-11-22T14:00:00.5+02:00", Some(LineTime::Known(noon + SECOND / 2))),
+            ("2026-11-22 12:00:00,250", Some(LineTime::Local(noon + SECOND / 4))),
+            ("2026-11-22 12:00:00 UTC", Some(LineTime::Known(noon))),
+            ("2026-11-22T07:00:00-0500", Some(LineTime::Known(noon))),
+            ("2026-11-22T12:00", None),
+            ("2026-13-22T12:00:00Z", None),
+            ("2026-11-22T12:00:00.Z", None),
+            ("2026-11-22T12:00:00Zx", None),
+        ] {
+            assert_eq!(reader.read(text.as_bytes()), time, "{text}");
+        }
+    }
+
+    #[test]
+    fn every_reader_rejects_impossible_times() {
+        let zeros = "\0".repeat(16) + ":00Z";
+        for text in [
+            "2262-04-11T23:47:17Z",
+            "2026-02-31T12:00:00Z",
+            "2026-11-22T24:30:00Z",
+            "2026-11-22T12:00:69Z",
+            "2026-11-22T12:00:00+99:99",
+            "9999999999",
+            "9999999999999",
+            "9223372036.9",
+            "Sun 22",
+            &zeros,
+        ] {
+            let b = text.as_bytes();
+            assert_eq!(parse_rfc3339(b), None, "{text}");
+            assert_eq!(
+                [TimeReader::default().read(b), parse_time(b), parse_epoch_text(b)],
+                [None; 3],
+                "{text}"
+            );
+        }
+    }
+
+    proptest::proptest! {
+        #![proptest_config(crate::lexer::seeded())]
+
+        #[test]
+        fn readers_agree_with_chrono(
+            minute in "2[01][0-9]{2}-[01][0-9]-[0-3][0-9]T[0-2][0-9]:[0-6][0-9]",
+            rest in r":[0-6][0-9](\.[0-9]{0,11})?(Z|[+-]0[0-9]:[0-6]0)",
+        ) {
+            let text = minute + &rest;
+            let nanos = chrono::DateTime::parse_from_rfc3339(&text).ok().and_then(|t| t.timestamp_nanos_opt());
+            let b = text.as_bytes();
+            assert_eq!(parse_rfc3339(b), nanos);
+            assert_eq!([TimeReader::default().read(b), parse_time(b)], [nanos.map(LineTime::Known); 2]);
+        }
+    }
 }

@@ -24,7 +24,7 @@ pub(super) use key_aliases::field_for_key;
 pub(in crate::stages) use own_export::may_be_export;
 
 use super::formats::LineTime;
-use super::time_resolution::IsoReader;
+use crate::lexer::timestamp::TimeReader;
 use crate::stages::extract::observation::ErrorClass;
 
 /// Parsed values that are stored in columns rather than in the row.
@@ -67,7 +67,7 @@ pub struct JsonReader {
     members: Vec<(JsonMember, Option<KeyRole>)>,
     backslashes: Vec<u32>,
     inner: Vec<JsonMember>,
-    iso: IsoReader,
+    iso: TimeReader,
     shapes: ShapeCache,
     /// Tool name, call, error and duration of the last exported record that had tool fields.
     pub tool: [Cell; 4],

@@ -8,8 +8,8 @@ use unicode_width::UnicodeWidthStr;
 
 use super::formats::{self, LineTime};
 use super::line_shape::{indent, trim_end};
-use crate::event::time::days_from_civil;
-use crate::event::{Level, SECOND, json};
+use crate::event::{Level, json};
+use crate::lexer::timestamp;
 
 /// Prefix of FastMCP's tool exception report, which it logs through a handler without a level column.
 pub const BARE_ERROR: &[u8] = b"Error calling tool '";
@@ -109,26 +109,21 @@ fn read_level(rest: &[u8]) -> Option<Level> {
 
 /// `11/22/26 14:39:43`, `2026-11-22 14:39:43`, `14:39:43`, with or without a fraction.
 fn read_time(text: &[u8]) -> Option<LineTime> {
-    let number = |s: &[u8]| -> Option<i64> {
-        if s.is_empty() || s.len() > 4 || !s.iter().all(u8::is_ascii_digit) {
-            return None;
-        }
-        std::str::from_utf8(s).ok()?.parse().ok()
-    };
+    let number = |s: &[u8]| timestamp::number(s, 0, s.len()).filter(|_| s.len() <= 4);
     let (date, clock) = match text.iter().position(|b| *b == b' ') {
         Some(at) => (Some(&text[..at]), &text[at + 1..]),
         None => (None, text),
     };
     let (clock, part) = match clock.iter().position(|b| matches!(b, b'.' | b',')) {
-        Some(at) => (&clock[..at], crate::event::time::fraction(&clock[at..])?),
+        Some(at) => (&clock[..at], timestamp::fraction(&clock[at..])?),
         None => (clock, 0),
     };
     let mut parts = clock.split(|b| *b == b':');
     let (hour, minute, second) = (number(parts.next()?)?, number(parts.next()?)?, number(parts.next()?)?);
-    if parts.next().is_some() || hour > 23 || minute > 59 || second > 60 {
+    if parts.next().is_some() {
         return None;
     }
-    let of_day = (hour * 3_600 + minute * 60 + second) * SECOND + part;
+    let of_day = timestamp::clock_nanos(hour, minute, second)? + part;
     let Some(date) = date else { return Some(LineTime::OfDay(of_day)) };
     let separator = if date.contains(&b'/') { b'/' } else { b'-' };
     let mut parts = date.split(|b| *b == separator);
@@ -138,10 +133,7 @@ fn read_time(text: &[u8]) -> Option<LineTime> {
     }
     let (year, month, day) =
         if separator == b'/' { (if c < 100 { 2000 + c } else { c }, a, b) } else { (a, b, c) };
-    if !(1..=12).contains(&month) || !(1..=31).contains(&day) || !(1970..=2200).contains(&year) {
-        return None;
-    }
-    Some(LineTime::Local(days_from_civil(year, month as u32, day as u32) * 86_400 * SECOND + of_day))
+    Some(LineTime::Local(timestamp::midnight(year, month, day)? + of_day))
 }
 
 /// Returns the width in terminal cells. Invalid UTF-8 bytes count as one cell each.

@@ -10,12 +10,11 @@
 //! * A whole-second timestamp is replaced by the engine time if that is in the same second, which preserves the order
 //!   relative to lines without timestamps. If the engine time is just after that second, the end of the second is used.
 
-use chrono::{DateTime, Datelike, LocalResult, NaiveDate, NaiveDateTime, TimeZone};
+use chrono::{DateTime, Datelike, LocalResult, NaiveDateTime, TimeZone};
 
-use super::formats::LineTime;
 use super::state::ZoneState;
-use crate::event::time::{days_from_civil, fraction};
 use crate::event::{NO_TIME, Nanos, Row, SECOND};
+use crate::lexer::timestamp::{LineTime, midnight};
 
 const MINUTE: Nanos = 60 * SECOND;
 const QUARTER: Nanos = 15 * MINUTE;
@@ -103,7 +102,7 @@ impl DefaultZone {
     /// Converts UTC to local time, represented as if it were UTC.
     fn to_local(self, time: Nanos) -> Nanos {
         match self {
-            DefaultZone::Fixed(offset) => time + i64::from(offset) * SECOND,
+            DefaultZone::Fixed(offset) => time.saturating_add(i64::from(offset) * SECOND),
             DefaultZone::Named(zone) => {
                 let naive: NaiveDateTime =
                     DateTime::from_timestamp_nanos(time).with_timezone(&zone).naive_local();
@@ -162,7 +161,7 @@ pub fn refine(row: &mut Row, line: &[u8]) {
     let header = &line[..line.len().min(HEADER_BYTES)];
     let exact = |at: usize| at > 0 && header[at - 1].is_ascii_digit() && header[at + 1..].starts_with(b"000");
     if !memchr::memchr2_iter(b'.', b',', header).any(exact) {
-        row.timestamp = row.engine_time.min(row.timestamp + SECOND - 1);
+        row.timestamp = row.engine_time.min(row.timestamp.saturating_add(SECOND - 1));
     }
 }
 
@@ -187,7 +186,7 @@ fn reference(
     if engine != NO_TIME {
         let target = match zone {
             Some(zone) => zone.to_local(engine),
-            None => engine + i64::from(state.offset.unwrap_or(0)) * QUARTER,
+            None => engine.saturating_add(i64::from(state.offset.unwrap_or(0)) * QUARTER),
         };
         return Some(TimeReference {
             target,
@@ -260,18 +259,11 @@ fn confirm_offset(state: &mut ZoneState, offset: i16, lines: u8) -> bool {
 /// Completes a date with the year nearest to the reference.
 fn with_year(month: u8, day: u8, of_day: Nanos, near: TimeReference) -> Option<Nanos> {
     let year = DateTime::from_timestamp_nanos(near.target).year();
-    let mut best: Option<Nanos> = None;
-    for year in [year, year - 1, year + 1] {
-        if NaiveDate::from_ymd_opt(year, u32::from(month), u32::from(day)).is_none() {
-            continue;
-        }
-        let days = days_from_civil(i64::from(year), u32::from(month), u32::from(day));
-        let Some(time) = days.checked_mul(DAY).and_then(|t| t.checked_add(of_day)) else { continue };
-        if time <= near.until && best.is_none_or(|b| (time - near.target).abs() < (b - near.target).abs()) {
-            best = Some(time);
-        }
-    }
-    best
+    [year, year - 1, year + 1]
+        .into_iter()
+        .filter_map(|year| midnight(year.into(), month.into(), day.into())?.checked_add(of_day))
+        .filter(|time| *time <= near.until)
+        .min_by_key(|time| time.abs_diff(near.target))
 }
 
 /// Completes a time of day with the date nearest to the reference.
@@ -284,75 +276,8 @@ fn with_date(of_day: Nanos, near: TimeReference) -> Nanos {
     if near.offset_unknown && distance < -(DAY / 2) + 2 * QUARTER {
         distance += DAY;
     }
-    let time = near.target + distance;
+    let time = near.target.saturating_add(distance);
     if time > near.until { time - DAY } else { time }
-}
-
-/// Fast parser for ISO 8601, the most common format: `2026-11-22T19:46:55.898Z`, `2026-11-22 19:46:55,898`,
-/// `2026-11-22T19:46:55+02:00`. Caches the last parsed minute.
-#[derive(Clone, Debug, Default)]
-pub struct IsoReader {
-    minute: [u8; 16],
-    base: Nanos,
-}
-
-impl IsoReader {
-    /// Parses all of `t` as a timestamp.
-    #[inline(always)]
-    pub fn read(&mut self, t: &[u8]) -> Option<LineTime> {
-        let body = t.get(..19)?;
-        if self.minute != body[..16] {
-            self.base = minute(body)?;
-            self.minute.copy_from_slice(&body[..16]);
-        }
-        if body[16] != b':' {
-            return None;
-        }
-        let (a, b) = (body[17].wrapping_sub(b'0'), body[18].wrapping_sub(b'0'));
-        if a > 6 || b > 9 {
-            return None;
-        }
-        let second = self.base + i64::from(a * 10 + b) * SECOND;
-        let rest = &t[19..];
-        let digits = match rest.first() {
-            Some(b'.' | b',') => 1 + rest[1..].iter().take_while(|b| b.is_ascii_digit()).count(),
-            _ => 0,
-        };
-        let local = second + fraction(&rest[..digits])?;
-        let zone = rest[digits..].strip_prefix(b" ").unwrap_or(&rest[digits..]);
-        match zone {
-            b"" => Some(LineTime::Local(local)),
-            b"Z" | b"z" | b"UTC" | b"GMT" => Some(LineTime::Known(local)),
-            [sign @ (b'+' | b'-'), zone @ ..] => {
-                let (hours, minutes) = match zone {
-                    [a, b, b':', c, d] | [a, b, c, d] => (two_digits(*a, *b)?, two_digits(*c, *d)?),
-                    [a, b] => (two_digits(*a, *b)?, 0),
-                    _ => return None,
-                };
-                let offset = (hours * 60 + minutes) * MINUTE;
-                Some(LineTime::Known(if *sign == b'+' { local - offset } else { local + offset }))
-            }
-            _ => None,
-        }
-    }
-}
-
-fn two_digits(a: u8, b: u8) -> Option<i64> {
-    (a.is_ascii_digit() && b.is_ascii_digit()).then(|| i64::from(a - b'0') * 10 + i64::from(b - b'0'))
-}
-
-fn minute(b: &[u8]) -> Option<Nanos> {
-    if b[4] != b'-' || b[7] != b'-' || !matches!(b[10], b'T' | b't' | b' ' | b'_') || b[13] != b':' {
-        return None;
-    }
-    let year = two_digits(b[0], b[1])? * 100 + two_digits(b[2], b[3])?;
-    let (month, day) = (two_digits(b[5], b[6])?, two_digits(b[8], b[9])?);
-    let (hour, minute) = (two_digits(b[11], b[12])?, two_digits(b[14], b[15])?);
-    if !(1..=12).contains(&month) || !(1..=31).contains(&day) || hour > 24 || minute > 59 {
-        return None;
-    }
-    let seconds = days_from_civil(year, month as u32, day as u32) * 86_400 + hour * 3_600 + minute * 60;
-    seconds.checked_mul(SECOND)
 }
 
 #[cfg(test)]

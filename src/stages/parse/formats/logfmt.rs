@@ -47,7 +47,8 @@ pub fn parse_line(line: &[u8], forced: bool, out: &mut ParsedLine) -> bool {
         };
         match &line[key.clone()] {
             b"time" | b"ts" | b"timestamp" | b"t" | b"@timestamp" if out.time.is_none() => {
-                out.time = timestamp::parse_time(&line[text.clone()]).or_else(|| epoch(&line[text]));
+                out.time = timestamp::parse_time(&line[text.clone()])
+                    .or_else(|| timestamp::parse_epoch_text(&line[text]));
                 if out.time.is_some() {
                     standard_keys += 1;
                     continue;
@@ -189,14 +190,6 @@ fn word_level(word: &[u8]) -> Option<Level> {
         let letters = word.iter().position(|b| !b.is_ascii_alphabetic())?;
         matches!(word[letters], b'+' | b'-').then(|| Level::parse(&word[..letters]))?
     })
-}
-
-fn epoch(text: &[u8]) -> Option<super::LineTime> {
-    match crate::event::json::parse_number(text) {
-        crate::event::Value::Int(n) => timestamp::parse_epoch(n),
-        crate::event::Value::Float(n) => timestamp::parse_epoch_float(n),
-        _ => None,
-    }
 }
 
 #[cfg(test)]

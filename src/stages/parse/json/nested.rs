@@ -1,9 +1,10 @@
 //! JSON records with the time, level or logger in a nested object.
 
 use super::key_aliases::{KeyRole, role};
-use super::{IsoReader, JsonRecord, PickedMembers, read_level, read_time, scalar, shift};
+use super::{JsonRecord, PickedMembers, read_level, read_time, scalar, shift};
 use crate::event::json::{self, JsonMember, JsonType};
 use crate::event::{Level, Span, Value};
+use crate::lexer::timestamp::TimeReader;
 use crate::stages::parse::formats;
 
 /// ECS: `"log":{"level":"INFO","logger":"x"}`. Other formats nest the whole record under `log`.
@@ -12,7 +13,7 @@ pub(super) fn read_log(
     span: Span,
     m: JsonMember,
     inner: &mut Vec<JsonMember>,
-    iso: &mut IsoReader,
+    iso: &mut TimeReader,
     doc: &mut JsonRecord,
 ) {
     inner.clear();

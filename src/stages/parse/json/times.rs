@@ -1,11 +1,10 @@
 //! Timestamps in JSON records: strings, numbers and objects.
 
-use super::super::formats::{self, LineTime};
-use super::super::time_resolution::IsoReader;
 use super::key_aliases::{KeyRole, role};
 use super::{JsonReader, push_pair};
 use crate::event::json::{self, JsonMember, JsonType};
 use crate::event::{Batch, Row, Span, Value};
+use crate::lexer::timestamp::{LineTime, TimeReader, parse_epoch_text, parse_time};
 
 impl JsonReader {
     /// Keeps a timestamp that was rejected as the event time as a record field. The document's fields must be the last
@@ -45,25 +44,14 @@ pub(super) fn is_in_seconds(value: &[u8]) -> bool {
 
 /// Reads a member as a time.
 #[inline(always)]
-pub(super) fn read_time(text: &[u8], m: &JsonMember, iso: &mut IsoReader) -> Option<LineTime> {
+pub(super) fn read_time(text: &[u8], m: &JsonMember, iso: &mut TimeReader) -> Option<LineTime> {
     let value = &text[m.value.0..m.value.1];
     match m.kind {
         JsonType::String => {
             let value = &value[1..value.len() - 1];
-            iso.read(value).or_else(|| formats::parse_time(value)).or_else(|| {
-                // Numbers in quotes: `"1737996450123"`.
-                match json::parse_number(value) {
-                    Value::Int(n) => formats::parse_epoch(n),
-                    Value::Float(n) => formats::parse_epoch_float(n),
-                    _ => None,
-                }
-            })
+            iso.read(value).or_else(|| parse_time(value)).or_else(|| parse_epoch_text(value))
         }
-        JsonType::Number => match json::parse_number(value) {
-            Value::Int(n) => formats::parse_epoch(n),
-            Value::Float(n) => formats::parse_epoch_float(n),
-            _ => None,
-        },
+        JsonType::Number => parse_epoch_text(value),
         JsonType::Object => {
             // log4j2 and Google use separate seconds and nanoseconds.
             let number = |name: &[u8]| match json::get_path(value, name) {

@@ -186,21 +186,3 @@ fn zones_are_read_and_used() {
         assert_eq!(DefaultZone::parse(bad), None, "{bad}");
     }
 }
-
-#[test]
-fn parses_iso_8601_variants() {
-    let mut reader = IsoReader::default();
-    for (text, time) in [
-        ("2026-11-22T12:00:00Z", Some(LineTime::Known(ENGINE))),
-        ("2026-11-22T14:00:00.5+02:00", Some(LineTime::Known(ENGINE + SECOND / 2))),
-        ("2026-11-22 12:00:00,250", Some(LineTime::Local(ENGINE + SECOND / 4))),
-        ("2026-11-22 12:00:00 UTC", Some(LineTime::Known(ENGINE))),
-        ("2026-11-22T07:00:00-0500", Some(LineTime::Known(ENGINE))),
-        ("2026-11-22T12:00", None),
-        ("2026-13-22T12:00:00Z", None),
-        ("2026-11-22T12:00:00.Z", None),
-        ("2026-11-22T12:00:00Zx", None),
-    ] {
-        assert_eq!(reader.read(text.as_bytes()), time, "{text}");
-    }
-}
