@@ -51,22 +51,16 @@ impl Level {
             _ if word.len() < 3 || word.len() > 11 => return None,
             _ => {}
         }
-        let mut upper = [0u8; 11];
-        let upper = &mut upper[..word.len()];
-        upper.copy_from_slice(word);
-        upper.make_ascii_uppercase();
-        Some(match &*upper {
-            b"TRACE" | b"TRC" | b"TRAC" | b"FINER" | b"FINEST" | b"SILLY" | b"VERBOSE" | b"ALL" => {
-                Level::Trace
-            }
-            b"DEBUG" | b"DBG" | b"DEBU" | b"FINE" => Level::Debug,
-            b"INFO" | b"INF" | b"INFORMATION" | b"NOTICE" | b"SUCCESS" | b"CONFIG" => Level::Info,
-            b"WARN" | b"WARNING" | b"WRN" => Level::Warn,
-            b"ERROR" | b"ERR" | b"ERRO" | b"SEVERE" | b"EROR" => Level::Error,
-            b"FATAL" | b"FTL" | b"FATA" | b"CRITICAL" | b"CRIT" | b"CRT" | b"PANIC" | b"PANI" | b"PNC"
-            | b"ALERT" | b"EMERG" | b"EMERGENCY" | b"DPANIC" => Level::Fatal,
-            _ => return None,
-        })
+        match word.len() {
+            ..=8 => level(key(word)).map(|(level, _)| level),
+            _ if word.eq_ignore_ascii_case(b"information") => Some(Level::Info),
+            _ => word.eq_ignore_ascii_case(b"emergency").then_some(Level::Fatal),
+        }
+    }
+
+    /// Parses a name with slog's offset, which is ignored: `INFO+2`, `DEBUG-4`.
+    pub fn parse_with_offset(word: &[u8]) -> Option<Level> {
+        Level::parse(&word[..word.iter().position(|b| matches!(b, b'+' | b'-'))?])
     }
 
     /// The level of a syslog severity, 0 (emergency) to 7 (debug). RFC 5424, 6.2.1; GELF uses the same.
@@ -184,7 +178,7 @@ const fn key(word: &[u8]) -> u64 {
     number
 }
 
-/// Like [`Level::parse`] for a [`key`]. Also returns whether the word is ambiguous.
+/// The level for a [`key`], and whether the word is ambiguous.
 fn level(name: u64) -> Option<(Level, bool)> {
     macro_rules! keys {
         ($($name:ident $word:literal;)*) => { $(const $name: u64 = key($word);)* };

@@ -469,17 +469,9 @@ fn level_word(word: &[u8]) -> Option<Level> {
     }
     match word {
         // NestJS and winston.
-        b"log" => return Some(Level::Info),
-        b"http" => return Some(Level::Debug),
-        _ => {}
-    }
-    let letters = word.iter().position(|b| !b.is_ascii_alphabetic()).unwrap_or(word.len());
-    if letters == 0 {
-        let text = std::str::from_utf8(word).ok()?;
-        return level_number(text.parse().ok()?);
-    }
-    match word[letters..].first() {
-        Some(b'+' | b'-') => Level::parse(&word[..letters]),
-        _ => None,
+        b"log" => Some(Level::Info),
+        b"http" => Some(Level::Debug),
+        _ => Level::parse_with_offset(word)
+            .or_else(|| level_number(std::str::from_utf8(word).ok()?.parse().ok()?)),
     }
 }

@@ -55,7 +55,8 @@ pub fn parse_line(line: &[u8], forced: bool, out: &mut ParsedLine) -> bool {
                 }
             }
             b"level" | b"lvl" | b"severity" | b"loglevel" if out.level.is_none() => {
-                out.level = word_level(&line[text.clone()]);
+                let word = &line[text.clone()];
+                out.level = Level::parse(word).or_else(|| Level::parse_with_offset(word));
                 if out.level.is_some() {
                     out.level_text = text;
                     standard_keys += 1;
@@ -183,13 +184,6 @@ fn is_json_string(inside: &[u8]) -> bool {
         at = next;
     }
     inside.iter().all(|b| *b >= 0x20)
-}
-
-fn word_level(word: &[u8]) -> Option<Level> {
-    Level::parse(word).or_else(|| {
-        let letters = word.iter().position(|b| !b.is_ascii_alphabetic())?;
-        matches!(word[letters], b'+' | b'-').then(|| Level::parse(&word[..letters]))?
-    })
 }
 
 #[cfg(test)]
