@@ -6,6 +6,8 @@
 
 use memchr::memchr;
 
+use super::json::{self, hex4};
+
 /// Unescapes the contents of a JSON string and appends them to `out`.
 pub fn unescape_into(mut s: &[u8], out: &mut Vec<u8>) {
     while let Some(at) = memchr(b'\\', s) {
@@ -44,14 +46,6 @@ pub fn unescape_into(mut s: &[u8], out: &mut Vec<u8>) {
         s = &s[used..];
     }
     out.extend_from_slice(s);
-}
-
-fn hex4(s: &[u8]) -> Option<u32> {
-    let mut value = 0;
-    for &c in s.get(..4)? {
-        value = value << 4 | (c as char).to_digit(16)?;
-    }
-    Some(value)
 }
 
 /// Bytes that must be escaped in a JSON string.
@@ -133,7 +127,7 @@ pub fn is_escaped(s: &[u8]) -> bool {
         }
         while at < end {
             match s[at] {
-                b'\\' => match super::json::escape(s, at) {
+                b'\\' => match json::escape(s, at) {
                     Some(next) => at = next,
                     None => return false,
                 },

@@ -121,7 +121,7 @@ fn literal(s: &[u8], at: usize, word: &[u8]) -> Option<usize> {
     s[at..].starts_with(word).then_some(at + word.len())
 }
 
-fn number(s: &[u8], mut at: usize) -> Option<usize> {
+pub(super) fn number(s: &[u8], mut at: usize) -> Option<usize> {
     let digits = |at: usize| {
         let rest = s.get(at..)?;
         let length = rest.iter().position(|b| !b.is_ascii_digit()).unwrap_or(rest.len());
@@ -184,12 +184,13 @@ pub fn escape(s: &[u8], at: usize) -> Option<usize> {
     }
 }
 
-fn utf16_unit(s: &[u8], at: usize) -> Option<u32> {
-    if s.get(at..at + 2)? != b"\\u" {
-        return None;
-    }
+pub(super) fn utf16_unit(s: &[u8], at: usize) -> Option<u32> {
+    hex4(s.get(at..)?.strip_prefix(b"\\u")?)
+}
+
+pub(super) fn hex4(s: &[u8]) -> Option<u32> {
     let mut value = 0;
-    for &c in s.get(at + 2..at + 6)? {
+    for &c in s.get(..4)? {
         value = value << 4 | (c as char).to_digit(16)?;
     }
     Some(value)

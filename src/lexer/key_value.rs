@@ -4,6 +4,8 @@
 
 use std::ops::Range;
 
+use super::json;
+
 /// The value of a field found in a line.
 #[derive(Clone, Debug, PartialEq)]
 pub enum FieldValue {
@@ -23,6 +25,12 @@ pub enum FieldValue {
 #[inline]
 pub fn is_key(c: u8) -> bool {
     c.is_ascii_alphanumeric() || matches!(c, b'_' | b'.' | b'-' | b'/' | b'@' | b'$' | b'#')
+}
+
+/// The start of the key that ends at `equals`, not before `from`. Returns `equals` if there is no key.
+#[inline]
+pub fn key_start(b: &[u8], from: usize, equals: usize) -> usize {
+    equals - b[from..equals].iter().rev().take_while(|c| is_key(**c)).count()
 }
 
 /// Finds the quote that closes the one before `from`.
@@ -61,34 +69,25 @@ pub fn closing_bracket(b: &[u8], at: usize, end: usize) -> Option<usize> {
 /// Classifies quoted content: `Escaped` if it has escapes and all are valid JSON, otherwise literal text.
 pub fn quoted_value(b: &[u8], range: Range<usize>) -> FieldValue {
     let inside = &b[range.clone()];
-    let mut at = 0;
-    let mut escapes = false;
-    while let Some(next) = memchr::memchr(b'\\', &inside[at..]) {
-        escapes = true;
-        at += next + 1;
-        match inside.get(at) {
-            Some(b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't') => at += 1,
-            Some(b'u')
-                if inside.get(at + 1..at + 5).is_some_and(|hex| hex.iter().all(u8::is_ascii_hexdigit)) =>
-            {
-                at += 5
-            }
-            _ => return FieldValue::Text(range),
-        }
-    }
-    if escapes && quotes_escaped(inside) { FieldValue::Escaped(range) } else { FieldValue::Text(range) }
+    let escaped = memchr::memchr(b'\\', inside).is_some() && is_json_string(inside);
+    if escaped { FieldValue::Escaped(range) } else { FieldValue::Text(range) }
 }
 
-fn quotes_escaped(inside: &[u8]) -> bool {
+/// Whether quoted content is valid JSON string content. Values with Go's `\x1b` or `\a`, or with bare double quotes
+/// inside Python's single quotes, are kept verbatim. Lone surrogates pass: they decode to U+FFFD.
+#[inline]
+pub fn is_json_string(inside: &[u8]) -> bool {
     let mut at = 0;
-    while at < inside.len() {
-        match inside[at] {
-            b'\\' => at += 2,
-            b'"' | 0..b' ' => return false,
-            _ => at += 1,
+    while let Some(hit) = memchr::memchr2(b'\\', b'"', &inside[at..]) {
+        if inside[at + hit] == b'"' {
+            return false;
         }
+        at += hit;
+        let next = json::utf16_unit(inside, at).map(|_| at + 6).or_else(|| json::escape(inside, at));
+        let Some(next) = next else { return false };
+        at = next;
     }
-    true
+    inside.iter().all(|b| *b >= 0x20)
 }
 
 /// Parses an unquoted value as a number, a boolean or text.
@@ -100,24 +99,22 @@ pub fn unquoted_value(b: &[u8], range: Range<usize>) -> FieldValue {
     number(value).unwrap_or(FieldValue::Text(range))
 }
 
-fn number(value: &[u8]) -> Option<FieldValue> {
+/// Whether a bare value is a number. Identifiers such as `0042` and the hexadecimal `12e5` are not.
+#[inline]
+pub fn is_number(value: &[u8]) -> bool {
     let digits = value.strip_prefix(b"-").unwrap_or(value);
-    if !digits.first()?.is_ascii_digit() || value.len() > 32 {
+    json::number(value, 0) == Some(value.len())
+        && (digits.iter().all(u8::is_ascii_digit) || !digits.iter().all(u8::is_ascii_hexdigit))
+}
+
+fn number(value: &[u8]) -> Option<FieldValue> {
+    // An integer may end a sentence: `retries=3.`
+    if value.len() > 32 || !is_number(value.strip_suffix(b".").unwrap_or(value)) {
         return None;
-    }
-    if digits.len() > 1 && digits[0] == b'0' && digits[1].is_ascii_digit() {
-        return None; // an identifier such as 0042
     }
     let text = std::str::from_utf8(value).ok()?;
-    if digits.iter().all(u8::is_ascii_digit) {
+    if value[1..].iter().all(u8::is_ascii_digit) {
         return text.parse().ok().map(FieldValue::Int);
-    }
-    let signed = |pair: &[u8]| matches!(pair[0], b'e' | b'E') && matches!(pair[1], b'-' | b'+');
-    if !digits.iter().all(|c| c.is_ascii_digit() || matches!(c, b'.' | b'e' | b'E' | b'-' | b'+')) {
-        return None;
-    }
-    if !digits.contains(&b'.') && !digits.windows(2).any(signed) {
-        return None; // hexadecimal identifiers: 12e5
     }
     text.parse().ok().filter(|n: &f64| n.is_finite()).map(FieldValue::Float)
 }

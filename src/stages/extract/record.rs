@@ -2,6 +2,7 @@
 
 use crate::event::json::{self, JsonType};
 use crate::event::{Batch, Cell, Row, Value, escape};
+use crate::lexer::key_value::{FieldValue, closing_quote, key_start, unquoted_value};
 
 /// Maximum object nesting depth searched for fields.
 const MAX_DEPTH: usize = 4;
@@ -163,7 +164,7 @@ fn dict<'a>(text: &'a [u8], f: &mut dyn FnMut(&[u8], Value<'a>)) {
             b'}' | b']' | b')' => depth = depth.saturating_sub(1),
             b',' if depth == 1 => key = None,
             quote @ (b'\'' | b'"') => {
-                let Some(end) = quote_end(text, at, quote) else { return };
+                let Some(end) = closing_quote(text, at + 1, text.len(), quote) else { return };
                 let inside = &text[at + 1..end];
                 at = end;
                 if depth == 1 {
@@ -195,14 +196,6 @@ fn dict<'a>(text: &'a [u8], f: &mut dyn FnMut(&[u8], Value<'a>)) {
     }
 }
 
-fn quote_end(text: &[u8], at: usize, quote: u8) -> Option<usize> {
-    let mut end = at + 1;
-    while *text.get(end)? != quote {
-        end += if text[end] == b'\\' { 2 } else { 1 };
-    }
-    Some(end)
-}
-
 /// Calls `f` for every indented `key: value` below the first line, as pino-pretty writes fields.
 fn indented_fields<'a>(text: &'a [u8], f: &mut dyn FnMut(&[u8], Value<'a>)) {
     for line in text.split(|b| *b == b'\n').skip(1).take(40) {
@@ -231,28 +224,23 @@ pub fn pairs<'a>(text: &'a [u8], f: &mut dyn FnMut(&[u8], Value<'a>)) {
     let line = &text[..memchr::memchr(b'\n', text).unwrap_or(text.len())];
     let mut from = 0;
     while let Some(equals) = memchr::memchr(b'=', &line[from..]).map(|at| from + at) {
-        let word = |b: &u8| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'.' | b'-' | b'@');
-        let start = equals - line[from..equals].iter().rev().take_while(|b| word(b)).count();
+        let start = key_start(line, from, equals);
         from = equals + 1;
         let clean = start == 0 || matches!(line[start - 1], b' ' | b'\t' | b'{' | b'[' | b'(' | b',' | b'|');
         if start == equals || !clean {
             continue;
         }
         let rest = &line[from..];
-        let (value, used) = take_value(rest);
+        let (value, used) = read_value(rest);
         f(&line[start..equals], value);
         from += used;
     }
 }
 
-fn take_value(rest: &[u8]) -> (Value<'_>, usize) {
+fn read_value(rest: &[u8]) -> (Value<'_>, usize) {
     match rest.first() {
         Some(quote @ (b'"' | b'\'')) => {
-            let mut end = 1;
-            while end < rest.len() && rest[end] != *quote {
-                end += if rest[end] == b'\\' { 2 } else { 1 };
-            }
-            if end < rest.len() {
+            if let Some(end) = closing_quote(rest, 1, rest.len(), *quote) {
                 let inside = &rest[1..end];
                 let value = if *quote == b'"' { Value::Escaped(inside) } else { Value::Text(inside) };
                 return (value, end + 1);
@@ -270,14 +258,11 @@ fn take_value(rest: &[u8]) -> (Value<'_>, usize) {
     let trimmed =
         word.len() - word.iter().rev().take_while(|b| matches!(b, b',' | b';' | b')' | b'}' | b']')).count();
     let word = if word.first() == Some(&b'{') { word } else { &word[..trimmed] };
-    let value = match word {
-        b"" => Value::Missing,
-        b"true" => Value::Bool(true),
-        b"false" => Value::Bool(false),
-        _ if word[0].is_ascii_digit() || word[0] == b'-' => match json::parse_number(word) {
-            Value::Missing => Value::Text(word),
-            number => number,
-        },
+    let value = match unquoted_value(word, 0..word.len()) {
+        FieldValue::Int(n) => Value::Int(n),
+        FieldValue::Float(n) => Value::Float(n),
+        FieldValue::Json(_) => Value::Bool(word == b"true"),
+        _ if word.is_empty() => Value::Missing,
         _ => Value::Text(word),
     };
     (value, end)
@@ -322,5 +307,13 @@ mod tests {
                 ("msg".to_owned(), Value::Escaped(br#"a\"b=c"#)),
             ]
         );
+    }
+
+    #[test]
+    fn identifiers_are_text_and_quoted_pairs_are_no_fields() {
+        let mut found = Vec::new();
+        pairs(br#"a=0042 b=12e5 c=-inf r#type="x tool=y""#, &mut |_, value| found.push(value));
+        assert_eq!(found[..3], [b"0042", b"12e5", b"-inf"].map(|text| Value::Text(text)));
+        assert_eq!(found[3..], [Value::Escaped(b"x tool=y")]);
     }
 }

@@ -8,7 +8,7 @@ use std::ops::Range;
 use super::FieldValue;
 use super::scanner::{LineScanner, word_end};
 use super::time_first::trimmed;
-use crate::lexer::key_value::{quoted_value, unquoted_value};
+use crate::lexer::key_value::{closing_quote, quoted_value, unquoted_value};
 use crate::lexer::timestamp::{self, TimeFormat};
 
 /// Parses `127.0.0.1 - - [22/Nov/2026:20:00:21 +0000] "POST /mcp HTTP/1.1" 200 237 "-" "agent"`, optionally prefixed
@@ -91,14 +91,7 @@ fn quote_end(b: &[u8], at: usize) -> Option<usize> {
     if b.get(at) != Some(&b'"') {
         return None;
     }
-    let mut next = at + 1;
-    loop {
-        next += memchr::memchr2(b'"', b'\\', b.get(next..)?)?;
-        if b[next] == b'"' {
-            return Some(next);
-        }
-        next += 2;
-    }
+    closing_quote(b, at + 1, b.len(), b'"')
 }
 
 /// `METHOD path HTTP/1.1`.

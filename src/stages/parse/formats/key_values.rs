@@ -8,7 +8,9 @@
 use std::ops::Range;
 
 use super::FieldValue;
-use crate::lexer::key_value::{closing_bracket, closing_quote, is_key, quoted_value, unquoted_value};
+use crate::lexer::key_value::{
+    closing_bracket, closing_quote, is_key, key_start, quoted_value, unquoted_value,
+};
 
 /// Maximum fields per line. Further pairs remain in the record's text.
 pub(super) const MAX_FIELDS: usize = 64;
@@ -135,10 +137,7 @@ fn next_key(b: &[u8], from: usize, end: usize) -> Option<(usize, usize)> {
     let mut at = from;
     loop {
         let equals = at + memchr::memchr(b'=', b.get(at..end)?)?;
-        let mut start = equals;
-        while start > from && is_key(b[start - 1]) {
-            start -= 1;
-        }
+        let start = key_start(b, from, equals);
         if start < equals
             && begins_key(b[start])
             && (start == from || matches!(b[start - 1], b' ' | b'\t'))

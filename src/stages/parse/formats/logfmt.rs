@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use super::{FieldValue, ParsedLine};
 use crate::event::Level;
-use crate::lexer::key_value::{closing_bracket, closing_quote};
+use crate::lexer::key_value::{self, closing_bracket, closing_quote, is_json_string, is_number};
 use crate::lexer::timestamp;
 
 /// Parses a line. `forced`: logfmt is configured, so no standard key is required.
@@ -108,8 +108,9 @@ pub fn is_quoted(line: &[u8], message: &Range<usize>) -> bool {
         && (*quote == b'"' || is_json_string(&line[message.clone()]))
 }
 
+/// A key may also contain colons, which in prose would belong to a label or a URL.
 fn is_key(b: u8) -> bool {
-    b.is_ascii_alphanumeric() || matches!(b, b'_' | b'.' | b'-' | b'@' | b'/' | b':')
+    key_value::is_key(b) || b == b':'
 }
 
 /// Returns the end of the bare word at `at`, unless it contains `=` or a quote.
@@ -168,24 +169,6 @@ fn plain_value(line: &[u8], range: Range<usize>) -> FieldValue {
     if json { FieldValue::Json(range) } else { FieldValue::Text(range) }
 }
 
-fn is_number(text: &[u8]) -> bool {
-    crate::event::json::value(text, 0, 1).is_some_and(|(end, _)| end == text.len())
-}
-
-/// Whether quoted content is valid JSON string content. Values with Go's `\x1b` or `\a`, or with bare double quotes
-/// inside Python's single quotes, are kept verbatim.
-fn is_json_string(inside: &[u8]) -> bool {
-    let mut at = 0;
-    while let Some(hit) = memchr::memchr2(b'\\', b'"', &inside[at..]) {
-        if inside[at + hit] == b'"' {
-            return false;
-        }
-        let Some(next) = crate::event::json::escape(inside, at + hit) else { return false };
-        at = next;
-    }
-    inside.iter().all(|b| *b >= 0x20)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -219,5 +202,20 @@ mod tests {
         assert_eq!(&line[parsed.message.clone()], "hello wide, world");
         let names: Vec<&str> = parsed.fields.iter().map(|(key, _)| &line[key.clone()]).collect();
         assert_eq!((names, parsed.level), (vec!["retry", "n", "msg2"], Some(Level::Info)));
+    }
+
+    proptest::proptest! {
+        #![proptest_config(crate::lexer::seeded())]
+
+        #[test]
+        fn logfmt_and_trailing_pairs_agree_on_what_is_text(
+            pair in r#"[a$][a#/.]{0,2}=(-?[01]{1,2}(\.5)?(e-?)?1|"(\\n|\\"|\\x1b|\\ud800){1,2}")"#,
+        ) {
+            let (line, mut whole, mut tail) = (pair.as_bytes(), ParsedLine::default(), Vec::new());
+            assert!(parse_line(line, true, &mut whole));
+            super::super::key_values::parse_strict(line, 0, line.len(), &mut tail).unwrap();
+            let [a, b] = [&whole.fields[0], &tail[0]].map(|(key, v)| (key, matches!(v, FieldValue::Text(_))));
+            assert_eq!(a, b);
+        }
     }
 }

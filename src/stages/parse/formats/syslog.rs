@@ -10,7 +10,7 @@ use super::scanner::{LineScanner, is_name, level_at, word_end};
 use super::time_first::{KeyValuePolicy, finish};
 use super::{FieldValue, LineTime, ParsedLine, key_values, parse_nested};
 use crate::event::Level;
-use crate::lexer::key_value::quoted_value;
+use crate::lexer::key_value::{closing_quote, quoted_value};
 use crate::lexer::timestamp;
 
 /// `<165>…`: both RFCs.
@@ -183,14 +183,7 @@ fn element(f: &mut LineScanner, at: usize) -> Option<usize> {
             return None;
         }
         let value = equals + 2;
-        let mut close = value;
-        loop {
-            close += memchr::memchr2(b'"', b'\\', f.line.get(close..)?)?;
-            if f.line[close] == b'"' {
-                break;
-            }
-            close += 2;
-        }
+        let close = closing_quote(f.line, value, f.line.len(), b'"')?;
         if f.extract_fields && f.out.fields.len() < key_values::MAX_FIELDS {
             let found = quoted_value(f.line, value..close);
             f.out.fields.push((key..equals, found));

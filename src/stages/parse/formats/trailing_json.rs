@@ -10,7 +10,7 @@ use super::FieldValue;
 use super::key_values::MAX_FIELDS;
 use super::scanner::LineScanner;
 use super::time_first::{KeyValuePolicy, trimmed};
-use crate::lexer::key_value::{closing_bracket, quoted_value};
+use crate::lexer::key_value::{closing_bracket, closing_quote, quoted_value};
 use crate::lexer::timestamp;
 
 /// Starts the message at `at` and extracts the members of a trailing JSON object. [`KeyValuePolicy::Keep`] also leaves
@@ -86,7 +86,7 @@ fn parse_object(b: &[u8], range: Range<usize>, out: &mut Vec<(Range<usize>, Fiel
         if b[at] != b'"' {
             return false;
         }
-        let Some(key_end) = string_end(b, at + 1, end) else { return false };
+        let Some(key_end) = closing_quote(b, at + 1, end, b'"') else { return false };
         let key = at + 1..key_end;
         at = skip_spaces(b, key_end + 1, end);
         if at >= end || b[at] != b':' {
@@ -98,7 +98,7 @@ fn parse_object(b: &[u8], range: Range<usize>, out: &mut Vec<(Range<usize>, Fiel
         }
         let value = match b[at] {
             b'"' => {
-                let Some(close) = string_end(b, at + 1, end) else { return false };
+                let Some(close) = closing_quote(b, at + 1, end, b'"') else { return false };
                 let value = quoted_value(b, at + 1..close);
                 at = close + 1;
                 Some(value)
@@ -161,16 +161,4 @@ fn skip_spaces(b: &[u8], at: usize, end: usize) -> usize {
         at += 1;
     }
     at
-}
-
-fn string_end(b: &[u8], from: usize, end: usize) -> Option<usize> {
-    let mut at = from;
-    while at < end {
-        at += memchr::memchr2(b'"', b'\\', &b[at..end])?;
-        if b[at] == b'"' {
-            return Some(at);
-        }
-        at += 2;
-    }
-    None
 }
