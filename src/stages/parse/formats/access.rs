@@ -120,18 +120,14 @@ fn is_method(word: &[u8]) -> bool {
 /// Parses the client address and optional port.
 fn client(f: &mut LineScanner, range: Range<usize>) {
     let text = &f.line[range.clone()];
-    let colon = text.iter().rposition(|c| *c == b':');
-    let bracketed = text.starts_with(b"[");
-    let one = text.iter().filter(|c| **c == b':').count() == 1;
-    if let Some(colon) = colon
-        && (one || bracketed)
-    {
-        let skip = usize::from(bracketed);
-        f.add_text("client.ip", range.start + skip..range.start + colon - skip);
-        f.add_number("client.port", range.start + colon + 1..range.end);
-    } else {
-        f.add_text("client.ip", range);
-    }
+    let colon = text.iter().position(|c| *c == b':').filter(|at| !text[at + 1..].contains(&b':'));
+    let (ip, port) = match (text.starts_with(b"["), text.iter().position(|c| *c == b']'), colon) {
+        (true, Some(close), _) => (1..close, text.len().min(close + 2)),
+        (false, _, Some(colon)) => (0..colon, colon + 1),
+        _ => (0..text.len(), text.len()),
+    };
+    f.add_text("client.ip", range.start + ip.start..range.start + ip.end);
+    f.add_number("client.port", range.start + port..range.end);
 }
 
 /// Whether `word` looks like an IP address with an optional port.
@@ -252,4 +248,18 @@ pub(super) fn gin(f: &mut LineScanner, at: usize) -> bool {
     f.add_number("http.status", status);
     client(f, ip);
     f.done("access", start)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bracketed_client_needs_no_port() {
+        for (text, ip) in [("[2001:db8::1]", 1..12), ("[:", 0..2)] {
+            let mut out = Default::default();
+            client(&mut LineScanner::new(text.as_bytes(), &mut out, true), 0..text.len());
+            assert_eq!(out.implied_fields, [("client.ip", FieldValue::Text(ip))]);
+        }
+    }
 }
