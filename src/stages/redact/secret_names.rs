@@ -1,7 +1,7 @@
 //! Names whose values are secret.
 
 /// Suffixes of secret names, in lower case and without `_`, `-` and dots.
-const SUFFIXES: &[&str] = &[
+pub const SUFFIXES: &[&str] = &[
     "password",
     "passwd",
     "passphrase",
@@ -35,7 +35,7 @@ const SUFFIXES: &[&str] = &[
 ];
 
 /// These match only as a whole last word, because longer words such as `bypass` end in them too.
-const WORDS: &[&str] = &["pass", "jwt", "sig"];
+pub const WORDS: &[&str] = &["pass", "jwt", "sig"];
 
 /// Suffixes that look secret but are not: paging, progress, parsers.
 const EXCEPTIONS: &[&str] = &[
@@ -63,53 +63,16 @@ const EXCEPTIONS: &[&str] = &[
 /// Words that may follow a secret suffix: `password_hash`, `token_value`.
 const TAILS: &[&str] = &["hash", "value", "plain", "plaintext", "base64", "b64", "text"];
 
-/// Lower-case literals of which every secret name contains one.
-pub const LITERALS: &[&str] = &[
-    "pass",
-    "pwd",
-    "secret",
-    "token",
-    "apikey",
-    "api_key",
-    "api-key",
-    "api.key",
-    "accesskey",
-    "access_key",
-    "access-key",
-    "privatekey",
-    "private_key",
-    "private-key",
-    "signingkey",
-    "signing_key",
-    "signing-key",
-    "encryptionkey",
-    "encryption_key",
-    "encryption-key",
-    "masterkey",
-    "master_key",
-    "master-key",
-    "sharedkey",
-    "shared_key",
-    "shared-key",
-    "accountkey",
-    "account_key",
-    "account-key",
-    "authkey",
-    "auth_key",
-    "auth-key",
-    "clientkey",
-    "client_key",
-    "client-key",
-    "sessionkey",
-    "session_key",
-    "session-key",
-    "authorization",
-    "credential",
-    "cookie",
-    "signature",
-    "sig",
-    "jwt",
-];
+/// Lower-case prefilter literals for the secret names that [`is_secret_key`] does not cover.
+pub const LITERALS: &[&str] =
+    &["pass", "pwd", "secret", "token", "authorization", "credential", "cookie", "sig", "jwt"];
+
+/// Whether the word `key` is part of a secret name if it follows `before`, with any separators: `private.`, `API__`.
+pub fn is_secret_key(before: &[u8]) -> bool {
+    let letters = before.iter().rev().take(MAX_NAME_LEN).filter(|b| b.is_ascii_alphanumeric());
+    let mut kinds = SUFFIXES.iter().filter_map(|suffix| suffix.strip_suffix("key"));
+    kinds.any(|kind| letters.clone().take(kind.len()).map(u8::to_ascii_lowercase).eq(kind.bytes().rev()))
+}
 
 /// Lower-cases a name and removes `_`, `-`, dots and trailing digits.
 pub fn normalize(name: &str) -> String {
@@ -230,13 +193,6 @@ mod tests {
             "cookies_enabled",
         ] {
             assert!(!is_secret(name.as_bytes()), "{name}");
-        }
-    }
-
-    #[test]
-    fn every_secret_name_has_one_of_the_literals() {
-        for end in SUFFIXES.iter().chain(WORDS) {
-            assert!(LITERALS.iter().any(|literal| end.contains(literal)), "{end}");
         }
     }
 }

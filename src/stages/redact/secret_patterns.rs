@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use aho_corasick::{AhoCorasick, MatchKind};
+use aho_corasick::{AhoCorasick, Match, MatchKind};
 use regex::bytes::Regex;
 
 use super::mask::{Mask, in_json_number};
@@ -21,6 +21,10 @@ const SCHEME: u8 = 1 << 4;
 const PEM: u8 = 1 << 5;
 /// Escapes may hide letters or slashes, so the unescaped text must be checked.
 const ESCAPE: u8 = 1 << 6;
+/// Marks literals that are common in ordinary text, so they count only in the right context.
+const IN_CONTEXT: u8 = 1 << 7;
+const KEY: u8 = NAME | IN_CONTEXT;
+const TWILIO: u8 = TOKEN | IN_CONTEXT;
 
 /// Tokens that are recognised by their format alone. The trailing comments name the issuers.
 const TOKENS: &str = concat!(
@@ -39,12 +43,12 @@ const TOKENS: &str = concat!(
     r"|SG\.[A-Za-z0-9_-]{16,}\.[A-Za-z0-9_-]{16,}|key-[0-9a-f]{32}\b", // SendGrid, Mailgun
     r"|do[opr]_v1_[a-f0-9]{32,}|dapi[a-f0-9]{32}|sh(?:pat|pca|ppa|pss)_[a-fA-F0-9]{32}", // DigitalOcean, Databricks, Shopify
     r"|hv[sbr]\.[A-Za-z0-9_-]{20,}|AGE-SECRET-KEY-1[A-Z0-9]{40,}|ATATT3[A-Za-z0-9_=-]{20,}", // Vault, age, Atlassian
-    r"|lin_api_[A-Za-z0-9]{20,}|ntn_[A-Za-z0-9]{20,}|tvly-[A-Za-z0-9-]{16,}|AC[a-f0-9]{32}\b", // Linear, Notion, Tavily
+    r"|lin_api_[A-Za-z0-9]{20,}|ntn_[A-Za-z0-9]{20,}|tvly-[A-Za-z0-9-]{16,}|AC[a-f0-9]{32}\b", // Linear, Notion, Tavily, Twilio
     r"|[0-9]{8,10}:AA[A-Za-z0-9_-]{32,}", // Telegram bots
     r")",
 );
 
-/// The prefilter literals for [`TOKENS`]. Every match must contain one.
+/// The prefilter literals for [`TOKENS`]. Every match must contain one, except for [`TWILIO`].
 const TOKEN_LITERALS: &[&str] = &[
     "sk-",
     "sk_",
@@ -133,16 +137,12 @@ impl SecretPatterns {
         literals.extend(TOKEN_LITERALS.iter().map(|l| ((*l).to_owned(), TOKEN)));
         literals.extend(secret_names::LITERALS.iter().map(|l| ((*l).to_owned(), NAME)));
         for name in names {
-            let lower = name.to_ascii_lowercase();
-            for spelling in [
-                lower.clone(),
-                lower.replace('-', "_"),
-                lower.replace('_', "-"),
-                secret_names::normalize(name),
-            ] {
-                literals.push((spelling, NAME));
-            }
+            let spellings = ["_", "-", "."].map(|separator| name.replace(['_', '-', '.'], separator));
+            let spellings = spellings.into_iter().chain([name.clone(), secret_names::normalize(name)]);
+            literals.extend(spellings.map(|spelling| (spelling, NAME)));
         }
+        literals.push(("key".to_owned(), KEY));
+        literals.push(("ac".to_owned(), TWILIO));
         literals.push(("://".to_owned(), URL));
         literals.push(("bearer".to_owned(), SCHEME));
         literals.push(("basic ".to_owned(), SCHEME));
@@ -174,6 +174,19 @@ impl SecretPatterns {
         !self.patterns.is_empty()
     }
 
+    /// The flag of the rule that a literal triggers at this position.
+    #[inline]
+    fn rule_for(&self, text: &[u8], hit: Match) -> Option<u8> {
+        match self.kinds[hit.pattern().as_usize()] {
+            KEY => secret_names::is_secret_key(&text[..hit.start()]).then_some(NAME),
+            TWILIO => {
+                let digits = text[hit.start()..].strip_prefix(b"AC")?.get(..32)?;
+                digits.iter().all(u8::is_ascii_hexdigit).then_some(TOKEN)
+            }
+            kind => Some(kind),
+        }
+    }
+
     /// Checks whether a text needs a full search.
     pub fn prefilter(&self, text: &[u8]) -> SecretHint {
         if self.has_patterns() {
@@ -181,7 +194,8 @@ impl SecretPatterns {
         }
         let mut suspicion = SecretHint::None;
         for hit in self.literals.find_overlapping_iter(text) {
-            if self.kinds[hit.pattern().as_usize()] != ESCAPE {
+            let Some(kind) = self.rule_for(text, hit) else { continue };
+            if kind != ESCAPE {
                 return SecretHint::Some;
             }
             suspicion = SecretHint::Escapes;
@@ -210,7 +224,7 @@ impl SecretPatterns {
     pub fn find(&self, text: &[u8], f: &mut dyn FnMut(Range<usize>, Mask)) {
         let (mut kinds, mut names_done, mut ends) = (0, 0, ValueExtents::default());
         for hit in self.literals.find_overlapping_iter(text) {
-            let kind = self.kinds[hit.pattern().as_usize()];
+            let Some(kind) = self.rule_for(text, hit) else { continue };
             kinds |= kind;
             match kind {
                 NAME if hit.start() >= names_done => {
@@ -270,4 +284,36 @@ fn user_hit(text: &[u8], range: Range<usize>, f: &mut dyn FnMut(Range<usize>, Ma
     }
     let mask = if in_json_number(text, &range) { Mask::Zero } else { Mask::Stars };
     f(range, mask);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn is_found(rules: &SecretPatterns, text: &str) -> bool {
+        let mut found = false;
+        rules.find(text.as_bytes(), &mut |_, _| found = true);
+        found && rules.prefilter(text.as_bytes()) == SecretHint::Some
+    }
+
+    #[test]
+    fn prefilter_covers_every_token_pattern() {
+        let rules = SecretPatterns::new(false, Vec::new(), &[]);
+        let tokens = proptest::string::string_regex(&TOKENS.replace(r"\b", "")).unwrap();
+        proptest::proptest!(crate::lexer::seeded(), |(token in tokens)| {
+            assert!(is_found(&rules, &token) || !looks_generated(token.as_bytes()));
+        });
+        assert_eq!(rules.prefilter(b"ACCESS trace cache_key=1"), SecretHint::None);
+    }
+
+    #[test]
+    fn prefilter_covers_every_name_with_every_separator() {
+        let rules = SecretPatterns::new(false, Vec::new(), &["door_key".to_owned()]);
+        for name in secret_names::SUFFIXES.iter().chain(secret_names::WORDS) {
+            for key in ["Key", "_key", "-key", ".key", "__KEY"] {
+                assert!(is_found(&rules, &format!("{}=hunter2", name.replace("key", key))), "{name} {key}");
+            }
+        }
+        assert!(is_found(&rules, "door.key=hunter2"));
+    }
 }
