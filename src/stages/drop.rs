@@ -6,9 +6,10 @@
 use crate::config::{Diags, Settings};
 use crate::event::field::RECORD_PREFIX;
 use crate::event::{Batch, Cell, Field, NO_TIME, Origin, Schema, SharedOrigin};
+use crate::stages::fields::field_refs::{self, FieldNames};
+use crate::stages::fields::{labels, record_fields};
 
-use super::field_refs::{self, FieldNames};
-use super::{Map, Stage, StageKind, labels, record_fields};
+use super::{Map, Stage, StageKind};
 
 /// `drop`
 pub const KIND: StageKind = StageKind {

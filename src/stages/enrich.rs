@@ -12,10 +12,11 @@ use crate::event::batch::is_core;
 use crate::event::escape::escape_into;
 use crate::event::partition::Origin;
 use crate::event::{Batch, Cell, Column, Constant, Field, FieldType, Presence, Schema, Value};
+use crate::stages::fields::field_refs;
 
 use super::drop::change_origins;
 use super::prefilter::{PushdownHint, StageLiterals};
-use super::{Map, Stage, StageKind, field_refs};
+use super::{Map, Stage, StageKind};
 
 mod lookup;
 

@@ -5,11 +5,12 @@
 
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Column, Field, FieldType, Presence, RecordField, Schema};
+use crate::stages::fields::field_refs::{self, FieldNames};
+use crate::stages::fields::labels;
+use crate::stages::fields::record_fields::{self, RecordFieldRef};
 
 use super::drop::{change_origins, clear};
-use super::field_refs::{self, FieldNames};
-use super::record_fields::{self, RecordFieldRef};
-use super::{Map, Stage, StageKind, labels};
+use super::{Map, Stage, StageKind};
 
 /// `keep`
 pub const KIND: StageKind = StageKind {

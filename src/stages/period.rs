@@ -16,10 +16,11 @@ use crate::config::{Diags, Settings, units};
 use crate::event::{
     Batch, DropReason, EventKey, Field, FlushReason, NO_TIME, Nanos, Presence, Row, Schema, StageState,
 };
+use crate::stages::fields::field_refs;
 
 use super::filter::owned_event::{BufferedEvents, OwnedEvent, prepend, remove_rows};
 use super::prefilter::PushdownHint;
-use super::{Scan, Stage, StageKind, field_refs};
+use super::{Scan, Stage, StageKind};
 
 /// `period`
 pub const KIND: StageKind = StageKind {

@@ -12,8 +12,9 @@
 
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Cell, Field, Schema, Span, json};
+use crate::stages::fields::field_refs;
 
-use super::{Map, Stage, StageKind, field_refs};
+use super::{Map, Stage, StageKind};
 
 mod mask;
 mod secret_names;

@@ -12,10 +12,11 @@ use crate::event::{
     Batch, Cell, Column, Constant, Field, FieldType, Level, NO_TIME, Presence, RecordField, Schema, Span,
     Value, time,
 };
+use crate::stages::fields::record_fields::{self, RecordFieldRef};
+use crate::stages::fields::{field_refs, labels};
 
 use super::drop::{clear, protection_reason};
-use super::record_fields::{self, RecordFieldRef};
-use super::{Map, Stage, StageKind, field_refs, labels};
+use super::{Map, Stage, StageKind};
 
 /// `rename`
 pub const KIND: StageKind = StageKind {

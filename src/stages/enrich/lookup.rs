@@ -5,8 +5,8 @@ use serde_json::{Map, Value as Json};
 
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Cell, Constant, Field, FieldType, Presence, Schema};
+use crate::stages::fields::field_refs;
 
-use super::super::field_refs;
 use super::{cell, type_of, write_text};
 
 /// Fields from a CSV or JSON file, for example

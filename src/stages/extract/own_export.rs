@@ -5,7 +5,7 @@
 //! flagged line, every line of the same shape counts as exported until the text ends.
 
 use crate::event::{Batch, Cell, Field, Identity, RowFlags};
-use crate::stages::parse::may_be_export;
+use crate::stages::fields::export_keys::may_be_export;
 
 /// Whether a record that `parse` flagged as exported implies that others in its partition may be too.
 pub(super) fn implies_export(batch: &Batch, at: usize) -> bool {

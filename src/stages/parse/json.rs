@@ -5,14 +5,11 @@
 //! * Among equally ranked keys, the first with a valid value is used. A member with an invalid value stays a field.
 
 mod escaped;
-mod key_aliases;
 mod nested;
-mod own_export;
 mod repair;
 mod shape_cache;
 mod times;
 
-use key_aliases::{AMBIGUOUS_RANK, KeyRole, LETTER_RANK, role};
 use nested::{read_log, read_mongodb, read_properties, read_record};
 use shape_cache::ShapeCache;
 use times::{is_in_seconds, read_time};
@@ -20,12 +17,11 @@ use times::{is_in_seconds, read_time};
 use crate::event::json::{self, JsonMember, JsonType};
 use crate::event::{Batch, Cell, Identity, Level, Levels, RecordField, Row, Span, Value};
 
-pub(super) use key_aliases::field_for_key;
-pub(in crate::stages) use own_export::may_be_export;
-
 use super::formats::LineTime;
 use crate::lexer::timestamp::TimeReader;
 use crate::stages::extract::observation::ErrorClass;
+use crate::stages::fields::export_keys::is_export;
+use crate::stages::fields::key_aliases::{AMBIGUOUS_RANK, KeyRole, LETTER_RANK, role};
 
 /// Parsed values that are stored in columns rather than in the row.
 #[derive(Clone, Copy, Debug, Default)]
@@ -225,8 +221,8 @@ impl JsonReader {
             read_mongodb(text, span, &self.members, doc, picked);
         }
         let export_markers = origin.iter().chain(&tool[..1]);
-        doc.exported = export_markers.flatten().next().is_some()
-            && own_export::is_export(text, &self.members, source.is_file);
+        doc.exported =
+            export_markers.flatten().next().is_some() && is_export(text, &self.members, source.is_file);
         // Another tool may have reordered the keys of an export.
         let named = origin[0].is_some() || (origin[2].is_some() && origin[3].is_some());
         if !source.has_container && (doc.exported || named && time == 0 && message == 0) {

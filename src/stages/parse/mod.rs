@@ -25,7 +25,6 @@ use std::sync::{Arc, OnceLock};
 
 use regex::bytes::Regex;
 
-pub(super) use json::may_be_export;
 pub use literal_filter::LiteralFilter;
 pub use settings::{Multiline, ParseOptions, ParseSettings};
 pub use state::ParseState;

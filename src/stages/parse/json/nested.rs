@@ -1,10 +1,10 @@
 //! JSON records with the time, level or logger in a nested object.
 
-use super::key_aliases::{KeyRole, role};
 use super::{JsonRecord, PickedMembers, read_level, read_time, scalar, shift};
 use crate::event::json::{self, JsonMember, JsonType};
 use crate::event::{Level, Span, Value};
 use crate::lexer::timestamp::TimeReader;
+use crate::stages::fields::key_aliases::{KeyRole, role};
 use crate::stages::parse::formats;
 
 /// ECS: `"log":{"level":"INFO","logger":"x"}`. Other formats nest the whole record under `log`.

@@ -3,8 +3,9 @@
 //! The test is stricter for container logs: servers may write a similar format, and mcpp rarely reads its own output
 //! there.
 
-use super::{JsonMember, JsonType, KeyRole, role};
-use crate::event::{Level, json};
+use super::key_aliases::{KeyRole, role};
+use crate::event::Level;
+use crate::event::json::{self, JsonMember, JsonType};
 
 /// The leading keys of an exported line, in order; see `sinks/ndjson.rs`.
 const KEY_ORDER: [&[u8]; 14] = [
@@ -74,13 +75,13 @@ fn parse_header<'a>(
 }
 
 /// Whether a document is an exported record. `is_file`: the source is not a container.
-pub(super) fn is_export(text: &[u8], members: &[(JsonMember, Option<KeyRole>)], is_file: bool) -> bool {
+pub fn is_export(text: &[u8], members: &[(JsonMember, Option<KeyRole>)], is_file: bool) -> bool {
     let head = parse_header(text, &mut members.iter().map(|(m, _)| m));
     head.is_some_and(|head| head.has_time && (head.has_origin || is_file && !head.has_stray_alias))
 }
 
 /// Whether a line matches the export format, even without a timestamp or origin.
-pub(in crate::stages) fn may_be_export(line: &[u8]) -> bool {
+pub fn may_be_export(line: &[u8]) -> bool {
     let mut members = Vec::new();
     json::members(line, |m| members.push(m)).is_some()
         && parse_header(line, &mut members.iter()).is_some_and(|head| !head.has_stray_alias)

@@ -4,7 +4,7 @@ use crate::event::Field;
 
 /// The role of a key. Within a role, the lowest rank wins.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum KeyRole {
+pub enum KeyRole {
     Time(u8),
     Level(u8),
     Message(u8),
@@ -32,13 +32,13 @@ pub(super) enum KeyRole {
 }
 
 /// First rank of single-letter time and level keys (zap's development format). Their values must be strings.
-pub(super) const LETTER_RANK: u8 = 5;
+pub const LETTER_RANK: u8 = 5;
 
 /// First rank of ambiguous message keys, which count only if the record also has a time or level.
-pub(super) const AMBIGUOUS_RANK: u8 = 6;
+pub const AMBIGUOUS_RANK: u8 = 6;
 
 /// Returns the built-in field that `key` is an alias of, if any.
-pub(in crate::stages) fn field_for_key(key: &[u8]) -> Option<Field> {
+pub fn field_for_key(key: &[u8]) -> Option<Field> {
     Some(match role(key)? {
         KeyRole::Time(_) => Field::TIMESTAMP,
         KeyRole::Level(_) => Field::LEVEL,
@@ -51,7 +51,7 @@ pub(in crate::stages) fn field_for_key(key: &[u8]) -> Option<Field> {
 macro_rules! roles {
     ($($length:literal { $($($key:literal)|+ => $role:expr,)+ })+) => {
         /// Returns the role of `key`.
-        pub(super) fn role(key: &[u8]) -> Option<KeyRole> {
+        pub fn role(key: &[u8]) -> Option<KeyRole> {
             use KeyRole::*;
             Some(match key.len() {
                 $($length => match key {

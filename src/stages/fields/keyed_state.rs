@@ -214,8 +214,8 @@ impl StageState for KeyedState {
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::*;
     use super::*;
+    use crate::stages::testing::*;
 
     #[test]
     fn equal_values_have_equal_keys() {

@@ -3,10 +3,11 @@
 //! * A label belongs to the container, so it is removed from all of the container's rows at once.
 //! * If `enrich` has set `labels`, that column is updated too.
 
+use super::record_fields;
 use crate::event::field::LABEL_PREFIX;
 use crate::event::{Batch, Cell, Column, Constant, Field, Value};
 
-use super::{drop, record_fields};
+use super::drop;
 
 /// Returns a label's value for each row that has it, in row order.
 pub fn cells(batch: &mut Batch, field: Field) -> Vec<(u32, Cell)> {
@@ -86,8 +87,8 @@ pub fn remove(batch: &mut Batch, field: Field) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::*;
     use crate::event::{Batch, Origin, SharedOrigin};
+    use crate::stages::testing::*;
     use serde_json::{Value as Json, json};
 
     const SERVICE: &str = "labels.com.docker.compose.service";

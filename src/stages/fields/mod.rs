@@ -1,0 +1,8 @@
+//! Field handling that several stages share: names, lookup, removal and state keyed by field values.
+
+pub mod export_keys;
+pub mod field_refs;
+pub mod key_aliases;
+pub mod keyed_state;
+pub mod labels;
+pub mod record_fields;
