@@ -12,7 +12,7 @@ use super::batch_counts::{BatchCounts, DropReason};
 use super::field::{Field, KNOWN};
 use super::flags::RowFlags;
 use super::level::Level;
-use super::partition::{PartitionId, SharedOrigin};
+use super::partition::{Origin, PartitionId, SharedOrigin};
 use super::prefilter_hits::PrefilterHits;
 use super::span::{Span, Text};
 use super::time::{NO_TIME, Nanos};
@@ -368,6 +368,17 @@ impl Batch {
                     }
                     None => false,
                 });
+            }
+        }
+    }
+
+    /// Applies `change` to every origin of a self.
+    pub fn change_origins(&mut self, change: impl Fn(&mut Origin)) {
+        for shared in &mut self.origins {
+            let mut origin = shared.origin.clone();
+            change(&mut origin);
+            if origin != shared.origin {
+                *shared = SharedOrigin::new(origin);
             }
         }
     }

@@ -6,9 +6,50 @@
 //! * [`ALIASES`] are the keys that records use for the time, level, message and logger. A reference to an alias
 //!   resolves to the built-in field in every record that uses that key.
 
+use std::fmt;
 use std::sync::{OnceLock, RwLock};
 
-use super::schema::FieldType;
+/// The type of a field's values.
+#[derive(
+    Clone, Copy, PartialEq, Eq, Debug, Hash, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
+)]
+#[serde(rename_all = "lowercase")]
+pub enum FieldType {
+    /// Text.
+    Text,
+    /// A 64-bit integer.
+    Int,
+    /// A number, 64-bit floating point.
+    Float,
+    /// true or false.
+    Bool,
+    /// A [`Level`](super::Level).
+    Level,
+    /// A point in time, nanoseconds since the epoch.
+    Time,
+    /// A duration in nanoseconds.
+    Duration,
+    /// A size in bytes.
+    Bytes,
+    /// Any JSON value: an object, an array, or a value whose type is not known in advance.
+    Json,
+}
+
+impl fmt::Display for FieldType {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            FieldType::Text => "text",
+            FieldType::Int => "int",
+            FieldType::Float => "float",
+            FieldType::Bool => "bool",
+            FieldType::Level => "level",
+            FieldType::Time => "time",
+            FieldType::Duration => "duration",
+            FieldType::Bytes => "bytes",
+            FieldType::Json => "json",
+        })
+    }
+}
 
 /// A field's number and lookup rule. Numbers of fields that are not [`KNOWN`] are valid only within one process.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -269,8 +310,8 @@ impl Field {
     }
 }
 
-impl std::fmt::Debug for Field {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+impl fmt::Debug for Field {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }
 }

@@ -1,50 +1,6 @@
 //! The static schema of events at one point in a pipeline.
 
-use std::fmt;
-
-use super::field::{Field, KNOWN};
-
-/// The type of a field's values.
-#[derive(
-    Clone, Copy, PartialEq, Eq, Debug, Hash, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
-)]
-#[serde(rename_all = "lowercase")]
-pub enum FieldType {
-    /// Text.
-    Text,
-    /// A 64-bit integer.
-    Int,
-    /// A number, 64-bit floating point.
-    Float,
-    /// true or false.
-    Bool,
-    /// A [`Level`](super::Level).
-    Level,
-    /// A point in time, nanoseconds since the epoch.
-    Time,
-    /// A duration in nanoseconds.
-    Duration,
-    /// A size in bytes.
-    Bytes,
-    /// Any JSON value: an object, an array, or a value whose type is not known in advance.
-    Json,
-}
-
-impl fmt::Display for FieldType {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            FieldType::Text => "text",
-            FieldType::Int => "int",
-            FieldType::Float => "float",
-            FieldType::Bool => "bool",
-            FieldType::Level => "level",
-            FieldType::Time => "time",
-            FieldType::Duration => "duration",
-            FieldType::Bytes => "bytes",
-            FieldType::Json => "json",
-        })
-    }
-}
+use super::field::{Field, FieldType, KNOWN};
 
 /// Whether every event has the field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -5,7 +5,7 @@
 
 use crate::config::{Diags, Settings};
 use crate::event::field::RECORD_PREFIX;
-use crate::event::{Batch, Cell, Field, NO_TIME, Origin, Schema, SharedOrigin};
+use crate::event::{Batch, Cell, Field, NO_TIME, Schema};
 use crate::stages::fields::field_refs::{self, FieldNames};
 use crate::stages::fields::{labels, record_fields};
 
@@ -89,27 +89,16 @@ pub(super) fn clear(batch: &mut Batch, field: Field) {
     match field {
         Field::LEVEL => batch.rows.iter_mut().for_each(|row| row.level = None),
         Field::TIMESTAMP => batch.rows.iter_mut().for_each(|row| row.timestamp = NO_TIME),
-        Field::DEPLOYMENT => change_origins(batch, |origin| origin.deployment = None),
-        Field::TEMPLATE => change_origins(batch, |origin| origin.template = None),
-        Field::CONTAINER => change_origins(batch, |origin| origin.container = None),
+        Field::DEPLOYMENT => batch.change_origins(|origin| origin.deployment = None),
+        Field::TEMPLATE => batch.change_origins(|origin| origin.template = None),
+        Field::CONTAINER => batch.change_origins(|origin| origin.container = None),
         Field::LABELS => {
             batch.remove_column(field);
-            change_origins(batch, |origin| origin.labels.clear());
+            batch.change_origins(|origin| origin.labels.clear());
         }
         _ => {
             batch.remove_column(field);
             labels::remove(batch, field);
-        }
-    }
-}
-
-/// Applies `change` to every origin of a batch.
-pub(super) fn change_origins(batch: &mut Batch, change: impl Fn(&mut Origin)) {
-    for shared in &mut batch.origins {
-        let mut origin = shared.origin.clone();
-        change(&mut origin);
-        if origin != shared.origin {
-            *shared = SharedOrigin::new(origin);
         }
     }
 }

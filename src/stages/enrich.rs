@@ -14,7 +14,6 @@ use crate::event::partition::Origin;
 use crate::event::{Batch, Cell, Column, Constant, Field, FieldType, Presence, Schema, Value};
 use crate::stages::fields::field_refs;
 
-use super::drop::change_origins;
 use super::prefilter::{PushdownHint, StageLiterals};
 use super::{Map, Stage, StageKind};
 
@@ -190,7 +189,7 @@ impl Map for Enrich {
         for (field, constant) in &self.constants {
             batch.set_column(*field, Column::All(constant.clone()));
         }
-        change_origins(batch, |origin| {
+        batch.change_origins(|origin| {
             for (value, wanted, set) in [
                 (&mut origin.deployment, self.config.deployment, &self.names.deployment),
                 (&mut origin.template, self.config.template, &self.names.template),

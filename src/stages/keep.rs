@@ -9,7 +9,7 @@ use crate::stages::fields::field_refs::{self, FieldNames};
 use crate::stages::fields::labels;
 use crate::stages::fields::record_fields::{self, RecordFieldRef};
 
-use super::drop::{change_origins, clear};
+use super::drop::clear;
 use super::{Map, Stage, StageKind};
 
 /// `keep`
@@ -87,7 +87,7 @@ impl Map for Keep {
         if !self.keeps(Field::LEVEL) {
             clear(batch, Field::LEVEL);
         }
-        change_origins(batch, |origin| {
+        batch.change_origins(|origin| {
             if !self.keeps(Field::LABELS) {
                 origin.labels.clear();
             }

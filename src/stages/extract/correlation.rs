@@ -17,21 +17,15 @@ use crate::event::{NO_TIME, Nanos, SECOND, SharedOrigin};
 
 use super::json_rpc::is_outbound;
 use super::observation::{CallFormat, CallPhase, ErrorClass, Observation};
-use super::tool_call::{NAMELESS, RecordRef, ToolCall, elapsed};
+use super::tool_call::{CallOutcome, MAX_LINE_GAP, NAMELESS, RecordRef, ToolCall, elapsed};
 
 mod lookup;
 mod precedence;
 mod timeout;
 pub mod unnamed_call;
 
-/// How long a started call waits for its end before it is counted anyway.
-pub const START_TIMEOUT: Nanos = 30 * SECOND;
-
 /// The timeout in records, used if neither the container engine nor the line provides a time.
 pub const START_TIMEOUT_RECORDS: u64 = 10_000;
-
-/// Maximum time between two lines about the same phase of a call. One process prints them in succession.
-const MAX_LINE_GAP: Nanos = 2 * SECOND;
 
 /// How long a counted call waits for its end. The end of a longer call counts as a separate call.
 const RETENTION: Nanos = 3600 * SECOND;
@@ -74,15 +68,6 @@ impl RecordOutcome {
     pub fn uncounted(name: u32) -> RecordOutcome {
         RecordOutcome { call: false, error: None, duration: None, name, finished: None }
     }
-}
-
-/// The outcome of a call.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum CallOutcome {
-    /// No failure was reported.
-    Success,
-    /// The call failed.
-    Failure(ErrorClass),
 }
 
 /// The correlation state of one container.

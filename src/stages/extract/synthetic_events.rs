@@ -6,9 +6,9 @@ use crate::event::{
     Batch, CallInFlight, Cell, EventKey, Field, Level, Row, RowFlags, SharedOrigin, Span, ToolCallCoverage,
 };
 
-use super::correlation::{CallOutcome, ContainerCalls, RecordOutcome};
+use super::correlation::{ContainerCalls, RecordOutcome};
 use super::state::ToolNames;
-use super::tool_call::{NAMELESS, RecordRef, ToolCall};
+use super::tool_call::{CallOutcome, NAMELESS, RecordRef, ToolCall};
 
 /// The `event.kind` of a synthetic call event.
 pub const TOOL_CALL: &str = "tool_call";

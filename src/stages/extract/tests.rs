@@ -263,7 +263,7 @@ fn start_without_an_end_counts_on_timeout() {
     assert_eq!(batch.rows[3].engine_time, batch.rows[0].engine_time);
     assert_eq!(state.pending_keys(), [EventKey { seq: 2, index: 1 }]);
     let mut made = lines.batch(0, 0);
-    let late = batch.rows[1].engine_time + correlation::START_TIMEOUT;
+    let late = batch.rows[1].engine_time + tool_call::START_TIMEOUT;
     stage.flush(&mut state, &mut made, late - 1, FlushReason::Idle);
     assert!(made.rows.is_empty());
     stage.flush(&mut state, &mut made, late, FlushReason::Idle);

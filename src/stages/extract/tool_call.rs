@@ -1,12 +1,29 @@
 //! The state of one tool call.
 
-use crate::event::{Batch, EventKey, NO_TIME, Nanos, OutputStream, Row};
+use crate::event::{Batch, EventKey, NO_TIME, Nanos, OutputStream, Row, SECOND};
 
-use super::correlation::{CallOutcome, START_TIMEOUT, unnamed_call};
 use super::observation::{CallFormat, ErrorClass};
 
 /// The name number of a call whose tool is unknown.
 pub const NAMELESS: u32 = u32::MAX;
+
+/// How long a started call waits for its end before it is counted anyway.
+pub const START_TIMEOUT: Nanos = 30 * SECOND;
+
+/// Maximum time between two lines about the same phase of a call. One process prints them in succession.
+pub const MAX_LINE_GAP: Nanos = 2 * SECOND;
+
+/// How long an unnamed call waits for its name.
+pub const NAME_TIMEOUT: Nanos = MAX_LINE_GAP + SECOND;
+
+/// The outcome of a call.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CallOutcome {
+    /// No failure was reported.
+    Success,
+    /// The call failed.
+    Failure(ErrorClass),
+}
 
 /// The record metadata needed to create a synthetic event for it later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -156,7 +173,7 @@ impl ToolCall {
     pub fn due(&self) -> Nanos {
         match (self.unnamed, self.place.clock()) {
             (Some(NO_TIME), _) | (None, NO_TIME) => NO_TIME,
-            (Some(at), _) => at.saturating_add(unnamed_call::NAME_TIMEOUT),
+            (Some(at), _) => at.saturating_add(NAME_TIMEOUT),
             (None, at) => at.saturating_add(START_TIMEOUT),
         }
     }

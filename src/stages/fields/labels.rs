@@ -7,8 +7,6 @@ use super::record_fields;
 use crate::event::field::LABEL_PREFIX;
 use crate::event::{Batch, Cell, Column, Constant, Field, Value};
 
-use super::drop;
-
 /// Returns a label's value for each row that has it, in row order.
 pub fn cells(batch: &mut Batch, field: Field) -> Vec<(u32, Cell)> {
     let mut cells = Vec::new();
@@ -51,7 +49,7 @@ fn copy(batch: &mut Batch, row: usize, field: Field) -> Cell {
 /// Removes one label, for the field `labels.NAME`.
 pub fn remove(batch: &mut Batch, field: Field) {
     let Some(name) = field.name().strip_prefix(LABEL_PREFIX) else { return };
-    drop::change_origins(batch, |origin| origin.labels.retain(|(label, _)| label != name));
+    batch.change_origins(|origin| origin.labels.retain(|(label, _)| label != name));
     let without = |object: &[u8]| {
         let mut rest = Vec::new();
         record_fields::write_without(object, name.as_bytes(), &mut rest).then_some(rest)

@@ -10,8 +10,7 @@ use regex::bytes::Regex;
 
 use super::formats;
 use super::json::ExtraFields;
-use super::record::{RecordContext, set_time};
-use super::state::ZoneState;
+use super::time_resolution::{DefaultZone, ZoneState, set_time};
 use crate::config::units::{self, Unit};
 use crate::event::{
     Batch, Cell, Field, FieldType, Level, Presence, RecordField, Row, RowFlags, Schema, Span,
@@ -268,7 +267,7 @@ impl PatternRule {
         row: &mut Row,
         span: Span,
         zone_state: &mut ZoneState,
-        cx: RecordContext<'_>,
+        zone: Option<DefaultZone>,
     ) -> ExtraFields {
         let mut extra = ExtraFields::default();
         row.message = span;
@@ -298,7 +297,7 @@ impl PatternRule {
                 },
                 GroupTarget::Timestamp => match formats::parse_time(text) {
                     Some(time) => {
-                        set_time(batch, row, Some(time), zone_state, cx);
+                        set_time(batch, row, Some(time), zone_state, zone);
                     }
                     None => batch.counts.type_misses += 1,
                 },

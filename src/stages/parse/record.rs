@@ -13,15 +13,14 @@ use memchr::memchr;
 
 use super::continuation::{ContinuationState, RecordClass};
 use super::formats;
-use super::formats::{FieldValue, LineTime, ParsedLine, logfmt};
+use super::formats::{FieldValue, ParsedLine, logfmt};
 use super::json::{ExtraFields, JsonReader, JsonRecord};
 use super::line_shape::{self, trim_end};
 use super::python_rich;
 use super::settings::ParseFormat;
-use super::state::ZoneState;
-use super::time_resolution::{self, DefaultZone};
+use super::time_resolution::{self, DefaultZone, ZoneState, set_time};
 use crate::event::{
-    Batch, Cell, Levels, NO_TIME, Origin, OutputStream, RecordField, Row, RowFlags, SharedOrigin, Span, Text,
+    Batch, Cell, Levels, Origin, OutputStream, RecordField, Row, RowFlags, SharedOrigin, Span, Text,
 };
 
 mod message;
@@ -150,7 +149,7 @@ impl RecordParser {
         }
         row.flags.set(RowFlags::PARSED);
         row.level = Some(level);
-        set_time(batch, row, Some(time), zone_state, cx);
+        set_time(batch, row, Some(time), zone_state, cx.zone);
         true
     }
 
@@ -175,7 +174,7 @@ impl RecordParser {
         let text = batch.text.stored(span);
         match cx.format {
             ParseFormat::Text => return ExtraFields::default(),
-            ParseFormat::Rule(rule) => return rule.parse(batch, row, span, zone_state, cx),
+            ParseFormat::Rule(rule) => return rule.parse(batch, row, span, zone_state, cx.zone),
             ParseFormat::Auto | ParseFormat::Json => {
                 if text.first() == Some(&b'{') && trim_end(text).last() == Some(&b'}') {
                     if let Some(doc) = self.json.read(batch, row, span, cx.dropped_levels) {
@@ -240,7 +239,7 @@ impl RecordParser {
         if self.parsed.level.is_some() {
             row.level = self.parsed.level;
         }
-        let is_plausible = set_time(batch, row, self.parsed.time, zone_state, cx);
+        let is_plausible = set_time(batch, row, self.parsed.time, zone_state, cx.zone);
         if !is_plausible && self.parsed.level.is_none() {
             // The time is part of the message, not a header.
             row.message = if line.len() == row.raw.len() { row.raw } else { line };
@@ -291,7 +290,7 @@ impl RecordParser {
         row.level = doc.level;
         row.message = doc.message.unwrap_or(span);
         (row.fields_start, row.fields_len) = (doc.rest_at, doc.rest_len);
-        if !set_time(batch, row, doc.time, zone_state, cx)
+        if !set_time(batch, row, doc.time, zone_state, cx.zone)
             && let Some(time) = doc.time
         {
             self.json.keep_time_as_field(batch, row, span, time);
@@ -439,7 +438,7 @@ impl RecordParser {
         if header.time.is_some() {
             zone_state.rich = header.time;
         }
-        set_time(batch, row, header.time.or(zone_state.rich), zone_state, cx);
+        set_time(batch, row, header.time.or(zone_state.rich), zone_state, cx.zone);
         time_resolution::refine(row, b"");
         read_json_message(batch, row);
         let level_text = match header.level {
@@ -452,28 +451,6 @@ impl RecordParser {
         };
         Some(ExtraFields { level_text, ..ExtraFields::default() })
     }
-}
-
-/// Sets the event time from the line's timestamp (see [`time_resolution`]). Returns whether it is plausible.
-#[inline(always)]
-pub fn set_time(
-    batch: &mut Batch,
-    row: &mut Row,
-    time: Option<LineTime>,
-    zone_state: &mut ZoneState,
-    cx: RecordContext<'_>,
-) -> bool {
-    zone_state.warm = true;
-    let Some(time) = time else { return true };
-    let (found, implausible) =
-        time_resolution::resolve(time, row.engine_time, batch.read_at, cx.zone, zone_state);
-    batch.counts.implausible_times += u64::from(implausible);
-    if let Some(found) = found {
-        row.timestamp = found;
-    } else if row.engine_time == NO_TIME {
-        row.timestamp = NO_TIME;
-    }
-    !implausible
 }
 
 /// Converts a range of a line into a span, which is empty for an empty range.

@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::continuation::ContinuationState;
-use super::formats::LineTime;
-use crate::event::{EventKey, NO_TIME, Nanos, Origin, OutputStream, SharedOrigin, StageState, escape};
+use super::time_resolution::ZoneState;
+use crate::event::{EventKey, Nanos, Origin, OutputStream, SharedOrigin, StageState, escape};
 
 /// Maximum number of (origin, stream) pairs tracked per partition.
 pub const MAX_SLOTS: usize = 1024;
@@ -34,31 +34,6 @@ pub struct StreamState {
     pub zone_state: ZoneState,
     /// The open record, if any.
     pub buffered: Option<OpenRecordState>,
-}
-
-/// Zone and date information inferred from a stream's timestamps.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-pub struct ZoneState {
-    /// Inferred UTC offset of zoneless timestamps, in quarter hours.
-    pub offset: Option<i16>,
-    /// A competing offset and the number of consecutive lines that indicated it.
-    #[serde(default)]
-    pub other: (i16, u8),
-    /// The last full time.
-    pub last: Nanos,
-    /// Rich: the time of the last header that had one.
-    #[serde(with = "line_time")]
-    pub rich: Option<LineTime>,
-    /// A line has been parsed, so the prefilter may start skipping lines.
-    pub warm: bool,
-    /// Timestamps without a date or year were seen, so no line may be skipped.
-    pub partial: bool,
-}
-
-impl Default for ZoneState {
-    fn default() -> ZoneState {
-        ZoneState { offset: None, other: (0, 0), last: NO_TIME, rich: None, warm: false, partial: false }
-    }
 }
 
 /// An open record buffered between batches.
@@ -354,32 +329,5 @@ impl SavedOpenRecord {
             record.make_plain();
         }
         Ok(record)
-    }
-}
-
-mod line_time {
-    //! [`LineTime`] as `[kind, a, b, c]`.
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-    use super::super::formats::LineTime;
-
-    pub fn serialize<S: Serializer>(time: &Option<LineTime>, to: S) -> Result<S::Ok, S::Error> {
-        time.map(|time| match time {
-            LineTime::Known(t) => (0u8, 0u8, 0u8, t),
-            LineTime::Local(t) => (1, 0, 0, t),
-            LineTime::NoYear { month, day, of_day } => (2, month, day, of_day),
-            LineTime::OfDay(t) => (3, 0, 0, t),
-        })
-        .serialize(to)
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<LineTime>, D::Error> {
-        let saved = Option::<(u8, u8, u8, i64)>::deserialize(from)?;
-        Ok(saved.map(|(kind, month, day, t)| match kind {
-            0 => LineTime::Known(t),
-            1 => LineTime::Local(t),
-            2 => LineTime::NoYear { month, day, of_day: t },
-            _ => LineTime::OfDay(t),
-        }))
     }
 }

@@ -11,9 +11,9 @@
 //!   relative to lines without timestamps. If the engine time is just after that second, the end of the second is used.
 
 use chrono::{DateTime, Datelike, LocalResult, NaiveDateTime, TimeZone};
+use serde::{Deserialize, Serialize};
 
-use super::state::ZoneState;
-use crate::event::{NO_TIME, Nanos, Row, SECOND};
+use crate::event::{Batch, NO_TIME, Nanos, Row, SECOND};
 use crate::lexer::timestamp::{LineTime, midnight};
 
 const MINUTE: Nanos = 60 * SECOND;
@@ -44,6 +44,31 @@ const MAX_READ_SKEW: Nanos = QUARTER;
 
 /// Number of leading bytes searched for a line's timestamp.
 const HEADER_BYTES: usize = 80;
+
+/// Zone and date information inferred from a stream's timestamps.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ZoneState {
+    /// Inferred UTC offset of zoneless timestamps, in quarter hours.
+    pub offset: Option<i16>,
+    /// A competing offset and the number of consecutive lines that indicated it.
+    #[serde(default)]
+    pub other: (i16, u8),
+    /// The last full time.
+    pub last: Nanos,
+    /// Rich: the time of the last header that had one.
+    #[serde(with = "line_time")]
+    pub rich: Option<LineTime>,
+    /// A line has been parsed, so the prefilter may start skipping lines.
+    pub warm: bool,
+    /// Timestamps without a date or year were seen, so no line may be skipped.
+    pub partial: bool,
+}
+
+impl Default for ZoneState {
+    fn default() -> ZoneState {
+        ZoneState { offset: None, other: (0, 0), last: NO_TIME, rich: None, warm: false, partial: false }
+    }
+}
 
 /// The zone for timestamps without one.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -110,6 +135,27 @@ impl DefaultZone {
             }
         }
     }
+}
+
+/// Sets the event time from the line's timestamp. Returns whether it is plausible.
+#[inline(always)]
+pub fn set_time(
+    batch: &mut Batch,
+    row: &mut Row,
+    time: Option<LineTime>,
+    zone_state: &mut ZoneState,
+    zone: Option<DefaultZone>,
+) -> bool {
+    zone_state.warm = true;
+    let Some(time) = time else { return true };
+    let (found, implausible) = resolve(time, row.engine_time, batch.read_at, zone, zone_state);
+    batch.counts.implausible_times += u64::from(implausible);
+    if let Some(found) = found {
+        row.timestamp = found;
+    } else if row.engine_time == NO_TIME {
+        row.timestamp = NO_TIME;
+    }
+    !implausible
 }
 
 /// Returns the event time, if it can be determined, and whether the line's own timestamp was implausible.
@@ -278,6 +324,33 @@ fn with_date(of_day: Nanos, near: TimeReference) -> Nanos {
     }
     let time = near.target.saturating_add(distance);
     if time > near.until { time - DAY } else { time }
+}
+
+mod line_time {
+    //! [`LineTime`] as `[kind, a, b, c]`.
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    use super::super::formats::LineTime;
+
+    pub fn serialize<S: Serializer>(time: &Option<LineTime>, to: S) -> Result<S::Ok, S::Error> {
+        time.map(|time| match time {
+            LineTime::Known(t) => (0u8, 0u8, 0u8, t),
+            LineTime::Local(t) => (1, 0, 0, t),
+            LineTime::NoYear { month, day, of_day } => (2, month, day, of_day),
+            LineTime::OfDay(t) => (3, 0, 0, t),
+        })
+        .serialize(to)
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<LineTime>, D::Error> {
+        let saved = Option::<(u8, u8, u8, i64)>::deserialize(from)?;
+        Ok(saved.map(|(kind, month, day, t)| match kind {
+            0 => LineTime::Known(t),
+            1 => LineTime::Local(t),
+            2 => LineTime::NoYear { month, day, of_day: t },
+            _ => LineTime::OfDay(t),
+        }))
+    }
 }
 
 #[cfg(test)]

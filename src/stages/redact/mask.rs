@@ -9,22 +9,14 @@ use std::ops::Range;
 use crate::event::escape::unescape_into;
 use crate::event::json;
 
-use super::secret_patterns::{SecretHint, SecretPatterns};
+use super::secret_patterns::{SecretHint, SecretPatterns, in_json_number};
+use super::secret_values::Mask;
 
 /// Maximum number of escape layers to undo. Real logs have up to three: container engine, logger and payload.
 const MAX_LAYERS: usize = 4;
 
 /// Copies of shorter secrets are masked only if they are a whole value, because substrings would match other words.
 const COPY_MIN: usize = 6;
-
-/// How a range is masked.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mask {
-    /// With `*`.
-    Stars,
-    /// With a zero of the same length, for JSON numbers.
-    Zero,
-}
 
 /// A secret in stored text.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -314,21 +306,6 @@ fn match_wrapped(text: &[u8], start: usize, secret: &[u8]) -> Option<Vec<Range<u
     }
     parts.push(part..at);
     Some(parts)
-}
-
-/// Whether a range covers an entire number in a JSON text.
-pub fn in_json_number(text: &[u8], range: &Range<usize>) -> bool {
-    let number = |b: &u8| matches!(b, b'0'..=b'9' | b'.' | b'-' | b'+' | b'e' | b'E');
-    let blank = |b: &&u8| b.is_ascii_whitespace();
-    if !text[range.clone()].iter().all(number) {
-        return false;
-    }
-    let before = text[..range.start].iter().rev().find(|b| !blank(b));
-    let after = text[range.end..].iter().find(|b| !blank(b));
-    let starts = text.iter().find(|b| !blank(b));
-    matches!(starts, Some(b'{' | b'['))
-        && matches!(before, Some(b':' | b'[' | b','))
-        && matches!(after, Some(b',' | b']' | b'}'))
 }
 
 /// Merges `found` into sorted, disjoint ranges and adds the unescaped secrets to `secrets`.

@@ -8,9 +8,8 @@ use std::ops::Range;
 use aho_corasick::{AhoCorasick, Match, MatchKind};
 use regex::bytes::Regex;
 
-use super::mask::{Mask, in_json_number};
 use super::secret_names;
-use super::secret_values::{ValueExtents, find_value, in_pem, in_url, looks_generated, name_around};
+use super::secret_values::{Mask, ValueExtents, find_value, in_pem, in_url, looks_generated, name_around};
 
 /// Flags for the rules that a literal triggers.
 const TOKEN: u8 = 1;
@@ -284,6 +283,21 @@ fn user_hit(text: &[u8], range: Range<usize>, f: &mut dyn FnMut(Range<usize>, Ma
     }
     let mask = if in_json_number(text, &range) { Mask::Zero } else { Mask::Stars };
     f(range, mask);
+}
+
+/// Whether a range covers an entire number in a JSON text.
+pub fn in_json_number(text: &[u8], range: &Range<usize>) -> bool {
+    let number = |b: &u8| matches!(b, b'0'..=b'9' | b'.' | b'-' | b'+' | b'e' | b'E');
+    let blank = |b: &&u8| b.is_ascii_whitespace();
+    if !text[range.clone()].iter().all(number) {
+        return false;
+    }
+    let before = text[..range.start].iter().rev().find(|b| !blank(b));
+    let after = text[range.end..].iter().find(|b| !blank(b));
+    let starts = text.iter().find(|b| !blank(b));
+    matches!(starts, Some(b'{' | b'['))
+        && matches!(before, Some(b':' | b'[' | b','))
+        && matches!(after, Some(b',' | b']' | b'}'))
 }
 
 #[cfg(test)]

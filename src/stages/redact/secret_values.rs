@@ -5,7 +5,14 @@
 
 use std::ops::Range;
 
-use super::mask::Mask;
+/// How a range is masked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mask {
+    /// With `*`.
+    Stars,
+    /// With a zero of the same length, for JSON numbers.
+    Zero,
+}
 
 /// Words that indicate prose instead of a value when they follow a secret name.
 const PROSE: &[&str] = &[

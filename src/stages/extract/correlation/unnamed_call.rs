@@ -2,12 +2,8 @@
 //! does, its format takes precedence. Either way, no later call waits.
 
 use super::super::observation::{CallFormat, Observation};
-use super::super::tool_call::{NAMELESS, RecordRef, ToolCall};
-use super::{CallSlot, ContainerCalls, MAX_LINE_GAP, RecordOutcome};
-use crate::event::{Nanos, SECOND};
-
-/// How long the call waits for its name.
-pub const NAME_TIMEOUT: Nanos = MAX_LINE_GAP + SECOND;
+use super::super::tool_call::{NAME_TIMEOUT, NAMELESS, RecordRef, ToolCall};
+use super::{CallSlot, ContainerCalls, RecordOutcome};
 
 impl ContainerCalls {
     /// Defers counting this end if a name may follow, clearing `outcome`. Returns whether it was deferred.
