@@ -15,14 +15,9 @@ use rustc_hash::FxHashMap;
 
 use crate::event::{NO_TIME, Nanos, SECOND, SharedOrigin};
 
-use super::json_rpc::is_outbound;
+use super::json_rpc::{directions_match, is_outbound};
 use super::observation::{CallFormat, CallPhase, ErrorClass, Observation};
-use super::tool_call::{CallOutcome, MAX_LINE_GAP, NAMELESS, RecordRef, ToolCall, elapsed};
-
-mod lookup;
-mod precedence;
-mod timeout;
-pub mod unnamed_call;
+use super::tool_call::{CallOutcome, MAX_LINE_GAP, NAME_TIMEOUT, NAMELESS, RecordRef, ToolCall, elapsed};
 
 /// The timeout in records, used if neither the container engine nor the line provides a time.
 pub const START_TIMEOUT_RECORDS: u64 = 10_000;
@@ -487,4 +482,318 @@ fn timestamp_duration(from: &RecordRef, to: &RecordRef) -> Option<i64> {
     let gap = elapsed(start, end).filter(|gap| (0..RETENTION).contains(gap))?;
     let coarse = start % SECOND == 0 && end % SECOND == 0;
     (!coarse && start != NO_TIME).then_some(gap)
+}
+
+/// Finds the open or finished call that a line belongs to.
+impl ContainerCalls {
+    /// Finds the call whose start was already reported in another format, or was logged twice.
+    fn find_started(&self, seen: &Observation, name: u32, record: &RecordRef) -> Option<CallSlot> {
+        let bit = seen.format.bit();
+        let mut best: Option<(u8, CallSlot)> = None;
+        let mut offer = |score: u8, slot: CallSlot| {
+            if best.is_none_or(|(s, _)| score > s) {
+                best = Some((score, slot));
+            }
+        };
+        for (at, call) in self.open.iter().enumerate() {
+            if !call.matches_name(name) {
+                continue;
+            }
+            if call.starts & bit != 0 {
+                // The same request, logged twice with different wording.
+                if seen.id != 0 && call.id == seen.id && call.views.0 != seen.wording {
+                    return Some(CallSlot::Open(at));
+                }
+                continue;
+            }
+            if call.ends & bit == 0 && call.is_near(record, MAX_LINE_GAP) {
+                offer(if call.name == name { 3 } else { 2 }, CallSlot::Open(at));
+            }
+        }
+        if seen.phase == CallPhase::Call {
+            for (at, call) in self.done.iter().enumerate() {
+                if !call.stub
+                    && call.name == name
+                    && !call.reported_by(seen.format)
+                    && call.is_near(record, MAX_LINE_GAP)
+                {
+                    offer(1, CallSlot::Done(at));
+                }
+            }
+        }
+        best.map(|(_, slot)| slot)
+    }
+
+    /// Finds the open call that this line ends.
+    fn find_open(&self, seen: &Observation, name: u32, record: &RecordRef) -> Option<CallSlot> {
+        let bit = seen.format.bit();
+        let mut best: Option<((u8, i64), usize)> = None;
+        for (at, call) in self.open.iter().enumerate() {
+            if call.ends & bit != 0 || !call.matches_name(name) {
+                continue;
+            }
+            let own = call.starts & bit != 0;
+            if own && seen.id != 0 && call.id != 0 && seen.id != call.id {
+                continue;
+            }
+            if name == NAMELESS && !seen.inherits_name && call.name != NAMELESS {
+                continue;
+            }
+            let same_id = own && seen.id != 0 && seen.id == call.id;
+            if needs_id_match(seen) && !same_id {
+                continue;
+            }
+            if seen.format == CallFormat::Rpc && !directions_match(call.views.0, seen.wording) {
+                continue;
+            }
+            let off = seen.duration.and_then(|d| {
+                elapsed(call.place.event_time(), record.event_time()).map(|gap| (gap - d).abs())
+            });
+            let class = match (same_id, own, call.name == name && name != NAMELESS) {
+                (true, ..) => 5,
+                (_, true, true) => 4,
+                (_, true, false) => 3,
+                (_, false, true) => 2,
+                (_, false, false) => 1,
+            };
+            // A call from another format matches only if the times agree.
+            if class <= 2 && off.is_some_and(|off| off > MAX_LINE_GAP + SECOND) {
+                continue;
+            }
+            // Prefer the oldest call. For an end without name or id prefer the newest, because short calls overtake
+            // long ones.
+            let order = if own && name == NAMELESS && seen.id == 0 { at as i64 } else { -(at as i64) };
+            let score = (class, off.map_or(order, |off| -off));
+            if best.is_none_or(|(s, _)| score > s || (score == s && order > 0)) {
+                best = Some((score, at));
+            }
+        }
+        best.map(|(_, at)| CallSlot::Open(at))
+    }
+
+    /// Removes the recent error stub that belongs to this failing call: an error line whose tool name matched no call.
+    /// If the call is still unnamed, the error must have been logged after it started.
+    fn take_error(
+        &mut self,
+        call: &ToolCall,
+        seen: &Observation,
+        name: u32,
+        record: &RecordRef,
+    ) -> Option<ToolCall> {
+        let known = if name == NAMELESS { call.name } else { name };
+        let at = self.done.iter().rposition(|error| {
+            error.stub
+                && error.name != NAMELESS
+                && error.errors & seen.format.bit() == 0
+                && (error.name == known || known == NAMELESS && error.place.key.seq > call.place.key.seq)
+                && error.is_near(record, MAX_LINE_GAP)
+        })?;
+        self.done.remove(at)
+    }
+
+    /// Finds the finished call or error stub that this end reports again.
+    fn find_finished(&self, seen: &Observation, name: u32, record: &RecordRef) -> Option<CallSlot> {
+        if needs_id_match(seen) {
+            return None;
+        }
+        let bit = seen.format.bit();
+        for (at, call) in self.done.iter().enumerate().rev() {
+            if !call.matches_name(name) {
+                continue;
+            }
+            if call.stub {
+                let fits = call.errors & bit == 0 && seen.error.is_some();
+                let deferred = call.errors == bit && !call.failed && call.name == name;
+                if (fits || deferred) && call.is_near(record, MAX_LINE_GAP + SECOND) {
+                    return Some(CallSlot::Done(at));
+                }
+                continue;
+            }
+            if call.ends & bit != 0 {
+                if is_repeated_end(call, seen, name, record) {
+                    return Some(CallSlot::Done(at));
+                }
+                continue;
+            }
+            if name == NAMELESS && !seen.inherits_name {
+                continue;
+            }
+            if call.ends != 0 && seen.has_outcome && call.class.is_some() != seen.error.is_some() {
+                continue;
+            }
+            let near = if call.ends != 0 { call.is_near(record, MAX_LINE_GAP) } else { call.name == name };
+            if near {
+                return Some(CallSlot::Done(at));
+            }
+        }
+        None
+    }
+}
+
+/// Maximum number of tools per container with their own precedence. Further tools share one.
+const MAX_TOOLS: usize = 256;
+
+/// Format precedence: for each tool, a signal is counted from the most complete format that has reported it.
+impl ContainerCalls {
+    /// Records that a format reported a signal of a tool, and returns whether that format may count it.
+    #[inline(always)]
+    fn claim_signal(&mut self, format: CallFormat, signal: CallSignal, name: u32) -> bool {
+        let (rank, at) = (format.rank(), signal as usize);
+        let best = self.best_rank_for(signal, name);
+        if rank >= best {
+            return rank == best;
+        }
+        self.changes += u64::from(best != u8::MAX);
+        self.best_rank[at] = self.best_rank[at].min(rank);
+        if name == NAMELESS {
+            self.nameless[at] = rank;
+        } else if self.tools.len() < MAX_TOOLS || self.tools.contains_key(&name) {
+            Arc::make_mut(&mut self.tools).entry(name).or_insert([u8::MAX; 3])[at] = rank;
+        }
+        true
+    }
+
+    /// Rank of the most complete format that has reported a signal of a tool; 255 if none.
+    #[inline(always)]
+    pub fn best_rank_for(&self, signal: CallSignal, name: u32) -> u8 {
+        let at = signal as usize;
+        match self.tools.get(&name) {
+            _ if name == NAMELESS => self.best_rank[at],
+            Some(own) => own[at].min(self.nameless[at]),
+            None if self.tools.len() >= MAX_TOOLS => self.best_rank[at],
+            None => self.nameless[at],
+        }
+    }
+}
+
+/// Calls that finish without an end line: by timeout, container exit or eviction.
+impl ContainerCalls {
+    /// Flushes the pending calls for which `due` is true. `f` receives each one that changes the counts, with its
+    /// outcome. `lost` means that the container has exited.
+    pub fn flush_due(
+        &mut self,
+        lost: bool,
+        due: impl Fn(&ToolCall) -> bool,
+        mut f: impl FnMut(&ToolCall, RecordOutcome),
+    ) {
+        let mut at = 0;
+        while at < self.open.len() {
+            let mut call = self.open[at];
+            if call.counted && !lost {
+                at += 1;
+                continue;
+            }
+            if !due(&call) {
+                break;
+            }
+            let class = (lost && self.lacks_end(&call)).then_some(ErrorClass::Lost);
+            let counts =
+                !call.counted && call.best_rank() <= self.best_rank_for(CallSignal::Calls, call.name);
+            let stays = counts && !lost && call.unnamed.is_none() && self.end_formats & call.starts != 0;
+            if counts || (call.counted && class.is_some()) {
+                call.class = call.class.or(class);
+                let over = if stays { None } else { call.close() };
+                // The error and duration that the end line reported but that are not counted yet.
+                let error = class.or(call.class.filter(|_| call.unnamed.is_some() && !call.failed));
+                let duration = call.duration.filter(|_| call.unnamed.is_some() && !call.measured);
+                (call.failed, call.measured) =
+                    (call.failed || error.is_some(), call.measured || duration.is_some());
+                f(
+                    &call,
+                    RecordOutcome {
+                        call: counts,
+                        error,
+                        duration,
+                        finished: over,
+                        ..RecordOutcome::uncounted(call.name)
+                    },
+                );
+            }
+            if stays {
+                call.counted = true;
+                self.open[at] = call;
+                at += 1;
+                continue;
+            }
+            self.open.remove(at);
+            if counts {
+                call.counted = true;
+                self.finish(call);
+            }
+        }
+    }
+
+    /// Whether the call has no end although its format logs ends.
+    pub fn lacks_end(&self, call: &ToolCall) -> bool {
+        !call.failed && call.ends == 0 && self.end_formats & call.starts != 0
+    }
+
+    /// Evicts the oldest open call, and passes it to `f` if it must still be counted.
+    pub fn evict(&mut self, mut f: impl FnMut(&ToolCall, RecordOutcome)) {
+        if let Some(mut call) = self.open.pop_front()
+            && !call.counted
+            && call.best_rank() <= self.best_rank_for(CallSignal::Calls, call.name)
+        {
+            let over = call.close();
+            f(&call, RecordOutcome { call: true, finished: over, ..RecordOutcome::uncounted(call.name) });
+        }
+    }
+
+    /// The oldest open call that is not counted yet.
+    pub fn first_pending(&self) -> Option<&ToolCall> {
+        self.open.iter().find(|call| !call.counted)
+    }
+
+    /// Resets the state after a container run, because the next run may log differently.
+    pub fn reset(&mut self) {
+        let (key, origin, changes) = (self.key.clone(), self.origin.clone(), self.changes);
+        *self = ContainerCalls { changes, ..ContainerCalls::new(key, origin) };
+    }
+}
+
+/// Defers the first call that ends without a tool name, because a line with the name may follow immediately. If it
+/// does, its format takes precedence. Either way, no later call waits.
+impl ContainerCalls {
+    /// Defers counting this end if a name may follow, clearing `outcome`. Returns whether it was deferred.
+    fn defer_until_named(
+        &mut self,
+        seen: &Observation,
+        found: Option<CallSlot>,
+        call: &ToolCall,
+        record: &RecordRef,
+        outcome: &mut RecordOutcome,
+    ) -> bool {
+        let may_follow =
+            matches!(seen.format, CallFormat::Structured | CallFormat::KeyValue | CallFormat::Request);
+        let is_first = !self.waited_for_name && outcome.call && call.name == NAMELESS;
+        if !may_follow || !is_first || matches!(found, Some(CallSlot::Done(_))) {
+            return false;
+        }
+        self.waited_for_name = true;
+        let call = ToolCall {
+            unnamed: Some(record.clock()),
+            counted: false,
+            failed: call.failed && outcome.error.is_none(),
+            measured: call.measured && outcome.duration.is_none(),
+            over: false,
+            ..*call
+        };
+        if let Some(CallSlot::Open(at)) = found {
+            self.open.remove(at);
+        }
+        // Queue it first, because its timeout is the shortest.
+        self.open.push_front(call);
+        *outcome = RecordOutcome::uncounted(NAMELESS);
+        true
+    }
+}
+
+impl ToolCall {
+    /// Whether a named error line belongs to this call, which has just failed and is waiting for its name.
+    fn is_unnamed_failure(&self, name: u32, record: &RecordRef) -> bool {
+        self.unnamed.is_some()
+            && name != NAMELESS
+            && self.class.is_some()
+            && self.is_near(record, NAME_TIMEOUT)
+    }
 }

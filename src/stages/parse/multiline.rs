@@ -5,26 +5,28 @@
 //! * Single lines are not copied. Joined lines that are contiguous in the buffer become one span.
 //! * Records still open at the end of the batch are buffered in the stage state.
 
-mod carry_over;
-mod fast_path;
 mod open_record;
 mod plain_view;
-mod replay;
+
+use std::sync::Arc;
 
 use memchr::{memchr, memmem};
 
 use super::super::Scan;
-use super::Parse;
 use super::continuation::{ContinuationState, RecordClass};
 use super::formats::ParsedLine;
 use super::json::ExtraFields;
+use super::line_shape::{is_documented_tool_line, trim_end};
 use super::record::{RecordContext, RecordParser, analyse_first_line, finish_record};
 use super::settings::{Multiline, ParseFormat};
-use super::state::{OpenRecordState, ParseState, origin_hash};
-use crate::event::{Batch, Column, DropReason, FlushReason, Levels, Nanos, OutputStream, Row, RowFlags};
+use super::state::{MAX_SLOTS, OpenRecordState, ParseState, StreamState, origin_hash};
+use super::{Parse, formats};
+use crate::event::{
+    Batch, Cell, Column, DropReason, Field, FlushReason, Levels, Nanos, OutputStream, Row, RowFlags,
+    SharedOrigin, Span, Text, escape,
+};
 use crate::event::{NO_TIME, SECOND};
-use crate::lexer::ansi::ESC;
-use carry_over::push_plain;
+use crate::lexer::ansi::{self, ESC};
 use open_record::{LineHint, OpenRecord};
 use plain_view::{multiline_view, plain_view};
 
@@ -140,7 +142,7 @@ impl<'a> MultilineBatch<'a> {
         let rows = std::mem::replace(&mut self.batch.rows, std::mem::take(&mut self.scratch.rows));
         self.batch.rows.clear();
         // These columns are rebuilt below with the new row indexes.
-        for field in carry_over::PARSED_COLUMNS {
+        for field in PARSED_COLUMNS {
             self.batch.remove_column(field);
         }
         self.scratch.row_map.clear();
@@ -514,3 +516,525 @@ impl<'a> MultilineBatch<'a> {
 
 /// Streams are used as indexes into arrays of three.
 const _: () = assert!(OutputStream::Stderr as usize == 2);
+
+/// Maximum total size of a partition's open records.
+const MAX_BUFFERED_BYTES: usize = 8 << 20;
+
+/// Columns that `parse` produces.
+const PARSED_COLUMNS: [Field; 6] = [
+    Field::LOGGER,
+    Field::LEVEL_TEXT,
+    Field::TOOL_NAME,
+    Field::TOOL_CALL,
+    Field::TOOL_ERROR,
+    Field::TOOL_DURATION,
+];
+
+/// Records that span lines or batches: joining their text, buffering them between batches, and remapping columns.
+impl MultilineBatch<'_> {
+    /// Joins lines of this batch. Returns the row and the length of its first line.
+    fn join_lines(&mut self, slot: usize) -> (Row, usize) {
+        let open = &mut self.scratch.open[slot];
+        let mut row = open.row;
+        row.records = open.records;
+        let (first, last) = (open.lines[0], open.lines[open.lines.len() - 1]);
+        let buf = self.batch.text.buf();
+        let contiguous = !first.is_escaped()
+            && !first.is_side()
+            && open.lines.windows(2).all(|two| {
+                let end = two[0].start() + two[0].len();
+                !two[1].is_escaped() && !two[1].is_side() && two[1].start() == end + 1 && buf[end] == b'\n'
+            });
+        if contiguous {
+            row.raw = Span::in_buf(first.start(), last.start() + last.len());
+            return (row, first.len());
+        }
+        self.scratch.joined.clear();
+        let mut length = 0;
+        for (at, line) in open.lines.iter().enumerate() {
+            if at > 0 {
+                self.scratch.joined.push(b'\n');
+            }
+            push_plain(&self.batch.text, *line, &mut self.scratch.joined);
+            if at == 0 {
+                length = self.scratch.joined.len();
+            }
+        }
+        row.raw = self.batch.text.push(&self.scratch.joined);
+        (row, length)
+    }
+
+    /// Builds a row for a record that began in an earlier batch.
+    fn rebuild(&mut self, slot: usize, buffered: OpenRecordState) -> (Row, usize) {
+        let open = &self.scratch.open[slot];
+        let joined = &mut self.scratch.joined;
+        joined.clear();
+        let mut first = buffered.first_len as usize;
+        let mut escaped = buffered.escaped;
+        if escaped && !open.lines.is_empty() {
+            let mut stored = Vec::with_capacity(buffered.len());
+            buffered.pieces.iter().for_each(|p| stored.extend_from_slice(p));
+            escape::unescape_into(&stored, joined);
+            (first, escaped) = (joined.len(), false);
+        } else {
+            buffered.pieces.iter().for_each(|p| joined.extend_from_slice(p));
+        }
+        for line in &open.lines {
+            joined.push(b'\n');
+            push_plain(&self.batch.text, *line, joined);
+        }
+        let raw = self.batch.text.push(joined);
+        let raw = match escaped && buffered.unseen {
+            true => self.batch.text.mark_escaped(raw),
+            false => raw.escaped(escaped),
+        };
+        let seed = match self.batch.seeds.iter().position(|s| *s == buffered.seed) {
+            Some(at) => at,
+            None => {
+                self.batch.seeds.push(buffered.seed);
+                self.batch.seeds.len() - 1
+            }
+        };
+        let mut row = Row {
+            raw,
+            message: raw,
+            engine_time: buffered.engine_time,
+            timestamp: buffered.timestamp,
+            key: buffered.key,
+            position: buffered.position,
+            records: open.records,
+            seed: seed.min(usize::from(u16::MAX)) as u16,
+            stream: self.state.slots[slot].stream,
+            origin: self.origin_index(buffered.origin.as_ref()),
+            ..Row::default()
+        };
+        if buffered.cut {
+            row.flags.set(RowFlags::TRUNCATED);
+        }
+        if buffered.partial {
+            row.flags.set(RowFlags::PARTIAL);
+        }
+        (row, first)
+    }
+
+    fn origin_index(&mut self, origin: Option<&Arc<SharedOrigin>>) -> u16 {
+        let Some(origin) = origin else { return 0 };
+        let origins = &mut self.batch.origins;
+        let at = match origins.iter().position(|o| o.origin == origin.origin) {
+            Some(at) => at,
+            None => {
+                origins.push(origin.clone());
+                origins.len() - 1
+            }
+        };
+        u16::try_from(at).unwrap_or(0)
+    }
+
+    /// Moves the records that are still open into the stage state.
+    fn buffer_open_records(&mut self) {
+        let slots = self.state.slots.len();
+        for slot in 0..slots {
+            let open = &mut self.scratch.open[slot];
+            if !open.live {
+                continue;
+            }
+            open.live = false;
+            let state = open.state.expect("an open record has a state");
+            let text = &self.batch.text;
+            let mut buffered = match open.buffered.take() {
+                Some(held) => held,
+                None => {
+                    let row = &open.row;
+                    let several = !open.lines.is_empty();
+                    let stored = text.stored(row.raw);
+                    let mut first = Vec::with_capacity(stored.len());
+                    if several {
+                        push_plain(text, row.raw, &mut first);
+                        open.lines.remove(0);
+                    } else {
+                        first.extend_from_slice(stored);
+                    }
+                    OpenRecordState {
+                        escaped: row.raw.is_escaped() && !several,
+                        first_len: first.len() as u32,
+                        pieces: vec![first.into()],
+                        key: row.key,
+                        position: row.position,
+                        seed: self.batch.seeds[usize::from(row.seed)],
+                        engine_time: row.engine_time,
+                        timestamp: row.timestamp,
+                        last_time: row.engine_time,
+                        records: 0,
+                        cut: false,
+                        partial: row.flags.has(RowFlags::PARTIAL),
+                        origin: (row.origin != 0)
+                            .then(|| self.batch.origins[usize::from(row.origin)].clone()),
+                        state,
+                        seen_at: self.now,
+                        unseen: self.prefiltered && !open.hit,
+                    }
+                }
+            };
+            if !open.lines.is_empty() {
+                // Unescape the first line before appending to it.
+                buffered.make_plain();
+                let mut more = Vec::with_capacity(open.lines.iter().map(|l| l.len() + 1).sum());
+                for line in &open.lines {
+                    more.push(b'\n');
+                    push_plain(text, *line, &mut more);
+                }
+                buffered.push(more);
+                buffered.seen_at = self.now;
+            }
+            buffered.cut |= open.row.flags.has(RowFlags::TRUNCATED) && buffered.key == open.row.key;
+            buffered.records = open.records;
+            buffered.last_time = open.last_time;
+            buffered.state = state;
+            open.lines.clear();
+            self.state.slots[slot].buffered = Some(buffered);
+        }
+    }
+
+    /// Evicts the least recently used open records and slots until their total size and count are within the limits.
+    fn evict(&mut self) {
+        let buffered_bytes = |slots: &[StreamState]| {
+            slots.iter().filter_map(|s| s.buffered.as_ref()).map(OpenRecordState::len).sum::<usize>()
+        };
+        while self.state.slots.len() > 1
+            && buffered_bytes(&self.state.slots) > self.parse.max_record.max(MAX_BUFFERED_BYTES)
+        {
+            let open = self.state.slots.iter().enumerate().filter(|(_, slot)| slot.buffered.is_some());
+            let Some(slot) = open.min_by_key(|(at, slot)| (slot.last_used, *at)).map(|(at, _)| at) else {
+                break;
+            };
+            self.flush_slot(slot);
+            self.batch.counts.evicted += 1;
+        }
+        while self.state.slots.len() > MAX_SLOTS {
+            let oldest = self.state.slots.iter().enumerate().min_by_key(|(at, slot)| (slot.last_used, *at));
+            let Some(slot) = oldest.map(|(at, _)| at) else { return };
+            self.flush_slot(slot);
+            self.state.slots.swap_remove(slot);
+            self.scratch.open.swap_remove(slot);
+            self.batch.counts.evicted += 1;
+        }
+    }
+
+    /// Flushes the slot's buffered record.
+    fn flush_slot(&mut self, slot: usize) {
+        let Some(buffered) = self.state.slots[slot].buffered.take() else { return };
+        let open = &mut self.scratch.open[slot];
+        open.live = true;
+        open.lines.clear();
+        open.state = Some(buffered.state);
+        open.records = buffered.records;
+        open.input_row = u32::MAX;
+        open.buffered = Some(buffered);
+        self.close(slot);
+    }
+
+    /// Sets the columns that belong to a record.
+    #[inline(always)]
+    fn set_extra_columns(&mut self, at: usize, extra: ExtraFields) {
+        if !extra.logger.is_empty() {
+            self.batch.set(at, Field::LOGGER, Cell::Text(extra.logger));
+        }
+        if !extra.level_text.is_empty() {
+            self.batch.set(at, Field::LEVEL_TEXT, Cell::Text(extra.level_text));
+        }
+        if !extra.tool {
+            return;
+        }
+        let tool = self.scratch.parser.tool();
+        let fields = [Field::TOOL_NAME, Field::TOOL_CALL, Field::TOOL_ERROR, Field::TOOL_DURATION];
+        for (field, cell) in fields.into_iter().zip(tool) {
+            if cell != Cell::Missing {
+                self.batch.set(at, field, cell);
+            }
+        }
+    }
+
+    /// Updates sparse columns to the new row indexes.
+    fn remap_columns(&mut self) {
+        let row_map = &self.scratch.row_map;
+        let sparse: Vec<(Field, Vec<_>)> = self
+            .batch
+            .columns()
+            .iter()
+            .filter_map(|(field, column)| match column {
+                Column::Sparse(cells) if !PARSED_COLUMNS.contains(field) => Some((*field, cells.clone())),
+                _ => None,
+            })
+            .collect();
+        for (field, cells) in sparse {
+            let mut cells: Vec<_> = cells
+                .into_iter()
+                .filter_map(|(row, cell)| match row_map.get(row as usize) {
+                    Some(&u32::MAX) | None => None,
+                    Some(&to) => Some((to, cell)),
+                })
+                .collect();
+            cells.sort_unstable_by_key(|(row, _)| *row);
+            self.batch.set_column(field, Column::Sparse(cells));
+        }
+    }
+}
+
+fn push_plain(text: &Text, span: Span, out: &mut Vec<u8>) {
+    let stored = text.stored(span);
+    if span.is_escaped() {
+        escape::unescape_into(stored, out);
+    } else {
+        out.extend_from_slice(stored);
+    }
+}
+
+/// How a line begins.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LineStart {
+    /// A digit, as in a date.
+    Date,
+    /// A JSON document.
+    Document,
+    /// `tool_call: …`
+    Call,
+}
+
+/// Fast path for prefiltered batches: classifies most lines by their first bytes.
+///
+/// * Dates, JSON documents and tool lines start a record unless the open record can continue with them.
+/// * A line without a prefilter hit is dropped unparsed as soon as the next line arrives.
+/// * Uncertain lines take the normal path, which gives the same result.
+impl MultilineBatch<'_> {
+    /// Whether the fast path applies to this batch. It requires automatic multiline rules and no level filter.
+    fn can_use_fast_path(&self) -> bool {
+        let parse = self.parse;
+        let by_lines = parse.start_pattern.is_none() && matches!(parse.multiline, Multiline::Auto);
+        self.prefiltered && by_lines && parse.dropped_levels.is_empty() && !self.remap_rows && !self.has_ansi
+    }
+
+    /// Processes a row that definitely starts a record. Returns `false` if the normal path must handle it.
+    fn try_fast_path(&mut self, at: u32, row: &Row) -> bool {
+        let is_unseen = row.flags == RowFlags::PREFILTER_MISS;
+        if !is_unseen && row.flags != RowFlags::default() || row.origin != 0 || row.raw.is_side() {
+            return false;
+        }
+        let slot = self.scratch.slots.first().map_or(u32::MAX, |slots| slots[row.stream as usize]) as usize;
+        let Some(known) = self.state.slots.get(slot) else { return false };
+        let stored = self.batch.text.stored(row.raw);
+        let Some(line_start) = classify_start(stored) else { return false };
+        let time = row.engine_time;
+        if time != NO_TIME && time > self.deadline {
+            return false;
+        }
+        // Every line must be parsed until a timestamp is known, or if timestamps are incomplete.
+        let can_skip = known.zone_state.warm && !known.zone_state.partial;
+        let open = &mut self.scratch.open[slot];
+        if is_unseen && can_skip && line_start == LineStart::Date && open.live && open.hint == LineHint::NoHit
+        {
+            // The common case: neither this line nor the previous one has a hit.
+            let before = open.replace_row(at, row);
+            self.skip_row(&before);
+            self.update_deadline(time);
+            return true;
+        }
+        let is_over = !open.live
+            || open.state.as_ref().is_some_and(|state| state.ends_before(line_start == LineStart::Call));
+        let (from, to) = (row.raw.start(), row.raw.start() + row.raw.len());
+        let hit = !is_unseen && self.batch.hits.any_within(from, to);
+        if !is_over || !(hit || can_skip) {
+            return false;
+        }
+        let hint = match line_start {
+            _ if !hit => LineHint::NoHit,
+            LineStart::Call if self.is_headerless(stored, row.raw.is_escaped()) => LineHint::Call,
+            _ => LineHint::None,
+        };
+        if self.scratch.open[slot].live {
+            self.close_with_hint(slot);
+        }
+        if line_start == LineStart::Document {
+            // A JSON document has no continuation lines.
+            match hit {
+                true => self.parse_single(
+                    slot,
+                    at,
+                    *row,
+                    &ContinuationState::new(RecordClass::Complete),
+                    Levels::default(),
+                ),
+                false => self.skip_row(row),
+            }
+            return true;
+        }
+        let open = &mut self.scratch.open[slot];
+        open.begin(at, row, ContinuationState::new(RecordClass::Text), hit);
+        open.hint = hint;
+        self.update_deadline(time);
+        true
+    }
+
+    /// Updates the deadline for an open record whose last line arrived at `time`.
+    fn update_deadline(&mut self, time: Nanos) {
+        if time != NO_TIME {
+            self.deadline = self.deadline.min(time + join_timeout(time));
+        }
+    }
+
+    /// Closes a record, without parsing it if its hint is sufficient.
+    #[inline]
+    fn close_with_hint(&mut self, slot: usize) {
+        let open = &mut self.scratch.open[slot];
+        match open.hint {
+            LineHint::None => self.close(slot),
+            LineHint::NoHit if self.state.slots[slot].zone_state.partial => self.close(slot),
+            LineHint::NoHit => {
+                open.live = false;
+                let row = open.row;
+                self.skip_row(&row);
+            }
+            LineHint::Call => {
+                open.live = false;
+                self.batch.counts.unparsed += 1;
+                self.batch.rows.push(open.row);
+                if let Some(row) = self.batch.rows.last_mut() {
+                    // Without a header, the whole line is the message.
+                    row.message = row.raw;
+                }
+            }
+        }
+    }
+
+    fn is_headerless(&self, line: &[u8], escaped: bool) -> bool {
+        let is_literal = !escaped || !self.batch.unicode_escapes;
+        matches!(self.parse.format, ParseFormat::Auto) && is_literal && formats::is_headerless_tool_line(line)
+    }
+}
+
+/// Classifies the start of a line. Returns `None` for any other start, or if the line's end suggests a continuation.
+fn classify_start(line: &[u8]) -> Option<LineStart> {
+    let (first, [.., before, last]) = (line.first()?, line) else { return None };
+    match first {
+        b'{' => (*last == b'}').then_some(LineStart::Document),
+        b'0'..=b'9' | b't' => {
+            let opens = matches!(last, b'{' | b'[' | b'(' | b'-') || last.is_ascii_whitespace();
+            // A trailing escape may encode whitespace. The very common escapes of `<`, `>` and `&` do not.
+            let number = line[line.len().saturating_sub(6)..].strip_prefix(b"\\u");
+            let escape =
+                *before == b'\\' || number.is_some_and(|code| !matches!(code, b"003c" | b"003e" | b"0026"));
+            let quote = *before == b'\\' && *last == b'"';
+            let start = if *first == b't' { LineStart::Call } else { LineStart::Date };
+            (!opens && (!escape || quote) && (start == LineStart::Date || is_documented_tool_line(line)))
+                .then_some(start)
+        }
+        _ => None,
+    }
+}
+
+/// A second `parse` stage: parses each record's text again and merges the results.
+///
+/// * Records are already complete, so nothing is joined or buffered and row indexes do not change.
+/// * New values override those of the first `parse`; all others are kept.
+impl MultilineBatch<'_> {
+    /// Parses every record in the batch again.
+    pub fn reparse(mut self) {
+        // Saved state may contain an open record from a run in which this stage joined lines.
+        for slot in 0..self.state.slots.len() {
+            if self.scratch.open[slot].live {
+                self.close(slot);
+            }
+        }
+        for at in 0..self.batch.rows.len() {
+            let before = self.batch.rows[at];
+            if !before.alive() || before.flags.has(RowFlags::EMITTED) {
+                continue;
+            }
+            let mut row = Row { level: None, fields_len: 0, ..before };
+            row.flags.clear(RowFlags::PARSED);
+            let implausible = self.batch.counts.implausible_times;
+            let extra = self.read_record(&mut row);
+            if !row.flags.has(RowFlags::PARSED) {
+                self.batch.counts.unparsed += 1;
+                continue;
+            }
+            if row.timestamp == NO_TIME || self.batch.counts.implausible_times > implausible {
+                row.timestamp = before.timestamp;
+            }
+            if self.message_is_whole_text(&row) {
+                // This stage found no message.
+                row.message = before.message;
+            }
+            row.level = row.level.or(before.level);
+            row.flags.set(before.flags);
+            self.merge_fields(&before, &mut row);
+            self.batch.rows[at] = row;
+            self.set_extra_columns(at, extra);
+        }
+        self.evict();
+    }
+
+    fn read_record(&mut self, row: &mut Row) -> ExtraFields {
+        let slot = self.slot(row);
+        let stored = self.batch.text.stored(row.raw);
+        // Joined lines are plain text.
+        let first = match row.raw.is_escaped() {
+            true => stored.len(),
+            false => memchr(b'\n', stored).unwrap_or(stored.len()),
+        };
+        let mut scratch = std::mem::take(&mut self.scratch.view);
+        let state = ContinuationState::begin(&multiline_view(
+            &stored[..first],
+            row.raw.is_escaped(),
+            self.has_ansi,
+            &mut scratch,
+        ));
+        self.scratch.view = scratch;
+        let is_rich = matches!(self.parse.format, ParseFormat::Auto)
+            && matches!(state.kind, RecordClass::Rich | RecordClass::RichBare);
+        if is_rich || first < row.raw.len() {
+            return self.parse_joined(slot, row, first, &state, Levels::default());
+        }
+        let cx = RecordContext {
+            format: &self.parse.format,
+            zone: self.parse.zone,
+            has_ansi: self.has_ansi,
+            dropped_levels: Levels::default(),
+        };
+        let zone_state = &mut self.state.slots[slot].zone_state;
+        self.scratch.parser.read_line(self.batch, row, zone_state, cx)
+    }
+
+    /// Whether a record's message is its whole text.
+    fn message_is_whole_text(&mut self, row: &Row) -> bool {
+        let text = &self.batch.text;
+        let (mut raw, mut message) = (std::mem::take(&mut self.scratch.joined), Vec::new());
+        raw.clear();
+        push_plain(text, row.raw, &mut raw);
+        if memchr(ESC, &raw).is_some() {
+            let mut clean = Vec::with_capacity(raw.len());
+            ansi::strip_into(&raw, &mut clean);
+            raw = clean;
+        }
+        let is_whole = trim_end(&raw) == trim_end(text.plain(row.message, &mut message));
+        self.scratch.joined = raw;
+        is_whole
+    }
+
+    /// Puts the record's existing fields before the new ones, because the last of equal names wins.
+    fn merge_fields(&mut self, before: &Row, row: &mut Row) {
+        if row.fields_len == 0 {
+            (row.fields_start, row.fields_len) = (before.fields_start, before.fields_len);
+            return;
+        }
+        if before.fields_len == 0 {
+            return;
+        }
+        let range =
+            |row: &Row| row.fields_start as usize..row.fields_start as usize + usize::from(row.fields_len);
+        let at = self.batch.pairs.len();
+        self.batch.pairs.extend_from_within(range(before));
+        self.batch.pairs.extend_from_within(range(row));
+        row.fields_start = at as u32;
+        row.fields_len = row.fields_len.saturating_add(before.fields_len);
+    }
+}

@@ -31,7 +31,7 @@ pub(super) struct OpenRecord {
     pub(super) records: u32,
     /// The first line matches, or may match, the prefilter.
     pub(super) hit: bool,
-    /// Set by the [`fast_path`](super::fast_path) and cleared when another line joins.
+    /// Set by the fast path and cleared when another line joins.
     pub(super) hint: LineHint,
     /// Index of the record's row in the input batch.
     pub(super) input_row: u32,
