@@ -6,34 +6,29 @@ use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use serde_json::{Map, Value, json};
 use tokio::sync::watch;
-
-use crate::config::flag_sources::FlagSources;
-use crate::config::units;
-use crate::engine::{self, EngineOptions};
-use crate::plan::{self, Plan};
-use crate::telemetry::Progress;
-use crate::telemetry::error_chain;
-use crate::telemetry::read_counters::READ;
 
 use super::engine_flags::EngineFlags;
 use super::run::report;
 use super::{DONE, FAILED, INTERRUPTED, MATCHED, USAGE, check, fail, progress, signals};
+use crate::config::flag_sources::{Condition, FlagSources};
+use crate::config::units::{self, Interval};
+use crate::engine::{self, EngineOptions};
+use crate::event::{Level, Nanos, time};
+use crate::plan::{self, Plan};
+use crate::platform::select::{LabelFilter, Selection};
+use crate::telemetry::read_counters::READ;
+use crate::telemetry::{Progress, error_chain};
 
-mod console;
 mod fail_on;
-mod filter_flags;
 mod follow_status;
 mod forward;
 mod stdout_closed;
 mod tail_context;
 mod targets;
 mod until;
-
-pub use console::{ColorFlag, LogFormat};
-pub use targets::ReadMode;
 
 /// Default number of records shown on a terminal.
 const DEFAULT_TAIL: usize = 100;
@@ -55,6 +50,14 @@ Examples:
   mcpp logs --file server.log --where 'tool.duration > 500ms' --tools
   mcpp logs --all --follow --redact --to https://logs.example.com/mcp-platform
   kubectl logs --prefix --timestamps -l app=mcp | mcpp logs - --level warn -C 2";
+
+/// Matches tool events, with or without a tool name.
+const TOOL_EVENTS: &str =
+    "exists(tool.name) or exists(tool.call) or exists(tool.error) or exists(tool.duration)";
+
+/// Matches log lines and container events. Excludes emitted tool call events, which have no line and appear only once
+/// the call is known to be over.
+const LINES: &str = "not event.kind == \"tool_call\"";
 
 /// Arguments of `mcpp logs`.
 #[derive(Clone, Debug, Default, Args)]
@@ -179,6 +182,55 @@ pub struct LogsArgs {
     pub quiet: bool,
 }
 
+/// Output format for records.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum LogFormat {
+    /// Human-readable text.
+    #[default]
+    Auto,
+    /// NDJSON: one object per record.
+    Json,
+    /// Human-readable text without colours.
+    Plain,
+    /// The original text.
+    Raw,
+}
+
+/// Whether to write colours.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum ColorFlag {
+    /// Use colours if the output is a terminal that supports them.
+    #[default]
+    Auto,
+    /// Always use colours.
+    Always,
+    /// Never use colours.
+    Never,
+}
+
+/// How container logs are read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum ReadMode {
+    /// From log files if possible, else through the API.
+    #[default]
+    Auto,
+    /// From log files.
+    File,
+    /// Through the container engine's API.
+    Api,
+}
+
+impl ReadMode {
+    /// Returns the value of the source's `read` setting.
+    fn as_str(self) -> &'static str {
+        match self {
+            ReadMode::Auto => "auto",
+            ReadMode::File => "file",
+            ReadMode::Api => "api",
+        }
+    }
+}
+
 /// The input that records are read from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LogInput {
@@ -266,8 +318,7 @@ impl LogsArgs {
             None => self.to_sink(env),
         };
         let mut filter = self.to_filter(&mut flags)?;
-        let lines =
-            if self.hides_call_events(env) { Some(json!({ "where": filter_flags::LINES })) } else { None };
+        let lines = if self.hides_call_events(env) { Some(json!({ "where": LINES })) } else { None };
         let filter = lines.into_iter().chain(filter.take()).map(|filter| json!({ "filter": filter }));
         let mut sinks = json!({});
         if let Some(expression) = &self.fail_on {
@@ -326,10 +377,235 @@ impl LogsArgs {
                 let mut settings = self.to_docker();
                 if let Some(since) = &self.since {
                     let when = units::parse_time_bound(since, env.now, self.utc)?;
-                    settings.insert("since".to_owned(), json!(crate::event::time::to_rfc3339(when)));
+                    settings.insert("since".to_owned(), json!(time::to_rfc3339(when)));
                 }
                 Ok(json!({ "docker": settings }))
             }
+        }
+    }
+
+    /// Whether to hide emitted tool call events. They are kept if a flag refers to tools, and in exports, which may be
+    /// counted later.
+    fn hides_call_events(&self, env: LogsEnvironment) -> bool {
+        let mentions_tools = |expression: &Option<String>| {
+            expression.as_ref().is_some_and(|text| text.contains("tool.") || text.contains("event.kind"))
+        };
+        let exports = self.to.is_some() || self.format == LogFormat::Json && self.tail_limit(env).is_none();
+        !(exports
+            || self.tools
+            || self.tool.is_some()
+            || mentions_tools(&self.where_)
+            || mentions_tools(&self.fail_on))
+    }
+
+    /// Translates `--since` and `--until` to `period` settings. Fails if either is invalid or the range is empty.
+    fn to_period(&self, env: LogsEnvironment) -> Result<Option<Value>, String> {
+        let read = |text: &Option<String>| match text {
+            Some(text) => {
+                units::parse_time_bound(text, env.now, self.utc).map(|when| Some((when, text.clone())))
+            }
+            None => Ok(None),
+        };
+        let (since, until) = (read(&self.since)?, read(&self.until)?);
+        if let (Some((from, since)), Some((to, until))) = (&since, &until)
+            && from >= to
+        {
+            return Err(format!("--since {since} is not before --until {until}: the range is empty"));
+        }
+        if let Some((to, until)) = until.as_ref().filter(|(to, _)| self.follow && *to <= env.now) {
+            let to = time::to_rfc3339(*to);
+            return Err(format!(
+                "--until {until} is in the past ({to}): there is nothing to follow; remove --follow"
+            ));
+        }
+        let mut period = Map::new();
+        for (key, when) in [("since", since), ("until", until)] {
+            if let Some((when, _)) = when {
+                period.insert(key.to_owned(), json!(time::to_rfc3339(when)));
+            }
+        }
+        Ok((!period.is_empty()).then_some(Value::Object(period)))
+    }
+
+    /// Translates the remaining flags to `filter` settings and records their text in `flags`.
+    fn to_filter(&self, flags: &mut FlagSources) -> Result<Option<Value>, String> {
+        let mut filter = Map::new();
+        let conditions = self.conditions()?;
+        if !conditions.is_empty() {
+            filter.insert("where".to_owned(), json!(flags.add_conditions(&conditions)));
+        }
+        for (key, regex) in [("match", &self.filter), ("exclude", &self.exclude)] {
+            if let Some(regex) = regex {
+                filter.insert(key.to_owned(), json!(regex));
+            }
+        }
+        if let Some(expression) = &self.fail_on {
+            let key = if filter.is_empty() { "where" } else { "also" };
+            filter.insert(key.to_owned(), json!(expression));
+        }
+        for (key, own) in [("before", self.before), ("after", self.after)] {
+            // Context is meaningless without a filter.
+            if let Some(records) = own.or(self.context).filter(|_| !filter.is_empty()) {
+                filter.insert(key.to_owned(), json!(records));
+            }
+        }
+        Ok((!filter.is_empty()).then_some(Value::Object(filter)))
+    }
+
+    fn conditions(&self) -> Result<Vec<Condition<'_>>, String> {
+        let mut conditions: Vec<Condition<'_>> = Vec::new();
+        if let Some(level) = &self.level {
+            let known = Level::parse(level.as_bytes());
+            let known = known.ok_or_else(|| {
+                format!("unknown level '{level}'; expected trace, debug, info, warn, error or fatal")
+            })?;
+            conditions.push(("--level", level, format!("level >= {known}")));
+        }
+        if let Some(grep) = &self.grep {
+            conditions.push(("--grep", grep, format!("message matches {}", quoted(grep))));
+        }
+        if let Some(tool) = &self.tool {
+            conditions.push(("--tool", tool, format!("tool.name == {}", quoted(tool))));
+        }
+        if self.tools {
+            conditions.push(("--tools", "", TOOL_EVENTS.to_owned()));
+        }
+        if let Some(expression) = &self.where_ {
+            conditions.push(("--where", expression, format!("({expression})")));
+        }
+        Ok(conditions)
+    }
+
+    /// Records the flag values that appear verbatim in the pipeline.
+    fn add_flag_sources(&self, flags: &mut FlagSources) {
+        let single = [
+            ("--filter", &self.filter),
+            ("--grep", &self.grep),
+            ("--exclude", &self.exclude),
+            ("--fail-on", &self.fail_on),
+            ("--timezone", &self.timezone),
+            ("--as", &self.name),
+            ("--host", &self.engine.host),
+        ];
+        for (flag, text) in single {
+            if let Some(text) = text {
+                flags.add(flag, text);
+            }
+        }
+        if let Some(path) = &self.output {
+            flags.add("--output", &path.to_string_lossy());
+        }
+        self.file.iter().for_each(|path| flags.add("--file", path));
+        // Either may hold a password.
+        if let Some(url) = &self.to {
+            flags.add_hidden("--to", url, "");
+        }
+        for header in &self.header {
+            if let Some((name, value)) = header.split_once(':') {
+                flags.add_hidden("--header", value.trim(), name.trim());
+            }
+        }
+    }
+
+    /// Builds the console sink's settings.
+    fn to_sink(&self, env: LogsEnvironment) -> Value {
+        let format = match self.format {
+            LogFormat::Auto | LogFormat::Plain => "human",
+            LogFormat::Json => "json",
+            LogFormat::Raw => "raw",
+        };
+        let color = match (self.color, self.format) {
+            _ if self.no_color || self.format == LogFormat::Plain || self.output.is_some() => "never",
+            (ColorFlag::Always, _) => "always",
+            (ColorFlag::Never, _) => "never",
+            (ColorFlag::Auto, _) => "auto",
+        };
+        let mut console = json!({
+            "format": format, "color": color, "utc": self.utc, "order": "time", "timestamps": self.timestamps,
+        });
+        if self.follow {
+            console["window"] = json!(self.reorder);
+        }
+        if let Some(last) = self.tail_limit(env) {
+            console["tail"] = json!(last);
+        }
+        if let Some(path) = &self.output {
+            console["path"] = json!(path);
+        }
+        let highlight = self.filter.as_ref().or(self.grep.as_ref());
+        if let Some(highlight) = highlight {
+            console["highlight"] = json!([highlight]);
+        }
+        json!({ "console": console })
+    }
+
+    /// Builds the sink settings for `--to`. The error is a usage message.
+    fn to_http(&self, url: &str) -> Result<Value, String> {
+        for (given, flag) in [(self.tail.is_some(), "--tail"), (self.output.is_some(), "--output")] {
+            if given {
+                return Err(format!(
+                    "{flag} applies to printed output and cannot be used with --to; use --since"
+                ));
+            }
+        }
+        if matches!(self.format, LogFormat::Raw | LogFormat::Plain) {
+            return Err("--to sends JSON; remove --format".to_owned());
+        }
+        let mut headers = Map::new();
+        for header in &self.header {
+            let Some((name, value)) = header.split_once(':') else {
+                return Err("--header: expected 'NAME: VALUE'".to_owned());
+            };
+            headers.insert(name.trim().to_owned(), json!(value.trim()));
+        }
+        Ok(json!({
+            "http": { "url": url, "headers": headers },
+            // Cap the backoff so that followed records arrive promptly.
+            "delivery": { "retry_most": "5s" },
+        }))
+    }
+
+    fn to_selection(&self) -> Selection {
+        Selection {
+            all: self.all,
+            targets: self.targets.clone(),
+            labels: LabelFilter::parse_all(&self.label),
+            projects: self.project.clone(),
+            exclude: Vec::new(),
+            allow_unmatched_globs: self.follow,
+        }
+    }
+
+    /// Builds the `docker` source settings for the selected containers.
+    fn to_docker(&self) -> Map<String, Value> {
+        let mut settings = self.engine.to_settings();
+        let mut put = |key: &str, value: Value| drop(settings.insert(key.to_owned(), value));
+        put("all", json!(self.all));
+        put("targets", json!(self.targets));
+        put("labels", json!(self.label));
+        put("projects", json!(self.project));
+        put("events", json!(self.events));
+        put("read", json!(self.read.as_str()));
+        settings
+    }
+
+    /// Returns `--until` plus the reorder window, or `None` if the run has no end time.
+    fn ends_at(&self, env: LogsEnvironment) -> Option<Nanos> {
+        let until = self.until.as_ref().filter(|_| self.follow)?;
+        let until = units::parse_time_bound(until, env.now, self.utc).ok()?;
+        let Interval(reorder) = Interval::parse(&self.reorder).ok()?;
+        Some(until.saturating_add(i64::try_from(reorder.as_nanos()).unwrap_or(i64::MAX)))
+    }
+
+    /// Returns the message shown once no deployment is left to follow.
+    fn waiting_message(&self) -> &'static str {
+        let is_id = |target: &String| target.starts_with("id:");
+        if self.all || self.targets.is_empty() {
+            "waiting for new deployments; press Ctrl-C to exit"
+        } else if self.targets.iter().all(is_id) {
+            "no other container can have that id; press Ctrl-C to exit"
+        } else {
+            "waiting for a new container of that name; press Ctrl-C to exit"
         }
     }
 }
@@ -339,10 +615,10 @@ pub fn run(args: &LogsArgs) -> u8 {
     let env = LogsEnvironment::current();
     let mut args = args.clone();
     let prepared = args.input().and_then(|input| {
-        if let Err(message) = units::Interval::parse(&args.reorder) {
+        if let Err(message) = Interval::parse(&args.reorder) {
             return Err(format!("--reorder: {message}"));
         }
-        if let Err(message) = units::Interval::parse(&args.retry_for) {
+        if let Err(message) = Interval::parse(&args.retry_for) {
             return Err(format!("--retry-for: {message}"));
         }
         args.engine.to_choice()?;
@@ -374,7 +650,7 @@ fn run_pipeline(args: &LogsArgs, env: LogsEnvironment, pipeline: &Value, flags: 
         return USAGE;
     };
     if args.tail_limit(env).is_some() {
-        args.count_only_matches(&mut plan);
+        tail_context::count_only_matches(args, &mut plan);
     }
     let uses_default_tail = args.uses_default_tail(env);
     let print_tail_hint = || {
@@ -446,6 +722,11 @@ fn run_pipeline(args: &LogsArgs, env: LogsEnvironment, pipeline: &Value, flags: 
         },
         Err(error) => fail(&error_chain(&error)),
     }
+}
+
+/// Quotes text as a string literal for an expression.
+fn quoted(text: &str) -> String {
+    json!(text).to_string()
 }
 
 #[cfg(test)]

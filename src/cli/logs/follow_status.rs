@@ -10,8 +10,6 @@ use crate::cli::deployments::humanize::grouped;
 use crate::telemetry::Progress;
 use crate::telemetry::follow_status::{FOLLOW, FollowNotice, lock_terminal, lock_terminal_for_output};
 
-use super::LogsArgs;
-
 /// Idle time before the status line appears.
 const IDLE_DELAY: Duration = Duration::from_secs(3);
 
@@ -21,20 +19,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub(super) struct FollowScreen {
     done: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
-}
-
-impl LogsArgs {
-    /// Returns the message shown once no deployment is left to follow.
-    pub(super) fn waiting_message(&self) -> &'static str {
-        let is_id = |target: &String| target.starts_with("id:");
-        if self.all || self.targets.is_empty() {
-            "waiting for new deployments; press Ctrl-C to exit"
-        } else if self.targets.iter().all(is_id) {
-            "no other container can have that id; press Ctrl-C to exit"
-        } else {
-            "waiting for a new container of that name; press Ctrl-C to exit"
-        }
-    }
 }
 
 /// Starts the status thread. `sink` names the output sink; `waiting` is printed when nothing is left to read.

@@ -3,14 +3,11 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use serde_json::{Map, Value, json};
 use tokio::sync::watch;
 
+use crate::cli::signals::CaughtSignal;
 use crate::config::units::Interval;
 use crate::telemetry::Progress;
-
-use super::{LogFormat, LogsArgs};
-use crate::cli::signals::CaughtSignal;
 
 /// Default of `--retry-for`.
 pub(super) const RETRY_FOR: &str = "30s";
@@ -22,34 +19,6 @@ pub(super) const SHUTDOWN_TIMEOUT: &str = "2s";
 const NOTICE_DELAY: Duration = Duration::from_millis(300);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-impl LogsArgs {
-    /// Builds the sink settings for `--to`. The error is a usage message.
-    pub(super) fn to_http(&self, url: &str) -> Result<Value, String> {
-        for (given, flag) in [(self.tail.is_some(), "--tail"), (self.output.is_some(), "--output")] {
-            if given {
-                return Err(format!(
-                    "{flag} applies to printed output and cannot be used with --to; use --since"
-                ));
-            }
-        }
-        if matches!(self.format, LogFormat::Raw | LogFormat::Plain) {
-            return Err("--to sends JSON; remove --format".to_owned());
-        }
-        let mut headers = Map::new();
-        for header in &self.header {
-            let Some((name, value)) = header.split_once(':') else {
-                return Err("--header: expected 'NAME: VALUE'".to_owned());
-            };
-            headers.insert(name.trim().to_owned(), json!(value.trim()));
-        }
-        Ok(json!({
-            "http": { "url": url, "headers": headers },
-            // Cap the backoff so that followed records arrive promptly.
-            "delivery": { "retry_most": "5s" },
-        }))
-    }
-}
 
 /// Stops the run once a sink has been failing for `retry_for`.
 pub(super) fn stop_after_retry_timeout(retry_for: &str, progress: Arc<Progress>, stop: watch::Sender<bool>) {

@@ -23,28 +23,26 @@ use super::{LogsArgs, OUTPUT};
 /// Temporary group of context frames; [`ContextSink::assign_roles`] links them to their match.
 const CONTEXT_GROUP: u32 = 1;
 
-impl LogsArgs {
-    /// Wraps the output sink so that `--tail` counts only matches.
-    pub(super) fn count_only_matches(&self, plan: &mut Plan) {
-        let before = self.before.or(self.context).unwrap_or(0);
-        if before + self.after.or(self.context).unwrap_or(0) == 0 {
-            return;
-        }
-        // Errors were reported when the plan was built.
-        let Ok(Some(settings)) = self.to_filter(&mut FlagSources::default()) else { return };
-        let node = FlagSources::default().to_tree(&settings);
-        let given = Settings { node: &node, dir: Path::new("") };
-        let Some(filter) = Filter::from_settings(&given, &mut Diags::default()) else { return };
-        let Some(at) = plan.branches.iter().position(|branch| branch.name == OUTPUT) else { return };
-        let branch = plan.branches.remove(at);
-        let sink = match branch.sink {
-            AnySink::Sink(sink) => {
-                AnySink::Sink(Box::new(ContextSink { sink, filter, before, last_matches: Mutex::default() }))
-            }
-            other => other,
-        };
-        plan.branches.insert(at, Branch { sink, ..branch });
+/// Wraps the output sink so that `--tail` counts only matches.
+pub(super) fn count_only_matches(args: &LogsArgs, plan: &mut Plan) {
+    let before = args.before.or(args.context).unwrap_or(0);
+    if before + args.after.or(args.context).unwrap_or(0) == 0 {
+        return;
     }
+    // Errors were reported when the plan was built.
+    let Ok(Some(settings)) = args.to_filter(&mut FlagSources::default()) else { return };
+    let node = FlagSources::default().to_tree(&settings);
+    let given = Settings { node: &node, dir: Path::new("") };
+    let Some(filter) = Filter::from_settings(&given, &mut Diags::default()) else { return };
+    let Some(at) = plan.branches.iter().position(|branch| branch.name == OUTPUT) else { return };
+    let branch = plan.branches.remove(at);
+    let sink = match branch.sink {
+        AnySink::Sink(sink) => {
+            AnySink::Sink(Box::new(ContextSink { sink, filter, before, last_matches: Mutex::default() }))
+        }
+        other => other,
+    };
+    plan.branches.insert(at, Branch { sink, ..branch });
 }
 
 /// Sink wrapper that tags frames as matches or context.

@@ -3,15 +3,11 @@
 use std::path::Path;
 use std::time::Duration;
 
-use clap::ValueEnum;
-use serde_json::{Map, Value, json};
-
+use super::LogsArgs;
 use crate::cli::{DONE, FAILED, USAGE, engine_flags, fail};
 use crate::platform::deployment::ContainerState;
-use crate::platform::select::{self, LabelFilter, Selection, UnmatchedTarget};
+use crate::platform::select::{self, UnmatchedTarget};
 use crate::platform::{Client, Deployment, mcp_detection, self_container};
-
-use super::LogsArgs;
 
 /// Maximum number of deployments listed in a hint.
 const MAX_LISTED: usize = 30;
@@ -19,55 +15,6 @@ const MAX_LISTED: usize = 30;
 /// Maximum number of containers whose last lines are sampled for a hint, and the time limit for that.
 const MAX_SAMPLED: usize = 20;
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// How container logs are read.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub enum ReadMode {
-    /// From log files if possible, else through the API.
-    #[default]
-    Auto,
-    /// From log files.
-    File,
-    /// Through the container engine's API.
-    Api,
-}
-
-impl ReadMode {
-    /// Returns the value of the source's `read` setting.
-    fn as_str(self) -> &'static str {
-        match self {
-            ReadMode::Auto => "auto",
-            ReadMode::File => "file",
-            ReadMode::Api => "api",
-        }
-    }
-}
-
-impl LogsArgs {
-    fn to_selection(&self) -> Selection {
-        Selection {
-            all: self.all,
-            targets: self.targets.clone(),
-            labels: LabelFilter::parse_all(&self.label),
-            projects: self.project.clone(),
-            exclude: Vec::new(),
-            allow_unmatched_globs: self.follow,
-        }
-    }
-
-    /// Builds the `docker` source settings for the selected containers.
-    pub(super) fn to_docker(&self) -> Map<String, Value> {
-        let mut settings = self.engine.to_settings();
-        let mut put = |key: &str, value: Value| drop(settings.insert(key.to_owned(), value));
-        put("all", json!(self.all));
-        put("targets", json!(self.targets));
-        put("labels", json!(self.label));
-        put("projects", json!(self.project));
-        put("events", json!(self.events));
-        put("read", json!(self.read.as_str()));
-        settings
-    }
-}
 
 /// Resolves the targets against the container engine and replaces them with their resolved form. If there is nothing to
 /// read, prints the reason and returns the exit code as `Err`.

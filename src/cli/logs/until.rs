@@ -5,25 +5,13 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::config::units::{self, Interval};
+use super::LogsEnvironment;
 use crate::event::Nanos;
 use crate::telemetry::Progress;
-
-use super::{LogsArgs, LogsEnvironment};
 
 /// Idle time after which all records in the period are assumed to have arrived. Without notifications, files are polled
 /// once a second.
 const GRACE_PERIOD: Duration = Duration::from_millis(1200);
-
-impl LogsArgs {
-    /// Returns `--until` plus the reorder window, or `None` if the run has no end time.
-    pub(super) fn ends_at(&self, env: LogsEnvironment) -> Option<Nanos> {
-        let until = self.until.as_ref().filter(|_| self.follow)?;
-        let until = units::parse_time_bound(until, env.now, self.utc).ok()?;
-        let Interval(reorder) = Interval::parse(&self.reorder).ok()?;
-        Some(until.saturating_add(i64::try_from(reorder.as_nanos()).unwrap_or(i64::MAX)))
-    }
-}
 
 /// Stops the run after `end`, once no more records pass the `period` stage and none are in flight.
 pub(super) fn stop_after(end: Nanos, progress: Arc<Progress>, stop: watch::Sender<bool>) {
