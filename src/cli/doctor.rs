@@ -4,24 +4,21 @@ use chrono::DateTime;
 use clap::Args;
 use serde_json::json;
 
-use crate::config::units;
-use crate::event::unix_now;
-use crate::event::{Nanos, SECOND, time};
-use crate::platform::Deployment;
-
 use super::deployments::output_value::{OutputObject, OutputValue};
 use super::deployments::table::Colour;
 use super::deployments::{self, DeploymentFormat, humanize};
 use super::engine_flags::{self, EngineFlags};
-use super::logs::ColorFlag;
+use super::terminal::{ColorFlag, has_colour};
 use super::{fail, print};
+use crate::config::units;
+use crate::event::{Nanos, SECOND, time, unix_now};
+use crate::platform::Deployment;
+use diagnosis::{Diagnosis, SIGNALS, SignalCoverage};
+use evidence::Evidence;
 
 mod diagnosis;
 mod evidence;
 mod rules;
-
-use diagnosis::{Diagnosis, SIGNALS, SignalCoverage};
-use evidence::Evidence;
 
 /// Default lookback periods. The second applies to deployments that logged nothing in the first.
 const LOOKBACKS: [Nanos; 2] = [6 * 3600 * SECOND, 7 * 24 * 3600 * SECOND];
@@ -78,7 +75,7 @@ async fn show(args: &DoctorArgs) -> Result<u8, u8> {
     Ok(print(&match args.format {
         DeploymentFormat::Json => to_output(&reports).to_json(),
         DeploymentFormat::Table => {
-            let colours = deployments::has_colour(args.color);
+            let colours = has_colour(args.color);
             let texts: Vec<String> = reports.iter().map(|report| report.to_text(colours)).collect();
             texts.join("\n")
         }

@@ -1,18 +1,16 @@
 //! `mcpp list` and `mcpp list-deployments`: list the MCP deployments.
 
 use clap::Args;
-use terminal_size::{Width, terminal_size};
-
-use crate::platform::deployment::{ContainerState, Deployment};
-use crate::platform::health::{HealthLevel, Thresholds};
-use crate::platform::status_collector::StatusCollector;
 
 use super::deployments::recent_calls::CallPipeline;
 use super::deployments::table::{Colour, TableCell, framed};
 use super::deployments::{self, DeploymentFormat, humanize, json_output};
 use super::engine_flags::{self, EngineFlags};
-use super::logs::ColorFlag;
+use super::terminal::{ColorFlag, has_colour, terminal_width};
 use super::{print, status};
+use crate::platform::deployment::{ContainerState, Deployment};
+use crate::platform::health::{HealthLevel, Thresholds};
+use crate::platform::status_collector::StatusCollector;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -70,7 +68,7 @@ pub fn run_flat(args: &ListDeploymentsArgs) -> u8 {
 async fn list(args: &ListArgs) -> Result<u8, u8> {
     let client = args.engine.connect().await?;
     let all = deployments::select(&client, &[]).await?;
-    let colours = deployments::has_colour(args.color);
+    let colours = has_colour(args.color);
     if !args.status {
         return Ok(print(&match args.format {
             DeploymentFormat::Json => json_output::list(&all, &client).to_json(),
@@ -116,15 +114,6 @@ async fn list_flat(args: &ListDeploymentsArgs) -> Result<u8, u8> {
         .collect();
     let header = ["ID", "Name", "Template", "State", "Image", "Ports", "Backend"];
     Ok(print(&framed(&header, &rows, &[4, 1], terminal_width(), false)))
-}
-
-/// Returns the terminal width, if standard output is a terminal.
-pub(super) fn terminal_width() -> Option<usize> {
-    use std::io::IsTerminal;
-    if !std::io::stdout().is_terminal() {
-        return None;
-    }
-    terminal_size().map(|(Width(width), _)| usize::from(width))
 }
 
 fn to_table(all: &[Deployment], colours: bool) -> String {

@@ -11,7 +11,8 @@ use serde_json::{Map, Value, json};
 use tokio::sync::watch;
 
 use super::engine_flags::EngineFlags;
-use super::run::report;
+use super::run_report::report;
+use super::terminal::ColorFlag;
 use super::{DONE, FAILED, INTERRUPTED, MATCHED, USAGE, check, fail, progress, signals};
 use crate::config::flag_sources::{Condition, FlagSources};
 use crate::config::units::{self, Interval};
@@ -194,18 +195,6 @@ pub enum LogFormat {
     Plain,
     /// The original text.
     Raw,
-}
-
-/// Whether to write colours.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub enum ColorFlag {
-    /// Use colours if the output is a terminal that supports them.
-    #[default]
-    Auto,
-    /// Always use colours.
-    Always,
-    /// Never use colours.
-    Never,
 }
 
 /// How container logs are read.

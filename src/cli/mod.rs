@@ -2,6 +2,7 @@
 
 pub mod check;
 pub mod completions;
+mod data_dirs;
 mod deployments;
 pub mod dlq;
 pub mod doctor;
@@ -14,9 +15,11 @@ pub mod metrics;
 pub mod overview;
 mod progress;
 pub mod run;
+mod run_report;
 mod signals;
 pub mod spool;
 pub mod status;
+mod terminal;
 pub mod tools;
 
 use std::ffi::OsString;
@@ -214,7 +217,8 @@ fn existing_data_dir(named: Option<&Path>) -> Result<PathBuf, u8> {
     if let Some(dir) = named.filter(|dir| !dir.is_dir()) {
         return Err(fail(&format!("--data-dir: no such directory {}", dir.display())));
     }
-    run::data_dir(named).ok_or_else(|| fail("no data directory: HOME is not set; name one with --data-dir"))
+    data_dirs::data_dir(named)
+        .ok_or_else(|| fail("no data directory: HOME is not set; name one with --data-dir"))
 }
 
 /// Writes to stdout. A closed pipe counts as success.

@@ -1,29 +1,25 @@
 //! `mcpp run`: runs a pipeline file.
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::mpsc;
 
 use clap::Args;
 
-use crate::config::source_files::SourceFile;
-use crate::engine::RunOutcome;
-use crate::metrics::self_metrics;
-use crate::plan::{self, CheckedPipeline, LoadError, PipelineText, Plan};
-
+use super::data_dirs::data_dir;
 use super::signals::{self, RunSignal};
 use super::{BAD_FILE, DONE, FAILED, UNDELIVERED, check, fail, print_notice};
+use crate::config::source_files::SourceFile;
+use crate::metrics::self_metrics;
+use crate::plan::{self, CheckedPipeline, LoadError, PipelineText, Plan};
+use api::RunningPipelines;
+use pipelines::PipelineStarter;
 
 mod api;
 mod backlog;
 mod container_layer;
-mod dead_letters;
 mod pipelines;
 mod status;
-
-use api::RunningPipelines;
-use dead_letters::DlqLocation;
-use pipelines::PipelineStarter;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -199,83 +195,4 @@ fn require_valid(checked: impl IntoIterator<Item = CheckedPipeline>) -> Result<V
         bad = true;
     }
     if bad { Err(BAD_FILE) } else { Ok(plans) }
-}
-
-/// Reports the outcome of a run without a data directory and returns the exit code.
-pub(super) fn report(outcome: &RunOutcome) -> u8 {
-    report_with(outcome, None)
-}
-
-/// Reports the outcome of a run, with the command that shows its dead letters, and returns the exit code.
-fn report_with(outcome: &RunOutcome, store: Option<&DlqLocation>) -> u8 {
-    for failed in &outcome.failed {
-        print_notice(failed);
-    }
-    for (name, counters) in &outcome.branches {
-        let lost = counters.unaccounted();
-        if lost != 0 {
-            tracing::error!(sink = %name, events = lost, "events are not accounted for");
-        }
-        let refused = counters.refused.get();
-        if refused > 0 {
-            print_notice(&format!(
-                "sink {name}: {refused} non-numeric values or events with an implausible time were not counted"
-            ));
-        }
-        let late = counters.late.get();
-        if late > 0 {
-            print_notice(&format!(
-                "sink {name}: {late} events arrived after their window closed; see `late` and `lateness`"
-            ));
-        }
-    }
-    if outcome.truncated > 0 {
-        print_notice(&format!("{} records were too long and were truncated", outcome.truncated));
-    }
-    for line in dead_letters::summary_lines(outcome, store) {
-        print_notice(&line);
-    }
-    if outcome.spooled > 0 {
-        print_notice(&format!("{} events wait in the spool for the next run", outcome.spooled));
-    }
-    // Events for a closed pipe do not count as undelivered.
-    if outcome.undelivered > 0 && !outcome.closed {
-        print_notice(&format!("stopped with {} events not delivered", outcome.undelivered));
-        return UNDELIVERED;
-    }
-    if !outcome.failed.is_empty() || outcome.dead_letters_lost {
-        return FAILED;
-    }
-    DONE
-}
-
-/// Returns the given data directory, or the default one.
-pub(super) fn data_dir(named: Option<&Path>) -> Option<PathBuf> {
-    let default = || default_data_dir(|name| std::env::var_os(name).map(PathBuf::from));
-    named.map(Path::to_owned).or_else(default)
-}
-
-/// Lists the pipeline directories in a data directory, with their names. The data directory itself comes first, because
-/// older versions stored data there.
-pub(super) fn pipeline_dirs(dir: &Path) -> Vec<(Option<String>, PathBuf)> {
-    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
-    let mut all: Vec<_> = entries
-        .filter(|path| path.is_dir())
-        .map(|path| (path.file_name().map(|name| name.to_string_lossy().into_owned()), path))
-        .collect();
-    all.sort();
-    all.insert(0, (None, dir.to_owned()));
-    all
-}
-
-/// Returns `/var/lib/mcpp` for root, else `mcpp` in the XDG state directory.
-fn default_data_dir(env: impl Fn(&str) -> Option<PathBuf>) -> Option<PathBuf> {
-    // Only root can write there. The user id comes from `/proc/self` because `getuid` would need unsafe code.
-    let system = Path::new("/var/lib");
-    let is_root = std::fs::metadata("/proc/self").is_ok_and(|m| std::os::unix::fs::MetadataExt::uid(&m) == 0);
-    if is_root {
-        return Some(system.join("mcpp"));
-    }
-    let state = env("XDG_STATE_HOME").filter(|p| p.is_absolute());
-    Some(state.or_else(|| Some(env("HOME")?.join(".local/state")))?.join("mcpp"))
 }

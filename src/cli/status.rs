@@ -5,25 +5,22 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
+use super::deployments::json_output::{self, DetailLevel};
+use super::deployments::recent_calls::{CallPipeline, CallWatcher};
+use super::deployments::table::{Colour, TableCell, framed, pairs};
+use super::deployments::{self, humanize};
+use super::engine_flags::{self, EngineFlags};
+use super::terminal::{ColorFlag, has_colour, terminal_width};
+use super::{DONE, fail, print};
 use crate::config::units::Interval;
 use crate::platform::deployment::ContainerState;
 use crate::platform::health::{HealthLevel, Machine, Thresholds, memory_limit};
 use crate::platform::probe::{Probe, Prober};
 use crate::platform::status_collector::{DeploymentStatus, StatusCollector, TIMEOUTS};
 use crate::platform::{Client, Deployment};
-
-use super::deployments::json_output::DetailLevel;
-use super::deployments::recent_calls::{CallPipeline, CallWatcher};
-use super::deployments::table::{Colour, TableCell, framed, pairs};
-use super::deployments::{self, humanize, json_output};
-use super::engine_flags::{self, EngineFlags};
-use super::list::terminal_width;
-use super::logs::ColorFlag;
-use super::{DONE, fail, print};
+use live_screen::LiveScreen;
 
 mod live_screen;
-
-use live_screen::LiveScreen;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -163,7 +160,7 @@ async fn show(args: &StatusArgs) -> Result<u8, u8> {
         format: args.format,
         single: args.names.len() == 1,
         watch: args.watch,
-        colours: deployments::has_colour(args.color),
+        colours: has_colour(args.color),
     };
     let mut chosen = deployments::select(&client, &args.names).await?;
     let mut collector = StatusCollector::start(&client, limits).await;

@@ -12,8 +12,8 @@ use super::deployments::output_value::{OutputObject, OutputValue};
 use super::deployments::table::{TableCell, framed};
 use super::deployments::{self, DeploymentFormat, humanize};
 use super::engine_flags::{self, EngineFlags};
-use super::list::terminal_width;
 use super::status::parse_interval;
+use super::terminal::terminal_width;
 use super::{USAGE, fail, print};
 
 const EXAMPLES: &str = "\

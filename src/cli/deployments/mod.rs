@@ -14,11 +14,9 @@ use std::io::IsTerminal;
 
 use clap::ValueEnum;
 
+use super::{FAILED, fail};
 use crate::platform::select::{ResolvedSelection, Selection, is_mcp};
 use crate::platform::{Client, Deployment};
-
-use super::logs::ColorFlag;
-use super::{FAILED, fail};
 
 /// Output format for deployments.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -28,17 +26,6 @@ pub enum DeploymentFormat {
     Table,
     /// JSON.
     Json,
-}
-
-/// Whether to write colours on standard output.
-pub(super) fn has_colour(color: ColorFlag) -> bool {
-    let set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty() && value != "0");
-    match color {
-        ColorFlag::Always => true,
-        ColorFlag::Never => false,
-        ColorFlag::Auto if set("CLICOLOR_FORCE") => true,
-        ColorFlag::Auto => std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none(),
-    }
 }
 
 /// Returns the deployments matching `targets` (all MCP deployments if empty), sorted by name. The error is an exit

@@ -26,7 +26,7 @@ use crate::platform::select::ResolvedSelection;
 use crate::platform::status_collector::StatusCollector;
 use crate::telemetry::error_chain;
 
-use super::super::run::report;
+use super::super::run_report::report;
 use super::super::{DONE, FAILED, deployments, fail};
 use super::{LogPipeline, MetricsArgs, RecentCalls, containers, sinks};
 

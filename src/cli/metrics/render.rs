@@ -7,7 +7,7 @@ use crate::platform::status_collector::DeploymentStatus;
 use super::super::deployments::humanize;
 use super::super::deployments::output_value::{OutputObject, OutputValue};
 use super::super::deployments::table::{TableCell, framed};
-use super::super::list::terminal_width;
+use super::super::terminal::terminal_width;
 use super::containers::COLUMNS;
 use super::tools::{DeploymentToolMetrics, ToolMetrics, ToolsByDeployment};
 use super::trend_sample::{TrendSample, csv_header, format_time, now, number, to_csv};

@@ -20,9 +20,10 @@ use crate::stages::metrics::saved_tools;
 use crate::telemetry::error_chain;
 use crate::telemetry::read_counters::READ;
 
+use super::super::data_dirs::{data_dir, pipeline_dirs};
 use super::super::deployments::log_pipeline::LogPipeline;
 use super::super::deployments::recent_calls::{CallPipeline, RecentCalls};
-use super::super::run::{data_dir, pipeline_dirs, report};
+use super::super::run_report::report;
 use super::super::{DONE, FAILED, existing_data_dir, fail};
 use super::{MetricsArgs, sinks};
 

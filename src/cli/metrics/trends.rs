@@ -10,11 +10,11 @@ use std::time::Duration;
 use crate::platform::Deployment;
 use crate::platform::select::{Selection, UnmatchedTarget};
 
+use super::super::data_dirs::pipeline_dirs;
 use super::super::deployments::humanize;
 use super::super::deployments::output_value::{OutputObject, OutputValue};
 use super::super::deployments::table::{TableCell, framed};
-use super::super::list::terminal_width;
-use super::super::run::pipeline_dirs;
+use super::super::terminal::terminal_width;
 use super::super::{FAILED, USAGE, existing_data_dir, fail, print};
 use super::trend_sample::{self, TrendSample, csv_header, format_time, to_csv};
 use super::trend_store::{self, STEP};

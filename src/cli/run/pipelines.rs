@@ -19,11 +19,11 @@ use crate::plan::Plan;
 use crate::telemetry::Progress;
 use crate::telemetry::error_chain;
 
+use super::super::run_report::{DlqLocation, report_with};
+use super::RunArgs;
 use super::api::{self, RunningPipelines};
 use super::backlog::{BacklogReport, BacklogReporter};
-use super::dead_letters::DlqLocation;
 use super::status::RunStatus;
-use super::{RunArgs, report_with};
 
 /// State needed to start pipelines, kept across reloads.
 pub(super) struct PipelineStarter<'a> {

@@ -24,7 +24,7 @@ use crate::sinks::console::{ConsoleStream, StreamReader};
 use crate::telemetry::BranchSnapshot;
 use crate::telemetry::follow_status::{FOLLOW, clear_status_line, lock_terminal};
 
-use super::dead_letters::DlqLocation;
+use super::super::run_report::DlqLocation;
 
 /// How long sinks print nothing to the terminal before the status line appears.
 const IDLE_DELAY: Duration = Duration::from_secs(3);

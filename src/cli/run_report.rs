@@ -1,9 +1,11 @@
-//! The dead letters of a run: how many each sink has, and the command that shows them.
+//! Reports the outcome of a run: failures, undelivered events, and dead letters with the command that shows them.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 
+use super::data_dirs::data_dir;
+use super::{DONE, FAILED, UNDELIVERED, print_notice};
 use crate::engine::RunOutcome;
 
 /// The location of a pipeline's dead letters.
@@ -15,8 +17,56 @@ pub(super) struct DlqLocation {
     pub(super) pipeline: String,
 }
 
+/// Reports the outcome of a run without a data directory and returns the exit code.
+pub(super) fn report(outcome: &RunOutcome) -> u8 {
+    report_with(outcome, None)
+}
+
+/// Reports the outcome of a run, with the command that shows its dead letters, and returns the exit code.
+pub(super) fn report_with(outcome: &RunOutcome, store: Option<&DlqLocation>) -> u8 {
+    for failed in &outcome.failed {
+        print_notice(failed);
+    }
+    for (name, counters) in &outcome.branches {
+        let lost = counters.unaccounted();
+        if lost != 0 {
+            tracing::error!(sink = %name, events = lost, "events are not accounted for");
+        }
+        let refused = counters.refused.get();
+        if refused > 0 {
+            print_notice(&format!(
+                "sink {name}: {refused} non-numeric values or events with an implausible time were not counted"
+            ));
+        }
+        let late = counters.late.get();
+        if late > 0 {
+            print_notice(&format!(
+                "sink {name}: {late} events arrived after their window closed; see `late` and `lateness`"
+            ));
+        }
+    }
+    if outcome.truncated > 0 {
+        print_notice(&format!("{} records were too long and were truncated", outcome.truncated));
+    }
+    for line in dead_letter_lines(outcome, store) {
+        print_notice(&line);
+    }
+    if outcome.spooled > 0 {
+        print_notice(&format!("{} events wait in the spool for the next run", outcome.spooled));
+    }
+    // Events for a closed pipe do not count as undelivered.
+    if outcome.undelivered > 0 && !outcome.closed {
+        print_notice(&format!("stopped with {} events not delivered", outcome.undelivered));
+        return UNDELIVERED;
+    }
+    if !outcome.failed.is_empty() || outcome.dead_letters_lost {
+        return FAILED;
+    }
+    DONE
+}
+
 /// Returns one summary line per sink that has dead letters.
-pub(super) fn summary_lines(outcome: &RunOutcome, store: Option<&DlqLocation>) -> Vec<String> {
+fn dead_letter_lines(outcome: &RunOutcome, store: Option<&DlqLocation>) -> Vec<String> {
     let total = outcome.dead_letters;
     if total == 0 {
         return Vec::new();
@@ -43,7 +93,7 @@ impl DlqLocation {
         let is_flag = |name: &str| name.starts_with('-');
         let between = if is_flag(&self.pipeline) { '=' } else { ' ' };
         let mut flags = format!("--pipeline{between}{}", self.pipeline);
-        if super::data_dir(None).is_none_or(|default| default != self.data_dir) {
+        if data_dir(None).is_none_or(|default| default != self.data_dir) {
             let path = std::path::absolute(&self.data_dir).unwrap_or_else(|_| self.data_dir.clone());
             flags += &format!(" --data-dir {}", quoted(path.as_os_str()));
         }
@@ -104,10 +154,10 @@ mod tests {
 
     #[test]
     fn command_includes_data_dir_and_pipeline() {
-        let kept = DlqLocation { data_dir: "/srv/a b".into(), pipeline: "web".to_owned() };
-        assert_eq!(kept.show_command("out"), "mcpp dlq show out --pipeline web --data-dir '/srv/a b'");
-        assert_eq!(kept.show_command("-x"), "mcpp dlq show --pipeline web --data-dir '/srv/a b' -- -x");
-        let Some(data_dir) = super::super::data_dir(None) else { return };
+        let location = DlqLocation { data_dir: "/srv/a b".into(), pipeline: "web".to_owned() };
+        assert_eq!(location.show_command("out"), "mcpp dlq show out --pipeline web --data-dir '/srv/a b'");
+        assert_eq!(location.show_command("-x"), "mcpp dlq show --pipeline web --data-dir '/srv/a b' -- -x");
+        let Some(data_dir) = data_dir(None) else { return };
         let usual = DlqLocation { data_dir, pipeline: "web".to_owned() };
         assert_eq!(usual.show_command("out"), "mcpp dlq show out --pipeline web");
     }

@@ -1,0 +1,34 @@
+//! Locates the data directory and the pipelines' directories in it.
+
+use std::path::{Path, PathBuf};
+
+/// Returns the given data directory, or the default one.
+pub(super) fn data_dir(named: Option<&Path>) -> Option<PathBuf> {
+    let default = || default_data_dir(|name| std::env::var_os(name).map(PathBuf::from));
+    named.map(Path::to_owned).or_else(default)
+}
+
+/// Lists the pipeline directories in a data directory, with their names. The data directory itself comes first, because
+/// older versions stored data there.
+pub(super) fn pipeline_dirs(dir: &Path) -> Vec<(Option<String>, PathBuf)> {
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    let mut all: Vec<_> = entries
+        .filter(|path| path.is_dir())
+        .map(|path| (path.file_name().map(|name| name.to_string_lossy().into_owned()), path))
+        .collect();
+    all.sort();
+    all.insert(0, (None, dir.to_owned()));
+    all
+}
+
+/// Returns `/var/lib/mcpp` for root, else `mcpp` in the XDG state directory.
+fn default_data_dir(env: impl Fn(&str) -> Option<PathBuf>) -> Option<PathBuf> {
+    // Only root can write there. The user id comes from `/proc/self` because `getuid` would need unsafe code.
+    let system = Path::new("/var/lib");
+    let is_root = std::fs::metadata("/proc/self").is_ok_and(|m| std::os::unix::fs::MetadataExt::uid(&m) == 0);
+    if is_root {
+        return Some(system.join("mcpp"));
+    }
+    let state = env("XDG_STATE_HOME").filter(|p| p.is_absolute());
+    Some(state.or_else(|| Some(env("HOME")?.join(".local/state")))?.join("mcpp"))
+}
