@@ -17,7 +17,7 @@ use super::{DONE, FAILED, INTERRUPTED, MATCHED, USAGE, check, fail, progress, si
 use crate::config::flag_sources::{Condition, FlagSources};
 use crate::config::units::{self, Interval};
 use crate::engine::{self, EngineOptions};
-use crate::event::{Level, Nanos, time};
+use crate::event::{Level, Nanos, time, unix_now};
 use crate::plan::{self, Plan};
 use crate::platform::select::{LabelFilter, Selection};
 use crate::telemetry::read_counters::READ;
@@ -258,8 +258,7 @@ pub struct LogsEnvironment {
 impl LogsEnvironment {
     /// Returns the context of this process.
     pub fn current() -> LogsEnvironment {
-        let now = chrono::Utc::now().timestamp_nanos_opt().unwrap_or(0);
-        LogsEnvironment { now, terminal: std::io::stdout().is_terminal() }
+        LogsEnvironment { now: unix_now(), terminal: std::io::stdout().is_terminal() }
     }
 }
 

@@ -11,20 +11,18 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use serde_json::{Map, Value, json};
 
+use super::engine_flags::{self, EngineFlags};
+use super::status::parse_interval;
+use super::{DONE, USAGE, deployments, fail, print};
 use crate::config::units;
-use crate::event::{Nanos, time};
+use crate::event::{Nanos, time, unix_now};
 use crate::metrics::ExpositionFormat;
 use crate::platform::health::Thresholds;
 use crate::platform::probe::Prober;
 use crate::platform::select::{LabelFilter, Selection};
 use crate::platform::status_collector::StatusCollector;
-
-use super::deployments::log_pipeline::LogPipeline;
-use super::deployments::recent_calls::RecentCalls;
-use super::deployments::{self};
-use super::engine_flags::{self, EngineFlags};
-use super::status::parse_interval;
-use super::{DONE, USAGE, fail, print};
+use render::MetricsView;
+use tools::ToolsByDeployment;
 
 mod containers;
 mod exporter;
@@ -35,9 +33,6 @@ pub(in crate::cli) mod trend_recorder;
 mod trend_sample;
 mod trend_store;
 mod trends;
-
-use render::MetricsView;
-use tools::ToolsByDeployment;
 
 /// Timeout for listing a deployment's tools.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -122,7 +117,7 @@ impl MetricsArgs {
 
     /// Parses `--since`. The error is an exit code.
     fn start_time(&self) -> Result<Option<Nanos>, u8> {
-        let now = chrono::Utc::now().timestamp_nanos_opt().unwrap_or(0);
+        let now = unix_now();
         let begin = self.since.as_ref().map(|since| units::parse_time_bound(since, now, false)).transpose();
         begin.map_err(|message| {
             fail(&format!("--since: {message}"));

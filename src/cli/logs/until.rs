@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use super::LogsEnvironment;
-use crate::event::Nanos;
+use crate::event::{Nanos, unix_now};
 use crate::telemetry::Progress;
 
 /// Idle time after which all records in the period are assumed to have arrived. Without notifications, files are polled
@@ -17,7 +16,7 @@ const GRACE_PERIOD: Duration = Duration::from_millis(1200);
 pub(super) fn stop_after(end: Nanos, progress: Arc<Progress>, stop: watch::Sender<bool>) {
     crate::cli::in_background(move || {
         loop {
-            let left = end.saturating_sub(LogsEnvironment::current().now);
+            let left = end.saturating_sub(unix_now());
             if left <= 0 {
                 break;
             }

@@ -13,8 +13,13 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::time::{Instant, sleep_until};
 
+use super::super::deployments::log_pipeline::LogPipeline;
+use super::super::deployments::recent_calls::RecentCalls;
+use super::super::run_report::report;
+use super::super::{DONE, FAILED, deployments, fail};
+use super::{MetricsArgs, containers, sinks};
 use crate::config::units;
-use crate::event::BoxFuture;
+use crate::event::{BoxFuture, unix_now};
 use crate::metrics::catalog::lookup;
 use crate::metrics::{MetricValue, MetricsSnapshot, Series};
 use crate::output::metric_sink::MetricSink;
@@ -25,10 +30,6 @@ use crate::platform::health::Thresholds;
 use crate::platform::select::ResolvedSelection;
 use crate::platform::status_collector::StatusCollector;
 use crate::telemetry::error_chain;
-
-use super::super::run_report::report;
-use super::super::{DONE, FAILED, deployments, fail};
-use super::{LogPipeline, MetricsArgs, RecentCalls, containers, sinks};
 
 /// Interval between container polls.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -56,7 +57,7 @@ pub(super) fn parse_address(text: &str) -> Result<SocketAddr, String> {
 
 /// Serves until a signal arrives or the pipeline fails.
 pub(super) async fn run(args: &MetricsArgs, listen: SocketAddr) -> Result<u8, u8> {
-    let now = chrono::Utc::now().timestamp_nanos_opt().unwrap_or(0);
+    let now = unix_now();
     let since = args.start_time()?.unwrap_or(now);
     let client = args.engine.connect().await?.with_timeouts(TIMEOUTS);
     let selection = args.to_selection();
