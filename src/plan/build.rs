@@ -15,7 +15,7 @@ use super::examples;
 use super::explain::PlanExplanation;
 use super::file_conflicts;
 use super::pushdown;
-use super::{Branch, Plan, PlannedSource, PlannedStage, RunSettings};
+use super::{Branch, Plan, PlannedSource, PlannedStage, RunSettings, StageInputs};
 use crate::config::document::{self, Node};
 use crate::config::expand::{Secrets, VariableLookup, expand};
 use crate::config::flag_sources::FlagSources;
@@ -250,12 +250,6 @@ impl BuildContext {
         let report = Report::new(files, diags, secrets);
         CheckedPipeline { plan: (!report.has_errors()).then_some(plan), report, explain }
     }
-}
-
-/// The input schemas of a sequence of stages.
-pub(super) struct StageInputs {
-    /// One per stage, followed by the last stage's output schema.
-    pub schemas: Vec<Schema>,
 }
 
 struct PlanBuilder<'a> {

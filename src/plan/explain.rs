@@ -4,9 +4,8 @@ use std::fmt::Write as _;
 
 use serde_json::{Value, json};
 
-use super::Plan;
-use super::build::StageInputs;
 use super::pushdown::PushdownPlan;
+use super::{Plan, StageInputs};
 use crate::config::expand::Secrets;
 use crate::event::{Presence, Schema};
 
@@ -95,11 +94,11 @@ impl PlanExplanation {
 
     /// Renders the explanation as JSON.
     pub fn to_json(&self) -> Value {
-        let stages_to_json = |stages_to_json: &StagePath| -> Vec<Value> {
-            stages_to_json.stages
+        let stages_to_json = |path: &StagePath| -> Vec<Value> {
+            path.stages
                 .iter()
                 .enumerate()
-                .map(|(at, kind)| json!({ "kind": kind, "schema": stages_to_json.schemas.get(at + 1).map(schema_to_json) }))
+                .map(|(at, kind)| json!({ "kind": kind, "schema": path.schemas.get(at + 1).map(schema_to_json) }))
                 .collect()
         };
         let sinks: Vec<Value> = self

@@ -57,6 +57,12 @@ pub struct PlannedStage {
     pub schema: Schema,
 }
 
+/// The input schemas of a sequence of stages.
+struct StageInputs {
+    /// One per stage, followed by the last stage's output schema.
+    schemas: Vec<Schema>,
+}
+
 /// A sink of a plan, with its own stages.
 pub struct Branch {
     /// Its name in the file.

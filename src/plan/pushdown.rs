@@ -6,8 +6,7 @@
 
 use std::collections::HashMap;
 
-use super::build::StageInputs;
-use super::{Plan, PlannedStage};
+use super::{Plan, PlannedStage, StageInputs};
 use crate::event::Schema;
 use crate::output::EventInterest;
 use crate::stages::prefilter::{PushdownHint, RequiredLiterals};
