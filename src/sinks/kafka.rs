@@ -158,9 +158,15 @@ pub struct KafkaSink {
     address: String,
     /// Identifies this sink by machine and location in the pipeline file; hashed into `mcpp-origin`.
     sink_id: u128,
-    session: Mutex<Option<Arc<ProducerSession>>>,
+    session: Mutex<Option<Arc<SinkSession>>>,
     /// Current limit on the uncompressed batch size.
     batch_bytes: AtomicUsize,
+}
+
+/// A producer and its transaction, which are replaced together.
+struct SinkSession {
+    producer: Arc<ProducerSession>,
+    transaction: tokio::sync::Mutex<transaction::TransactionState>,
 }
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
@@ -271,7 +277,7 @@ fn configure(settings: &KafkaSettings, given: &Settings<'_>, diags: &mut Diags) 
 
 impl KafkaSink {
     /// Returns the producer session, creating it if necessary.
-    fn session(&self) -> Result<Arc<ProducerSession>, RequestError> {
+    fn session(&self) -> Result<Arc<SinkSession>, RequestError> {
         let mut session = self.session.lock().unwrap_or_else(|e| e.into_inner());
         if let Some(session) = &*session {
             return Ok(session.clone());
@@ -282,20 +288,21 @@ impl KafkaSink {
         Ok(created)
     }
 
-    fn new_session(&self) -> Result<Arc<ProducerSession>, KafkaError> {
+    fn new_session(&self) -> Result<Arc<SinkSession>, KafkaError> {
         let mut config = self.config.clone();
         config.set("batch.size", self.batch_bytes.load(Ordering::Relaxed).to_string());
-        ProducerSession::new(&config).map(Arc::new)
+        let producer = Arc::new(ProducerSession::new(&config)?);
+        Ok(Arc::new(SinkSession { producer, transaction: tokio::sync::Mutex::default() }))
     }
 
     /// Replaces a producer session that has failed or whose batches are too large. It must have no messages in flight.
-    fn replace_session(&self, old: Arc<ProducerSession>) {
+    fn replace_session(&self, old: Arc<SinkSession>) {
         let mut session = self.session.lock().unwrap_or_else(|e| e.into_inner());
         if session.as_ref().is_some_and(|session| Arc::ptr_eq(session, &old)) {
             // If none can be opened, the next request tries again.
             *session = self.new_session().ok();
             if let Some(next) = session.as_ref().filter(|_| !self.transactional) {
-                next.inherit(&old);
+                next.producer.inherit(&old.producer);
             }
         }
         drop(session);
@@ -308,7 +315,7 @@ impl KafkaSink {
         let is_too_large =
             |result: &MessageResult| matches!(result, MessageResult::BatchRejected { too_large: true, .. });
         let rejected = request.iter_frames().zip(results).filter(|(_, result)| is_too_large(result));
-        let sizes: Vec<usize> = rejected.map(|(piece, _)| piece.header.len() + piece.body.len()).collect();
+        let sizes: Vec<usize> = rejected.map(|(frame, _)| frame.header.len() + frame.body.len()).collect();
         let current = self.batch_bytes.load(Ordering::Relaxed);
         let next = (sizes.iter().sum::<usize>().min(current) / 2).max(MIN_BATCH_BYTES);
         if sizes.len() < 2 || next >= current {
@@ -329,7 +336,7 @@ impl KafkaSink {
         request: &Request,
         results: &[MessageResult],
     ) -> Result<SinkResponse, RequestError> {
-        let ids: Vec<EventId> = request.iter_frames().map(|piece| message_id(&piece)).collect();
+        let ids: Vec<EventId> = request.iter_frames().map(|frame| message_id(&frame)).collect();
         session.track_overtaken(&ids, results);
         if results.iter().all(|result| *result == MessageResult::Stored) {
             return Ok(SinkResponse::AllStored);
@@ -373,18 +380,18 @@ impl KafkaSink {
 }
 
 /// The id that tracks a message until its request completes.
-fn message_id(piece: &RequestFrame<'_>) -> EventId {
-    piece.frame.id.unwrap_or_else(|| EventId(xxh3_128(piece.body)))
+fn message_id(frame: &RequestFrame<'_>) -> EventId {
+    frame.frame.id.unwrap_or_else(|| EventId(xxh3_128(frame.body)))
 }
 
 /// Converts a frame to a librdkafka record, without its sequence number if later ones are already stored. Returns
 /// `None` if the frame header is corrupt.
-fn record<'p>(piece: &RequestFrame<'p>, is_overtaken: bool) -> Option<FutureRecord<'p, [u8], [u8]>> {
-    let head = record_header::read(piece.header)?;
+fn record<'p>(frame: &RequestFrame<'p>, is_overtaken: bool) -> Option<FutureRecord<'p, [u8], [u8]>> {
+    let head = record_header::read(frame.header)?;
     let mut headers = OwnedHeaders::new_with_capacity(head.headers.len() + 4);
     let text = |key, value: &str| (key, value.to_owned());
-    let id = piece.frame.id.map(|id| text("mcpp-id", &id.to_string()));
-    let key = piece.frame.key;
+    let id = frame.frame.id.map(|id| text("mcpp-id", &id.to_string()));
+    let key = frame.frame.key;
     // Events without a position in a replayable log have no sequence number.
     let numbering =
         head.numbering.filter(|_| key.seq > 0 && !is_overtaken).map(|SequenceSource { origin, epoch }| {
@@ -400,12 +407,12 @@ fn record<'p>(piece: &RequestFrame<'p>, is_overtaken: bool) -> Option<FutureReco
     for (key, value) in &head.headers {
         headers = headers.insert(Header { key, value: Some(*value) });
     }
-    let mut record = FutureRecord::to(head.topic).payload(piece.body).headers(headers);
+    let mut record = FutureRecord::to(head.topic).payload(frame.body).headers(headers);
     if !head.key.is_empty() {
         record = record.key(head.key);
     }
-    if piece.frame.time != NO_TIME && piece.frame.time > 0 {
-        record = record.timestamp(piece.frame.time / 1_000_000);
+    if frame.frame.time != NO_TIME && frame.frame.time > 0 {
+        record = record.timestamp(frame.frame.time / 1_000_000);
     }
     Some(record)
 }
@@ -469,9 +476,10 @@ impl NetworkSink for KafkaSink {
     fn send<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<SinkResponse, RequestError>> {
         Box::pin(async move {
             let session = self.session()?;
-            let ids = request.iter_frames().map(|piece| message_id(&piece));
-            let records =
-                request.iter_frames().map(|piece| record(&piece, session.is_overtaken(message_id(&piece))));
+            let ids = request.iter_frames().map(|frame| message_id(&frame));
+            let records = request
+                .iter_frames()
+                .map(|frame| record(&frame, session.producer.is_overtaken(message_id(&frame))));
             let Some(records) = records.collect::<Option<Vec<_>>>() else {
                 return Err(RequestError::Refused {
                     status: None,
@@ -481,16 +489,16 @@ impl NetworkSink for KafkaSink {
             let records = ids.zip(records);
             let mut needs_new_session = false;
             let response = if self.transactional {
-                transaction::send(&session, records).await
+                transaction::send(&session.producer, &mut *session.transaction.lock().await, records).await
             } else {
-                let results = session.send(records).await;
+                let results = session.producer.send(records).await;
                 // Keep a producer that other requests still use; the next rejection shrinks the batches.
                 let is_exclusive = Arc::strong_count(&session) <= 2;
-                needs_new_session =
-                    is_exclusive && results.as_ref().is_ok_and(|fates| self.shrink_batches(request, fates));
-                results.and_then(|results| KafkaSink::combine_results(&session, request, &results))
+                needs_new_session = is_exclusive
+                    && results.as_ref().is_ok_and(|results| self.shrink_batches(request, results));
+                results.and_then(|results| KafkaSink::combine_results(&session.producer, request, &results))
             };
-            if let Some(reason) = session.fatal_error() {
+            if let Some(reason) = session.producer.fatal_error() {
                 tracing::warn!(sink = "kafka", "restarting the producer: {reason}");
                 needs_new_session = true;
             }
@@ -506,7 +514,7 @@ impl NetworkSink for KafkaSink {
             let session = self.session()?;
             let shared = session.clone();
             let task = tokio::task::spawn_blocking(move || {
-                let client = shared.producer.client();
+                let client = shared.producer.handle.client();
                 let metadata = client.fetch_metadata(None, PROBE_TIMEOUT);
                 metadata.map(|found| {
                     (found.brokers().len(), found.topics().len(), client.fetch_cluster_id(PROBE_TIMEOUT))
@@ -518,6 +526,7 @@ impl NetworkSink for KafkaSink {
                     Ok(format!("Kafka cluster{cluster}, {brokers} brokers, {topics} topics"))
                 }
                 Ok(Err(error)) => Err(session
+                    .producer
                     .callbacks
                     .outage_error()
                     .unwrap_or(RequestError::Later { reason: error.to_string(), after: None })),

@@ -22,8 +22,6 @@ use crate::output::network_sink::RequestError;
 use crate::output::{FrameResult, Rejection};
 use crate::telemetry::librdkafka;
 
-use super::transaction::TransactionState;
-
 /// Delay before enqueuing again when librdkafka's queue is full.
 const QUEUE_FULL_BACKOFF: Duration = Duration::from_millis(5);
 
@@ -110,7 +108,7 @@ enum MessageState {
 /// A producer and its delivery state.
 pub struct ProducerSession {
     /// The librdkafka producer.
-    pub producer: Producer,
+    pub handle: Producer,
     /// Its callbacks, which track broker outages.
     pub callbacks: ProducerCallbacks,
     /// Messages from abandoned or failed requests, kept for the retry.
@@ -119,8 +117,6 @@ pub struct ProducerSession {
     overtaken: Mutex<HashSet<EventId>>,
     /// Held while enqueuing, so that messages keep request order.
     enqueue_lock: tokio::sync::Mutex<()>,
-    /// Transaction state.
-    pub transaction: tokio::sync::Mutex<TransactionState>,
     /// `batch.num.messages` is 1, so each record is its own batch.
     has_single_batches: bool,
 }
@@ -176,14 +172,13 @@ impl ProducerSession {
     /// Creates a producer, which connects lazily.
     pub fn new(config: &ClientConfig) -> Result<ProducerSession, KafkaError> {
         let callbacks = ProducerCallbacks::default();
-        let producer = config.create_with_context(callbacks.clone())?;
+        let handle = config.create_with_context(callbacks.clone())?;
         Ok(ProducerSession {
-            producer,
+            handle,
             callbacks,
             carried_over: Mutex::default(),
             overtaken: Mutex::default(),
             enqueue_lock: tokio::sync::Mutex::default(),
-            transaction: tokio::sync::Mutex::default(),
             has_single_batches: config.get("batch.num.messages") == Some("1"),
         })
     }
@@ -206,7 +201,7 @@ impl ProducerSession {
                 Some(MessageState::InFlight(future)) => DeliveryState::InFlight(future),
                 Some(MessageState::Stored) => DeliveryState::Done(MessageResult::Stored),
                 None => loop {
-                    match self.producer.send_result(record) {
+                    match self.handle.send_result(record) {
                         Ok(future) => break DeliveryState::InFlight(future),
                         Err((error, back)) if code(&error) == Some(RDKafkaErrorCode::QueueFull) => {
                             record = back;
@@ -285,7 +280,7 @@ impl ProducerSession {
 
     /// The producer's fatal error, if any.
     pub fn fatal_error(&self) -> Option<String> {
-        self.producer.client().fatal_error().map(|(_, reason)| reason)
+        self.handle.client().fatal_error().map(|(_, reason)| reason)
     }
 }
 

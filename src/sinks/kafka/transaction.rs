@@ -52,9 +52,9 @@ pub struct TransactionState {
 /// Sends records in one transaction.
 pub async fn send<'r>(
     session: &Arc<ProducerSession>,
+    state: &mut TransactionState,
     records: impl Iterator<Item = (EventId, FutureRecord<'r, [u8], [u8]>)>,
 ) -> Result<SinkResponse, RequestError> {
-    let mut state = session.transaction.lock().await;
     state.finish_call(session).await?;
     if !state.initialized {
         state.call(session, BrokerCall::Init).await?;
@@ -166,10 +166,10 @@ impl TransactionState {
 impl BrokerCall {
     fn run(self, session: &ProducerSession) -> Result<(), KafkaError> {
         match self {
-            BrokerCall::Init => session.producer.init_transactions(CALL_TIMEOUT),
-            BrokerCall::Begin => session.producer.begin_transaction(),
-            BrokerCall::Abort => session.producer.abort_transaction(CALL_TIMEOUT),
-            BrokerCall::Commit => session.producer.commit_transaction(CALL_TIMEOUT),
+            BrokerCall::Init => session.handle.init_transactions(CALL_TIMEOUT),
+            BrokerCall::Begin => session.handle.begin_transaction(),
+            BrokerCall::Abort => session.handle.abort_transaction(CALL_TIMEOUT),
+            BrokerCall::Commit => session.handle.commit_transaction(CALL_TIMEOUT),
         }
     }
 }
