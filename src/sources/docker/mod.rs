@@ -20,6 +20,7 @@ mod lifecycle;
 mod log_files;
 mod position;
 mod reader_context;
+mod standby;
 mod supervisor;
 
 use std::collections::BTreeMap;

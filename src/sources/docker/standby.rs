@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::reader_context::ReaderContext;
 use crate::platform::address::Address;
 use crate::platform::client::{ReadTimeout, ResponseBody};
 use crate::platform::{Client, ClientError};
-use crate::sources::docker::reader_context::ReaderContext;
 
 /// Timeout for opening a standby.
 pub(super) const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
