@@ -95,14 +95,23 @@ pub(super) enum ReadOutcome {
     Unreadable(String),
 }
 
+/// How the log is requested.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RequestMode {
+    /// Follow the log, with standbys if the engine needs them.
+    Follow,
+    /// Follow in a single response, because the last ones could not be joined. Applies to one request.
+    FollowWithoutStandby,
+    /// Poll, because the log rotates too fast for the engine to follow it.
+    Poll,
+}
+
 /// How a log response ended.
 enum ResponseEnd {
     /// The engine sent everything it has.
     Complete,
-    /// The followed stream is unreliable; switch to polling.
-    Desynced,
-    /// A poll completed; `busy` if the log may have rotated meanwhile.
-    Polled { busy: bool },
+    /// The log must be requested again, in this mode.
+    Again(RequestMode),
     /// The source is shutting down, or the pipeline has closed.
     Stop,
 }
@@ -164,10 +173,7 @@ pub(super) struct ApiReader {
     is_one_file: bool,
     /// The last response was large enough for the log to have rotated.
     may_have_rotated: bool,
-    /// Poll the log instead of following it.
-    polling: bool,
-    /// The next request must use a single response, without standbys.
-    single_response: bool,
+    mode: RequestMode,
     /// The `since` of the last request.
     requested_since: Option<Nanos>,
     failing: bool,
@@ -242,8 +248,7 @@ impl ApiReader {
             }),
             sent: 0,
             may_have_rotated: false,
-            polling: false,
-            single_response: false,
+            mode: RequestMode::Follow,
             requested_since: None,
             failing: false,
             fully_read_run: None,
@@ -276,12 +281,8 @@ impl ApiReader {
             self.splitter.clear();
             let runs = match result {
                 Ok(ResponseEnd::Stop) => return ReadOutcome::Read,
-                Ok(ResponseEnd::Desynced) => {
-                    self.polling = true;
-                    true
-                }
-                Ok(ResponseEnd::Polled { busy }) => {
-                    self.polling = busy;
+                Ok(ResponseEnd::Again(mode)) => {
+                    self.mode = mode;
                     true
                 }
                 Ok(ResponseEnd::Complete) => {
@@ -330,7 +331,7 @@ impl ApiReader {
                 (self.fully_read_run, self.followed_run) = (None, None);
             }
             let (id, lifecycle_rx) = (self.id.clone(), &mut self.lifecycle);
-            let wait = if self.polling {
+            let wait = if self.mode == RequestMode::Poll {
                 requested_at.elapsed().clamp(POLL_DELAY.0, POLL_DELAY.1)
             } else {
                 backoff.next()
@@ -549,10 +550,12 @@ impl ApiReader {
             since.map_or_else(String::new, |since| format!("&since={}", to_seconds(since)))
         };
         let log = format!("/containers/{}/logs?stdout=1&stderr=1&timestamps=1", percent_encode(&self.id));
-        let follows = !self.shared.once && !self.polling;
+        let follows = !self.shared.once && self.mode != RequestMode::Poll;
         let client = self.shared.client();
-        let use_standby =
-            follows && !std::mem::take(&mut self.single_response) && self.should_use_standby(&client);
+        let use_standby = follows && self.mode == RequestMode::Follow && self.should_use_standby(&client);
+        if follows {
+            self.mode = RequestMode::Follow;
+        }
         let mut summary = ResponseSummary {
             requested_at: unix_now(),
             sent_at_start: self.sent,
@@ -563,14 +566,14 @@ impl ApiReader {
             standbys: StandbyPool::default(),
         };
         failpoint::point("docker-before-attach");
-        let (mut body, mut held) = (None, None);
+        let (mut body, mut standby) = (None, None);
         if resumes && std::mem::take(&mut summary.needs_standby) {
             let query = to_query(since);
             let opening = open_with_standby(&client, &log, &query);
             let Some(both) = self.sender.with_heartbeats(&known, opening).await else {
                 return Ok(ResponseEnd::Stop);
             };
-            (body, held) = both.unzip();
+            (body, standby) = both.unzip();
         }
         let mut path = log.clone() + &to_query(since);
         let mut body = match body {
@@ -592,7 +595,7 @@ impl ApiReader {
         }
         let (mut is_joined, mut last, mut was_quiet) = (false, LastResponse::Followed, true);
         loop {
-            let follows_on = follows && held.is_none() && last == LastResponse::Followed;
+            let follows_on = follows && standby.is_none() && last == LastResponse::Followed;
             match self.read_body(&mut body, follows_on, &mut summary).await? {
                 BodyResult::Ended(ended) => return Ok(ended),
                 BodyResult::LargeBacklog => {
@@ -605,7 +608,7 @@ impl ApiReader {
                     };
                     // Without a standby, continue with this response.
                     if let Some((history, ahead)) = both {
-                        (body, held) = (history, Some(ahead));
+                        (body, standby) = (history, Some(ahead));
                         self.splitter.clear();
                         self.cursor.begin(true, false);
                         summary.sent_at_start = self.sent;
@@ -633,7 +636,7 @@ impl ApiReader {
                 let host = client.address().to_string();
                 return Err(ClientError::Rejected { host, asked: path, status: 200, message });
             }
-            let next = match held.take() {
+            let next = match standby.take() {
                 Some(next) => next,
                 None if last != LastResponse::Followed || !follows || !may_omit_tail(&client) => break,
                 None if self.cursor.streams.latest == NO_TIME => break,
@@ -653,7 +656,7 @@ impl ApiReader {
                 }
             };
             if self.cursor.is_desynced() {
-                return Ok(self.retry_without_standby());
+                return Ok(ResponseEnd::Again(RequestMode::FollowWithoutStandby));
             }
             (body, is_joined) = (next.body, true);
             self.cursor.join(since, standby::transport_buffer_bytes(&client));
@@ -663,11 +666,11 @@ impl ApiReader {
             }
         }
         if self.cursor.is_joining() {
-            return Ok(self.retry_without_standby());
+            return Ok(ResponseEnd::Again(RequestMode::FollowWithoutStandby));
         }
         if !follows && !self.shared.once {
             let busy = std::mem::take(&mut self.may_have_rotated);
-            return Ok(ResponseEnd::Polled { busy });
+            return Ok(ResponseEnd::Again(if busy { RequestMode::Poll } else { RequestMode::Follow }));
         }
         if let Some(first) = summary.first_data_at {
             let is_quiet = summary.last_lagging.is_none_or(|behind| behind.elapsed() >= CAUGHT_UP_AFTER);
@@ -690,12 +693,6 @@ impl ApiReader {
         self.sender.with_heartbeats(&self.cursor.streams, renew).await.is_some()
     }
 
-    /// The responses could not be joined; request everything in a single response next.
-    fn retry_without_standby(&mut self) -> ResponseEnd {
-        self.single_response = true;
-        ResponseEnd::Polled { busy: false }
-    }
-
     /// Reads a body and sends its records to the lane. If `follows` is set, the body may idle.
     async fn read_body(
         &mut self,
@@ -707,7 +704,7 @@ impl ApiReader {
         let exceeds_rotation_size = |bytes: u64| size.is_some_and(|size| bytes >= size);
         loop {
             if self.cursor.join_failed() {
-                return Ok(BodyResult::Ended(self.retry_without_standby()));
+                return Ok(BodyResult::Ended(ResponseEnd::Again(RequestMode::FollowWithoutStandby)));
             }
             let timeout = match summary.standbys.is_empty() {
                 _ if follows && self.may_have_rotated => STALL_TIMEOUT,
@@ -722,7 +719,7 @@ impl ApiReader {
                 if summary.standbys.take().is_some() {
                     continue;
                 }
-                return Ok(BodyResult::Ended(ResponseEnd::Desynced));
+                return Ok(BodyResult::Ended(ResponseEnd::Again(RequestMode::Poll)));
             };
             if !more? {
                 return Ok(BodyResult::Complete);
@@ -747,7 +744,7 @@ impl ApiReader {
             }
             if follows && (self.cursor.is_desynced() || exceeds_rotation_size(self.sent - summary.window.1)) {
                 self.may_have_rotated = true;
-                return Ok(BodyResult::Ended(ResponseEnd::Desynced));
+                return Ok(BodyResult::Ended(ResponseEnd::Again(RequestMode::Poll)));
             }
             if !more? {
                 return Ok(BodyResult::Complete);
@@ -776,11 +773,11 @@ async fn open_with_standby(
     log: &str,
     since: &str,
 ) -> Option<(ResponseBody, StandbyResponse)> {
-    let held = StandbyResponse::open(client, log).await?;
+    let standby = StandbyResponse::open(client, log).await?;
     let history =
         async { client.get(&format!("{log}{since}"), ReadTimeout::Disabled).await?.error_for_status().await };
     let history = tokio::time::timeout(OPEN_TIMEOUT, history).await.ok()?.ok()?;
-    Some((history.body, held))
+    Some((history.body, standby))
 }
 
 /// Whether this engine version may omit a container's last lines.

@@ -45,10 +45,10 @@ impl StandbyResponse {
     /// respond.
     pub(super) async fn open(client: &Client, log: &str) -> Option<StandbyResponse> {
         let begins = async {
-            let mut held = StandbyResponse::request(client, log, 1).await?;
+            let mut standby = StandbyResponse::request(client, log, 1).await?;
             // The engine sends headers before seeking to the end; only a record proves that it has done so.
-            let more = held.body.read(&mut held.buffered).await?;
-            Ok::<_, ClientError>(more.then_some(held))
+            let more = standby.body.read(&mut standby.buffered).await?;
+            Ok::<_, ClientError>(more.then_some(standby))
         };
         tokio::time::timeout(OPEN_TIMEOUT, begins).await.ok()?.ok()?
     }
@@ -100,11 +100,11 @@ impl StandbyPool {
             self.permit = Some(permit);
         }
         self.renew_at = read + RENEW_BYTES;
-        if let Ok(Ok(held)) =
+        if let Ok(Ok(standby)) =
             tokio::time::timeout(OPEN_TIMEOUT, StandbyResponse::request(&shared.client(), log, TAIL)).await
         {
             self.responses.drain(..self.responses.len().saturating_sub(1));
-            self.responses.push(held);
+            self.responses.push(standby);
             tracing::debug!(log, "opened a standby response");
         }
     }
