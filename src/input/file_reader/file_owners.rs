@@ -14,6 +14,9 @@ use super::unwritten_zeros;
 /// Number of finished files remembered in order to recognise their compressed copies.
 const MAX_FINISHED: usize = 256;
 
+/// Separates the parent key from the inode. Cannot collide with a real path, because the parent is not a directory.
+const KEY_SEPARATOR: &str = "/~";
+
 /// The owning partition of each file of a source.
 #[derive(Default)]
 pub(super) struct FileOwners {
@@ -132,5 +135,15 @@ impl FileOwners {
 
 /// Whether `key` names a renamed-file partition of partition `parent`.
 fn is_renamed_from(key: &str, parent: &str) -> bool {
-    super::tail::parent_key(key) == Some(parent)
+    parent_key(key) == Some(parent)
+}
+
+/// The key of a renamed file.
+pub(super) fn renamed_key(parent: &str, inode: u64) -> String {
+    format!("{parent}{KEY_SEPARATOR}{inode}")
+}
+
+/// The parent's key, if `key` is that of a renamed-file partition.
+pub(super) fn parent_key(key: &str) -> Option<&str> {
+    key.rsplit_once(KEY_SEPARATOR).map(|(parent, _)| parent)
 }

@@ -13,16 +13,12 @@ use tokio::sync::mpsc::UnboundedSender;
 use super::descriptors::DescriptorLimits;
 use super::file_events::{DirWatcher, WakeReason, Waker};
 use super::file_owners::FileOwners;
-use super::file_position::FilePosition;
-use super::known_paths::KnownPaths;
 use super::missing_text::MissingText;
 use super::rotated_files;
 use super::run_boundaries::RunBoundaries;
-use super::step::ReadStep;
-use super::tail::Tail;
+use super::tail::{ReadStep, Tail, TailContext};
 use crate::checkpoint::machine_id::machine_id;
-use crate::event::unix_now;
-use crate::event::{FlushReason, Nanos, Origin};
+use crate::event::{FlushReason, Nanos, Origin, unix_now};
 use crate::input::{RunMode, Shutdown, SourceError, SourceSender};
 use crate::telemetry::read_counters::READ;
 use discovery::Discovery;
@@ -112,29 +108,6 @@ pub(crate) trait PathsProvider: Send {
     /// Whether there may be new paths since the last call.
     fn has_new(&self) -> bool {
         false
-    }
-}
-
-/// State shared by all tails of a source.
-pub(super) struct TailContext<'a> {
-    pub(super) sender: &'a SourceSender,
-    pub(super) once: bool,
-    pub(super) live: bool,
-    pub(super) max_len: usize,
-    pub(super) machine: String,
-    pub(super) owners: FileOwners,
-    pub(super) known_paths: Rc<KnownPaths>,
-}
-
-impl TailContext<'_> {
-    /// Whether the patterns match a compressed copy of a removed file. If so, records the position so that the copy is
-    /// read from there.
-    pub(super) fn resume_in_compressed_copy(&self, position: &FilePosition) -> bool {
-        let has_copy = self.known_paths.has_compressed_copy(position);
-        if has_copy {
-            self.owners.remember(position);
-        }
-        has_copy
     }
 }
 

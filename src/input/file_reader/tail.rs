@@ -2,45 +2,49 @@
 //!
 //! * A file is finished only when it is drained and cannot grow: encoded, rotated, removed, or read in `once` mode.
 //! * An idle file is checked for truncation and replacement.
+//!
+//! A second tail follows a renamed file alongside its successor, because not every writer reopens the log at once:
+//!
+//! * Late writes form a separate partition from the path's (the parent), so that neither depends on when the other is
+//!   read.
+//! * Records have the ids they would have had without the rename.
+//! * If the source's patterns match the new name, or the file gets its old name back, it is pinned: it is followed for
+//!   as long as it exists, and its position is saved so that it is not re-read as a new file.
 
 use std::collections::VecDeque;
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use memchr::{memchr, memrchr};
+use serde_json::Value;
 use tokio::runtime::Handle;
 
-use super::file_position::{FileId, FilePosition, Fingerprint};
-use super::file_server::{FileTarget, TailContext};
+use super::descriptors::Descriptor;
+use super::file_owners::{Claim, FileOwners, renamed_key};
+use super::file_position::{FINGERPRINT_LEN, FileId, FilePosition, Fingerprint, file_seed, has_time};
+use super::file_server::FileTarget;
 use super::known_paths::KnownPaths;
 use super::missing_text::Gap;
+use super::open_file::{OpenFile, SNIFF_BYTES, change_times};
 use super::predecessor::Predecessor;
 use super::resume::{self, PendingFile, StartAt};
-use super::step::ReadStep;
-use super::unwritten_zeros;
-use crate::event::unix_now;
-use crate::input::PartitionSender;
-use crate::input::decode::Framing;
+use super::run_boundaries::RunBoundary;
+use super::seek_record::position_after;
+use super::text_file::TextFile;
+use super::{rotated_files, unwritten_zeros};
+use crate::checkpoint::snapshot::SavedPartition;
+use crate::event::{FlushReason, Identity, NO_TIME, Nanos, PartitionId, SECOND, SharedOrigin, unix_now};
+use crate::input::decode::{Framing, SinceFilter, StreamPositions, first_after, sniff};
 use crate::input::idle_timer::{self, IdleTimer};
 use crate::input::sender::{BufferPermit, Position};
+use crate::input::{PartitionSender, PartitionStart, SourceSender};
 use crate::telemetry::failpoint;
 use crate::telemetry::follow_status::FOLLOW;
 use crate::telemetry::read_counters::READ;
-use closed_file::ClosedFile;
-use next_file::TruncatedFile;
-use open_file::OpenFile;
-pub(super) use renamed_file::{handover_offset, parent_key};
-use rotation::Successor;
-
-mod closed_file;
-mod next_file;
-mod open_file;
-mod renamed_file;
-mod restarts;
-mod rotation;
 
 /// How long a file must be missing to count as removed. It is briefly missing between the two renames of a rotation.
 const MISSING_GRACE: Duration = Duration::from_millis(1500);
@@ -51,8 +55,52 @@ const MISSING_TIMEOUT: Duration = Duration::from_secs(60);
 /// Delay before retrying an unreadable file.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Number of leading bytes used to detect the framing.
-const SNIFF_BYTES: usize = 64 * 1024;
+/// How long to wait for a truncated file's content to be copied back.
+const COPY_BACK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a renamed file must be idle before its successor is read, because writers reopen one by one.
+const GRACE: Duration = Duration::from_millis(500);
+
+/// How long an unpinned file is followed after its last write.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Outcome of one read step.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum ReadStep {
+    /// Progress was made; there may be more to do.
+    Progress,
+    /// Nothing to read now.
+    Idle,
+    /// No buffer permit is available: see [`Tail::reserve`].
+    Blocked,
+    /// The partition has ended.
+    Ended,
+    /// The pipeline has shut down.
+    Closed,
+}
+
+/// State shared by all tails of a source.
+pub(super) struct TailContext<'a> {
+    pub(super) sender: &'a SourceSender,
+    pub(super) once: bool,
+    pub(super) live: bool,
+    pub(super) max_len: usize,
+    pub(super) machine: String,
+    pub(super) owners: FileOwners,
+    pub(super) known_paths: Rc<KnownPaths>,
+}
+
+impl TailContext<'_> {
+    /// Whether the patterns match a compressed copy of a removed file. If so, records the position so that the copy is
+    /// read from there.
+    pub(super) fn resume_in_compressed_copy(&self, position: &FilePosition) -> bool {
+        let has_copy = self.known_paths.has_compressed_copy(position);
+        if has_copy {
+            self.owners.remember(position);
+        }
+        has_copy
+    }
+}
 
 /// The reader of one partition.
 pub(super) struct Tail {
@@ -113,6 +161,38 @@ struct PartitionOpening {
     seq: u64,
     /// Data after the saved position was lost.
     gap: bool,
+}
+
+/// The position in a file before it was truncated.
+struct TruncatedFile {
+    position: Box<FilePosition>,
+    /// When content that may be the same first appeared.
+    since: Option<Instant>,
+}
+
+impl TruncatedFile {
+    fn new(position: &FilePosition) -> TruncatedFile {
+        TruncatedFile { position: Box::new(position.clone()), since: None }
+    }
+
+    /// Whether the tail is waiting for the copy to complete.
+    fn is_waiting(&self) -> bool {
+        self.since.is_some()
+    }
+}
+
+/// The file after the one being read.
+struct Successor {
+    id: FileId,
+    size: u64,
+}
+
+/// Metadata of a file at the time it was closed.
+struct ClosedFile {
+    path: PathBuf,
+    id: FileId,
+    size: u64,
+    changed: [Nanos; 2],
 }
 
 impl Tail {
@@ -215,7 +295,7 @@ impl Tail {
             }
         }
         if self.position.is_some()
-            || self.open.as_mut().is_some_and(|open| open.has_line(cx).unwrap_or(false))
+            || self.open.as_mut().is_some_and(|open| open.has_line(cx.once).unwrap_or(false))
         {
             self.detect_framing();
             if self.identify(cx).is_ok() {
@@ -314,7 +394,7 @@ impl Tail {
         if !(is_new || open.is_final && available > 0) {
             return self.handle_eof(cx);
         }
-        if self.sender.is_none() && !open.has_line(cx)? {
+        if self.sender.is_none() && !open.has_line(cx.once)? {
             open.partial_len = usize::try_from(available).unwrap_or(usize::MAX);
             open.unwritten = Some(open.position.offset)
                 .filter(|_| open.file.head(SNIFF_BYTES).is_ok_and(|h| h.ends_with(&[0])));
@@ -513,8 +593,867 @@ impl Tail {
         Ok(ReadStep::Idle)
     }
 
+    // Container run boundaries: markers keep records of different runs from being joined.
+
+    /// Returns how many of `bytes` belong to the current run, and whether the run ends after them.
+    fn split_at_run_end(&mut self, cx: &TailContext<'_>, format: Framing, bytes: &[u8]) -> (usize, bool) {
+        let Some(runs) = self.target.runs.clone() else { return (bytes.len(), false) };
+        loop {
+            match runs.first() {
+                None => return (bytes.len(), false),
+                Some(RunBoundary::Start) => drop(runs.pop()),
+                Some(RunBoundary::End(time)) => match first_after(format, bytes, time) {
+                    None => return (bytes.len(), false),
+                    Some(0) => {
+                        runs.pop();
+                        self.send_run_end(cx, false);
+                    }
+                    Some(at) => {
+                        runs.pop();
+                        return (at, true);
+                    }
+                },
+            }
+        }
+    }
+
+    /// At EOF, sends markers for the boundaries queued before the last read.
+    fn send_run_boundaries(&mut self, cx: &TailContext<'_>) {
+        let Some(runs) = self.target.runs.clone() else { return };
+        for _ in 0..std::mem::take(&mut self.pending_boundaries) {
+            match runs.pop() {
+                Some(RunBoundary::End(_)) => self.send_run_end(cx, true),
+                Some(RunBoundary::Start) => self.send_run_start(cx),
+                None => return,
+            }
+        }
+    }
+
+    /// Sends an end-of-run marker. `at_eof` means that no data of a later run follows.
+    fn send_run_end(&mut self, _cx: &TailContext<'_>, at_eof: bool) {
+        if let Some(open) = &mut self.open {
+            open.position.ended = at_eof;
+        }
+        if let (Some(sender), Some(position)) = (&mut self.sender, &mut self.position) {
+            position.ended = at_eof;
+            sender.send_marker(unix_now(), position.to_json(), FlushReason::ContainerExit);
+        }
+    }
+
+    fn send_run_start(&mut self, _cx: &TailContext<'_>) {
+        if let (Some(sender), Some(position)) = (&mut self.sender, &mut self.position)
+            && std::mem::take(&mut position.ended)
+        {
+            sender.send_marker(unix_now(), position.to_json(), FlushReason::Idle);
+        }
+    }
+
+    // Opening the next file, and the partition once it has data.
+
+    /// Converts a position saved by the API reader to a file position.
+    fn convert_api_position(&self, saved: &mut SavedPartition) {
+        let Ok(streams) = serde_json::from_value::<StreamPositions>(saved.position["streams"].clone()) else {
+            return;
+        };
+        if saved.position.get("inode").is_some() || streams.latest == NO_TIME {
+            return;
+        }
+        let name = &self.target.name;
+        FOLLOW.reader_changes.add(1);
+        match position_after(&streams, &self.target) {
+            Some(position) => {
+                tracing::info!(container = name, "log file is readable again; resuming from the file");
+                saved.position = position.to_json();
+            }
+            None => {
+                let gap = Gap::new(0, Some(&streams), &resume::initial_files(&self.target, false));
+                if gap.is_empty() {
+                    tracing::info!(container = name, "log file is readable again; reading it from the start");
+                } else {
+                    gap.report(&self.target, 0);
+                }
+            }
+        }
+    }
+
+    /// Adds the unread bytes to the backlog counters.
+    pub(super) fn count_backlog(&self) {
+        let (mut known, mut unknown) = (0, 0);
+        if let Some(open) = &self.open {
+            match open.file.metadata() {
+                Ok(metadata) if !open.file.needs_decoding() => {
+                    known += metadata.size().saturating_sub(open.position.offset);
+                }
+                _ => unknown += 1,
+            }
+        }
+        for pending in &self.files {
+            let compressed = pending.path.extension().is_some_and(|ending| ending == "gz" || ending == "zst");
+            match fs::metadata(&pending.path) {
+                Ok(metadata) if !compressed => known += metadata.size(),
+                _ => unknown += 1,
+            }
+        }
+        READ.backlog.add(known);
+        READ.backlog_unknown.add(unknown);
+        READ.backlog_logs.add(u64::from(known + unknown > 0));
+    }
+
+    /// Opens the next file. Returns `false` if there is none.
+    fn open_next(&mut self, cx: &TailContext<'_>) -> bool {
+        let Some(before) = self.previous.take() else { return self.open_first(cx).is_some() };
+        // A rotation between listing and opening changes the paths, so list again after opening.
+        for attempt in 0..8 {
+            let (files, follows) = before.files(&self.target.path, &cx.known_paths);
+            self.files = files;
+            self.report_missing_successor(follows || attempt > 0);
+            let wanted = self.files.front().map(|pending| pending.path.clone());
+            match self.open_first(cx) {
+                None => return false,
+                Some(true) if before.is_still_next(wanted.as_deref(), &self.target.path, &cx.known_paths) => {
+                    return true;
+                }
+                Some(true) => {}
+                // The active path is missing while the new file is being created.
+                Some(false) if wanted.as_deref() == Some(&*self.target.path) => return true,
+                // The file was compressed or removed.
+                Some(false) => {}
+            }
+            self.open = None;
+        }
+        true
+    }
+
+    /// Opens the first pending file. Returns `None` if there is none, `Some(false)` if it cannot be opened.
+    fn open_first(&mut self, cx: &TailContext<'_>) -> Option<bool> {
+        let pending = self.files.pop_front()?;
+        match self.open_file(&pending, cx) {
+            Ok(mut open) => {
+                let is_new = matches!(pending.start, StartAt::Zero);
+                let is_shared = open.position.until.is_some();
+                let claim = if is_shared { Claim::Free } else { cx.owners.claim(open.id, &self.target.key) };
+                let read = match claim {
+                    // Another partition reads it, under another name.
+                    Claim::Taken => return Some(false),
+                    Claim::ResumeAt(position) => Some(*position),
+                    Claim::Free if is_new => cx.owners.position_in_copy(&mut open.file).ok().flatten(),
+                    Claim::Free => None,
+                };
+                let read = read.filter(|_| is_new);
+                let is_read = read.is_some();
+                if let Some(position) = read {
+                    self.resume_at(&mut open, position);
+                }
+                READ.files.add(1);
+                self.file = Some(open.id);
+                (self.open, self.opened, self.target.preopened) = (Some(open), true, None);
+                if is_read {
+                    // Save the position even if no more data arrives.
+                    self.ensure_sender(cx);
+                }
+            }
+            Err(cause) => {
+                let vanished = cause.kind() == io::ErrorKind::NotFound && !cx.once;
+                if !vanished {
+                    self.report_error(&pending.path, &cause);
+                }
+            }
+        }
+        Some(self.open.is_some())
+    }
+
+    /// Continues at a position up to which the same content was already read, in this file or another.
+    fn resume_at(&mut self, open: &mut OpenFile, position: FilePosition) {
+        let FilePosition { path, dev, inode, size, .. } = open.position.clone();
+        self.format = self.format.or(Some(position.format));
+        self.last_seed = (position.seed, position.generation);
+        open.position = FilePosition { path, dev, inode, size, begun: None, until: None, ..position };
+        open.identified = true;
+        self.position = Some(open.position.clone());
+    }
+
+    /// Whether to wait because the truncated content may still be being copied back. Once the copy reaches the old
+    /// position, reading resumes there.
+    fn waits_for_copy(&mut self, cx: &TailContext<'_>) -> io::Result<bool> {
+        let Some(old) = self.overwritten.take() else { return Ok(false) };
+        let Some(mut open) = self.open.take() else { return Ok(false) };
+        let waits = self.check_copy_in_progress(&old, &mut open, cx);
+        self.open = Some(open);
+        match waits? {
+            // A copy that was made before the truncation is read first.
+            None => self.overwritten = Some(old),
+            Some(true) => {
+                let since = old.since.or(Some(Instant::now()));
+                let waits = since.is_some_and(|since| since.elapsed() < COPY_BACK_TIMEOUT);
+                self.overwritten = waits.then_some(TruncatedFile { since, ..old });
+                return Ok(waits);
+            }
+            Some(false) => {}
+        }
+        Ok(false)
+    }
+
+    /// `Some(true)` if the file starts like the old content but is still shorter, `None` if this file is inconclusive.
+    /// Resumes at the old position if the copy is complete.
+    fn check_copy_in_progress(
+        &mut self,
+        old: &TruncatedFile,
+        open: &mut OpenFile,
+        cx: &TailContext<'_>,
+    ) -> io::Result<Option<bool>> {
+        let head = unwritten_zeros::head(&mut open.file, FINGERPRINT_LEN)?;
+        if open.path != self.target.path || head.is_empty() {
+            return Ok(None);
+        }
+        let position = &old.position;
+        let may_be = match position.fingerprint.len() <= head.len() {
+            true => position.fingerprint.is_prefix_of(&head),
+            false => {
+                (0..=position.generation).any(|g| self.seed_of(cx, &open.position, g, &head) == position.seed)
+            }
+        };
+        if open.position.offset > 0 || !may_be || open.is_final || cx.once {
+            return Ok(Some(false));
+        }
+        if position.matches_content(&mut open.file)? && !position.is_ambiguous(&head) {
+            self.resume_at(open, (**position).clone());
+            return Ok(Some(false));
+        }
+        Ok(Some(unix_now().saturating_sub(open.file.modified()) < SECOND))
+    }
+
+    /// The id seed of a file for the given generation.
+    fn seed_of(&self, cx: &TailContext<'_>, position: &FilePosition, generation: u32, head: &[u8]) -> u128 {
+        match self.target.container_seed {
+            Some(seed) if position.format.has_engine_time() => seed,
+            _ => file_seed(&cx.machine, &self.target.path, position.inode, generation, head),
+        }
+    }
+
+    fn report_error(&mut self, path: &Path, cause: &io::Error) {
+        self.retry_at = Some(Instant::now() + RETRY_DELAY);
+        if !std::mem::replace(&mut self.warned, true) {
+            READ.failed.add(1);
+            tracing::warn!(partition = %self.target.name, path = %path.display(), %cause, "cannot read a file; continuing with the other files");
+        }
+    }
+
+    fn open_file(&mut self, pending: &PendingFile, cx: &TailContext<'_>) -> io::Result<OpenFile> {
+        let mut file =
+            match (resume::open(pending, &self.target.path, &cx.known_paths), &self.target.preopened) {
+                (Err(cause), Some(held))
+                    if cause.kind() == io::ErrorKind::NotFound && pending.path == self.target.path =>
+                {
+                    TextFile::from_file(held.try_clone()?)?
+                }
+                (body, _) => body?,
+            };
+        let metadata = file.metadata()?;
+        let format = self.format.unwrap_or(Framing::Lines(Default::default()));
+        let mut position = match &pending.start {
+            StartAt::Position(position) => (**position).clone(),
+            StartAt::Zero | StartAt::End => FilePosition {
+                path: self.target.path.clone(),
+                dev: 0,
+                inode: 0,
+                fingerprint: Fingerprint::default(),
+                offset: 0,
+                before: Fingerprint::default(),
+                size: 0,
+                seed: 0,
+                generation: 0,
+                format,
+                skipping: false,
+                ended: false,
+                at: 0,
+                begun: None,
+                until: None,
+                streams: self.target.tracks_streams.then(StreamPositions::default),
+            },
+        };
+        if self.target.tracks_streams {
+            position.streams = self.position.as_ref().and_then(|place| place.streams).or(position.streams);
+        }
+        (position.dev, position.inode, position.size) = (metadata.dev(), metadata.ino(), metadata.size());
+        if matches!(pending.start, StartAt::End) {
+            self.seek_to_end(&mut file, &mut position, cx)?;
+        }
+        let identified = matches!(&pending.start, StartAt::Position(place) if !place.fingerprint.is_empty());
+        let path = pending.path.clone();
+        Ok(OpenFile {
+            file,
+            id: FileId::from_metadata(&metadata),
+            _descriptor: Descriptor::new(),
+            position,
+            path,
+            partial_len: 0,
+            min_read: 0,
+            is_final: false,
+            identified,
+            verified_times: None,
+            unwritten: None,
+        })
+    }
+
+    /// Sets the position to just after the last complete line.
+    fn seek_to_end(
+        &mut self,
+        file: &mut TextFile,
+        position: &mut FilePosition,
+        cx: &TailContext<'_>,
+    ) -> io::Result<()> {
+        let mut end = position.size;
+        let mut piece = Vec::new();
+        if file.needs_decoding() {
+            // The length is known only after decoding the whole file.
+            end = 0;
+            loop {
+                piece.clear();
+                match file.read_at(end, SNIFF_BYTES, &mut piece)? {
+                    0 => break,
+                    got => end += got as u64,
+                }
+            }
+        }
+        while end > 0 && !file.needs_decoding() {
+            let from = end.saturating_sub(SNIFF_BYTES as u64);
+            piece.clear();
+            file.read_at(from, (end - from) as usize, &mut piece)?;
+            if let Some(at) = memrchr(b'\n', &piece) {
+                position.offset = from + at as u64 + 1;
+                position.before = Fingerprint::from_tail(&piece[..=at]);
+                break;
+            }
+            end = from;
+        }
+        let head = unwritten_zeros::head(file, SNIFF_BYTES)?;
+        position.fingerprint = Fingerprint::from_head(&head);
+        position.at = unix_now();
+        if position.offset > 0 {
+            position.format = sniff(&head);
+            self.format = Some(position.format);
+            position.seed = self
+                .target
+                .container_seed
+                .filter(|_| position.format.has_engine_time())
+                .unwrap_or_else(|| file_seed(&cx.machine, &self.target.path, position.inode, 0, &head));
+            self.last_seed = (position.seed, 0);
+            self.position = Some(position.clone());
+        }
+        Ok(())
+    }
+
+    /// The files to read when the path reappears: the same file from its last position, or its successors.
+    fn restart(&self, metadata: &fs::Metadata) -> VecDeque<PendingFile> {
+        let path = self.target.path.clone();
+        match &self.position {
+            Some(p) if p.is_same_file(metadata) && p.offset <= metadata.size() => {
+                let position = FilePosition { until: None, ..p.clone() };
+                VecDeque::from([PendingFile::new(&path, StartAt::Position(Box::new(position)))])
+            }
+            Some(position) => resume::successors(position, position.at, &path, &self.known_paths).0,
+            None => VecDeque::from([PendingFile::new(&path, StartAt::Zero)]),
+        }
+    }
+
+    /// Detects the framing from the content, once.
+    fn detect_framing(&mut self) {
+        if self.sender.is_some() {
+            return;
+        }
+        let format = match (self.format, &mut self.open) {
+            (Some(format), _) => format,
+            (None, Some(open)) => {
+                sniff(&unwritten_zeros::head(&mut open.file, SNIFF_BYTES).unwrap_or_default())
+            }
+            (None, None) => return,
+        };
+        self.format = Some(format);
+        if let Some(open) = &mut self.open {
+            open.position.format = format;
+        }
+    }
+
+    fn ensure_sender(&mut self, cx: &TailContext<'_>) {
+        if self.sender.is_some() {
+            return;
+        }
+        let Some(format) = self.format else { return };
+        let engine = self.target.container_seed.is_some() && format.has_engine_time();
+        let partition = PartitionId {
+            key: self.target.key.clone(),
+            name: self.target.name.clone(),
+            identity: if engine { Identity::Container } else { Identity::File },
+            origin: SharedOrigin::new(self.target.origin.clone()),
+        };
+        let PartitionOpening { saved, seq, gap } = self.saved.take().unwrap_or_default();
+        let start = self.open.as_ref().map_or(Value::Null, |open| open.position.to_json());
+        let decoder = format.decoder(cx.max_len);
+        let decoder = match self.target.since {
+            Some(since) => SinceFilter::wrap(decoder, since),
+            None => decoder,
+        };
+        let opened = PartitionStart { decoder, saved, seq, start: start.clone() };
+        let sender = self.sender.insert(cx.sender.open(partition, opened).run_inline());
+        if gap {
+            sender.skip_gap(unix_now());
+        }
+        if self.caught_up {
+            sender.catch_up(unix_now(), start);
+        }
+        self.idle_timer.reset();
+    }
+
+    /// Opens the partition of an empty file to save its start position, so that the next run does not skip data written
+    /// in between. Drop the returned sender after the save: the framing is unknown until there is data.
+    pub(super) fn save_start_position(&mut self, cx: &TailContext<'_>) -> Option<(PartitionSender, Value)> {
+        let start = self.open.as_ref()?.position.to_json();
+        if self.sender.is_some() || self.target.tracks_streams {
+            return None;
+        }
+        self.format = Some(Framing::Lines(Default::default()));
+        self.ensure_sender(cx);
+        self.format = None;
+        let saved = SavedPartition { position: start.clone(), ..SavedPartition::default() };
+        self.saved = Some(PartitionOpening { saved: Some(saved), ..PartitionOpening::default() });
+        self.sender.take().map(|outlet| (outlet, start))
+    }
+
+    /// Sets the fingerprint and id seed once the first line exists.
+    fn identify(&mut self, cx: &TailContext<'_>) -> io::Result<()> {
+        let Some(mut open) = self.open.take() else { return Ok(()) };
+        let identified = self.identify_file(cx, &mut open);
+        self.open = Some(open);
+        identified
+    }
+
+    fn identify_file(&mut self, cx: &TailContext<'_>, open: &mut OpenFile) -> io::Result<()> {
+        let position = &mut open.position;
+        if position.offset == 0 && !position.skipping && !std::mem::replace(&mut open.identified, true) {
+            let head = unwritten_zeros::head(&mut open.file, FINGERPRINT_LEN)?;
+            position.fingerprint = Fingerprint::from_head(&head);
+            position.generation = 0;
+            position.seed = self.seed_of(cx, position, 0, &head);
+            // Same inode and first line as the previous file: bump the generation to get distinct ids.
+            if self.target.container_seed.is_none() || !position.format.has_engine_time() {
+                let (last_seed, last_generation) = self.last_seed;
+                if (0..=last_generation).any(|g| self.seed_of(cx, position, g, &head) == last_seed) {
+                    position.generation = last_generation + 1;
+                    position.seed = self.seed_of(cx, position, position.generation, &head);
+                }
+            }
+            self.last_seed = (position.seed, position.generation);
+        } else if position.fingerprint.may_grow() && !open.file.needs_decoding() {
+            let head = unwritten_zeros::head(&mut open.file, FINGERPRINT_LEN)?;
+            // Different content means a different file, which the check after the read detects.
+            if position.fingerprint.is_prefix_of(&head) {
+                position.fingerprint = Fingerprint::from_head(&head);
+            }
+        }
+        Ok(())
+    }
+
+    // Replaced, truncated and removed files.
+
+    /// Records the successor of a renamed file, to detect its removal before it is opened.
+    fn note_successor(&mut self, cx: &TailContext<'_>) {
+        let Some(open) = self.open.as_ref().filter(|open| !cx.once && !open.file.needs_decoding()) else {
+            return;
+        };
+        let id = open.id;
+        let moved = FileId::from_path(&self.target.path)
+            .is_some_and(|current| current != id && !cx.owners.is_taken(current, &self.target.key));
+        if !moved || self.is_renamed || self.successor.as_ref().is_some_and(|successor| successor.id != id) {
+            return;
+        }
+        self.successor = self.successors().1;
+    }
+
+    /// The files after the open one, and the first of them if it is known to follow directly.
+    fn successors(&self) -> (std::collections::VecDeque<resume::PendingFile>, Option<Successor>) {
+        let Some(open) = &self.open else { return Default::default() };
+        let (files, follows) =
+            resume::successors(&open.position, open.file.modified(), &self.target.path, &self.known_paths);
+        let first = files.front().filter(|_| follows);
+        let size =
+            |pending: &resume::PendingFile| fs::metadata(&pending.path).map_or(0, |metadata| metadata.size());
+        let successor = first.and_then(|first| Some(Successor { id: first.id?, size: size(first) }));
+        (files, successor)
+    }
+
+    /// Whether the drained file has been replaced for good. If so, queues its successors.
+    fn check_replaced(&mut self, metadata: &fs::Metadata, now: Instant) -> bool {
+        let (next, successor) = self.successors();
+        // Until a successor has text the writer may still write here.
+        let has_text = metadata.size() > 0 || next.len() > 1;
+        let grace = if self.closes_before_rename() { Duration::ZERO } else { GRACE };
+        if !has_text || now - *self.replaced_since.get_or_insert(now) < grace {
+            return false;
+        }
+        self.replaced_since = None;
+        self.files = next;
+        self.successor = successor.or(self.successor.take());
+        if let Some(open) = &mut self.open {
+            open.is_final = true;
+        }
+        READ.rotations.add(1);
+        failpoint::point("source-rotation-seen");
+        true
+    }
+
+    /// Whether the writer closes a file before renaming it, as Docker does.
+    fn closes_before_rename(&self) -> bool {
+        self.format == Some(Framing::Docker) && self.target.tracks_streams
+    }
+
+    /// Reports a gap if the previous file was removed and its successor may have been too. `follows` means that the
+    /// previous file still exists.
+    fn report_missing_successor(&mut self, follows: bool) {
+        if follows || !self.target.tracks_streams {
+            return;
+        }
+        let known = self.successor.take();
+        let exists = |known: &Successor| self.files.iter().any(|pending| pending.id == Some(known.id));
+        if !known.as_ref().is_some_and(exists) {
+            let min_bytes = known.map_or(0, |known| known.size);
+            let read = self.position.as_ref().and_then(|place| place.streams.as_ref());
+            Gap::new(min_bytes, read, &self.files).report(&self.target, 0);
+        }
+    }
+
+    /// Handles a truncated or rewritten file. A copy made beforehand is read first.
+    fn handle_truncation(&mut self, cx: &TailContext<'_>) -> ReadStep {
+        let Some(open) = self.open.take() else { return ReadStep::Progress };
+        if self.is_renamed {
+            return self.end(cx);
+        }
+        READ.truncations.add(1);
+        let located = resume::locate(&open.position, &self.target.path, &cx.known_paths);
+        match located.lost_bytes {
+            Some(min_bytes) if min_bytes > 0 => {
+                let gap = Gap::new(min_bytes, open.position.streams.as_ref(), &located.files);
+                gap.report(&self.target, open.position.offset);
+            }
+            Some(_) => {
+                let name = &self.target.name;
+                tracing::warn!(partition = %name, "the file was emptied; lines written just before may be missing");
+            }
+            None => {
+                tracing::info!(partition = %self.target.name, "the file was truncated; reading the rest from its copy")
+            }
+        }
+        self.files = located.files;
+        if located.lost_bytes.is_none() {
+            self.previous = Some(Predecessor::At(open.position));
+        } else if !cx.once {
+            self.overwritten = Some(TruncatedFile::new(&open.position));
+        }
+        ReadStep::Progress
+    }
+
+    /// With no file left, ends the partition or waits for a new file.
+    fn handle_no_file(&mut self, cx: &TailContext<'_>) -> ReadStep {
+        if cx.once {
+            return self.end(cx);
+        }
+        let now = Instant::now();
+        if self.retry_at.is_some_and(|retry| now < retry) {
+            return ReadStep::Idle;
+        }
+        self.retry_at = None;
+        if let Ok(metadata) = fs::metadata(&self.target.path)
+            && metadata.is_file()
+        {
+            (self.missing_since, self.removal_reported) = (None, false);
+            if cx.owners.is_taken(FileId::from_metadata(&metadata), &self.target.key) {
+                return ReadStep::Idle;
+            }
+            self.files = self.restart(&metadata);
+            return if self.open_next(cx) && self.open.is_some() {
+                ReadStep::Progress
+            } else {
+                ReadStep::Idle
+            };
+        }
+        let missing = now - *self.missing_since.get_or_insert(now);
+        if missing < MISSING_GRACE {
+            return ReadStep::Idle;
+        }
+        if self.target.ends_on_removal || missing >= MISSING_TIMEOUT {
+            return self.end(cx);
+        }
+        if !std::mem::replace(&mut self.removal_reported, true)
+            && let (Some(sender), Some(position)) = (&mut self.sender, &self.position)
+        {
+            sender.send_marker(unix_now(), position.to_json(), FlushReason::ContainerExit);
+            self.idle_timer.stop();
+        }
+        ReadStep::Idle
+    }
+
+    fn end(&mut self, cx: &TailContext<'_>) -> ReadStep {
+        self.ended = true;
+        self.idle_timer.stop();
+        let open = self.open.take().map(|open| (open.id, open.position));
+        if let Some((id, position)) = open.or_else(|| Some((self.file?, self.position.clone()?))) {
+            let exists = !self.is_removed();
+            cx.owners.finish(id, &self.target.key, &position, exists);
+        }
+        if !self.opened && self.position.is_none() && self.target.gaps.is_some() {
+            Gap::new(0, None, &self.files).report(&self.target, 0);
+        }
+        if let (Some(sender), Some(position)) = (&mut self.sender, &self.position) {
+            sender.send_marker(unix_now(), position.to_json(), FlushReason::EndOfInput);
+        }
+        // Closes the partition.
+        self.sender = None;
+        ReadStep::Ended
+    }
+
+    /// Claims the pending files and drops those that another partition owns.
+    pub(super) fn claim_files(&mut self, cx: &TailContext<'_>) {
+        let key = &self.target.key;
+        let count = self.files.len();
+        let mut shares = false;
+        self.files.retain_mut(|pending| {
+            if let StartAt::Position(place) = &mut pending.start
+                && let Some(begin) = handover_offset(key, place, cx)
+            {
+                shares = true;
+                place.until = Some(begin);
+                return place.offset < begin;
+            }
+            let claim = pending.id.map_or(Claim::Free, |id| cx.owners.claim(id, key));
+            if let (Claim::ResumeAt(place), StartAt::Zero) = (&claim, &pending.start) {
+                pending.start = StartAt::Position(place.clone());
+            }
+            !matches!(claim, Claim::Taken)
+        });
+        if shares || self.files.len() < count {
+            // The list is final, so skip the directory rescan.
+            self.previous = None;
+        }
+    }
+
+    /// Whether nothing was read yet, in this run or an earlier one.
+    pub(super) fn is_new(&self) -> bool {
+        self.position.is_none() && !self.target.tracks_streams
+    }
+
+    /// Whether any file is left to read.
+    pub(super) fn has_files(&self) -> bool {
+        !self.files.is_empty()
+    }
+
+    /// Whether compressed content that starts with `head` is a copy of this log.
+    pub(super) fn is_compressed_as(&self, head: &[u8]) -> bool {
+        let position =
+            self.position.as_ref().filter(|position| position.offset > 0 && !position.is_ambiguous(head));
+        position.is_some_and(|place| place.fingerprint.is_prefix_of(head))
+    }
+
+    /// Whether a file is a complete or in-progress copy of this log.
+    pub(super) fn is_copied_to(&self, path: &Path) -> bool {
+        let Ok(mut copy) = TextFile::open(path) else { return false };
+        let Ok(head) = unwritten_zeros::head(&mut copy, FINGERPRINT_LEN) else { return false };
+        if copy.needs_decoding() {
+            return false;
+        }
+        let own =
+            || unwritten_zeros::head(&mut TextFile::open(&self.target.path).ok()?, FINGERPRINT_LEN).ok();
+        let is_same = self.position.as_ref().is_some_and(|place| {
+            place.offset > 0
+                && !place.is_ambiguous(&head)
+                && place.matches_content(&mut copy).unwrap_or(false)
+        });
+        // An in-progress copy is shorter.
+        is_same || head.is_empty() || has_time(&head) && own().is_some_and(|own| own.starts_with(&head))
+    }
+
+    // Renamed files.
+
+    /// Finishes a drained file, handing it to a new tail if it may still receive writes.
+    fn finish_file(&mut self, cx: &TailContext<'_>, mut open: OpenFile) {
+        // The renamed-file partition continues from here.
+        if open.position.until.is_some() {
+            return;
+        }
+        let exists = open.file.metadata().is_ok_and(|metadata| metadata.nlink() > 0);
+        if cx.once || self.is_renamed || self.closes_before_rename() || open.file.needs_decoding() || !exists
+        {
+            cx.owners.finish(open.id, &self.target.key, &open.position, exists);
+            return;
+        }
+        let target =
+            FileTarget { key: renamed_key(&self.target.key, open.position.inode), ..self.target.clone() };
+        open.position.begun = Some(open.position.offset);
+        cx.owners.transfer(open.id, &target.key);
+        let mut renamed = Tail::empty(target, cx);
+        (renamed.format, renamed.last_seed, renamed.is_renamed) = (self.format, self.last_seed, true);
+        renamed.position = Some(open.position.clone());
+        renamed.file = Some(open.id);
+        renamed.open = Some(OpenFile { is_final: false, partial_len: 0, min_read: 0, ..open });
+        self.renamed_tail = Some(Box::new(renamed));
+    }
+
+    /// The current path of a renamed file.
+    pub(super) fn new_path(&self) -> Option<PathBuf> {
+        let id = self.open.as_ref().map(|open| open.id).or(self.file)?;
+        resume::path_of(id, &self.target.path, &self.known_paths)
+    }
+
+    /// Pins the renamed file: saves its position and follows it for as long as it exists.
+    pub(super) fn pin(&mut self, cx: &TailContext<'_>) {
+        if !std::mem::replace(&mut self.pinned, true) {
+            self.ensure_sender(cx);
+            if let (Some(sender), Some(position)) = (&mut self.sender, &self.position) {
+                sender.send_marker(unix_now(), position.to_json(), FlushReason::Idle);
+            }
+        }
+    }
+
     /// Whether this tail reads a renamed file alongside its successor.
     pub(super) fn is_renamed(&self) -> bool {
         self.is_renamed
     }
+
+    /// Whether the renamed file is pinned.
+    pub(super) fn is_pinned(&self) -> bool {
+        self.pinned
+    }
+
+    /// Whether the file was removed.
+    pub(super) fn is_removed(&self) -> bool {
+        match &self.file {
+            Some(id) if self.is_renamed => {
+                resume::path_of(*id, &self.target.path, &self.known_paths).is_none()
+            }
+            // Remaining rotated files would be re-read if the position were dropped.
+            _ => !self.target.path.exists() && rotated_files::list(&self.target.path).is_empty(),
+        }
+    }
+
+    /// Stops following the renamed file.
+    pub(super) fn close_renamed(&mut self, cx: &TailContext<'_>) {
+        self.end(cx);
+    }
+
+    /// Resumes a renamed-file partition of an earlier run. Returns `None` if the file was removed.
+    pub(super) fn resume_renamed(target: FileTarget, cx: &TailContext<'_>) -> Option<Tail> {
+        let position: FilePosition = serde_json::from_value(cx.sender.peek(&target.key)?).ok()?;
+        if let Some(min_bytes) = resume::locate(&position, &target.path, &cx.known_paths).lost_bytes {
+            if !cx.resume_in_compressed_copy(&position) && min_bytes > 0 {
+                Gap::new(min_bytes, None, &VecDeque::new()).report(&target, position.offset);
+            }
+            cx.sender.forget(&target.key);
+            return None;
+        }
+        let mut renamed = Tail::new(target, cx, false);
+        renamed.files.truncate(1);
+        (renamed.previous, renamed.is_renamed) = (None, true);
+        Some(renamed)
+    }
+
+    /// Whether the file is back at its original path.
+    fn is_at_original_path(&self) -> bool {
+        self.open.as_ref().is_some_and(|open| FileId::from_path(&self.target.path) == Some(open.id))
+    }
+
+    /// Handles EOF of a renamed file: ends the partition once no more writes are expected.
+    fn handle_renamed_eof(&mut self, cx: &TailContext<'_>) -> io::Result<ReadStep> {
+        let Some(open) = &mut self.open else { return Ok(self.end(cx)) };
+        if open.is_final {
+            return Ok(self.end(cx));
+        }
+        let idle = unix_now().saturating_sub(open.file.modified());
+        let is_removed = open.file.metadata()?.nlink() == 0;
+        let timed_out = !self.pinned && idle >= IDLE_TIMEOUT.as_nanos() as i64;
+        open.is_final = cx.once || open.file.needs_decoding() || is_removed || timed_out;
+        Ok(if open.is_final { ReadStep::Progress } else { ReadStep::Idle })
+    }
+
+    // Idle files, which are closed until they change if many are open.
+
+    /// Whether the file is open and can be closed and reopened.
+    pub(super) fn can_park(&self) -> bool {
+        self.open.as_ref().is_some_and(|open| !open.file.needs_decoding())
+    }
+
+    /// Closes a file at EOF until it changes.
+    pub(super) fn close_idle(&mut self) {
+        // A container's log is removed with the container, so its last lines are readable only through the open handle.
+        if self.target.tracks_streams || !self.files.is_empty() || !self.can_park() {
+            return;
+        }
+        let Some(open) = self.open.as_ref().filter(|open| !open.is_final && open.unwritten.is_none()) else {
+            return;
+        };
+        let OpenFile { id, path, file: body, position: place, partial_len: half, .. } = open;
+        let Ok(metadata) = body.metadata() else { return };
+        let is_at = |path: &PathBuf| FileId::from_path(path) == Some(*id);
+        let mut current_path = Some(path.clone()).filter(is_at);
+        if self.is_renamed {
+            current_path =
+                current_path.or_else(|| resume::path_of(*id, &self.target.path, &self.known_paths));
+        } else if current_path.as_ref() != Some(&self.target.path) {
+            // The file was renamed; keep it open while waiting for its successor.
+            return;
+        }
+        // The file may have grown since EOF was seen.
+        let is_read = place.offset + *half as u64 >= metadata.size();
+        let Some(path) = current_path.filter(|_| is_read) else { return };
+        self.closed =
+            Some(ClosedFile { path, id: *id, size: metadata.size(), changed: change_times(&metadata) });
+        self.park();
+    }
+
+    /// Whether the file is closed and unchanged. Clears the closed state otherwise.
+    fn stays_closed(&mut self) -> bool {
+        let is_same = |closed: &ClosedFile| {
+            fs::metadata(&closed.path).is_ok_and(|metadata| {
+                FileId::from_metadata(&metadata) == closed.id
+                    && metadata.size() == closed.size
+                    && change_times(&metadata) == closed.changed
+            })
+        };
+        if self.closed.as_ref().is_some_and(is_same) {
+            return true;
+        }
+        self.closed = None;
+        false
+    }
+
+    /// Whether the next step opens a file.
+    pub(super) fn needs_file(&mut self) -> bool {
+        self.open.is_none() && !self.stays_closed()
+    }
+
+    /// Whether the tail can be skipped until its file changes or a poll is due.
+    pub(super) fn can_sleep(&self) -> bool {
+        self.target.runs.is_none() && self.is_idle()
+    }
+
+    /// Whether the tail has a file and no idle marker is scheduled.
+    pub(super) fn is_idle(&self) -> bool {
+        (self.open.is_some() || self.closed.is_some()) && self.idle_timer.due().is_none()
+    }
+
+    /// Whether the tail must be polled soon even without a write.
+    pub(super) fn needs_fast_poll(&self) -> bool {
+        (self.missing_since.is_some() && !self.removal_reported)
+            || self.replaced_since.is_some()
+            || self.overwritten.as_ref().is_some_and(|overwritten| overwritten.is_waiting())
+            || self.target.runs.as_ref().is_some_and(|lives| lives.has_pending())
+    }
+}
+
+/// The start offset of the renamed-file partition that an earlier run opened for the file the parent's position is
+/// still in.
+pub(super) fn handover_offset(parent: &str, position: &FilePosition, cx: &TailContext<'_>) -> Option<u64> {
+    let renamed: FilePosition =
+        serde_json::from_value(cx.sender.peek(&renamed_key(parent, position.inode))?).ok()?;
+    // Another file may have had this inode.
+    let is_same = renamed.seed == position.seed
+        && (renamed.fingerprint == position.fingerprint || position.fingerprint.may_grow());
+    renamed.begun.filter(|_| is_same)
 }

@@ -10,13 +10,12 @@ use std::os::unix::fs::DirEntryExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use super::super::file_owners::parent_key;
 use super::super::file_position::{FINGERPRINT_LEN, FileId, FilePosition};
 use super::super::missing_text::Gap;
-use super::super::resume;
-use super::super::rotated_files;
 use super::super::tail::{self, Tail};
 use super::super::text_file::TextFile;
-use super::super::unwritten_zeros;
+use super::super::{resume, rotated_files, unwritten_zeros};
 use super::{FileServer, FileTarget, MAX_RENAMED_FILES, TailContext};
 use crate::event::Nanos;
 
@@ -136,7 +135,7 @@ impl FileServer {
     fn reserve_moved(&self, cx: &TailContext<'_>, keys: &[String]) -> Vec<(FileId, String)> {
         let saved_position = |key: &String| serde_json::from_value::<FilePosition>(cx.sender.peek(key)?).ok();
         let mut positions: Vec<_> = keys.iter().filter_map(|key| Some((key, saved_position(key)?))).collect();
-        positions.sort_by_key(|(key, _)| tail::parent_key(key).is_some());
+        positions.sort_by_key(|(key, _)| parent_key(key).is_some());
         let is_at_path = |place: &FilePosition| {
             fs::metadata(&place.path).is_ok_and(|metadata| place.is_same_file(&metadata))
         };
@@ -256,7 +255,7 @@ impl FileServer {
 
     /// Records `path` as an alias of a file that is already read. A renamed file is then followed under this name.
     fn add_alias(&mut self, path: &Path, id: FileId, owner: &str, cx: &TailContext<'_>) {
-        if tail::parent_key(owner).is_some() {
+        if parent_key(owner).is_some() {
             let renamed = self.tails.iter_mut().find(|slot| slot.tail.target.key == owner);
             renamed.into_iter().for_each(|slot| slot.tail.pin(cx));
         }
@@ -323,11 +322,11 @@ impl FileServer {
         let mut listings: HashMap<PathBuf, DirListing> = HashMap::new();
         // Renamed-file partitions come last, because their parents need their saved start offsets.
         let mut keys = cx.sender.unclaimed();
-        keys.sort_by_key(|key| tail::parent_key(key).is_some());
+        keys.sort_by_key(|key| parent_key(key).is_some());
         for key in keys {
             let Some(position) = cx.sender.peek(&key) else { continue };
             let Some(path) = self.provider.path_of(&key, &position) else { continue };
-            let parent = tail::parent_key(&key);
+            let parent = parent_key(&key);
             if parent.is_none() && self.paths.contains_key(&path) {
                 continue;
             }

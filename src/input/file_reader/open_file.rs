@@ -7,13 +7,14 @@ use std::path::PathBuf;
 
 use memchr::memchr;
 
-use super::super::descriptors::Descriptor;
-use super::super::file_position::{FileId, FilePosition, Fingerprint};
-use super::super::file_server::TailContext;
-use super::super::text_file::TextFile;
-use super::super::unwritten_zeros::{self, AfterZeros};
-use super::SNIFF_BYTES;
+use super::descriptors::Descriptor;
+use super::file_position::{FileId, FilePosition, Fingerprint};
+use super::text_file::TextFile;
+use super::unwritten_zeros::{self, AfterZeros};
 use crate::event::{Nanos, SECOND};
+
+/// Number of leading bytes used to detect the framing.
+pub(super) const SNIFF_BYTES: usize = 64 * 1024;
 
 /// The file being read.
 pub(super) struct OpenFile {
@@ -64,13 +65,13 @@ impl OpenFile {
     }
 
     /// Whether the framing can be detected: there is a complete line, a full sniff buffer, or no more data to come.
-    pub(super) fn has_line(&mut self, cx: &TailContext<'_>) -> io::Result<bool> {
+    pub(super) fn has_line(&mut self, once: bool) -> io::Result<bool> {
         if self.position.offset > 0 {
             return Ok(true);
         }
         let head = unwritten_zeros::head(&mut self.file, SNIFF_BYTES)?;
         let whole = head.len() >= SNIFF_BYTES || memchr(b'\n', &head).is_some();
-        Ok(whole || (!head.is_empty() && (cx.once || self.is_final || self.file.needs_decoding())))
+        Ok(whole || (!head.is_empty() && (once || self.is_final || self.file.needs_decoding())))
     }
 
     /// Whether the trailing zeros may have been overwritten since they were read.
