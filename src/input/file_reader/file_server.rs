@@ -1,24 +1,20 @@
 //! Reads all files of a source on one thread.
 
 use std::collections::HashMap;
-use std::fs::File;
 use std::path::PathBuf;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::runtime::Handle;
-use tokio::sync::mpsc::UnboundedSender;
 
 use super::descriptors::DescriptorLimits;
 use super::file_events::{DirWatcher, WakeReason, Waker};
 use super::file_owners::FileOwners;
-use super::missing_text::MissingText;
+use super::file_target::FileTarget;
 use super::rotated_files;
-use super::run_boundaries::RunBoundaries;
 use super::tail::{ReadStep, Tail, TailContext};
 use crate::checkpoint::machine_id::machine_id;
-use crate::event::{FlushReason, Nanos, Origin, unix_now};
+use crate::event::{FlushReason, unix_now};
 use crate::input::{RunMode, Shutdown, SourceError, SourceSender};
 use crate::telemetry::read_counters::READ;
 use discovery::Discovery;
@@ -56,37 +52,6 @@ const BURST_STEPS: usize = 8;
 
 /// Polling interval for a renamed or missing file.
 const FAST_POLL_INTERVAL: Duration = Duration::from_millis(250);
-
-/// A log to read: its path and metadata.
-#[derive(Clone, Debug)]
-pub(crate) struct FileTarget {
-    /// Path of the active log.
-    pub(crate) path: PathBuf,
-    /// Key of the partition, without the source's name.
-    pub(crate) key: String,
-    /// Display name.
-    pub(crate) name: String,
-    /// Container metadata.
-    pub(crate) origin: Origin,
-    /// The id seed, if records are identified by engine time.
-    pub(crate) container_seed: Option<u128>,
-    /// Rotated files to read first; `None` means all rotated siblings of the path.
-    pub(crate) backlog: Option<Vec<PathBuf>>,
-    /// End the partition when the path is removed, because it will not be recreated.
-    pub(crate) ends_on_removal: bool,
-    /// Whether positions include the (time, ordinal) of each stream, for container logs also readable through the API.
-    pub(crate) tracks_streams: bool,
-    /// Drop records before this time.
-    pub(crate) since: Option<Nanos>,
-    /// An already open handle, in case the file is removed before the reader opens it.
-    pub(crate) preopened: Option<Arc<File>>,
-    /// Starts and exits of the writer, if reported.
-    pub(crate) runs: Option<Arc<RunBoundaries>>,
-    /// Rotation size in bytes, if known. A rotated file is at least this long.
-    pub(crate) rotates_at: Option<u64>,
-    /// Receives reports of data lost before it could be read.
-    pub(crate) gaps: Option<UnboundedSender<MissingText>>,
-}
 
 /// Supplies the paths to read.
 pub(crate) trait PathsProvider: Send {

@@ -5,7 +5,6 @@ use std::path::Path;
 
 use memchr::memchr;
 
-use super::file_server::FileTarget;
 use super::resume::PendingFile;
 use super::text_file::TextFile;
 use crate::event::time::{TimeReader, to_rfc3339};
@@ -49,18 +48,13 @@ impl Gap {
         self.before != NO_TIME && self.before <= self.after
     }
 
-    /// Counts and logs the gap, and sends it to the target's gap channel.
-    pub(super) fn report(self, target: &FileTarget, position: u64) {
+    /// Counts and logs the gap.
+    pub(super) fn log(self, partition: &str, position: u64) {
         READ.gaps.add(1);
         READ.gap_bytes.add(self.min_bytes);
-        if let Some(gaps) = &target.gaps {
-            let (key, name, origin) = (target.key.clone(), target.name.clone(), target.origin.clone());
-            // The receiver closes only when the source stops.
-            drop(gaps.send(MissingText { key, name, origin, gap: self }));
-        }
         let time = |time: Nanos| (time != NO_TIME).then(|| to_rfc3339(time));
         tracing::warn!(
-            partition = %target.name,
+            %partition,
             position,
             size_at_least = self.min_bytes,
             after = time(self.after),

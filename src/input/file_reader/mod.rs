@@ -16,6 +16,7 @@ mod file_events;
 mod file_owners;
 mod file_position;
 mod file_server;
+mod file_target;
 mod json_array;
 mod known_paths;
 mod missing_text;
@@ -31,7 +32,8 @@ mod unwritten_zeros;
 
 pub(crate) use file_events::Waker;
 pub(crate) use file_position::{FilePosition, container_seed};
-pub(crate) use file_server::{FileTarget, PathsProvider, run};
+pub(crate) use file_server::{PathsProvider, run};
+pub(crate) use file_target::FileTarget;
 pub(crate) use json_array::ArrayReader;
 pub(crate) use missing_text::MissingText;
 pub(crate) use run_boundaries::{RunBoundaries, RunBoundary};

@@ -8,11 +8,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::file_position::{FINGERPRINT_LEN, FileId, FilePosition};
-use super::file_server::FileTarget;
 use super::known_paths::KnownPaths;
-use super::rotated_files;
 use super::text_file::TextFile;
-use super::unwritten_zeros;
+use super::{rotated_files, unwritten_zeros};
 use crate::event::{Nanos, SECOND};
 
 /// A file to be read.
@@ -123,25 +121,29 @@ fn entries(path: &Path) -> impl Iterator<Item = fs::DirEntry> {
 }
 
 /// The files of a partition that was never read.
-pub(super) fn initial_files(target: &FileTarget, from_now: bool) -> VecDeque<PendingFile> {
+pub(super) fn initial_files(
+    active: &Path,
+    backlog: Option<&[PathBuf]>,
+    from_now: bool,
+) -> VecDeque<PendingFile> {
     // Avoid listing a large directory once per file.
-    let is_alone = from_now || target.backlog.as_ref().is_some_and(Vec::is_empty);
+    let is_alone = from_now || backlog.is_some_and(<[_]>::is_empty);
     let (mut files, at_path) = if is_alone {
-        (Vec::new(), FileId::from_path(&target.path).map(|id| (target.path.clone(), id)))
+        (Vec::new(), FileId::from_path(active).map(|id| (active.to_owned(), id)))
     } else {
-        let mut files = stable_listing(&target.path);
-        let at_path = files.pop_if(|(path, _)| *path == target.path);
+        let mut files = stable_listing(active);
+        let at_path = files.pop_if(|(path, _)| *path == active);
         (files, at_path)
     };
-    if let Some(backlog) = &target.backlog {
+    if let Some(backlog) = backlog {
         files.retain(|(path, _)| backlog.contains(path));
     }
-    files.retain(|(file, _)| !is_compressed_copy(file, &target.path));
+    files.retain(|(file, _)| !is_compressed_copy(file, active));
     let mut pending = from_zero(&files);
     let start = if from_now { StartAt::End } else { StartAt::Zero };
     // The active file may be missing, leaving only rotated ones.
     if pending.is_empty() || at_path.is_some() {
-        pending.push_back(PendingFile { path: target.path.clone(), start, id: at_path.map(|(_, id)| id) });
+        pending.push_back(PendingFile { path: active.to_owned(), start, id: at_path.map(|(_, id)| id) });
     }
     pending
 }

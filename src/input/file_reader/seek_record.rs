@@ -10,7 +10,7 @@ use std::os::unix::fs::MetadataExt;
 use memchr::memchr;
 
 use super::file_position::{FilePosition, Fingerprint};
-use super::file_server::FileTarget;
+use super::file_target::FileTarget;
 use super::resume::stable_listing;
 use super::text_file::TextFile;
 use crate::event::time::TimeReader;

@@ -26,7 +26,7 @@ use tokio::runtime::Handle;
 use super::descriptors::Descriptor;
 use super::file_owners::{Claim, FileOwners, renamed_key};
 use super::file_position::{FINGERPRINT_LEN, FileId, FilePosition, Fingerprint, file_seed, has_time};
-use super::file_server::FileTarget;
+use super::file_target::FileTarget;
 use super::known_paths::KnownPaths;
 use super::missing_text::Gap;
 use super::open_file::{OpenFile, SNIFF_BYTES, change_times};
@@ -237,7 +237,7 @@ impl Tail {
         let saved = cx.sender.resume(&target.key);
         let mut tail = Tail::empty(target, cx);
         let Some(mut saved) = saved else {
-            tail.files = resume::initial_files(&tail.target, from_now);
+            tail.files = tail.target.initial_files(from_now);
             return tail;
         };
         tail.convert_api_position(&mut saved);
@@ -245,7 +245,7 @@ impl Tail {
         let Ok(position) = serde_json::from_value::<FilePosition>(saved.position.clone()) else {
             // No usable position was saved, so read from the start and number the records above all saved ones. The
             // exception is a checkpoint that holds only flush records after the start.
-            tail.files = resume::initial_files(&tail.target, false);
+            tail.files = tail.target.initial_files(false);
             let beginning = saved.is_beginning();
             let seq = if beginning { 0 } else { max_seq };
             tail.saved = Some(PartitionOpening { saved: beginning.then_some(saved), seq, gap: false });
@@ -271,8 +271,8 @@ impl Tail {
                 // Newer rotated files imply that this one was rotated too, and so was full.
                 let full = tail.target.rotates_at.filter(|_| tail.files.len() > 1).unwrap_or(0);
                 let min_bytes = seen.max(full.saturating_sub(position.offset));
-                Gap::new(min_bytes, position.streams.as_ref(), &tail.files)
-                    .report(&tail.target, position.offset);
+                tail.target
+                    .report_gap(Gap::new(min_bytes, position.streams.as_ref(), &tail.files), position.offset);
             }
             None => tail.previous = Some(Predecessor::At(position.clone())),
         }
@@ -666,11 +666,11 @@ impl Tail {
                 saved.position = position.to_json();
             }
             None => {
-                let gap = Gap::new(0, Some(&streams), &resume::initial_files(&self.target, false));
+                let gap = Gap::new(0, Some(&streams), &self.target.initial_files(false));
                 if gap.is_empty() {
                     tracing::info!(container = name, "log file is readable again; reading it from the start");
                 } else {
-                    gap.report(&self.target, 0);
+                    self.target.report_gap(gap, 0);
                 }
             }
         }
@@ -1117,7 +1117,7 @@ impl Tail {
         if !known.as_ref().is_some_and(exists) {
             let min_bytes = known.map_or(0, |known| known.size);
             let read = self.position.as_ref().and_then(|place| place.streams.as_ref());
-            Gap::new(min_bytes, read, &self.files).report(&self.target, 0);
+            self.target.report_gap(Gap::new(min_bytes, read, &self.files), 0);
         }
     }
 
@@ -1132,7 +1132,7 @@ impl Tail {
         match located.lost_bytes {
             Some(min_bytes) if min_bytes > 0 => {
                 let gap = Gap::new(min_bytes, open.position.streams.as_ref(), &located.files);
-                gap.report(&self.target, open.position.offset);
+                self.target.report_gap(gap, open.position.offset);
             }
             Some(_) => {
                 let name = &self.target.name;
@@ -1200,7 +1200,7 @@ impl Tail {
             cx.owners.finish(id, &self.target.key, &position, exists);
         }
         if !self.opened && self.position.is_none() && self.target.gaps.is_some() {
-            Gap::new(0, None, &self.files).report(&self.target, 0);
+            self.target.report_gap(Gap::new(0, None, &self.files), 0);
         }
         if let (Some(sender), Some(position)) = (&mut self.sender, &self.position) {
             sender.send_marker(unix_now(), position.to_json(), FlushReason::EndOfInput);
@@ -1343,7 +1343,7 @@ impl Tail {
         let position: FilePosition = serde_json::from_value(cx.sender.peek(&target.key)?).ok()?;
         if let Some(min_bytes) = resume::locate(&position, &target.path, &cx.known_paths).lost_bytes {
             if !cx.resume_in_compressed_copy(&position) && min_bytes > 0 {
-                Gap::new(min_bytes, None, &VecDeque::new()).report(&target, position.offset);
+                target.report_gap(Gap::new(min_bytes, None, &VecDeque::new()), position.offset);
             }
             cx.sender.forget(&target.key);
             return None;

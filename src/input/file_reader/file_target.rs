@@ -1,0 +1,61 @@
+//! The description of a log that a source passes to the file reader.
+
+use std::collections::VecDeque;
+use std::fs::File;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use tokio::sync::mpsc::UnboundedSender;
+
+use super::missing_text::{Gap, MissingText};
+use super::resume::{self, PendingFile};
+use super::run_boundaries::RunBoundaries;
+use crate::event::{Nanos, Origin};
+
+/// A log to read: its path and metadata.
+#[derive(Clone, Debug)]
+pub(crate) struct FileTarget {
+    /// Path of the active log.
+    pub(crate) path: PathBuf,
+    /// Key of the partition, without the source's name.
+    pub(crate) key: String,
+    /// Display name.
+    pub(crate) name: String,
+    /// Container metadata.
+    pub(crate) origin: Origin,
+    /// The id seed, if records are identified by engine time.
+    pub(crate) container_seed: Option<u128>,
+    /// Rotated files to read first; `None` means all rotated siblings of the path.
+    pub(crate) backlog: Option<Vec<PathBuf>>,
+    /// End the partition when the path is removed, because it will not be recreated.
+    pub(crate) ends_on_removal: bool,
+    /// Whether positions include the (time, ordinal) of each stream, for container logs also readable through the API.
+    pub(crate) tracks_streams: bool,
+    /// Drop records before this time.
+    pub(crate) since: Option<Nanos>,
+    /// An already open handle, in case the file is removed before the reader opens it.
+    pub(crate) preopened: Option<Arc<File>>,
+    /// Starts and exits of the writer, if reported.
+    pub(crate) runs: Option<Arc<RunBoundaries>>,
+    /// Rotation size in bytes, if known. A rotated file is at least this long.
+    pub(crate) rotates_at: Option<u64>,
+    /// Receives reports of data lost before it could be read.
+    pub(crate) gaps: Option<UnboundedSender<MissingText>>,
+}
+
+impl FileTarget {
+    /// The files to read if the log was never read.
+    pub(super) fn initial_files(&self, from_now: bool) -> VecDeque<PendingFile> {
+        resume::initial_files(&self.path, self.backlog.as_deref(), from_now)
+    }
+
+    /// Logs a gap at `offset` and sends it to the gap channel.
+    pub(super) fn report_gap(&self, gap: Gap, offset: u64) {
+        gap.log(&self.name, offset);
+        if let Some(gaps) = &self.gaps {
+            let (key, name, origin) = (self.key.clone(), self.name.clone(), self.origin.clone());
+            // The receiver closes only when the source stops.
+            drop(gaps.send(MissingText { key, name, origin, gap }));
+        }
+    }
+}
