@@ -161,17 +161,30 @@ struct FileServer {
 
 struct TailSlot {
     tail: Box<Tail>,
-    /// There may be data to read.
-    active: bool,
+    state: SlotState,
     was_read: bool,
-    ended: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SlotState {
+    /// There may be data to read.
+    Ready,
+    /// At EOF; an idle marker or a fast poll may become due.
+    Idle,
     /// Nothing is due until the next poll or write.
-    asleep: bool,
+    Asleep,
+    Ended,
 }
 
 impl TailSlot {
+    fn has_ended(&self) -> bool {
+        self.state == SlotState::Ended
+    }
+
     fn wake(&mut self) {
-        (self.active, self.asleep) = (!self.ended, false);
+        if !self.has_ended() {
+            self.state = SlotState::Ready;
+        }
     }
 }
 
@@ -184,13 +197,7 @@ impl FileServer {
             self.targets.extend(names.into_iter().skip(1).map(|target| (target, at)));
             self.paths.insert(tail.target.path.clone(), at);
         }
-        self.tails.push(TailSlot {
-            tail: Box::new(tail),
-            active: true,
-            was_read: false,
-            ended: false,
-            asleep: false,
-        });
+        self.tails.push(TailSlot { tail: Box::new(tail), state: SlotState::Ready, was_read: false });
     }
 
     fn read_all(&mut self, cx: &TailContext<'_>, shutdown: &Shutdown, handle: &Handle) {
@@ -204,14 +211,14 @@ impl FileServer {
             let (mut progress, mut blocked, mut renamed) = (false, None, Vec::new());
             let mut remaining = concurrency;
             for at in 0..self.tails.len() {
-                if self.tails[at].ended {
+                if self.tails[at].has_ended() {
                     continue;
                 }
                 if remaining == 0 {
                     break;
                 }
                 remaining -= 1;
-                if !self.tails[at].active {
+                if self.tails[at].state != SlotState::Ready {
                     continue;
                 }
                 let opens = self.limits.is_near() && self.tails[at].tail.needs_file();
@@ -235,13 +242,13 @@ impl FileServer {
                         slot.was_read |= slot.tail.is_open();
                     }
                     ReadStep::Idle => {
-                        slot.active = false;
+                        slot.state = SlotState::Idle;
                         if self.limits.is_near() {
                             slot.tail.close_idle();
                         }
                     }
                     ReadStep::Blocked => blocked = Some(at),
-                    ReadStep::Ended => (slot.active, slot.ended) = (false, true),
+                    ReadStep::Ended => slot.state = SlotState::Ended,
                     ReadStep::Closed => return,
                 }
                 renamed.extend(slot.tail.renamed_tail.take());
@@ -264,7 +271,7 @@ impl FileServer {
                     self.tails[at].tail.reserve(handle, PERMIT_TIMEOUT);
                 }
             } else if !progress {
-                if cx.once && self.tails.iter().all(|slot| slot.ended) {
+                if cx.once && self.tails.iter().all(TailSlot::has_ended) {
                     return;
                 }
                 self.wait_for_work(cx, last_poll);
@@ -295,13 +302,13 @@ impl FileServer {
     fn service_idle(&mut self, cx: &TailContext<'_>) {
         self.note_written(&self.watcher.drain());
         let now = Instant::now();
-        for slot in self.tails.iter_mut().filter(|slot| !slot.active && !slot.ended && !slot.asleep) {
+        for slot in self.tails.iter_mut().filter(|slot| slot.state == SlotState::Idle) {
             if slot.tail.is_due(now) {
                 // An idle marker is valid only right after a read that finds nothing.
                 match slot.tail.step(cx) {
                     ReadStep::Idle => drop(slot.tail.tick(cx, now)),
-                    ReadStep::Ended => slot.ended = true,
-                    _ => slot.active = true,
+                    ReadStep::Ended => slot.state = SlotState::Ended,
+                    _ => slot.state = SlotState::Ready,
                 }
             }
         }
@@ -320,15 +327,15 @@ impl FileServer {
     fn wait_for_work(&mut self, cx: &TailContext<'_>, last_poll: Instant) {
         let now = Instant::now();
         let mut until = last_poll + POLL_INTERVAL;
-        for slot in self.tails.iter_mut().filter(|slot| !slot.asleep) {
+        for slot in self.tails.iter_mut().filter(|slot| slot.state != SlotState::Asleep) {
             let due = slot.tail.tick(cx, now);
             if let Some(due) = due {
                 until = until.min(due);
             }
             if slot.tail.needs_fast_poll() {
                 until = until.min(now + FAST_POLL_INTERVAL);
-            } else {
-                slot.asleep = due.is_none() && !slot.active && slot.tail.can_sleep();
+            } else if due.is_none() && slot.state == SlotState::Idle && slot.tail.can_sleep() {
+                slot.state = SlotState::Asleep;
             }
         }
         match self.watcher.wait(until.saturating_duration_since(Instant::now())) {
@@ -340,8 +347,10 @@ impl FileServer {
                 self.note_written(&self.watcher.drain());
             }
         }
-        for slot in self.tails.iter_mut().filter(|slot| !slot.asleep) {
-            slot.active |= slot.tail.needs_fast_poll();
+        for slot in self.tails.iter_mut().filter(|slot| slot.state == SlotState::Idle) {
+            if slot.tail.needs_fast_poll() {
+                slot.wake();
+            }
         }
     }
 
@@ -351,14 +360,18 @@ impl FileServer {
         self.poll_round = (self.poll_round + 1) % POLL_ROUNDS;
         let spread = self.tails.len() > STAGGER_THRESHOLD && self.watcher.has_notifications();
         for (at, slot) in self.tails.iter_mut().enumerate() {
-            if !spread || at % POLL_ROUNDS == self.poll_round || !slot.asleep && !slot.tail.is_idle() {
+            if !spread
+                || at % POLL_ROUNDS == self.poll_round
+                || slot.state != SlotState::Asleep && !slot.tail.is_idle()
+            {
                 slot.wake();
             }
-            ended |= slot.ended;
+            ended |= slot.has_ended();
         }
         if ended {
-            self.discovery.record_ended(self.tails.iter().filter(|slot| slot.ended).map(|slot| &*slot.tail));
-            self.tails.retain(|slot| !slot.ended);
+            self.discovery
+                .record_ended(self.tails.iter().filter(|slot| slot.has_ended()).map(|slot| &*slot.tail));
+            self.tails.retain(|slot| !slot.has_ended());
             let own = self.tails.iter().enumerate().filter(|(_, slot)| !slot.tail.is_renamed());
             self.paths = own.map(|(at, slot)| (slot.tail.target.path.clone(), at)).collect();
             let targets = |(path, at): (&PathBuf, &usize)| {

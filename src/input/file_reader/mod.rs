@@ -9,7 +9,7 @@
 //! [`file_server`] drives all partitions and [`tail`] reads one. [`text_file`] reads plain or compressed content,
 //! [`unwritten_zeros`] skips holes, and [`file_position`] defines positions. [`resume`] finds the files that follow a
 //! position, using [`rotated_files`] and, for other directories, [`known_paths`]. [`file_owners`] maps files to
-//! partitions, and [`missing_text`] reports gaps.
+//! partitions, [`rotation`] detects replaced and removed files, and [`missing_text`] reports gaps.
 
 mod descriptors;
 mod file_events;
@@ -21,9 +21,9 @@ mod json_array;
 mod known_paths;
 mod missing_text;
 mod open_file;
-mod predecessor;
 mod resume;
 mod rotated_files;
+mod rotation;
 mod run_boundaries;
 mod seek_record;
 mod tail;

@@ -30,8 +30,8 @@ use super::file_target::FileTarget;
 use super::known_paths::KnownPaths;
 use super::missing_text::Gap;
 use super::open_file::{OpenFile, SNIFF_BYTES, change_times};
-use super::predecessor::Predecessor;
 use super::resume::{self, PendingFile, StartAt};
+use super::rotation::{MISSING_GRACE, PathChange, PathState, Predecessor, RotationDetector};
 use super::run_boundaries::RunBoundary;
 use super::seek_record::position_after;
 use super::text_file::TextFile;
@@ -45,9 +45,6 @@ use crate::input::{PartitionSender, PartitionStart, SourceSender};
 use crate::telemetry::failpoint;
 use crate::telemetry::follow_status::FOLLOW;
 use crate::telemetry::read_counters::READ;
-
-/// How long a file must be missing to count as removed. It is briefly missing between the two renames of a rotation.
-const MISSING_GRACE: Duration = Duration::from_millis(1500);
 
 /// How long a partition outlives its file. Some programs create the new file only when they next log.
 const MISSING_TIMEOUT: Duration = Duration::from_secs(60);
@@ -102,9 +99,21 @@ impl TailContext<'_> {
     }
 }
 
+/// Which file of a log a tail reads.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TailRole {
+    /// The file at the log's path, after any rotated ones.
+    Active,
+    /// A renamed file, alongside its successor, until it is idle.
+    Renamed,
+    /// A renamed file that the source's patterns match, for as long as it exists.
+    Pinned,
+}
+
 /// The reader of one partition.
 pub(super) struct Tail {
     pub(super) target: FileTarget,
+    role: TailRole,
     /// Index of the source's paths.
     known_paths: Rc<KnownPaths>,
     /// Files to be read, oldest first.
@@ -126,16 +135,11 @@ pub(super) struct Tail {
     caught_up: bool,
     /// Reference point for finding the next file, if there is one.
     previous: Option<Predecessor>,
-    missing_since: Option<Instant>,
-    replaced_since: Option<Instant>,
-    /// The end-of-run marker was sent for a missing file, and no file has appeared since.
-    removal_reported: bool,
+    rotation: RotationDetector,
     /// A read error has been logged.
     warned: bool,
     /// Earliest time to retry an unreadable file.
     retry_at: Option<Instant>,
-    /// At least one file was opened.
-    opened: bool,
     /// The file after the open one, as first observed.
     successor: Option<Successor>,
     /// The position before a truncation, in case the content is copied back.
@@ -144,15 +148,10 @@ pub(super) struct Tail {
     closed: Option<ClosedFile>,
     /// Number of run boundaries queued before the current read.
     pending_boundaries: usize,
-    /// This tail reads a renamed file alongside its successor.
-    is_renamed: bool,
     /// The file that was open last.
     file: Option<FileId>,
-    /// The source's patterns match the renamed file, so it is followed for as long as it exists.
-    pinned: bool,
     /// A new tail for the previous file, which may still receive writes. The file server takes it over.
     pub(super) renamed_tail: Option<Box<Tail>>,
-    ended: bool,
 }
 
 #[derive(Default)]
@@ -168,17 +167,6 @@ struct TruncatedFile {
     position: Box<FilePosition>,
     /// When content that may be the same first appeared.
     since: Option<Instant>,
-}
-
-impl TruncatedFile {
-    fn new(position: &FilePosition) -> TruncatedFile {
-        TruncatedFile { position: Box::new(position.clone()), since: None }
-    }
-
-    /// Whether the tail is waiting for the copy to complete.
-    fn is_waiting(&self) -> bool {
-        self.since.is_some()
-    }
 }
 
 /// The file after the one being read.
@@ -213,21 +201,16 @@ impl Tail {
             // A container may have started long before its log is discovered.
             caught_up: cx.sender.is_ready() && target.container_seed.is_none(),
             previous: None,
-            missing_since: None,
-            replaced_since: None,
-            removal_reported: false,
+            rotation: RotationDetector::UNCHANGED,
             warned: false,
             retry_at: None,
-            opened: false,
             successor: None,
             overwritten: None,
             closed: None,
             pending_boundaries: 0,
-            is_renamed: false,
+            role: TailRole::Active,
             file: None,
-            pinned: false,
             renamed_tail: None,
-            ended: false,
             target,
         }
     }
@@ -313,15 +296,12 @@ impl Tail {
 
     /// Whether the partition is open and has not ended.
     pub(super) fn is_open(&self) -> bool {
-        self.sender.is_some() && !self.ended
+        self.sender.is_some()
     }
 
-    /// Reads one batch.
+    /// Reads one batch. Must not be called once the partition has ended.
     pub(super) fn step(&mut self, cx: &TailContext<'_>) -> ReadStep {
-        if self.ended {
-            return ReadStep::Ended;
-        }
-        if self.is_renamed && !self.pinned && self.is_at_original_path() {
+        if self.role == TailRole::Renamed && self.is_at_original_path() {
             self.pin(cx);
         }
         if self.stays_closed() {
@@ -331,7 +311,7 @@ impl Tail {
         if self.open.is_none() {
             return match self.open_next(cx) {
                 true => ReadStep::Progress,
-                false if self.is_renamed => self.end(cx),
+                false if self.is_renamed() => self.end(cx),
                 false => self.handle_no_file(cx),
             };
         }
@@ -502,7 +482,7 @@ impl Tail {
         }
         self.idle_timer.reset();
         self.read_since_eof = true;
-        self.replaced_since = None;
+        self.rotation.replaced_since = None;
         self.warned = false;
         ReadStep::Progress
     }
@@ -531,7 +511,7 @@ impl Tail {
     /// Handles EOF: checks for rotation, truncation and removal.
     fn handle_eof(&mut self, cx: &TailContext<'_>) -> io::Result<ReadStep> {
         self.send_run_boundaries(cx);
-        if self.is_renamed {
+        if self.is_renamed() {
             return self.handle_renamed_eof(cx);
         }
         let Some(open) = &mut self.open else { return Ok(ReadStep::Progress) };
@@ -559,31 +539,17 @@ impl Tail {
             // The last write is old, so the idle timeout has already elapsed.
             self.idle_timer.reschedule(Duration::ZERO);
         }
-        match fs::metadata(&self.target.path) {
-            Ok(metadata) if FileId::from_metadata(&metadata) == open.id => {
-                (self.missing_since, self.replaced_since) = (None, None);
-            }
-            // Another partition owns the file at the path, so keep reading the open one.
-            Ok(metadata) if cx.owners.is_taken(FileId::from_metadata(&metadata), &self.target.key) => {
-                (self.missing_since, self.replaced_since) = (None, None);
-                if open.file.metadata()?.nlink() == 0 {
-                    open.is_final = true;
+        match self.rotation.check(open, &self.target, &cx.owners, now)? {
+            PathChange::None => {}
+            PathChange::Replaced(size) => {
+                if self.check_replaced(size, now) {
                     return Ok(ReadStep::Progress);
                 }
             }
-            Ok(metadata) => {
-                self.missing_since = None;
-                if self.check_replaced(&metadata, now) {
-                    return Ok(ReadStep::Progress);
-                }
+            PathChange::Removed => {
+                open.is_final = true;
+                return Ok(ReadStep::Progress);
             }
-            Err(e) if e.kind() == io::ErrorKind::NotFound => {
-                if now - *self.missing_since.get_or_insert(now) >= MISSING_GRACE {
-                    open.is_final = true;
-                    return Ok(ReadStep::Progress);
-                }
-            }
-            Err(_) => {}
         }
         if !std::mem::replace(&mut self.caught_up, true)
             && let (Some(sender), Some(position)) = (&mut self.sender, &self.position)
@@ -746,7 +712,7 @@ impl Tail {
                 }
                 READ.files.add(1);
                 self.file = Some(open.id);
-                (self.open, self.opened, self.target.preopened) = (Some(open), true, None);
+                (self.open, self.target.preopened) = (Some(open), None);
                 if is_read {
                     // Save the position even if no more data arrives.
                     self.ensure_sender(cx);
@@ -1063,7 +1029,8 @@ impl Tail {
         let id = open.id;
         let moved = FileId::from_path(&self.target.path)
             .is_some_and(|current| current != id && !cx.owners.is_taken(current, &self.target.key));
-        if !moved || self.is_renamed || self.successor.as_ref().is_some_and(|successor| successor.id != id) {
+        if !moved || self.is_renamed() || self.successor.as_ref().is_some_and(|successor| successor.id != id)
+        {
             return;
         }
         self.successor = self.successors().1;
@@ -1082,15 +1049,15 @@ impl Tail {
     }
 
     /// Whether the drained file has been replaced for good. If so, queues its successors.
-    fn check_replaced(&mut self, metadata: &fs::Metadata, now: Instant) -> bool {
+    fn check_replaced(&mut self, size: u64, now: Instant) -> bool {
         let (next, successor) = self.successors();
         // Until a successor has text the writer may still write here.
-        let has_text = metadata.size() > 0 || next.len() > 1;
+        let has_text = size > 0 || next.len() > 1;
         let grace = if self.closes_before_rename() { Duration::ZERO } else { GRACE };
-        if !has_text || now - *self.replaced_since.get_or_insert(now) < grace {
+        if !has_text || now - *self.rotation.replaced_since.get_or_insert(now) < grace {
             return false;
         }
-        self.replaced_since = None;
+        self.rotation.replaced_since = None;
         self.files = next;
         self.successor = successor.or(self.successor.take());
         if let Some(open) = &mut self.open {
@@ -1124,7 +1091,7 @@ impl Tail {
     /// Handles a truncated or rewritten file. A copy made beforehand is read first.
     fn handle_truncation(&mut self, cx: &TailContext<'_>) -> ReadStep {
         let Some(open) = self.open.take() else { return ReadStep::Progress };
-        if self.is_renamed {
+        if self.is_renamed() {
             return self.end(cx);
         }
         READ.truncations.add(1);
@@ -1146,7 +1113,7 @@ impl Tail {
         if located.lost_bytes.is_none() {
             self.previous = Some(Predecessor::At(open.position));
         } else if !cx.once {
-            self.overwritten = Some(TruncatedFile::new(&open.position));
+            self.overwritten = Some(TruncatedFile { position: Box::new(open.position), since: None });
         }
         ReadStep::Progress
     }
@@ -1164,7 +1131,7 @@ impl Tail {
         if let Ok(metadata) = fs::metadata(&self.target.path)
             && metadata.is_file()
         {
-            (self.missing_since, self.removal_reported) = (None, false);
+            self.rotation.path = PathState::Present;
             if cx.owners.is_taken(FileId::from_metadata(&metadata), &self.target.key) {
                 return ReadStep::Idle;
             }
@@ -1175,31 +1142,31 @@ impl Tail {
                 ReadStep::Idle
             };
         }
-        let missing = now - *self.missing_since.get_or_insert(now);
+        let missing = self.rotation.path.record_missing(now);
         if missing < MISSING_GRACE {
             return ReadStep::Idle;
         }
         if self.target.ends_on_removal || missing >= MISSING_TIMEOUT {
             return self.end(cx);
         }
-        if !std::mem::replace(&mut self.removal_reported, true)
-            && let (Some(sender), Some(position)) = (&mut self.sender, &self.position)
-        {
+        let PathState::Missing(since) = self.rotation.path else { return ReadStep::Idle };
+        self.rotation.path = PathState::RemovalReported(since);
+        if let (Some(sender), Some(position)) = (&mut self.sender, &self.position) {
             sender.send_marker(unix_now(), position.to_json(), FlushReason::ContainerExit);
             self.idle_timer.stop();
         }
         ReadStep::Idle
     }
 
-    fn end(&mut self, cx: &TailContext<'_>) -> ReadStep {
-        self.ended = true;
+    /// Ends the partition.
+    pub(super) fn end(&mut self, cx: &TailContext<'_>) -> ReadStep {
         self.idle_timer.stop();
         let open = self.open.take().map(|open| (open.id, open.position));
         if let Some((id, position)) = open.or_else(|| Some((self.file?, self.position.clone()?))) {
             let exists = !self.is_removed();
             cx.owners.finish(id, &self.target.key, &position, exists);
         }
-        if !self.opened && self.position.is_none() && self.target.gaps.is_some() {
+        if self.file.is_none() && self.position.is_none() && self.target.gaps.is_some() {
             self.target.report_gap(Gap::new(0, None, &self.files), 0);
         }
         if let (Some(sender), Some(position)) = (&mut self.sender, &self.position) {
@@ -1279,7 +1246,11 @@ impl Tail {
             return;
         }
         let exists = open.file.metadata().is_ok_and(|metadata| metadata.nlink() > 0);
-        if cx.once || self.is_renamed || self.closes_before_rename() || open.file.needs_decoding() || !exists
+        if cx.once
+            || self.is_renamed()
+            || self.closes_before_rename()
+            || open.file.needs_decoding()
+            || !exists
         {
             cx.owners.finish(open.id, &self.target.key, &open.position, exists);
             return;
@@ -1289,7 +1260,7 @@ impl Tail {
         open.position.begun = Some(open.position.offset);
         cx.owners.transfer(open.id, &target.key);
         let mut renamed = Tail::empty(target, cx);
-        (renamed.format, renamed.last_seed, renamed.is_renamed) = (self.format, self.last_seed, true);
+        (renamed.format, renamed.last_seed, renamed.role) = (self.format, self.last_seed, TailRole::Renamed);
         renamed.position = Some(open.position.clone());
         renamed.file = Some(open.id);
         renamed.open = Some(OpenFile { is_final: false, partial_len: 0, min_read: 0, ..open });
@@ -1304,7 +1275,8 @@ impl Tail {
 
     /// Pins the renamed file: saves its position and follows it for as long as it exists.
     pub(super) fn pin(&mut self, cx: &TailContext<'_>) {
-        if !std::mem::replace(&mut self.pinned, true) {
+        if self.role == TailRole::Renamed {
+            self.role = TailRole::Pinned;
             self.ensure_sender(cx);
             if let (Some(sender), Some(position)) = (&mut self.sender, &self.position) {
                 sender.send_marker(unix_now(), position.to_json(), FlushReason::Idle);
@@ -1314,28 +1286,23 @@ impl Tail {
 
     /// Whether this tail reads a renamed file alongside its successor.
     pub(super) fn is_renamed(&self) -> bool {
-        self.is_renamed
+        self.role != TailRole::Active
     }
 
     /// Whether the renamed file is pinned.
     pub(super) fn is_pinned(&self) -> bool {
-        self.pinned
+        self.role == TailRole::Pinned
     }
 
     /// Whether the file was removed.
     pub(super) fn is_removed(&self) -> bool {
         match &self.file {
-            Some(id) if self.is_renamed => {
+            Some(id) if self.is_renamed() => {
                 resume::path_of(*id, &self.target.path, &self.known_paths).is_none()
             }
             // Remaining rotated files would be re-read if the position were dropped.
             _ => !self.target.path.exists() && rotated_files::list(&self.target.path).is_empty(),
         }
-    }
-
-    /// Stops following the renamed file.
-    pub(super) fn close_renamed(&mut self, cx: &TailContext<'_>) {
-        self.end(cx);
     }
 
     /// Resumes a renamed-file partition of an earlier run. Returns `None` if the file was removed.
@@ -1350,7 +1317,7 @@ impl Tail {
         }
         let mut renamed = Tail::new(target, cx, false);
         renamed.files.truncate(1);
-        (renamed.previous, renamed.is_renamed) = (None, true);
+        (renamed.previous, renamed.role) = (None, TailRole::Renamed);
         Some(renamed)
     }
 
@@ -1367,7 +1334,7 @@ impl Tail {
         }
         let idle = unix_now().saturating_sub(open.file.modified());
         let is_removed = open.file.metadata()?.nlink() == 0;
-        let timed_out = !self.pinned && idle >= IDLE_TIMEOUT.as_nanos() as i64;
+        let timed_out = self.role == TailRole::Renamed && idle >= IDLE_TIMEOUT.as_nanos() as i64;
         open.is_final = cx.once || open.file.needs_decoding() || is_removed || timed_out;
         Ok(if open.is_final { ReadStep::Progress } else { ReadStep::Idle })
     }
@@ -1392,7 +1359,7 @@ impl Tail {
         let Ok(metadata) = body.metadata() else { return };
         let is_at = |path: &PathBuf| FileId::from_path(path) == Some(*id);
         let mut current_path = Some(path.clone()).filter(is_at);
-        if self.is_renamed {
+        if self.is_renamed() {
             current_path =
                 current_path.or_else(|| resume::path_of(*id, &self.target.path, &self.known_paths));
         } else if current_path.as_ref() != Some(&self.target.path) {
@@ -1440,9 +1407,8 @@ impl Tail {
 
     /// Whether the tail must be polled soon even without a write.
     pub(super) fn needs_fast_poll(&self) -> bool {
-        (self.missing_since.is_some() && !self.removal_reported)
-            || self.replaced_since.is_some()
-            || self.overwritten.as_ref().is_some_and(|overwritten| overwritten.is_waiting())
+        self.rotation.is_waiting()
+            || self.overwritten.as_ref().is_some_and(|overwritten| overwritten.since.is_some())
             || self.target.runs.as_ref().is_some_and(|lives| lives.has_pending())
     }
 }

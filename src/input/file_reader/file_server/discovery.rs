@@ -16,7 +16,7 @@ use super::super::missing_text::Gap;
 use super::super::tail::{self, Tail};
 use super::super::text_file::TextFile;
 use super::super::{resume, rotated_files, unwritten_zeros};
-use super::{FileServer, FileTarget, MAX_RENAMED_FILES, TailContext};
+use super::{FileServer, FileTarget, MAX_RENAMED_FILES, SlotState, TailContext};
 use crate::event::Nanos;
 
 /// How long the position of a removed file is kept after its partition ends, because sinks may still be delivering its
@@ -369,7 +369,8 @@ impl FileServer {
         if path.as_ref().is_some_and(|path| self.is_followed(path, &renamed, cx)) {
             renamed.pin(cx);
         } else if path.is_some() && self.count_unpinned() >= MAX_RENAMED_FILES {
-            return renamed.close_renamed(cx);
+            renamed.end(cx);
+            return;
         }
         self.add(renamed);
         // The file may also appear under other names or in other directories.
@@ -388,7 +389,7 @@ impl FileServer {
     fn count_unpinned(&self) -> usize {
         self.tails
             .iter()
-            .filter(|slot| !slot.ended && slot.tail.is_renamed() && !slot.tail.is_pinned())
+            .filter(|slot| !slot.has_ended() && slot.tail.is_renamed() && !slot.tail.is_pinned())
             .count()
     }
 
@@ -400,15 +401,15 @@ impl FileServer {
         cx.known_paths.refresh(all);
         for at in 0..self.tails.len() {
             let tail = &self.tails[at].tail;
-            if self.tails[at].ended || !tail.is_renamed() || tail.is_pinned() {
+            if self.tails[at].has_ended() || !tail.is_renamed() || tail.is_pinned() {
                 continue;
             }
             let path = tail.new_path();
             if path.is_some_and(|path| self.is_followed(&path, tail, cx)) {
                 self.tails[at].tail.pin(cx);
             } else if self.discovery.listings == 0 && self.count_unpinned() > MAX_RENAMED_FILES {
-                self.tails[at].tail.close_renamed(cx);
-                (self.tails[at].active, self.tails[at].ended) = (false, true);
+                self.tails[at].tail.end(cx);
+                self.tails[at].state = SlotState::Ended;
             }
         }
     }
