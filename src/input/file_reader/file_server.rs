@@ -129,8 +129,8 @@ pub(crate) fn run(
     }
     sender.ready();
     // `ready` has saved their start positions.
-    for (mut outlet, start) in empty {
-        outlet.send_marker(unix_now(), start, FlushReason::Idle);
+    for (mut partition, start) in empty {
+        partition.send_marker(unix_now(), start, FlushReason::Idle);
     }
     if mode.once && server.tails.is_empty() {
         return Err(SourceError::Nothing(format!("no file matches {description}")));
@@ -253,7 +253,7 @@ impl FileServer {
                 }
                 renamed.extend(slot.tail.renamed_tail.take());
             }
-            renamed.into_iter().for_each(|late| self.add_renamed(*late, cx));
+            renamed.into_iter().for_each(|tail| self.add_renamed(*tail, cx));
             if (progress || blocked.is_some()) && last_idle_service.elapsed() >= IDLE_SERVICE_INTERVAL {
                 last_idle_service = Instant::now();
                 self.service_idle(cx);
@@ -274,7 +274,7 @@ impl FileServer {
                 if cx.once && self.tails.iter().all(TailSlot::has_ended) {
                     return;
                 }
-                self.wait_for_work(cx, last_poll);
+                self.wait_for_work(last_poll);
             }
             if self.provider.has_new() {
                 self.scan(cx, false);
@@ -306,7 +306,7 @@ impl FileServer {
             if slot.tail.is_due(now) {
                 // An idle marker is valid only right after a read that finds nothing.
                 match slot.tail.step(cx) {
-                    ReadStep::Idle => drop(slot.tail.tick(cx, now)),
+                    ReadStep::Idle => drop(slot.tail.tick(now)),
                     ReadStep::Ended => slot.state = SlotState::Ended,
                     _ => slot.state = SlotState::Ready,
                 }
@@ -324,11 +324,11 @@ impl FileServer {
     }
 
     /// Waits until a file is written to, or a marker or poll is due.
-    fn wait_for_work(&mut self, cx: &TailContext<'_>, last_poll: Instant) {
+    fn wait_for_work(&mut self, last_poll: Instant) {
         let now = Instant::now();
         let mut until = last_poll + POLL_INTERVAL;
         for slot in self.tails.iter_mut().filter(|slot| slot.state != SlotState::Asleep) {
-            let due = slot.tail.tick(cx, now);
+            let due = slot.tail.tick(now);
             if let Some(due) = due {
                 until = until.min(due);
             }

@@ -107,7 +107,7 @@ impl Predecessor {
     /// The files to read next, in order. The flag is `false` if an earlier one may have been removed.
     pub(super) fn files(&self, path: &Path, known_paths: &KnownPaths) -> (VecDeque<PendingFile>, bool) {
         match self {
-            Predecessor::After(place, last) => resume::successors(place, *last, path, known_paths),
+            Predecessor::After(position, last) => resume::successors(position, *last, path, known_paths),
             Predecessor::At(position) => (resume::locate(position, path, known_paths).files, true),
         }
     }

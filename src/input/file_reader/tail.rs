@@ -56,10 +56,10 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const COPY_BACK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a renamed file must be idle before its successor is read, because writers reopen one by one.
-const GRACE: Duration = Duration::from_millis(500);
+const REPLACED_GRACE: Duration = Duration::from_millis(500);
 
 /// How long an unpinned file is followed after its last write.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
+const RENAMED_IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Outcome of one read step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -156,7 +156,7 @@ pub(super) struct Tail {
 
 #[derive(Default)]
 struct PartitionOpening {
-    saved: Option<crate::checkpoint::snapshot::SavedPartition>,
+    saved: Option<SavedPartition>,
     seq: u64,
     /// Data after the saved position was lost.
     gap: bool,
@@ -289,9 +289,13 @@ impl Tail {
 
     /// Closes the file to free its descriptor. A later step reopens it.
     pub(super) fn park(&mut self) {
-        let Some(OpenFile { position: place, path, id, .. }) = self.open.take() else { return };
+        let Some(OpenFile { position, path, id, .. }) = self.open.take() else { return };
         READ.files.sub(1);
-        self.files.push_front(PendingFile { path, start: StartAt::Position(Box::new(place)), id: Some(id) });
+        self.files.push_front(PendingFile {
+            path,
+            start: StartAt::Position(Box::new(position)),
+            id: Some(id),
+        });
     }
 
     /// Whether the partition is open and has not ended.
@@ -305,7 +309,7 @@ impl Tail {
             self.pin(cx);
         }
         if self.stays_closed() {
-            self.send_run_boundaries(cx);
+            self.send_run_boundaries();
             return ReadStep::Idle;
         }
         if self.open.is_none() {
@@ -341,7 +345,7 @@ impl Tail {
     }
 
     /// Sends an idle marker if one is due, and returns the next deadline.
-    pub(super) fn tick(&mut self, _cx: &TailContext<'_>, now: Instant) -> Option<Instant> {
+    pub(super) fn tick(&mut self, now: Instant) -> Option<Instant> {
         let due = self.idle_timer.due()?;
         if now < due {
             return Some(due);
@@ -358,7 +362,7 @@ impl Tail {
 
     fn read(&mut self, cx: &TailContext<'_>) -> io::Result<ReadStep> {
         // Boundaries queued later may refer to data that this read does not see.
-        self.pending_boundaries = self.target.runs.as_ref().map_or(0, |lives| lives.count());
+        self.pending_boundaries = self.target.runs.as_ref().map_or(0, |runs| runs.count());
         if !self.skip_rest()? {
             return self.handle_eof(cx);
         }
@@ -427,8 +431,8 @@ impl Tail {
                 if !is_whole || got == 0 {
                     open.unwritten = Some(offset + text as u64).filter(|_| bytes.ends_with(&[0]));
                     open.file.unread(offset, bytes);
-                    let half = if text < got { available } else { got as u64 };
-                    open.partial_len = usize::try_from(half).unwrap_or(usize::MAX);
+                    let partial_len = if text < got { available } else { got as u64 };
+                    open.partial_len = usize::try_from(partial_len).unwrap_or(usize::MAX);
                     return self.handle_eof(cx);
                 }
                 unwritten_zeros::without_trailing(&bytes[..text])
@@ -440,7 +444,7 @@ impl Tail {
             }
         };
         let format = open.position.format;
-        let (used, ends) = self.split_at_run_end(cx, format, &permit.buffer[..used]);
+        let (used, ends) = self.split_at_run_end(format, &permit.buffer[..used]);
         let Some(open) = &mut self.open else { return Ok(ReadStep::Progress) };
         open.file.unread(offset + used as u64, &permit.buffer[used..]);
         permit.buffer.truncate(used);
@@ -449,15 +453,15 @@ impl Tail {
             open.position.before = Fingerprint::from_tail(&permit.buffer);
         }
         (open.partial_len, open.min_read) = (0, 0);
-        let step = self.send(cx, permit, offset);
+        let step = self.send(permit, offset);
         self.note_successor(cx);
         if ends {
-            self.send_run_end(cx, false);
+            self.send_run_end(false);
         }
         Ok(step)
     }
 
-    fn send(&mut self, _cx: &TailContext<'_>, permit: BufferPermit, offset: u64) -> ReadStep {
+    fn send(&mut self, permit: BufferPermit, offset: u64) -> ReadStep {
         let (Some(sender), Some(open)) = (&mut self.sender, &mut self.open) else { return ReadStep::Idle };
         (open.position.at, open.position.ended) = (unix_now(), false);
         if let Some(streams) = &mut open.position.streams {
@@ -510,7 +514,7 @@ impl Tail {
 
     /// Handles EOF: checks for rotation, truncation and removal.
     fn handle_eof(&mut self, cx: &TailContext<'_>) -> io::Result<ReadStep> {
-        self.send_run_boundaries(cx);
+        self.send_run_boundaries();
         if self.is_renamed() {
             return self.handle_renamed_eof(cx);
         }
@@ -562,7 +566,7 @@ impl Tail {
     // Container run boundaries: markers keep records of different runs from being joined.
 
     /// Returns how many of `bytes` belong to the current run, and whether the run ends after them.
-    fn split_at_run_end(&mut self, cx: &TailContext<'_>, format: Framing, bytes: &[u8]) -> (usize, bool) {
+    fn split_at_run_end(&mut self, format: Framing, bytes: &[u8]) -> (usize, bool) {
         let Some(runs) = self.target.runs.clone() else { return (bytes.len(), false) };
         loop {
             match runs.first() {
@@ -572,7 +576,7 @@ impl Tail {
                     None => return (bytes.len(), false),
                     Some(0) => {
                         runs.pop();
-                        self.send_run_end(cx, false);
+                        self.send_run_end(false);
                     }
                     Some(at) => {
                         runs.pop();
@@ -584,19 +588,19 @@ impl Tail {
     }
 
     /// At EOF, sends markers for the boundaries queued before the last read.
-    fn send_run_boundaries(&mut self, cx: &TailContext<'_>) {
+    fn send_run_boundaries(&mut self) {
         let Some(runs) = self.target.runs.clone() else { return };
         for _ in 0..std::mem::take(&mut self.pending_boundaries) {
             match runs.pop() {
-                Some(RunBoundary::End(_)) => self.send_run_end(cx, true),
-                Some(RunBoundary::Start) => self.send_run_start(cx),
+                Some(RunBoundary::End(_)) => self.send_run_end(true),
+                Some(RunBoundary::Start) => self.send_run_start(),
                 None => return,
             }
         }
     }
 
     /// Sends an end-of-run marker. `at_eof` means that no data of a later run follows.
-    fn send_run_end(&mut self, _cx: &TailContext<'_>, at_eof: bool) {
+    fn send_run_end(&mut self, at_eof: bool) {
         if let Some(open) = &mut self.open {
             open.position.ended = at_eof;
         }
@@ -606,7 +610,7 @@ impl Tail {
         }
     }
 
-    fn send_run_start(&mut self, _cx: &TailContext<'_>) {
+    fn send_run_start(&mut self) {
         if let (Some(sender), Some(position)) = (&mut self.sender, &mut self.position)
             && std::mem::take(&mut position.ended)
         {
@@ -807,12 +811,12 @@ impl Tail {
     fn open_file(&mut self, pending: &PendingFile, cx: &TailContext<'_>) -> io::Result<OpenFile> {
         let mut file =
             match (resume::open(pending, &self.target.path, &cx.known_paths), &self.target.preopened) {
-                (Err(cause), Some(held))
+                (Err(cause), Some(preopened))
                     if cause.kind() == io::ErrorKind::NotFound && pending.path == self.target.path =>
                 {
-                    TextFile::from_file(held.try_clone()?)?
+                    TextFile::from_file(preopened.try_clone()?)?
                 }
-                (body, _) => body?,
+                (file, _) => file?,
             };
         let metadata = file.metadata()?;
         let format = self.format.unwrap_or(Framing::Lines(Default::default()));
@@ -838,13 +842,15 @@ impl Tail {
             },
         };
         if self.target.tracks_streams {
-            position.streams = self.position.as_ref().and_then(|place| place.streams).or(position.streams);
+            position.streams =
+                self.position.as_ref().and_then(|position| position.streams).or(position.streams);
         }
         (position.dev, position.inode, position.size) = (metadata.dev(), metadata.ino(), metadata.size());
         if matches!(pending.start, StartAt::End) {
             self.seek_to_end(&mut file, &mut position, cx)?;
         }
-        let identified = matches!(&pending.start, StartAt::Position(place) if !place.fingerprint.is_empty());
+        let identified =
+            matches!(&pending.start, StartAt::Position(position) if !position.fingerprint.is_empty());
         let path = pending.path.clone();
         Ok(OpenFile {
             file,
@@ -982,7 +988,7 @@ impl Tail {
         self.format = None;
         let saved = SavedPartition { position: start.clone(), ..SavedPartition::default() };
         self.saved = Some(PartitionOpening { saved: Some(saved), ..PartitionOpening::default() });
-        self.sender.take().map(|outlet| (outlet, start))
+        self.sender.take().map(|sender| (sender, start))
     }
 
     /// Sets the fingerprint and id seed once the first line exists.
@@ -1037,13 +1043,12 @@ impl Tail {
     }
 
     /// The files after the open one, and the first of them if it is known to follow directly.
-    fn successors(&self) -> (std::collections::VecDeque<resume::PendingFile>, Option<Successor>) {
+    fn successors(&self) -> (VecDeque<PendingFile>, Option<Successor>) {
         let Some(open) = &self.open else { return Default::default() };
         let (files, follows) =
             resume::successors(&open.position, open.file.modified(), &self.target.path, &self.known_paths);
         let first = files.front().filter(|_| follows);
-        let size =
-            |pending: &resume::PendingFile| fs::metadata(&pending.path).map_or(0, |metadata| metadata.size());
+        let size = |pending: &PendingFile| fs::metadata(&pending.path).map_or(0, |metadata| metadata.size());
         let successor = first.and_then(|first| Some(Successor { id: first.id?, size: size(first) }));
         (files, successor)
     }
@@ -1053,7 +1058,7 @@ impl Tail {
         let (next, successor) = self.successors();
         // Until a successor has text the writer may still write here.
         let has_text = size > 0 || next.len() > 1;
-        let grace = if self.closes_before_rename() { Duration::ZERO } else { GRACE };
+        let grace = if self.closes_before_rename() { Duration::ZERO } else { REPLACED_GRACE };
         if !has_text || now - *self.rotation.replaced_since.get_or_insert(now) < grace {
             return false;
         }
@@ -1083,7 +1088,7 @@ impl Tail {
         let exists = |known: &Successor| self.files.iter().any(|pending| pending.id == Some(known.id));
         if !known.as_ref().is_some_and(exists) {
             let min_bytes = known.map_or(0, |known| known.size);
-            let read = self.position.as_ref().and_then(|place| place.streams.as_ref());
+            let read = self.position.as_ref().and_then(|position| position.streams.as_ref());
             self.target.report_gap(Gap::new(min_bytes, read, &self.files), 0);
         }
     }
@@ -1183,16 +1188,16 @@ impl Tail {
         let count = self.files.len();
         let mut shares = false;
         self.files.retain_mut(|pending| {
-            if let StartAt::Position(place) = &mut pending.start
-                && let Some(begin) = handover_offset(key, place, cx)
+            if let StartAt::Position(position) = &mut pending.start
+                && let Some(begin) = handover_offset(key, position, cx)
             {
                 shares = true;
-                place.until = Some(begin);
-                return place.offset < begin;
+                position.until = Some(begin);
+                return position.offset < begin;
             }
             let claim = pending.id.map_or(Claim::Free, |id| cx.owners.claim(id, key));
-            if let (Claim::ResumeAt(place), StartAt::Zero) = (&claim, &pending.start) {
-                pending.start = StartAt::Position(place.clone());
+            if let (Claim::ResumeAt(position), StartAt::Zero) = (&claim, &pending.start) {
+                pending.start = StartAt::Position(position.clone());
             }
             !matches!(claim, Claim::Taken)
         });
@@ -1216,7 +1221,7 @@ impl Tail {
     pub(super) fn is_compressed_as(&self, head: &[u8]) -> bool {
         let position =
             self.position.as_ref().filter(|position| position.offset > 0 && !position.is_ambiguous(head));
-        position.is_some_and(|place| place.fingerprint.is_prefix_of(head))
+        position.is_some_and(|position| position.fingerprint.is_prefix_of(head))
     }
 
     /// Whether a file is a complete or in-progress copy of this log.
@@ -1228,10 +1233,10 @@ impl Tail {
         }
         let own =
             || unwritten_zeros::head(&mut TextFile::open(&self.target.path).ok()?, FINGERPRINT_LEN).ok();
-        let is_same = self.position.as_ref().is_some_and(|place| {
-            place.offset > 0
-                && !place.is_ambiguous(&head)
-                && place.matches_content(&mut copy).unwrap_or(false)
+        let is_same = self.position.as_ref().is_some_and(|position| {
+            position.offset > 0
+                && !position.is_ambiguous(&head)
+                && position.matches_content(&mut copy).unwrap_or(false)
         });
         // An in-progress copy is shorter.
         is_same || head.is_empty() || has_time(&head) && own().is_some_and(|own| own.starts_with(&head))
@@ -1334,7 +1339,7 @@ impl Tail {
         }
         let idle = unix_now().saturating_sub(open.file.modified());
         let is_removed = open.file.metadata()?.nlink() == 0;
-        let timed_out = self.role == TailRole::Renamed && idle >= IDLE_TIMEOUT.as_nanos() as i64;
+        let timed_out = self.role == TailRole::Renamed && idle >= RENAMED_IDLE_TIMEOUT.as_nanos() as i64;
         open.is_final = cx.once || open.file.needs_decoding() || is_removed || timed_out;
         Ok(if open.is_final { ReadStep::Progress } else { ReadStep::Idle })
     }
@@ -1355,8 +1360,8 @@ impl Tail {
         let Some(open) = self.open.as_ref().filter(|open| !open.is_final && open.unwritten.is_none()) else {
             return;
         };
-        let OpenFile { id, path, file: body, position: place, partial_len: half, .. } = open;
-        let Ok(metadata) = body.metadata() else { return };
+        let OpenFile { id, path, file, position, partial_len, .. } = open;
+        let Ok(metadata) = file.metadata() else { return };
         let is_at = |path: &PathBuf| FileId::from_path(path) == Some(*id);
         let mut current_path = Some(path.clone()).filter(is_at);
         if self.is_renamed() {
@@ -1367,7 +1372,7 @@ impl Tail {
             return;
         }
         // The file may have grown since EOF was seen.
-        let is_read = place.offset + *half as u64 >= metadata.size();
+        let is_read = position.offset + *partial_len as u64 >= metadata.size();
         let Some(path) = current_path.filter(|_| is_read) else { return };
         self.closed =
             Some(ClosedFile { path, id: *id, size: metadata.size(), changed: change_times(&metadata) });
@@ -1409,7 +1414,7 @@ impl Tail {
     pub(super) fn needs_fast_poll(&self) -> bool {
         self.rotation.is_waiting()
             || self.overwritten.as_ref().is_some_and(|overwritten| overwritten.since.is_some())
-            || self.target.runs.as_ref().is_some_and(|lives| lives.has_pending())
+            || self.target.runs.as_ref().is_some_and(|runs| runs.has_pending())
     }
 }
 
