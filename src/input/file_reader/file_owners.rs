@@ -145,5 +145,7 @@ pub(super) fn renamed_key(parent: &str, inode: u64) -> String {
 
 /// The parent's key, if `key` is that of a renamed-file partition.
 pub(super) fn parent_key(key: &str) -> Option<&str> {
-    key.rsplit_once(KEY_SEPARATOR).map(|(parent, _)| parent)
+    let (parent, inode) = key.rsplit_once(KEY_SEPARATOR)?;
+    // The name of a file or directory may start with a tilde too.
+    inode.parse::<u64>().is_ok().then_some(parent)
 }

@@ -441,3 +441,14 @@ fn renamed_and_back(other: &str) {
     let third = resumed(dir.path(), "**/*", &second);
     assert_eq!(sorted(&[&first, &second, &third]), expected(8), "{other}");
 }
+
+#[test]
+fn a_log_whose_name_starts_with_a_tilde_resumes_in_its_rotated_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("~a.log");
+    append(&path, "one\n");
+    let first = once("file", dir.path(), paths(&["*.log"]));
+    append(&path, "two\n");
+    fs::rename(&path, dir.path().join("~a.log.1")).unwrap();
+    assert_eq!(texts(&resumed(dir.path(), "*.log", &first)), ["two"]);
+}
