@@ -874,29 +874,29 @@ impl Tail {
         position: &mut FilePosition,
         cx: &TailContext<'_>,
     ) -> io::Result<()> {
-        let mut end = position.size;
-        let mut piece = Vec::new();
+        let (mut end, mut chunk) = (position.size, Vec::new());
+        let mut seek_in = |from: u64, chunk: &[u8]| {
+            let Some(at) = memrchr(b'\n', chunk) else { return false };
+            position.offset = from + at as u64 + 1;
+            position.before = Fingerprint::from_tail(&chunk[..=at]);
+            true
+        };
         if file.needs_decoding() {
-            // The length is known only after decoding the whole file.
-            end = 0;
-            loop {
-                piece.clear();
-                match file.read_at(end, SNIFF_BYTES, &mut piece)? {
-                    0 => break,
-                    got => end += got as u64,
+            // An encoded file can only be read forwards.
+            let mut from = 0;
+            while file.read_at(from, SNIFF_BYTES, &mut chunk)? > 0 {
+                seek_in(from, &chunk);
+                from += chunk.len() as u64;
+            }
+        } else {
+            while end > 0 {
+                let from = end.saturating_sub(SNIFF_BYTES as u64);
+                file.read_at(from, (end - from) as usize, &mut chunk)?;
+                if seek_in(from, &chunk) {
+                    break;
                 }
+                end = from;
             }
-        }
-        while end > 0 && !file.needs_decoding() {
-            let from = end.saturating_sub(SNIFF_BYTES as u64);
-            piece.clear();
-            file.read_at(from, (end - from) as usize, &mut piece)?;
-            if let Some(at) = memrchr(b'\n', &piece) {
-                position.offset = from + at as u64 + 1;
-                position.before = Fingerprint::from_tail(&piece[..=at]);
-                break;
-            }
-            end = from;
         }
         let head = unwritten_zeros::head(file, SNIFF_BYTES)?;
         position.fingerprint = Fingerprint::from_head(&head);

@@ -223,6 +223,20 @@ fn reading_may_begin_at_the_end() {
 }
 
 #[test]
+fn reading_may_begin_at_the_end_of_a_compressed_file() {
+    for (lines, partial_len) in [(1, 0), (50_000, 0), (50_000, 3), (50_000, 200_000)] {
+        let dir = tempfile::tempdir().unwrap();
+        let text = "old\n".repeat(lines) + &"x".repeat(partial_len);
+        fs::write(dir.path().join("a.gz"), gzip(text.as_bytes())).unwrap();
+        let source = build("file", dir.path(), paths(&["a.gz"])).unwrap();
+        let mode = RunMode { once: true, from_now: true, live: false };
+        let (seen, result) = start(source, mode, HashMap::new()).join();
+        result.unwrap();
+        assert_eq!(seen.records.len(), usize::from(partial_len > 0), "{lines} lines, {partial_len} bytes");
+    }
+}
+
+#[test]
 fn reading_resumes_exactly_at_the_saved_position() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.log");
