@@ -23,13 +23,18 @@ pub(crate) fn longest() -> Size {
     Size(DEFAULT_LINE_LIMIT as u64)
 }
 
-/// Validates `longest_line` and returns it in bytes.
-pub(crate) fn validate_line_limit(settings: &Settings<'_>, diags: &mut Diags, size: Size) -> Option<usize> {
+/// Validates the line length limit in the setting `key` and returns it in bytes.
+pub(crate) fn validate_line_limit(
+    settings: &Settings<'_>,
+    diags: &mut Diags,
+    key: &str,
+    size: Size,
+) -> Option<usize> {
     let bytes = usize::try_from(size.0).unwrap_or(usize::MAX);
     if !(MIN_LINE_LIMIT..=MAX_LINE_LIMIT).contains(&bytes) {
         let help =
             Some("use 128KiB to 64MiB; container engines split lines into parts of up to 100 KiB".to_owned());
-        diags.error(settings.range_at(&["longest_line"]), "invalid line length limit", "out of range", help);
+        diags.error(settings.range_at(&[key]), "invalid line length limit", "out of range", help);
         return None;
     }
     Some(bytes)

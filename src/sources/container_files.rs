@@ -65,7 +65,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
             return None;
         }
     };
-    let longest = validate_line_limit(given, diags, settings.longest_line);
+    let longest = validate_line_limit(given, diags, "longest_line", settings.longest_line);
     let paths =
         PathPatterns::from_settings(given, diags, ("paths", &settings.paths), ("exclude", &settings.exclude));
     let mut names = Vec::new();

@@ -134,7 +134,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
             return None;
         }
     };
-    let longest = validate_line_limit(given, diags, settings.longest_line);
+    let longest = validate_line_limit(given, diags, "longest_line", settings.longest_line);
     let listen = units::parse_listen(&settings.listen);
     if listen.is_none() {
         let help = Some("write an address and a port, such as 127.0.0.1:8686".to_owned());

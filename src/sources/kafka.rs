@@ -95,7 +95,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
             return None;
         }
     };
-    let longest = validate_line_limit(given, diags, settings.longest_record)?;
+    let longest = validate_line_limit(given, diags, "longest_record", settings.longest_record)?;
     for (key, list) in [("brokers", &settings.brokers), ("topics", &settings.topics)] {
         if list.is_empty() || list.iter().any(|name| name.trim().is_empty()) {
             diags.error(given.range_at(&[key]), format!("{key}: a name is missing"), "no name", None);

@@ -75,7 +75,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
             return None;
         }
     };
-    let longest = validate_line_limit(given, diags, settings.longest_line)?;
+    let longest = validate_line_limit(given, diags, "longest_line", settings.longest_line)?;
     Some(Box::new(Stdin { id: settings.id, deployment: settings.deployment, max_line_bytes: longest }))
 }
 

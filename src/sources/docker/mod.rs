@@ -148,7 +148,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
             return None;
         }
     };
-    let longest = validate_line_limit(given, diags, settings.longest_line);
+    let longest = validate_line_limit(given, diags, "longest_line", settings.longest_line);
     let mut since = None;
     if let Some(text) = &settings.since {
         match parse_time_bound(text, unix_now(), false) {

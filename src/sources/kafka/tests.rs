@@ -44,3 +44,12 @@ fn invalid_settings_are_rejected() {
         assert!(said.contains(part), "{settings}: {said}");
     }
 }
+
+#[test]
+fn an_invalid_record_limit_is_reported_at_its_value() {
+    let text = "{brokers: ['b:1'], topics: [t], group: g, longest_record: 1KiB}";
+    let mut diags = Diags::default();
+    let node = parse(text, 0, &mut diags).unwrap();
+    assert!(build(&Settings { node: &node, dir: Path::new("/conf") }, &mut diags).is_none());
+    assert_eq!(&text[diags.findings[0].range.clone()], "1KiB");
+}
