@@ -16,10 +16,11 @@ use kafka::{Broker, ConsumedRecord};
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::config::ClientConfig;
-use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::message::Message;
 use rdkafka::mocking::MockCluster;
 use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
+use rdkafka::{Offset, TopicPartitionList};
 
 /// Lines `NAME-0`, `NAME-1`, …
 fn lines(name: &str, numbers: std::ops::Range<usize>) -> String {
@@ -642,4 +643,31 @@ fn revoked_partitions_are_not_read_twice() {
     let found: Vec<String> = members.iter().flat_map(|member| exported(member.dir.path())).collect();
     assert_exactly_once(&found, &all);
     members.into_iter().for_each(|member| member.scraper.assert_balanced());
+}
+
+/// A client that reads and writes a group's offsets without joining it.
+fn group_client(broker: &str, group: &str) -> BaseConsumer {
+    ClientConfig::new().set("bootstrap.servers", broker).set("group.id", group).create().unwrap()
+}
+
+/// The group's offset in partition 0.
+fn group_offset(client: &BaseConsumer, topic: &str) -> Offset {
+    let mut list = TopicPartitionList::new();
+    list.add_partition(topic, 0);
+    client.committed_offsets(list, crate::harness::WAIT_TIMEOUT).unwrap().elements()[0].offset()
+}
+
+#[test]
+fn a_group_offset_past_the_end_restarts_at_the_first_record() {
+    let (broker, dir, topic, group) = (kafka::shared(), test_dir(), unique("mcpp-reset"), unique("group"));
+    kafka::create(&broker, &topic, 1);
+    write_file(dir.path(), "app.log", fresh("line", 0..5));
+    mcpp(["run", &to_kafka(dir.path(), &broker, &topic, ""), "--once"]).output().assert_code(0);
+    let (client, mut stale) = (group_client(&broker, &group), TopicPartitionList::new());
+    stale.add_partition_offset(&topic, 0, Offset::Offset(1000)).unwrap();
+    wait_until("the stale offset", || client.commit(&stale, CommitMode::Sync).is_ok());
+    let pipeline = from_kafka(dir.path(), &broker, &topic, &group);
+    run(dir.path(), &pipeline).args(["--once"]).output().assert_code(0);
+    assert_exactly_once(&exported(dir.path()), &wanted("line", 0..5));
+    assert_eq!(group_offset(&client, &topic), Offset::Offset(5));
 }

@@ -342,8 +342,12 @@ impl GroupMember {
         // If the group's offset is past the saved one, another member has read on and the saved state is stale.
         let own =
             offset.filter(|own| committed.is_some_and(|group| group <= *own) && (low..=high).contains(own));
-        let start = own.or(committed).unwrap_or(if self.mode.from_now { high } else { low });
-        let next = start.clamp(low, high.max(start));
+        let group = committed.map(|group| if group > high { low } else { group });
+        if group != committed {
+            tracing::warn!(source = "kafka", partition = %name, offset = committed, end = high, "the group's offset is past the end of a recreated or truncated topic; reading from the start");
+        }
+        let start = own.or(group).unwrap_or(if self.mode.from_now { high } else { low });
+        let next = start.max(low);
         if next > start {
             tracing::warn!(source = "kafka", partition = %name, records = next - start, "records expired before they were read; increase the topic's retention");
         }
@@ -363,7 +367,7 @@ impl GroupMember {
         };
         let mut sender = self.sender.open(partition, opened);
         // Restored state may buffer records after the group's offset, which advances only once they are flushed.
-        let committable = sender.track_committed_offset(committed.unwrap_or(next));
+        let committable = sender.track_committed_offset(group.unwrap_or(next));
         let now = Instant::now();
         AssignedPartition {
             sender: Some(sender),
