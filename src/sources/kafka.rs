@@ -228,6 +228,7 @@ impl Kafka {
             change: None,
             warned_at: HashMap::new(),
             committed_at: Instant::now(),
+            verified_at: Instant::now(),
             joined: false,
             began: Instant::now(),
         };

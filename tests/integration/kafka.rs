@@ -671,3 +671,21 @@ fn a_group_offset_past_the_end_restarts_at_the_first_record() {
     assert_exactly_once(&exported(dir.path()), &wanted("line", 0..5));
     assert_eq!(group_offset(&client, &topic), Offset::Offset(5));
 }
+
+#[test]
+fn a_failed_commit_of_an_idle_partition_is_repeated() {
+    let (cluster, dir, topic) = (MockCluster::new(1).unwrap(), test_dir(), "idle");
+    cluster.create_topic(topic, 1, 1).unwrap();
+    let brokers = cluster.bootstrap_servers();
+    write_file(dir.path(), "app.log", lines("line", 0..5));
+    mcpp(["run", &to_kafka(dir.path(), &brokers, topic, ""), "--once"]).output().assert_code(0);
+    let error = RDKafkaRespErr::RD_KAFKA_RESP_ERR_INVALID_COMMIT_OFFSET_SIZE;
+    cluster.request_errors(RDKafkaApiKey::OffsetCommit, &[error; 100]);
+    let process = run(dir.path(), &from_kafka(dir.path(), &brokers, topic, "group")).start();
+    wait_until("all records", || exported_now(dir.path()).len() == 5);
+    // Long enough for the last acknowledgement and its commit.
+    std::thread::sleep(Duration::from_secs(4));
+    cluster.clear_request_errors(RDKafkaApiKey::OffsetCommit);
+    process.stop().assert_code(0);
+    assert_eq!(group_offset(&group_client(&brokers, "group"), topic), Offset::Offset(5));
+}

@@ -44,6 +44,10 @@ const MAX_BATCH_RECORDS: usize = 8 * 1024;
 /// How often offsets are committed.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How often commits are verified, and how long that may block polling.
+const VERIFY_INTERVAL: Duration = Duration::from_secs(15);
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// How long to wait for a revoked partition's in-flight batches.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -75,6 +79,7 @@ pub struct GroupMember {
     pub(super) change: Option<PendingChange>,
     pub(super) warned_at: HashMap<String, Instant>,
     pub(super) committed_at: Instant,
+    pub(super) verified_at: Instant,
     /// An assignment has been received.
     pub(super) joined: bool,
     pub(super) began: Instant,
@@ -110,6 +115,11 @@ pub struct AssignedPartition {
 
 fn position(offset: u64) -> Value {
     json!({ "offset": offset })
+}
+
+fn offset_of(offsets: &TopicPartitionList, part: &TopicPartition) -> Option<u64> {
+    let Offset::Offset(offset) = offsets.find_partition(&part.0, part.1)?.offset() else { return None };
+    u64::try_from(offset).ok()
 }
 
 impl GroupMember {
@@ -305,10 +315,7 @@ impl GroupMember {
         let mut offsets = TopicPartitionList::with_capacity(parts.len());
         let mut all = Vec::with_capacity(parts.len());
         for part in parts {
-            let offset = match committed.find_partition(&part.0, part.1).map(|found| found.offset()) {
-                Some(Offset::Offset(offset)) => u64::try_from(offset).ok(),
-                _ => None,
-            };
+            let offset = offset_of(&committed, part);
             let (low, high) = self.consumer.fetch_watermarks(&part.0, part.1, REQUEST_TIMEOUT)?;
             let unsigned = |offset: i64| u64::try_from(offset).unwrap_or(0);
             all.push((part, offset, unsigned(low), unsigned(high)));
@@ -387,6 +394,9 @@ impl GroupMember {
 
     /// Commits acknowledged offsets for `parts`, or for all partitions.
     fn commit(&mut self, parts: Option<&[TopicPartition]>, mode: CommitMode) {
+        if matches!(mode, CommitMode::Sync) || self.verified_at.elapsed() >= VERIFY_INTERVAL {
+            self.verify_commits();
+        }
         let mut offsets = TopicPartitionList::new();
         for (part, state) in &mut self.assigned {
             let acked = state.committable.offset();
@@ -407,6 +417,18 @@ impl GroupMember {
                 self.warn_throttled(format!("cannot commit: {error}; re-read records keep their ids"));
                 self.assigned.values_mut().for_each(|reading| reading.committed = None);
             }
+        }
+    }
+
+    /// Reads the group's offsets back, so that a failed commit is repeated. rdkafka does not report the result of an
+    /// asynchronous commit.
+    fn verify_commits(&mut self) {
+        self.verified_at = Instant::now();
+        let parts: Vec<TopicPartition> = self.assigned.keys().cloned().collect();
+        if !parts.is_empty()
+            && let Ok(stored) = self.consumer.committed_offsets(partition_list(&parts), VERIFY_TIMEOUT)
+        {
+            self.assigned.iter_mut().for_each(|(part, state)| state.committed = offset_of(&stored, part));
         }
     }
 

@@ -142,11 +142,4 @@ impl ConsumerContext for ConsumerCallbacks {
             if is_assign { AssignmentChange::Assign(parts) } else { AssignmentChange::Revoke(parts) };
         lock(&self.changes).push_back(change);
     }
-
-    fn commit_callback(&self, result: KafkaResult<()>, _offsets: &TopicPartitionList) {
-        match result {
-            Ok(()) | Err(KafkaError::ConsumerCommit(RDKafkaErrorCode::NoOffset)) => {}
-            Err(error) => tracing::debug!("kafka: a commit failed, the next one repeats it: {error}"),
-        }
-    }
 }
