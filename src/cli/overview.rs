@@ -113,7 +113,7 @@ mod tests {
         assert_eq!(deployments, "2 MCP servers, 1 running, among 3 containers");
         assert_eq!(count(&all[2..]), "no MCP servers among 1 containers");
         let with = screen(&Ok(HostSummary { engine: line.to_owned(), deployments }), false);
-        assert!(with.contains(line) && with.contains("\ndeployments   2 of"), "{with}");
+        assert!(with.contains(line) && with.contains("\ndeployments   2 MCP servers"), "{with}");
         for text in [without, with] {
             assert!(text.lines().count() <= 24);
             let commands = text.lines().skip_while(|line| *line != "Try").skip(1);
