@@ -1,28 +1,20 @@
 //! Reads all files of a source on one thread.
 
 use std::collections::HashMap;
-use std::fs::File;
 use std::path::PathBuf;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::runtime::Handle;
-use tokio::sync::mpsc::UnboundedSender;
 
 use super::descriptors::DescriptorLimits;
 use super::file_events::{DirWatcher, WakeReason, Waker};
 use super::file_owners::FileOwners;
-use super::file_position::FilePosition;
-use super::known_paths::KnownPaths;
-use super::missing_text::MissingText;
+use super::file_target::FileTarget;
 use super::rotated_files;
-use super::run_boundaries::RunBoundaries;
-use super::step::ReadStep;
-use super::tail::Tail;
+use super::tail::{ReadStep, Tail, TailContext};
 use crate::checkpoint::machine_id::machine_id;
-use crate::event::unix_now;
-use crate::event::{FlushReason, Nanos, Origin};
+use crate::event::{FlushReason, unix_now};
 use crate::input::{RunMode, Shutdown, SourceError, SourceSender};
 use crate::telemetry::read_counters::READ;
 use discovery::Discovery;
@@ -61,37 +53,6 @@ const BURST_STEPS: usize = 8;
 /// Polling interval for a renamed or missing file.
 const FAST_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A log to read: its path and metadata.
-#[derive(Clone, Debug)]
-pub(crate) struct FileTarget {
-    /// Path of the active log.
-    pub(crate) path: PathBuf,
-    /// Key of the partition, without the source's name.
-    pub(crate) key: String,
-    /// Display name.
-    pub(crate) name: String,
-    /// Container metadata.
-    pub(crate) origin: Origin,
-    /// The id seed, if records are identified by engine time.
-    pub(crate) container_seed: Option<u128>,
-    /// Rotated files to read first; `None` means all rotated siblings of the path.
-    pub(crate) backlog: Option<Vec<PathBuf>>,
-    /// End the partition when the path is removed, because it will not be recreated.
-    pub(crate) ends_on_removal: bool,
-    /// Whether positions include the (time, ordinal) of each stream, for container logs also readable through the API.
-    pub(crate) tracks_streams: bool,
-    /// Drop records before this time.
-    pub(crate) since: Option<Nanos>,
-    /// An already open handle, in case the file is removed before the reader opens it.
-    pub(crate) preopened: Option<Arc<File>>,
-    /// Starts and exits of the writer, if reported.
-    pub(crate) runs: Option<Arc<RunBoundaries>>,
-    /// Rotation size in bytes, if known. A rotated file is at least this long.
-    pub(crate) rotates_at: Option<u64>,
-    /// Receives reports of data lost before it could be read.
-    pub(crate) gaps: Option<UnboundedSender<MissingText>>,
-}
-
 /// Supplies the paths to read.
 pub(crate) trait PathsProvider: Send {
     /// The currently existing paths, sorted. Called every second.
@@ -112,29 +73,6 @@ pub(crate) trait PathsProvider: Send {
     /// Whether there may be new paths since the last call.
     fn has_new(&self) -> bool {
         false
-    }
-}
-
-/// State shared by all tails of a source.
-pub(super) struct TailContext<'a> {
-    pub(super) sender: &'a SourceSender,
-    pub(super) once: bool,
-    pub(super) live: bool,
-    pub(super) max_len: usize,
-    pub(super) machine: String,
-    pub(super) owners: FileOwners,
-    pub(super) known_paths: Rc<KnownPaths>,
-}
-
-impl TailContext<'_> {
-    /// Whether the patterns match a compressed copy of a removed file. If so, records the position so that the copy is
-    /// read from there.
-    pub(super) fn resume_in_compressed_copy(&self, position: &FilePosition) -> bool {
-        let has_copy = self.known_paths.has_compressed_copy(position);
-        if has_copy {
-            self.owners.remember(position);
-        }
-        has_copy
     }
 }
 
@@ -191,8 +129,8 @@ pub(crate) fn run(
     }
     sender.ready();
     // `ready` has saved their start positions.
-    for (mut outlet, start) in empty {
-        outlet.send_marker(unix_now(), start, FlushReason::Idle);
+    for (mut partition, start) in empty {
+        partition.send_marker(unix_now(), start, FlushReason::Idle);
     }
     if mode.once && server.tails.is_empty() {
         return Err(SourceError::Nothing(format!("no file matches {description}")));
@@ -223,17 +161,30 @@ struct FileServer {
 
 struct TailSlot {
     tail: Box<Tail>,
-    /// There may be data to read.
-    active: bool,
+    state: SlotState,
     was_read: bool,
-    ended: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SlotState {
+    /// There may be data to read.
+    Ready,
+    /// At EOF; an idle marker or a fast poll may become due.
+    Idle,
     /// Nothing is due until the next poll or write.
-    asleep: bool,
+    Asleep,
+    Ended,
 }
 
 impl TailSlot {
+    fn has_ended(&self) -> bool {
+        self.state == SlotState::Ended
+    }
+
     fn wake(&mut self) {
-        (self.active, self.asleep) = (!self.ended, false);
+        if !self.has_ended() {
+            self.state = SlotState::Ready;
+        }
     }
 }
 
@@ -246,13 +197,7 @@ impl FileServer {
             self.targets.extend(names.into_iter().skip(1).map(|target| (target, at)));
             self.paths.insert(tail.target.path.clone(), at);
         }
-        self.tails.push(TailSlot {
-            tail: Box::new(tail),
-            active: true,
-            was_read: false,
-            ended: false,
-            asleep: false,
-        });
+        self.tails.push(TailSlot { tail: Box::new(tail), state: SlotState::Ready, was_read: false });
     }
 
     fn read_all(&mut self, cx: &TailContext<'_>, shutdown: &Shutdown, handle: &Handle) {
@@ -266,14 +211,14 @@ impl FileServer {
             let (mut progress, mut blocked, mut renamed) = (false, None, Vec::new());
             let mut remaining = concurrency;
             for at in 0..self.tails.len() {
-                if self.tails[at].ended {
+                if self.tails[at].has_ended() {
                     continue;
                 }
                 if remaining == 0 {
                     break;
                 }
                 remaining -= 1;
-                if !self.tails[at].active {
+                if self.tails[at].state != SlotState::Ready {
                     continue;
                 }
                 let opens = self.limits.is_near() && self.tails[at].tail.needs_file();
@@ -297,18 +242,18 @@ impl FileServer {
                         slot.was_read |= slot.tail.is_open();
                     }
                     ReadStep::Idle => {
-                        slot.active = false;
+                        slot.state = SlotState::Idle;
                         if self.limits.is_near() {
                             slot.tail.close_idle();
                         }
                     }
                     ReadStep::Blocked => blocked = Some(at),
-                    ReadStep::Ended => (slot.active, slot.ended) = (false, true),
+                    ReadStep::Ended => slot.state = SlotState::Ended,
                     ReadStep::Closed => return,
                 }
                 renamed.extend(slot.tail.renamed_tail.take());
             }
-            renamed.into_iter().for_each(|late| self.add_renamed(*late, cx));
+            renamed.into_iter().for_each(|tail| self.add_renamed(*tail, cx));
             if (progress || blocked.is_some()) && last_idle_service.elapsed() >= IDLE_SERVICE_INTERVAL {
                 last_idle_service = Instant::now();
                 self.service_idle(cx);
@@ -326,10 +271,10 @@ impl FileServer {
                     self.tails[at].tail.reserve(handle, PERMIT_TIMEOUT);
                 }
             } else if !progress {
-                if cx.once && self.tails.iter().all(|slot| slot.ended) {
+                if cx.once && self.tails.iter().all(TailSlot::has_ended) {
                     return;
                 }
-                self.wait_for_work(cx, last_poll);
+                self.wait_for_work(last_poll);
             }
             if self.provider.has_new() {
                 self.scan(cx, false);
@@ -357,13 +302,13 @@ impl FileServer {
     fn service_idle(&mut self, cx: &TailContext<'_>) {
         self.note_written(&self.watcher.drain());
         let now = Instant::now();
-        for slot in self.tails.iter_mut().filter(|slot| !slot.active && !slot.ended && !slot.asleep) {
+        for slot in self.tails.iter_mut().filter(|slot| slot.state == SlotState::Idle) {
             if slot.tail.is_due(now) {
                 // An idle marker is valid only right after a read that finds nothing.
                 match slot.tail.step(cx) {
-                    ReadStep::Idle => drop(slot.tail.tick(cx, now)),
-                    ReadStep::Ended => slot.ended = true,
-                    _ => slot.active = true,
+                    ReadStep::Idle => drop(slot.tail.tick(now)),
+                    ReadStep::Ended => slot.state = SlotState::Ended,
+                    _ => slot.state = SlotState::Ready,
                 }
             }
         }
@@ -379,18 +324,18 @@ impl FileServer {
     }
 
     /// Waits until a file is written to, or a marker or poll is due.
-    fn wait_for_work(&mut self, cx: &TailContext<'_>, last_poll: Instant) {
+    fn wait_for_work(&mut self, last_poll: Instant) {
         let now = Instant::now();
         let mut until = last_poll + POLL_INTERVAL;
-        for slot in self.tails.iter_mut().filter(|slot| !slot.asleep) {
-            let due = slot.tail.tick(cx, now);
+        for slot in self.tails.iter_mut().filter(|slot| slot.state != SlotState::Asleep) {
+            let due = slot.tail.tick(now);
             if let Some(due) = due {
                 until = until.min(due);
             }
             if slot.tail.needs_fast_poll() {
                 until = until.min(now + FAST_POLL_INTERVAL);
-            } else {
-                slot.asleep = due.is_none() && !slot.active && slot.tail.can_sleep();
+            } else if due.is_none() && slot.state == SlotState::Idle && slot.tail.can_sleep() {
+                slot.state = SlotState::Asleep;
             }
         }
         match self.watcher.wait(until.saturating_duration_since(Instant::now())) {
@@ -402,8 +347,10 @@ impl FileServer {
                 self.note_written(&self.watcher.drain());
             }
         }
-        for slot in self.tails.iter_mut().filter(|slot| !slot.asleep) {
-            slot.active |= slot.tail.needs_fast_poll();
+        for slot in self.tails.iter_mut().filter(|slot| slot.state == SlotState::Idle) {
+            if slot.tail.needs_fast_poll() {
+                slot.wake();
+            }
         }
     }
 
@@ -413,14 +360,18 @@ impl FileServer {
         self.poll_round = (self.poll_round + 1) % POLL_ROUNDS;
         let spread = self.tails.len() > STAGGER_THRESHOLD && self.watcher.has_notifications();
         for (at, slot) in self.tails.iter_mut().enumerate() {
-            if !spread || at % POLL_ROUNDS == self.poll_round || !slot.asleep && !slot.tail.is_idle() {
+            if !spread
+                || at % POLL_ROUNDS == self.poll_round
+                || slot.state != SlotState::Asleep && !slot.tail.is_idle()
+            {
                 slot.wake();
             }
-            ended |= slot.ended;
+            ended |= slot.has_ended();
         }
         if ended {
-            self.discovery.record_ended(self.tails.iter().filter(|slot| slot.ended).map(|slot| &*slot.tail));
-            self.tails.retain(|slot| !slot.ended);
+            self.discovery
+                .record_ended(self.tails.iter().filter(|slot| slot.has_ended()).map(|slot| &*slot.tail));
+            self.tails.retain(|slot| !slot.has_ended());
             let own = self.tails.iter().enumerate().filter(|(_, slot)| !slot.tail.is_renamed());
             self.paths = own.map(|(at, slot)| (slot.tail.target.path.clone(), at)).collect();
             let targets = |(path, at): (&PathBuf, &usize)| {

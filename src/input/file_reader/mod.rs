@@ -9,29 +9,31 @@
 //! [`file_server`] drives all partitions and [`tail`] reads one. [`text_file`] reads plain or compressed content,
 //! [`unwritten_zeros`] skips holes, and [`file_position`] defines positions. [`resume`] finds the files that follow a
 //! position, using [`rotated_files`] and, for other directories, [`known_paths`]. [`file_owners`] maps files to
-//! partitions, and [`missing_text`] reports gaps.
+//! partitions, [`rotation`] detects replaced and removed files, and [`missing_text`] reports gaps.
 
 mod descriptors;
 mod file_events;
 mod file_owners;
 mod file_position;
 mod file_server;
+mod file_target;
 mod json_array;
 mod known_paths;
 mod missing_text;
-mod predecessor;
+mod open_file;
 mod resume;
 mod rotated_files;
+mod rotation;
 mod run_boundaries;
 mod seek_record;
-mod step;
 mod tail;
 mod text_file;
 mod unwritten_zeros;
 
 pub(crate) use file_events::Waker;
 pub(crate) use file_position::{FilePosition, container_seed};
-pub(crate) use file_server::{FileTarget, PathsProvider, run};
+pub(crate) use file_server::{PathsProvider, run};
+pub(crate) use file_target::FileTarget;
 pub(crate) use json_array::ArrayReader;
 pub(crate) use missing_text::MissingText;
 pub(crate) use run_boundaries::{RunBoundaries, RunBoundary};

@@ -10,14 +10,13 @@ use std::os::unix::fs::DirEntryExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use super::super::file_owners::parent_key;
 use super::super::file_position::{FINGERPRINT_LEN, FileId, FilePosition};
 use super::super::missing_text::Gap;
-use super::super::resume;
-use super::super::rotated_files;
 use super::super::tail::{self, Tail};
 use super::super::text_file::TextFile;
-use super::super::unwritten_zeros;
-use super::{FileServer, FileTarget, MAX_RENAMED_FILES, TailContext};
+use super::super::{resume, rotated_files, unwritten_zeros};
+use super::{FileServer, FileTarget, MAX_RENAMED_FILES, SlotState, TailContext};
 use crate::event::Nanos;
 
 /// How long the position of a removed file is kept after its partition ends, because sinks may still be delivering its
@@ -136,7 +135,7 @@ impl FileServer {
     fn reserve_moved(&self, cx: &TailContext<'_>, keys: &[String]) -> Vec<(FileId, String)> {
         let saved_position = |key: &String| serde_json::from_value::<FilePosition>(cx.sender.peek(key)?).ok();
         let mut positions: Vec<_> = keys.iter().filter_map(|key| Some((key, saved_position(key)?))).collect();
-        positions.sort_by_key(|(key, _)| tail::parent_key(key).is_some());
+        positions.sort_by_key(|(key, _)| parent_key(key).is_some());
         let is_at_path = |place: &FilePosition| {
             fs::metadata(&place.path).is_ok_and(|metadata| place.is_same_file(&metadata))
         };
@@ -256,7 +255,7 @@ impl FileServer {
 
     /// Records `path` as an alias of a file that is already read. A renamed file is then followed under this name.
     fn add_alias(&mut self, path: &Path, id: FileId, owner: &str, cx: &TailContext<'_>) {
-        if tail::parent_key(owner).is_some() {
+        if parent_key(owner).is_some() {
             let renamed = self.tails.iter_mut().find(|slot| slot.tail.target.key == owner);
             renamed.into_iter().for_each(|slot| slot.tail.pin(cx));
         }
@@ -323,11 +322,11 @@ impl FileServer {
         let mut listings: HashMap<PathBuf, DirListing> = HashMap::new();
         // Renamed-file partitions come last, because their parents need their saved start offsets.
         let mut keys = cx.sender.unclaimed();
-        keys.sort_by_key(|key| tail::parent_key(key).is_some());
+        keys.sort_by_key(|key| parent_key(key).is_some());
         for key in keys {
             let Some(position) = cx.sender.peek(&key) else { continue };
             let Some(path) = self.provider.path_of(&key, &position) else { continue };
-            let parent = tail::parent_key(&key);
+            let parent = parent_key(&key);
             if parent.is_none() && self.paths.contains_key(&path) {
                 continue;
             }
@@ -346,7 +345,7 @@ impl FileServer {
                     let unread = place.size.saturating_sub(place.offset);
                     if !cx.resume_in_compressed_copy(&place) && unread > 0 {
                         let gap = Gap::new(unread, place.streams.as_ref(), &VecDeque::new());
-                        gap.report(&target, place.offset);
+                        target.report_gap(gap, place.offset);
                     }
                     cx.sender.forget(&key);
                     continue;
@@ -370,7 +369,8 @@ impl FileServer {
         if path.as_ref().is_some_and(|path| self.is_followed(path, &renamed, cx)) {
             renamed.pin(cx);
         } else if path.is_some() && self.count_unpinned() >= MAX_RENAMED_FILES {
-            return renamed.close_renamed(cx);
+            renamed.end(cx);
+            return;
         }
         self.add(renamed);
         // The file may also appear under other names or in other directories.
@@ -389,7 +389,7 @@ impl FileServer {
     fn count_unpinned(&self) -> usize {
         self.tails
             .iter()
-            .filter(|slot| !slot.ended && slot.tail.is_renamed() && !slot.tail.is_pinned())
+            .filter(|slot| !slot.has_ended() && slot.tail.is_renamed() && !slot.tail.is_pinned())
             .count()
     }
 
@@ -401,15 +401,15 @@ impl FileServer {
         cx.known_paths.refresh(all);
         for at in 0..self.tails.len() {
             let tail = &self.tails[at].tail;
-            if self.tails[at].ended || !tail.is_renamed() || tail.is_pinned() {
+            if self.tails[at].has_ended() || !tail.is_renamed() || tail.is_pinned() {
                 continue;
             }
             let path = tail.new_path();
             if path.is_some_and(|path| self.is_followed(&path, tail, cx)) {
                 self.tails[at].tail.pin(cx);
             } else if self.discovery.listings == 0 && self.count_unpinned() > MAX_RENAMED_FILES {
-                self.tails[at].tail.close_renamed(cx);
-                (self.tails[at].active, self.tails[at].ended) = (false, true);
+                self.tails[at].tail.end(cx);
+                self.tails[at].state = SlotState::Ended;
             }
         }
     }
