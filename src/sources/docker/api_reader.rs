@@ -21,7 +21,6 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::backoff::Backoff;
 use super::frames::{RecordSplitter, ReplayCursor};
 use super::heartbeat::HeartbeatSender;
 use super::lifecycle::report_gap;
@@ -35,6 +34,7 @@ use crate::event::{
 use crate::input::decode::{DockerStream, SinceFilter, StreamPositions};
 use crate::input::file_reader::container_seed;
 use crate::input::{DynDecoder, PartitionStart};
+use crate::net::backoff::Backoff;
 use crate::platform::client::{ReadTimeout, ResponseBody, percent_encode};
 use crate::platform::deployment::ContainerState;
 use crate::platform::events::to_seconds;
@@ -334,7 +334,7 @@ impl ApiReader {
             let wait = if self.mode == RequestMode::Poll {
                 requested_at.elapsed().clamp(POLL_DELAY.0, POLL_DELAY.1)
             } else {
-                backoff.next()
+                backoff.next_delay()
             };
             let streams = self.cursor.streams;
             let again = async move {

@@ -12,7 +12,6 @@
 //! [`lifecycle`] emits lifecycle events.
 
 mod api_reader;
-mod backoff;
 mod early_open;
 mod frames;
 mod heartbeat;

@@ -19,7 +19,6 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio_stream::StreamExt as _;
 
 use super::api_reader::{ApiReader, ContainerLifecycle, ReadOutcome};
-use super::backoff::Backoff;
 use super::early_open::EarlyFiles;
 use super::lifecycle::{LifecycleSender, lifecycle_key, report_gap};
 use super::log_files::{LogFiles, is_log, open_log};
@@ -33,6 +32,7 @@ use crate::event::{
 use crate::input::decode::DockerStream;
 use crate::input::file_reader::{self, FilePosition, MissingText, RunBoundary};
 use crate::input::{DynDecoder, PartitionStart, RunMode, Shutdown, SourceError, SourceSender};
+use crate::net::backoff::Backoff;
 use crate::platform::deployment::ContainerState;
 use crate::platform::discovery::{Environment, find};
 use crate::platform::events::{ContainerAction, ContainerEvent};
@@ -67,7 +67,7 @@ pub(super) async fn run(
             FOLLOW.push_notice(FollowNotice::EngineLost(error.to_string()));
         }
         tokio::select! {
-            () = tokio::time::sleep(backoff.next()) => {}
+            () = tokio::time::sleep(backoff.next_delay()) => {}
             _ = shutdown.wait_for(|stop| *stop) => return Ok(()),
         }
     };
@@ -280,7 +280,7 @@ impl Supervisor {
             // The connection may have failed before the first listing; do not keep the pipeline waiting.
             self.shared.sender.ready();
             let client = loop {
-                tokio::time::sleep(backoff.next()).await;
+                tokio::time::sleep(backoff.next_delay()).await;
                 let address = self.shared.client().address().clone();
                 match Client::connect(&address, crate::platform::client::Timeouts::default()).await {
                     Ok(client) => break client,
