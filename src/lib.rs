@@ -4,7 +4,7 @@
 //!
 //! 1. [`sources`] read files, sockets or the container engine ([`platform`]); [`input`] decodes the bytes into batches
 //!    of [`event`]s.
-//! 2. [`stages`] parse, filter, enrich and aggregate them, also into [`metrics`].
+//! 2. [`stages`] parse, filter, enrich and aggregate them, with the token grammars of [`lexer`].
 //! 3. [`sinks`] encode them; [`output`] batches, retries and spools the requests.
 //! 4. [`checkpoint`] tracks acknowledgements and saves the positions to resume from.
 //!

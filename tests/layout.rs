@@ -40,9 +40,9 @@ fn root() -> PathBuf {
 }
 
 /// Every file under a directory, sorted, without build output.
-fn files(folder: &Path) -> Vec<PathBuf> {
+fn files(directory: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
-    let entries = fs::read_dir(folder).unwrap_or_else(|e| panic!("{}: {e}", folder.display()));
+    let entries = fs::read_dir(directory).unwrap_or_else(|e| panic!("{}: {e}", directory.display()));
     for entry in entries {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_string_lossy().into_owned();
@@ -216,12 +216,12 @@ fn only_one_file_names_the_yaml_crate() {
 }
 
 /// The kinds that files of a folder declare, by file.
-fn declared(folder: &str) -> BTreeSet<String> {
+fn declared(directory: &str) -> BTreeSet<String> {
     sources()
         .into_iter()
-        .filter(|(name, text)| name.starts_with(folder) && code(text).contains("pub const KIND: "))
+        .filter(|(name, text)| name.starts_with(directory) && code(text).contains("pub const KIND: "))
         .map(|(name, _)| {
-            let name = name[folder.len() + 1..].trim_end_matches(".rs").trim_end_matches("/mod");
+            let name = name[directory.len() + 1..].trim_end_matches(".rs").trim_end_matches("/mod");
             name.to_owned()
         })
         .collect()
@@ -234,10 +234,10 @@ fn every_kind_has_its_file_and_every_file_of_a_kind_is_listed() {
         ("stages", mcpp::stages::KINDS.iter().map(|kind| kind.name).collect()),
         ("sinks", mcpp::sinks::KINDS.iter().map(|kind| kind.name).collect()),
     ];
-    for (folder, listed) in lists {
+    for (directory, listed) in lists {
         let names: BTreeSet<String> = listed.iter().map(|name| (*name).to_owned()).collect();
-        assert_eq!(names.len(), listed.len(), "a kind of src/{folder} is listed twice");
-        assert_eq!(names, declared(folder), "src/{folder}");
+        assert_eq!(names.len(), listed.len(), "a kind of src/{directory} is listed twice");
+        assert_eq!(names, declared(directory), "src/{directory}");
     }
 }
 

@@ -64,19 +64,19 @@ mod tests {
 
     #[test]
     fn result_waits_for_the_last_handle() {
-        let (first, mut told) = AckNotifier::new();
+        let (first, mut reported) = AckNotifier::new();
         let second = first.fork();
         first.ack();
-        assert!(told.try_recv().is_err(), "one part is still out");
+        assert!(reported.try_recv().is_err(), "one part is still out");
         second.ack();
-        assert_eq!(told.try_recv(), Ok(true));
+        assert_eq!(reported.try_recv(), Ok(true));
     }
 
     #[test]
     fn one_dropped_handle_fails_the_request() {
-        let (first, mut told) = AckNotifier::new();
+        let (first, mut reported) = AckNotifier::new();
         drop(first.fork());
         first.ack();
-        assert_eq!(told.try_recv(), Ok(false));
+        assert_eq!(reported.try_recv(), Ok(false));
     }
 }

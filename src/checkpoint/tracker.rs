@@ -310,7 +310,7 @@ mod tests {
     #[test]
     fn sink_poll_precedes_all_replayed_batches() {
         let ledger = AckTracker::new(1);
-        assert_eq!(ledger.sink_polls(), [0], "nobody knows how far an earlier run came");
+        assert_eq!(ledger.sink_polls(), [0], "the progress of an earlier run is unknown");
         let first = ledger.open().remove(0);
         assert_eq!(ledger.sink_polls(), [0], "everything would be sent again");
         ledger.add_resume_point(resume_point(7));

@@ -134,27 +134,27 @@ struct DlqSummary {
 
 fn list(args: &DlqListArgs) -> Result<u8, u8> {
     let mut rows: Vec<(String, DlqDirectory, DlqSummary)> = Vec::new();
-    for folder in directories(&args.whose)? {
-        let path = &folder.path;
+    for dir in directories(&args.whose)? {
+        let path = &dir.path;
         for sink in files::sinks(path).map_err(report_io_error(path))? {
             let mut summary = DlqSummary::default();
             for file in files::files(path, &sink).map_err(report_io_error(path))? {
                 summary.bytes += std::fs::metadata(&file).map_or(0, |metadata| metadata.len());
                 files::for_each_line(&file, |line| summary.add(line)).map_err(report_io_error(&file))?;
             }
-            let folder = DlqDirectory { pipeline: folder.pipeline.clone(), path: path.clone() };
-            rows.push((sink, folder, summary));
+            let dir = DlqDirectory { pipeline: dir.pipeline.clone(), path: path.clone() };
+            rows.push((sink, dir, summary));
         }
     }
     if args.format == DlqFormat::Json {
-        let all: Vec<_> = rows.iter().map(|(sink, folder, summary)| summary.to_json(sink, folder)).collect();
+        let all: Vec<_> = rows.iter().map(|(sink, dir, summary)| summary.to_json(sink, dir)).collect();
         return Ok(print(&format!("{:#}\n", json!(all))));
     }
     if rows.is_empty() {
         return Ok(print("no dead letters\n"));
     }
     let mut out = String::new();
-    for (sink, folder, summary) in &rows {
+    for (sink, dir, summary) in &rows {
         let times = match (&summary.oldest, &summary.newest) {
             (Some(oldest), Some(newest)) => {
                 format!(", {} to {}", truncate_to_seconds(oldest), truncate_to_seconds(newest))
@@ -163,10 +163,10 @@ fn list(args: &DlqListArgs) -> Result<u8, u8> {
         };
         out += &format!(
             "{}: {} dead letters, {} bytes{times} ({})\n",
-            folder.name(sink),
+            dir.name(sink),
             summary.letters,
             summary.bytes,
-            folder.path.display()
+            dir.path.display()
         );
         let mut reasons: Vec<_> = summary.reasons.iter().collect();
         reasons.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
@@ -202,11 +202,11 @@ impl DlqSummary {
         *self.reasons.entry(if known { reason } else { "others".to_owned() }).or_default() += 1;
     }
 
-    fn to_json(&self, sink: &str, folder: &DlqDirectory) -> serde_json::Value {
+    fn to_json(&self, sink: &str, dir: &DlqDirectory) -> serde_json::Value {
         json!({
-            "pipeline": folder.pipeline,
+            "pipeline": dir.pipeline,
             "sink": sink,
-            "folder": folder.path.display().to_string(),
+            "folder": dir.path.display().to_string(),
             "letters": self.letters,
             "bytes": self.bytes,
             "unreadable": self.unreadable,
@@ -225,13 +225,13 @@ fn show(args: &DlqShowArgs) -> Result<u8, u8> {
     if let Some(sink) = &args.sink {
         warn_if_none(&folders, sink)?;
     }
-    for DlqDirectory { path: folder, .. } in folders {
+    for DlqDirectory { path: dir, .. } in folders {
         let sinks = match &args.sink {
             Some(sink) => vec![sink.clone()],
-            None => files::sinks(&folder).map_err(report_io_error(&folder))?,
+            None => files::sinks(&dir).map_err(report_io_error(&dir))?,
         };
         for sink in sinks {
-            for file in files::files(&folder, &sink).map_err(report_io_error(&folder))? {
+            for file in files::files(&dir, &sink).map_err(report_io_error(&dir))? {
                 let each = |line: &[u8]| {
                     if left > 0 && code == DONE && matches_filter(line, filter.as_ref()) {
                         left -= 1;
@@ -266,9 +266,9 @@ fn replay(args: &DlqReplayArgs) -> Result<u8, u8> {
     let cancelled = Arc::new(AtomicBool::new(false));
     cancel_on_signal(&cancelled)?;
     let (mut delivered, mut rejected, mut left, mut unsendable) = (0, 0, 0, 0);
-    let folder = directory_of(&args.place, pipeline)?.path;
-    files::rotate(&folder, &args.sink).map_err(report_io_error(&folder))?;
-    for file in files::files(&folder, &args.sink).map_err(report_io_error(&folder))? {
+    let dir = directory_of(&args.place, pipeline)?.path;
+    files::rotate(&dir, &args.sink).map_err(report_io_error(&dir))?;
+    for file in files::files(&dir, &args.sink).map_err(report_io_error(&dir))? {
         let mut chunks = Vec::new();
         // The chunk index of each line.
         let mut sent: Vec<Option<usize>> = Vec::new();
@@ -349,20 +349,20 @@ fn purge(args: &DlqPurgeArgs) -> Result<u8, u8> {
     };
     let mut folders = directories(&args.whose)?;
     warn_if_none(&folders, &args.sink)?;
-    folders.retain(|folder| files::files(&folder.path, &args.sink).is_ok_and(|files| !files.is_empty()));
+    folders.retain(|dir| files::files(&dir.path, &args.sink).is_ok_and(|files| !files.is_empty()));
     if folders.len() > 1 {
-        let names: Vec<String> = folders.iter().map(|folder| folder.name(&args.sink)).collect();
+        let names: Vec<String> = folders.iter().map(|dir| dir.name(&args.sink)).collect();
         return Err(fail(&format!(
             "found dead letters for {}; select a pipeline with --pipeline",
             names.join(" and ")
         )));
     }
     let mut count = 0;
-    for DlqDirectory { path: folder, .. } in folders {
+    for DlqDirectory { path: dir, .. } in folders {
         if args.yes {
-            files::rotate(&folder, &args.sink).map_err(report_io_error(&folder))?;
+            files::rotate(&dir, &args.sink).map_err(report_io_error(&dir))?;
         }
-        for file in files::files(&folder, &args.sink).map_err(report_io_error(&folder))? {
+        for file in files::files(&dir, &args.sink).map_err(report_io_error(&dir))? {
             let mut each = |line: &[u8]| {
                 let purged = should_purge(line);
                 count += u64::from(purged);

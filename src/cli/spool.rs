@@ -49,14 +49,14 @@ pub fn run(args: &SpoolArgs) -> u8 {
         Err(code) => return code,
     };
     let (mut code, mut all, mut text) = (DONE, Vec::new(), String::new());
-    for folder in pipeline_dirs(&dir).iter().flat_map(|(_, home)| sink_dirs(&home.join("spool"))) {
+    for directory in pipeline_dirs(&dir).iter().flat_map(|(_, home)| sink_dirs(&home.join("spool"))) {
         let names: Vec<_> =
-            folder.components().rev().take(2).map(|part| part.as_os_str().to_string_lossy()).collect();
+            directory.components().rev().take(2).map(|part| part.as_os_str().to_string_lossy()).collect();
         let [sink, pipeline] = names.as_slice() else { continue };
-        match Spool::inspect(&folder) {
+        match Spool::inspect(&directory) {
             Ok(found) => {
-                all.push(to_json(pipeline, sink, &folder, &found));
-                text += &to_text(pipeline, sink, &folder, &found);
+                all.push(to_json(pipeline, sink, &directory, &found));
+                text += &to_text(pipeline, sink, &directory, &found);
             }
             Err(error) => code = fail(&error_chain(&error)),
         }
@@ -70,8 +70,8 @@ pub fn run(args: &SpoolArgs) -> u8 {
 
 /// Lists the `SPOOL/PIPELINE/SINK` directories, sorted.
 fn sink_dirs(spool: &std::path::Path) -> Vec<PathBuf> {
-    let subdirs = |folder: &std::path::Path| {
-        let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let subdirs = |directory: &std::path::Path| {
+        let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
         let mut folders: Vec<PathBuf> =
             entries.map(|entry| entry.path()).filter(|path| path.is_dir()).collect();
         folders.sort();
@@ -80,12 +80,12 @@ fn sink_dirs(spool: &std::path::Path) -> Vec<PathBuf> {
     subdirs(spool).iter().flat_map(|pipeline| subdirs(pipeline)).collect()
 }
 
-fn to_text(pipeline: &str, sink: &str, folder: &std::path::Path, found: &SpoolInfo) -> String {
+fn to_text(pipeline: &str, sink: &str, directory: &std::path::Path, found: &SpoolInfo) -> String {
     let mut out = format!(
         "{pipeline}/{sink}: {} events wait, {} bytes ({})\n",
         found.events,
         found.bytes,
-        folder.display()
+        directory.display()
     );
     if let (Some(oldest), Some(newest)) = (time(found.oldest), time(found.newest)) {
         out += &format!("  events from {oldest} to {newest}\n");
@@ -103,7 +103,7 @@ fn to_text(pipeline: &str, sink: &str, folder: &std::path::Path, found: &SpoolIn
     out
 }
 
-fn to_json(pipeline: &str, sink: &str, folder: &std::path::Path, found: &SpoolInfo) -> serde_json::Value {
+fn to_json(pipeline: &str, sink: &str, directory: &std::path::Path, found: &SpoolInfo) -> serde_json::Value {
     let segments: Vec<_> = found
         .segments
         .iter()
@@ -121,7 +121,7 @@ fn to_json(pipeline: &str, sink: &str, folder: &std::path::Path, found: &SpoolIn
     json!({
         "pipeline": pipeline,
         "sink": sink,
-        "folder": folder.display().to_string(),
+        "folder": directory.display().to_string(),
         "events": found.events,
         "bytes": found.bytes,
         "broken": found.broken,

@@ -26,8 +26,8 @@ mod tests {
 
     #[test]
     fn equivalent_paths_resolve_to_the_same_path() {
-        let folder = tempfile::tempdir().unwrap();
-        let real = folder.path().canonicalize().unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let real = dir.path().canonicalize().unwrap();
         std::fs::create_dir(real.join("a")).unwrap();
         std::os::unix::fs::symlink(real.join("a"), real.join("link")).unwrap();
         for written in

@@ -235,9 +235,9 @@ mod tests {
         let mut diags = crate::config::Diags::default();
         let text = "a: { headers: { x: '${V}' } }\nb: { key: '{team}' }\nc: { headers: { x: '${V}' }, key: '{team}' }";
         let mut root = crate::config::document::parse(text, 0, &mut diags).unwrap();
-        let (folder, variables) = (std::path::Path::new("."), |_: &str| Some("{team}".to_owned()));
+        let (dir, variables) = (std::path::Path::new("."), |_: &str| Some("{team}".to_owned()));
         let mut secrets = crate::config::expand::Secrets::default();
-        crate::config::expand::expand(&mut root, folder, &variables, &mut secrets, &mut diags);
+        crate::config::expand::expand(&mut root, dir, &variables, &mut secrets, &mut diags);
         for (key, first_brace) in [("a", None), ("b", Some(0)), ("c", Some(0))] {
             select(root.get(key).unwrap());
             assert_eq!(SettingValues::lookup("{team}").find("{team}", 0, &['{']), first_brace, "{key}");

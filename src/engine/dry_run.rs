@@ -37,7 +37,7 @@ pub(super) fn wrap(name: &str, sink: AnySink) -> AnySink {
         AnySink::Metrics(_) => {
             AnySink::Metrics(Box::new(DryRunMetrics { name: name.to_owned(), last: Mutex::default() }))
         }
-        fold @ AnySink::Summary(_) => fold,
+        aggregator @ AnySink::Summary(_) => aggregator,
     }
 }
 

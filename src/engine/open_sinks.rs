@@ -74,7 +74,7 @@ fn open_storage(
     health: &SinkHealth,
 ) -> Result<DeliveryStorage, StartError> {
     let Some(dir) = data_dir else { return Ok(DeliveryStorage::default()) };
-    let folder = state_dir::spool_dir(dir, &plan.name, &branch.name);
+    let directory = state_dir::spool_dir(dir, &plan.name, &branch.name);
     let settings = match &branch.spool {
         Some(SpoolChoice::Settings(settings)) => Some(settings.clone()),
         Some(SpoolChoice::Given(true)) => Some(SpoolSettings::default()),
@@ -84,13 +84,14 @@ fn open_storage(
             (groups || plan.branches.len() > 1).then(SpoolSettings::default)
         }
     };
-    let shutdown_spool = (!matches!(branch.spool, Some(SpoolChoice::Given(false)))).then(|| folder.clone());
+    let shutdown_spool =
+        (!matches!(branch.spool, Some(SpoolChoice::Given(false)))).then(|| directory.clone());
     let drain_only = SpoolSettings { max_size: Size(0), ..SpoolSettings::default() };
-    let Some(settings) = settings.or_else(|| folder.is_dir().then_some(drain_only)) else {
+    let Some(settings) = settings.or_else(|| directory.is_dir().then_some(drain_only)) else {
         return Ok(DeliveryStorage { spool: None, fallback_dir: shutdown_spool });
     };
     health.spool_max.set(settings.max_size.0);
-    let opened = Spool::open(&folder, settings);
+    let opened = Spool::open(&directory, settings);
     let spool = opened.map_err(|cause| StartError::Spool { name: branch.name.clone(), cause })?;
     Ok(DeliveryStorage { spool: Some(spool), fallback_dir: shutdown_spool })
 }

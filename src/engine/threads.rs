@@ -103,9 +103,9 @@ mod tests {
 
     #[test]
     fn extracts_the_panic_message() {
-        let said = |body: fn()| panic_text(&*std::panic::catch_unwind(body).unwrap_err()).to_owned();
-        assert_eq!(said(|| panic!("one")), "one");
-        assert_eq!(said(|| panic!("{}", 2)), "2");
-        assert_eq!(said(|| std::panic::panic_any(3)), "unknown cause");
+        let output = |body: fn()| panic_text(&*std::panic::catch_unwind(body).unwrap_err()).to_owned();
+        assert_eq!(output(|| panic!("one")), "one");
+        assert_eq!(output(|| panic!("{}", 2)), "2");
+        assert_eq!(output(|| std::panic::panic_any(3)), "unknown cause");
     }
 }

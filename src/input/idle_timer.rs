@@ -75,13 +75,13 @@ mod tests {
         let mut quiet = IdleTimer::new(false);
         assert_eq!(quiet.due(), None);
         quiet.reset();
-        let mut said = Vec::new();
+        let mut output = Vec::new();
         while let Some(due) = quiet.due() {
             assert_eq!(quiet.poll(due - Duration::from_millis(1)), None);
             assert_eq!(quiet.poll(due), Some(FlushReason::Idle));
-            said.push(due - quiet.last_data);
+            output.push(due - quiet.last_data);
         }
-        assert_eq!((said[0], said[1], said.len()), (INITIAL_DELAY, INITIAL_DELAY + INTERVAL, 34));
+        assert_eq!((output[0], output[1], output.len()), (INITIAL_DELAY, INITIAL_DELAY + INTERVAL, 34));
     }
 
     #[test]

@@ -362,14 +362,14 @@ mod tests {
             letters.write_letter(&DeadLetter::new("s", format!("letter {n}").as_bytes(), "no")).unwrap();
         }
         letters.sync().unwrap();
-        let folder = dir.path().join("dead-letters");
+        let directory = dir.path().join("dead-letters");
         let mut all = Vec::new();
-        for entry in fs::read_dir(&folder).unwrap() {
+        for entry in fs::read_dir(&directory).unwrap() {
             let path = entry.unwrap().path();
             assert!(fs::metadata(&path).unwrap().len() <= 300);
             all.extend(read(&path));
         }
         assert_eq!(all.len(), 10);
-        assert!(folder.join("s.ndjson.2").exists());
+        assert!(directory.join("s.ndjson.2").exists());
     }
 }

@@ -241,9 +241,9 @@ mod tests {
             let mut node = crate::config::document::parse(&format!("a: '{setting}'"), 0, &mut diags).unwrap();
             let variables = |_: &str| Some(value.to_owned());
             let mut secrets = crate::config::expand::Secrets::default();
-            let folder = std::path::Path::new(".");
-            crate::config::expand::expand(&mut node, folder, &variables, &mut secrets, &mut diags);
-            let settings: serde_json::Value = Settings { node: &node, dir: folder }.decode().unwrap();
+            let directory = std::path::Path::new(".");
+            crate::config::expand::expand(&mut node, directory, &variables, &mut secrets, &mut diags);
+            let settings: serde_json::Value = Settings { node: &node, dir: directory }.decode().unwrap();
             let text = settings["a"].as_str().unwrap();
             let mut out = Vec::new();
             Template::parse(text).unwrap().write(&event, &mut out);

@@ -101,10 +101,10 @@ fn pipelines_cannot_share_an_output_file() {
         Plan::build(&document, &CheckOptions::default()).plan.unwrap()
     };
     assert_eq!(find_output_conflict(&[("a.yaml", "out.log"), ("c.yaml", "c.log")].map(plan)), None);
-    let said = find_output_conflict(&[("a.yaml", "out.log"), ("b.yaml", "./out.log")].map(plan)).unwrap();
+    let output = find_output_conflict(&[("a.yaml", "out.log"), ("b.yaml", "./out.log")].map(plan)).unwrap();
     assert!(
-        said.starts_with("sink `kept` of pipeline `b` and sink `kept` of pipeline `a` write to"),
-        "{said}"
+        output.starts_with("sink `kept` of pipeline `b` and sink `kept` of pipeline `a` write to"),
+        "{output}"
     );
 }
 
@@ -211,10 +211,10 @@ fn error_in_nested_settings_includes_an_example() {
         ("enrich: { lookup: teams.csv }", "lookup: { file: teams.csv"),
     ] {
         let text = format!("{HEAD}sinks: {{ out: {{ stages: [ {{ {stage} }} ], blackhole: {{}} }} }}\n");
-        let said = build(&text).report.to_text(ReportStyle::default());
-        let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(said.contains(&format!("for example `{shown}")), "{said}");
-        assert!(!said.contains("expected `tools`, found a map"), "{said}");
+        let output = build(&text).report.to_text(ReportStyle::default());
+        let output = output.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(output.contains(&format!("for example `{shown}")), "{output}");
+        assert!(!output.contains("expected `tools`, found a map"), "{output}");
     }
 }
 
@@ -245,9 +245,12 @@ fn conditions_that_drop_more_than_intended_cause_a_warning() {
         ("{ parse: auto }, { filter: \"labels.team == 'core-platform'\" }", vec![]),
     ] {
         let checked = build_valid(&with_stages(&format!("[ {stages} ]")));
-        let said: Vec<&str> = checked.report.findings.iter().map(|found| found.message.as_str()).collect();
-        assert_eq!(said.len(), warnings.len(), "{stages}: {said:?}");
-        assert!(said.iter().zip(&warnings).all(|(said, part)| said.contains(part)), "{stages}: {said:?}");
+        let output: Vec<&str> = checked.report.findings.iter().map(|found| found.message.as_str()).collect();
+        assert_eq!(output.len(), warnings.len(), "{stages}: {output:?}");
+        assert!(
+            output.iter().zip(&warnings).all(|(output, part)| output.contains(part)),
+            "{stages}: {output:?}"
+        );
         // Labels are not part of the line, so they must not be used for prefiltering.
         assert!(!stages.contains("core-platform") || checked.explain.to_json()["searched"].is_null());
     }

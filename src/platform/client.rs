@@ -140,9 +140,9 @@ impl Client {
         let dialer = Dialer::new(address)?;
         let response =
             request(&dialer, timeouts, "/version", ReadTimeout::Enabled).await?.error_for_status().await?;
-        let (asked, host) = (response.body.asked.clone(), response.body.host.clone());
-        let info: VersionInfo = decode(&response.read_all(MAX_INFO_BYTES).await?, &host, &asked)?;
-        let invalid = |why: &str| ClientError::InvalidResponse { host, asked, why: why.to_owned() };
+        let (resource, host) = (response.body.resource.clone(), response.body.host.clone());
+        let info: VersionInfo = decode(&response.read_all(MAX_INFO_BYTES).await?, &host, &resource)?;
+        let invalid = |why: &str| ClientError::InvalidResponse { host, resource, why: why.to_owned() };
         let api = info.api_version.as_deref().and_then(ApiVersion::parse);
         let Some(api) = api else { return Err(invalid("the API version is missing")) };
         let min_api = info.min_api_version.as_deref().and_then(ApiVersion::parse).unwrap_or(MIN_API_VERSION);
@@ -198,8 +198,8 @@ impl Client {
     /// Requests a path and decodes a JSON response of at most `limit` bytes.
     pub async fn get_json<T: DeserializeOwned>(&self, path: &str, limit: usize) -> Result<T, ClientError> {
         let response = self.get(path, ReadTimeout::Enabled).await?.error_for_status().await?;
-        let (asked, host) = (response.body.asked.clone(), response.body.host.clone());
-        decode(&response.read_all(limit).await?, &host, &asked)
+        let (resource, host) = (response.body.resource.clone(), response.body.host.clone());
+        decode(&response.read_all(limit).await?, &host, &resource)
     }
 
     /// Fetches information about the engine's host.
@@ -214,14 +214,18 @@ fn negotiate_version(theirs: ApiVersion, their_min: ApiVersion) -> Option<ApiVer
     (theirs >= MIN_API_VERSION).then(|| theirs.min(MAX_API_VERSION).max(their_min))
 }
 
-fn decode<T: DeserializeOwned>(bytes: &[u8], host: &str, asked: &str) -> Result<T, ClientError> {
+fn decode<T: DeserializeOwned>(bytes: &[u8], host: &str, resource: &str) -> Result<T, ClientError> {
     let invalid = |cause: serde_json::Error| ClientError::InvalidResponse {
         host: host.to_owned(),
-        asked: asked.to_owned(),
+        resource: resource.to_owned(),
         why: cause.to_string(),
     };
     if let Err(first) = std::str::from_utf8(bytes) {
-        tracing::debug!(asked, at = first.valid_up_to(), "container engine response contains invalid UTF-8");
+        tracing::debug!(
+            resource,
+            at = first.valid_up_to(),
+            "container engine response contains invalid UTF-8"
+        );
         return serde_json::from_str(&String::from_utf8_lossy(bytes)).map_err(invalid);
     }
     serde_json::from_slice(bytes).map_err(invalid)
@@ -233,21 +237,21 @@ async fn request(
     path: &str,
     wait: ReadTimeout,
 ) -> Result<Response, ClientError> {
-    let (host, asked) = (dialer.address().to_string(), path.to_owned());
+    let (host, resource) = (dialer.address().to_string(), path.to_owned());
     if path.bytes().any(|byte| !byte.is_ascii_graphic()) {
         return Err(ClientError::InvalidResponse {
             host,
-            asked,
+            resource,
             why: "the request path contains invalid characters".to_owned(),
         });
     }
     let connection = dialer.dial(timeouts.connect).await?;
     let read_timeout = (wait == ReadTimeout::Enabled).then_some(timeouts.read);
     let Some(result) = with_timeout(read_timeout, response::get(connection, path)).await else {
-        return Err(ClientError::Timeout { host, asked, after: timeouts.read });
+        return Err(ClientError::Timeout { host, resource, after: timeouts.read });
     };
     let (status, stream) = result.map_err(|cause| ClientError::from_http(&host, path, cause))?;
-    Ok(Response { status, body: ResponseBody { stream, read_timeout, host, asked } })
+    Ok(Response { status, body: ResponseBody { stream, read_timeout, host, resource } })
 }
 
 /// Waits for at most `limit`, if there is one.
@@ -272,11 +276,11 @@ impl Response {
         if (200..300).contains(&self.status) {
             return Ok(self);
         }
-        let (status, host, asked) = (self.status, self.body.host.clone(), self.body.asked.clone());
+        let (status, host, resource) = (self.status, self.body.host.clone(), self.body.resource.clone());
         let text = self.read_start(MAX_ERROR_BYTES).await;
         let api_error: ApiError = serde_json::from_slice(&text).unwrap_or_default();
         let message = api_error.message.unwrap_or_else(|| String::from_utf8_lossy(&text).trim().to_owned());
-        Err(ClientError::from_status(host, asked, status, message))
+        Err(ClientError::from_status(host, resource, status, message))
     }
 
     /// The whole body, of at most `limit` bytes.
@@ -284,8 +288,8 @@ impl Response {
         let mut all = Vec::new();
         while self.body.read(&mut all).await? {
             if all.len() > limit {
-                let ResponseBody { host, asked, .. } = self.body;
-                return Err(ClientError::TooLarge { host, asked, limit });
+                let ResponseBody { host, resource, .. } = self.body;
+                return Err(ClientError::TooLarge { host, resource, limit });
             }
         }
         Ok(all)
@@ -305,17 +309,17 @@ pub struct ResponseBody {
     stream: response::BodyStream,
     read_timeout: Option<Duration>,
     host: String,
-    asked: String,
+    resource: String,
 }
 
 impl ResponseBody {
     /// Waits for data and appends it to `out`. Returns `false` at the end of the body. Cancel safe.
     pub async fn read(&mut self, out: &mut Vec<u8>) -> Result<bool, ClientError> {
         match with_timeout(self.read_timeout, self.stream.read(out)).await {
-            Some(more) => more.map_err(|cause| ClientError::from_http(&self.host, &self.asked, cause)),
+            Some(more) => more.map_err(|cause| ClientError::from_http(&self.host, &self.resource, cause)),
             None => {
-                let (host, asked) = (self.host.clone(), self.asked.clone());
-                Err(ClientError::Timeout { host, asked, after: self.read_timeout.unwrap_or_default() })
+                let (host, resource) = (self.host.clone(), self.resource.clone());
+                Err(ClientError::Timeout { host, resource, after: self.read_timeout.unwrap_or_default() })
             }
         }
     }
@@ -334,7 +338,7 @@ impl ResponseBody {
         time: Duration,
     ) -> Result<bool, ClientError> {
         let more = self.stream.read_coalesced(out, limit, time).await;
-        more.map_err(|cause| ClientError::from_http(&self.host, &self.asked, cause))
+        more.map_err(|cause| ClientError::from_http(&self.host, &self.resource, cause))
     }
 }
 

@@ -64,8 +64,8 @@ impl Environment {
     /// The certificates for TCP, if TLS is enabled.
     fn tls(&self) -> Option<TlsFiles> {
         self.get("DOCKER_TLS_VERIFY")?;
-        let folder = self.get("DOCKER_CERT_PATH").map(PathBuf::from).or_else(|| self.docker_config_dir());
-        Some(folder.map(|folder| TlsFiles::from_dir(&folder)).unwrap_or_default())
+        let dir = self.get("DOCKER_CERT_PATH").map(PathBuf::from).or_else(|| self.docker_config_dir());
+        Some(dir.map(|dir| TlsFiles::from_dir(&dir)).unwrap_or_default())
     }
 }
 
@@ -154,26 +154,22 @@ pub fn candidates(
             return one(by, text, Address::parse(text, env.tls()));
         }
     }
-    if let Some(folder) = env.docker_config_dir() {
+    if let Some(dir) = env.docker_config_dir() {
         // The `default` context is the same as no context.
         let context = env.get("DOCKER_CONTEXT");
         if let Some(name) = context.filter(|name| *name != "default") {
-            return one(
-                ChosenBy::DockerContext(name.to_owned()),
-                name,
-                docker_context::address(&folder, name),
-            );
+            return one(ChosenBy::DockerContext(name.to_owned()), name, docker_context::address(&dir, name));
         }
-        if let Some(name) = docker_context::current(&folder).filter(|_| context.is_none()) {
-            let read = docker_context::address(&folder, &name);
+        if let Some(name) = docker_context::current(&dir).filter(|_| context.is_none()) {
+            let read = docker_context::address(&dir, &name);
             return one(ChosenBy::CurrentContext(name.clone()), &name, read);
         }
     }
     let runtime = env.runtime_dir();
     let mut paths = vec![PathBuf::from("/var/run/docker.sock")];
-    paths.extend(runtime.iter().map(|folder| folder.join("docker.sock")));
+    paths.extend(runtime.iter().map(|dir| dir.join("docker.sock")));
     paths.push(PathBuf::from("/run/podman/podman.sock"));
-    paths.extend(runtime.iter().map(|folder| folder.join("podman/podman.sock")));
+    paths.extend(runtime.iter().map(|dir| dir.join("podman/podman.sock")));
     (ChosenBy::DefaultSockets, paths.into_iter().map(|path| Ok(Address::Unix(path))).collect())
 }
 

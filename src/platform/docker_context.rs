@@ -68,8 +68,8 @@ mod tests {
     fn a_context_is_found_by_its_name() {
         let dir = tempfile::tempdir().unwrap();
         put(&dir.path().join("config.json"), r#"{"currentContext":"prod"}"#);
-        let meta = |folder: &str, text: &str| {
-            put(&dir.path().join("contexts/meta").join(folder).join("meta.json"), text);
+        let meta = |directory: &str, text: &str| {
+            put(&dir.path().join("contexts/meta").join(directory).join("meta.json"), text);
         };
         meta("aa", r#"{"Name":"local","Endpoints":{"docker":{"Host":"unix:///run/x.sock"}}}"#);
         meta(

@@ -270,16 +270,16 @@ mod tests {
 
     #[test]
     fn explicit_endpoint_overrides_discovery() {
-        let told =
+        let reported =
             |text: &str| targets("/run/x.sock", Some(text)).map(|(ports, paths)| (ports.join(","), paths));
         let is = |ports: &str, paths: &str| Ok((ports.to_owned(), paths.to_owned()));
-        assert_eq!(told("https://a.b/c?d=1"), is("https://a.b/c?d=1", ""));
-        assert_eq!(told(":8000"), is("127.0.0.1:7071 172.17.0.2:8000", "/mcp /mcp/"));
-        assert_eq!(told(":81/x"), is("172.17.0.2:81", "/x"));
+        assert_eq!(reported("https://a.b/c?d=1"), is("https://a.b/c?d=1", ""));
+        assert_eq!(reported(":8000"), is("127.0.0.1:7071 172.17.0.2:8000", "/mcp /mcp/"));
+        assert_eq!(reported(":81/x"), is("172.17.0.2:81", "/x"));
         let all = "127.0.0.1:7071 172.17.0.2:8000,127.0.0.1:9001 172.17.0.2:9000,172.17.0.2:9090";
-        assert_eq!(told("/x/"), is(all, "/x/"));
+        assert_eq!(reported("/x/"), is(all, "/x/"));
         for wrong in ["ftp://a/b", "http://", ":x", ":99999/mcp", "mcp", ":80x"] {
-            assert_eq!(told(wrong), Err(ProbeError::InvalidEndpoint), "{wrong}");
+            assert_eq!(reported(wrong), Err(ProbeError::InvalidEndpoint), "{wrong}");
         }
     }
 }

@@ -104,10 +104,10 @@ fn windows_are_exact_and_reproducible_over_forty_kills() {
     let mut log = File::options().append(true).create(true).open(dir.path().join("app.log")).unwrap();
     log.write_all(line(0).as_bytes()).unwrap();
     let stop = Arc::new(AtomicBool::new(false));
-    let told = stop.clone();
+    let reported = stop.clone();
     let growing = std::thread::spawn(move || {
         let mut number = 1;
-        while !told.load(Ordering::Relaxed) {
+        while !reported.load(Ordering::Relaxed) {
             let lines: String = (number..number + 20).map(line).collect();
             log.write_all(lines.as_bytes()).unwrap();
             number += 20;
@@ -116,13 +116,14 @@ fn windows_are_exact_and_reproducible_over_forty_kills() {
         number
     });
     let run = || mcpp(["run", &live, "--data-dir"]).args([dir.path().join("data")]);
-    for life in 0..KILLS {
-        let (point, count) = (FAILPOINTS[life % FAILPOINTS.len()], 1 + (life / FAILPOINTS.len()) as u32);
+    for process in 0..KILLS {
+        let (point, count) =
+            (FAILPOINTS[process % FAILPOINTS.len()], 1 + (process / FAILPOINTS.len()) as u32);
         run().failpoint(point, count).start().wait().assert_aborted_at(&format!("{point}:{count}"));
     }
     stop.store(true, Ordering::Relaxed);
     let written = growing.join().unwrap();
-    let life = run().start();
+    let process = run().start();
     let counted = || {
         let text = std::fs::read_to_string(&out).unwrap_or_default();
         let whole = &text[..text.rfind('\n').map_or(0, |at| at + 1)];
@@ -135,7 +136,7 @@ fn windows_are_exact_and_reproducible_over_forty_kills() {
         std::thread::sleep(Duration::from_millis(100));
         counted()
     });
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
     assert_eq!(counted().unwrap(), rows_live);
     let offline = pipeline(dir.path(), "offline.yaml", aggregate, "    console: { format: json }\n");
     let again = mcpp(["run", &offline, "--once"]).output().assert_code(0);
@@ -161,16 +162,16 @@ fn rows_wait_for_an_unreachable_destination() {
         mcpp(["run", &pipeline, "--api", &format!("127.0.0.1:{port}"), "--data-dir"])
             .args([dir.path().join("data")])
     };
-    let life = run().start();
+    let process = run().start();
     wait_until("rows of all windows", || get(port, "/metrics").is_some_and(|text| has_emitted(&text, 30)));
-    life.kill();
+    process.kill();
     away.store(false, Ordering::Relaxed);
     let back = std::time::Instant::now();
-    let life = run().start();
+    let process = run().start();
     // Rows in flight at the kill are resent unchanged.
     let taken = || {
-        let heard = web.requests();
-        let taken = heard.iter().filter(|request| request.at >= back);
+        let requests = web.requests();
+        let taken = requests.iter().filter(|request| request.at >= back);
         let text: String = taken.map(|request| String::from_utf8(request.body.clone()).unwrap()).collect();
         rows(
             &text
@@ -182,7 +183,7 @@ fn rows_wait_for_an_unreachable_destination() {
         )
     };
     wait_until("all rows", || taken().len() >= 30);
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
     let counts: u64 = taken().values().map(|row| row["count"].as_u64().unwrap()).sum();
     assert_eq!((taken().len(), counts), (30, 1_000));
 }
@@ -209,12 +210,12 @@ fn shutdown_mid_log_closes_no_window() {
     let pipeline =
         pipeline(dir.path(), "stop.yaml", "window: 10m, by: user, lateness: 0s, idle: 200ms", &sinks);
     let run = || mcpp(["run", &pipeline, "--data-dir"]).args([dir.path().join("data")]);
-    let life = run().start();
+    let process = run().start();
     wait_until("a request", || !web.requests().is_empty());
     std::thread::sleep(Duration::from_secs(2));
-    life.stop().assert_code(3);
+    process.stop().assert_code(3);
     away.store(false, Ordering::Relaxed);
-    let life = run().start();
+    let process = run().start();
     let count = || {
         let text = std::fs::read_to_string(&out).unwrap_or_default();
         let rows = rows(&text[..text.rfind('\n').map_or(0, |at| at + 1)]);
@@ -223,7 +224,7 @@ fn shutdown_mid_log_closes_no_window() {
     // The last window covers only 200 of its 600 seconds so far.
     let whole = lines - 2_000;
     wait_until("every window that is over", || count() >= whole);
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
     assert_eq!(count(), whole);
 }
 
@@ -277,11 +278,11 @@ fn restart_after_a_misdated_line_makes_no_other_line_late() {
     let wrong = |n| (n == 100).then_some("2026-06-05T10:00:00Z");
     for part in [0..101, 101..103, 103..330] {
         append(dir.path().join("app.log"), dated(part.clone(), wrong));
-        let life = run();
+        let process = run();
         let read =
             format!("mcpp_pipeline_read_records_total{{pipeline=\"windows\"}} {}", part.end - part.start);
         wait_until("the lines to be read", || get(port, "/metrics").is_some_and(|text| text.contains(&read)));
-        life.stop().assert_code(0);
+        process.stop().assert_code(0);
     }
     mcpp(["run", &pipeline, "--once", "--data-dir"]).args([dir.path().join("data")]).output().assert_code(0);
     let rows = std::fs::read_to_string(&out).unwrap();
@@ -310,7 +311,7 @@ sinks:
     // This partition holds back the watermark.
     append(dir.path().join("other.log"), dated(0..1, |_| None));
     let port = port();
-    let life =
+    let process =
         mcpp(["run", &pipeline, "--api", &format!("127.0.0.1:{port}"), "--data-dir"]).args([&data]).start();
     wait_until("the lines to be read", || {
         get(port, "/metrics").is_some_and(|text| {
@@ -318,7 +319,7 @@ sinks:
             read.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum::<u64>() == 331
         })
     });
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
     append(dir.path().join("app.log"), dated(7..8, |_| None));
     mcpp(["run", &pipeline, "--once", "--data-dir"]).args([&data]).output().assert_code(0);
     let rows = std::fs::read_to_string(&out).unwrap();
@@ -338,10 +339,10 @@ sinks:
     console: { format: json }
 ";
     let pipeline = write_file(dir.path(), "stdin.yaml", text);
-    let mut life = mcpp(["run", &pipeline, "--once"]).start_open(true);
-    life.write_stdin((0..10).map(line).collect::<String>().as_bytes());
+    let mut process = mcpp(["run", &pipeline, "--once"]).start_open(true);
+    process.write_stdin((0..10).map(line).collect::<String>().as_bytes());
     std::thread::sleep(Duration::from_millis(1500));
-    let done = life.stop();
+    let done = process.stop();
     assert_eq!(done.json()[0]["count"], 10, "{}", done.stderr);
 }
 
@@ -361,14 +362,14 @@ sinks:
     );
     let pipeline = write_file(dir.path(), "stdin.yaml", text);
     for rows in [2, 4] {
-        let mut life =
+        let mut process =
             mcpp(["run", &pipeline, "--data-dir"]).args([dir.path().join("data")]).start_open(true);
-        life.write_stdin((0..2).map(|number| line_at(number, number * 10)).collect::<String>().as_bytes());
+        process.write_stdin((0..2).map(|number| line_at(number, number * 10)).collect::<String>().as_bytes());
         wait_until("all windows to be over", || {
             crate::harness::export::bytes(&out).iter().filter(|&&b| b == b'\n').count() == rows
         });
-        life.close_stdin();
-        life.wait().assert_code(0);
+        process.close_stdin();
+        process.wait().assert_code(0);
     }
 }
 
@@ -412,10 +413,10 @@ fn every_line_is_in_one_window_or_the_late_sink_over_forty_kills() {
     let mut log = File::options().append(true).create(true).open(dir.path().join("app.log")).unwrap();
     log.write_all(line(0).as_bytes()).unwrap();
     let stop = Arc::new(AtomicBool::new(false));
-    let told = stop.clone();
+    let reported = stop.clone();
     let growing = std::thread::spawn(move || {
         let mut number = 1;
-        while !told.load(Ordering::Relaxed) {
+        while !reported.load(Ordering::Relaxed) {
             // Every seventh line is up to 100 seconds old, so some of their windows are closed and some open.
             let time = |n: u64| if n.is_multiple_of(7) { n.saturating_sub(n % 1000) } else { n };
             let lines: String = (number..number + 20).map(|number| line_at(number, time(number))).collect();
@@ -430,11 +431,12 @@ fn every_line_is_in_one_window_or_the_late_sink_over_forty_kills() {
         mcpp(["run", &live, "--api", &format!("127.0.0.1:{port}"), "--data-dir"])
             .args([dir.path().join("data")])
     };
-    for life in 0..KILLS {
-        let (point, count) = (FAILPOINTS[life % FAILPOINTS.len()], 1 + (life / FAILPOINTS.len()) as u32);
+    for process in 0..KILLS {
+        let (point, count) =
+            (FAILPOINTS[process % FAILPOINTS.len()], 1 + (process / FAILPOINTS.len()) as u32);
         run().failpoint(point, count).start().wait().assert_aborted_at(&format!("{point}:{count}"));
     }
-    let life = run().start();
+    let process = run().start();
     let whole = |path: &Path| {
         let text = std::fs::read_to_string(path).unwrap_or_default();
         text[..text.rfind('\n').map_or(0, |at| at + 1)].to_owned()
@@ -458,7 +460,7 @@ fn every_line_is_in_one_window_or_the_late_sink_over_forty_kills() {
         assert!(line.ends_with(" 0"), "{line}");
     }
     assert!(metrics.contains("sink=\"late\""), "{metrics}");
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
     // Exactly these lines are late.
     let numbers: BTreeSet<u64> = came_late
         .lines()
@@ -501,7 +503,7 @@ fn unreachable_late_sink_applies_backpressure() {
     let aggregate = "window: 5s, by: user, lateness: 0s, idle: 200ms, late: { to: late }";
     let pipeline = pipeline(dir.path(), "away.yaml", aggregate, &sinks);
     let port = port();
-    let life = mcpp(["run", &pipeline, "--api", &format!("127.0.0.1:{port}"), "--data-dir"])
+    let process = mcpp(["run", &pipeline, "--api", &format!("127.0.0.1:{port}"), "--data-dir"])
         .args([dir.path().join("data")])
         .start();
     wait_until("the first windows", || {
@@ -515,16 +517,16 @@ fn unreachable_late_sink_applies_backpressure() {
     let read =
         read.lines().find(|line| line.starts_with("mcpp_pipeline_read_records_total")).unwrap().to_owned();
     let read: u64 = read.rsplit(' ').next().unwrap().parse().unwrap();
-    assert!(read < lines, "{read} lines were read, and nobody takes them");
+    assert!(read < lines, "{read} lines were read, although the sink is blocked");
     away.store(false, Ordering::Relaxed);
     let taken = || {
-        let heard = web.requests();
+        let requests = web.requests();
         let text: String =
-            heard.iter().map(|request| String::from_utf8(request.body.clone()).unwrap()).collect();
+            requests.iter().map(|request| String::from_utf8(request.body.clone()).unwrap()).collect();
         text.lines().map(str::to_owned).collect::<HashSet<_>>().len() as u64
     };
     wait_until("all late events", || taken() >= lines);
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
     assert_eq!(taken(), lines);
 }
 
@@ -540,28 +542,32 @@ fn rows_of_a_renamed_sink_are_reported_and_kept_until_it_returns() {
     let first = pipeline(dir.path(), "first.yaml", aggregate, &(sink(&web.url()) + "shutdown: 1s\n"));
     let run = |pipeline: &str| mcpp(["run", pipeline, "--data-dir"]).args([dir.path().join("data")]);
     let port = port();
-    let life = run(&first).args(["--api", &format!("127.0.0.1:{port}")]).start();
+    let process = run(&first).args(["--api", &format!("127.0.0.1:{port}")]).start();
     wait_until("rows of all windows", || get(port, "/metrics").is_some_and(|text| has_emitted(&text, 30)));
-    life.stop().assert_code(3);
+    process.stop().assert_code(3);
     let renamed = pipeline(dir.path(), "renamed.yaml", aggregate, "    blackhole: {}\n");
     let text = std::fs::read_to_string(&renamed).unwrap().replace("  rows:\n", "  other:\n");
     let renamed = write_file(dir.path(), "renamed.yaml", text);
     for _ in 0..2 {
-        let life = run(&renamed).start();
+        let process = run(&renamed).start();
         std::thread::sleep(Duration::from_secs(2));
-        life.stop()
+        process
+            .stop()
             .assert_code(0)
             .assert_stderr_contains("30 events from an aggregating stage are queued for sink `rows`");
     }
     let back = MockServer::start(|_| HttpReply::status(200));
     let again = pipeline(dir.path(), "again.yaml", aggregate, &sink(&back.url()));
-    let life = run(&again).start();
+    let process = run(&again).start();
     let taken = || {
-        let heard = back.requests();
+        let requests = back.requests();
         rows(
-            &heard.iter().map(|request| String::from_utf8(request.body.clone()).unwrap()).collect::<String>(),
+            &requests
+                .iter()
+                .map(|request| String::from_utf8(request.body.clone()).unwrap())
+                .collect::<String>(),
         )
     };
     wait_until("all rows", || taken().len() >= 30);
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
 }

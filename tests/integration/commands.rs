@@ -333,7 +333,7 @@ fn output_is_written_to_a_file() {
     };
     assert_eq!(export::parse(to("json").as_bytes()).len(), 4);
     let human = to("auto");
-    assert!(human.contains("upstream gone") && !human.contains('{'), "the file is written anew: {human}");
+    assert!(human.contains("upstream gone") && !human.contains('{'), "the file is overwritten: {human}");
 }
 
 #[test]
@@ -451,14 +451,16 @@ fn invalid_arguments_are_usage_errors() {
 #[test]
 fn non_file_input_reports_its_type() {
     let dir = crate::harness::test_dir();
-    let (folder, none) =
+    let (directory, none) =
         (dir.path().display().to_string(), dir.path().join("none.log").display().to_string());
     let there = write_file(dir.path(), "a.log", "INFO one\n");
     let logs = |paths: &[&str]| mcpp(["logs", "--format", "raw", "--file"]).args(paths).output();
-    let done = logs(&[&folder]).assert_code(1);
+    let done = logs(&[&directory]).assert_code(1);
     assert_eq!(
         done.stderr,
-        format!("mcpp: source input: {folder} is a directory; use '{folder}/*' to read the files in it\n")
+        format!(
+            "mcpp: source input: {directory} is a directory; use '{directory}/*' to read the files in it\n"
+        )
     );
     assert_eq!(logs(&[&none]).assert_code(1).stderr, format!("mcpp: source input: no such file: {none}\n"));
     let some =
@@ -466,7 +468,7 @@ fn non_file_input_reports_its_type() {
     assert_eq!(some.text(), "INFO one\n");
     let pattern = dir.path().join("*.none").display().to_string();
     for (missing, why) in
-        [(&none, "no such file"), (&pattern, "no file matches"), (&folder, "is a directory")]
+        [(&none, "no such file"), (&pattern, "no file matches"), (&directory, "is a directory")]
     {
         assert_eq!(
             logs(&[&there, missing, "--strict"]).assert_code(1).assert_stderr_contains(why).text(),
@@ -572,26 +574,26 @@ fn fail_on_stops_following_at_the_first_match() {
     let dir = crate::harness::test_dir();
     let path = write_file(dir.path(), "a.log", "INFO fine\n");
     let args = ["logs", "--file", &path, "--follow", "--format", "raw", "--filter", "INFO"];
-    let life = mcpp(args).args(["--fail-on", "level >= ERROR"]).start();
+    let process = mcpp(args).args(["--fail-on", "level >= ERROR"]).start();
     crate::harness::append(&path, "WARN slow\nERROR broken\n");
-    assert_eq!(life.wait().assert_code(4).text(), "INFO fine\nERROR broken\n");
+    assert_eq!(process.wait().assert_code(4).text(), "INFO fine\nERROR broken\n");
 }
 
 #[test]
 fn follow_shows_the_tail_of_a_growing_file_then_new_lines() {
     let dir = crate::harness::test_dir();
     let path = write_file(dir.path(), "live.log", "INFO 1\nINFO 2\nINFO 3\n");
-    let life = mcpp(["logs", "--file", &path, "--follow", "--tail", "2", "--format", "raw"]).start();
+    let process = mcpp(["logs", "--file", &path, "--follow", "--tail", "2", "--format", "raw"]).start();
     let mut last = 3;
     // Keep writing, so that the file is never idle for long.
     wait_until("ten lines", || {
         last += 1;
         crate::harness::append(&path, format!("INFO {last}\n"));
-        life.stdout_so_far().lines().count() >= 10
+        process.stdout_so_far().lines().count() >= 10
     });
-    wait_until("the last line", || life.stdout_so_far().ends_with(&format!("INFO {last}\n")));
-    let shown = life.stdout_so_far();
-    life.stop();
+    wait_until("the last line", || process.stdout_so_far().ends_with(&format!("INFO {last}\n")));
+    let shown = process.stdout_so_far();
+    process.stop();
     let numbers: Vec<u32> = shown.lines().map(|line| line[5..].parse().unwrap()).collect();
     assert!(numbers.windows(2).all(|pair| pair[0] + 1 == pair[1]), "{numbers:?}");
 }
@@ -614,10 +616,10 @@ fn ctrl_c_reports_undelivered_events() {
     let dir = crate::harness::test_dir();
     let path = write_file(dir.path(), "a.log", "INFO one\nINFO two\n");
     let server = MockServer::start(|_| HttpReply::status(503));
-    let life = mcpp(["logs", "--file", &path, "--to", &server.url()]).start();
+    let process = mcpp(["logs", "--file", &path, "--to", &server.url()]).start();
     wait_until("a request", || !server.requests().is_empty());
-    life.signal("INT");
-    let done = life
+    process.signal("INT");
+    let done = process
         .wait()
         .assert_code(130)
         .assert_stderr_contains("delivering remaining events; press Ctrl-C again to exit immediately");
@@ -736,9 +738,9 @@ fn run_and_check_warn_about_missing_files() {
     assert!(!expanded.stderr.contains("nowhere"), "{}", expanded.stderr);
     // `run` waits for files that appear later.
     let data = at("data");
-    let life = mcpp(["run", &file("['lgos/*.log']"), "--data-dir", &data]).start();
+    let process = mcpp(["run", &file("['lgos/*.log']"), "--data-dir", &data]).start();
     crate::harness::wait_until("the checkpoint", || dir.path().join("data/p/p.checkpoint").exists());
-    let done = life
+    let done = process
         .stop()
         .assert_code(0)
         .assert_stderr_contains(&format!("source in: the directory {} does not exist", at("lgos")));

@@ -104,8 +104,8 @@ fn web(
     say: fn(&[String], &[EventResult]) -> HttpReply,
 ) -> Option<Server> {
     let count = AtomicUsize::new(0);
-    let web = MockServer::start(move |heard| {
-        let Some(messages) = read(heard) else { return HttpReply::status(200) };
+    let web = MockServer::start(move |received| {
+        let Some(messages) = read(received) else { return HttpReply::status(200) };
         match plan(count.fetch_add(1, Ordering::SeqCst) + 1, &messages) {
             MockResponse::PerEvent(fates) => say(&messages, &fates),
             MockResponse::Truncated => say(&messages, &vec![EventResult::Stored; messages.len()]).truncated(),
@@ -120,7 +120,8 @@ fn web(
         }
     });
     let sink = sink(&web.url());
-    let requests = move || web.requests().iter().filter_map(|heard| Some((heard.at, read(heard)?))).collect();
+    let requests =
+        move || web.requests().iter().filter_map(|received| Some((received.at, read(received)?))).collect();
     Some(Server { sink, requests: Box::new(requests) })
 }
 
@@ -446,8 +447,14 @@ fn denied_sink_backs_off_and_logs_the_error() {
             if number == 1 { MockResponse::Denied } else { all_stored(messages) }
         })
         .unwrap();
-        let told = ["401 Unauthorized: who are you", "UNAUTHENTICATED: who are you", "authorization failed"];
-        assert!(told.iter().any(|told| came.stderr.contains(told)), "{}: {}", kind.name, came.stderr);
+        let reported =
+            ["401 Unauthorized: who are you", "UNAUTHENTICATED: who are you", "authorization failed"];
+        assert!(
+            reported.iter().any(|reported| came.stderr.contains(reported)),
+            "{}: {}",
+            kind.name,
+            came.stderr
+        );
     }
 }
 

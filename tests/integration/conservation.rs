@@ -221,7 +221,7 @@ impl Source for Faulty {
 
 #[test]
 fn hanging_or_panicking_source_ends_the_run_and_its_events_are_acked() {
-    for (fault, said) in [
+    for (fault, output) in [
         (Fault::Hangs, "1 of the sources did not stop in time"),
         (Fault::Panics, "source script: panicked: no thread for it"),
     ] {
@@ -246,7 +246,7 @@ fn hanging_or_panicking_source_ends_the_run_and_its_events_are_acked() {
         };
         let steps = || vec![batches(&text, &[30, 70])];
         let (outcome, kept) = run(Script { partitions: steps(), ends: false }, Some(fault));
-        assert!(outcome.failed.iter().any(|failed| failed.contains(said)), "{:?}", outcome.failed);
+        assert!(outcome.failed.iter().any(|failed| failed.contains(output)), "{:?}", outcome.failed);
         assert_eq!(kept, text.lines().count());
         // Positions were saved, so nothing is replayed.
         let (outcome, kept) = run(Script { partitions: steps(), ends: true }, None);
@@ -293,9 +293,9 @@ fn thread_limit_is_reported_and_loses_nothing() {
             done += 1;
             continue;
         }
-        let said = String::from_utf8_lossy(&ended.stderr);
-        assert!(said.contains("thread"), "{stacks}: {}, {said}", ended.status);
-        refused += usize::from(said.contains("raise the limit on processes"));
+        let output = String::from_utf8_lossy(&ended.stderr);
+        assert!(output.contains("thread"), "{stacks}: {}, {output}", ended.status);
+        refused += usize::from(output.contains("raise the limit on processes"));
     }
     assert!(refused > 0 && done > 0, "{refused} refused, {done} done");
     crate::harness::export::assert_all_numbers(&crate::harness::export::read(&out), "a", 2000);

@@ -65,16 +65,16 @@ fn files_of_a_newer_version_are_left_unchanged() {
             &br#"{"format":"mcpp checkpoint","version":9,"saved":"elsewhere"}"#[..],
         ),
         (data.join("app/app.checkpoint"), br#"{"format":"mcpp checkpoint","version":9,"saved":{}}"#),
-        (data.join("app/app.cuts"), b"mcpp cuts 9\nin a way that nobody knows yet"),
+        (data.join("app/app.cuts"), b"mcpp cuts 9\nin a future format"),
         (spool.join("cursor"), b"mcpp spool cursor 9 with more words\n"),
         (spool.join("00000000000000000900.spool"), b"mcpp spool 9\n\0\0\0and what comes then"),
     ] {
         let known = fs::read(&path).ok();
         fs::write(&path, newer).unwrap();
         let before = files(&data);
-        let said = run_once().assert_code(1).stderr;
-        assert!(said.contains("has version 9"), "{}: {said}", path.display());
-        assert!(said.contains(path.to_str().unwrap().split_once("/data/").unwrap().1), "{said}");
+        let output = run_once().assert_code(1).stderr;
+        assert!(output.contains("has version 9"), "{}: {output}", path.display());
+        assert!(output.contains(path.to_str().unwrap().split_once("/data/").unwrap().1), "{output}");
         assert!(files(&data) == before, "{} was there, and something has changed", path.display());
         match known {
             Some(known) => fs::write(&path, known).unwrap(),
@@ -111,10 +111,11 @@ fn dead_letters_are_replayed_and_purged_per_pipeline() {
     };
     assert_eq!(left(), ["one", "two"]);
     refuses.store(false, std::sync::atomic::Ordering::SeqCst);
-    let heard = web.requests().len();
+    let requests = web.requests().len();
     dlq(&["replay", "elastic", "--pipeline", "one.yaml"]).assert_code(0);
-    let heard: Vec<String> = web.requests()[heard..].iter().map(|heard| heard.path.clone()).collect();
-    assert_eq!((heard, left()), (vec!["/one".to_owned()], vec!["two".to_owned()]));
+    let requests: Vec<String> =
+        web.requests()[requests..].iter().map(|requests| requests.path.clone()).collect();
+    assert_eq!((requests, left()), (vec!["/one".to_owned()], vec!["two".to_owned()]));
 
     refuses.store(true, std::sync::atomic::Ordering::SeqCst);
     append(dir.path().join("one.log"), "INFO more\n");
@@ -152,11 +153,11 @@ fn first_start_reports_the_backlog_size() {
             .stderr(fs::File::create(&err).unwrap())
             .spawn()
             .unwrap();
-        let said = || fs::read_to_string(&err).unwrap();
-        wait_until("the backlog", || said().contains("backlog"));
+        let output = || fs::read_to_string(&err).unwrap();
+        wait_until("the backlog", || output().contains("backlog"));
         life.kill().unwrap();
         life.wait().unwrap();
-        assert!(said().contains("mcpp: backlog 6.18 MB in 1 log, about "), "{}", said());
-        assert_eq!(said().contains("; start: now skips it"), first, "{}", said());
+        assert!(output().contains("mcpp: backlog 6.18 MB in 1 log, about "), "{}", output());
+        assert_eq!(output().contains("; start: now skips it"), first, "{}", output());
     }
 }

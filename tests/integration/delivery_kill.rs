@@ -49,11 +49,11 @@ impl Destination {
         let away = Arc::new(AtomicBool::new(false));
         let stored = Arc::new(Mutex::new(Vec::new()));
         let (gone, taken) = (away.clone(), stored.clone());
-        let web = MockServer::start(move |heard| {
+        let web = MockServer::start(move |requests| {
             if gone.load(Ordering::SeqCst) {
                 return HttpReply::status(503);
             }
-            taken.lock().unwrap().extend(heard.lines());
+            taken.lock().unwrap().extend(requests.lines());
             HttpReply::status(200)
         });
         Destination { web, away, stored }
@@ -105,7 +105,7 @@ fn logs(dir: &Path) -> Vec<Log> {
 /// number of duplicates.
 fn assert_all_delivered(dir: &Path, pipeline: &str, destination: &Destination, logs: &[Log]) -> usize {
     destination.away.store(false, Ordering::SeqCst);
-    let life = mcpp(["run", pipeline, "--data-dir"]).args([dir.join("data")]).start();
+    let process = mcpp(["run", pipeline, "--data-dir"]).args([dir.join("data")]).start();
     let last: Vec<(String, u64)> =
         logs.iter().flat_map(Log::counts).filter(|(_, count)| *count > 0).collect();
     let has_last = |events: &[Value]| {
@@ -115,7 +115,7 @@ fn assert_all_delivered(dir: &Path, pipeline: &str, destination: &Destination, l
         })
     };
     wait_until("the last lines", || has_last(&destination.stored()));
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
     // Unacknowledged events are resent with the same id.
     let mut by_id: BTreeMap<String, Value> = BTreeMap::new();
     for event in destination.stored() {
@@ -149,9 +149,9 @@ fn kill_at_every_delivery_and_spool_failpoint_loses_nothing() {
     let writer = grow(logs(dir.path()), 20);
     let points = failpoints();
     assert!(points.len() >= 10, "{points:?}");
-    for life in 0..KILLS.max(points.len()) {
-        let point = &points[life % points.len()];
-        let count = 1 + (life / points.len()) as u32 % 3;
+    for process in 0..KILLS.max(points.len()) {
+        let point = &points[process % points.len()];
+        let count = 1 + (process / points.len()) as u32 % 3;
         // The destination starts down and recovers mid-run, so events are spooled and read back.
         destination.away.store(true, Ordering::SeqCst);
         let mut started = mcpp(["run", &pipeline, "--data-dir"])
@@ -181,12 +181,12 @@ fn kill_at_a_random_time_loses_nothing() {
     let writer = grow(logs(dir.path()), 20);
     let mut random = std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap().as_nanos() as u64 | 1;
     println!("seed {random}");
-    for life in 0..10 {
-        destination.away.store(life % 3 == 0, Ordering::SeqCst);
+    for process in 0..10 {
+        destination.away.store(process % 3 == 0, Ordering::SeqCst);
         let started = mcpp(["run", &pipeline, "--data-dir"]).args([dir.path().join("data")]).start();
         random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         std::thread::sleep(Duration::from_millis(50 + (random >> 40) % 1500));
-        destination.away.store(life % 2 == 0, Ordering::SeqCst);
+        destination.away.store(process % 2 == 0, Ordering::SeqCst);
         std::thread::sleep(Duration::from_millis((random >> 20) % 500));
         started.kill();
     }
@@ -203,20 +203,20 @@ fn kill_while_draining_a_spool_resends_only_in_flight_events() {
     let run = || mcpp(["run", &pipeline, "--data-dir"]).args([dir.path().join("data")]).start();
     destination.away.store(true, Ordering::SeqCst);
     let mut logs = logs(dir.path());
-    let life = run();
+    let process = run();
     for _ in 0..200 {
         logs.iter_mut().for_each(|log| log.write(100));
         std::thread::sleep(Duration::from_millis(10));
     }
     let written: u64 = logs.iter().flat_map(Log::counts).map(|(_, count)| count).sum();
     wait_until("the spool", || spooled(&dir.path().join("data")) >= written / 2);
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
     destination.away.store(false, Ordering::SeqCst);
     for _ in 0..4 {
         let before = destination.count();
-        let life = run();
+        let process = run();
         wait_until("some of the spool", || destination.count() > before + 5000);
-        life.kill();
+        process.kill();
     }
     let again = assert_all_delivered(dir.path(), &pipeline, &destination, &logs);
     scraper.assert_balanced();

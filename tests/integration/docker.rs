@@ -18,7 +18,7 @@ fn follows_container_lifecycle(read: &str) {
     let pipeline = pipeline_with(dir.path(), &settings, &scraper.setting(), "");
     let boxes: Vec<Container> = (0..2).map(|_| fast(&engine, &mark, 20_000).start()).collect();
     let going = fast(&engine, &mark, 5000).env("SLEEP", "0").create();
-    let life = run(&engine, dir.path(), &pipeline).start();
+    let process = run(&engine, dir.path(), &pipeline).start();
     going.start();
     going.wait();
     let (removed, name) = (going.id().to_owned(), going.name().to_owned());
@@ -32,7 +32,7 @@ fn follows_container_lifecycle(read: &str) {
             && has_ended(&events, late.id(), 0)
             && has_ended(&events, &removed, 0)
     });
-    println!("{}", life.stop().assert_code(0).stderr);
+    println!("{}", process.stop().assert_code(0).stderr);
     let events = stored(dir.path());
     export::assert_unique_ids(&events);
     for one in boxes.iter().chain([&late]) {
@@ -87,19 +87,19 @@ fn rotated_away_while_down(read: &str) {
     let one =
         fast(&engine, &mark, 20_000).option("--log-opt=max-size=1m").option("--log-opt=max-file=3").start();
     // The log rotates several times a second: the engine may lose its position, but mcpp must not.
-    let life = run(&engine, dir.path(), &pipeline).start();
+    let process = run(&engine, dir.path(), &pipeline).start();
     wait_until("the first run", || has_ended(&stored(dir.path()), one.id(), 0));
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
     one.restart();
     // Either stream may be the last one to end.
     wait_until("a second run", || {
         let (out, err) = one.logs::<&str>([]);
         out.contains("1 end") && err.contains("1 end")
     });
-    let life = run(&engine, dir.path(), &pipeline).start();
+    let process = run(&engine, dir.path(), &pipeline).start();
     wait_until("the second run", || has_ended(&stored(dir.path()), one.id(), 1));
-    let said = life.stop().assert_code(0).stderr;
-    assert!(said.contains("rotated away before it could be read"), "{read}: {said}");
+    let output = process.stop().assert_code(0).stderr;
+    assert!(output.contains("rotated away before it could be read"), "{read}: {output}");
     let gaps = messages_of_kind(&stored(dir.path()), "gap");
     let gap = gaps.last().unwrap();
     let times: Vec<_> = gap.split([' ', ',', ';']).filter_map(|word| word.parse::<Time>().ok()).collect();
@@ -109,7 +109,7 @@ fn rotated_away_while_down(read: &str) {
         let size: u64 =
             gap.split(" bytes at least").next().unwrap().rsplit(' ').next().unwrap().parse().unwrap();
         assert!((1..1_000_000).contains(&size), "{gap}");
-        assert!(said.contains(&format!("size_at_least={size} after=")), "{said}");
+        assert!(output.contains(&format!("size_at_least={size} after=")), "{output}");
     }
     assert_remaining_log_stored(&stored(dir.path()), &one, read);
     scraper.assert_balanced();
@@ -140,14 +140,14 @@ fn no_sink_skips_records_after_a_gap(read: &str, first: bool) {
     let one =
         fast(&engine, &mark, 20_000).option("--log-opt=max-size=1m").option("--log-opt=max-file=3").start();
     for number in [0, 1] {
-        let life = run(&engine, dir.path(), &pipeline).start();
+        let process = run(&engine, dir.path(), &pipeline).start();
         wait_until("a run", || has_ended(&stored(dir.path()), one.id(), number));
-        life.stop();
+        process.stop();
         late = None;
         one.restart();
     }
     for number in [2, 3] {
-        wait_until("a run that nobody reads", || {
+        wait_until("an unread run", || {
             let (out, err) = one.logs::<&str>([]);
             let end = format!("{number} end");
             out.contains(&end) && err.contains(&end)
@@ -156,9 +156,9 @@ fn no_sink_skips_records_after_a_gap(read: &str, first: bool) {
             one.restart();
         }
     }
-    let life = run(&engine, dir.path(), &pipeline).start();
+    let process = run(&engine, dir.path(), &pipeline).start();
     wait_until("the last run", || has_ended(&stored(dir.path()), one.id(), 3));
-    life.stop();
+    process.stop();
     drop(late);
     assert_remaining_log_stored(&stored(dir.path()), &one, read);
 }
@@ -192,7 +192,7 @@ fn api_reader_reports_text_rotated_away_during_downtime() {
 fn short_lived_containers_are_fully_read() {
     let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
     let pipeline = pipeline(dir.path(), &format!("labels: {{ src.test: {mark} }}, events: true"));
-    let life = run(&engine, dir.path(), &pipeline).start();
+    let process = run(&engine, dir.path(), &pipeline).start();
     let first = engine.shell(unique("src"), "echo first; sleep 600").label("src.test", &mark).start();
     wait_for_text(dir.path(), "first");
     let mut ids = BTreeMap::new();
@@ -214,7 +214,7 @@ fn short_lived_containers_are_fully_read() {
         ends == ids.len()
     });
     drop(first);
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
     export::assert_unique_ids(&stored(dir.path()));
 }
 
@@ -231,10 +231,10 @@ fn unreadable_log_driver_is_reported_and_skipped() {
         .assert_stderr_contains("none of the chosen containers can be read")
         .assert_stderr_contains(silent.name());
     drop(done);
-    let heard = one("echo heard; printf 'half a line'; sleep 600").start();
-    wait_until("its line", || heard.logs::<&str>([]).0.contains("heard"));
+    let requests = one("echo heard; printf 'half a line'; sleep 600").start();
+    wait_until("its line", || requests.logs::<&str>([]).0.contains("heard"));
     run(&engine, dir.path(), &pipeline(dir.path(), &settings)).args(["--once"]).output().assert_code(0);
-    assert_eq!(messages(&stored(dir.path()), heard.id(), "stdout"), ["heard"]);
+    assert_eq!(messages(&stored(dir.path()), requests.id(), "stdout"), ["heard"]);
 }
 
 #[test]
@@ -250,7 +250,7 @@ fn an_engine_that_is_down_at_the_start_and_restarts_midway_loses_nothing() {
     let _ = done
         .assert_stderr_contains("cannot reach the container engine")
         .assert_stderr_contains("/s: no such socket");
-    let life: Process = run(&engine, dir.path(), &pipeline).start();
+    let process: Process = run(&engine, dir.path(), &pipeline).start();
     own.start(true);
     own.load_image();
     let start = |script: &str| engine.shell(unique("src"), script).label("src.test", &mark).start();
@@ -261,14 +261,14 @@ fn an_engine_that_is_down_at_the_start_and_restarts_midway_loses_nothing() {
     own.start(true);
     let before = stored(dir.path()).len();
     wait_until("lines behind the restart", || stored(dir.path()).len() > before + 200);
-    life.kill();
+    process.kill();
     // Kill mcpp just as it reconnects.
-    let life = run(&engine, dir.path(), &pipeline).failpoint("docker-engine-back", 1).start();
+    let process = run(&engine, dir.path(), &pipeline).failpoint("docker-engine-back", 1).start();
     let before = stored(dir.path()).len();
     wait_until("lines again", || stored(dir.path()).len() > before + 50);
     own.stop();
     own.start(true);
-    life.wait().assert_aborted_at("docker-engine-back");
+    process.wait().assert_aborted_at("docker-engine-back");
     boxes[0].kill();
     drain_and_verify(&engine, dir.path(), &pipeline, &boxes);
     scraper.assert_balanced();
@@ -291,7 +291,7 @@ fn restarts_with_its_containers(read: &str) {
     let (settings, scraper) = (format!("labels: {{ src.test: {mark} }}, read: {read}"), Scraper::start());
     let pipeline = pipeline_with(dir.path(), &settings, &scraper.setting(), "");
     let one = engine.shell(unique("src"), STEADY).label("src.test", &mark).option("--restart=always").start();
-    let life = run(&engine, dir.path(), &pipeline).start();
+    let process = run(&engine, dir.path(), &pipeline).start();
     wait_for_text(dir.path(), "0 <<out-100>>");
     for starts in 1..3 {
         own.stop();
@@ -300,7 +300,7 @@ fn restarts_with_its_containers(read: &str) {
     }
     one.kill();
     wait_until("all lines", || is_complete(&stored(dir.path()), &one));
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
     let events = stored(dir.path());
     export::assert_unique_ids(&events);
     assert_matches_log(&events, &one);
@@ -333,22 +333,22 @@ fn removed_while_down(read: &str) {
     let pipeline = pipeline_with(dir.path(), &settings, &scraper.setting(), "");
     let steady = engine.shell(unique("src"), STEADY).label("src.test", &mark).start();
     let whole = engine.shell(unique("src"), "echo whole").label("src.test", &mark).start();
-    let life = run(&engine, dir.path(), &pipeline).start();
+    let process = run(&engine, dir.path(), &pipeline).start();
     wait_for_text(dir.path(), "0 <<out-100>>");
     wait_for_text(dir.path(), "\"whole\"");
     whole.wait();
     // It takes a moment to mark an exited container as fully read.
     std::thread::sleep(Duration::from_secs(3));
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
     let (name, ended) = (steady.name().to_owned(), whole.id().to_owned());
     assert!(checkpoints(&dir.path().join("data")).contains(&format!("{ended}\"")), "{read}");
     steady.remove();
     whole.remove();
     for _ in 0..2 {
-        let life = run(&engine, dir.path(), &pipeline).start();
+        let process = run(&engine, dir.path(), &pipeline).start();
         wait_until("what is lost", || !messages_of_kind(&stored(dir.path()), "gap").is_empty());
         std::thread::sleep(Duration::from_millis(1500));
-        life.stop().assert_code(0);
+        process.stop().assert_code(0);
         let gaps = messages_of_kind(&stored(dir.path()), "gap");
         assert_eq!(gaps.len(), 1, "{read}: {gaps:?}");
         let says = gaps[0].starts_with(&format!("{name} was removed at 2"))
@@ -372,7 +372,7 @@ fn api_reader_reads_or_reports_short_lived_containers() {
     let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
     let settings = format!("labels: {{ src.test: {mark} }}, read: api, events: true");
     let pipeline = pipeline(dir.path(), &settings);
-    let life = run(&engine, dir.path(), &pipeline).start();
+    let process = run(&engine, dir.path(), &pipeline).start();
     let first = engine.shell(unique("src"), "echo first; sleep 600").label("src.test", &mark).start();
     wait_for_text(dir.path(), "first");
     let short = || engine.shell(unique("src"), "echo short").label("src.test", &mark).option("--rm").create();
@@ -381,16 +381,16 @@ fn api_reader_reads_or_reports_short_lived_containers() {
     let missing = || -> Vec<&str> {
         let events = stored(dir.path());
         let is_told = |event: &Value| event["event.kind"] == "gap" || event["message"] == "short";
-        let told = |id: &str| events.iter().any(|event| event["container"] == id && is_told(event));
-        all.iter().map(Container::id).filter(|id| !told(id)).collect()
+        let reported = |id: &str| events.iter().any(|event| event["container"] == id && is_told(event));
+        all.iter().map(Container::id).filter(|id| !reported(id)).collect()
     };
     let deadline = Instant::now() + WAIT_TIMEOUT;
     while !missing().is_empty() && Instant::now() < deadline {
         std::thread::sleep(Duration::from_millis(50));
     }
     drop(first);
-    let said = life.stop().assert_code(0).stderr;
-    assert!(missing().is_empty(), "neither read nor reported: {:?}; {said}", missing());
+    let output = process.stop().assert_code(0).stderr;
+    assert!(missing().is_empty(), "neither read nor reported: {:?}; {output}", missing());
 }
 
 #[test]
@@ -405,16 +405,16 @@ fn file_reader_resumes_from_api_position() {
     };
     let mut last = 0;
     for (turn, read) in ["api", "auto", "api", "auto"].into_iter().enumerate() {
-        let life = run(&engine, dir.path(), &pipeline(read)).args(["--log", "info"]).start();
+        let process = run(&engine, dir.path(), &pipeline(read)).args(["--log", "info"]).start();
         last += 200;
         wait_until("more lines", || {
             let events = stored(dir.path());
             boxes.iter().all(|one| messages(&events, one.id(), "stdout").len() > last)
         });
-        let said = if turn < 2 { life.stop().assert_code(0).stderr } else { life.kill().stderr };
-        let back = said.matches("log file is readable again; resuming from the file").count();
+        let output = if turn < 2 { process.stop().assert_code(0).stderr } else { process.kill().stderr };
+        let back = output.matches("log file is readable again; resuming from the file").count();
         // After a kill, the checkpoint may predate the reader change.
-        assert!(turn > 1 || back == 2 * turn, "{read}: {said}");
+        assert!(turn > 1 || back == 2 * turn, "{read}: {output}");
         let now = stored(dir.path());
         last = boxes.iter().map(|one| messages(&now, one.id(), "stdout").len()).max().unwrap_or(0);
     }
@@ -434,7 +434,7 @@ fn records_of_two_runs_are_not_joined() {
         // Each run starts with lines that look like a continuation of the previous run's last record.
         let script = "echo '    at Object.first (a.js:1:2)'; echo 'Error: broken'; echo '    at Object.last (b.js:3:4)'";
         let one = engine.shell(unique("src"), script).label("src.test", &mark).create();
-        let life = run(&engine, dir.path(), &pipeline).start();
+        let process = run(&engine, dir.path(), &pipeline).start();
         let lines = || messages(&stored(dir.path()), one.id(), "stdout").len();
         for lives in 1..=5 {
             one.start();
@@ -446,7 +446,7 @@ fn records_of_two_runs_are_not_joined() {
             }
         }
         wait_until("all lives", || lines() == 15);
-        life.stop().assert_code(0);
+        process.stop().assert_code(0);
         for event in stored(dir.path()) {
             let message = export::message(&event);
             assert!(!message.contains("last (b.js:3:4)\n"), "{read}: {message}");
@@ -460,7 +460,7 @@ fn renamed_container_continues_under_its_new_name() {
         let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
         let settings = format!("labels: {{ src.test: {mark} }}, read: {read}, events: true");
         let one = engine.shell(unique("src"), STEADY).label("src.test", &mark).start();
-        let life = run(&engine, dir.path(), &pipeline(dir.path(), &settings)).start();
+        let process = run(&engine, dir.path(), &pipeline(dir.path(), &settings)).start();
         wait_for_text(dir.path(), "0 <<out-100>>");
         let new = unique("new");
         engine.cli(["rename", one.id(), &new]);
@@ -468,7 +468,7 @@ fn renamed_container_continues_under_its_new_name() {
         one.kill();
         wait_until("its end", || !messages_of_kind(&stored(dir.path()), "container_exit").is_empty());
         wait_until("all lines", || is_complete(&stored(dir.path()), &one));
-        life.stop().assert_code(0);
+        process.stop().assert_code(0);
         let events = stored(dir.path());
         export::assert_unique_ids(&events);
         assert_matches_log(&events, &one);

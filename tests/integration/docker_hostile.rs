@@ -20,15 +20,15 @@ fn floods(read: &str) {
     let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
     let settings = format!("labels: {{ src.test: {mark} }}, read: {read}, events: true");
     let pipeline = pipeline_with(dir.path(), &settings, "", ", rotate: { size: 64MiB, keep: 100 }");
-    let life = run(&engine, dir.path(), &pipeline).start();
+    let process = run(&engine, dir.path(), &pipeline).start();
     let one = engine.shell(unique("src"), FLOOD).label("src.test", &mark).start();
     let last = || {
         let written = std::fs::read(dir.path().join("out.ndjson")).unwrap_or_default();
         memchr::memmem::find(&written, b"\"the end\"").is_some()
     };
     wait_until("the end of the flood", last);
-    let peak = life.peak_rss_kib().unwrap();
-    life.stop().assert_code(0);
+    let peak = process.peak_rss_kib().unwrap();
+    process.stop().assert_code(0);
     // The log is never rotated, so it is complete. Count the lines rather than collecting them.
     let count = |text: &[u8], what: &[u8]| memchr::memmem::find_iter(text, what).count();
     let log = std::fs::read(one.log_path()).unwrap();
@@ -57,7 +57,7 @@ fn flood_lost_to_rotation_is_reported() {
         let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
         let settings = format!("labels: {{ src.test: {mark} }}, read: {read}, events: true");
         let pipeline = pipeline(dir.path(), &settings);
-        let life = run(&engine, dir.path(), &pipeline).start();
+        let process = run(&engine, dir.path(), &pipeline).start();
         let first = engine.shell(unique("src"), "echo first; sleep 600").label("src.test", &mark).start();
         wait_for_text(dir.path(), "\"first\"");
         let script =
@@ -69,7 +69,7 @@ fn flood_lost_to_rotation_is_reported() {
             .option("--log-opt=max-file=2")
             .start();
         wait_for_text(dir.path(), "\"the end\"");
-        life.stop().assert_code(0);
+        process.stop().assert_code(0);
         drop(first);
         let events = stored(dir.path());
         let numbers: BTreeSet<u64> = messages(&events, one.id(), "stdout")
@@ -77,9 +77,9 @@ fn flood_lost_to_rotation_is_reported() {
             .flat_map(|line| export::numbers("flood", line))
             .collect();
         let missing = numbers.last().unwrap() + 1 - numbers.len() as u64;
-        let told = events.iter().filter(|event| event["event.kind"] == "gap").count();
-        println!("{read}: {} lines, {missing} missing, {told} gaps told", numbers.len());
-        assert!(missing == 0 || told > 0, "{read}: {missing} lines are missing and nothing says so");
+        let reported = events.iter().filter(|event| event["event.kind"] == "gap").count();
+        println!("{read}: {} lines, {missing} missing, {reported} gaps told", numbers.len());
+        assert!(missing == 0 || reported > 0, "{read}: {missing} lines are missing and nothing says so");
     }
 }
 
@@ -97,17 +97,17 @@ fn partial_lines_escape_codes_and_fake_frames_are_harmless() {
         let frames = one("i=0; while [ $i -lt 5 ]; do printf '\\001\\000\\000\\000\\377\\377\\377\\377'; \
             echo \"line $i\"; i=$((i+1)); done; echo behind; sleep 600");
         let frames = frames.option("--tty").start();
-        let life = run(&engine, dir.path(), &pipeline).start();
+        let process = run(&engine, dir.path(), &pipeline).start();
         let has = |one: &Container, line: &str| {
             messages(&stored(dir.path()), one.id(), "stdout").iter().any(|message| message == line)
         };
-        wait_until("what stands before and behind", || {
+        wait_until("the surrounding lines", || {
             has(&half, "whole") && has(&codes, "behind") && has(&frames, "behind")
         });
         // The unterminated line keeps growing. It is truncated at the size limit, so memory stays bounded.
         std::thread::sleep(Duration::from_secs(4));
-        let peak = life.peak_rss_kib().unwrap();
-        life.stop().assert_code(0);
+        let peak = process.peak_rss_kib().unwrap();
+        process.stop().assert_code(0);
         assert!(peak < FLOOD_MEMORY, "{read}: {peak} KiB");
         let events = stored(dir.path());
         export::assert_unique_ids(&events);
@@ -131,18 +131,18 @@ fn podman_is_read_by_file_and_api_within_its_limits() {
         let late = unique("late");
         let first = engine.shell(unique("src"), BOTH_STREAMS).label("src.test", &mark).start();
         // Kill it midway; the API reader may repeat up to a second.
-        let life = run(&engine, dir.path(), &pipeline).start();
+        let process = run(&engine, dir.path(), &pipeline).start();
         wait_for_text(dir.path(), "<<out-5>>");
         let second = engine.shell(&late, BOTH_STREAMS).label("src.test", &mark).start();
         wait_for_text(dir.path(), "<<out-20>>");
-        life.kill();
-        let life = run(&engine, dir.path(), &pipeline).start();
+        process.kill();
+        let process = run(&engine, dir.path(), &pipeline).start();
         for one in [&first, &second] {
             wait_until("the end", || {
                 messages(&stored(dir.path()), one.id(), "stdout").iter().any(|line| line == "the end")
             });
         }
-        life.stop().assert_code(0);
+        process.stop().assert_code(0);
         let events = stored(dir.path());
         if read != "api" {
             export::assert_unique_ids(&events);
@@ -176,13 +176,13 @@ fn partial_tty_line_is_read_once_complete_even_after_a_kill() {
             let settings = format!("labels: {{ src.test: {mark} }}, read: {read}");
             let pipeline = pipeline(dir.path(), &settings);
             let one = engine.shell(unique("src"), script).label("src.test", &mark).option("--tty").start();
-            let life = run(&engine, dir.path(), &pipeline).start();
+            let process = run(&engine, dir.path(), &pipeline).start();
             wait_for_text(dir.path(), "first");
             std::thread::sleep(Duration::from_secs(1));
-            life.kill();
-            let life = run(&engine, dir.path(), &pipeline).start();
+            process.kill();
+            let process = run(&engine, dir.path(), &pipeline).start();
             wait_for_text(dir.path(), "the end");
-            life.stop().assert_code(0);
+            process.stop().assert_code(0);
             let lines = messages(&stored(dir.path()), one.id(), "stdout");
             // Podman's API may repeat up to a second of records.
             let mut seen = BTreeSet::new();

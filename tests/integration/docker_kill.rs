@@ -33,8 +33,8 @@ fn failpoints() -> Vec<String> {
     found.into_iter().filter(|point| !tested_elsewhere(point)).collect()
 }
 
-fn collect(folder: &Path, found: &mut BTreeSet<String>) {
-    for entry in std::fs::read_dir(folder).unwrap() {
+fn collect(directory: &Path, found: &mut BTreeSet<String>) {
+    for entry in std::fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
             collect(&path, found);
@@ -67,17 +67,17 @@ fn kill_at_every_failpoint_causes_no_loss_or_duplicates() {
     let points = failpoints();
     assert!(points.len() >= 35, "{points:?}");
     while_restarting(&boxes[1], || {
-        for life in 0..KILLS.max(points.len()) {
-            let (point, count) = (&points[life % points.len()], 1 + (life / points.len()) as u32);
+        for process in 0..KILLS.max(points.len()) {
+            let (point, count) = (&points[process % points.len()], 1 + (process / points.len()) as u32);
             // Each reader resumes from the other's position.
             let read = match point {
                 _ if point.starts_with("source-") => "auto",
                 _ if point.starts_with("docker-") => "api",
-                _ => ["api", "auto"][life % 2],
+                _ => ["api", "auto"][process % 2],
             };
             let count = if point == "docker-listed" || point.contains("cut") { 1 } else { count };
             // Shown if the test fails.
-            println!("life {life}: {point}:{count}, read: {read}");
+            println!("life {process}: {point}:{count}, read: {read}");
             let started = run(&engine, dir.path(), &pipeline(read)).failpoint(point, count).start();
             if SHUTDOWN_FAILPOINTS.contains(&point.as_str()) {
                 let before = stored(dir.path()).len();
@@ -111,9 +111,9 @@ fn readers_resume_from_each_other_after_random_kills() {
                 random ^= random << 13;
                 random ^= random >> 7;
                 random ^= random << 17;
-                let life = run(&engine, dir.path(), &last).start();
+                let process = run(&engine, dir.path(), &last).start();
                 std::thread::sleep(Duration::from_millis(random % 1500));
-                print!("{}", life.kill().stderr);
+                print!("{}", process.kill().stderr);
             }
         }
     });

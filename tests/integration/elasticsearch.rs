@@ -102,8 +102,8 @@ fn only_documents_that_violate_the_mapping_become_dead_letters() {
             properties[name] = json!({ "type": "text" });
         }
         let mapping = json!({ "mappings": { "dynamic": "strict", "properties": properties } });
-        let (status, said) = search.request("PUT", &indices.name, Some(&mapping));
-        assert_eq!(status, 200, "{said}");
+        let (status, output) = search.request("PUT", &indices.name, Some(&mapping));
+        assert_eq!(status, 200, "{output}");
         write_file(dir.path(), "in.log", codes());
         let settings = format!("endpoints: ['{}'], index: '{}'", search.url(), indices.name);
         run(dir.path(), &pipeline(dir.path(), &settings, "")).args(["--once"]).output().assert_code(0);
@@ -215,11 +215,11 @@ fn hostile() -> Vec<String> {
 fn recorded() -> Vec<String> {
     let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/samples");
     let mut records = Vec::new();
-    for folder in std::fs::read_dir(samples)
+    for directory in std::fs::read_dir(samples)
         .unwrap()
-        .filter_map(|folder| std::fs::read_dir(folder.unwrap().path()).ok())
+        .filter_map(|directory| std::fs::read_dir(directory.unwrap().path()).ok())
     {
-        for file in folder
+        for file in directory
             .map(|file| file.unwrap().path())
             .filter(|path| path.extension().is_some_and(|e| e == "log"))
         {
@@ -315,10 +315,10 @@ fn kill_after_send_causes_no_loss_and_no_duplicates() {
         written += 500;
         run(dir.path(), &file).failpoint(point, 1 + at as u32 / 3).start().wait().assert_aborted_at(point);
     }
-    let life = run(dir.path(), &file).start();
+    let process = run(dir.path(), &file).start();
     let pattern = format!("{}-*", indices.name);
     wait_until("every line", || search.count(&pattern) >= written);
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
     scraper.assert_balanced();
     assert_eq!(numbers(&search.documents(&pattern)), (0..written).collect());
     assert_eq!(dead_letters(dir.path()), Vec::<Value>::new());
@@ -337,7 +337,7 @@ fn paused_server_blocks_no_other_sink_and_loses_nothing() {
         scraper.setting()
     );
     let file = pipeline(dir.path(), &format!("endpoints: ['{}'], index: all", search.url()), &more);
-    let life = run(dir.path(), &file).start();
+    let process = run(dir.path(), &file).start();
     wait_until("the first lines", || search.count("all") == 500);
     node.stop();
     append(&input, (500..3000).map(line).collect::<String>());
@@ -345,7 +345,7 @@ fn paused_server_blocks_no_other_sink_and_loses_nothing() {
     wait_until("every line elsewhere", || export::read(&dir.path().join("other")).len() == 3000);
     node.restart();
     wait_until("what was missed", || search.count("all") >= 3000);
-    life.stop().assert_code(0).assert_stderr_contains("0 lost");
+    process.stop().assert_code(0).assert_stderr_contains("0 lost");
     assert_eq!(numbers(&search.documents("all")), (0..3000).collect());
     assert_eq!(dead_letters(dir.path()), Vec::<Value>::new());
     scraper.assert_balanced();
@@ -364,7 +364,7 @@ fn one_minute_opensearch_outage_loses_nothing() {
         written
     };
     write(500);
-    let life = run(dir.path(), &file).start();
+    let process = run(dir.path(), &file).start();
     wait_until("the first lines", || search.count("all") == 500);
     // Kill it with requests in flight.
     for _ in 0..50 {
@@ -383,7 +383,7 @@ fn one_minute_opensearch_outage_loses_nothing() {
     println!("away for {:?} and {} lines", gone.elapsed(), all - before);
     node.restart();
     wait_until("what was missed", || search.count("all") >= all);
-    life.stop().assert_code(0).assert_stderr_contains("0 lost");
+    process.stop().assert_code(0).assert_stderr_contains("0 lost");
     assert_eq!(numbers(&search.documents("all")), (0..all).collect());
     assert_eq!(dead_letters(dir.path()), Vec::<Value>::new());
     scraper.assert_balanced();
@@ -515,25 +515,25 @@ fn version_1_template_is_upgraded() {
 #[test]
 fn template_omits_settings_that_the_server_rejects() {
     let dir = test_dir();
-    let web = MockServer::start(|heard| match (heard.method.as_str(), heard.path.as_str()) {
+    let web = MockServer::start(|requests| match (requests.method.as_str(), requests.path.as_str()) {
         ("GET", "/") => {
             HttpReply::json(200, &json!({ "version": { "number": "8.11.0", "build_flavor": "serverless" } }))
         }
         ("GET", _) => HttpReply::json(404, &json!({})),
-        ("PUT", _) if heard.body.windows(8).any(|part| part == b"replicas") => {
+        ("PUT", _) if requests.body.windows(8).any(|part| part == b"replicas") => {
             let reason =
                 "Settings [index.auto_expand_replicas] are not available when running in serverless mode";
             let error = json!({ "type": "illegal_argument_exception", "reason": reason });
             HttpReply::json(400, &json!({ "error": error, "status": 400 }))
         }
         ("PUT", _) => HttpReply::json(200, &json!({ "acknowledged": true })),
-        _ => uniform_bulk_response(201, &heard.body),
+        _ => uniform_bulk_response(201, &requests.body),
     });
     write_file(dir.path(), "in.log", lines(10));
     let file = pipeline(dir.path(), &format!("endpoints: ['{}'], template: true", web.url()), "");
     run(dir.path(), &file).args(["--once"]).output().assert_code(0);
-    let heard = web.requests();
-    let puts: Vec<Value> = heard
+    let requests = web.requests();
+    let puts: Vec<Value> = requests
         .iter()
         .filter(|h| h.method == "PUT")
         .map(|h| serde_json::from_slice(&h.body).unwrap())
@@ -575,11 +575,11 @@ fn index_blocked_by_a_full_disk_fails_until_unblocked() {
         let settings = format!("endpoints: ['{}'], index: '{}'", search.url(), indices.name);
         let scraper = Scraper::start();
         let more = "    delivery: { retry_most: 200ms }\n".to_owned() + &scraper.setting();
-        let life = run(dir.path(), &pipeline(dir.path(), &settings, &more)).start();
+        let process = run(dir.path(), &pipeline(dir.path(), &settings, &more)).start();
         std::thread::sleep(Duration::from_secs(3));
         close(Value::Null);
         wait_until("every line", || search.count(&indices.name) >= 50);
-        let done = life
+        let done = process
             .stop()
             .assert_code(0)
             .assert_stderr_contains("out fails")
@@ -604,7 +604,7 @@ fn a_closed_index_and_an_alias_without_a_write_index_are_waited_for() {
         write_file(dir.path(), "in.log", lines(50));
         let settings = format!("endpoints: ['{}'], index: '{alias}'", search.url());
         let more = "    delivery: { retry_most: 200ms }\n";
-        let life = run(dir.path(), &pipeline(dir.path(), &settings, more)).start();
+        let process = run(dir.path(), &pipeline(dir.path(), &settings, more)).start();
         std::thread::sleep(Duration::from_secs(3));
         assert_eq!(search.request("POST", &format!("{one}/_close"), None).0, 200);
         let action = json!({ "add": { "index": one, "alias": alias, "is_write_index": true } });
@@ -613,7 +613,8 @@ fn a_closed_index_and_an_alias_without_a_write_index_are_waited_for() {
         std::thread::sleep(Duration::from_secs(1));
         assert_eq!(search.request("POST", &format!("{one}/_open"), None).0, 200);
         wait_until("every line", || search.count(&one) >= 50);
-        life.stop()
+        process
+            .stop()
             .assert_code(0)
             .assert_stderr_contains("no write index is defined")
             .assert_stderr_contains("out is back");
@@ -633,13 +634,14 @@ fn shard_limit_errors_are_retried() {
     limit(json!(1));
     write_file(dir.path(), "in.log", lines(50));
     let more = "    delivery: { retry_most: 200ms }\n";
-    let life =
+    let process =
         run(dir.path(), &pipeline(dir.path(), &format!("endpoints: ['{}'], index: new", search.url()), more));
-    let life = life.start();
+    let process = process.start();
     std::thread::sleep(Duration::from_secs(3));
     limit(Value::Null);
     wait_until("every line", || search.count("new") >= 50);
-    life.stop()
+    process
+        .stop()
         .assert_code(0)
         .assert_stderr_contains("maximum shards open")
         .assert_stderr_contains("out is back");
@@ -650,21 +652,21 @@ fn shard_limit_errors_are_retried() {
 #[test]
 fn unresponsive_node_does_not_block_the_others() {
     let (silent, dir) = (MockServer::start(|_| HttpReply::Hang), test_dir());
-    let good = MockServer::start(|heard| {
-        let items = vec![json!({ "create": { "status": 201 } }); heard.lines().len() / 2];
+    let good = MockServer::start(|requests| {
+        let items = vec![json!({ "create": { "status": 201 } }); requests.lines().len() / 2];
         HttpReply::json(200, &json!({ "errors": false, "items": items }))
     });
     write_file(dir.path(), "in.log", lines(300));
     let settings = format!("endpoints: ['{}', '{}'], index: all", silent.url(), good.url());
     let scraper = Scraper::start();
     let more = "    delivery: { events: 5, in_flight: 4, timeout: 20s }\n".to_owned() + &scraper.setting();
-    let life = run(dir.path(), &pipeline(dir.path(), &settings, &more)).start();
-    let stored = || good.requests().iter().map(|heard| heard.lines().len() / 2).sum::<usize>();
+    let process = run(dir.path(), &pipeline(dir.path(), &settings, &more)).start();
+    let stored = || good.requests().iter().map(|requests| requests.lines().len() / 2).sum::<usize>();
     wait_until("what the good node can take", || stored() >= 290);
     // It only got requests while the other node was busy too.
     assert!(silent.requests().len() <= 2, "{} requests hang", silent.requests().len());
     wait_until("the rest", || stored() >= 300);
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
     scraper.assert_balanced();
 }
 
@@ -676,16 +678,16 @@ fn uniform_bulk_response(status: u16, body: &[u8]) -> HttpReply {
 
 #[test]
 fn settings_reach_the_server_and_sniffed_nodes_are_used() {
-    let other = MockServer::start(|heard| uniform_bulk_response(201, &heard.body));
+    let other = MockServer::start(|requests| uniform_bulk_response(201, &requests.body));
     let (port, dir) = (other.port(), test_dir());
-    let first = MockServer::start(move |heard| match heard.path.as_str() {
+    let first = MockServer::start(move |requests| match requests.path.as_str() {
         "/_nodes/http" => HttpReply::json(
             200,
             &json!({ "nodes": {
             "a": { "roles": ["data", "ingest"], "http": { "publish_address": format!("127.0.0.1:{port}") } },
             "b": { "roles": ["master"], "http": { "publish_address": "127.0.0.1:1" } } } }),
         ),
-        _ => uniform_bulk_response(201, &heard.body),
+        _ => uniform_bulk_response(201, &requests.body),
     });
     write_file(dir.path(), "in.log", lines(40));
     let settings = format!(
@@ -699,13 +701,13 @@ fn settings_reach_the_server_and_sniffed_nodes_are_used() {
         .requests()
         .into_iter()
         .chain(other.requests())
-        .filter(|heard| heard.path.starts_with("/_bulk?"))
+        .filter(|requests| requests.path.starts_with("/_bulk?"))
         .collect();
     assert!(!other.requests().is_empty() && bulks.len() >= 4, "{}", bulks.len());
-    for heard in &bulks {
-        assert!(heard.path.ends_with("&pipeline=a%20b"), "{}", heard.path);
-        assert_eq!(heard.header("authorization"), Some("ApiKey aWQ6a2V5"));
-        assert_eq!(heard.lines()[0]["index"]["_index"], "x");
+    for requests in &bulks {
+        assert!(requests.path.ends_with("&pipeline=a%20b"), "{}", requests.path);
+        assert_eq!(requests.header("authorization"), Some("ApiKey aWQ6a2V5"));
+        assert_eq!(requests.lines()[0]["index"]["_index"], "x");
     }
 }
 
@@ -713,8 +715,8 @@ fn settings_reach_the_server_and_sniffed_nodes_are_used() {
 fn oversized_request_is_split() {
     let (dir, refused) = (test_dir(), std::sync::Arc::new(AtomicUsize::new(0)));
     let counted = refused.clone();
-    let web = MockServer::start(move |heard| match export::parse(&heard.body).len() / 2 {
-        ..=7 => uniform_bulk_response(201, &heard.body),
+    let web = MockServer::start(move |requests| match export::parse(&requests.body).len() / 2 {
+        ..=7 => uniform_bulk_response(201, &requests.body),
         _ => {
             counted.fetch_add(1, Ordering::SeqCst);
             HttpReply::status(413)
@@ -724,9 +726,9 @@ fn oversized_request_is_split() {
     let file = pipeline(dir.path(), &format!("endpoints: ['{}']", web.url()), "");
     run(dir.path(), &file).args(["--once"]).output().assert_code(0);
     assert!(refused.load(Ordering::SeqCst) > 0);
-    let stored = web.requests().into_iter().filter(|heard| heard.lines().len() / 2 <= 7);
+    let stored = web.requests().into_iter().filter(|requests| requests.lines().len() / 2 <= 7);
     let mut ids: Vec<String> = stored
-        .flat_map(|heard| heard.lines())
+        .flat_map(|requests| requests.lines())
         .filter_map(|l| l["create"]["_id"].as_str().map(str::to_owned))
         .collect();
     ids.sort();

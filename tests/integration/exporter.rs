@@ -17,14 +17,14 @@ const HEAD: &[u8] = b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n";
 
 /// A container engine log stream with three calls of one tool and a failed call of another.
 fn log() -> Vec<u8> {
-    let said = [
+    let output = [
         "Tool 'read_file' completed in 250ms",
         "Tool 'read_file' completed in 250ms",
         "Tool 'read_file' completed in 2000ms",
         "Tool 'write_file' failed after 2.5ms: disk is full",
     ];
     let mut out = Vec::new();
-    for (second, text) in said.iter().enumerate() {
+    for (second, text) in output.iter().enumerate() {
         let line = format!("2026-01-27T16:47:0{second}.000000001Z {text}\n");
         out.extend_from_slice(&[1, 0, 0, 0]);
         out.extend_from_slice(&(line.len() as u32).to_be_bytes());
@@ -169,8 +169,8 @@ fn unreadable_log_leaves_tool_calls_unknown_without_failing() {
         mcpp(["metrics", "--format", "json", "--host", docker.host()]).args(names).output().assert_code(0)
     };
     let alone = ask(&[mute.name()]);
-    let said = format!("mcpp: tool calls of {} are not known: its log cannot be read\n", mute.name());
-    assert_eq!(alone.stderr, said);
+    let output = format!("mcpp: tool calls of {} are not known: its log cannot be read\n", mute.name());
+    assert_eq!(alone.stderr, output);
     let all: Value = serde_json::from_slice(&alone.stdout).unwrap();
     let one = &all["deployments"][0];
     assert_eq!((&one["status"], one.get("tool_calls")), (&json!(1), None), "{all}");
@@ -186,7 +186,7 @@ fn exporter_survives_container_engine_outage() {
     let port = port();
     let address = format!("127.0.0.1:{port}");
     let args = ["metrics", "--serve", &address, "--since", "2026-01-01", "--host", &engine.host()];
-    let life = mcpp(args).start();
+    let run = mcpp(args).start();
     let calls = r#"mcp_tool_calls_total{deployment="mcp-a",tool="read_file"} 3"#;
     let memory = r#"mcp_deployment_memory_bytes{deployment="mcp-a"} 600000"#;
     let shows = |lines: &[&str]| {
@@ -201,7 +201,7 @@ fn exporter_survives_container_engine_outage() {
     wait_until("its return", || shows(&["mcpp_engine_up 1", calls, memory]));
     let second = mcpp(args).output().assert_code(1);
     assert!(second.stderr.contains("Address already in use"), "{}", second.stderr);
-    let done = life.stop().assert_code(0).assert_stderr_contains("metrics are at http://127.0.0.1:");
+    let done = run.stop().assert_code(0).assert_stderr_contains("metrics are at http://127.0.0.1:");
     assert_eq!(done.stderr.matches("waiting for it").count(), 1, "{}", done.stderr);
 }
 
@@ -210,7 +210,7 @@ fn real_containers_are_measured_and_new_ones_are_counted_from_their_beginning() 
     let docker = services::docker();
     let port = port();
     let address = format!("127.0.0.1:{port}");
-    let life =
+    let run =
         mcpp(["metrics", "--label", "template=eng-numbers", "--serve", &address, "--host", docker.host()])
             .start();
     wait_until("an answer", || get(port, "/metrics").is_some());
@@ -222,7 +222,7 @@ fn real_containers_are_measured_and_new_ones_are_counted_from_their_beginning() 
     wait_until("its calls", || {
         get(port, "/metrics").is_some_and(|text| has_line(&text, &calls) && text.contains(&memory))
     });
-    life.stop().assert_code(0);
+    run.stop().assert_code(0);
     let done = mcpp(["metrics", container.name(), "--format", "json", "--host", docker.host()])
         .output()
         .assert_code(0);
@@ -244,7 +244,7 @@ fn running_pipeline_supplies_counts_missing_from_logs() {
     );
     let pipeline = write_file(dir.path(), "pipeline.yaml", text);
     let data = dir.path().join("data").display().to_string();
-    let life = mcpp(["run", &pipeline, "--data-dir", &data]).start();
+    let run = mcpp(["run", &pipeline, "--data-dir", &data]).start();
     let calls = r#"mcp_tool_calls_total{deployment="mcp-a",tool="read_file"} 3"#;
     wait_until("its numbers", || get(port, "/metrics").is_some_and(|text| has_line(&text, calls)));
     let ask = |more: &[&str]| {
@@ -257,7 +257,7 @@ fn running_pipeline_supplies_counts_missing_from_logs() {
     let read = ask(&["--since", "2026-01-01"])
         .assert_stderr_contains("tool calls are counted in logs since 2026-01-01T");
     assert!(!read.text().contains("mcp_tool_calls_total{"), "{}", read.text());
-    life.stop().assert_code(0);
+    run.stop().assert_code(0);
     let read = ask(&[]).assert_stderr_contains("tool calls are counted in all retained logs");
     assert!(!read.text().contains("mcp_tool_calls_total{"), "what ended counts no more: {}", read.text());
 }
@@ -277,11 +277,11 @@ fn container_history_is_recorded_every_minute() {
     );
     let pipeline = write_file(dir.path(), "pipeline.yaml", text);
     let data = dir.path().join("data").display().to_string();
-    let life = mcpp(["run", &pipeline, "--data-dir", &data]).start();
+    let run = mcpp(["run", &pipeline, "--data-dir", &data]).start();
     let ask = |more: &[&str]| mcpp(["metrics", "--duration", "5m", "--data-dir", &data]).args(more).output();
     let row = format!(",{},eng-trends,1,", container.name());
     wait_until("a note", || ask(&["--output", "csv"]).text().contains(&row));
-    life.stop().assert_code(0);
+    run.stop().assert_code(0);
     let done = ask(&[container.name()]).assert_code(0).assert_stderr_contains("no samples recorded from ");
     let lines: Vec<&str> = done.text().lines().collect();
     assert!(
@@ -310,7 +310,7 @@ fn listed(text: &str) -> BTreeSet<&'static str> {
         if let Some(rest) = line.strip_prefix("# HELP ") {
             let (name, help) = rest.split_once(' ').unwrap();
             let metric = all().find(|metric| metric.name == name);
-            let metric = metric.unwrap_or_else(|| panic!("{name} stands in no list"));
+            let metric = metric.unwrap_or_else(|| panic!("{name} is not in the catalogue"));
             assert_eq!(help, metric.help);
             (last, _) = (Some(metric), names.insert(metric.name));
             continue;
@@ -330,7 +330,8 @@ fn listed(text: &str) -> BTreeSet<&'static str> {
 
 #[test]
 fn exposed_metrics_match_the_catalog() {
-    let server = MockServer::start(|heard| mcp::handle_request(heard, &json!([{ "name": "read_file" }])));
+    let server =
+        MockServer::start(|requests| mcp::handle_request(requests, &json!([{ "name": "read_file" }])));
     let ports = json!([{ "IP": "0.0.0.0", "PrivatePort": 8000, "PublicPort": server.port(), "Type": "tcp" }]);
     let engine = engine_with(Arc::default(), false, ports);
     let once = mcpp(["metrics", "--probe", "--host", &engine.host()]).output().assert_code(0);
@@ -356,7 +357,7 @@ fn exposed_metrics_match_the_catalog() {
         away.url()
     );
     let pipeline = write_file(dir.path(), "pipeline.yaml", text);
-    let life = mcpp(["run", &pipeline, "--data-dir"]).args([dir.path().join("data")]).start();
+    let run = mcpp(["run", &pipeline, "--data-dir"]).args([dir.path().join("data")]).start();
     for (port, name) in
         [(serves, "mcpp_engine_up"), (scraped, "mcp_tool_calls_in_flight"), (own, "mcpp_sink_failing")]
     {
@@ -364,7 +365,7 @@ fn exposed_metrics_match_the_catalog() {
         wait_until(name, || get(port, "/metrics").is_some_and(|text| text.contains(&sample)));
         shown.extend(listed(&get(port, "/metrics").unwrap()));
     }
-    life.kill();
+    run.kill();
     exporter.stop().assert_code(0);
     let all = [CONTAINERS, TOOLS, INTERNAL].into_iter().flatten().map(|metric| metric.name);
     assert_eq!(all.filter(|name| !shown.contains(name)).collect::<Vec<_>>(), Vec::<&str>::new());

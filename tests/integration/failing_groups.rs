@@ -25,12 +25,12 @@ fn server() -> (MockServer, Stored, Arc<AtomicBool>) {
     let stored: Stored = Arc::new(Mutex::new(vec![false; LINES]));
     let works = Arc::new(AtomicBool::new(false));
     let (taken, red_works) = (stored.clone(), works.clone());
-    let web = MockServer::start(move |heard| {
-        if heard.header("x-tenant") == Some("red") && !red_works.load(Ordering::SeqCst) {
+    let web = MockServer::start(move |requests| {
+        if requests.header("x-tenant") == Some("red") && !red_works.load(Ordering::SeqCst) {
             return HttpReply::Full(429, vec![("Retry-After", "1".to_owned())], b"over its limit".to_vec());
         }
         let mut taken = taken.lock().unwrap();
-        for line in heard.body.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
+        for line in requests.body.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
             let text = std::str::from_utf8(line).unwrap();
             let number = text.split("<<").nth(1).and_then(|rest| rest.split(">>").next()).unwrap();
             taken[number.parse::<usize>().unwrap()] = true;
@@ -74,27 +74,27 @@ fn throttled_tenant_does_not_block_the_other_half_of_the_input() {
     );
     let run = || mcpp(["run", &pipeline, "--data-dir"]).args([&data]).start();
     for part in 1..=3 {
-        let life = run();
+        let process = run();
         wait_until("some events of the tenant that works", || count(&stored, false) >= part * LINES / 10);
-        life.kill();
+        process.kill();
     }
-    let life = run();
+    let process = run();
     wait_until("all events of the tenant that works", || count(&stored, false) == LINES / 2);
     assert_eq!(count(&stored, true), 0);
     wait_until("the others on the disk", || spooled(&data) >= LINES as u64 / 2);
-    life.kill();
-    let life = run();
+    process.kill();
+    let process = run();
     red_works.store(true, Ordering::SeqCst);
     wait_until("all events of the other tenant", || count(&stored, true) == LINES / 2);
     wait_until("an empty spool", || spooled(&data) == 0);
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
 }
 
 /// Sets or clears the write block of an index.
 fn block(search: &Search, index: &str, is_blocked: bool) {
     let settings = json!({ "index.blocks.write": is_blocked });
-    let (status, said) = search.request("PUT", &format!("{index}/_settings"), Some(&settings));
-    assert_eq!(status, 200, "{said}");
+    let (status, output) = search.request("PUT", &format!("{index}/_settings"), Some(&settings));
+    assert_eq!(status, 200, "{output}");
 }
 
 #[test]
@@ -122,19 +122,19 @@ fn read_only_index_blocks_no_other() {
             ),
         );
         let run = || mcpp(["run", &pipeline, "--data-dir"]).args([&data]).start();
-        let life = run();
+        let process = run();
         wait_until("some events of today", || search.count(&new) > 0);
-        life.kill();
-        let life = run();
+        process.kill();
+        let process = run();
         wait_until("all events of today", || search.count(&new) == 20_000);
         wait_until("the others on the disk", || spooled(&data) >= 10_000);
         assert_eq!(search.count(&old), 0);
-        life.stop().assert_code(0);
+        process.stop().assert_code(0);
         block(&search, &old, false);
-        let life = run();
+        let process = run();
         wait_until("all events of the day before", || search.count(&old) == 10_000);
         wait_until("an empty spool", || spooled(&data) == 0);
-        life.stop().assert_code(0);
+        process.stop().assert_code(0);
         assert!(crate::harness::read_dead_letters(&data, "out").is_empty());
         assert_eq!(search.count(&new), 20_000);
     }

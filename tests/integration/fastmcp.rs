@@ -150,13 +150,13 @@ fn check(setting: &Setting, events: &[Value], failures: &mut Vec<String>) {
 /// Starts the servers of one FastMCP version in containers on a private network, each on its own port.
 fn start(settings: &[&Setting]) -> Vec<Container> {
     let docker = services::docker();
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/services");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/services");
     let mut containers: Vec<Container> = Vec::new();
     for (index, setting) in settings.iter().enumerate() {
         let mut new = docker
             .deployment("orders", services::FASTMCP)
-            .file(folder.join("server.py"), "/srv/server.py")
-            .file(folder.join("client.py"), "/srv/client.py")
+            .file(directory.join("server.py"), "/srv/server.py")
+            .file(directory.join("client.py"), "/srv/client.py")
             .env("LOGGING", setting.logging)
             .env("PORT", &port(index))
             .env("PYTHONUNBUFFERED", "1")
@@ -205,8 +205,8 @@ fn events(container: &Container) -> Vec<Value> {
 fn check_doctor(setting: &Setting, container: &Container, failures: &mut Vec<String>) {
     let docker = services::docker();
     let output = mcpp(["doctor", "--format", "json", "--host", docker.host(), container.name()]).output();
-    let said: Value = serde_json::from_slice(&output.assert_code(0).stdout).unwrap();
-    let one = &said["deployments"][0];
+    let reported: Value = serde_json::from_slice(&output.assert_code(0).stdout).unwrap();
+    let one = &reported["deployments"][0];
     let signals = [("calls", &setting.calls), ("errors", &setting.errors), ("durations", &setting.durations)];
     for (signal, shown) in signals {
         let right = one[signal]["shown"] == !matches!(shown, Nothing);
@@ -267,7 +267,7 @@ fn differences(setting: &Setting, container: &Container, text: &str) -> Vec<Stri
         let counted = found.into_iter().filter(|(_, count)| *count > 0).collect();
         compare(signal, &counted, shown, truth, &mut wrong);
         if !all && zeros {
-            wrong.push(format!("{signal} is 0 where nobody knows"));
+            wrong.push(format!("{signal} is 0 but unknown"));
         }
     }
     wrong
@@ -276,8 +276,8 @@ fn differences(setting: &Setting, container: &Container, text: &str) -> Vec<Stri
 /// Counts the received spans by deployment.
 fn spans(web: &MockServer) -> Counts {
     let mut found = Counts::new();
-    for heard in web.requests() {
-        let request: Value = serde_json::from_slice(&heard.body).unwrap();
+    for requests in web.requests() {
+        let request: Value = serde_json::from_slice(&requests.body).unwrap();
         for one in request["resourceSpans"].as_array().unwrap() {
             let attributes = one["resource"]["attributes"].as_array().unwrap();
             let name = attributes.iter().find(|one| one["key"] == "service.name").unwrap();
@@ -318,7 +318,7 @@ fn generation(generation: u32) {
     loop {
         let text = get(port, "/metrics").unwrap_or_default();
         let (pairs, spans) = (settings.iter().zip(&containers), spans(&web));
-        let said = |(setting, container): (&&Setting, &Container)| {
+        let reported = |(setting, container): (&&Setting, &Container)| {
             let mut found = differences(setting, container, &text);
             // Each call that the log shows produces one span.
             let calls = if matches!(setting.calls, All | Total) { 9 } else { 0 };
@@ -328,7 +328,7 @@ fn generation(generation: u32) {
             }
             (!found.is_empty()).then(|| format!("{} in metrics: {}", setting.name(), found.join("; ")))
         };
-        let found: Vec<String> = pairs.filter_map(said).collect();
+        let found: Vec<String> = pairs.filter_map(reported).collect();
         if found.is_empty() || Instant::now() > deadline {
             wrong.extend(found);
             break;

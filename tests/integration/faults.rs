@@ -25,10 +25,10 @@ impl Server {
         let status = Arc::new(AtomicU16::new(status));
         let stored = Arc::new(Mutex::new(Vec::new()));
         let (says, keeps) = (status.clone(), stored.clone());
-        let web = MockServer::start(move |heard| match says.load(Ordering::SeqCst) {
+        let web = MockServer::start(move |requests| match says.load(Ordering::SeqCst) {
             0 => HttpReply::Hang,
             200 => {
-                keeps.lock().unwrap().extend(heard.lines());
+                keeps.lock().unwrap().extend(requests.lines());
                 HttpReply::status(200)
             }
             status => HttpReply::status(status),
@@ -160,8 +160,8 @@ fn full_data_disk_applies_backpressure_and_loses_nothing() {
     server.set_status(200);
     let logs = [log];
     wait_until("the last lines", || last_marks(&logs).iter().all(|mark| server.has(mark)));
-    let said = before + &life.stop().assert_code(0).stderr;
-    assert!(said.contains("No space left on device"), "{said}");
+    let output = before + &life.stop().assert_code(0).stderr;
+    assert!(output.contains("No space left on device"), "{output}");
     server.assert_has_all(&logs);
     scraper.assert_balanced();
 }
@@ -193,8 +193,8 @@ fn spool_on_a_full_disk_drains_when_the_destination_recovers() {
     std::thread::sleep(std::time::Duration::from_secs(4));
     server.set_status(200);
     wait_until("the last line", || server.has("<<box-149999>>"));
-    let said = life.stop().assert_code(0).stderr;
-    assert!(said.contains("No space left on device"), "{said}");
+    let output = life.stop().assert_code(0).stderr;
+    assert!(output.contains("No space left on device"), "{output}");
     let events = server.events();
     let all: HashSet<u64> =
         events.iter().flat_map(|event| export::numbers("box", export::message(event))).collect();
@@ -218,8 +218,8 @@ fn full_disk_does_not_block_a_healthy_destination() {
     server.set_status(200);
     let mut logs = [log];
     wait_until("the last lines", || last_marks(&logs).iter().all(|mark| server.has(mark)));
-    let said = life.stop().stderr;
-    assert!(said.contains("No space left on device"), "{said}");
+    let output = life.stop().stderr;
+    assert!(output.contains("No space left on device"), "{output}");
     std::fs::remove_file(&filler).unwrap();
     logs[0].write(100);
     let life = run(&pipeline, &disk.0).start();
@@ -249,13 +249,13 @@ fn failing_sink_is_reported_and_blocks_no_other() {
     assert_eq!(server.events().len(), 0);
     let ready = || mcpp(["healthcheck", "--ready", "--api", &api]).output();
     wait_until("that it is not ready", || ready().status.code() == Some(1));
-    let said = ready().assert_code(1);
-    assert!(said.stderr.contains("out"), "{}", said.stderr);
+    let output = ready().assert_code(1);
+    assert!(output.stderr.contains("out"), "{}", output.stderr);
     server.set_status(200);
     wait_until("the last lines", || last_marks(&logs).iter().all(|mark| server.has(mark)));
     wait_until("that it is ready", || ready().status.code() == Some(0));
-    let said = life.stop().assert_code(0).stderr;
-    assert!(said.contains("back after") && said.contains("0 lost"), "{said}");
+    let output = life.stop().assert_code(0).stderr;
+    assert!(output.contains("back after") && output.contains("0 lost"), "{output}");
     assert_eq!(server.assert_has_all(&logs), 0, "sent again");
     let events = export::read(&dir.path().join("other.ndjson"));
     export::assert_unique_ids(&events);
@@ -299,9 +299,9 @@ fn dead_letters_are_replayed_once_the_destination_accepts_them() {
     let ended = run(&pipeline, &data).args(["--once"]).output();
     assert_eq!(server.events().len(), 0, "{}", ended.stderr);
     let letters = |data: &Path| -> u64 {
-        let said =
+        let output =
             mcpp(["dlq", "list", "--format", "json", "--data-dir"]).args([data]).output().assert_code(0);
-        serde_json::from_str::<Value>(said.text()).unwrap()[0]["letters"].as_u64().unwrap_or(0)
+        serde_json::from_str::<Value>(output.text()).unwrap()[0]["letters"].as_u64().unwrap_or(0)
     };
     assert_eq!(letters(&data), counts);
     let replay = |more: &[&str]| {
@@ -336,12 +336,12 @@ fn rejected_event_waits_until_its_dead_letter_can_be_written() {
     while std::io::Write::write_all(&mut file, &[0; 512]).is_ok() {}
     log.write(30);
     let more: u64 = log.counts().iter().map(|(_, count)| count).sum();
-    let heard = server.web.requests().len();
-    wait_until("refusals", || server.web.requests().len() > heard);
+    let requests = server.web.requests().len();
+    wait_until("refusals", || server.web.requests().len() > requests);
     std::thread::sleep(std::time::Duration::from_secs(2));
     // A kill with unwritten dead letters must not drop events silently.
-    let said = life.kill().stderr;
-    assert_eq!(said.matches("dead letters: No space left on device").count(), 1, "{said}");
+    let output = life.kill().stderr;
+    assert_eq!(output.matches("dead letters: No space left on device").count(), 1, "{output}");
     // The space is freed only once the file is closed.
     drop(file);
     std::fs::remove_file(&filler).unwrap();
@@ -374,9 +374,9 @@ fn intermittent_failures_are_logged_once_a_minute() {
     log.write(1000);
     let life = run(&pipeline, &dir.path().join("data")).start();
     wait_until("many answers", || count.load(Ordering::SeqCst) >= 100);
-    let said = life.stop().stderr;
-    let told = |what: &str| said.lines().filter(|line| line.contains(what)).count();
-    assert_eq!((told("out fails"), told("out is back")), (1, 1), "{said}");
+    let output = life.stop().stderr;
+    let reported = |what: &str| output.lines().filter(|line| line.contains(what)).count();
+    assert_eq!((reported("out fails"), reported("out is back")), (1, 1), "{output}");
     scraper.assert_balanced();
 }
 
@@ -403,18 +403,18 @@ fn orphaned_spool_is_reported_and_disabled_spool_is_drained() {
     // Rename the pipeline itself.
     let other = std::fs::read_to_string(&renamed).unwrap().replace("name: faults", "name: other");
     let other = write_file(dir.path(), "other.yaml", other);
-    let said = "events are spooled for pipeline `faults`, which is not running";
-    run(&other, &data).args(["--once"]).output().assert_code(0).assert_stderr_contains(said);
-    assert!(!run(&other, &data).args(["--once"]).output().assert_code(0).stderr.contains(said));
+    let output = "events are spooled for pipeline `faults`, which is not running";
+    run(&other, &data).args(["--once"]).output().assert_code(0).assert_stderr_contains(output);
+    assert!(!run(&other, &data).args(["--once"]).output().assert_code(0).stderr.contains(output));
     let off = spooling("spool: false");
     run(&off, &data).args(["--once"]).output().assert_code(0);
     assert_eq!(spooled(&data), 0);
     // The disabled spool accepts no new events.
     server.set_status(503);
     log.write(100);
-    let heard = server.web.requests().len();
+    let requests = server.web.requests().len();
     let life = run(&off, &data).start();
-    wait_until("attempts", || server.web.requests().len() > heard + 3);
+    wait_until("attempts", || server.web.requests().len() > requests + 3);
     std::thread::sleep(std::time::Duration::from_millis(1500));
     assert_eq!(spooled(&data), 0);
     server.set_status(200);

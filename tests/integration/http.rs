@@ -41,21 +41,21 @@ fn events_arrive_as_ndjson_with_the_configured_options() {
         web.url()
     );
     run(dir.path(), &settings).assert_code(0);
-    let heard = web.requests();
-    assert_eq!(heard.len(), 1, "{heard:?}");
-    assert_eq!((heard[0].method.as_str(), heard[0].path.as_str()), ("PUT", "/in?x=1"));
+    let received = web.requests();
+    assert_eq!(received.len(), 1, "{received:?}");
+    assert_eq!((received[0].method.as_str(), received[0].path.as_str()), ("PUT", "/in?x=1"));
     for (name, value) in [
         ("authorization", "Bearer geheim"),
         ("x-a", "b"),
         ("content-type", "application/x-ndjson"),
         ("content-encoding", "zstd"),
     ] {
-        assert_eq!(heard[0].header(name), Some(value), "{name}");
+        assert_eq!(received[0].header(name), Some(value), "{name}");
     }
-    assert_eq!(heard[0].header("idempotency-key").unwrap().len(), 32);
-    assert!(heard[0].header("user-agent").unwrap().starts_with("mcpp/"));
-    let lines = heard[0].lines();
-    assert_eq!(messages(&heard), ["one", "two", "three"]);
+    assert_eq!(received[0].header("idempotency-key").unwrap().len(), 32);
+    assert!(received[0].header("user-agent").unwrap().starts_with("mcpp/"));
+    let lines = received[0].lines();
+    assert_eq!(messages(&received), ["one", "two", "three"]);
     export::assert_unique_ids(&lines);
     assert_eq!(lines[0]["deployment"], "a b");
 }
@@ -65,17 +65,17 @@ fn events_arrive_as_an_array_or_one_by_one() {
     let (web, dir) = (accepting_server(), test_dir());
     run(dir.path(), &format!("http: {{ url: '{}', format: json_array, compression: gzip }}", web.url()))
         .assert_code(0);
-    let heard = web.requests();
-    let array: Vec<serde_json::Value> = serde_json::from_slice(&heard[0].body).unwrap();
-    assert_eq!((heard.len(), array.len()), (1, 3));
-    assert_eq!(heard[0].header("content-type"), Some("application/json"));
+    let received = web.requests();
+    let array: Vec<serde_json::Value> = serde_json::from_slice(&received[0].body).unwrap();
+    assert_eq!((received.len(), array.len()), (1, 3));
+    assert_eq!(received[0].header("content-type"), Some("application/json"));
 
     let (web, dir) = (accepting_server(), test_dir());
     run(dir.path(), &format!("http: {{ url: '{}', format: event }}", web.url())).assert_code(0);
     let mut seen: Vec<String> = web
         .requests()
         .iter()
-        .map(|heard| serde_json::from_slice::<serde_json::Value>(&heard.body).unwrap())
+        .map(|received| serde_json::from_slice::<serde_json::Value>(&received.body).unwrap())
         .map(|event| export::message(&event).to_owned())
         .collect();
     seen.sort();
@@ -88,19 +88,19 @@ fn fields_in_url_and_headers_split_requests() {
     let settings =
         format!("http: {{ url: '{}/logs/{{deployment}}', headers: {{ X-Level: '{{level}}' }} }}", web.url());
     run(dir.path(), &settings).assert_code(0);
-    let heard = web.requests();
-    assert!(heard.iter().all(|heard| heard.path == "/logs/a%20b"), "{heard:?}");
+    let received = web.requests();
+    assert!(received.iter().all(|received| received.path == "/logs/a%20b"), "{received:?}");
     for (level, wanted) in [("ERROR", &["two"][..]), ("INFO", &["one", "three"])] {
         let of: Vec<RecordedRequest> =
-            heard.iter().filter(|heard| heard.header("x-level") == Some(level)).cloned().collect();
-        assert_eq!(messages(&of), wanted, "{level}: {heard:?}");
+            received.iter().filter(|received| received.header("x-level") == Some(level)).cloned().collect();
+        assert_eq!(messages(&of), wanted, "{level}: {received:?}");
     }
 }
 
 #[test]
 fn rejected_event_is_a_dead_letter_with_the_server_message() {
     let (web, dir) = (
-        MockServer::start(|heard| match heard.body.windows(5).any(|part| part == b"ERROR") {
+        MockServer::start(|received| match received.body.windows(5).any(|part| part == b"ERROR") {
             true => HttpReply::Full(422, vec![], b"no errors, please".to_vec()),
             false => HttpReply::status(204),
         }),
@@ -150,7 +150,7 @@ fn scripted_server(
     respond: impl Fn(usize, &RecordedRequest) -> HttpReply + Send + Sync + 'static,
 ) -> MockServer {
     let count = AtomicUsize::new(0);
-    MockServer::start(move |heard| respond(count.fetch_add(1, Ordering::SeqCst), heard))
+    MockServer::start(move |received| respond(count.fetch_add(1, Ordering::SeqCst), received))
 }
 
 const QUICK: &str = "\n    delivery: { retry_most: 50ms, timeout: 500ms }";
@@ -168,10 +168,10 @@ fn a_409_to_a_repeated_request_means_that_it_is_in_progress() {
             _ => HttpReply::status(200),
         });
         let done = run(dir.path(), &format!("http: {{ url: '{}' }}{QUICK}", web.url())).assert_code(0);
-        let heard = web.requests();
+        let received = web.requests();
         let keys: std::collections::BTreeSet<_> =
-            heard.iter().map(|heard| heard.header("idempotency-key")).collect();
-        assert_eq!((heard.len(), keys.len()), (4, 1), "{first:?}");
+            received.iter().map(|received| received.header("idempotency-key")).collect();
+        assert_eq!((received.len(), keys.len()), (4, 1), "{first:?}");
         assert_eq!(crate::harness::read_dead_letters(&dir.path().join("data"), "out").len(), 0, "{first:?}");
         assert!(done.stderr.contains("out fails"), "{}", done.stderr);
     }
@@ -195,9 +195,10 @@ fn unsupported_body_format_drops_nothing_and_names_the_setting() {
 
 #[test]
 fn secrets_echoed_by_a_server_reach_no_file_or_message() {
-    let echo = |heard: &RecordedRequest| {
-        let all: Vec<String> = heard.headers.iter().map(|(name, value)| format!("{name}={value}")).collect();
-        HttpReply::Full(422, vec![], format!("{} {}", heard.path, all.join(" ")).into_bytes())
+    let echo = |received: &RecordedRequest| {
+        let all: Vec<String> =
+            received.headers.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        HttpReply::Full(422, vec![], format!("{} {}", received.path, all.join(" ")).into_bytes())
     };
     let (web, dir) = (MockServer::start(echo), test_dir());
     let settings = format!(
@@ -217,16 +218,16 @@ fn secrets_echoed_by_a_server_reach_no_file_or_message() {
         .env("TEAM", "t3am")
         .output()
         .assert_code(0);
-    let heard = web.requests();
+    let received = web.requests();
     assert!(
-        heard[0].path.starts_with("/place-of-secrets/") && heard[0].path.ends_with("?sig=sigs"),
-        "{heard:?}"
+        received[0].path.starts_with("/place-of-secrets/") && received[0].path.ends_with("?sig=sigs"),
+        "{received:?}"
     );
-    assert_eq!(heard[0].header("x-team"), Some("t3am/ops"));
+    assert_eq!(received[0].header("x-team"), Some("t3am/ops"));
     let letters = crate::harness::read_dead_letters(&dir.path().join("data"), "out");
     assert_eq!(letters.len(), 3);
-    let said = letters[0]["reason"].as_str().unwrap();
-    assert!(said.contains("x-team=***/ops") && said.contains("x-key=***"), "{said}");
+    let output = letters[0]["reason"].as_str().unwrap();
+    assert!(output.contains("x-team=***/ops") && output.contains("x-key=***"), "{output}");
     let mut texts = vec![done.stderr.clone()];
     let mut folders = vec![dir.path().join("data")];
     while let Some(next) = folders.pop() {
@@ -297,7 +298,7 @@ fn tls_verifies_the_server_and_presents_a_client_certificate() {
 #[test]
 fn check_connect_reports_on_every_sink() {
     let (good, dir) = (accepting_server(), test_dir());
-    let locked = MockServer::start(|heard| match heard.header("authorization") {
+    let locked = MockServer::start(|received| match received.header("authorization") {
         Some("Basic bWU6cGFzcw==") => HttpReply::status(405),
         _ => HttpReply::Full(401, vec![], b"who are you".to_vec()),
     });
@@ -319,12 +320,12 @@ fn check_connect_reports_on_every_sink() {
     let file =
         pipeline(format!("  c: {{ http: {{ url: '{url}' }} }}\n  d: {{ http: {{ url: '{gone}' }} }}\n"));
     let done = mcpp(["check", "--connect", &file, "--format", "json"]).output().assert_code(1);
-    let said: serde_json::Value = serde_json::from_slice(&done.stdout).unwrap();
-    let sinks = said["files"][0]["sinks"].as_array().unwrap();
-    assert_eq!((said["ok"].as_bool(), sinks.len()), (Some(false), 2));
-    assert!(sinks[0]["error"].as_str().unwrap().contains("401 Unauthorized"), "{said}");
-    assert!(sinks[1]["error"].as_str().unwrap().contains("refused"), "{said}");
-    assert!(good.requests().iter().chain(&locked.requests()).all(|heard| heard.body.is_empty()));
+    let output: serde_json::Value = serde_json::from_slice(&done.stdout).unwrap();
+    let sinks = output["files"][0]["sinks"].as_array().unwrap();
+    assert_eq!((output["ok"].as_bool(), sinks.len()), (Some(false), 2));
+    assert!(sinks[0]["error"].as_str().unwrap().contains("401 Unauthorized"), "{output}");
+    assert!(sinks[1]["error"].as_str().unwrap().contains("refused"), "{output}");
+    assert!(good.requests().iter().chain(&locked.requests()).all(|received| received.body.is_empty()));
 }
 
 #[test]
@@ -337,10 +338,10 @@ fn logs_are_sent_to_a_server_with_all_filters() {
         .output()
         .assert_code(0)
         .assert_no_stderr();
-    let heard = web.requests();
-    assert_eq!(heard[0].header("x-key"), Some("geheim"));
-    assert_eq!(messages(&heard), ["two"]);
-    assert_eq!(heard[0].lines()[0]["deployment"], "demo");
+    let received = web.requests();
+    assert_eq!(received[0].header("x-key"), Some("geheim"));
+    assert_eq!(messages(&received), ["two"]);
+    assert_eq!(received[0].lines()[0]["deployment"], "demo");
     // Standard input, and invalid arguments.
     mcpp(["logs", "-", "--to", &to]).stdin(LINES).output().assert_code(0);
     assert_eq!(messages(&web.requests()[1..]), ["one", "two", "three"]);
@@ -357,24 +358,25 @@ fn logs_are_sent_to_a_server_with_all_filters() {
 #[test]
 fn followed_events_are_sent_as_they_arrive() {
     let down = Arc::new(AtomicBool::new(true));
-    let told = down.clone();
-    let web =
-        MockServer::start(move |_| HttpReply::status(if told.load(Ordering::SeqCst) { 503 } else { 200 }));
-    let mut life = mcpp(["logs", "-", "--follow", "--quiet", "--to", &web.url()]).start_open(true);
-    life.write_stdin(LINES.as_bytes());
+    let reported = down.clone();
+    let web = MockServer::start(move |_| {
+        HttpReply::status(if reported.load(Ordering::SeqCst) { 503 } else { 200 })
+    });
+    let mut process = mcpp(["logs", "-", "--follow", "--quiet", "--to", &web.url()]).start_open(true);
+    process.write_stdin(LINES.as_bytes());
     wait_until("two tries", || web.requests().len() >= 2);
     down.store(false, Ordering::SeqCst);
-    life.write_stdin(b"2026-01-27T16:47:30.004Z INFO four\n2026-01-27T16:47:30.005Z INFO five\n");
-    let heard = || -> Vec<String> {
+    process.write_stdin(b"2026-01-27T16:47:30.004Z INFO four\n2026-01-27T16:47:30.005Z INFO five\n");
+    let received = || -> Vec<String> {
         let mut all = messages(&web.requests());
         all.sort();
         all.dedup();
         all
     };
-    wait_until("four of the lines", || heard().len() >= 4);
-    life.close_stdin();
-    life.wait().assert_code(0);
-    assert_eq!(heard(), ["five", "four", "one", "three", "two"]);
+    wait_until("four of the lines", || received().len() >= 4);
+    process.close_stdin();
+    process.wait().assert_code(0);
+    assert_eq!(received(), ["five", "four", "one", "three", "two"]);
     // The retry is an identical request.
     let again = web.requests();
     assert_eq!(again[0].header("idempotency-key"), again[1].header("idempotency-key"));

@@ -74,7 +74,7 @@ fn gzip(text: &[u8]) -> Vec<u8> {
 fn accepted_requests_are_stored() {
     let dir = test_dir();
     let address = free_address();
-    let life = run(dir.path(), &address, ", deployment: demo");
+    let process = run(dir.path(), &address, ", deployment: demo");
     let (status, text) = send(
         &address,
         "Content-Type: application/x-ndjson\r\n",
@@ -96,7 +96,7 @@ fn accepted_requests_are_stored() {
     assert!(export::message(&events[5]).contains("KeyError"), "the end of a request ends its record");
     assert!(events.iter().all(|event| event["deployment"] == "demo" && event["timestamp"].is_string()));
     assert_eq!(send(&address, "", b"").0, 200);
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
     assert_eq!(stored(dir.path()).len(), 6);
 }
 
@@ -104,11 +104,11 @@ fn accepted_requests_are_stored() {
 fn same_idempotency_key_gives_same_ids() {
     let dir = test_dir();
     let address = free_address();
-    let life = run(dir.path(), &address, "");
+    let process = run(dir.path(), &address, "");
     for header in ["Idempotency-Key: a\r\n", "Idempotency-Key: a\r\n", "Idempotency-Key: b\r\n", "", ""] {
         assert_eq!(send(&address, header, b"x\nx\n").0, 200);
     }
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
     let events = stored(dir.path());
     let ids: Vec<&str> = events.iter().map(export::id).collect();
     assert_eq!(ids.len(), 10);
@@ -121,7 +121,7 @@ fn same_idempotency_key_gives_same_ids() {
 fn bad_requests_are_rejected_without_affecting_others() {
     let dir = test_dir();
     let address = free_address();
-    let life = run(dir.path(), &address, ", token: s3cret, max_body: 1KiB, read_timeout: 1s");
+    let process = run(dir.path(), &address, ", token: s3cret, max_body: 1KiB, read_timeout: 1s");
     let good = "Authorization: Bearer s3cret\r\n";
     assert_eq!(send(&address, "", b"x").0, 401);
     assert_eq!(send(&address, "Authorization: Bearer s3creT\r\n", b"x").0, 401);
@@ -161,7 +161,7 @@ fn bad_requests_are_rejected_without_affecting_others() {
     garbage.write_all(b"\x00\xff\xfe\r\n\r\n").unwrap();
     assert!(matches!(read_response(garbage).0, 0 | 400));
     assert_eq!(send(&address, good, b"fine\n").0, 200);
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
     let events = stored(dir.path());
     assert_eq!(events.iter().map(export::message).collect::<Vec<_>>(), ["fine"]);
 }
@@ -170,7 +170,7 @@ fn bad_requests_are_rejected_without_affecting_others() {
 fn exceeding_max_requests_returns_429() {
     let dir = test_dir();
     let address = free_address();
-    let life = run(dir.path(), &address, ", max_requests: 2, read_timeout: 60s");
+    let process = run(dir.path(), &address, ", max_requests: 2, read_timeout: 60s");
     // Partial bodies occupy the request slots. One may itself be rejected while a complete request is in flight, so
     // keep adding them until a complete request is rejected.
     let mut slow = Vec::new();
@@ -185,18 +185,18 @@ fn exceeding_max_requests_returns_429() {
     assert!(busy.1.to_lowercase().contains("retry-after: 1"), "{}", busy.1);
     drop(slow);
     wait_until("there is room again", || send(&address, "", b"fine\n").0 == 200);
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
 }
 
 #[test]
 fn exceeding_the_rate_limit_returns_429() {
     let dir = test_dir();
     let address = free_address();
-    let life = run(dir.path(), &address, ", rate: 1");
+    let process = run(dir.path(), &address, ", rate: 1");
     assert_eq!(send(&address, "", b"a\n").0, 200);
     let (status, text) = send(&address, "", b"b\n");
     assert_eq!(status, 429, "{text}");
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
 }
 
 /// Runs the source in-process with mock sinks.
@@ -256,7 +256,7 @@ fn retried_or_rejected_events_get_a_response_once_acked() {
 fn a_large_body_goes_through_a_small_budget() {
     let dir = test_dir();
     let address = free_address();
-    let life = run(dir.path(), &address, "");
+    let process = run(dir.path(), &address, "");
     let body: String = (0..40_000)
         .map(|n| format!("{{\"message\":\"m\",\"n\":{n},\"pad\":\"{}\"}}\n", "x".repeat(200)))
         .collect();
@@ -269,7 +269,7 @@ fn a_large_body_goes_through_a_small_budget() {
             });
         }
     });
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
     let events = stored(dir.path());
     assert_eq!(events.len(), 120_000);
     export::assert_unique_ids(&events);
@@ -282,7 +282,7 @@ fn retrying_client_loses_nothing_across_kills() {
     let mut lives = 0;
     let mut next = 0;
     while next < 200 {
-        let life = run(dir.path(), &address, "");
+        let process = run(dir.path(), &address, "");
         lives += 1;
         // Four runs are killed after some requests; the fifth completes.
         let until = if lives < 5 { next + 37 } else { 200 };
@@ -301,9 +301,9 @@ fn retrying_client_loses_nothing_across_kills() {
                 body.len()
             );
             stream.write_all(head.as_bytes()).unwrap();
-            life.kill();
+            process.kill();
         } else {
-            life.stop().assert_code(0);
+            process.stop().assert_code(0);
         }
     }
     let events = stored(dir.path());

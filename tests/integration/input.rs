@@ -443,8 +443,8 @@ fn more_files_than_descriptors_are_followed_and_positions_are_saved() {
     let stop = |process: std::process::Child| {
         Command::new("kill").arg(process.id().to_string()).status().unwrap();
         let output = process.wait_with_output().unwrap();
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(output.status.success() && !said.contains("Too many open files"), "{said}");
+        let reported = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert!(output.status.success() && !reported.contains("Too many open files"), "{reported}");
     };
     let process = few("data");
     wait_until("the first lines", || count("<<first-") == 300);
@@ -522,8 +522,8 @@ fn following_an_unmatched_pattern_is_reported_once() {
         write_file(&dir.path().join("new"), "a.log", "INFO here\n");
         wait_until("the line", || process.stdout_so_far().contains("here"));
         let output = process.stop().assert_code(0);
-        let told = format!("no file matches {}; waiting for it to appear", pattern.display());
-        assert_eq!(output.stderr.matches(&told).count(), 1, "{}", output.stderr);
+        let notices = format!("no file matches {}; waiting for it to appear", pattern.display());
+        assert_eq!(output.stderr.matches(&notices).count(), 1, "{}", output.stderr);
     }
 }
 
@@ -712,15 +712,18 @@ fn permission_errors_fail_the_command_only_if_no_file_is_readable() {
         }
         command.args(["logs", "--format", "raw"]).current_dir("/").stdin(Stdio::null());
         let output = command.args(files.iter().flat_map(|file| ["--file", file])).output().unwrap();
-        let [out, said] = [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap());
-        (output.status.code(), out, said)
+        let [out, reported] = [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap());
+        (output.status.code(), out, reported)
     };
-    let (code, out, said) = run(&[&closed]);
-    assert_eq!((code, &*out), (Some(1), ""), "{said}");
-    assert!(said.contains("Permission denied") && said.contains("none of the files can be read"), "{said}");
-    let (code, out, said) = run(&[&closed, &open]);
-    assert_eq!((code, &*out), (Some(0), "two\n"), "{said}");
-    assert!(said.contains("Permission denied"), "{said}");
+    let (code, out, reported) = run(&[&closed]);
+    assert_eq!((code, &*out), (Some(1), ""), "{reported}");
+    assert!(
+        reported.contains("Permission denied") && reported.contains("none of the files can be read"),
+        "{reported}"
+    );
+    let (code, out, reported) = run(&[&closed, &open]);
+    assert_eq!((code, &*out), (Some(0), "two\n"), "{reported}");
+    assert!(reported.contains("Permission denied"), "{reported}");
 }
 
 #[test]

@@ -108,12 +108,12 @@ fn kafkas_own_consumer_reads_the_documented_record_format() {
     write_file(dir.path(), "app.log", lines("line", 0..3));
     let pipeline = to_kafka(dir.path(), &broker, &topic, ", key: '{level}', headers: { team: search }");
     run(dir.path(), &pipeline).args(["--once"]).output().assert_code(0);
-    let said = kafka::console(&broker, &topic, 3);
-    let rows: Vec<Vec<&str>> = said.lines().map(|line| line.split('\t').collect()).collect();
-    assert_eq!(rows.len(), 3, "{said}");
+    let output = kafka::console(&broker, &topic, 3);
+    let rows: Vec<Vec<&str>> = output.lines().map(|line| line.split('\t').collect()).collect();
+    assert_eq!(rows.len(), 3, "{output}");
     for (at, row) in rows.iter().enumerate() {
         // Timestamp, headers, key, value.
-        assert_eq!(row[0], "CreateTime:1769532450000", "{said}");
+        assert_eq!(row[0], "CreateTime:1769532450000", "{output}");
         let headers: BTreeMap<&str, &str> =
             row[1].split(',').filter_map(|pair| pair.split_once(':')).collect();
         assert_eq!((headers["team"], headers["mcpp-seq"]), ("search", &*format!("{}.0", at + 1)));

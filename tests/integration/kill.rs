@@ -71,14 +71,14 @@ fn run(dir: &Path, pipeline: &str) -> crate::harness::Mcpp {
 /// Reads the rest in a final, uninterrupted run, then asserts that every line is present once and in order.
 fn finish_and_verify(dir: &Path, pipeline: &str, logs: &[Log]) {
     let out = dir.join("out.ndjson");
-    let life = run(dir, pipeline).start();
+    let process = run(dir, pipeline).start();
     let last: Vec<(String, u64)> =
         logs.iter().flat_map(Log::counts).filter(|(_, count)| *count > 0).collect();
     wait_until("the last lines", || {
         let text = String::from_utf8(export::bytes(&out)).unwrap();
         last.iter().all(|(name, count)| text.contains(&format!("<<{name}-{}>>", count - 1)))
     });
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
     let events = export::read(&out);
     export::assert_unique_ids(&events);
     for (name, count) in last {
@@ -89,7 +89,7 @@ fn finish_and_verify(dir: &Path, pipeline: &str, logs: &[Log]) {
 /// Runs once to open every log. Lines rotated away before the first run would not be read.
 fn open_logs_once(dir: &Path, pipeline: &str, mut logs: Vec<Log>) -> Vec<Log> {
     logs.iter_mut().for_each(|log| log.write(20));
-    let life = run(dir, pipeline).start();
+    let process = run(dir, pipeline).start();
     let out = dir.join("out.ndjson");
     wait_until("the first lines", || {
         let text = String::from_utf8(export::bytes(&out)).unwrap();
@@ -97,7 +97,7 @@ fn open_logs_once(dir: &Path, pipeline: &str, mut logs: Vec<Log>) -> Vec<Log> {
             .flat_map(Log::counts)
             .all(|(name, count)| count == 0 || text.contains(&format!("<<{name}-0>>")))
     });
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
     logs
 }
 
@@ -106,10 +106,10 @@ fn reads_every_line_across_rotations() {
     let dir = crate::harness::test_dir();
     let pipeline = pipeline(dir.path());
     let writer = grow(open_logs_once(dir.path(), &pipeline, logs(dir.path(), 500)), 20);
-    let life = run(dir.path(), &pipeline).start();
+    let process = run(dir.path(), &pipeline).start();
     wait_until("rotations", || writer.rotations() >= 8);
     let logs = writer.finish();
-    println!("{}", life.stop().assert_code(0).stderr);
+    println!("{}", process.stop().assert_code(0).stderr);
     finish_and_verify(dir.path(), &pipeline, &logs);
 }
 
@@ -121,10 +121,10 @@ fn kill_at_each_failpoint_loses_and_duplicates_nothing() {
     let writer = grow(logs(dir.path(), 3000), 20);
     let points = failpoints();
     assert!(points.len() >= 20, "{points:?}");
-    for life in 0..KILLS.max(points.len()) {
-        let point = &points[life % points.len()];
-        let count = 1 + (life / points.len()) as u32;
-        if life % 10 == 5 {
+    for process in 0..KILLS.max(points.len()) {
+        let point = &points[process % points.len()];
+        let count = 1 + (process / points.len()) as u32;
+        if process % 10 == 5 {
             // Stay down for more than two rotations.
             let before = writer.rotations();
             wait_until("two rotations", || writer.rotations() >= before + 2);
@@ -134,7 +134,7 @@ fn kill_at_each_failpoint_loses_and_duplicates_nothing() {
         writer.pause(silent);
         let count = if silent { 1 } else { count };
         // A single lane runs on the reader's thread; several have their own threads.
-        let lanes = if (life / points.len()).is_multiple_of(2) { "2" } else { "1" };
+        let lanes = if (process / points.len()).is_multiple_of(2) { "2" } else { "1" };
         let started = run(dir.path(), &pipeline).env("LANES", lanes).failpoint(point, count).start();
         if SHUTDOWN_FAILPOINTS.contains(&point.as_str()) {
             let before = writer.rotations();
@@ -162,9 +162,9 @@ fn kill_at_any_time_loses_and_duplicates_nothing() {
         random ^= random >> 7;
         random ^= random << 17;
         let lanes = if random.is_multiple_of(2) { "2" } else { "1" };
-        let life = run(dir.path(), &pipeline).env("LANES", lanes).start();
+        let process = run(dir.path(), &pipeline).env("LANES", lanes).start();
         std::thread::sleep(std::time::Duration::from_millis(random / 2 % 2000));
-        print!("{}", life.kill().stderr);
+        print!("{}", process.kill().stderr);
     }
     finish_and_verify(dir.path(), &pipeline, &writer.finish());
 }
@@ -199,7 +199,7 @@ fn logs_renamed_within_the_pattern_are_read_once_despite_kills() {
         String::from_utf8_lossy(&export::bytes(&out)).contains(&format!("<<conn-{}>>", number - 1))
     };
     for turn in 1..=12u64 {
-        let life = run(dir.path(), &pipeline).start();
+        let process = run(dir.path(), &pipeline).start();
         let last = write(20);
         if turn % 3 > 0 {
             wait_until("the last line", || has(last));
@@ -210,15 +210,15 @@ fn logs_renamed_within_the_pattern_are_read_once_despite_kills() {
             wait_until("the new file's last line", || has(last));
         }
         std::thread::sleep(std::time::Duration::from_millis(turn * 137 % 1100));
-        life.kill();
+        process.kill();
     }
     let last = write(1);
-    let life = run(dir.path(), &pipeline).start();
+    let process = run(dir.path(), &pipeline).start();
     // Each file's last line may be buffered for a second, awaiting a continuation.
     wait_until("every line", || (1..=last).all(&has));
     // Longer than the scan interval for new files.
     std::thread::sleep(std::time::Duration::from_millis(1500));
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
     let events = export::read(&out);
     export::assert_unique_ids(&events);
     // All lines are present, so the count rules out duplicates. Each file is a partition, so order is not checked.

@@ -351,8 +351,8 @@ fn oom_health_and_restart_events_have_a_kind() {
         let expected: Vec<String> = expected.iter().map(|kind| format!("container_{kind}")).collect();
         assert!(found.starts_with(&expected), "{name}: {found:?}");
         let docs = include_str!("../../docs/containers.md");
-        let told = kinds(name).iter().all(|(kind, _)| docs.contains(&format!("| `{kind}` |")));
-        assert!(told, "docs/containers.md has a table of them: {found:?}");
+        let notices = kinds(name).iter().all(|(kind, _)| docs.contains(&format!("| `{kind}` |")));
+        assert!(notices, "docs/containers.md has a table of them: {found:?}");
     }
     drop(first);
 }
@@ -481,13 +481,13 @@ fn follow_reports_waiting_for_a_removed_container() {
     let mut shown = BufReader::new(child.stdout.take().unwrap());
     shown.read_line(&mut line).unwrap();
     gone.remove();
-    let mut told = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
-    let told = told.find(|line| line.contains("was removed"));
+    let mut notices = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
+    let notices = notices.find(|line| line.contains("was removed"));
     child.kill().unwrap();
     child.wait().unwrap();
     let expected =
         format!("mcpp: {name} was removed; waiting for a new container of that name; press Ctrl-C to exit");
-    assert_eq!(told, Some(expected));
+    assert_eq!(notices, Some(expected));
 }
 
 #[test]
@@ -507,8 +507,8 @@ fn own_container_is_neither_suggested_nor_read() {
         .option(format!("--volume={socket}:/var/run/docker.sock"))
         .start();
     own.wait();
-    let (shown, said) = own.logs::<&str>([]);
-    assert_eq!(shown, "own\nheard\n", "{said}");
-    assert!(said.contains("no deployment specified") && said.contains(other.name()), "{said}");
-    assert!(!said.contains(own.name()), "{said}");
+    let (shown, reported) = own.logs::<&str>([]);
+    assert_eq!(shown, "own\nheard\n", "{reported}");
+    assert!(reported.contains("no deployment specified") && reported.contains(other.name()), "{reported}");
+    assert!(!reported.contains(own.name()), "{reported}");
 }

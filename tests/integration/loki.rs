@@ -51,9 +51,9 @@ fn every_field_arrives_where_it_belongs() {
         web.url()
     );
     run(dir.path(), LINES, &settings).assert_code(0);
-    for heard in web.requests() {
-        assert_eq!(heard.header("x-scope-orgid"), Some("team-demo"));
-        assert_eq!(heard.header("authorization"), Some("Basic MTpnZWhlaW0="));
+    for requests in web.requests() {
+        assert_eq!(requests.header("x-scope-orgid"), Some("team-demo"));
+        assert_eq!(requests.header("authorization"), Some("Basic MTpnZWhlaW0="));
     }
     let found = received_streams(&web);
     let [error, info] = &found[..] else { panic!("{found:?}") };
@@ -89,7 +89,7 @@ fn json_encoding_with_custom_labels_and_line_format() {
         web.url()
     );
     run(dir.path(), LINES, &settings).assert_code(0);
-    assert!(web.requests().iter().all(|heard| heard.header("content-encoding") == Some("gzip")));
+    assert!(web.requests().iter().all(|requests| requests.header("content-encoding") == Some("gzip")));
     let found = received_streams(&web);
     assert!(found.iter().all(|stream| stream.labels == "{app=\"x-demo\"}"), "{found:?}");
     let entries: Vec<&EntryAdapter> = found.iter().flat_map(|stream| &stream.entries).collect();
@@ -133,8 +133,8 @@ fn ingest(newest: &mut i64, stream: &StreamAdapter) -> Option<String> {
 #[test]
 fn entries_too_far_behind_become_dead_letters_without_resends() {
     let newest = std::sync::Mutex::new(0);
-    let web = MockServer::start(move |heard| {
-        let found = streams(heard);
+    let web = MockServer::start(move |requests| {
+        let found = streams(requests);
         assert_eq!(found.len(), 1);
         match ingest(&mut newest.lock().unwrap(), &found[0]) {
             Some(text) => HttpReply::Full(400, vec![], text.into_bytes()),
@@ -163,8 +163,8 @@ fn entries_too_far_behind_become_dead_letters_without_resends() {
 
 #[test]
 fn only_the_oversized_entry_becomes_a_dead_letter() {
-    let web = MockServer::start(|heard| {
-        let found = streams(heard);
+    let web = MockServer::start(|requests| {
+        let found = streams(requests);
         match found.iter().flat_map(|s| &s.entries).find(|entry| entry.line.len() > 100) {
             Some(entry) => {
                 let text = format!(
@@ -310,12 +310,12 @@ fn check(dir: &Path, settings: &str, code: i32) -> String {
 fn check_connect_verifies_access() {
     let dir = test_dir();
     for (status, part) in [(401, "401"), (404, "404"), (500, "500")] {
-        let web = MockServer::start(move |heard| {
-            assert!(streams(heard).is_empty());
+        let web = MockServer::start(move |requests| {
+            assert!(streams(requests).is_empty());
             HttpReply::Full(status, vec![], b"said".to_vec())
         });
-        let said = check(dir.path(), &format!("url: '{}'", web.url()), 1);
-        assert!(said.contains(part), "{status}: {said}");
+        let output = check(dir.path(), &format!("url: '{}'", web.url()), 1);
+        assert!(output.contains(part), "{status}: {output}");
     }
     // The tenant depends on the event, so the probe has none.
     let web = MockServer::start(|_| HttpReply::Full(401, vec![], b"no org id\n".to_vec()));
@@ -329,14 +329,14 @@ fn check_connect_detects_structured_metadata_without_storing_entries() {
     for version in [Version::V2_9, Version::V3_0, Version::V3_7] {
         for (metadata, config) in [(false, false), (false, true), (true, true), (true, false)] {
             let loki = Loki::start(Rules { metadata, config, ..Rules::defaults(version) });
-            let said = check(dir.path(), &format!("url: '{}'", loki.web.url()), 0);
+            let output = check(dir.path(), &format!("url: '{}'", loki.web.url()), 0);
             let part =
                 if metadata { "and accepts structured metadata" } else { "and rejects structured metadata" };
-            assert!(said.contains(part), "{version:?} {metadata} {config}: {said}");
+            assert!(output.contains(part), "{version:?} {metadata} {config}: {output}");
             // Without a limit or `/config`, the probe has to store an entry.
             let is_stored = usize::from(version == Version::V2_9 && metadata && !config);
             assert_eq!(loki.stored().len(), is_stored, "{version:?} {metadata} {config}");
-            assert_eq!(said.matches("stored one test entry").count(), is_stored, "{said}");
+            assert_eq!(output.matches("stored one test entry").count(), is_stored, "{output}");
         }
     }
 }

@@ -11,7 +11,7 @@ use mcpp::plan::{CheckOptions, Plan, reference};
 
 const PAGE: &str = "docs/pipeline.md";
 const SCHEMA: &str = "docs/pipeline.schema.json";
-const MARK: &str = "<!-- what follows is made from the types: MCPP_BLESS=1 tests/run manual:: -->\n";
+const MARK: &str = "<!-- the rest is generated: MCPP_BLESS=1 tests/run manual:: -->\n";
 
 const METRICS: &str = "docs/metrics.md";
 const METRICS_HEAD: &str = "\

@@ -184,10 +184,10 @@ fn full_temporary_directory_is_a_clear_error() {
     full.args(["--map-root-user", "--mount"]).arg(inner.get_program()).args(inner.get_args());
     full.env("TMPDIR", &tmp).env("HOME", "/nonexistent");
     let output = full.output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(1), "{said}");
-    assert!(said.contains(&format!("a temporary file in {}", tmp.display())), "{said}");
-    assert!(said.contains("No space left") && said.contains("TMPDIR"), "{said}");
+    let reported = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{reported}");
+    assert!(reported.contains(&format!("a temporary file in {}", tmp.display())), "{reported}");
+    assert!(reported.contains("No space left") && reported.contains("TMPDIR"), "{reported}");
 }
 
 #[test]

@@ -45,11 +45,11 @@ fn names(offer: &Value) -> Vec<&str> {
 
 /// A server that uses an older protocol version, responds over SSE among other messages, requires its session id, and
 /// lists tools in two pages.
-fn strict(heard: &RecordedRequest) -> HttpReply {
-    let request = mcp::request(heard);
+fn strict(requests: &RecordedRequest) -> HttpReply {
+    let request = mcp::request(requests);
     let method = request["method"].as_str().unwrap_or_default();
     let session = [("Mcp-Session-Id", "s-1".to_owned()), ("Content-Type", "text/event-stream".to_owned())];
-    let agreed = (heard.header("mcp-session-id"), heard.header("mcp-protocol-version"));
+    let agreed = (requests.header("mcp-session-id"), requests.header("mcp-protocol-version"));
     if method != "initialize" && agreed != (Some("s-1"), Some("2025-03-26")) {
         let error =
             json!({ "jsonrpc": "2.0", "id": null, "error": { "code": -32600, "message": "no session" } });
@@ -59,7 +59,7 @@ fn strict(heard: &RecordedRequest) -> HttpReply {
         ("initialize", _) => mcp::initialize_result("2025-03-26"),
         ("tools/list", None) => json!({ "tools": [{ "name": "a" }, { "name": "b" }], "nextCursor": "2" }),
         ("tools/list", Some("2")) => json!({ "tools": [{ "name": "c" }] }),
-        _ => return HttpReply::status(if heard.method == "DELETE" { 200 } else { 202 }),
+        _ => return HttpReply::status(if requests.method == "DELETE" { 200 } else { 202 }),
     };
     let note = json!({ "jsonrpc": "2.0", "method": "notifications/message", "params": { "data": "x" } });
     let ping = json!({ "jsonrpc": "2.0", "id": 1, "method": "ping" });
@@ -79,10 +79,10 @@ fn works_with_a_strict_server() {
     assert_eq!(names(&offer), ["a", "b", "c"]);
     assert_eq!((&offer["deployment"], &offer["protocol"]), (&json!("mcp-files"), &json!("2025-03-26")));
     assert_eq!(offer["server"], json!({ "name": "scripted", "version": "1.2" }));
-    let heard = server.requests();
-    let last = heard.last().unwrap();
+    let requests = server.requests();
+    let last = requests.last().unwrap();
     assert_eq!(
-        (heard.len(), last.method.as_str(), last.header("mcp-session-id")),
+        (requests.len(), last.method.as_str(), last.header("mcp-session-id")),
         (5, "DELETE", Some("s-1"))
     );
 }
@@ -95,8 +95,8 @@ fn unresponsive_server_times_out() {
         .assert_stderr_contains("/mcp timed out")
         .assert_stderr_contains("--timeout");
     // The timeout also covers later messages, including the last one.
-    let later = |heard: &RecordedRequest| match mcp::request(heard)["method"].as_str() {
-        Some("initialize" | "notifications/initialized") => strict(heard),
+    let later = |requests: &RecordedRequest| match mcp::request(requests)["method"].as_str() {
+        Some("initialize" | "notifications/initialized") => strict(requests),
         _ => HttpReply::Hang,
     };
     tools(later, &["--timeout", "300ms"]).assert_code(1).assert_stderr_contains("timed out");
@@ -127,10 +127,10 @@ fn invalid_responses_are_reported() {
             assert!(done.stderr.contains(part), "{part} is not in {}", done.stderr);
         }
     }
-    let endless = |heard: &RecordedRequest| {
-        let request = mcp::request(heard);
+    let endless = |requests: &RecordedRequest| {
+        let request = mcp::request(requests);
         if request["method"] != "tools/list" {
-            return mcp::handle_request(heard, &json!([]));
+            return mcp::handle_request(requests, &json!([]));
         }
         HttpReply::json(200, &mcp::respond(&request, json!({ "tools": [], "nextCursor": "again" })))
     };
@@ -148,7 +148,7 @@ fn tools_are_shown_as_reported() {
         { "name": long },
     ]);
     let expected = offered.clone();
-    let server = MockServer::start(move |heard| mcp::handle_request(heard, &offered));
+    let server = MockServer::start(move |requests| mcp::handle_request(requests, &offered));
     let engine = engine(&server);
     let ask = |more: &[&str]| {
         mcpp(["tools", "files", "--host", &engine.host()])
@@ -166,14 +166,15 @@ fn tools_are_shown_as_reported() {
     assert!(text.contains("│ read ") && text.contains(" Reads [31m. ") && text.contains("path"), "{text}");
     assert!(text.contains("[most]") && text.contains("2 tools of mcp-files (scripted 1.2)"), "{text}");
     assert!(!text.contains('\u{1b}') && text.len() < 5_000);
-    let none = tools(|heard| mcp::handle_request(heard, &json!([])), &["--format", "json"]).assert_code(0);
+    let none =
+        tools(|requests| mcp::handle_request(requests, &json!([])), &["--format", "json"]).assert_code(0);
     assert_eq!(json_of(&none)["tools"], json!([]));
 }
 
 #[test]
 fn unprobeable_deployment_reports_the_reason() {
-    let server = MockServer::start(|heard| {
-        if heard.path == "/x" { mcp::handle_request(heard, &json!([])) } else { HttpReply::status(404) }
+    let server = MockServer::start(|requests| {
+        if requests.path == "/x" { mcp::handle_request(requests, &json!([])) } else { HttpReply::status(404) }
     });
     let engine = engine(&server);
     let ask = |args: &[&str]| mcpp(["tools", "--host", &engine.host()]).args(args).output();

@@ -166,9 +166,9 @@ const NAME: &str = "mcp-demo-0127-164700-0a1b2c3d";
 /// Appends to both logs until the returned flag stops it.
 fn grow(mut servers: Servers) -> (Arc<AtomicBool>, JoinHandle<Servers>) {
     let stop = Arc::new(AtomicBool::new(false));
-    let told = stop.clone();
+    let reported = stop.clone();
     let thread = std::thread::spawn(move || {
-        while !told.load(Ordering::Relaxed) {
+        while !reported.load(Ordering::Relaxed) {
             servers.write(7);
             std::thread::sleep(Duration::from_millis(10));
         }
@@ -454,7 +454,8 @@ fn scrape_during_shutdown_gets_a_complete_response_or_none() {
             let Ok(mut stream) = std::net::TcpStream::connect(("127.0.0.1", port)) else { continue };
             stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
             let mut answer = String::new();
-            let asked = stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
+            let requested =
+                stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
             let read = std::io::Read::read_to_string(&mut stream, &mut answer);
             match answer.split_once("\r\n\r\n") {
                 Some((head, body))
@@ -463,7 +464,7 @@ fn scrape_during_shutdown_gets_a_complete_response_or_none() {
                     whole += 1
                 }
                 None if answer.is_empty() => {}
-                _ => broken.push(format!("{asked:?} {read:?} {} bytes", answer.len())),
+                _ => broken.push(format!("{requested:?} {read:?} {} bytes", answer.len())),
             }
         }
         (whole, broken)

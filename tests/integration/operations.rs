@@ -48,9 +48,9 @@ fn signal(child: &Child, name: &str) {
 
 fn wait_for_exit(mut child: Child) -> (i32, String) {
     signal(&child, "TERM");
-    let mut said = String::new();
-    child.stderr.take().unwrap().read_to_string(&mut said).unwrap();
-    (child.wait().unwrap().code().unwrap(), said)
+    let mut reported = String::new();
+    child.stderr.take().unwrap().read_to_string(&mut reported).unwrap();
+    (child.wait().unwrap().code().unwrap(), reported)
 }
 
 fn start(dir: &Path, pipeline: &str) -> Child {
@@ -107,14 +107,14 @@ fn endpoint_responds_and_counters_balance_at_every_scrape() {
     assert_eq!((status, &body["ready"]), (200, &Value::Bool(true)));
     let api = format!("127.0.0.1:{port}");
     for more in [&[][..], &["--ready"]] {
-        let asked = mcpp().args(["healthcheck", "--api", &api]).args(more).output().unwrap();
-        assert_eq!(asked.status.code(), Some(0), "{asked:?}");
+        let requested = mcpp().args(["healthcheck", "--api", &api]).args(more).output().unwrap();
+        assert_eq!(requested.status.code(), Some(0), "{requested:?}");
     }
-    let (code, said) = wait_for_exit(child);
-    assert_eq!(code, 0, "{said}");
-    let asked = mcpp().args(["healthcheck", "--api", &api]).output().unwrap();
-    assert_eq!(asked.status.code(), Some(1));
-    assert!(String::from_utf8_lossy(&asked.stderr).contains(&api), "{asked:?}");
+    let (code, reported) = wait_for_exit(child);
+    assert_eq!(code, 0, "{reported}");
+    let requested = mcpp().args(["healthcheck", "--api", &api]).output().unwrap();
+    assert_eq!(requested.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&requested.stderr).contains(&api), "{requested:?}");
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn sighup_loads_a_valid_file_and_ignores_an_invalid_one() {
         fs::File::options().append(true).open(&path).unwrap().write_all(text.as_bytes()).unwrap()
     };
     more("2026-01-27T16:00:01Z ERROR three\n");
-    wait("the old file goes on", || (lines() == 2).then_some(()));
+    wait("the old pipeline to continue", || (lines() == 2).then_some(()));
     fs::write(dir.path().join("p.yaml"), pipeline(port, "level >= INFO")).unwrap();
     signal(&child, "HUP");
     more("2026-01-27T16:00:02Z INFO four\n");
@@ -144,10 +144,10 @@ fn sighup_loads_a_valid_file_and_ignores_an_invalid_one() {
         std::thread::sleep(Duration::from_millis(200));
         fs::read_to_string(&out).unwrap().contains("more").then_some(())
     });
-    let (code, said) = wait_for_exit(child);
-    assert_eq!(code, 0, "{said}");
-    assert!(said.contains("the new file is invalid") && said.contains("did you mean"), "{said}");
-    assert!(said.contains("the new file is valid"), "{said}");
+    let (code, reported) = wait_for_exit(child);
+    assert_eq!(code, 0, "{reported}");
+    assert!(reported.contains("the new file is invalid") && reported.contains("did you mean"), "{reported}");
+    assert!(reported.contains("the new file is valid"), "{reported}");
     let text = fs::read_to_string(&out).unwrap();
     for once in ["two", "three"] {
         assert_eq!(text.matches(&format!("\"{once}\"")).count(), 1, "{text}");
@@ -176,13 +176,13 @@ fn sighup_rolls_back_if_the_new_file_cannot_start() {
         std::thread::sleep(Duration::from_millis(500));
         let line = format!("2026-01-27T16:00:0{at}Z ERROR line-{}\n", at + 1);
         fs::File::options().append(true).open(&path).unwrap().write_all(line.as_bytes()).unwrap();
-        wait("the old file goes on", || (lines() == at + 2).then_some(()));
+        wait("the old pipeline to continue", || (lines() == at + 2).then_some(()));
     }
-    let (code, said) = wait_for_exit(child);
-    assert_eq!(code, 0, "{said}");
-    assert_eq!(said.matches("cannot be started; restoring the old one").count(), bad.len(), "{said}");
-    assert!(said.contains(&format!("cannot listen on 127.0.0.1:{taken}")), "{said}");
-    assert!(said.contains("/dev/null/out.ndjson"), "{said}");
+    let (code, reported) = wait_for_exit(child);
+    assert_eq!(code, 0, "{reported}");
+    assert_eq!(reported.matches("cannot be started; restoring the old one").count(), bad.len(), "{reported}");
+    assert!(reported.contains(&format!("cannot listen on 127.0.0.1:{taken}")), "{reported}");
+    assert!(reported.contains("/dev/null/out.ndjson"), "{reported}");
 }
 
 #[test]
@@ -223,7 +223,7 @@ fn last_sighup_wins_and_none_applies_after_a_stop() {
 #[test]
 fn undelivered_events_reach_the_corrected_url_after_sighup() {
     let messages = |web: &crate::harness::web::MockServer| -> Vec<String> {
-        let lines = web.requests().into_iter().flat_map(|heard| heard.lines());
+        let lines = web.requests().into_iter().flat_map(|requests| requests.lines());
         lines.map(|event| event["message"].as_str().unwrap().to_owned()).collect()
     };
     let expected: Vec<String> = (0..50).map(|number| format!("event {number}")).collect();
@@ -239,11 +239,11 @@ fn undelivered_events_reach_the_corrected_url_after_sighup() {
             )
         };
         let mut child = start(dir.path(), &text(free_port()));
-        let mut said = child.stderr.take().unwrap();
+        let mut reported = child.stderr.take().unwrap();
         let mut so_far = Vec::new();
         wait("the failure", || {
             let mut piece = [0; 4096];
-            let count = said.read(&mut piece).unwrap();
+            let count = reported.read(&mut piece).unwrap();
             assert!(count > 0, "it has ended: {}", String::from_utf8_lossy(&so_far));
             so_far.extend_from_slice(&piece[..count]);
             String::from_utf8_lossy(&so_far).contains("out fails").then_some(())
@@ -253,7 +253,7 @@ fn undelivered_events_reach_the_corrected_url_after_sighup() {
         let begun = Instant::now();
         wait("all events", || (messages(&web).len() >= expected.len()).then_some(()));
         assert!(begun.elapsed() < Duration::from_secs(20), "{:?}", begun.elapsed());
-        child.stderr = Some(said);
+        child.stderr = Some(reported);
         assert_eq!(wait_for_exit(child).0, 0);
         assert_eq!(messages(&web), expected, "spool: {spool}");
     }
@@ -294,9 +294,9 @@ fn windows_of_unreplayable_events_survive_sighup() {
     let rows = wait("the window", || {
         fs::read_to_string(dir.path().join("rows.ndjson")).ok().filter(|text| text.ends_with('\n'))
     });
-    let (code, said) = wait_for_exit(child);
-    assert_eq!(code, 0, "{said}");
-    assert!(said.contains("cannot be started; restoring the old one"), "{said}");
+    let (code, reported) = wait_for_exit(child);
+    assert_eq!(code, 0, "{reported}");
+    assert!(reported.contains("cannot be started; restoring the old one"), "{reported}");
     assert!(rows.lines().count() == 1 && rows.contains("\"count\":10"), "{rows}");
 }
 
@@ -329,10 +329,10 @@ fn second_process_reports_the_data_directory_lock_holder() {
     wait("the lock", || dir.path().join("data/p/p.lock").exists().then_some(()));
     let mut other = start(dir.path(), &pipeline(two, "level >= WARN"));
     let code = other.wait().unwrap().code();
-    let mut said = String::new();
-    other.stderr.take().unwrap().read_to_string(&mut said).unwrap();
-    assert_eq!(code, Some(1), "{said}");
-    assert!(said.contains(&format!("process {}", child.id())), "{said}");
+    let mut reported = String::new();
+    other.stderr.take().unwrap().read_to_string(&mut reported).unwrap();
+    assert_eq!(code, Some(1), "{reported}");
+    assert!(reported.contains(&format!("process {}", child.id())), "{reported}");
     wait_for_exit(child);
 }
 
@@ -344,10 +344,10 @@ fn address_in_use_fails_at_startup() {
     let port = taken.local_addr().unwrap().port();
     let mut child = start(dir.path(), &pipeline(port, "level >= WARN"));
     let code = child.wait().unwrap().code();
-    let mut said = String::new();
-    child.stderr.take().unwrap().read_to_string(&mut said).unwrap();
+    let mut reported = String::new();
+    child.stderr.take().unwrap().read_to_string(&mut reported).unwrap();
     assert_eq!(code, Some(1));
-    assert!(said.contains(&format!("cannot listen on 127.0.0.1:{port}")), "{said}");
+    assert!(reported.contains(&format!("cannot listen on 127.0.0.1:{port}")), "{reported}");
 }
 
 #[test]
@@ -386,8 +386,8 @@ fn dead_letters_are_listed_filtered_and_purged() {
     let shown: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let messages: Vec<_> = shown.iter().map(|letter| letter["event"]["message"].as_str().unwrap()).collect();
     assert_eq!((code, messages), (0, vec!["m1", "m3"]));
-    let (code, _, said) = run(&["show", "--where", "level >="]);
-    assert!(code == 2 && said.contains("--where"), "{said}");
+    let (code, _, reported) = run(&["show", "--where", "level >="]);
+    assert!(code == 2 && reported.contains("--where"), "{reported}");
     let (_, text, _) = run(&["purge", "elastic", "--where", "level < WARN"]);
     assert!(text.contains("1 dead letters would be removed"), "{text}");
     let (_, text, _) = run(&["purge", "elastic", "--older-than", "1h", "--yes"]);

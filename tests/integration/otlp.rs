@@ -107,11 +107,14 @@ fn every_field_arrives_over_http() {
             let settings =
                 format!("url: '{}', protocol: {protocol}, compression: {compression}, {MORE}", web.url());
             run(dir.path(), LINES, &settings).assert_code(0);
-            for heard in web.requests() {
-                assert_eq!((heard.header("content-type"), heard.header("x-key")), (Some(kind), Some("k")));
-                assert_eq!(heard.header("authorization"), Some("Bearer geheim"));
+            for received in web.requests() {
                 assert_eq!(
-                    heard.header("content-encoding"),
+                    (received.header("content-type"), received.header("x-key")),
+                    (Some(kind), Some("k"))
+                );
+                assert_eq!(received.header("authorization"), Some("Bearer geheim"));
+                assert_eq!(
+                    received.header("content-encoding"),
                     Some(compression).filter(|name| *name != "none")
                 );
             }
@@ -185,7 +188,7 @@ fn assert_all_retried(name: &str, first: GrpcResponse) -> GrpcOutcome {
 
 #[test]
 fn grpc_errors_lose_nothing() {
-    for (name, say, told) in [
+    for (name, say, reported) in [
         ("unavailable", GrpcResponse::Status(14, "down", vec![]), "UNAVAILABLE: down"),
         ("no status", GrpcResponse::NoTrailers, "without a status"),
         ("gateway", GrpcResponse::Http(503), "503"),
@@ -194,7 +197,7 @@ fn grpc_errors_lose_nothing() {
         ("silence", GrpcResponse::Hang, "no response within"),
     ] {
         let came = assert_all_retried(name, say);
-        assert!(came.stderr.contains(told), "{name}: {}", came.stderr);
+        assert!(came.stderr.contains(reported), "{name}: {}", came.stderr);
     }
 }
 
@@ -213,13 +216,18 @@ fn partial_success_is_reported_and_never_retried() {
         assert!(done.stderr.contains("dead letters"), "{}", done.stderr);
     };
     let dir = test_dir();
-    let web = MockServer::start(move |heard| {
-        let answer = refuses(http_records(heard).len()).encode_to_vec();
+    let web = MockServer::start(move |received| {
+        let answer = refuses(http_records(received).len()).encode_to_vec();
         Web1::Full(200, vec![("Content-Type", "application/x-protobuf".to_owned())], answer)
     });
     let done = run(dir.path(), FIVE, &format!("url: '{}'", web.url())).assert_code(0);
-    let heard = web.requests();
-    check(dir.path(), done, heard.len(), heard.iter().map(|heard| http_records(heard).len()).sum());
+    let received = web.requests();
+    check(
+        dir.path(),
+        done,
+        received.len(),
+        received.iter().map(|received| http_records(received).len()).sum(),
+    );
     let dir = test_dir();
     let grpc = GrpcServer::start(None, move |_, call| GrpcResponse::Message(refuses(call.records.len())));
     let done = run(dir.path(), FIVE, &format!("url: '{}', protocol: grpc", grpc.url())).assert_code(0);
@@ -257,8 +265,8 @@ fn check_connect_verifies_that_records_are_accepted() {
     for (status, code, part) in
         [(200, 0, "accepts log records"), (401, 1, "401"), (404, 1, "404"), (500, 1, "500")]
     {
-        let web = MockServer::start(move |heard| {
-            assert!(http_records(heard).is_empty());
+        let web = MockServer::start(move |received| {
+            assert!(http_records(received).is_empty());
             Web1::status(status)
         });
         try_out(&web.url(), "http/protobuf", code, part);
@@ -287,7 +295,7 @@ fn an_address_may_have_a_path() {
         ("/api/ingest", "/api/ingest"),
     ] {
         for unknown in [404, 405, 403, 200] {
-            let web = MockServer::start(move |heard| match heard.path == receiver {
+            let web = MockServer::start(move |received| match received.path == receiver {
                 true => Web1::status(200),
                 // A web application returns its HTML page for any path.
                 false => {
@@ -297,8 +305,12 @@ fn an_address_may_have_a_path() {
             let dir = test_dir();
             let done = run(dir.path(), LINES, &format!("url: '{}{path}'", web.url())).assert_code(0);
             assert!(!done.stderr.contains("fails"), "{path}: {}", done.stderr);
-            let found: Vec<Record> =
-                web.requests().iter().filter(|heard| heard.path == receiver).flat_map(read_http).collect();
+            let found: Vec<Record> = web
+                .requests()
+                .iter()
+                .filter(|received| received.path == receiver)
+                .flat_map(read_http)
+                .collect();
             assert_eq!((found.len(), dead_letters(dir.path()).len()), (4, 0), "{path} {unknown}");
         }
     }
@@ -352,9 +364,9 @@ fn spans(dir: &Path, web: &MockServer) -> Vec<Value> {
     let settings = format!("url: '{}', signal: traces, protocol: http/json, {MORE}", web.url());
     run(dir, CALLS, &settings).assert_code(0);
     let mut all = Vec::new();
-    for heard in web.requests() {
-        assert_eq!((heard.method.as_str(), heard.path.as_str()), ("POST", "/v1/traces"));
-        let request: Value = serde_json::from_slice(&heard.body).unwrap();
+    for received in web.requests() {
+        assert_eq!((received.method.as_str(), received.path.as_str()), ("POST", "/v1/traces"));
+        let request: Value = serde_json::from_slice(&received.body).unwrap();
         for resource in request["resourceSpans"].as_array().unwrap() {
             let service = &resource["resource"]["attributes"].as_array().unwrap()[1];
             assert_eq!(

@@ -87,8 +87,8 @@ fn assert_all_messages<'a>(messages: impl Iterator<Item = &'a str>, times: usize
 
 #[test]
 fn every_pipeline_file_is_run_here() {
-    let folder = std::fs::read_dir(file("x").parent().unwrap()).unwrap();
-    let mut names: Vec<String> = folder
+    let directory = std::fs::read_dir(file("x").parent().unwrap()).unwrap();
+    let mut names: Vec<String> = directory
         .map(|entry| entry.unwrap().path())
         .filter(|path| path.extension().is_some_and(|ending| ending == "yaml"))
         .map(|path| path.file_stem().unwrap().to_str().unwrap().to_owned())
@@ -255,9 +255,12 @@ fn http_forward_sends_every_record_with_its_deployment() {
     let command = mcpp(["run"]).args([file("http-forward")]).args(["--once"]);
     let command = command.env("DOCKER_HOST", engine.host()).env("LABEL", &mark);
     command.env("URL", &web.url()).output().assert_code(0);
-    let heard = web.requests();
-    assert!(heard.iter().all(|heard| heard.header("x-deployment") == Some(server.name())), "{heard:?}");
-    let events: Vec<_> = heard.iter().flat_map(|heard| heard.lines()).collect();
+    let requests = web.requests();
+    assert!(
+        requests.iter().all(|requests| requests.header("x-deployment") == Some(server.name())),
+        "{requests:?}"
+    );
+    let events: Vec<_> = requests.iter().flat_map(|requests| requests.lines()).collect();
     assert_all_messages(events.iter().map(export::message), 1);
     export::assert_unique_ids(&events);
 }
@@ -454,8 +457,8 @@ fn tool_metrics_exposes_calls_to_scrapers() {
     let port = scrape::port();
     let command = mcpp(["run"]).args([file("tool-metrics")]).args(["--data-dir"]).args([dir.path()]);
     let command = command.env("DOCKER_HOST", engine.host()).env("LABEL", &mark);
-    let life = command.env("LISTEN", &format!("127.0.0.1:{port}")).start();
+    let process = command.env("LISTEN", &format!("127.0.0.1:{port}")).start();
     let calls = format!("mcp_tool_calls_total{{deployment=\"{}\",tool=\"read_file\"}} 1\n", server.name());
     wait_until("the call", || scrape::get(port, "/metrics").is_some_and(|text| text.contains(&calls)));
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
 }

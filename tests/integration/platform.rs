@@ -132,10 +132,10 @@ fn socket_permission_error_suggests_a_fix() {
         command.args(["--reuid=65534", "--regid=65534", "--clear-groups"]).arg(&program);
     }
     let done = command.env_clear().args(["list", "--host", &engine.host()]).output().unwrap();
-    let said = String::from_utf8_lossy(&done.stderr);
-    assert_eq!(done.status.code(), Some(1), "{said}");
-    assert!(said.contains("engine.sock: permission denied"), "{said}");
-    assert!(said.contains("try: sudo usermod -aG docker $USER"), "{said}");
+    let output = String::from_utf8_lossy(&done.stderr);
+    assert_eq!(done.status.code(), Some(1), "{output}");
+    assert!(output.contains("engine.sock: permission denied"), "{output}");
+    assert!(output.contains("try: sudo usermod -aG docker $USER"), "{output}");
 }
 
 #[test]
@@ -177,8 +177,8 @@ fn api_version_is_negotiated() {
             _ => Reply::Json(200, json!([])),
         });
         run(&engine, &["list"]).assert_code(0).assert_no_stderr();
-        let asked = engine.requests();
-        assert!(asked[1].starts_with(spoken), "{asked:?}");
+        let requested = engine.requests();
+        assert!(requested[1].starts_with(spoken), "{requested:?}");
     }
 }
 
@@ -292,8 +292,8 @@ fn ten_thousand_containers_are_listed() {
     let begun = Instant::now();
     let done = run(&engine, &["list", "--format", "json"]).assert_code(0).assert_no_stderr();
     println!("10,000 containers listed in {:?}", begun.elapsed());
-    let asked = engine.requests();
-    let of_containers: Vec<_> = asked.iter().filter(|path| path.contains("/containers/")).collect();
+    let requested = engine.requests();
+    let of_containers: Vec<_> = requested.iter().filter(|path| path.contains("/containers/")).collect();
     assert_eq!(of_containers.len(), 1, "one list, and no question about any of them: {of_containers:?}");
     assert_eq!(parsed(&done).as_array().unwrap().len(), 10_000);
     let table = run(&engine, &["list"]).assert_code(0).assert_no_stderr();
@@ -572,20 +572,20 @@ fn tls_engine() -> u16 {
 #[test]
 fn tls_uses_custom_ca_and_client_certificate() {
     let port = tls_engine();
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     for (from, to) in [("ca.pem", "ca.pem"), ("client.pem", "cert.pem"), ("client-key.pem", "key.pem")] {
-        std::fs::copy(certificates().join(from), folder.path().join(to)).unwrap();
+        std::fs::copy(certificates().join(from), directory.path().join(to)).unwrap();
     }
     let list = || {
         mcpp(["list", "--format", "json", "--host", &format!("tcp://localhost:{port}")])
             .env("DOCKER_TLS_VERIFY", "1")
-            .env("DOCKER_CERT_PATH", folder.path().to_str().unwrap())
+            .env("DOCKER_CERT_PATH", directory.path().to_str().unwrap())
     };
     assert_eq!(list().output().assert_code(0).assert_no_stderr().text(), "[]\n");
     // The server's certificate is not signed by this CA.
-    std::fs::copy(certificates().join("other-ca.pem"), folder.path().join("ca.pem")).unwrap();
+    std::fs::copy(certificates().join("other-ca.pem"), directory.path().join("ca.pem")).unwrap();
     list().output().assert_code(1).assert_stderr_contains("certificate");
-    std::fs::write(folder.path().join("ca.pem"), "nothing").unwrap();
+    std::fs::write(directory.path().join("ca.pem"), "nothing").unwrap();
     list().output().assert_code(1).assert_stderr_contains("ca.pem: no certificate found");
     // The server rejects clients without a certificate.
     let files = TlsFiles { ca: Some(certificates().join("ca.pem")), client: None };
@@ -621,17 +621,17 @@ fn following_resumes_after_a_long_outage() {
             _ => None,
         }
     });
-    let asked = || engine.requests().len();
+    let requested = || engine.requests().len();
     let dir = crate::harness::test_dir();
     let out = dir.path().join("out.txt");
     let life = with(&engine, &["logs", "--all", "--follow", "--output", out.to_str().unwrap()]).start();
     wait_until("a question about what happens", || {
         engine.requests().iter().any(|path| path.contains("/events"))
     });
-    let before = asked();
+    let before = requested();
     phase.store(1, Ordering::SeqCst);
     // After this many attempts the backoff is at its maximum.
-    wait_until("many tries", || asked() >= before + 8);
+    wait_until("many tries", || requested() >= before + 8);
     phase.store(2, Ordering::SeqCst);
     wait_until("its container", || {
         std::fs::read_to_string(&out).is_ok_and(|text| text.contains("behind it"))
@@ -756,7 +756,7 @@ fn past_events_are_emitted_once_and_in_order() {
     for events in [5, 0] {
         let done =
             mcpp(["run", "--once", &pipeline, "--data-dir"]).args([dir.path()]).output().assert_code(0);
-        let told = done.json().iter().filter(|event| event.get("event.kind").is_some()).count();
-        assert_eq!(told, events);
+        let reported = done.json().iter().filter(|event| event.get("event.kind").is_some()).count();
+        assert_eq!(reported, events);
     }
 }

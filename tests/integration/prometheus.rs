@@ -212,8 +212,8 @@ fn only_retryable_statuses_are_retried() {
         let life = mcpp(["run", &pipeline, "--data-dir"]).args([dir.path().join("data")]).start();
         wait_until("the next request", || web.requests().len() > 1);
         life.stop().assert_code(0).assert_stderr_contains(&format!("answered {status}"));
-        let heard = web.requests();
-        assert_eq!(heard[1].body == heard[0].body, again, "{status}");
+        let requests = web.requests();
+        assert_eq!(requests[1].body == requests[0].body, again, "{status}");
     }
 }
 

@@ -239,7 +239,7 @@ fn pass(
                 }
             }
             (Stage::Scan(_), None) => panic!("a Scan has a Memory"),
-            (Stage::Aggregator(_), _) => panic!("a fold stands before a sink"),
+            (Stage::Aggregator(_), _) => panic!("aggregators are in branches"),
         }
     }
 }

@@ -71,8 +71,8 @@ fn run(block: &str, dir: &Path) -> (bool, String, String) {
 fn the_first_block_shows_the_servers_and_their_tools() {
     let blocks = blocks();
     assert_eq!(blocks[0].0, "Try it");
-    let folder = tempfile::tempdir().unwrap();
-    let (good, stdout, stderr) = run(&blocks[0].1, folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let (good, stdout, stderr) = run(&blocks[0].1, directory.path());
     assert!(good, "{stderr}");
     for word in ["read_file", "slow_query", "calls", "errors", "p50", "p95", "quota exceeded"] {
         assert!(stdout.contains(word), "{word} is not in\n{stdout}");
@@ -87,11 +87,11 @@ fn the_second_block_is_the_one_that_runs_these_tests() {
 
 #[test]
 fn every_other_command_runs_and_prints_output() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let mut commands = 0;
     for (heading, block) in &blocks()[2..] {
         for command in block.lines() {
-            let (good, stdout, stderr) = run(command, folder.path());
+            let (good, stdout, stderr) = run(command, directory.path());
             assert!(good, "{heading}: {command}\n{stderr}");
             assert!(!stdout.trim().is_empty(), "{heading}: {command} prints nothing\n{stderr}");
             commands += 1;
@@ -121,9 +121,9 @@ fn links_resolve() {
 fn pipelines_are_valid() {
     let text = fs::read_to_string(Path::new(ROOT).join("README.md")).unwrap();
     let yaml = text.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
-    let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("readme.yaml"), yaml).unwrap();
-    let (good, _, stderr) = run("mcpp check readme.yaml pipelines/*.yaml", folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("readme.yaml"), yaml).unwrap();
+    let (good, _, stderr) = run("mcpp check readme.yaml pipelines/*.yaml", directory.path());
     assert!(good, "{stderr}");
 }
 
@@ -161,8 +161,8 @@ fn opensearch_tutorial_finds_the_error() {
         [("DOCKER_HOST", engine.host()), ("ELASTICSEARCH", search.url()), ("INDEX", &indices.name)];
     let exports: String =
         surroundings.iter().map(|(key, value)| format!("export {key}='{value}'\n")).collect();
-    let folder = tempfile::tempdir().unwrap();
-    let (good, stdout, stderr) = run(&format!("{exports}{steps}"), folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let (good, stdout, stderr) = run(&format!("{exports}{steps}"), directory.path());
     engine.try_cli(["rm", "--force", &name]);
     assert!(good, "{stdout}{stderr}");
     let (_, found) = stdout.rsplit_once("\"hits\"").unwrap();

@@ -109,9 +109,9 @@ fn check_flush_replay(delivered_first: bool) {
     let hurt = Run::new(dir.path(), "hurt", &log, "auto");
     let undisturbed = calm.start();
     if delivered_first {
-        let life = hurt.start();
+        let process = hurt.start();
         hurt.wait_for("late", "<<a-0>>");
-        life.stop().assert_code(0);
+        process.stop().assert_code(0);
     }
     hurt.break_late();
 
@@ -128,22 +128,22 @@ fn check_flush_replay(delivered_first: bool) {
     wait_until("the second cut", || open() == 2);
 
     // This run flushes it like the uninterrupted one, and is then killed.
-    let life = hurt.start();
+    let process = hurt.start();
     let path = hurt.path("good");
     wait_until("the second cut", || {
         String::from_utf8_lossy(&export::bytes(&path)).matches("Traceback").count() == 2
     });
-    life.kill();
+    process.kill();
     append(&log, BODY.to_owned() + FOOT + &line(4) + &line(5));
 
     hurt.repair_late();
-    let life = hurt.start();
+    let process = hurt.start();
     for run in [&calm, &hurt] {
         for sink in ["good", "late"] {
             run.wait_for(sink, "<<a-5>>");
         }
     }
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
     undisturbed.stop().assert_code(0);
     let expected = calm.events("good");
     export::assert_all_numbers(&expected, "a", 6);
@@ -167,9 +167,9 @@ fn record_open_at_a_kill_is_joined_with_its_continuation() {
     let dir = crate::harness::test_dir();
     let log = write_file(dir.path(), "app.log", line(0) + &line(1));
     let hurt = Run::new(dir.path(), "hurt", &log, "auto");
-    let life = hurt.start();
+    let process = hurt.start();
     hurt.wait_for("late", "<<a-0>>");
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
     hurt.break_late();
     for (number, part) in [HEAD, BODY, BODY].into_iter().enumerate() {
         append(&log, part);
@@ -182,10 +182,10 @@ fn record_open_at_a_kill_is_joined_with_its_continuation() {
     }
     append(&log, FOOT.to_owned() + &line(2) + &line(3));
     hurt.repair_late();
-    let life = hurt.start();
+    let process = hurt.start();
     hurt.wait_for("good", "<<a-3>>");
     hurt.wait_for("late", "<<a-3>>");
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
 
     let calm = Run::new(dir.path(), "calm", &log, "auto");
     calm.command().args(["--once"]).output().assert_code(0);
@@ -201,9 +201,9 @@ fn changed_stage_settings_lose_nothing() {
     let dir = crate::harness::test_dir();
     let log = write_file(dir.path(), "app.log", line(0) + &line(1));
     let run = Run::new(dir.path(), "run", &log, "auto");
-    let life = run.start();
+    let process = run.start();
     run.wait_for("good", "<<a-0>>");
-    life.stop().assert_code(0);
+    process.stop().assert_code(0);
     append(&log, line(2) + &HEAD.replace("failed", "failed <<a-3>>") + &BODY.replace("7", "7 <<a-4>>"));
     // Lines are in flight and the record is buffered.
     run.dies_at("before-cut", 1);
@@ -213,9 +213,9 @@ fn changed_stage_settings_lose_nothing() {
         run.configure("run", &log, parse);
         let next = 5 + number as u64 * 2;
         append(&log, format!("  still indented <<a-{next}>>\n") + &line(next + 1));
-        let life = run.start();
+        let process = run.start();
         run.wait_for("good", &format!("<<a-{}>>", next + 1));
-        life.kill();
+        process.kill();
     }
     run.configure("run", &log, "auto");
     run.command().args(["--once"]).output().assert_code(0);

@@ -8,17 +8,17 @@ use crate::harness::web::{HttpReply, MockServer};
 use crate::harness::{append, mcpp, spawn_in_pty, test_dir, wait_for, wait_until, write_file};
 
 /// Runs a shell command in which `mcpp` resolves to the binary under test.
-fn in_a_shell(line: &str, folder: &Path) -> std::process::Output {
+fn in_a_shell(line: &str, directory: &Path) -> std::process::Output {
     let line = format!("mcpp() {{ \"$MCPP\" \"$@\"; }}\n{line}");
     let mut shell = Command::new("bash");
-    shell.env("MCPP", env!("CARGO_BIN_EXE_mcpp")).current_dir(folder).args(["-c", &line]).output().unwrap()
+    shell.env("MCPP", env!("CARGO_BIN_EXE_mcpp")).current_dir(directory).args(["-c", &line]).output().unwrap()
 }
 
 #[test]
 fn a_run_that_leaves_dead_letters_ends_with_the_command_that_shows_them() {
     let dir = test_dir();
-    let web = MockServer::start(|heard| {
-        let refused = heard.body.windows(3).any(|part| part == b"bad");
+    let web = MockServer::start(|requests| {
+        let refused = requests.body.windows(3).any(|part| part == b"bad");
         if refused { HttpReply::status(400) } else { HttpReply::status(204) }
     });
     write_file(dir.path(), "in.log", "one good\ntwo bad\nthree bad\n");
@@ -60,10 +60,10 @@ fn a_run_that_leaves_dead_letters_ends_with_the_command_that_shows_them() {
 struct Running(Child);
 
 impl Running {
-    fn start(folder: &Path, more: &[&str]) -> Running {
-        let file = |name: &str| File::create(folder.join(name)).unwrap();
+    fn start(directory: &Path, more: &[&str]) -> Running {
+        let file = |name: &str| File::create(directory.join(name)).unwrap();
         let mut command = Command::new(env!("CARGO_BIN_EXE_mcpp"));
-        command.args(["run", "p.yaml", "--data-dir", "data"]).args(more).current_dir(folder);
+        command.args(["run", "p.yaml", "--data-dir", "data"]).args(more).current_dir(directory);
         command.env_remove("MCPP_LOG").stdin(Stdio::null()).stdout(file("stdout")).stderr(file("stderr"));
         Running(command.spawn().unwrap())
     }

@@ -284,13 +284,13 @@ fn records_and_levels_of_every_case_are_as_stated() {
 
 fn all_logs() -> Vec<String> {
     let mut files = Vec::new();
-    for folder in std::fs::read_dir(samples_dir()).expect("fixtures").flatten() {
-        if !folder.path().is_dir() {
+    for dir in std::fs::read_dir(samples_dir()).expect("fixtures").flatten() {
+        if !dir.path().is_dir() {
             continue;
         }
-        for file in std::fs::read_dir(folder.path()).expect("a folder of fixtures").flatten() {
+        for file in std::fs::read_dir(dir.path()).expect("a folder of fixtures").flatten() {
             let name =
-                format!("{}/{}", folder.file_name().to_string_lossy(), file.file_name().to_string_lossy());
+                format!("{}/{}", dir.file_name().to_string_lossy(), file.file_name().to_string_lossy());
             if name.ends_with(".log") {
                 files.push(name);
             }

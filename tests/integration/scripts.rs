@@ -78,9 +78,9 @@ fn python(machine: &Path) -> Command {
 /// Runs a script against the container engine, asserts success and returns its output.
 fn run(machine: &Path, args: &[&str]) -> String {
     let output = python(machine).args(args).env("DOCKER_HOST", services::docker().host()).output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{args:?}: {said}");
-    assert_eq!(said, "", "{args:?}");
+    let reported = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{args:?}: {reported}");
+    assert_eq!(reported, "", "{args:?}");
     String::from_utf8(output.stdout).unwrap()
 }
 
@@ -116,8 +116,8 @@ fn script(name: &str) -> String {
 
 #[test]
 fn log_analyzer_reports_one_or_all_deployments() {
-    let folder = test_dir();
-    let machine = machine(folder.path());
+    let directory = test_dir();
+    let machine = machine(directory.path());
     let containers = deployments();
     let name = containers[0].name();
     assert_eq!(run(&machine, &[&script("log_analyzer.py"), name]), analysis(name));
@@ -129,8 +129,8 @@ fn log_analyzer_reports_one_or_all_deployments() {
 
 #[test]
 fn the_metrics_script_collects_status_and_tools() {
-    let folder = test_dir();
-    let machine = machine(folder.path());
+    let directory = test_dir();
+    let machine = machine(directory.path());
     let containers = deployments();
     let all = run(&machine, &["-c", "import custom_metrics; custom_metrics.collect_metrics()"]);
     for (container, template) in containers.iter().zip(["filesystem", "github"]) {
@@ -178,8 +178,8 @@ fn the_metrics_script_collects_status_and_tools() {
 
 #[test]
 fn alert_script_reports_failed_and_degraded_deployments() {
-    let folder = test_dir();
-    let machine = machine(folder.path());
+    let directory = test_dir();
+    let machine = machine(directory.path());
     // Stub the alert's recipient.
     write_file(
         &machine,
@@ -200,17 +200,17 @@ fn alert_script_reports_failed_and_degraded_deployments() {
         services::docker().deployment("broken", services::BUSYBOX).command(["sh", "-c", "exit 3"]).start();
     assert_eq!(failed.wait(), 3);
     let script = format!("import alert_manager; alert_manager.AlertManager('{config}').check_deployments()");
-    let said = run(&machine, &["-c", &script]);
-    let told = |to: &str, of: &str, what: &str| {
-        said.lines().any(|line| line.starts_with(to) && line.contains(of) && line.contains(what))
+    let reported = run(&machine, &["-c", &script]);
+    let notices = |to: &str, of: &str, what: &str| {
+        reported.lines().any(|line| line.starts_with(to) && line.contains(of) && line.contains(what))
     };
     for to in ["http://slack.test/hook", "mail.test:25", "https://events.pagerduty.com/v2/enqueue"] {
-        assert!(told(to, failed.name(), "critical"), "{to} is not told of {}:\n{said}", failed.name());
+        assert!(notices(to, failed.name(), "critical"), "{to} is not told of {}:\n{reported}", failed.name());
     }
     for to in ["http://slack.test/hook", "mail.test:25"] {
         assert!(
-            told(to, troubled[0].name(), "warning"),
-            "{to} is not told of {}:\n{said}",
+            notices(to, troubled[0].name(), "warning"),
+            "{to} is not told of {}:\n{reported}",
             troubled[0].name()
         );
     }
@@ -218,25 +218,25 @@ fn alert_script_reports_failed_and_degraded_deployments() {
 
 #[test]
 fn the_benchmark_finds_the_tools_of_a_deployment() {
-    let folder = test_dir();
-    let machine = machine(folder.path());
+    let directory = test_dir();
+    let machine = machine(directory.path());
     // The script imports this module but does not use it.
     write_file(&machine, "requests.py", "");
     let tools = ["read_file", "list_folder", "delete"].map(|name| json!({ "name": name }));
-    let server = MockServer::start(move |heard| mcp::handle_request(heard, &json!(tools)));
+    let server = MockServer::start(move |requests| mcp::handle_request(requests, &json!(tools)));
     let deployment = services::docker().deployment("filesystem", services::BUSYBOX);
     let deployment = deployment.label("mcpp.url", &format!("{}/mcp", server.url()));
     let container = deployment.command(["sleep", "600"]).start();
-    let said = run(&machine, &[&script("benchmark.py"), container.name(), "1"]);
+    let reported = run(&machine, &[&script("benchmark.py"), container.name(), "1"]);
     for part in ["Benchmarking 3 tools for 1s", "read_file:\n   Calls: ", "delete:\n   Calls: ", "Memory: "] {
-        assert!(said.contains(part), "{part} is not in\n{said}");
+        assert!(reported.contains(part), "{part} is not in\n{reported}");
     }
 }
 
 #[test]
 fn output_and_exit_code_pass_through() {
-    let folder = test_dir();
-    let machine = machine(folder.path());
+    let directory = test_dir();
+    let machine = machine(directory.path());
     let call = |args: &[&str]| python(&machine).args(["-m", "mcp_platform"]).args(args).output().unwrap();
     let version = call(&["--version"]);
     assert!(version.status.success() && version.stdout.starts_with(b"mcpp "));

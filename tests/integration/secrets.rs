@@ -53,9 +53,9 @@ fn mode(path: &Path) -> u32 {
 }
 
 /// The modes of all files and directories below a directory.
-fn modes(folder: &Path) -> BTreeMap<PathBuf, u32> {
+fn modes(directory: &Path) -> BTreeMap<PathBuf, u32> {
     let mut found = BTreeMap::new();
-    for entry in fs::read_dir(folder).unwrap() {
+    for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         found.insert(path.clone(), mode(&path));
         if path.is_dir() {
@@ -76,11 +76,11 @@ fn variable_is_sent_unchanged_in_headers_and_urls() {
             web.url()
         );
         run(dir.path(), &sink, value).assert_code(0);
-        let heard = web.requests().split_off(before);
-        assert_eq!(heard.len(), 1, "{value}");
-        assert_eq!(heard[0].header("x-whole"), Some(value));
-        assert_eq!(heard[0].header("x-part"), Some(&*format!("{value}/box")));
-        let (path, query) = heard[0].path.split_once('?').unwrap();
+        let requests = web.requests().split_off(before);
+        assert_eq!(requests.len(), 1, "{value}");
+        assert_eq!(requests[0].header("x-whole"), Some(value));
+        assert_eq!(requests[0].header("x-part"), Some(&*format!("{value}/box")));
+        let (path, query) = requests[0].path.split_once('?').unwrap();
         assert_eq!(decoded(path), format!("/box/{value}/in"));
         assert_eq!(decoded(query), format!("key={value}"));
         assert!(!query["key=".len()..].contains(['&', '+', '#']), "{query}");
@@ -98,9 +98,9 @@ fn variable_is_sent_unchanged_in_labels_tenants_and_lines() {
             web.url()
         );
         run(dir.path(), &sink, value).assert_code(0);
-        let heard = web.requests().split_off(before);
-        assert_eq!(heard[0].header("x-scope-orgid"), Some(&*format!("t-{value}")));
-        let streams = loki::streams(&heard[0]);
+        let requests = web.requests().split_off(before);
+        assert_eq!(requests[0].header("x-scope-orgid"), Some(&*format!("t-{value}")));
+        let streams = loki::streams(&requests[0]);
         let labels = serde_json::json!(format!("box {value}")).to_string();
         assert!(streams[0].labels.contains(&labels), "{} has no {labels}", streams[0].labels);
         assert_eq!(streams[0].entries[0].line, format!("{value}: one"));
@@ -139,8 +139,8 @@ fn dead_letter_contains_no_secret_and_is_replayed_with_the_current_one() {
     let status = Arc::new(AtomicU16::new(400));
     let says = status.clone();
     // The server echoes the request.
-    let web = MockServer::start(move |heard| {
-        let sent = format!("{} {:?}", heard.path, heard.headers);
+    let web = MockServer::start(move |requests| {
+        let sent = format!("{} {:?}", requests.path, requests.headers);
         HttpReply::json(says.load(Ordering::SeqCst), &serde_json::json!({ "error": sent }))
     });
     let dir = test_dir();
@@ -176,9 +176,11 @@ fn dead_letter_contains_no_secret_and_is_replayed_with_the_current_one() {
     status.store(200, Ordering::SeqCst);
     let before = web.requests().len();
     dlq(&["replay", "out", "--pipeline", "app.yaml"], NEW).assert_code(0);
-    let heard = web.requests().split_off(before);
-    let sent: Vec<_> =
-        heard.iter().map(|heard| (decoded(&heard.path), heard.header("x-part").unwrap())).collect();
+    let requests = web.requests().split_off(before);
+    let sent: Vec<_> = requests
+        .iter()
+        .map(|requests| (decoded(&requests.path), requests.header("x-part").unwrap()))
+        .collect();
     let now = (format!("/in/box?key={NEW}"), &*format!("{NEW}/box"));
     let then = ("/in/box?key=first-release-77".to_owned(), "first-release-77/box");
     assert!(sent.len() == 2 && sent.contains(&now) && sent.contains(&then), "{sent:?}");
@@ -211,8 +213,8 @@ fn data_directory_is_private_to_its_owner() {
         }
     }
     // Modes left by an older version, in a volume that mcpp does not own.
-    for (folder, mode) in [(data.clone(), 0o775), (data.join("app"), 0o755)] {
-        fs::set_permissions(folder, fs::Permissions::from_mode(mode)).unwrap();
+    for (directory, mode) in [(data.clone(), 0o775), (data.join("app"), 0o755)] {
+        fs::set_permissions(directory, fs::Permissions::from_mode(mode)).unwrap();
     }
     mcpp(["run", "--once", "app.yaml", "--data-dir", "data"])
         .env("V", "")

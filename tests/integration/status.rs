@@ -84,9 +84,9 @@ fn figures_agree_with_dockers_own_client() {
     let container = container.command(["sh", "-c", "while :; do :; done"]).start();
     // Usage varies from second to second, so retry until the figures are close.
     wait_for("figures that agree", || {
-        let said =
+        let output =
             docker.cli(["stats", "--no-stream", "--format", "{{.CPUPerc}} {{.MemUsage}}", container.id()]);
-        let words: Vec<&str> = said.split_whitespace().collect();
+        let words: Vec<&str> = output.split_whitespace().collect();
         let one = run_json(&docker, &["status", container.name()]);
         let (cpu, memory) = (&one["container"]["cpu_percent"], &one["container"]["memory_usage"]);
         let theirs = (words[0].trim_end_matches('%').parse::<f64>().unwrap(), bytes(words[1]));
@@ -219,21 +219,21 @@ fn scripts_that_call_the_python_package_work() {
     let printing = "echo INFO tool_call: read_file; echo ERROR it broke; echo WARNING slow; sleep 600";
     let container = container.command(["sh", "-c", printing]).start();
     wait_until("three lines", || container.logs([""; 0]).0.lines().count() == 3);
-    let folder = crate::harness::test_dir();
+    let dir = crate::harness::test_dir();
     // Scripts call `python`, which not every machine has.
-    let python = crate::harness::write_file(folder.path(), "python", "#!/bin/sh\nexec python3 \"$@\"\n");
+    let python = crate::harness::write_file(dir.path(), "python", "#!/bin/sh\nexec python3 \"$@\"\n");
     std::fs::set_permissions(python, std::fs::Permissions::from_mode(0o755)).unwrap();
     let path = std::env::var("PATH").unwrap();
     let done = Command::new("python3")
         .args(["-c", SCRIPT, container.name()])
-        .env("PATH", format!("{}:{path}", folder.path().display()))
+        .env("PATH", format!("{}:{path}", dir.path().display()))
         .env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/contrib"))
         .env("MCPP_BIN", env!("CARGO_BIN_EXE_mcpp"))
         .env("DOCKER_HOST", docker.host())
         .env_remove("DOCKER_CONTEXT")
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&done.stderr);
-    assert!(done.status.success(), "{said}");
+    let output = String::from_utf8_lossy(&done.stderr);
+    assert!(done.status.success(), "{output}");
     assert_eq!(String::from_utf8_lossy(&done.stdout).trim(), "eng-script healthy running");
 }

@@ -383,15 +383,16 @@ fn counted(extract: &dyn DynScan, input: &[u8]) -> ([u64; 3], [bool; 3]) {
     let mut diags = Diags::default();
     let node = document::parse("tools", 0, &mut diags).expect("YAML");
     let settings = Settings { node: &node, dir: Path::new(".") };
-    let Some(Stage::Aggregator(fold)) = (mcpp::stages::metrics::KIND.build)(&settings, &mut diags) else {
+    let Some(Stage::Aggregator(aggregator)) = (mcpp::stages::metrics::KIND.build)(&settings, &mut diags)
+    else {
         panic!("{diags:?}")
     };
-    let mut part = fold.new_delta();
-    feed_to(extract, input, Feed::default(), &mut |batch| fold.absorb(&mut part, batch));
-    let mut total = fold.restore(None);
-    fold.add(&mut total, part);
+    let mut part = aggregator.new_delta();
+    feed_to(extract, input, Feed::default(), &mut |batch| aggregator.absorb(&mut part, batch));
+    let mut total = aggregator.restore(None);
+    aggregator.add(&mut total, part);
     let (mut counts, mut covered) = ([0; 3], [false; 3]);
-    for family in fold.snapshot(&total).families {
+    for family in aggregator.snapshot(&total).families {
         let names = ["mcp_tool_calls_total", "mcp_tool_errors_total", "mcp_tool_duration_seconds"];
         let signal = names.iter().position(|name| *name == &*family.name);
         for series in family.series {
@@ -442,11 +443,12 @@ fn unrelated_output_is_not_counted_as_calls() {
     // Python puts spaces after colons. Its durations have no conventional unit.
     let python = r#"{"time": "2025-12-22T14:12:42.123456", "level": "INFO", "msg": "tool finished", "tool": "a", "duration": 300}
 "#;
-    let said = r#"2025-12-22 14:12:02,360 - myserver - INFO - upstream said {"tool":"fetch","status":"error"}
+    let reported = r#"2025-12-22 14:12:02,360 - myserver - INFO - upstream said {"tool":"fetch","status":"error"}
 2025-12-22 14:12:03,360 - myserver - INFO - loaded {"tool": "fetch", "n": 1}
 INFO:srv:Calling tool: greet with args {'name': 'Bob'}
 "#;
-    for (lines, counts) in [(slow, [1, 0, 1]), (late, [3, 2, 3]), (python, [1, 0, 0]), (said, [0, 0, 0])] {
+    for (lines, counts) in [(slow, [1, 0, 1]), (late, [3, 2, 3]), (python, [1, 0, 0]), (reported, [0, 0, 0])]
+    {
         assert_eq!(counted(&*extract_with(""), lines.as_bytes()).0, counts, "{lines}");
     }
 }
@@ -463,11 +465,12 @@ impl Dice {
 
 fn all_logs() -> Vec<String> {
     let mut files = Vec::new();
-    for folder in std::fs::read_dir(samples_dir()).expect("fixtures").flatten().filter(|f| f.path().is_dir())
+    for directory in
+        std::fs::read_dir(samples_dir()).expect("fixtures").flatten().filter(|f| f.path().is_dir())
     {
-        for file in std::fs::read_dir(folder.path()).expect("a folder of fixtures").flatten() {
+        for file in std::fs::read_dir(directory.path()).expect("a folder of fixtures").flatten() {
             let name =
-                format!("{}/{}", folder.file_name().to_string_lossy(), file.file_name().to_string_lossy());
+                format!("{}/{}", directory.file_name().to_string_lossy(), file.file_name().to_string_lossy());
             if name.ends_with(".log") {
                 files.push(name);
             }

@@ -118,7 +118,7 @@ impl InputPatterns {
         if self.paths.iter().any(|path| matches(path, until, &mut unreadable)) {
             return None;
         }
-        let unreadable = || unreadable.map(|folder| self.describe(&PathProblem::Unreadable(folder)));
+        let unreadable = || unreadable.map(|directory| self.describe(&PathProblem::Unreadable(directory)));
         Some(Finding {
             severity: Severity::Warning,
             message: format!("no file matches {}", self.display_paths()),
@@ -142,14 +142,14 @@ impl InputPatterns {
     }
 
     fn describe(&self, problem: &PathProblem) -> String {
-        let folder = |path: &Path| match &self.unexpanded {
+        let directory = |path: &Path| match &self.unexpanded {
             Some(written) => format!("a directory in {written}"),
             None => format!("the directory {}", display_path(path)),
         };
         match problem {
-            PathProblem::Missing(path) => format!("{} does not exist", folder(path)),
-            PathProblem::Unreadable(path) => format!("{} cannot be read: permission denied", folder(path)),
-            PathProblem::NotADirectory(path) => format!("{} is a file", folder(path)),
+            PathProblem::Missing(path) => format!("{} does not exist", directory(path)),
+            PathProblem::Unreadable(path) => format!("{} cannot be read: permission denied", directory(path)),
+            PathProblem::NotADirectory(path) => format!("{} is a file", directory(path)),
         }
     }
 
@@ -208,13 +208,13 @@ fn is_pattern(part: &Path) -> bool {
 
 /// Finds the first missing or unreadable ancestor directory of a path or pattern. Stops at the first wildcard.
 fn path_problem(path: &Path) -> Option<PathProblem> {
-    let mut folder = PathBuf::new();
+    let mut directory = PathBuf::new();
     for part in path.components() {
         let part = Path::new(part.as_os_str());
-        let next = folder.join(part);
+        let next = directory.join(part);
         let denied = |error: std::io::Error| error.kind() == ErrorKind::PermissionDenied;
         if is_pattern(part) && !next.exists() {
-            return fs::read_dir(&folder).is_err_and(denied).then_some(PathProblem::Unreadable(folder));
+            return fs::read_dir(&directory).is_err_and(denied).then_some(PathProblem::Unreadable(directory));
         }
         match fs::metadata(&next) {
             Ok(metadata) if next != path && !metadata.is_dir() => {
@@ -224,9 +224,9 @@ fn path_problem(path: &Path) -> Option<PathProblem> {
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 return (next != path).then_some(PathProblem::Missing(next));
             }
-            Err(error) => return denied(error).then_some(PathProblem::Unreadable(folder)),
+            Err(error) => return denied(error).then_some(PathProblem::Unreadable(directory)),
         }
-        folder = next;
+        directory = next;
     }
     None
 }
@@ -234,8 +234,9 @@ fn path_problem(path: &Path) -> Option<PathProblem> {
 /// Finds a similarly named sibling of a missing file; the name is sanitised for the terminal.
 pub(super) fn similar_name(path: &Path) -> Option<String> {
     let name = path.file_name()?.to_str().filter(|name| !is_pattern(Path::new(name)))?;
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let entries = fs::read_dir(folder).ok()?.flatten().take(MAX_CANDIDATES);
+    let directory =
+        path.parent().filter(|directory| !directory.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let entries = fs::read_dir(directory).ok()?.flatten().take(MAX_CANDIDATES);
     let names: Vec<String> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
     suggest::near_miss(name, names.iter().map(String::as_str)).map(|near| display_path(Path::new(near)))
 }

@@ -59,17 +59,17 @@ pub(super) fn directories(scope: &DlqScope) -> Result<Vec<DlqDirectory>, u8> {
     let Some(named) = &scope.pipeline else {
         let all = pipeline_dirs(&resolve_data_dir(&scope.place)?).into_iter();
         let all = all.map(|(pipeline, home)| DlqDirectory { pipeline, path: home.join("dead-letters") });
-        return Ok(all.filter(|folder| folder.path.is_dir()).collect());
+        return Ok(all.filter(|dir| dir.path.is_dir()).collect());
     };
     let name = match Path::new(named).is_file() {
         true => load(&[named.into()])?.first().map_or_else(|| named.clone(), |plan| plan.name.clone()),
         false => named.clone(),
     };
-    let folder = directory_of(&scope.place, name)?;
-    if !folder.path.parent().is_some_and(Path::is_dir) {
-        return Err(fail(&format!("no saved data for pipeline `{}`", folder.pipeline.unwrap_or_default())));
+    let dir = directory_of(&scope.place, name)?;
+    if !dir.path.parent().is_some_and(Path::is_dir) {
+        return Err(fail(&format!("no saved data for pipeline `{}`", dir.pipeline.unwrap_or_default())));
     }
-    Ok(vec![folder])
+    Ok(vec![dir])
 }
 
 /// Loads the pipelines in these files.

@@ -46,9 +46,8 @@ fn example_lines_produce_their_signal() {
         !matches!((shows.format, signal), (CallFormat::Rule | CallFormat::Library, _) | (CallFormat::Rpc, 2))
             && !shows.examples[signal].is_empty()
     };
-    let folder = tempfile::tempdir().unwrap();
-    let path =
-        |shows: &FormatCoverage, signal: usize| folder.path().join(format!("{}-{signal}.log", shows.key));
+    let dir = tempfile::tempdir().unwrap();
+    let path = |shows: &FormatCoverage, signal: usize| dir.path().join(format!("{}-{signal}.log", shows.key));
     let quoted: Vec<(&FormatCoverage, usize)> = FORMATS
         .iter()
         .flat_map(|shows| [0, 1, 2].map(|signal| (shows, signal)))
@@ -138,8 +137,8 @@ fn snippets_enable_the_promised_signals() {
         ),
         ("line", LINE.snippet.to_owned()),
     ];
-    let folder = tempfile::tempdir().unwrap();
-    let path = |at: usize| folder.path().join(format!("{at}.log"));
+    let dir = tempfile::tempdir().unwrap();
+    let path = |at: usize| dir.path().join(format!("{at}.log"));
     for (at, (_, text)) in proofs.iter().enumerate() {
         std::fs::write(path(at), format!("{text}\n")).unwrap();
     }

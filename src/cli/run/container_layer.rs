@@ -12,7 +12,7 @@ pub(super) fn warning(data_dir: &Path) -> Option<String> {
     }
     // A directory that does not exist yet will be on its nearest ancestor's device.
     let path = std::path::absolute(data_dir).ok()?;
-    let existing = path.ancestors().find_map(|folder| fs::metadata(folder).ok())?;
+    let existing = path.ancestors().find_map(|dir| fs::metadata(dir).ok())?;
     let root = fs::metadata("/").ok()?;
     (existing.dev() == root.dev()).then(|| {
         format!(

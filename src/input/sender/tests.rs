@@ -26,11 +26,11 @@ fn open(sender: &SourceSender, name: &str) -> PartitionSender {
 fn window_holds_the_same_bytes_in_small_and_large_batches() {
     let (lane, _deliveries) = channel();
     let sender = SourceSender::new(vec![lane], None, 64 << 20, HashMap::new(), Arc::new(NoopObserver));
-    let outlet = open(&sender, "busy");
+    let partition_sender = open(&sender, "busy");
     for (size, most) in
         [(MAX_BATCH_BYTES, IN_FLIGHT), (8 * MAX_BATCH_BYTES, IN_FLIGHT), (MAX_BATCH_BYTES / 4, 12), (100, 48)]
     {
-        let rooms: Vec<BufferPermit> = std::iter::from_fn(|| outlet.try_acquire(size)).collect();
+        let rooms: Vec<BufferPermit> = std::iter::from_fn(|| partition_sender.try_acquire(size)).collect();
         assert_eq!(rooms.len(), most, "{size}");
     }
 }

@@ -344,10 +344,10 @@ mod tests {
         letters.write_letter(&letter(b"{\"a\": 1.50}\n", Some(frame))).unwrap();
         letters.write_letter(&letter(b"{}", Some(LetterFrame { body: Some(b"\xff\x00"), ..frame }))).unwrap();
         letters.write_letter(&DeadLetter::new("s", b"raw", "panic")).unwrap();
-        let folder = dir.path().join("dead-letters");
-        assert_eq!(sinks(&folder).unwrap(), ["s"]);
+        let directory = dir.path().join("dead-letters");
+        assert_eq!(sinks(&directory).unwrap(), ["s"]);
         let mut read = Vec::new();
-        for file in files(&folder, "s").unwrap() {
+        for file in files(&directory, "s").unwrap() {
             for_each_line(&file, |line| {
                 let letter = StoredLetter::parse(line).unwrap();
                 read.push((letter.frame(9), letter.text()));
@@ -368,16 +368,16 @@ mod tests {
     #[test]
     fn rotation_and_purge_keep_every_dead_letter_in_order() {
         let dir = tempfile::tempdir().unwrap();
-        let (letters, folder) = (DeadLetters::new(Some(dir.path())), dir.path().join("dead-letters"));
+        let (letters, directory) = (DeadLetters::new(Some(dir.path())), dir.path().join("dead-letters"));
         for text in ["a", "b", "c"] {
             if text == "c" {
-                rewrite(&files(&folder, "s").unwrap()[0], |_| None).unwrap();
+                rewrite(&files(&directory, "s").unwrap()[0], |_| None).unwrap();
             }
             letters.write_letter(&DeadLetter::new("s", text.as_bytes(), "no")).unwrap();
-            rotate(&folder, "s").unwrap();
+            rotate(&directory, "s").unwrap();
         }
         let mut found = Vec::new();
-        for file in files(&folder, "s").unwrap() {
+        for file in files(&directory, "s").unwrap() {
             for_each_line(&file, |line| found.extend(StoredLetter::parse(line).unwrap().text())).unwrap();
         }
         assert_eq!(found, b"bc");
@@ -387,7 +387,7 @@ mod tests {
     fn concurrent_rotation_loses_no_dead_letters() {
         let dir = tempfile::tempdir().unwrap();
         let letters = DeadLetters::new(Some(dir.path()));
-        let folder = dir.path().join("dead-letters");
+        let directory = dir.path().join("dead-letters");
         std::thread::scope(|scope| {
             scope.spawn(|| {
                 for n in 0..500 {
@@ -396,13 +396,13 @@ mod tests {
             });
             scope.spawn(|| {
                 for _ in 0..50 {
-                    rotate(&folder, "s").unwrap();
+                    rotate(&directory, "s").unwrap();
                 }
             });
         });
-        rotate(&folder, "s").unwrap();
+        rotate(&directory, "s").unwrap();
         let mut found = Vec::new();
-        for file in files(&folder, "s").unwrap() {
+        for file in files(&directory, "s").unwrap() {
             rewrite(&file, |line| {
                 let raw: u32 = StoredLetter::parse(line).unwrap().raw.unwrap().parse().unwrap();
                 found.push(raw);
@@ -412,7 +412,7 @@ mod tests {
         }
         assert_eq!(found, (0..500).collect::<Vec<_>>());
         let mut left = 0;
-        for file in files(&folder, "s").unwrap() {
+        for file in files(&directory, "s").unwrap() {
             for_each_line(&file, |_| left += 1).unwrap();
         }
         assert_eq!(left, 250);

@@ -88,10 +88,10 @@ impl<'a> DeliveryQueues<'a> {
     /// Wraps the main queue and restores a queue for each group spool left by an earlier process.
     pub(super) fn open(main: DeliveryQueue<'a>) -> DeliveryQueues<'a> {
         let mut queues = DeliveryQueues { main, groups: BTreeMap::new(), turn: 0 };
-        let Some(folder) = queues.main.spool.as_ref().map(|spool| spool.dir().join("groups")) else {
+        let Some(directory) = queues.main.spool.as_ref().map(|spool| spool.dir().join("groups")) else {
             return queues;
         };
-        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
             let name = entry.file_name();
             let Some(key) = name.to_str().and_then(|name| u64::from_str_radix(name, 16).ok()) else {
                 continue;
@@ -312,11 +312,11 @@ impl<'a> DeliveryQueue<'a> {
 
     /// Opens a group queue's spool. Does nothing for the main queue, whose spool is opened at startup.
     pub(super) fn open_spool(&mut self) {
-        let Some(GroupQueue { dir: Some(folder), settings, .. }) = &self.group else { return };
+        let Some(GroupQueue { dir: Some(directory), settings, .. }) = &self.group else { return };
         if self.spool.is_some() {
             return;
         }
-        match Spool::open(folder, settings.clone()) {
+        match Spool::open(directory, settings.clone()) {
             Ok(spool) => {
                 let recovered = spool.events();
                 let moving = self.context.counters.update_guard();
@@ -343,11 +343,11 @@ impl<'a> DeliveryQueue<'a> {
     /// Removes the spool directory of an empty queue.
     fn remove(mut self) {
         if self.spool.take().is_some()
-            && let Some(folder) = self.group.and_then(|group| group.dir)
+            && let Some(directory) = self.group.and_then(|group| group.dir)
         {
             // Errors are harmless: the spool is empty.
-            let _ = fs::remove_dir_all(&folder);
-            let _ = folder.parent().map(fs::remove_dir);
+            let _ = fs::remove_dir_all(&directory);
+            let _ = directory.parent().map(fs::remove_dir);
         }
     }
 

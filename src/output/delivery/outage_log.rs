@@ -43,7 +43,7 @@ impl OutageLog {
         if first && self.recovered_after.take().is_none() {
             (self.delivered, self.lost) = (0, 0);
         }
-        if self.failure_logged_at.is_some_and(|told| now < told + LOG_INTERVAL) {
+        if self.failure_logged_at.is_some_and(|reported| now < reported + LOG_INTERVAL) {
             return;
         }
         let (bytes, max_bytes) = (health.spool_bytes.get(), health.spool_max.get());

@@ -469,7 +469,7 @@ impl Spool {
 }
 
 fn sync_dir(dir: &Path) -> Result<(), SpoolError> {
-    File::open(dir).and_then(|folder| folder.sync_all()).map_err(|cause| io_error(dir, cause))
+    File::open(dir).and_then(|directory| directory.sync_all()).map_err(|cause| io_error(dir, cause))
 }
 
 fn read_cursor(path: &Path) -> Result<u64, SpoolError> {

@@ -161,7 +161,7 @@ fn deliver(
     stop: Option<Duration>,
 ) -> Outcome {
     let settings = SpoolSettings { max_size: Size(4 << 20), when_full: WhenFull::Block };
-    let spool = spool.map(|folder| Spool::open(folder, settings).unwrap());
+    let spool = spool.map(|directory| Spool::open(directory, settings).unwrap());
     deliver_with(remote, delivery, spool, batches, stop)
 }
 
@@ -228,9 +228,9 @@ fn deliver_timed(
     let health = SinkHealth::default();
     let letters = Mutex::new(Vec::new());
     let (giving_up, stopping) = (AtomicBool::new(false), AtomicBool::new(!import));
-    let asked = std::cell::Cell::new(0);
+    let requested = std::cell::Cell::new(0);
     let dead_letter = |letter: &DeadLetter<'_>| {
-        takes(asked.replace(asked.get() + 1))?;
+        takes(requested.replace(requested.get() + 1))?;
         let body = String::from_utf8_lossy(letter.body).into_owned();
         letters.lock().unwrap().push((body, letter.status, letter.reason.to_owned()));
         Ok(())
@@ -240,10 +240,10 @@ fn deliver_timed(
     let ended = runtime.block_on(async {
         let (sender, inbox) = unbounded_channel();
         let feed = async {
-            for (bodies, ledger) in batches.iter().zip(&ledgers) {
+            for (bodies, tracker) in batches.iter().zip(&ledgers) {
                 counters.read.add(bodies.len() as u64);
                 counters.in_flight.add(bodies.len() as u64);
-                let receipt = ledger.open().remove(0);
+                let receipt = tracker.open().remove(0);
                 sender
                     .send(EncodedBatch { chunk: chunk(bodies, remote.groups), receipt, lease: None })
                     .unwrap();
@@ -282,7 +282,7 @@ fn deliver_timed(
             },
         }
     });
-    let settled = ledgers.iter().map(|ledger| ledger.in_flight() == 0 && !ledger.is_lost(0)).collect();
+    let settled = ledgers.iter().map(|tracker| tracker.in_flight() == 0 && !tracker.is_lost(0)).collect();
     Outcome { ended, letters: letters.into_inner().unwrap(), counters, acked: settled }
 }
 
@@ -344,8 +344,8 @@ fn rejected_event_is_acked_only_after_its_dead_letter_is_written() {
         Err(std::io::ErrorKind::StorageFull.into())
     }
     let remote = refuses();
-    let outcome = deliver_to(&remote, &fast_options(), None, &batches(1, 3), None, |asked| {
-        if asked == 1 { full() } else { Ok(()) }
+    let outcome = deliver_to(&remote, &fast_options(), None, &batches(1, 3), None, |requested| {
+        if requested == 1 { full() } else { Ok(()) }
     });
     assert_eq!((outcome.ended, outcome.letters.len(), outcome.acked), (Delivered::All, 3, vec![true]));
     assert_eq!(remote.attempts.load(Ordering::SeqCst), 1);
@@ -919,10 +919,10 @@ fn poison_event_does_not_keep_others_in_the_spool_at_shutdown() {
 #[test]
 fn spilling_resumes_after_a_disk_error_without_new_input() {
     let dir = tempfile::tempdir().unwrap();
-    let folder = dir.path().join("sink");
-    let spool = Spool::open(&folder, SpoolSettings::default()).unwrap();
-    std::fs::remove_dir_all(&folder).unwrap();
-    let back = folder.clone();
+    let directory = dir.path().join("sink");
+    let spool = Spool::open(&directory, SpoolSettings::default()).unwrap();
+    std::fs::remove_dir_all(&directory).unwrap();
+    let back = directory.clone();
     let remote = ScriptedSink::new(move |attempt, _| {
         if attempt == 5 {
             std::fs::create_dir(&back).unwrap();
@@ -1101,8 +1101,8 @@ fn flaky_sink(seed: u64, groups: Grouping) -> ScriptedSink {
 fn bodies_in(dir: &Path) -> Vec<String> {
     let mut bodies = Vec::new();
     let groups = std::fs::read_dir(dir.join("groups")).into_iter().flatten().flatten();
-    for folder in groups.map(|group| group.path()).chain([dir.to_owned()]) {
-        let mut spool = Spool::open(&folder, SpoolSettings::default()).unwrap();
+    for directory in groups.map(|group| group.path()).chain([dir.to_owned()]) {
+        let mut spool = Spool::open(&directory, SpoolSettings::default()).unwrap();
         while let Some((entry, chunk)) = spool.read().unwrap() {
             let settled: Vec<_> = spool.acked_events(entry).collect();
             let waits = |at: &usize| !settled.iter().any(|(from, to)| (*from..*to).contains(&(*at as u32)));

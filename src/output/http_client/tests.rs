@@ -28,8 +28,8 @@ fn status_maps_to_the_right_error() {
         Err(RequestError::Later { .. } | RequestError::Failed { .. }) => "later",
         Err(RequestError::Denied { .. }) => "denied",
         Err(RequestError::TooLarge { .. }) => "too large",
-        Err(RequestError::Refused { status: told, .. }) => {
-            assert_eq!(told, Some(status));
+        Err(RequestError::Refused { status: reported, .. }) => {
+            assert_eq!(reported, Some(status));
             "refused"
         }
     };
@@ -124,20 +124,20 @@ fn echoed_secrets_are_masked() {
         auth: Some(&auth),
         connect_timeout: Duration::from_secs(5),
     };
-    let mut wire = HttpClient::from_settings(&connection, &given, &mut diags).unwrap();
+    let mut client = HttpClient::from_settings(&connection, &given, &mut diags).unwrap();
     let setting = |path: &[&str]| {
         let node = path.iter().fold(&node, |node, key| node.get(key).unwrap());
         node.to_json().as_str().unwrap().to_owned()
     };
-    wire.use_endpoint(&EndpointAddress::parse(&setting(&["url"]), 0..1, &mut diags).unwrap());
+    client.use_endpoint(&EndpointAddress::parse(&setting(&["url"]), 0..1, &mut diags).unwrap());
     for name in ["X-Team", "X-Key"] {
-        wire.mask_header(name, &setting(&["headers", name]), &given);
+        client.mask_header(name, &setting(&["headers", name]), &given);
     }
     assert!(!diags.has_errors(), "{:?}", diags.findings);
     let url = setting(&["url"]);
-    wire.mask_path(&url, &given);
-    assert_eq!(wire.display_url(&Url::parse(&url).unwrap()), "http://h/***/in");
-    for (said, shown) in [
+    client.mask_path(&url, &given);
+    assert_eq!(client.display_url(&Url::parse(&url).unwrap()), "http://h/***/in");
+    for (output, shown) in [
         ("who is va+l/ops?", "who is ***/ops?"),
         ("/va%2Bl", "/***"),
         ("key literal 7", "key *** 7"),
@@ -146,8 +146,8 @@ fn echoed_secrets_are_masked() {
         ("id:apik, aWQ6YXBpaw==", "***, ***"),
         ("X-Team: ops", "X-Team: ops"),
     ] {
-        let reply = HttpResponse { secrets: wire.secrets.clone(), ..reply(400, &[], said) };
-        assert_eq!((reply.body_excerpt().as_str(), reply.quote(said).as_str()), (shown, shown));
+        let reply = HttpResponse { secrets: client.secrets.clone(), ..reply(400, &[], output) };
+        assert_eq!((reply.body_excerpt().as_str(), reply.quote(output).as_str()), (shown, shown));
     }
 }
 
@@ -211,10 +211,10 @@ fn credentials_become_one_header() {
 
 #[test]
 fn certificates_are_loaded_and_errors_have_a_location() {
-    let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/tls");
+    let directory = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/tls");
     let read = |text: &str| {
         let (node, mut diags) = (node(text), Diags::default());
-        let given = Settings { node: &node, dir: &folder };
+        let given = Settings { node: &node, dir: &directory };
         let tls: TlsSettings = serde_json::from_value(node.get("tls").unwrap().to_json()).unwrap();
         let connection = ConnectionSettings {
             tls: &tls,

@@ -71,7 +71,7 @@ fn date_is_printed_when_the_day_changes() {
     for hours in [0, 6, 7] {
         sample.row(b"m").timestamp = TIME + hours * HOUR;
     }
-    sample.row(b"nobody knows").engine_time = NO_TIME;
+    sample.row(b"time unknown").engine_time = NO_TIME;
     assert_eq!(
         lines(&sample, &Human::default(), false, None),
         "── 2026-01-27 Tue +01:00 ──\n\
@@ -79,7 +79,7 @@ fn date_is_printed_when_the_day_changes() {
          23:47:30.124       m\n\
          ── 2026-01-28 Wed +01:00 ──\n\
          00:47:30.124       m\n\
-         \u{20}                  nobody knows\n"
+         \u{20}                  time unknown\n"
     );
 }
 

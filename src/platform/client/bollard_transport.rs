@@ -32,18 +32,18 @@ impl Client {
             EngineConnection::Tls(stream) => stream,
         };
         let exchange = async { request(self.bollard_over(socket).await?).await };
-        let (host, asked, after) = (self.address().to_string(), path.to_owned(), self.timeouts.read);
+        let (host, resource, after) = (self.address().to_string(), path.to_owned(), self.timeouts.read);
         let Ok(result) = tokio::time::timeout(after, exchange).await else {
-            return Err(ClientError::Timeout { host, asked, after });
+            return Err(ClientError::Timeout { host, resource, after });
         };
         result.map_err(|error| match error {
             Error::DockerResponseServerError { status_code, message } => {
-                ClientError::from_status(host, asked, status_code, message)
+                ClientError::from_status(host, resource, status_code, message)
             }
             Error::IOError { .. } | Error::HyperResponseError { .. } => {
-                ClientError::Disconnected { host, asked, cause: io::Error::other(error) }
+                ClientError::Disconnected { host, resource, cause: io::Error::other(error) }
             }
-            _ => ClientError::InvalidResponse { host, asked, why: error_chain(&error) },
+            _ => ClientError::InvalidResponse { host, resource, why: error_chain(&error) },
         })
     }
 

@@ -25,43 +25,43 @@ pub enum ClientError {
         why: String,
     },
     /// The engine accepted the connection, but a read timed out.
-    #[error("{host} timed out after {after:?} on {asked}")]
+    #[error("{host} timed out after {after:?} on {resource}")]
     Timeout {
         /// The engine's address.
         host: String,
         /// The requested path.
-        asked: String,
+        resource: String,
         /// The timeout that expired.
         after: Duration,
     },
     /// The connection closed before the response was complete.
-    #[error("{host} closed the connection during the request for {asked}")]
+    #[error("{host} closed the connection during the request for {resource}")]
     Disconnected {
         /// The engine's address.
         host: String,
         /// The requested path.
-        asked: String,
+        resource: String,
         /// The underlying error.
         #[source]
         cause: io::Error,
     },
     /// The response is not a valid API response.
-    #[error("invalid response from {host} for {asked}: {why}")]
+    #[error("invalid response from {host} for {resource}: {why}")]
     InvalidResponse {
         /// The engine's address.
         host: String,
         /// The requested path.
-        asked: String,
+        resource: String,
         /// The reason.
         why: String,
     },
     /// The response exceeds the size limit.
-    #[error("the response from {host} for {asked} is longer than {limit} bytes")]
+    #[error("the response from {host} for {resource} is longer than {limit} bytes")]
     TooLarge {
         /// The engine's address.
         host: String,
         /// The requested path.
-        asked: String,
+        resource: String,
         /// The limit in bytes.
         limit: usize,
     },
@@ -76,42 +76,42 @@ pub enum ClientError {
         oldest: ApiVersion,
     },
     /// Status 404, such as for a removed container.
-    #[error("{host}: {asked} not found: {message}")]
+    #[error("{host}: {resource} not found: {message}")]
     NotFound {
         /// The engine's address.
         host: String,
         /// The requested path.
-        asked: String,
+        resource: String,
         /// The engine's message.
         message: String,
     },
     /// Status 409: the container's state does not allow the request.
-    #[error("{host} reports a conflict for {asked}: {message}")]
+    #[error("{host} reports a conflict for {resource}: {message}")]
     Conflict {
         /// The engine's address.
         host: String,
         /// The requested path.
-        asked: String,
+        resource: String,
         /// The engine's message.
         message: String,
     },
     /// Status 501, such as for a log driver that does not support reading.
-    #[error("{host} does not support {asked}: {message}")]
+    #[error("{host} does not support {resource}: {message}")]
     Unsupported {
         /// The engine's address.
         host: String,
         /// The requested path.
-        asked: String,
+        resource: String,
         /// The engine's message.
         message: String,
     },
     /// Any other status.
-    #[error("{host} returned {status} for {asked}: {message}")]
+    #[error("{host} returned {status} for {resource}: {message}")]
     Rejected {
         /// The engine's address.
         host: String,
         /// The requested path.
-        asked: String,
+        resource: String,
         /// The HTTP status.
         status: u16,
         /// The engine's message.
@@ -120,23 +120,23 @@ pub enum ClientError {
 }
 
 impl ClientError {
-    pub(super) fn from_status(host: String, asked: String, status: u16, message: String) -> ClientError {
+    pub(super) fn from_status(host: String, resource: String, status: u16, message: String) -> ClientError {
         match status {
             // Podman returns this for a container that is removed during the request.
-            500 if message.contains("no such container") => ClientError::NotFound { host, asked, message },
-            404 => ClientError::NotFound { host, asked, message },
-            409 => ClientError::Conflict { host, asked, message },
-            501 => ClientError::Unsupported { host, asked, message },
-            _ => ClientError::Rejected { host, asked, status, message },
+            500 if message.contains("no such container") => ClientError::NotFound { host, resource, message },
+            404 => ClientError::NotFound { host, resource, message },
+            409 => ClientError::Conflict { host, resource, message },
+            501 => ClientError::Unsupported { host, resource, message },
+            _ => ClientError::Rejected { host, resource, status, message },
         }
     }
 
-    pub(super) fn from_http(host: &str, asked: &str, cause: io::Error) -> ClientError {
-        let (host, asked) = (host.to_owned(), asked.to_owned());
+    pub(super) fn from_http(host: &str, resource: &str, cause: io::Error) -> ClientError {
+        let (host, resource) = (host.to_owned(), resource.to_owned());
         if cause.kind() == io::ErrorKind::InvalidData {
-            return ClientError::InvalidResponse { host, asked, why: format!("not valid HTTP ({cause})") };
+            return ClientError::InvalidResponse { host, resource, why: format!("not valid HTTP ({cause})") };
         }
-        ClientError::Disconnected { host, asked, cause }
+        ClientError::Disconnected { host, resource, cause }
     }
 
     /// The engine's error message, if any.

@@ -17,28 +17,28 @@ fn describe_candidates(wanted: &EngineChoice, env: &Environment) -> (String, Vec
 #[test]
 fn explicit_engine_has_no_fallback() {
     let dir = tempfile::tempdir().unwrap();
-    let folder = dir.path().join("contexts/meta/aa");
-    std::fs::create_dir_all(&folder).unwrap();
+    let directory = dir.path().join("contexts/meta/aa");
+    std::fs::create_dir_all(&directory).unwrap();
     let meta = r#"{"Name":"prod","Endpoints":{"docker":{"Host":"tcp://prod:2375"}}}"#;
-    std::fs::write(folder.join("meta.json"), meta).unwrap();
+    std::fs::write(directory.join("meta.json"), meta).unwrap();
     std::fs::write(dir.path().join("config.json"), r#"{"currentContext":"prod"}"#).unwrap();
     let config = ("DOCKER_CONFIG", dir.path().to_str().unwrap());
     let host = EngineChoice { host: Some("unix:///a.sock".into()), product: None };
     let all = [config, ("DOCKER_HOST", "unix:///b.sock"), ("DOCKER_CONTEXT", "nowhere")];
-    let nobody = EngineChoice::default();
+    let unset = EngineChoice::default();
     for (wanted, variables, by, place) in [
         (&host, &all[..], "--host", "unix:///a.sock"),
-        (&nobody, &all[..], "DOCKER_HOST", "unix:///b.sock"),
-        (&nobody, &[config, ("DOCKER_CONTEXT", "prod")], "DOCKER_CONTEXT=prod", "tcp://prod:2375"),
-        (&nobody, &[config], "Docker's current context 'prod'", "tcp://prod:2375"),
-        (&nobody, &[config, ("DOCKER_HOST", "")], "Docker's current context 'prod'", "tcp://prod:2375"),
+        (&unset, &all[..], "DOCKER_HOST", "unix:///b.sock"),
+        (&unset, &[config, ("DOCKER_CONTEXT", "prod")], "DOCKER_CONTEXT=prod", "tcp://prod:2375"),
+        (&unset, &[config], "Docker's current context 'prod'", "tcp://prod:2375"),
+        (&unset, &[config, ("DOCKER_HOST", "")], "Docker's current context 'prod'", "tcp://prod:2375"),
     ] {
         let expected = (by.to_owned(), vec![place.to_owned()]);
         assert_eq!(describe_candidates(wanted, &environment(variables)), expected);
     }
-    let (_, wrong) = describe_candidates(&nobody, &environment(&[config, ("DOCKER_CONTEXT", "nowhere")]));
+    let (_, wrong) = describe_candidates(&unset, &environment(&[config, ("DOCKER_CONTEXT", "nowhere")]));
     assert_eq!(wrong, ["nowhere: there is no context 'nowhere'; there are: prod"]);
-    let (by, usual) = describe_candidates(&nobody, &environment(&[config, ("DOCKER_CONTEXT", "default")]));
+    let (by, usual) = describe_candidates(&unset, &environment(&[config, ("DOCKER_CONTEXT", "default")]));
     assert_eq!((by.as_str(), usual.len()), ("the default sockets", 4));
 }
 
@@ -54,8 +54,8 @@ fn default_sockets_are_tried_in_order() {
     assert_eq!(usual, expected);
     let root = Environment { user: Some(0), ..Environment::default() };
     assert_eq!(describe_candidates(&EngineChoice::default(), &root).1.len(), 2);
-    let told = environment(&[("XDG_RUNTIME_DIR", "/x")]);
-    assert_eq!(describe_candidates(&EngineChoice::default(), &told).1[1], "unix:///x/docker.sock");
+    let reported = environment(&[("XDG_RUNTIME_DIR", "/x")]);
+    assert_eq!(describe_candidates(&EngineChoice::default(), &reported).1[1], "unix:///x/docker.sock");
 }
 
 #[test]
@@ -64,9 +64,9 @@ fn environment_variables_enable_tls() {
     for name in ["ca.pem", "cert.pem", "key.pem"] {
         std::fs::write(dir.path().join(name), "").unwrap();
     }
-    let folder = dir.path().to_str().unwrap();
+    let directory = dir.path().to_str().unwrap();
     let variables =
-        [("DOCKER_HOST", "tcp://engine"), ("DOCKER_TLS_VERIFY", "1"), ("DOCKER_CERT_PATH", folder)];
+        [("DOCKER_HOST", "tcp://engine"), ("DOCKER_TLS_VERIFY", "1"), ("DOCKER_CERT_PATH", directory)];
     let (_, places) = candidates(&EngineChoice::default(), &environment(&variables));
     let Some(Ok(Address::Tls { port: 2376, files, .. })) = places.first() else { panic!("{places:?}") };
     assert!(files.ca.is_some() && files.client.is_some());

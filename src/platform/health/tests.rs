@@ -130,7 +130,7 @@ fn restarts_count_in_their_window() {
 
 #[test]
 fn only_a_start_after_an_exit_is_a_restart() {
-    let happening = |action: ContainerAction, minutes: i64| ContainerEvent {
+    let event = |action: ContainerAction, minutes: i64| ContainerEvent {
         id: "ab".into(),
         name: None,
         action,
@@ -149,7 +149,7 @@ fn only_a_start_after_an_exit_is_a_restart() {
         (ContainerAction::Start, 4),
         (ContainerAction::Start, 3),
     ] {
-        lately.add(&happening(action, minutes));
+        lately.add(&event(action, minutes));
     }
     assert_eq!(lately.restarts, [minutes_ago(7), minutes_ago(4)]);
     let deployment = running();

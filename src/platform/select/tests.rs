@@ -71,11 +71,11 @@ fn unknown_target_suggests_a_similar_name() {
         ("aa11", "'aa11' is a prefix of 2 ids: mcp-filesystem-1, mcp-filesystem-10"),
     ] {
         let misses = targets(&[target]).resolve(&deployments()).unwrap_err();
-        let said = misses[0].to_string();
+        let output = misses[0].to_string();
         if target == "mcp-filesystem-" {
-            assert!(said.contains("did you mean 'mcp-filesystem-1' (running)?"), "{said}");
+            assert!(output.contains("did you mean 'mcp-filesystem-1' (running)?"), "{output}");
         } else {
-            assert_eq!(said, expected);
+            assert_eq!(output, expected);
         }
     }
     // A glob may match containers that appear later.
@@ -159,8 +159,8 @@ fn unmatched_selection_lists_running_containers_by_similarity() {
             Some("no container matches 'web'; running: web, github, mcp-filesystem-1, mcp-filesystem-10, x"),
         ),
     ] {
-        let said = selection.unmatched(&all).map(|unmatched| unmatched.to_string());
-        assert_eq!(said.as_deref(), expected, "{selection:?}");
+        let output = selection.unmatched(&all).map(|unmatched| unmatched.to_string());
+        assert_eq!(output.as_deref(), expected, "{selection:?}");
     }
     all.iter_mut().for_each(|one| one.labels.clear());
     all.truncate(2);

@@ -157,7 +157,7 @@ fn new_events_do_not_count_towards_tail() {
             };
             assert_eq!(send(0..0, u64::MAX, false), "");
             assert_eq!(send(1..3, u64::MAX, false), "");
-            assert_eq!(send(0..0, 3, false), "", "the third may go on");
+            assert_eq!(send(0..0, 3, false), "", "the third may continue");
             assert_eq!(send(3..6, 3, true), "3\n4\n5\n", "{time} {order:?}");
             assert_eq!(send(6..7, 3, true), "3\n4\n5\n6\n");
         }
@@ -230,17 +230,16 @@ fn a_terminal_gets_no_controls_in_any_format_and_a_pipe_gets_every_byte() {
 
 #[test]
 fn path_redirects_output_to_a_file() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let settings = ConsoleSettings { path: Some("out.txt".to_owned()), ..ConsoleSettings::default() };
-    std::fs::write(folder.path().join("out.txt"), "old").unwrap();
-    let console = Console::new(&settings, ConsoleFormat::Line(LineFormat::Raw), Vec::new(), folder.path());
+    std::fs::write(dir.path().join("out.txt"), "old").unwrap();
+    let console = Console::new(&settings, ConsoleFormat::Line(LineFormat::Raw), Vec::new(), dir.path());
     console.open(None).unwrap();
     let chunk = chunk(&console, &batch_from("a", &[1]));
     send(&console, 0, 0, &chunk).unwrap();
-    assert_eq!(std::fs::read_to_string(folder.path().join("out.txt")).unwrap(), "1\n");
+    assert_eq!(std::fs::read_to_string(dir.path().join("out.txt")).unwrap(), "1\n");
     let settings = ConsoleSettings { path: Some("no/such/folder".to_owned()), ..settings };
-    let error =
-        Console::new(&settings, ConsoleFormat::Human, Vec::new(), folder.path()).open(None).unwrap_err();
+    let error = Console::new(&settings, ConsoleFormat::Human, Vec::new(), dir.path()).open(None).unwrap_err();
     assert!(error.to_string().ends_with("no/such/folder"), "{error}");
 }
 

@@ -354,8 +354,8 @@ mod tests {
             ("illegal_argument_exception", "Number of documents in the index can't exceed [2147483519]"),
             ("illegal_argument_exception", "number of documents in the index cannot exceed 2147483519"),
         ] {
-            let told = format!("http://a answered 400 for a document: {kind}: {reason}");
-            assert_eq!(rejected(400, kind, reason), Err(RequestError::Denied { reason: told }));
+            let reported = format!("http://a answered 400 for a document: {kind}: {reason}");
+            assert_eq!(rejected(400, kind, reason), Err(RequestError::Denied { reason: reported }));
         }
         // A document may quote the same words.
         let quoted = "failed to parse field [a]: no write index is defined for alias [a]";
@@ -386,8 +386,8 @@ mod tests {
     fn blocked_index_fails_with_its_reason() {
         // OpenSearch's per-document response when its disk is full.
         let reason = "index [a] blocked by: [TOO_MANY_REQUESTS/12/disk usage exceeded flood-stage watermark]";
-        let told = format!("http://a answered 429 for a document: cluster_block_exception: {reason}");
-        let busy = RequestError::Later { reason: told, after: None };
+        let reported = format!("http://a answered 429 for a document: cluster_block_exception: {reason}");
+        let busy = RequestError::Later { reason: reported, after: None };
         assert_eq!(rejected(429, "cluster_block_exception", reason), Err(busy));
     }
 }

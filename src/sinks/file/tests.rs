@@ -70,12 +70,12 @@ fn events(range: std::ops::Range<u64>) -> Vec<String> {
 
 #[test]
 fn events_are_lines_with_their_id_last() {
-    let folder = tempfile::tempdir().unwrap();
-    let sink = sink(folder.path(), |_| {});
+    let directory = tempfile::tempdir().unwrap();
+    let sink = sink(directory.path(), |_| {});
     sink.open(None).unwrap();
     let chunk = chunk(&sink, 0, 2);
     assert_eq!(send(&sink, &chunk).unwrap(), ChunkResult::AllStored);
-    let text = fs::read_to_string(folder.path().join("out/log.ndjson")).unwrap();
+    let text = fs::read_to_string(directory.path().join("out/log.ndjson")).unwrap();
     let id = chunk.frames[1].id.unwrap();
     assert!(text.lines().nth(1).unwrap().ends_with(&format!(",\"id\":\"{id}\"}}")), "{text}");
 }
@@ -84,22 +84,22 @@ fn events_are_lines_with_their_id_last() {
 fn kill_causes_no_loss_and_no_duplicates() {
     // Simulate a kill at every byte written after the save.
     for kill_at in 0..40 {
-        let folder = tempfile::tempdir().unwrap();
-        let first = sink(folder.path(), |_| {});
+        let directory = tempfile::tempdir().unwrap();
+        let first = sink(directory.path(), |_| {});
         first.open(None).unwrap();
         send(&first, &chunk(&first, 0, 3)).unwrap();
         let saved = first.save();
         send(&first, &chunk(&first, 3, 7)).unwrap();
-        let path = folder.path().join("out/log.ndjson");
+        let path = directory.path().join("out/log.ndjson");
         let length = fs::metadata(&path).unwrap().len();
         let cut = length - kill_at * 17 % (length - saved.as_ref().unwrap()["length"].as_u64().unwrap());
         File::options().write(true).open(&path).unwrap().set_len(cut).unwrap();
         drop(first);
 
-        let second = sink(folder.path(), |_| {});
+        let second = sink(directory.path(), |_| {});
         second.open(saved.as_ref()).unwrap();
         send(&second, &chunk(&second, 3, 9)).unwrap();
-        let mut all = written(folder.path());
+        let mut all = written(directory.path());
         all.sort();
         assert_eq!(all, events(0..9), "cut at {cut}");
     }
@@ -108,11 +108,11 @@ fn kill_causes_no_loss_and_no_duplicates() {
 #[test]
 fn ids_are_found_across_rotations_since_the_save() {
     for gzip in [false, true] {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let small = |settings: &mut FileSettings| {
             settings.rotate = Rotate { size: Some(Size(300)), gzip, ..Rotate::default() };
         };
-        let first = sink(folder.path(), small);
+        let first = sink(directory.path(), small);
         first.open(None).unwrap();
         send(&first, &chunk(&first, 0, 1)).unwrap();
         let saved = first.save();
@@ -120,105 +120,105 @@ fn ids_are_found_across_rotations_since_the_save() {
             send(&first, &chunk(&first, seq, seq + 1)).unwrap();
         }
         block_on(first.close()).unwrap();
-        assert!(RotatedFiles::list(&folder.path().join("out/log.ndjson")).unwrap().newest() > 2);
-        let second = sink(folder.path(), small);
+        assert!(RotatedFiles::list(&directory.path().join("out/log.ndjson")).unwrap().newest() > 2);
+        let second = sink(directory.path(), small);
         second.open(saved.as_ref()).unwrap();
         send(&second, &chunk(&second, 1, 12)).unwrap();
         block_on(second.close()).unwrap();
-        assert_eq!(written(folder.path()), events(0..12), "gzip {gzip}");
+        assert_eq!(written(directory.path()), events(0..12), "gzip {gzip}");
     }
 }
 
 #[test]
 fn second_kill_during_replay_causes_no_duplicates() {
     for (count, shows) in [(8, true), (MAX_SAVED_SKIP_IDS as u64 + 8, false)] {
-        let folder = tempfile::tempdir().unwrap();
-        let first = sink(folder.path(), |_| {});
+        let directory = tempfile::tempdir().unwrap();
+        let first = sink(directory.path(), |_| {});
         first.open(None).unwrap();
         let saved = first.save();
         send(&first, &chunk(&first, 0, count)).unwrap();
-        let second = sink(folder.path(), |_| {});
+        let second = sink(directory.path(), |_| {});
         second.open(saved.as_ref()).unwrap();
         send(&second, &chunk(&second, 0, 3)).unwrap();
         let saved = second.save();
         assert_eq!(saved.as_ref().unwrap().get("again").is_some(), shows);
         send(&second, &chunk(&second, 3, 5)).unwrap();
-        let third = sink(folder.path(), |_| {});
+        let third = sink(directory.path(), |_| {});
         third.open(saved.as_ref()).unwrap();
         send(&third, &chunk(&third, 3, count + 2)).unwrap();
         // Rescanning from an offset before the second run also finds the three ids that it had already skipped.
         let again = third.save().unwrap().get("again").map_or(0, |again| again.as_array().unwrap().len());
         assert_eq!(again, if shows { 0 } else { 3 });
-        assert_eq!(written(folder.path()), events(0..count + 2));
+        assert_eq!(written(directory.path()), events(0..count + 2));
     }
 }
 
 #[test]
 fn an_id_is_skipped_only_once() {
-    let folder = tempfile::tempdir().unwrap();
-    let first = sink(folder.path(), |_| {});
+    let directory = tempfile::tempdir().unwrap();
+    let first = sink(directory.path(), |_| {});
     first.open(None).unwrap();
     let saved = first.save();
     send(&first, &chunk(&first, 0, 2)).unwrap();
-    let second = sink(folder.path(), |_| {});
+    let second = sink(directory.path(), |_| {});
     second.open(saved.as_ref()).unwrap();
     send(&second, &chunk(&second, 0, 2)).unwrap();
     send(&second, &chunk(&second, 0, 2)).unwrap();
-    assert_eq!(written(folder.path()).len(), 4);
+    assert_eq!(written(directory.path()).len(), 4);
 }
 
 #[test]
 fn rotation_enforces_size_and_retention() {
-    let folder = tempfile::tempdir().unwrap();
-    let sink = sink(folder.path(), |settings| {
+    let directory = tempfile::tempdir().unwrap();
+    let sink = sink(directory.path(), |settings| {
         settings.rotate = Rotate { size: Some(Size(500)), keep: Some(2), ..Rotate::default() };
     });
     sink.open(None).unwrap();
     send(&sink, &chunk(&sink, 0, 40)).unwrap();
-    let path = folder.path().join("out/log.ndjson");
+    let path = directory.path().join("out/log.ndjson");
     let files = RotatedFiles::list(&path).unwrap().files;
     assert_eq!(files.len(), 2);
     for file in files.values().chain([&path]) {
         let length = fs::metadata(file).unwrap().len();
         assert!(length > 200 && length <= 500, "{} has {length}", file.display());
     }
-    let all = written(folder.path());
+    let all = written(directory.path());
     assert_eq!(all, events(40 - all.len() as u64..40));
 }
 
 #[test]
 fn numbering_continues_after_a_restart() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let small = |settings: &mut FileSettings| {
         settings.rotate = Rotate { size: Some(Size(1)), ..Rotate::default() };
     };
     for seq in 0..4 {
-        let sink = sink(folder.path(), small);
+        let sink = sink(directory.path(), small);
         sink.open(None).unwrap();
         send(&sink, &chunk(&sink, seq, seq + 1)).unwrap();
     }
-    assert_eq!(written(folder.path()), events(0..4));
+    assert_eq!(written(directory.path()), events(0..4));
 }
 
 #[test]
 fn a_new_interval_begins_a_new_file() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let hourly = |settings: &mut FileSettings| {
         let interval = Some(Interval::parse("1h").unwrap());
         settings.rotate = Rotate { interval, ..Rotate::default() };
     };
-    let first = sink(folder.path(), hourly);
+    let first = sink(directory.path(), hourly);
     first.open(None).unwrap();
     send(&first, &chunk(&first, 0, 1)).unwrap();
-    let path = folder.path().join("out/log.ndjson");
+    let path = directory.path().join("out/log.ndjson");
     let earlier = SystemTime::now() - std::time::Duration::from_secs(2 * 3600);
     File::options().write(true).open(&path).unwrap().set_modified(earlier).unwrap();
-    let second = sink(folder.path(), hourly);
+    let second = sink(directory.path(), hourly);
     second.open(first.save().as_ref()).unwrap();
     send(&second, &chunk(&second, 1, 2)).unwrap();
     send(&second, &chunk(&second, 2, 3)).unwrap();
     assert_eq!(RotatedFiles::list(&path).unwrap().newest(), 1);
-    assert_eq!(written(folder.path()), events(0..3));
+    assert_eq!(written(directory.path()), events(0..3));
 }
 
 #[test]
@@ -235,29 +235,29 @@ fn full_disk_is_reported_with_the_path() {
 
 #[test]
 fn foreign_file_is_not_truncated() {
-    let folder = tempfile::tempdir().unwrap();
-    fs::create_dir(folder.path().join("out")).unwrap();
-    let path = folder.path().join("out/log.ndjson");
+    let directory = tempfile::tempdir().unwrap();
+    fs::create_dir(directory.path().join("out")).unwrap();
+    let path = directory.path().join("out/log.ndjson");
     fs::write(&path, "{\"message\":\"theirs\"}").unwrap();
-    let sink = sink(folder.path(), |settings| settings.id = false);
+    let sink = sink(directory.path(), |settings| settings.id = false);
     sink.open(None).unwrap();
     send(&sink, &chunk(&sink, 0, 1)).unwrap();
-    assert_eq!(written(folder.path()), ["theirs", "event 0"]);
+    assert_eq!(written(directory.path()), ["theirs", "event 0"]);
 }
 
 #[test]
 fn append_false_truncates_unless_resuming() {
-    let folder = tempfile::tempdir().unwrap();
-    let anew = |settings: &mut FileSettings| settings.append = false;
-    let first = sink(folder.path(), anew);
+    let directory = tempfile::tempdir().unwrap();
+    let overwrite = |settings: &mut FileSettings| settings.append = false;
+    let first = sink(directory.path(), overwrite);
     first.open(None).unwrap();
     send(&first, &chunk(&first, 0, 2)).unwrap();
     let saved = first.save();
-    let second = sink(folder.path(), anew);
+    let second = sink(directory.path(), overwrite);
     second.open(saved.as_ref()).unwrap();
     send(&second, &chunk(&second, 2, 3)).unwrap();
-    assert_eq!(written(folder.path()), events(0..3));
-    let third = sink(folder.path(), anew);
+    assert_eq!(written(directory.path()), events(0..3));
+    let third = sink(directory.path(), overwrite);
     third.open(None).unwrap();
-    assert_eq!(written(folder.path()), events(0..0));
+    assert_eq!(written(directory.path()), events(0..0));
 }

@@ -447,7 +447,7 @@ mod tests {
 
     #[test]
     fn librdkafka_messages_are_simplified() {
-        for (said, told) in [
+        for (reported, notices) in [
             (
                 "127.0.0.1:1/bootstrap: Connect to ipv4#127.0.0.1:1 failed: Connection refused (after 0ms in state CONNECT)",
                 "127.0.0.1:1: Connect to ipv4#127.0.0.1:1 failed: Connection refused",
@@ -458,7 +458,7 @@ mod tests {
             ),
             ("1/1 brokers are down", "1/1 brokers are down"),
         ] {
-            assert_eq!(simplify_reason(said), told);
+            assert_eq!(simplify_reason(reported), notices);
         }
     }
 }

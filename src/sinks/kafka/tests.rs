@@ -64,7 +64,7 @@ fn a_record_has_topic_key_headers_time_and_json() {
 #[test]
 fn sequence_numbers_are_sent_only_when_meaningful() {
     let sink = built("{brokers: ['b:1'], topic: t}").unwrap();
-    for (epoch, owed, told) in [
+    for (epoch, owed, notices) in [
         (5, None, [true, true]),
         (0, None, [false, false]),
         (5, Some(EventKey { seq: 2, index: 0 }), [true, false]),
@@ -75,7 +75,7 @@ fn sequence_numbers_are_sent_only_when_meaningful() {
             .iter_frames()
             .map(|piece| headers(&record(&piece, false).unwrap()).contains_key("mcpp-seq"))
             .collect();
-        assert_eq!(with, told, "{epoch} {owed:?}");
+        assert_eq!(with, notices, "{epoch} {owed:?}");
     }
 }
 
@@ -116,8 +116,8 @@ fn invalid_settings_are_rejected() {
         ("{brokers: ['b:1'], topic: t, librdkafka: {acks: 1}}", "lose or duplicate"),
         ("{brokers: ['b:1'], topic: t, partitioner: murmur3}", "murmur3"),
     ] {
-        let said = built(settings).err().unwrap_or_default().join("; ");
-        assert!(said.contains(part), "{settings}: {said}");
+        let reported = built(settings).err().unwrap_or_default().join("; ");
+        assert!(reported.contains(part), "{settings}: {reported}");
     }
     built("{brokers: ['b:1'], topic: t, librdkafka: {linger.ms: 50, socket.keepalive.enable: true}}")
         .unwrap();

@@ -142,7 +142,7 @@ fn settings_that_loki_would_reject_fail_validation() {
         ("{ url: 'http://a', format: text }", "unknown format"),
         ("{ url: 'http://a', tenant: '{' }", "not closed"),
     ] {
-        let Err(said) = read(text) else { panic!("{text} is good") };
-        assert!(said[0].contains(part), "{said:?}");
+        let Err(reported) = read(text) else { panic!("{text} is good") };
+        assert!(reported[0].contains(part), "{reported:?}");
     }
 }

@@ -235,8 +235,8 @@ fn invalid_settings_fail_validation() {
         ("{ url: 'http://a', resource: { a: '{' } }", "not closed"),
         ("{ url: 'http://a', protocol: grpc, compression: zstd }", "Zstandard"),
     ] {
-        let Err(said) = read(text) else { panic!("{text} is good") };
-        assert!(said[0].contains(part), "{said:?}");
+        let Err(reported) = read(text) else { panic!("{text} is good") };
+        assert!(reported[0].contains(part), "{reported:?}");
     }
 }
 
@@ -285,5 +285,5 @@ fn only_finished_calls_with_a_time_become_spans() {
     let found = span(&sample);
     assert_eq!((found.start_time_unix_nano, found.status), (found.end_time_unix_nano, None));
     sample.batch.rows[0].engine_time = crate::event::NO_TIME;
-    assert!(!takes(&sample), "nobody knows when");
+    assert!(!takes(&sample), "the time is unknown");
 }

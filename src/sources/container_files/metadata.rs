@@ -83,8 +83,8 @@ fn from_docker_config(path: &Path, id: &str) -> ContainerInfo {
 fn from_pod_path(path: &Path) -> Option<ContainerInfo> {
     let restart = path.file_stem()?.to_str()?;
     let container = path.parent()?.file_name()?.to_str()?;
-    let folder = path.parent()?.parent()?.file_name()?.to_str()?;
-    let mut parts = folder.splitn(3, '_');
+    let dir = path.parent()?.parent()?.file_name()?.to_str()?;
+    let mut parts = dir.splitn(3, '_');
     let (namespace, pod, uid) = (parts.next()?, parts.next()?, parts.next()?);
     if !restart.bytes().all(|b| b.is_ascii_digit()) || uid.contains('_') {
         return None;
@@ -103,7 +103,7 @@ fn from_pod_path(path: &Path) -> Option<ContainerInfo> {
         image: None,
         labels: labels.map(|(key, value)| (key.to_owned(), value.to_owned())).to_vec(),
     };
-    Some(ContainerInfo { key: format!("{folder}/{container}/{restart}"), origin })
+    Some(ContainerInfo { key: format!("{dir}/{container}/{restart}"), origin })
 }
 
 /// Whether a key belongs to this process's container.

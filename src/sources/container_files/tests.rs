@@ -8,13 +8,13 @@ use crate::input::file_reader::tests::once;
 
 const ID: &str = "4f1c0f6c0a9a4d3db3c8f7a5d2e1b0c94f1c0f6c0a9a4d3db3c8f7a5d2e1b0c9";
 
-fn docker(folder: &std::path::Path, id: &str, name: &str, labels: serde_json::Value) -> PathBuf {
-    let folder = folder.join(id);
-    fs::create_dir(&folder).unwrap();
+fn docker(directory: &std::path::Path, id: &str, name: &str, labels: serde_json::Value) -> PathBuf {
+    let directory = directory.join(id);
+    fs::create_dir(&directory).unwrap();
     let config = json!({"ID": id, "Name": format!("/{name}"), "State": {"Status": "odd"},
         "Config": {"Image": "demo:1", "Labels": labels}});
-    fs::write(folder.join("config.v2.json"), config.to_string()).unwrap();
-    folder.join(format!("{id}-json.log"))
+    fs::write(directory.join("config.v2.json"), config.to_string()).unwrap();
+    directory.join(format!("{id}-json.log"))
 }
 
 fn line(text: &str, second: u32) -> String {

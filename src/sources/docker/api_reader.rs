@@ -634,7 +634,7 @@ impl ApiReader {
             }
             if let Some(message) = self.cursor.take_engine_error() {
                 let host = client.address().to_string();
-                return Err(ClientError::Rejected { host, asked: path, status: 200, message });
+                return Err(ClientError::Rejected { host, resource: path, status: 200, message });
             }
             let next = match standby.take() {
                 Some(next) => next,

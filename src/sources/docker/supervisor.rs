@@ -183,8 +183,8 @@ impl KnownContainer {
     }
 
     fn notify_reader(&self) {
-        if let Some(life) = &self.lifecycle {
-            life.send_modify(|life| life.starts += 1);
+        if let Some(process) = &self.lifecycle {
+            process.send_modify(|process| process.starts += 1);
         }
     }
 
@@ -723,8 +723,8 @@ impl Supervisor {
         let Some(mut known) = self.known.remove(id) else { return };
         known.set_followed(false);
         self.files.remove(id);
-        if let Some(life) = &known.lifecycle {
-            life.send_modify(|life| life.removed = true);
+        if let Some(process) = &known.lifecycle {
+            process.send_modify(|process| process.removed = true);
         }
         if known.attached {
             FOLLOW.push_notice(FollowNotice::Removed(known.deployment.name));

@@ -40,8 +40,8 @@ mod tests {
     fn refills_at_the_configured_rate() {
         let start = Instant::now();
         let rate = RateLimit::new(2, start);
-        let asked = |ms| rate.try_acquire(start + Duration::from_millis(ms));
-        assert_eq!([0, 0, 0, 400, 600, 601].map(asked), [true, true, false, false, true, false]);
-        assert_eq!([9000, 9000, 9000].map(asked), [true, true, false]);
+        let requested = |ms| rate.try_acquire(start + Duration::from_millis(ms));
+        assert_eq!([0, 0, 0, 400, 600, 601].map(requested), [true, true, false, false, true, false]);
+        assert_eq!([9000, 9000, 9000].map(requested), [true, true, false]);
     }
 }

@@ -7,8 +7,8 @@ fn configured(text: &str) -> Result<ClientConfig, String> {
     let node = parse(text, 0, &mut diags).unwrap();
     let given = Settings { node: &node, dir: Path::new("/conf") };
     let built = build(&given, &mut diags);
-    let said: Vec<String> = diags.findings.iter().map(|finding| finding.message.clone()).collect();
-    built.map(|_| configure(&given.decode().unwrap(), &given, &mut diags).unwrap()).ok_or(said.join("; "))
+    let output: Vec<String> = diags.findings.iter().map(|finding| finding.message.clone()).collect();
+    built.map(|_| configure(&given.decode().unwrap(), &given, &mut diags).unwrap()).ok_or(output.join("; "))
 }
 
 #[test]
@@ -40,8 +40,8 @@ fn invalid_settings_are_rejected() {
         ),
         ("{brokers: ['b:1'], topics: [t], group: g, librdkafka: {session.timeout: 5}}", "no such option"),
     ] {
-        let said = configured(settings).err().unwrap_or_default();
-        assert!(said.contains(part), "{settings}: {said}");
+        let output = configured(settings).err().unwrap_or_default();
+        assert!(output.contains(part), "{settings}: {output}");
     }
 }
 

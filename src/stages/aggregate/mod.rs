@@ -202,7 +202,7 @@ impl Reducer for Aggregate {
             let time = match (time_of(row), watermark.inferred_time(batch.read_at)) {
                 (NO_TIME, NO_TIME) => *first.get_or_insert_with(|| fallback_time(batch)),
                 (NO_TIME, nearest) => nearest,
-                (said, _) => said,
+                (reported, _) => reported,
             };
             if !VALID_TIMES.contains(&time) {
                 delta.rejected += 1;

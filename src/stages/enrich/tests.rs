@@ -66,9 +66,9 @@ fn core_fields_cannot_be_set() {
 }
 
 fn with_file(name: &str, text: &str, lookup: serde_json::Value) -> Result<(Stage, Schema), Vec<String>> {
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join(name), text).unwrap();
-    stage_in("enrich", json!({"lookup": lookup}), folder.path(), &open_schema())
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join(name), text).unwrap();
+    stage_in("enrich", json!({"lookup": lookup}), dir.path(), &open_schema())
 }
 
 #[test]

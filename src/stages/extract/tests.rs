@@ -459,7 +459,7 @@ fn structured_starts_and_ends_pair_by_id_else_by_name() {
     assert_eq!(
         run(&lines),
         ["4 call 5000us a", "5 call tool a", "7 tool b", "8 call 1000us b", "9+1 call c"],
-        "an error counts once, whoever tells of it first"
+        "an error counts once, whichever line reports it first"
     );
 }
 
@@ -514,7 +514,7 @@ fn open_calls_are_lost_when_the_container_exits() {
     stage.flush(&mut state, &mut end, 0, FlushReason::ContainerExit);
     assert_eq!(summarize(&end), ["3+1 call lost b", "4+1 call c"]);
     assert_eq!(end.counts.emitted, 2);
-    assert_eq!(state.coverage(&batch.origins[0].origin), [false; 3], "a new life shows anew what it can");
+    assert_eq!(state.coverage(&batch.origins[0].origin), [false; 3], "a restart resets the coverage");
 }
 
 #[test]

@@ -34,7 +34,7 @@ pub struct RecordRef {
     pub engine_time: Nanos,
     /// See [`Row::timestamp`].
     pub timestamp: Nanos,
-    /// See [`Row::place`].
+    /// See [`Row::position`].
     pub place: u64,
     /// See [`Row::records`].
     pub records: u32,

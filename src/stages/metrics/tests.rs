@@ -15,9 +15,9 @@ fn aggregator(settings: Json) -> Box<dyn DynAggregator> {
 
 /// Builds the stage as if after `parse: auto` and `extract: tools`.
 fn built(settings: Json) -> Result<Stage, Vec<String>> {
-    let folder = std::path::Path::new(".");
-    let (_, schema) = stage_in("extract", json!("tools"), folder, &open_schema()).unwrap();
-    stage_in("metrics", settings, folder, &schema).map(|(stage, _)| stage)
+    let dir = std::path::Path::new(".");
+    let (_, schema) = stage_in("extract", json!("tools"), dir, &open_schema()).unwrap();
+    stage_in("metrics", settings, dir, &schema).map(|(stage, _)| stage)
 }
 
 /// Builds a batch and runs `extract` on it.
@@ -386,9 +386,9 @@ fn tool_metrics_can_be_read_from_saved_state() {
     let others = aggregator(json!({ "tools": false, "own": [{ "counter": "events_total" }] }));
     assert_eq!(saved_tools(&others.save(&others.restore(None))), None);
     // After a filter, the stage may have missed calls.
-    let (input, folder) = (open_schema().to_filtered(), std::path::Path::new("."));
-    let (_, input) = stage_in("extract", json!("tools"), folder, &input).unwrap();
-    let Ok((Stage::Aggregator(sifted), _)) = stage_in("metrics", json!("tools"), folder, &input) else {
+    let (input, dir) = (open_schema().to_filtered(), std::path::Path::new("."));
+    let (_, input) = stage_in("extract", json!("tools"), dir, &input).unwrap();
+    let Ok((Stage::Aggregator(sifted), _)) = stage_in("metrics", json!("tools"), dir, &input) else {
         panic!("no fold")
     };
     assert_eq!(saved_tools(&sifted.save(&total)), None);

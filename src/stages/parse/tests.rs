@@ -1018,11 +1018,11 @@ fn parsed_twice(
     size: usize,
 ) -> Vec<String> {
     use crate::stages::testing::{apply_with, show, show_own, stage_in, start};
-    let folder = std::path::Path::new(".");
+    let directory = std::path::Path::new(".");
     let mut schema = Schema::default();
     schema.set_known(Field::MESSAGE, Presence::Always, "file");
-    let (first, schema) = stage_in("parse", first, folder, &schema).unwrap();
-    let (second, _) = stage_in("parse", second, folder, &schema).unwrap();
+    let (first, schema) = stage_in("parse", first, directory, &schema).unwrap();
+    let (second, _) = stage_in("parse", second, directory, &schema).unwrap();
     let mut memories = (start(&first), start(&second));
     let mut shown = Vec::new();
     let mut seq = 0;

@@ -196,7 +196,7 @@ impl Loki {
     pub fn start(rules: Rules) -> Loki {
         let stored = Arc::new(Mutex::new(Vec::new()));
         let storage = stored.clone();
-        let web = MockServer::start(move |heard| match heard.path.as_str() {
+        let web = MockServer::start(move |requests| match requests.path.as_str() {
             "/config" if rules.config => {
                 // Loki omits settings that are false.
                 let metadata = if rules.metadata { "  allow_structured_metadata: true\n" } else { "" };
@@ -209,7 +209,7 @@ impl Loki {
                     text.into_bytes(),
                 )
             }
-            "/loki/api/v1/push" => push(&rules, &streams(heard), &storage),
+            "/loki/api/v1/push" => push(&rules, &streams(requests), &storage),
             _ => HttpReply::Full(404, vec![], b"404 page not found\n".to_vec()),
         });
         Loki { web, stored }

@@ -85,23 +85,23 @@ impl Source for Script {
                 open.push((sender.open(partition, opened), steps, step, offset));
             }
             sender.ready();
-            for (mut outlet, steps, first, mut offset) in open {
+            for (mut partition_sender, steps, first, mut offset) in open {
                 for (at, step) in steps.iter().enumerate().skip(first) {
                     let position = |offset: u64| json!({ "step": at + 1, "offset": offset });
                     match step {
                         Step::Bytes(bytes) => {
-                            let mut permit = outlet.acquire(bytes.len()).await;
+                            let mut permit = partition_sender.acquire(bytes.len()).await;
                             permit.buffer.clear();
                             permit.buffer.extend_from_slice(bytes);
                             let start = offset;
                             offset += bytes.len() as u64;
-                            outlet.send(permit, 7, start, 0, position(offset), None);
+                            partition_sender.send(permit, 7, start, 0, position(offset), None);
                         }
                     }
                 }
                 if self.ends {
                     let position = json!({ "step": steps.len(), "offset": offset });
-                    outlet.send_marker(i64::MAX, position, FlushReason::EndOfInput);
+                    partition_sender.send_marker(i64::MAX, position, FlushReason::EndOfInput);
                 }
             }
             Ok(())

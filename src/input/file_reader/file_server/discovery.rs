@@ -336,7 +336,7 @@ impl FileServer {
             let place = serde_json::from_value::<FilePosition>(position).ok();
             if let Some(place) = place.filter(|_| !target.tracks_streams && !cx.sender.has_pending(&key)) {
                 let dir = rotated_files::parent_dir(&path).to_owned();
-                let listing = listings.entry(dir).or_insert_with_key(|folder| DirListing::read(folder));
+                let listing = listings.entry(dir).or_insert_with_key(|directory| DirListing::read(directory));
                 let is_alone = parent.is_some() || fs::symlink_metadata(&path).is_err();
                 if is_alone
                     && listing.lacks(&place, &path)

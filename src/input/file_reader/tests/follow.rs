@@ -248,7 +248,7 @@ fn reading_resumes_exactly_at_the_saved_position() {
     assert_eq!(seqs(&second), [3]);
     let third = resumed(dir.path(), "a.log", &second);
     assert!(third.records.is_empty());
-    assert_eq!(third.ends.len(), 1, "what is held is let go");
+    assert_eq!(third.ends.len(), 1, "buffered records are flushed");
 }
 
 #[test]

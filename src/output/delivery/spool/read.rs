@@ -103,8 +103,8 @@ impl Spool {
         let known = std::mem::take(&mut self.lost).min(self.events);
         let lost = if self.is_empty() { self.events } else { known };
         if lost > known {
-            let (folder, events) = (self.dir.display(), lost - known);
-            tracing::error!(%folder, events, "the spool was damaged; these events are lost too");
+            let (dir, events) = (self.dir.display(), lost - known);
+            tracing::error!(%dir, events, "the spool was damaged; these events are lost too");
         }
         self.events -= lost;
         lost

@@ -270,12 +270,12 @@ fn entries_after_a_lost_block_are_found_and_not_treated_as_acked() {
         bytes[starts[1] + 2..starts[3] + 5].fill(0);
         fs::write(&path, &bytes).unwrap();
         fs::write(dir.path().join("cursor"), format!("mcpp spool cursor 1 {settled}\n")).unwrap();
-        for life in 0..2 {
+        for process in 0..2 {
             let (found, _) = recover(dir.path());
             assert_eq!(
                 found[settled.max(4)..],
                 [2, 2][settled.max(4) - 4..],
-                "{settled} in life {life}: {found:?}"
+                "{settled} in life {process}: {found:?}"
             );
             assert_eq!(found[1..4], [0, 0, 0]);
         }

@@ -42,8 +42,8 @@ const SMALL: SortLimits = SortLimits { buffer_size: 400, fan_in: 3, read_size: 5
 
 #[test]
 fn thousand_partitions_are_sorted_in_several_passes() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut runs = ExternalSort::new(SMALL, None).with_temp_dir(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let mut runs = ExternalSort::new(SMALL, None).with_temp_dir(dir.path());
     let mut expected = Vec::new();
     for partition in 0..1000usize {
         let frames: Vec<(Nanos, String)> = (0..3)
@@ -56,7 +56,7 @@ fn thousand_partitions_are_sorted_in_several_passes() {
         expected.extend(frames.into_iter().map(|(order, body)| (order, partition, body)));
     }
     assert!(runs.spilled.as_ref().unwrap().runs.len() > 27, "more than three rounds");
-    assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0, "the file has no name");
+    assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0, "the file has no name");
     expected.sort();
     let expected: Vec<_> = expected.into_iter().map(|(order, _, body)| (order, body)).collect();
     assert_eq!(finish(&mut runs), expected);
@@ -64,9 +64,9 @@ fn thousand_partitions_are_sorted_in_several_passes() {
 
 #[test]
 fn tail_limit_keeps_only_the_last_frames_without_spilling() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let mut runs = ExternalSort::new(SortLimits { buffer_size: 4000, ..SMALL }, Some(2))
-        .with_temp_dir(&folder.path().join("none"));
+        .with_temp_dir(&dir.path().join("none"));
     for order in 0..500 {
         add(&mut runs, 0, &chunk(&[(order, format!("line {order}"))])).unwrap();
     }
@@ -75,8 +75,8 @@ fn tail_limit_keeps_only_the_last_frames_without_spilling() {
 
 #[test]
 fn a_failed_attempt_can_be_repeated() {
-    let folder = tempfile::tempdir().unwrap();
-    let missing = folder.path().join("missing");
+    let dir = tempfile::tempdir().unwrap();
+    let missing = dir.path().join("missing");
     let mut runs = ExternalSort::new(SMALL, None).with_temp_dir(&missing);
     let big = |order: Nanos| chunk(&[(order, format!("{order}").repeat(500))]);
     add(&mut runs, 0, &big(2)).unwrap();
