@@ -205,10 +205,10 @@ fn stages_use_no_clocks_files_or_sockets() {
 }
 
 #[test]
-fn only_one_file_names_the_yaml_crate() {
+fn only_one_file_names_the_yaml_parser() {
     let users: Vec<String> = sources()
         .into_iter()
-        .filter(|(_, text)| code(text).contains("saphyr"))
+        .filter(|(_, text)| code(text).contains("saphyr_parser"))
         .map(|(name, _)| name)
         .filter(|name| !name.starts_with("config/document"))
         .collect();

@@ -1,6 +1,6 @@
 //! Kills a run with a flapping destination at every delivery and spool failpoint, and checks that nothing is lost.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -18,23 +18,9 @@ const KILLS: usize = 50;
 /// All delivery and spool failpoints, collected from the source code so that none is missed. Excludes the one that only
 /// `drop_oldest` reaches.
 fn failpoints() -> Vec<String> {
-    let mut found = BTreeSet::new();
-    collect(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src/sinks"), &mut found);
+    let found = crate::harness::failpoints();
     let own = |point: &String| point.starts_with("deliver-") || point.starts_with("spool-");
     found.into_iter().filter(own).filter(|point| point != "spool-dropped").collect()
-}
-
-fn collect(dir: &Path, found: &mut BTreeSet<String>) {
-    for entry in std::fs::read_dir(dir).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            collect(&path, found);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            let text = std::fs::read_to_string(&path).unwrap();
-            let calls = text.split("fault::point(\"").skip(1);
-            found.extend(calls.map(|rest| rest.split('"').next().unwrap().to_owned()));
-        }
-    }
 }
 
 /// A destination that accepts all events except during simulated outages.

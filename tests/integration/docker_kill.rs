@@ -2,7 +2,6 @@
 //!
 //! Needs the container engines that `tests/services/up` starts.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -22,8 +21,7 @@ const SLOW: &str = "i=0; while :; do echo \"<<slow-$i>>\"; i=$((i+1)); sleep 2; 
 
 /// All failpoints between containers and a file sink, collected from the source code so that none is missed.
 fn failpoints() -> Vec<String> {
-    let mut found = BTreeSet::new();
-    collect(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &mut found);
+    let found = crate::harness::failpoints();
     // Network sink failpoints need such a sink. Reconnects are tested with a dedicated container engine, since the
     // shared one must keep running.
     let tested_elsewhere = |point: &String| {
@@ -31,19 +29,6 @@ fn failpoints() -> Vec<String> {
         kinds.iter().any(|kind| point.starts_with(kind)) || point == "docker-engine-back"
     };
     found.into_iter().filter(|point| !tested_elsewhere(point)).collect()
-}
-
-fn collect(directory: &Path, found: &mut BTreeSet<String>) {
-    for entry in std::fs::read_dir(directory).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            collect(&path, found);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            let text = std::fs::read_to_string(&path).unwrap();
-            let calls = text.split("fault::point(\"").skip(1);
-            found.extend(calls.map(|rest| rest.split('"').next().unwrap().to_owned()));
-        }
-    }
 }
 
 #[test]

@@ -330,7 +330,8 @@ fn rejected_event_waits_until_its_dead_letter_can_be_written() {
     log.write(30);
     let counts: u64 = log.counts().iter().map(|(_, count)| count).sum();
     let life = run(&pipeline, &disk.0).start();
-    wait_until("the first position", || disk.0.read_dir().unwrap().count() > 1);
+    let checkpoint = format!("{}/*/*.checkpoint", disk.0.display());
+    wait_until("the first position", || glob::glob(&checkpoint).unwrap().count() > 0);
     // Leave no space for even one dead letter.
     let mut file = std::fs::File::create(&filler).unwrap();
     while std::io::Write::write_all(&mut file, &[0; 512]).is_ok() {}

@@ -1,6 +1,5 @@
 //! Kills `mcpp run` at failpoints and at random, and checks that nothing is lost or duplicated.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
 use crate::harness::writer::{Framing, Log, grow};
@@ -14,25 +13,11 @@ const SHUTDOWN_FAILPOINTS: &[&str] = &["lanes-done", "sinks-done"];
 
 /// All failpoints, collected from the source code so that none is missed.
 fn failpoints() -> Vec<String> {
-    let mut found = BTreeSet::new();
-    collect(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &mut found);
-    // Container engine, Kafka and network sink failpoints are covered by tests/docker_kill.rs, tests/kafka.rs and
-    // tests/delivery_kill.rs.
+    let found = crate::harness::failpoints();
+    // Container engine, Kafka and network sink failpoints are covered by tests/integration/docker_kill.rs, tests/integration/kafka.rs and
+    // tests/integration/delivery_kill.rs.
     let elsewhere = ["docker-", "kafka-", "deliver-", "spool-"];
     found.into_iter().filter(|point| !elsewhere.iter().any(|prefix| point.starts_with(prefix))).collect()
-}
-
-fn collect(dir: &Path, found: &mut BTreeSet<String>) {
-    for entry in std::fs::read_dir(dir).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            collect(&path, found);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            let text = std::fs::read_to_string(&path).unwrap();
-            let calls = text.split("fault::point(\"").skip(1);
-            found.extend(calls.map(|rest| rest.split('"').next().unwrap().to_owned()));
-        }
-    }
 }
 
 /// A pipeline from a file and a container's log into one rotated file.

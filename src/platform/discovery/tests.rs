@@ -37,7 +37,7 @@ fn explicit_engine_has_no_fallback() {
         assert_eq!(describe_candidates(wanted, &environment(variables)), expected);
     }
     let (_, wrong) = describe_candidates(&unset, &environment(&[config, ("DOCKER_CONTEXT", "nowhere")]));
-    assert_eq!(wrong, ["nowhere: there is no context 'nowhere'; there are: prod"]);
+    assert_eq!(wrong, ["nowhere: there is no context 'nowhere'; available: prod"]);
     let (by, usual) = describe_candidates(&unset, &environment(&[config, ("DOCKER_CONTEXT", "default")]));
     assert_eq!((by.as_str(), usual.len()), ("the default sockets", 4));
 }

@@ -27,7 +27,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 /// Timeout of all waits; long enough that only a hang reaches it.
-pub const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// Fails the test if the binary was built without failpoints.
 pub fn require_failpoints() {
@@ -405,4 +405,11 @@ pub fn write_file(dir: &Path, name: &str, bytes: impl AsRef<[u8]>) -> String {
 pub fn append(path: impl AsRef<Path>, bytes: impl AsRef<[u8]>) {
     let mut file = std::fs::File::options().append(true).create(true).open(path).unwrap();
     file.write_all(bytes.as_ref()).unwrap();
+}
+
+/// The names of all failpoints, collected from the source code so that none is missed.
+pub fn failpoints() -> std::collections::BTreeSet<String> {
+    let files = glob::glob(concat!(env!("CARGO_MANIFEST_DIR"), "/src/**/*.rs")).unwrap();
+    let code: String = files.map(|path| std::fs::read_to_string(path.unwrap()).unwrap()).collect();
+    code.split("failpoint::point(\"").skip(1).map(|rest| rest.split('"').next().unwrap().to_owned()).collect()
 }

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use serde_json::{Value, json};
 
 use super::services::{self, unique};
-use super::{WAIT_TIMEOUT, wait_until};
+use super::wait_until;
 
 /// A client for a running server.
 #[derive(Clone, Debug)]
@@ -162,7 +162,6 @@ impl Node {
             .unwrap();
         self.child = Some(child);
         let search = self.search();
-        assert!(WAIT_TIMEOUT.as_secs() > 60);
         wait_until(self.kind, || {
             search.request("GET", "_cluster/health?wait_for_status=yellow&timeout=1s", None).0 == 200
         });

@@ -348,6 +348,11 @@ proptest! {
         }
         assert_parsers_agree(&line);
     }
+}
+
+proptest! {
+    // Each case has up to a megabyte of input.
+    #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
     fn batch_boundaries_do_not_affect_the_result(
