@@ -2,7 +2,6 @@
 //!
 //! Needs the container engines that `tests/services/up` starts.
 
-use std::path::Path;
 use std::time::Duration;
 
 use crate::harness::boxes::*;
