@@ -1,6 +1,7 @@
 //! `mcpp list` and `mcpp list-deployments`: list the MCP deployments.
 
 use clap::Args;
+use futures_util::{StreamExt as _, stream};
 
 use super::deployments::recent_calls::CallPipeline;
 use super::deployments::table::{Colour, TableCell, framed};
@@ -8,9 +9,12 @@ use super::deployments::{self, DeploymentFormat, humanize, json_output};
 use super::engine_flags::{self, EngineFlags};
 use super::terminal::{ColorFlag, has_colour, terminal_width};
 use super::{print, status};
+use crate::platform::Client;
 use crate::platform::deployment::{ContainerState, Deployment};
 use crate::platform::health::{HealthLevel, Thresholds};
 use crate::platform::status_collector::StatusCollector;
+
+const MAX_CONCURRENT_INSPECTS: usize = 16;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -65,9 +69,21 @@ pub fn run_flat(args: &ListDeploymentsArgs) -> u8 {
     engine_flags::block_on(list_flat(args))
 }
 
+/// Lists the deployments, and inspects those whose health depends on their restart policy.
+async fn list_with_policies(client: &Client) -> Result<Vec<Deployment>, u8> {
+    let mut all = deployments::select(client, &[]).await?;
+    let exited = all.iter_mut().filter(|one| one.state == ContainerState::Exited && !one.has_failed());
+    stream::iter(exited)
+        .for_each_concurrent(MAX_CONCURRENT_INSPECTS, |one| async move {
+            one.should_run = client.inspect(&one.id).await.is_ok_and(|inspected| inspected.should_run);
+        })
+        .await;
+    Ok(all)
+}
+
 async fn list(args: &ListArgs) -> Result<u8, u8> {
     let client = args.engine.connect().await?;
-    let all = deployments::select(&client, &[]).await?;
+    let all = list_with_policies(&client).await?;
     let colours = has_colour(args.color);
     if !args.status {
         return Ok(print(&match args.format {
@@ -93,7 +109,7 @@ async fn list(args: &ListArgs) -> Result<u8, u8> {
 
 async fn list_flat(args: &ListDeploymentsArgs) -> Result<u8, u8> {
     let client = args.engine.connect().await?;
-    let all = deployments::select(&client, &[]).await?;
+    let all = list_with_policies(&client).await?;
     if args.format == DeploymentFormat::Json {
         return Ok(print(&json_output::list_deployments(&all, &client).to_json()));
     }

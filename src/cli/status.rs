@@ -31,11 +31,12 @@ Examples:
   mcpp status --probe
   mcpp status --format json | jq '.deployments[] | select(.status.health == \"critical\")'
 
-The worst signal determines health. critical: exited with an error, out of memory, dead, restarted 3 times in 10 minutes,
+The worst signal determines health. critical: exited with an error or under the restart policy always or unless-stopped,
+out of memory, dead, restarted 3 times in 10 minutes,
 or its health check reports unhealthy. warning: over 60 % of its CPU limit or 80 % of its memory limit for a
 minute, restarted in the last 10 minutes, over 10 % of its logged tool calls failed in 5 minutes,
 or its health check is still starting. healthy: running, and none of the above.
-unknown: paused, never started, exited without an error, or not reported by the container engine. CPU and memory are measured
+unknown: paused, never started, finished with exit code 0, or not reported by the container engine. CPU and memory are measured
 over a second; with --watch over the last minute.";
 
 /// Arguments of `mcpp status`.

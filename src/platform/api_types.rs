@@ -193,6 +193,16 @@ pub(super) struct HostConfig {
     pub(super) cpuset_cpus: Option<String>,
     #[serde(deserialize_with = "lenient::value")]
     pub(super) auto_remove: Option<bool>,
+    #[serde(deserialize_with = "lenient::value")]
+    pub(super) restart_policy: RestartPolicy,
+}
+
+/// `RestartPolicy` of [`HostConfig`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct RestartPolicy {
+    #[serde(deserialize_with = "lenient::text")]
+    pub(super) name: Option<String>,
 }
 
 /// `LogConfig` of [`HostConfig`].

@@ -69,6 +69,8 @@ pub struct Deployment {
     pub written: Option<u64>,
     /// Exit code of the last run; also 0 while running.
     pub exit_code: Option<i64>,
+    /// Whether its restart policy is `always` or `unless-stopped`; `false` until it is inspected.
+    pub should_run: bool,
     /// Fields that only [`Client::inspect`] provides.
     pub details: Option<Box<Details>>,
 }
@@ -381,6 +383,7 @@ impl Deployment {
             self.health = HealthCheck::parse(word);
         }
         let host = inspected.host_config;
+        self.should_run = matches!(host.restart_policy.name.as_deref(), Some("always" | "unless-stopped"));
         let positive = |n: Option<i64>| n.and_then(|n| u64::try_from(n).ok()).filter(|n| *n > 0);
         let quota = || {
             let period = positive(host.cpu_period).unwrap_or(100_000);

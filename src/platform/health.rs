@@ -2,10 +2,10 @@
 //!
 //! | health | indicators |
 //! |---|---|
-//! | `critical` | exited with an error, out of memory, dead, restarted 3 times in 10 minutes, health check unhealthy |
+//! | `critical` | exited with an error or under the restart policy `always` or `unless-stopped`, out of memory, dead, restarted 3 times in 10 minutes, health check unhealthy |
 //! | `warning` | over 60 % of its CPU limit or 80 % of its memory limit for a minute; restarted in the last 10 minutes; health check still starting; over 10 % of tool calls failing in 5 minutes |
 //! | `healthy` | running, and none of the above |
-//! | `unknown` | paused, never started, exited without an error, or state not reported |
+//! | `unknown` | paused, never started, finished (exit code 0 under another policy), or state not reported |
 //!
 //! * All figures are configurable in [`Thresholds`].
 //! * "For a minute" means in every available sample of the last minute. A one-off check has a single one-second sample.
@@ -140,6 +140,8 @@ pub struct RecentEvents {
     pub out_of_memory: Option<Nanos>,
     /// The container exited and has not started since.
     ended: bool,
+    /// The container engine was asked to end the latest run.
+    stop_requested: bool,
 }
 
 impl RecentEvents {
@@ -148,7 +150,17 @@ impl RecentEvents {
         let Some(time) = event.time else { return };
         match event.action {
             ContainerAction::Die => self.ended = true,
-            ContainerAction::Start if std::mem::take(&mut self.ended) => self.restarts.push(time),
+            ContainerAction::Start => {
+                self.stop_requested = false;
+                if std::mem::take(&mut self.ended) {
+                    self.restarts.push(time);
+                }
+            }
+            ContainerAction::Stop => self.stop_requested = true,
+            // Other signals, such as SIGHUP, ask for a reload. Podman does not report the signal.
+            ContainerAction::Kill => {
+                self.stop_requested |= matches!(event.get("signal"), None | Some("2" | "3" | "9" | "15"));
+            }
             ContainerAction::OutOfMemory => self.out_of_memory = Some(time),
             _ => {}
         }
@@ -191,7 +203,7 @@ impl HealthFindings {
 pub fn evaluate(inputs: &HealthInputs<'_>, limits: &Thresholds) -> Health {
     let deployment = inputs.deployment;
     let mut found = HealthFindings(Vec::new());
-    check_state(deployment, &mut found);
+    check_state(inputs, &mut found);
     if is_alive(&deployment.state) {
         check_health_status(deployment, &mut found);
         check_usage(inputs, limits, &mut found);
@@ -207,7 +219,8 @@ fn is_alive(state: &ContainerState) -> bool {
     matches!(state, ContainerState::Running | ContainerState::Restarting)
 }
 
-fn check_state(deployment: &Deployment, found: &mut HealthFindings) {
+fn check_state(inputs: &HealthInputs<'_>, found: &mut HealthFindings) {
+    let deployment = inputs.deployment;
     match &deployment.state {
         ContainerState::Running => found.add(HealthLevel::Healthy, ""),
         // The severity depends on the restart count, which is checked separately.
@@ -221,11 +234,7 @@ fn check_state(deployment: &Deployment, found: &mut HealthFindings) {
         ContainerState::Dead => {
             found.add(HealthLevel::Critical, "dead: the engine can neither start nor remove it")
         }
-        ContainerState::Exited => match deployment.exit_code {
-            Some(0) => found.add(HealthLevel::Unknown, "ended without an error"),
-            Some(code) => found.add(HealthLevel::Critical, format!("ended with {}", describe_exit(code))),
-            None => found.add(HealthLevel::Unknown, "ended; exit code unknown"),
-        },
+        ContainerState::Exited => check_exit(inputs, found),
         ContainerState::Created => {
             match deployment.details.as_ref().and_then(|details| details.error.as_deref()) {
                 Some(error) => found.add(HealthLevel::Critical, format!("could not be started: {error}")),
@@ -239,6 +248,19 @@ fn check_state(deployment: &Deployment, found: &mut HealthFindings) {
         }
         ContainerState::Unknown => found.add(HealthLevel::Unknown, "the container engine reports no state"),
     }
+}
+
+fn check_exit(inputs: &HealthInputs<'_>, found: &mut HealthFindings) {
+    let deployment = inputs.deployment;
+    let is_down = deployment.should_run || deployment.has_failed();
+    let reason = match deployment.exit_code {
+        _ if inputs.recent.is_some_and(|events| events.stop_requested) => "stopped by request".to_owned(),
+        Some(0) if is_down => "ended with exit code 0, but its restart policy expects it to run".to_owned(),
+        Some(0) => "finished without an error".to_owned(),
+        Some(code) => format!("ended with {}", describe_exit(code)),
+        None => "ended; exit code unknown".to_owned(),
+    };
+    found.add(if is_down { HealthLevel::Critical } else { HealthLevel::Unknown }, reason);
 }
 
 /// Formats an exit code, with the corresponding signal.

@@ -237,3 +237,22 @@ fn scripts_that_call_the_python_package_work() {
     assert!(done.status.success(), "{output}");
     assert_eq!(String::from_utf8_lossy(&done.stdout).trim(), "eng-script healthy running");
 }
+
+#[test]
+fn stopped_service_is_down_and_finished_job_is_not() {
+    let docker = services::docker();
+    let script = "trap 'exit 0' TERM; echo ready; sleep 600 & wait";
+    let service = docker.deployment("eng-service", services::BUSYBOX).option("--restart=unless-stopped");
+    let service = service.command(["sh", "-c", script]).start();
+    let job = docker.deployment("eng-job", services::BUSYBOX).command(["true"]).start();
+    wait_until("the signal handler", || service.logs([""; 0]).0.contains("ready"));
+    docker.cli(["stop", service.id()]);
+    assert_eq!(run_json(&docker, &["status", service.name()])["status"]["reasons"][0], "stopped by request");
+    for (container, health) in [(&service, "critical"), (&job, "unknown")] {
+        assert_eq!(container.wait(), 0);
+        assert_eq!(run_json(&docker, &["status", container.name()])["status"]["health"], health);
+        let list = run_json(&docker, &["list"]);
+        let listed = list.as_array().unwrap().iter().find(|one| one["id"] == container.name()).unwrap();
+        assert_eq!(listed["health"], health);
+    }
+}

@@ -46,7 +46,7 @@ fn state_and_health_check_determine_the_level() {
         (check(HealthCheck::Other("odd".into())), "healthy", ""),
         (check(HealthCheck::Starting), "warning", "its health check is still starting"),
         (check(HealthCheck::Unhealthy), "critical", "its health check fails"),
-        (ended(0), "unknown", "ended without an error"),
+        (ended(0), "unknown", "finished without an error"),
         (ended(1), "critical", "ended with exit code 1"),
         (ended(139), "critical", "ended with exit code 139 (SIGSEGV)"),
         (state(ContainerState::Dead), "critical", "dead: the engine can neither start nor remove it"),
@@ -182,4 +182,32 @@ fn usage_is_relative_to_container_limits() {
     let endless = Usage { memory_limit: Some(u64::MAX / 2), ..usage };
     assert_eq!(memory_limit(&free, Some(&endless), machine), Some(1000));
     assert_eq!(memory_limit(&free, None, Machine::default()), None);
+}
+
+#[test]
+fn exit_is_judged_by_restart_policy_and_explained_by_events() {
+    for (should_run, code, actions, level, reason) in [
+        (true, 0, "", "critical", "ended with exit code 0, but its restart policy expects it to run"),
+        (true, 0, "kill:15 die stop", "critical", "stopped by request"),
+        (true, 137, "kill:9 die", "critical", "stopped by request"),
+        (true, 143, "stop died", "critical", "stopped by request"),
+        (false, 0, "die stop", "unknown", "stopped by request"),
+        (false, 2, "kill:1 die", "critical", "ended with exit code 2"),
+        (false, 2, "die stop start die", "critical", "ended with exit code 2"),
+    ] {
+        let mut events = RecentEvents::default();
+        for action in actions.split_whitespace() {
+            let (action, signal) = action.split_once(':').unwrap_or((action, ""));
+            events.add(&ContainerEvent {
+                id: "ab".into(),
+                name: None,
+                action: ContainerAction::parse(action),
+                time: Some(NOW),
+                attributes: vec![("signal".into(), signal.into())],
+            });
+        }
+        let deployment = Deployment { should_run, ..ended(code) };
+        let inputs = HealthInputs { recent: Some(&events), ..inputs_for(&deployment) };
+        assert_eq!(evaluated(&inputs), (level, reason.to_owned()), "{actions}");
+    }
 }
