@@ -4,13 +4,15 @@
 //! * A figure that the engine does not report is `None`, never estimated.
 
 use std::io;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bollard::models::{ContainerCpuStats, ContainerMemoryStats, ContainerStatsResponse};
 use bollard::query_parameters::StatsOptions;
 use tokio_stream::StreamExt as _;
 
-use super::client::{Client, ClientError, percent_encode};
+use crate::event::time::parse_rfc3339;
+
+use super::client::{Client, ClientError, EngineProduct, percent_encode};
 
 /// Delay between two samples if the engine returns only one per request.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -67,6 +69,26 @@ impl Usage {
             processes: now.pids_stats.as_ref().and_then(|pids| pids.current),
         }
     }
+
+    /// Computes usage from two of Podman's samples, received `waited` apart. Podman's system CPU time excludes idle
+    /// time, and its CPU count may be missing, so the elapsed time and the machine's CPUs replace them.
+    fn from_podman_stats(
+        now: &ContainerStatsResponse,
+        before: &ContainerStatsResponse,
+        waited: Duration,
+    ) -> Usage {
+        let time = |stats: &ContainerStatsResponse| parse_rfc3339(stats.read.as_ref()?.as_bytes());
+        let total =
+            |stats: &ContainerStatsResponse| stats.cpu_stats.as_ref()?.cpu_usage.as_ref()?.total_usage;
+        let elapsed = time(now).zip(time(before)).map(|(now, before)| now.saturating_sub(before) as f64);
+        let elapsed = elapsed.filter(|nanos| *nanos > 0.0).unwrap_or(waited.as_nanos() as f64);
+        let used = total(now).zip(total(before)).map(|(now, before)| now.saturating_sub(before) as f64);
+        Usage {
+            cpu_percent: used.map(|used| used / elapsed * 100.0),
+            cpus: None,
+            ..Usage::from_stats(now, None)
+        }
+    }
 }
 
 fn online_cpus(stats: &ContainerCpuStats) -> Option<u32> {
@@ -118,12 +140,16 @@ impl Client {
         let has_before = |stats: &ContainerStatsResponse| {
             stats.precpu_stats.as_ref().and_then(|cpu| cpu.system_cpu_usage).is_some_and(|time| time > 0)
         };
-        if has_before(&first) {
+        let (received, is_podman) = (Instant::now(), self.product() == EngineProduct::Podman);
+        if has_before(&first) && !is_podman {
             return Ok(Usage::from_stats(&first, first.precpu_stats.as_ref()));
         }
         // Podman returns a single sample, so take a second one to get a rate.
         tokio::time::sleep(SAMPLE_INTERVAL).await;
         let second = self.stats(id).await?;
+        if is_podman {
+            return Ok(Usage::from_podman_stats(&second, &first, received.elapsed()));
+        }
         Ok(Usage::from_stats(&second, first.cpu_stats.as_ref()))
     }
 }
@@ -184,5 +210,20 @@ mod tests {
         let usage = Usage::from_stats(&stats, None);
         assert_eq!((usage.received, usage.sent), (Some(11), Some(22)));
         assert_eq!((usage.disk_read, usage.disk_write, usage.processes), (Some(6), Some(6), Some(3)));
+    }
+
+    #[test]
+    fn podman_cpu_percent_is_share_of_elapsed_time() {
+        // The container is the only load, so it has all of the system's busy time.
+        let at = |second: u32, used: u64| {
+            let cpu = format!(
+                r#"{{"cpu_usage":{{"total_usage":{used}}},"system_cpu_usage":{used},"online_cpus":8}}"#
+            );
+            sample(&format!(r#"{{"read":"2026-03-01T10:00:0{second}+02:00","cpu_stats":{cpu}}}"#))
+        };
+        for (second, percent) in [(2, 25.0), (0, 50.0)] {
+            let usage = Usage::from_podman_stats(&at(second, 500_000_001), &at(0, 1), SAMPLE_INTERVAL);
+            assert_eq!((usage.cpu_percent, usage.cpus), (Some(percent), None));
+        }
     }
 }

@@ -85,7 +85,7 @@ pub(in crate::cli) fn nested(
         .maybe("cpu_percent", usage.and_then(|usage| usage.cpu_percent));
     if detail.detailed {
         let cpus = details.and_then(|details| details.nano_cpus).map(|nano| nano as f64 / 1e9);
-        let cpus = cpus.or_else(|| usage.and_then(|usage| usage.cpus).map(f64::from));
+        let cpus = cpus.or_else(|| usage.and_then(|usage| usage.cpus.or(machine.cpus)).map(f64::from));
         container = container
             .maybe("cpu_limit", cpus)
             .maybe("processes", usage.and_then(|usage| usage.processes))
