@@ -251,6 +251,9 @@ pub(super) struct EventLine {
     pub(super) time: Option<i64>,
     #[serde(rename = "timeNano", deserialize_with = "lenient::number")]
     pub(super) time_nano: Option<i64>,
+    /// Podman's health check result. Docker appends it to the action.
+    #[serde(rename = "HealthStatus", deserialize_with = "lenient::text")]
+    pub(super) health_status: Option<String>,
 }
 
 /// `Actor` of [`EventLine`].

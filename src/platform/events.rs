@@ -3,6 +3,8 @@
 //! * A malformed line is skipped and never ends the stream.
 //! * The stream ends when the engine stops; the caller resumes it with `since`.
 
+use std::collections::HashMap;
+
 use tokio_stream::Stream;
 
 use crate::event::Nanos;
@@ -11,6 +13,9 @@ use super::api_types::EventLine;
 use super::client::{Client, ClientError, ReadTimeout, Response, ResponseBody, percent_encode};
 
 const MAX_LINE_BYTES: usize = 1 << 20;
+
+/// Maximum number of containers whose last health status is retained.
+const MAX_HEALTH_ENTRIES: usize = 65_536;
 
 /// A container lifecycle event.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,11 +55,18 @@ impl ContainerEvent {
             return None;
         }
         let attributes = line.actor.attributes;
+        let action = match ContainerAction::parse(&line.action.or(line.status)?) {
+            ContainerAction::Health(status) if status.is_empty() => {
+                let attribute = attributes.iter().find(|(key, _)| key == "health_status");
+                ContainerAction::Health(line.health_status.or_else(|| Some(attribute?.1.clone()))?)
+            }
+            action => action,
+        };
         let seconds = || line.time?.checked_mul(crate::event::SECOND);
         Some(ContainerEvent {
             id: line.actor.id.or(line.id)?,
             name: attributes.iter().find(|(key, _)| key == "name").map(|(_, name)| name.clone()),
-            action: ContainerAction::parse(&line.action.or(line.status)?),
+            action,
             time: line.time_nano.filter(|time| *time != 0).or_else(seconds),
             attributes,
         })
@@ -116,6 +128,29 @@ impl ContainerAction {
     }
 }
 
+/// The last health status by container id. Podman reports every health check, Docker only changes.
+#[derive(Default)]
+struct LastHealth(HashMap<String, String>);
+
+impl LastHealth {
+    /// Records an event, and returns whether it repeats the container's health status.
+    fn is_repeat(&mut self, event: &ContainerEvent) -> bool {
+        if self.0.len() >= MAX_HEALTH_ENTRIES {
+            self.0.clear();
+        }
+        match &event.action {
+            ContainerAction::Health(status) => {
+                self.0.insert(event.id.clone(), status.clone()).as_ref() == Some(status)
+            }
+            ContainerAction::Die | ContainerAction::Destroy => {
+                self.0.remove(&event.id);
+                false
+            }
+            _ => false,
+        }
+    }
+}
+
 /// A stream of container events. Dropping it closes the connection.
 struct ContainerEvents {
     body: ResponseBody,
@@ -124,6 +159,7 @@ struct ContainerEvents {
     scanned: usize,
     /// The current line exceeds [`MAX_LINE_BYTES`] and is being skipped.
     skipping: bool,
+    health: LastHealth,
 }
 
 impl ContainerEvents {
@@ -137,7 +173,9 @@ impl ContainerEvents {
                 if std::mem::take(&mut self.skipping) || line.trim_ascii().is_empty() {
                     continue;
                 }
-                if let Some(event) = ContainerEvent::from_line(&line) {
+                if let Some(event) = ContainerEvent::from_line(&line)
+                    && !self.health.is_repeat(&event)
+                {
                     return Ok(Some(event));
                 }
                 continue;
@@ -172,7 +210,13 @@ impl Client {
         }
         let wait = if until.is_some() { ReadTimeout::Enabled } else { ReadTimeout::Disabled };
         let Response { body, .. } = self.get(&path, wait).await?.error_for_status().await?;
-        let reader = ContainerEvents { body, pending: Vec::new(), scanned: 0, skipping: false };
+        let reader = ContainerEvents {
+            body,
+            pending: Vec::new(),
+            scanned: 0,
+            skipping: false,
+            health: LastHealth::default(),
+        };
         Ok(Box::pin(futures_util::stream::try_unfold(reader, |mut reader| async {
             Ok(reader.next().await?.map(|event| (event, reader)))
         })))
@@ -228,5 +272,21 @@ mod tests {
     fn formats_times_as_seconds_and_nanoseconds() {
         assert_eq!(to_seconds(1_700_000_000_000_000_042), "1700000000.000000042");
         assert_eq!(to_seconds(-1), "-1.999999999");
+    }
+
+    #[test]
+    fn podman_health_checks_are_reported_when_their_result_changes() {
+        let mut last = LastHealth::default();
+        for (id, status, is_repeat) in [
+            ("a", "healthy", false),
+            ("b", "healthy", false),
+            ("a", "healthy", true),
+            ("a", "unhealthy", false),
+        ] {
+            let line = format!(r#"{{"Action":"health_status","id":"{id}","HealthStatus":"{status}"}}"#);
+            let event = ContainerEvent::from_line(line.as_bytes()).unwrap();
+            assert_eq!(event.action, ContainerAction::Health(status.to_owned()));
+            assert_eq!(last.is_repeat(&event), is_repeat, "{line}");
+        }
     }
 }
