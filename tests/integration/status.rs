@@ -256,3 +256,16 @@ fn stopped_service_is_down_and_finished_job_is_not() {
         assert_eq!(listed["health"], health);
     }
 }
+
+#[test]
+fn unreadable_podman_log_is_reported_once() {
+    let podman = services::podman();
+    let mute = podman.deployment("eng-no-log", services::BUSYBOX).option("--log-driver=none");
+    let mute = mute.command(["sleep", "600"]).start();
+    let dir = crate::harness::test_dir();
+    let line = format!("exec \"$MCPP\" logs {} --follow --host {}", mute.name(), podman.host());
+    let mut process = crate::harness::spawn_in_pty(&line, dir.path());
+    wait_until("the warning", || process.stdout_so_far().contains("skipping it"));
+    process.write_stdin(b"\x03");
+    assert_eq!(process.wait().text().matches("cannot read logs").count(), 1);
+}

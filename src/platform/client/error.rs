@@ -124,6 +124,10 @@ impl ClientError {
         match status {
             // Podman returns this for a container that is removed during the request.
             500 if message.contains("no such container") => ClientError::NotFound { host, resource, message },
+            // Podman's response for the log drivers `none` and `passthrough`.
+            500 if message.contains("cannot read logs") => {
+                ClientError::Unsupported { host, resource, message }
+            }
             404 => ClientError::NotFound { host, resource, message },
             409 => ClientError::Conflict { host, resource, message },
             501 => ClientError::Unsupported { host, resource, message },
