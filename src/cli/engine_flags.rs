@@ -14,7 +14,7 @@ use super::{DONE, INTERRUPTED, USAGE, fail, signals};
 #[derive(Clone, Debug, Default, Args)]
 pub struct EngineFlags {
     /// Container engine address: unix:///path, tcp://host:port or https://host:port. Default: DOCKER_HOST, the Docker
-    /// context, then the usual Docker and Podman sockets.
+    /// context, CONTAINER_HOST, then the usual Docker and Podman sockets.
     #[arg(long, value_name = "ADDRESS")]
     pub host: Option<String>,
     /// Use only this kind of container engine.

@@ -61,9 +61,30 @@ impl Environment {
         })
     }
 
+    /// The existing API sockets that `podman machine` forwards from its virtual machines.
+    fn podman_machine_sockets(&self) -> Vec<PathBuf> {
+        let data = self.get("XDG_DATA_HOME").map(PathBuf::from);
+        let data = data.or_else(|| Some(Path::new(self.get("HOME")?).join(".local/share")));
+        let mut sockets = Vec::new();
+        for (dir, pattern) in [
+            (self.runtime_dir(), "podman/*-api.sock"),
+            (self.get("TMPDIR").map(PathBuf::from), "podman/*-api.sock"),
+            (data.clone(), "containers/podman/machine/podman.sock"),
+            (data, "containers/podman/machine/*/podman.sock"),
+        ] {
+            let Some(dir) = dir else { continue };
+            let pattern = format!("{}/{pattern}", glob::Pattern::escape(&dir.to_string_lossy()));
+            sockets.extend(glob::glob(&pattern).into_iter().flatten().flatten());
+        }
+        // Other users can create sockets in a shared temporary directory.
+        sockets
+            .retain(|path| path.metadata().is_ok_and(|meta| self.user.is_none_or(|user| user == meta.uid())));
+        sockets
+    }
+
     /// The certificates for TCP, if TLS is enabled.
     fn tls(&self) -> Option<TlsFiles> {
-        self.get("DOCKER_TLS_VERIFY")?;
+        self.get("DOCKER_TLS_VERIFY").or_else(|| self.get("DOCKER_TLS"))?;
         let dir = self.get("DOCKER_CERT_PATH").map(PathBuf::from).or_else(|| self.docker_config_dir());
         Some(dir.map(|dir| TlsFiles::from_dir(&dir)).unwrap_or_default())
     }
@@ -76,6 +97,8 @@ pub enum ChosenBy {
     Host,
     /// The variable `DOCKER_HOST`.
     DockerHost,
+    /// Podman's variable `CONTAINER_HOST`.
+    ContainerHost,
     /// The Docker context named by `DOCKER_CONTEXT`.
     DockerContext(String),
     /// Docker's current context.
@@ -89,6 +112,7 @@ impl fmt::Display for ChosenBy {
         match self {
             ChosenBy::Host => f.write_str("--host"),
             ChosenBy::DockerHost => f.write_str("DOCKER_HOST"),
+            ChosenBy::ContainerHost => f.write_str("CONTAINER_HOST"),
             ChosenBy::DockerContext(name) => write!(f, "DOCKER_CONTEXT={name}"),
             ChosenBy::CurrentContext(name) => write!(f, "Docker's current context '{name}'"),
             ChosenBy::DefaultSockets => f.write_str("the default sockets"),
@@ -147,6 +171,12 @@ pub fn candidates(
         let read = read.map_err(|why| FailedCandidate { address: text.to_owned(), why, advice: None });
         (by, vec![read])
     };
+    // Podman requires a URL. Other programs use this variable for a host name.
+    let podman_host = env.get("CONTAINER_HOST").filter(|text| text.contains("://"));
+    let podman = |text| one(ChosenBy::ContainerHost, text, Address::parse(text, None));
+    if let (Some(text), None, Some(EngineProduct::Podman)) = (podman_host, &choice.host, choice.product) {
+        return podman(text);
+    }
     for (by, text) in
         [(ChosenBy::Host, choice.host.as_deref()), (ChosenBy::DockerHost, env.get("DOCKER_HOST"))]
     {
@@ -165,11 +195,15 @@ pub fn candidates(
             return one(ChosenBy::CurrentContext(name.clone()), &name, read);
         }
     }
+    if let (Some(text), None) = (podman_host, choice.product) {
+        return podman(text);
+    }
     let runtime = env.runtime_dir();
     let mut paths = vec![PathBuf::from("/var/run/docker.sock")];
     paths.extend(runtime.iter().map(|dir| dir.join("docker.sock")));
     paths.push(PathBuf::from("/run/podman/podman.sock"));
     paths.extend(runtime.iter().map(|dir| dir.join("podman/podman.sock")));
+    paths.extend(env.podman_machine_sockets());
     (ChosenBy::DefaultSockets, paths.into_iter().map(|path| Ok(Address::Unix(path))).collect())
 }
 
@@ -211,7 +245,11 @@ fn describe_failure(address: &Address, error: &ClientError) -> FailedCandidate {
     };
     let podman = matches!(address, Address::Unix(path) if path.ends_with("podman/podman.sock"));
     let rootless = matches!(address, Address::Unix(path) if path.starts_with("/run/user"));
+    let is_machine = |path: &str| {
+        path.contains("/podman/machine/") || path.contains("/podman/") && path.ends_with("-api.sock")
+    };
     let start = match (address, podman, rootless) {
+        (Address::Unix(path), ..) if is_machine(&path.to_string_lossy()) => "podman machine start",
         (Address::Unix(_), true, true) => "systemctl --user start podman.socket",
         (Address::Unix(_), true, false) => "sudo systemctl start podman.socket",
         (Address::Unix(_), false, true) => "systemctl --user start docker",

@@ -99,3 +99,41 @@ cannot reach a container engine
   try: systemctl --user start podman.socket";
     assert_eq!(error.to_string(), expected);
 }
+
+#[test]
+fn docker_tls_enables_tls() {
+    let env = environment(&[("DOCKER_HOST", "tcp://engine"), ("DOCKER_TLS", "1")]);
+    assert_eq!(describe_candidates(&EngineChoice::default(), &env).1, ["https://engine:2376"]);
+}
+
+#[test]
+fn container_host_selects_podman() {
+    let both = [("CONTAINER_HOST", "unix:///p.sock"), ("DOCKER_HOST", "unix:///d.sock")];
+    for (variables, product, by) in [
+        (&both[..1], None, "CONTAINER_HOST"),
+        (&both[..], None, "DOCKER_HOST"),
+        (&both[..], Some(EngineProduct::Podman), "CONTAINER_HOST"),
+        (&both[..1], Some(EngineProduct::Docker), "the default sockets"),
+        (&[("CONTAINER_HOST", "node-7")], None, "the default sockets"),
+    ] {
+        let choice = EngineChoice { host: None, product };
+        assert_eq!(describe_candidates(&choice, &environment(variables)).0, by, "{variables:?}");
+    }
+}
+
+#[test]
+fn the_users_podman_machines_are_candidates() {
+    let dir = tempfile::tempdir().unwrap();
+    let sockets = ["podman/dev-api.sock", ".local/share/containers/podman/machine/qemu/podman.sock"]
+        .map(|path| dir.path().join(path));
+    for path in &sockets {
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, "").unwrap();
+    }
+    let (home, owner) = (dir.path().to_str().unwrap(), dir.path().metadata().unwrap().uid());
+    let env =
+        |user| Environment { user: Some(user), ..environment(&[("HOME", home), ("XDG_RUNTIME_DIR", home)]) };
+    let found = |user| describe_candidates(&EngineChoice::default(), &env(user)).1.split_off(4);
+    assert_eq!(found(owner), sockets.map(|path| format!("unix://{}", path.display())));
+    assert!(found(owner + 1).is_empty());
+}
