@@ -2,6 +2,8 @@
 //!
 //! * Total time, total response size and the number of pages are limited.
 //! * The requests are identical in all protocol versions with a handshake, so the server may choose any of them.
+//! * If a server refuses the handshake, the client uses the stateless protocol version.
+//! * If a server refuses the `Host` header, the client retries with `localhost`.
 //! * An MCP session opened by the server is always closed, even after an error.
 
 mod sse;
@@ -10,7 +12,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
-use reqwest::header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
+use reqwest::header::{ACCEPT, CONTENT_TYPE, HOST, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Client, Response, StatusCode, Url};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -29,6 +31,9 @@ use sse::EventParser;
 /// The newest protocol version that begins with a handshake.
 const PROTOCOL: &str = "2025-11-25";
 
+/// The protocol version without a handshake, in which each request describes the client.
+const STATELESS_PROTOCOL: &str = "2026-07-28";
+
 /// Size limit for all responses combined. A thousand tools with long descriptions use half of it.
 const LARGEST: usize = 4 << 20;
 
@@ -46,6 +51,9 @@ const SESSION: HeaderName = HeaderName::from_static("mcp-session-id");
 
 /// Header with the negotiated protocol version.
 const VERSION: HeaderName = HeaderName::from_static("mcp-protocol-version");
+
+/// Header that repeats the method of a stateless request.
+const METHOD: HeaderName = HeaderName::from_static("mcp-method");
 
 /// JSON-RPC error code.
 const METHOD_NOT_FOUND: i64 = -32601;
@@ -156,6 +164,30 @@ fn behind(detail: &str) -> String {
 }
 
 impl McpError {
+    /// Whether the server refuses the method or the protocol version.
+    fn is_refused_request(&self) -> bool {
+        match self {
+            McpError::Rpc { .. } => true,
+            McpError::Status { status, .. } => {
+                matches!(status.as_u16(), 400 | 404 | 405 | 422 | 426 | 501) && !self.is_refused_host()
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether the server refuses the `Host` header, as the SDKs do for a server that expects local clients.
+    fn is_refused_host(&self) -> bool {
+        let McpError::Status { status, said } = self else { return false };
+        *status == StatusCode::MISDIRECTED_REQUEST
+            || matches!(status.as_u16(), 400 | 403) && said.to_ascii_lowercase().contains("host")
+    }
+
+    /// Whether the server lacks the method. Stateless servers also respond with 404.
+    fn is_unknown_method(&self, is_stateless: bool) -> bool {
+        matches!(self, McpError::Rpc { code: METHOD_NOT_FOUND, .. })
+            || is_stateless && matches!(self, McpError::Status { status: StatusCode::NOT_FOUND, .. })
+    }
+
     /// Whether another path of the same server may be the right one.
     pub fn is_wrong_path(&self) -> bool {
         let McpError::Status { status, .. } = self else { return false };
@@ -177,13 +209,37 @@ pub fn client() -> Result<Client, McpError> {
     built.map_err(connection_error)
 }
 
-/// Lists a server's tools, timing out at `deadline`.
-pub async fn list_tools(client: &Client, url: &Url, deadline: Instant) -> Result<ToolListing, McpError> {
-    let mut session =
-        McpSession { client, url, headers: HeaderMap::new(), remaining_bytes: LARGEST, last_request_id: 0 };
-    let listed = timeout_at(deadline, session.list()).await;
-    session.close().await;
-    listed.unwrap_or(Err(McpError::Timeout))
+/// Lists a server's tools, timing out at `deadline`. `container_port` is the server's own port, if the URL has a
+/// published one.
+pub async fn list_tools(
+    client: &Client,
+    url: &Url,
+    container_port: Option<u16>,
+    deadline: Instant,
+) -> Result<ToolListing, McpError> {
+    // Allowlists contain `localhost` with any port, with one port, or without a port.
+    let ports = url.port_or_known_default().into_iter().chain(container_port);
+    let hosts = ports.map(|port| format!("localhost:{port}")).chain(["localhost".to_owned()]);
+    let mut hosts = hosts.flat_map(HeaderValue::try_from).collect::<Vec<_>>().into_iter();
+    let mut headers = HeaderMap::new();
+    loop {
+        let mut session = McpSession {
+            client,
+            url,
+            headers,
+            remaining_bytes: LARGEST,
+            last_request_id: 0,
+            is_stateless: false,
+        };
+        let listed = timeout_at(deadline, session.list()).await.unwrap_or(Err(McpError::Timeout));
+        session.close().await;
+        match hosts.next() {
+            Some(host) if listed.as_ref().is_err_and(McpError::is_refused_host) => {
+                headers = HeaderMap::from_iter([(HOST, host)])
+            }
+            _ => return listed,
+        }
+    }
 }
 
 /// A sequence of requests to one server.
@@ -195,6 +251,8 @@ struct McpSession<'a> {
     /// Remaining response size budget.
     remaining_bytes: usize,
     last_request_id: u32,
+    /// Whether requests use [`STATELESS_PROTOCOL`].
+    is_stateless: bool,
 }
 
 /// The response members of a JSON-RPC message.
@@ -227,6 +285,22 @@ struct InitializeResult {
     server_info: ServerInfo,
 }
 
+/// The result of `server/discover`. Servers identify themselves in either member.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct DiscoverResult {
+    #[serde(rename = "serverInfo", deserialize_with = "lenient::value")]
+    server: Option<ServerInfo>,
+    #[serde(rename = "_meta", deserialize_with = "lenient::value")]
+    meta: ResultMeta,
+}
+
+#[derive(Default, Deserialize)]
+struct ResultMeta {
+    #[serde(rename = "io.modelcontextprotocol/serverInfo")]
+    server: Option<ServerInfo>,
+}
+
 #[derive(Deserialize)]
 struct ToolsPage {
     tools: Vec<BTreeMap<String, Box<RawValue>>>,
@@ -237,36 +311,66 @@ struct ToolsPage {
 impl McpSession<'_> {
     async fn list(&mut self) -> Result<ToolListing, McpError> {
         let begun = Instant::now();
-        let client_info = json!({ "name": "mcpp", "version": env!("CARGO_PKG_VERSION") });
-        let hello = json!({ "protocolVersion": PROTOCOL, "capabilities": {}, "clientInfo": client_info });
+        let hello = json!({ "protocolVersion": PROTOCOL, "capabilities": {}, "clientInfo": client_info() });
         let InitializeResult { protocol_version: protocol, server_info: server } =
-            self.call("initialize", hello).await?;
+            match self.call("initialize", hello).await {
+                Ok(result) => result,
+                Err(refusal) if refusal.is_refused_request() => {
+                    let listed = self.list_stateless(begun).await;
+                    return listed.map_err(|error| if error.is_refused_request() { refusal } else { error });
+                }
+                Err(error) => return Err(error),
+            };
         let version =
             HeaderValue::from_str(&protocol).map_err(|_| invalid_response("invalid protocol version"))?;
         self.headers.insert(VERSION, version);
         self.send(&json!({ "jsonrpc": "2.0", "method": "notifications/initialized" })).await?;
+        let tools = self.list_pages(true).await?;
+        Ok(ToolListing { tools, server, protocol, took: begun.elapsed() })
+    }
+
+    async fn list_stateless(&mut self, begun: Instant) -> Result<ToolListing, McpError> {
+        self.is_stateless = true;
+        self.headers.insert(VERSION, HeaderValue::from_static(STATELESS_PROTOCOL));
+        let discovered: Option<DiscoverResult> = self.call("server/discover", json!({})).await.ok();
+        let tools = self.list_pages(discovered.is_some()).await?;
+        let server = discovered.and_then(|result| result.meta.server.or(result.server)).unwrap_or_default();
+        Ok(ToolListing { tools, server, protocol: STATELESS_PROTOCOL.to_owned(), took: begun.elapsed() })
+    }
+
+    /// Requests all pages of tools. If the peer `is_mcp_server`, an unknown method means that it has no tools.
+    async fn list_pages(&mut self, is_mcp_server: bool) -> Result<Vec<ToolInfo>, McpError> {
         let mut tools = Vec::new();
         let mut params = json!({});
         for _ in 0..PAGES {
             let page: ToolsPage = match self.call("tools/list", params).await {
                 Ok(page) => page,
-                // The server does not support tools.
-                Err(McpError::Rpc { code: METHOD_NOT_FOUND, .. }) => {
-                    ToolsPage { tools: Vec::new(), next: None }
+                Err(error) if is_mcp_server && error.is_unknown_method(self.is_stateless) => {
+                    return Ok(tools);
                 }
                 Err(error) => return Err(error),
             };
             tools.extend(page.tools.into_iter().filter_map(ToolInfo::from_members));
-            let Some(next) = page.next else {
-                return Ok(ToolListing { tools, server, protocol, took: begun.elapsed() });
-            };
+            let Some(next) = page.next else { return Ok(tools) };
             params = json!({ "cursor": next });
         }
         Err(McpError::TooManyPages)
     }
 
     /// Calls a method and reads its result.
-    async fn call<T: DeserializeOwned>(&mut self, method: &str, params: Value) -> Result<T, McpError> {
+    async fn call<T: DeserializeOwned>(
+        &mut self,
+        method: &'static str,
+        mut params: Value,
+    ) -> Result<T, McpError> {
+        if self.is_stateless {
+            self.headers.insert(METHOD, HeaderValue::from_static(method));
+            params["_meta"] = json!({
+                "io.modelcontextprotocol/protocolVersion": STATELESS_PROTOCOL,
+                "io.modelcontextprotocol/clientInfo": client_info(),
+                "io.modelcontextprotocol/clientCapabilities": {},
+            });
+        }
         self.last_request_id += 1;
         let request =
             json!({ "jsonrpc": "2.0", "id": self.last_request_id, "method": method, "params": params });
@@ -349,6 +453,10 @@ impl McpSession<'_> {
             drop(timeout(CLOSE_TIMEOUT, request.send()).await);
         }
     }
+}
+
+fn client_info() -> Value {
+    json!({ "name": "mcpp", "version": env!("CARGO_PKG_VERSION") })
 }
 
 /// Truncates the reason, which may quote server output of any length.

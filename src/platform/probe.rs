@@ -114,8 +114,11 @@ impl Prober {
         }
         let until = Instant::now() + self.timeout;
         let targets = self.targets(deployment, endpoint.or_else(|| deployment.label(LABEL)))?;
-        let mut probes: FuturesUnordered<_> =
-            targets.ports.iter().map(|addresses| self.probe_port(addresses, &targets.paths, until)).collect();
+        let mut probes: FuturesUnordered<_> = targets
+            .ports
+            .iter()
+            .map(|addresses| self.probe_port(deployment, addresses, &targets.paths, until))
+            .collect();
         let mut tried = Vec::new();
         while let Some(result) = probes.next().await {
             match result {
@@ -138,6 +141,7 @@ impl Prober {
 
     async fn probe_port(
         &self,
+        deployment: &Deployment,
         addresses: &[String],
         paths: &[String],
         until: Instant,
@@ -148,10 +152,11 @@ impl Prober {
                 let endpoint = format!("{address}{path}");
                 let Ok(url) = Url::parse(&endpoint) else { continue };
                 let shown = without_secrets(&url).to_string();
-                let error = match mcp::list_tools(&self.http, &url, until).await {
-                    Ok(offer) => return Ok((shown, offer)),
-                    Err(error) => error,
-                };
+                let error =
+                    match mcp::list_tools(&self.http, &url, container_port(deployment, &url), until).await {
+                        Ok(offer) => return Ok((shown, offer)),
+                        Err(error) => error,
+                    };
                 let (is_unreachable, is_wrong_path) =
                     (matches!(error, McpError::Unreachable(_)), error.is_wrong_path());
                 tried.push(FailedAddress { url: shown, error });
@@ -225,6 +230,14 @@ impl Prober {
         }
         all
     }
+}
+
+/// The container port that is published at the port of `url`.
+fn container_port(deployment: &Deployment, url: &Url) -> Option<u16> {
+    deployment.ports.iter().find_map(|port| {
+        let (_, published) = port.published.as_ref()?;
+        (url.port_or_known_default() == Some(*published)).then_some(port.container_port)
+    })
 }
 
 #[cfg(test)]

@@ -268,3 +268,46 @@ fn lists_tools_of_real_servers() {
     assert!(table.text().contains(&format!("– {}: {}", stuck.name(), silent.url())), "{}", table.text());
     assert!(run_json(&docker, &["status", mute.name()]).get("probe").is_none());
 }
+
+#[test]
+fn refused_handshake_falls_back_to_the_stateless_protocol() {
+    for (status, code) in [(400, -32022), (404, -32601), (200, -32601)] {
+        let refusal = HttpReply::json(status, &json!({ "error": { "code": code, "message": "refused" } }));
+        let always = refusal.clone();
+        tools(move |_| always.clone(), &[]).assert_code(1).assert_stderr_contains("refused");
+        let stateless = move |http: &RecordedRequest| {
+            let request = mcp::request(http);
+            let meta = &request["params"]["_meta"];
+            if http.header("mcp-method") != request["method"].as_str()
+                || http.header("mcp-protocol-version") != Some("2026-07-28")
+                || meta["io.modelcontextprotocol/protocolVersion"] != "2026-07-28"
+                || !meta["io.modelcontextprotocol/clientCapabilities"].is_object()
+            {
+                return refusal.clone();
+            }
+            let result = match (request["method"].as_str(), request["params"]["cursor"].as_str()) {
+                (Some("tools/list"), None) => json!({ "tools": [{ "name": "a" }], "nextCursor": "2" }),
+                (Some("tools/list"), _) => json!({ "tools": [{ "name": "b" }] }),
+                _ => json!({ "_meta": { "io.modelcontextprotocol/serverInfo": { "name": "atlas" } } }),
+            };
+            HttpReply::json(200, &mcp::respond(&request, result))
+        };
+        let offer = json_of(&tools(stateless, &["--format", "json"]).assert_code(0));
+        assert_eq!(names(&offer), ["a", "b"]);
+        assert_eq!((&offer["protocol"], &offer["server"]["name"]), (&json!("2026-07-28"), &json!("atlas")));
+    }
+}
+
+#[test]
+fn refused_host_header_is_replaced_by_localhost() {
+    for (status, allowed) in [(421, "localhost:*"), (403, "localhost:8000"), (400, "localhost")] {
+        let local = move |http: &RecordedRequest| {
+            if glob::Pattern::new(allowed).unwrap().matches(http.header("host").unwrap()) {
+                return strict(http);
+            }
+            HttpReply::Full(status, Vec::new(), b"Host is not allowed".to_vec())
+        };
+        assert_eq!(names(&json_of(&tools(local, &["--format", "json"]).assert_code(0))), ["a", "b", "c"]);
+    }
+    tools(|_| HttpReply::status(421), &[]).assert_code(1).assert_stderr_contains("421");
+}
