@@ -17,6 +17,7 @@ use super::{DONE, USAGE, deployments, fail, print};
 use crate::config::units;
 use crate::event::{Nanos, time, unix_now};
 use crate::metrics::ExpositionFormat;
+use crate::platform::Client;
 use crate::platform::health::Thresholds;
 use crate::platform::probe::Prober;
 use crate::platform::select::{LabelFilter, Selection};
@@ -36,6 +37,9 @@ mod trends;
 
 /// Timeout for listing a deployment's tools.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Interval between probes of a server that answers. Each probe adds lines to its log.
+const PROBE_INTERVAL: Duration = Duration::from_secs(30);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -80,8 +84,8 @@ pub struct MetricsArgs {
     /// Show the per-minute history recorded by `mcpp run` instead of current values: 1h, 24h, 7d.
     #[arg(long, value_name = "TIME", value_parser = parse_interval, conflicts_with_all = ["since", "probe", "serve", "label", "project"])]
     pub duration: Option<Duration>,
-    /// Also request the tool list of each running deployment, like an MCP client.
-    #[arg(long, conflicts_with = "serve")]
+    /// Also request the tool list of each running deployment, like an MCP client; with --serve, every 30 seconds.
+    #[arg(long)]
     pub probe: bool,
     /// Serve metrics for Prometheus at http://ADDRESS/metrics; 0.0.0.0:8000 or :8000 listens on all interfaces.
     #[arg(long, value_name = "ADDRESS", value_parser = exporter::parse_address)]
@@ -113,6 +117,16 @@ impl MetricsArgs {
             ..Selection::default()
         };
         Selection { all: named.all || named.is_empty(), ..named }
+    }
+
+    /// Starts a status collector, with probes if requested. The error is an exit code.
+    async fn start_collector(&self, client: &Client) -> Result<StatusCollector, u8> {
+        let collector = StatusCollector::start(client, Thresholds::default()).await;
+        if !self.probe {
+            return Ok(collector);
+        }
+        let prober = Prober::new(client, PROBE_TIMEOUT).map_err(|error| fail(&error.to_string()))?;
+        Ok(collector.with_prober(prober, PROBE_INTERVAL))
     }
 
     /// Parses `--since`. The error is an exit code.
@@ -166,11 +180,7 @@ async fn show(args: &MetricsArgs) -> Result<u8, u8> {
     let client = args.engine.connect().await?;
     let (_, chosen) = deployments::select_by(&client, &args.to_selection()).await?;
     let limits = Thresholds::default();
-    let mut collector = StatusCollector::start(&client, limits).await;
-    if args.probe {
-        let prober = Prober::new(&client, PROBE_TIMEOUT).map_err(|error| fail(&error.to_string()))?;
-        collector = collector.with_prober(prober);
-    }
+    let mut collector = args.start_collector(&client).await?;
     let calls = tool_counts::count(args, since, &chosen, limits.tool_window).await?;
     let statuses = collector.collect(chosen, true, async { calls.recent }).await;
     let tools = calls.counted;

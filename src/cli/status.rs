@@ -32,7 +32,7 @@ Examples:
   mcpp status --format json | jq '.deployments[] | select(.status.health == \"critical\")'
 
 The worst signal determines health. critical: exited with an error or under the restart policy always or unless-stopped,
-out of memory, dead, restarted 3 times in 10 minutes,
+out of memory, dead, restarted 3 times in 10 minutes, 3 unanswered probes in 2 minutes (with --probe),
 or its health check reports unhealthy. warning: over 60 % of its CPU limit or 80 % of its memory limit for a
 minute, restarted in the last 10 minutes, over 10 % of its logged tool calls failed in 5 minutes,
 or its health check is still starting. healthy: running, and none of the above.
@@ -101,6 +101,12 @@ struct HealthLimits {
     /// Time window for counting tool calls.
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_interval)]
     tool_window: Duration,
+    /// Treat N unanswered probes in a row as critical.
+    #[arg(long, value_name = "N", default_value = "3", value_parser = clap::value_parser!(u32).range(1..))]
+    probes_critical: u32,
+    /// Time window for counting unanswered probes.
+    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = parse_interval)]
+    probe_window: Duration,
 }
 
 impl HealthLimits {
@@ -114,6 +120,8 @@ impl HealthLimits {
             restart_window: nanos(self.restart_window),
             tool_errors: self.tool_errors_warning,
             tool_window: nanos(self.tool_window),
+            probes: self.probes_critical,
+            probe_window: nanos(self.probe_window),
         }
     }
 }
@@ -167,7 +175,7 @@ async fn show(args: &StatusArgs) -> Result<u8, u8> {
     let mut collector = StatusCollector::start(&client, limits).await;
     if args.probe {
         let prober = Prober::new(&client, args.probe_timeout).map_err(|error| fail(&error.to_string()))?;
-        collector = collector.with_prober(prober);
+        collector = collector.with_prober(prober, Duration::ZERO);
     }
     if !args.watch {
         let calls = CallPipeline::read(&args.engine, &chosen, limits.tool_window);

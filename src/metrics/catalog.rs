@@ -108,7 +108,17 @@ pub const CONTAINERS: &[MetricInfo] = &[
         "Size of the container's writable layer. Omitted with `--serve` because it is slow to compute.",
     ),
     gauge("mcp_deployment_tools", DEPLOYMENT, "Number of tools offered. Only with `--probe`."),
-    gauge("mcp_deployment_probe_seconds", DEPLOYMENT, "Time taken to list the tools. Only with `--probe`."),
+    gauge(
+        "mcp_deployment_probe_seconds",
+        DEPLOYMENT,
+        "Time taken to list the tools, or to fail. Only with `--probe`.",
+    ),
+    gauge(
+        "mcp_deployment_probe_success",
+        DEPLOYMENT,
+        "1 if the server listed its tools, otherwise 0. Only with `--probe`.",
+    )
+    .alert("0: `mcpp tools NAME` shows why"),
 ];
 
 /// Tool call metrics of the `metrics` stage.

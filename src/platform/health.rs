@@ -2,7 +2,7 @@
 //!
 //! | health | indicators |
 //! |---|---|
-//! | `critical` | exited with an error or under the restart policy `always` or `unless-stopped`, out of memory, dead, restarted 3 times in 10 minutes, health check unhealthy |
+//! | `critical` | exited with an error or under the restart policy `always` or `unless-stopped`, out of memory, dead, restarted 3 times in 10 minutes, health check unhealthy, 3 unanswered probes in 2 minutes |
 //! | `warning` | over 60 % of its CPU limit or 80 % of its memory limit for a minute; restarted in the last 10 minutes; health check still starting; over 10 % of tool calls failing in 5 minutes |
 //! | `healthy` | running, and none of the above |
 //! | `unknown` | paused, never started, finished (exit code 0 under another policy), or state not reported |
@@ -69,6 +69,10 @@ pub struct Thresholds {
     pub tool_errors: f64,
     /// The window for tool calls, in ns.
     pub tool_window: Nanos,
+    /// Number of consecutive unanswered probes within the window that counts as critical.
+    pub probes: u32,
+    /// The window for probes, in ns.
+    pub probe_window: Nanos,
 }
 
 impl Default for Thresholds {
@@ -81,6 +85,8 @@ impl Default for Thresholds {
             restart_window: 600 * SECOND,
             tool_errors: 10.0,
             tool_window: 300 * SECOND,
+            probes: 3,
+            probe_window: 120 * SECOND,
         }
     }
 }
@@ -187,6 +193,8 @@ pub struct HealthInputs<'a> {
     pub recent: Option<&'a RecentEvents>,
     /// Tool calls; `None` if the log was not read.
     pub tools: Option<ToolCalls>,
+    /// Whether the unanswered probes have reached their threshold.
+    pub unresponsive: bool,
     /// Now, in ns since the epoch.
     pub now: Nanos,
 }
@@ -205,6 +213,9 @@ pub fn evaluate(inputs: &HealthInputs<'_>, limits: &Thresholds) -> Health {
     let mut found = HealthFindings(Vec::new());
     check_state(inputs, &mut found);
     if is_alive(&deployment.state) {
+        if inputs.unresponsive {
+            found.add(HealthLevel::Critical, "runs but does not answer");
+        }
         check_health_status(deployment, &mut found);
         check_usage(inputs, limits, &mut found);
         check_tool_calls(inputs, limits, &mut found);

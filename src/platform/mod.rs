@@ -13,6 +13,7 @@ pub mod docker_context;
 pub mod events;
 pub mod health;
 mod lenient;
+mod liveness;
 pub mod mcp;
 pub mod mcp_detection;
 pub mod probe;

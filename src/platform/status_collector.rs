@@ -20,6 +20,7 @@ use super::deployment::{ContainerState, Deployment};
 use super::health::{
     Health, HealthInputs, Machine, RecentEvents, Thresholds, ToolCalls, UsageSample, evaluate, restarts_since,
 };
+use super::liveness::Liveness;
 use super::probe::{Probe, ProbeError, Prober};
 use super::resource_usage::Usage;
 
@@ -48,6 +49,8 @@ pub struct DeploymentStatus {
     pub health: Health,
     /// Tool probe result, if probing is enabled and it has a port.
     pub probe: Option<Result<Probe, ProbeError>>,
+    /// Duration of the probe, including a failed one.
+    pub probe_time: Option<Duration>,
     /// Restarts in the window of [`Thresholds`].
     pub recent_restarts: u32,
     /// Collection time by the engine's clock, in ns since the epoch.
@@ -69,7 +72,9 @@ pub struct StatusCollector {
     /// The engine's clock minus the local clock, in ns.
     clock_offset: Nanos,
     history: HashMap<String, Vec<UsageSample>>,
-    prober: Option<Prober>,
+    /// The prober, and the time for which an answer stays valid.
+    prober: Option<(Prober, Duration)>,
+    liveness: HashMap<String, Liveness>,
 }
 
 impl StatusCollector {
@@ -94,12 +99,13 @@ impl StatusCollector {
             clock_offset: clock,
             history: HashMap::new(),
             prober: None,
+            liveness: HashMap::new(),
         }
     }
 
-    /// Enables probing deployments for their tools.
-    pub fn with_prober(self, prober: Prober) -> StatusCollector {
-        StatusCollector { prober: Some(prober), ..self }
+    /// Enables probing deployments for their tools. One that answers is probed at most once per `interval`.
+    pub fn with_prober(self, prober: Prober, interval: Duration) -> StatusCollector {
+        StatusCollector { prober: Some((prober, interval)), ..self }
     }
 
     /// Capacity of the container engine's host.
@@ -117,15 +123,16 @@ impl StatusCollector {
     ) -> Vec<DeploymentStatus> {
         let now = unix_now().saturating_add(self.clock_offset);
         let since = now.saturating_sub(self.limits.restart_window);
+        let liveness = std::mem::take(&mut self.liveness);
         let (recent, collected, tools) = tokio::join!(
             fetch_recent_events(&self.client, since, now),
-            inspect_all(&self.client, self.prober.as_ref(), listed, sizes),
+            inspect_all(self, liveness, listed, sizes),
             tools
         );
         let at = unix_now().saturating_add(self.clock_offset);
         let mut history = HashMap::new();
         let mut statuses = Vec::with_capacity(collected.len());
-        for CollectedStatus { deployment, usage, probe, .. } in collected {
+        for CollectedStatus { deployment, usage, liveness, .. } in collected {
             let mut samples = self.history.remove(&deployment.id).unwrap_or_default();
             samples.retain(|sample| sample.time >= at.saturating_sub(self.limits.sustained));
             let sample = usage.as_ref().map(|usage| UsageSample::new(&deployment, usage, self.machine, at));
@@ -133,12 +140,30 @@ impl StatusCollector {
             let no_events = RecentEvents::default();
             let own = recent.as_ref().map(|all| all.get(&deployment.id).unwrap_or(&no_events));
             let tools = tools.as_ref().map(|all| all.get(&deployment.id).copied().unwrap_or_default());
-            let inputs =
-                HealthInputs { deployment: &deployment, samples: &samples, recent: own, tools, now: at };
+            let inputs = HealthInputs {
+                deployment: &deployment,
+                samples: &samples,
+                recent: own,
+                tools,
+                unresponsive: liveness.is_unresponsive(),
+                now: at,
+            };
             let health = evaluate(&inputs, &self.limits);
             let recent_restarts = restarts_since(&inputs, since);
             history.insert(deployment.id.clone(), samples);
-            statuses.push(DeploymentStatus { deployment, usage, sample, health, probe, recent_restarts, at });
+            let probe = liveness.result.clone();
+            let probe_time = probe.is_some().then_some(liveness.took);
+            self.liveness.insert(deployment.id.clone(), liveness);
+            statuses.push(DeploymentStatus {
+                deployment,
+                usage,
+                sample,
+                health,
+                probe,
+                probe_time,
+                recent_restarts,
+                at,
+            });
         }
         self.history = history;
         statuses
@@ -174,20 +199,22 @@ struct CollectedStatus {
     index: usize,
     deployment: Deployment,
     usage: Option<Usage>,
-    probe: Option<Result<Probe, ProbeError>>,
+    liveness: Liveness,
 }
 
 /// Fetches details and usage concurrently, preserving list order.
 async fn inspect_all(
-    client: &Client,
-    prober: Option<&Prober>,
+    collector: &StatusCollector,
+    mut liveness: HashMap<String, Liveness>,
     listed: Vec<Deployment>,
     sizes: bool,
 ) -> Vec<CollectedStatus> {
     let limit = Arc::new(Semaphore::new(MAX_CONCURRENCY));
     let mut tasks = JoinSet::new();
     for (index, mut deployment) in listed.into_iter().enumerate() {
-        let (client, limit, prober) = (client.clone(), limit.clone(), prober.cloned());
+        let (client, limit, prober) = (collector.client.clone(), limit.clone(), collector.prober.clone());
+        let (thresholds, mut liveness) =
+            (collector.limits, liveness.remove(&deployment.id).unwrap_or_default());
         tasks.spawn(async move {
             let _permit = limit.acquire().await.expect("the semaphore is never closed");
             match client.inspect_into(&mut deployment, sizes).await {
@@ -198,14 +225,23 @@ async fn inspect_all(
                 }
             }
             if !matches!(deployment.state, ContainerState::Running | ContainerState::Paused) {
-                return Some(CollectedStatus { index, deployment, usage: None, probe: None });
+                return Some(CollectedStatus {
+                    index,
+                    deployment,
+                    usage: None,
+                    liveness: Liveness::default(),
+                });
             }
-            let probe = async { prober.as_ref()?.measure(&deployment).await };
-            let (usage, probe) = tokio::join!(client.usage(&deployment.id), probe);
+            let probe = async {
+                if let Some((prober, interval)) = &prober {
+                    liveness.check(prober, &deployment, *interval, &thresholds).await;
+                }
+            };
+            let (usage, ()) = tokio::join!(client.usage(&deployment.id), probe);
             let usage = usage.inspect_err(|cause| {
                 tracing::info!(deployment = deployment.name, %cause, "cannot get resource usage");
             });
-            Some(CollectedStatus { index, usage: usage.ok(), probe, deployment })
+            Some(CollectedStatus { index, usage: usage.ok(), liveness, deployment })
         });
     }
     let mut collected: Vec<CollectedStatus> = tasks.join_all().await.into_iter().flatten().collect();

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use crate::harness::scrape::{get, port};
 use crate::harness::scripted::{MockEngine, Reply};
 use crate::harness::web::{HttpReply, MockServer};
-use crate::harness::{mcp, mcpp, services, test_dir, wait_until, write_file};
+use crate::harness::{mcp, mcpp, services, test_dir, wait_for, wait_until, write_file};
 use mcpp::metrics::catalog::{CONTAINERS, INTERNAL, MetricInfo, TOOLS};
 use serde_json::{Value, json};
 
@@ -332,8 +332,7 @@ fn listed(text: &str) -> BTreeSet<&'static str> {
 fn exposed_metrics_match_the_catalog() {
     let server =
         MockServer::start(|requests| mcp::handle_request(requests, &json!([{ "name": "read_file" }])));
-    let ports = json!([{ "IP": "0.0.0.0", "PrivatePort": 8000, "PublicPort": server.port(), "Type": "tcp" }]);
-    let engine = engine_with(Arc::default(), false, ports);
+    let engine = engine_for(&server);
     let once = mcpp(["metrics", "--probe", "--host", &engine.host()]).output().assert_code(0);
     let mut shown = listed(once.text());
 
@@ -369,4 +368,43 @@ fn exposed_metrics_match_the_catalog() {
     exporter.stop().assert_code(0);
     let all = [CONTAINERS, TOOLS, INTERNAL].into_iter().flatten().map(|metric| metric.name);
     assert_eq!(all.filter(|name| !shown.contains(name)).collect::<Vec<_>>(), Vec::<&str>::new());
+}
+
+/// A mock container engine whose running container publishes the port of `server`.
+fn engine_for(server: &MockServer) -> MockEngine {
+    let ports = json!([{ "IP": "0.0.0.0", "PrivatePort": 8000, "PublicPort": server.port(), "Type": "tcp" }]);
+    engine_with(Arc::default(), false, ports)
+}
+
+#[test]
+fn hung_server_is_critical_after_three_probes() {
+    let server = MockServer::start(|_| HttpReply::Hang);
+    let engine = engine_for(&server);
+    let args = ["status", "mcp-a", "--probe", "--probe-timeout", "1s", "--format", "json", "--host"];
+    let one = mcpp(args).args([engine.host()]).output().assert_code(0).json_document();
+    assert_eq!(one["status"]["health"], "critical");
+    assert_eq!(one["status"]["reasons"], json!(["runs but does not answer"]));
+}
+
+#[test]
+fn exporter_reports_a_server_until_it_answers_again() {
+    let answers = Arc::new(AtomicBool::new(false));
+    let is_up = answers.clone();
+    let server = MockServer::start(move |request| match is_up.load(Ordering::SeqCst) {
+        true => mcp::handle_request(request, &json!([])),
+        false => HttpReply::Raw(Vec::new()),
+    });
+    let (engine, port) = (engine_for(&server), port());
+    let run = mcpp(["metrics", "--probe", "--serve", &format!("127.0.0.1:{port}"), "--host", &engine.host()])
+        .start();
+    for value in [0, 1] {
+        let probe = format!(r#"mcp_deployment_probe_success{{deployment="mcp-a"}} {value}"#);
+        let text = wait_for(&probe, || get(port, "/metrics").filter(|text| has_line(text, &probe)));
+        let status =
+            format!(r#"mcp_deployment_status{{deployment="mcp-a",template="demo, \"one\""}} {value}"#);
+        assert!(has_line(&text, &status) && text.contains("mcp_deployment_probe_seconds{"), "{text}");
+        assert!(server.requests().len() >= 3);
+        answers.store(true, Ordering::SeqCst);
+    }
+    run.stop().assert_code(0);
 }

@@ -243,7 +243,8 @@ fn lists_tools_of_real_servers() {
     let endless = MockServer::start(|_| HttpReply::Full(200, Vec::new(), vec![b'x'; 10_000_000]));
     let endless = busybox("endless").label("mcpp.url", &endless.url()).start();
     let all: Vec<&str> = servers.iter().chain([&stuck, &mute, &endless]).map(Container::name).collect();
-    let args = [&["status", "--probe", "--probe-timeout", "10s"], &all[..]].concat();
+    let args =
+        [&["status", "--probe", "--probe-timeout", "10s", "--probes-critical", "1"], &all[..]].concat();
     let status = run_json(&docker, &args);
     let probe = |name: &str| {
         let all = status["deployments"].as_array().unwrap();

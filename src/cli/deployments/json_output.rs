@@ -140,7 +140,8 @@ pub(in crate::cli) fn status(
 
 /// Evaluates health from the container list alone, without usage samples or history.
 pub(in crate::cli) fn listed_health(deployment: &Deployment) -> Health {
-    let signs = HealthInputs { deployment, samples: &[], recent: None, tools: None, now: 0 };
+    let signs =
+        HealthInputs { deployment, samples: &[], recent: None, tools: None, unresponsive: false, now: 0 };
     evaluate(&signs, &Thresholds::default())
 }
 

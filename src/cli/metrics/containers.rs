@@ -26,7 +26,7 @@ const fn column(name: &str, value: fn(&DeploymentStatus, Machine) -> Option<f64>
     ContainerMetric { metric: lookup(name), value }
 }
 
-/// All container metrics, in output order.
+/// The container metrics that are CSV columns, in output order.
 pub(super) const COLUMNS: &[ContainerMetric] = &[
     column("mcp_deployment_status", |seen, _| {
         Some(match seen.health.level {
@@ -58,8 +58,17 @@ pub(super) const COLUMNS: &[ContainerMetric] = &[
     }),
     column("mcp_deployment_disk_bytes", |seen, _| seen.deployment.written.map(|bytes| bytes as f64)),
     column("mcp_deployment_tools", |seen, _| Some(probe(seen)?.tools as f64)),
-    column("mcp_deployment_probe_seconds", |seen, _| Some(probe(seen)?.took.as_secs_f64())),
+    column("mcp_deployment_probe_seconds", |seen, _| Some(seen.probe_time?.as_secs_f64())),
 ];
+
+/// Not a CSV column, because scripts rely on the positions of the columns.
+const PROBE_SUCCESS: ContainerMetric =
+    column("mcp_deployment_probe_success", |seen, _| Some(f64::from(u8::from(seen.probe.as_ref()?.is_ok()))));
+
+/// All container metrics, in output order.
+pub(super) fn container_metrics() -> impl Iterator<Item = &'static ContainerMetric> {
+    COLUMNS.iter().chain([&PROBE_SUCCESS])
+}
 
 fn probe(status: &DeploymentStatus) -> Option<&Probe> {
     status.probe.as_ref()?.as_ref().ok()
@@ -67,7 +76,7 @@ fn probe(status: &DeploymentStatus) -> Option<&Probe> {
 
 /// Builds a metrics snapshot from deployment statuses.
 pub(super) fn snapshot(all: &[DeploymentStatus], machine: Machine) -> MetricsSnapshot {
-    let families = COLUMNS.iter().map(|column| {
+    let families = container_metrics().map(|column| {
         let series = all.iter().filter_map(|seen| {
             let value = MetricValue::Number((column.value)(seen, machine)?);
             let mut labels = vec![MetricLabel::new("deployment", &seen.deployment.name)];

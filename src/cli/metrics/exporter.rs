@@ -67,6 +67,7 @@ pub(super) async fn run(args: &MetricsArgs, listen: SocketAddr) -> Result<u8, u8
     source.insert("labels".to_owned(), json!(args.label));
     source.insert("projects".to_owned(), json!(args.project));
     let recent_calls = RecentCalls::new(Thresholds::default().tool_window);
+    let collector = args.start_collector(&client).await?;
     let mut page = None;
     let replace = |_: &str, sink| match sink {
         AnySink::Metrics(sink) => {
@@ -79,7 +80,7 @@ pub(super) async fn run(args: &MetricsArgs, listen: SocketAddr) -> Result<u8, u8
     let page = page.ok_or(FAILED)?;
     let ended = tokio::select! {
         ended = reader.wait() => ended,
-        never = poll_containers(&client, &choice, &recent_calls, &page) => match never {},
+        never = poll_containers(&client, collector, &choice, &recent_calls, &page) => match never {},
     };
     match ended {
         Some(Ok(outcome)) => Err(report(&outcome).clamp(DONE, FAILED)),
@@ -91,11 +92,11 @@ pub(super) async fn run(args: &MetricsArgs, listen: SocketAddr) -> Result<u8, u8
 /// Polls the containers forever.
 async fn poll_containers(
     client: &Client,
+    mut collector: StatusCollector,
     choice: &ResolvedSelection,
     recent_calls: &RecentCalls,
     page: &ExporterPage,
 ) -> Infallible {
-    let mut collector = StatusCollector::start(client, Thresholds::default()).await;
     let mut is_unreachable = false;
     loop {
         let begun = Instant::now();

@@ -8,7 +8,7 @@ use super::super::deployments::humanize;
 use super::super::deployments::output_value::{OutputObject, OutputValue};
 use super::super::deployments::table::{TableCell, framed};
 use super::super::terminal::terminal_width;
-use super::containers::COLUMNS;
+use super::containers::container_metrics;
 use super::tools::{DeploymentToolMetrics, ToolMetrics, ToolsByDeployment};
 use super::trend_sample::{TrendSample, csv_header, format_time, now, number, to_csv};
 
@@ -37,7 +37,7 @@ impl MetricsView<'_> {
             let object = OutputObject::default()
                 .add("deployment", one.name.as_str())
                 .maybe("template", one.template.as_deref());
-            let object = COLUMNS.iter().fold(object, |object, column| {
+            let object = container_metrics().fold(object, |object, column| {
                 object.maybe(column.key(), (column.value)(seen, self.machine).map(number))
             });
             let own = self.tools_for(seen);

@@ -22,7 +22,7 @@ fn ended(code: i64) -> Deployment {
 }
 
 fn inputs_for(deployment: &Deployment) -> HealthInputs<'_> {
-    HealthInputs { deployment, samples: &[], recent: None, tools: None, now: NOW }
+    HealthInputs { deployment, samples: &[], recent: None, tools: None, unresponsive: false, now: NOW }
 }
 
 fn evaluated(inputs: &HealthInputs<'_>) -> (&'static str, String) {

@@ -1,0 +1,112 @@
+//! Detects a server that runs but does not answer probes.
+//!
+//! * An unanswered probe is repeated until the threshold is reached, so a single check decides like a periodic one.
+//! * An error response, such as 401, is an answer.
+//! * A failed connection counts only if the server should be reachable from this host.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep_until};
+
+use super::deployment::Deployment;
+use super::health::Thresholds;
+use super::mcp::McpError;
+use super::probe::{LABEL, Probe, ProbeError, Prober};
+
+/// Minimum time between the starts of two unanswered probes.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The recent probes of one container.
+#[derive(Debug, Default)]
+pub(super) struct Liveness {
+    /// The latest result; `None` if the container cannot be probed.
+    pub(super) result: Option<Result<Probe, ProbeError>>,
+    /// Duration of the latest probe.
+    pub(super) took: Duration,
+    /// Start times of the unanswered probes since the last answer.
+    unanswered: Vec<Instant>,
+    answered_at: Option<Instant>,
+    /// Whether a connection has ever succeeded.
+    has_connected: bool,
+}
+
+impl Liveness {
+    /// Whether the last check ended without an answer.
+    pub(super) fn is_unresponsive(&self) -> bool {
+        !self.unanswered.is_empty()
+    }
+
+    /// Probes the deployment, unless it has answered within `interval`.
+    pub(super) async fn check(
+        &mut self,
+        prober: &Prober,
+        deployment: &Deployment,
+        interval: Duration,
+        limits: &Thresholds,
+    ) {
+        if self.answered_at.is_some_and(|time| time.elapsed() < interval) {
+            return;
+        }
+        let window = Duration::from_nanos(limits.probe_window.unsigned_abs());
+        self.unanswered.retain(|time| time.elapsed() <= window);
+        let is_published =
+            deployment.label(LABEL).is_some() || deployment.ports.iter().any(|port| port.published.is_some());
+        loop {
+            let begun = Instant::now();
+            self.result = prober.measure(deployment).await;
+            self.took = begun.elapsed();
+            if !self.lacks_answer(is_published) {
+                self.unanswered.clear();
+                self.answered_at = self.result.is_some().then_some(begun);
+                return;
+            }
+            self.unanswered.push(begun);
+            if self.unanswered.len() >= limits.probes as usize {
+                return;
+            }
+            sleep_until(begun + RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Classifies the latest result, and records whether it had a connection.
+    fn lacks_answer(&mut self, is_published: bool) -> bool {
+        let Some(Err(ProbeError::AllFailed(tried))) = &self.result else {
+            self.has_connected |= matches!(self.result, Some(Ok(_)));
+            return false;
+        };
+        let errors = tried.iter().map(|address| &address.error);
+        let connected: Vec<_> = errors.filter(|error| !matches!(error, McpError::Unreachable(_))).collect();
+        if connected.is_empty() {
+            return is_published || self.has_connected;
+        }
+        self.has_connected = true;
+        // A 404 may come from another port, such as one for metrics.
+        connected.contains(&&McpError::Timeout)
+            && connected.iter().all(|error| **error == McpError::Timeout || error.is_wrong_path())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::probe::FailedAddress;
+    use super::*;
+
+    #[test]
+    fn error_responses_and_private_ports_are_not_missing_answers() {
+        let status = |code: u16| McpError::Status { status: code.try_into().unwrap(), said: String::new() };
+        let refused = || McpError::Unreachable("refused".into());
+        for (errors, is_published, has_connected, expected) in [
+            (vec![McpError::Timeout, status(404)], false, false, true),
+            (vec![McpError::Timeout, status(401)], true, true, false),
+            (vec![status(404)], true, true, false),
+            (vec![refused()], true, false, true),
+            (vec![refused()], false, true, true),
+            (vec![refused()], false, false, false),
+        ] {
+            let tried = errors.iter().map(|error| FailedAddress { url: String::new(), error: error.clone() });
+            let result = Some(Err(ProbeError::AllFailed(tried.collect())));
+            let mut liveness = Liveness { result, has_connected, ..Liveness::default() };
+            assert_eq!(liveness.lacks_answer(is_published), expected, "{errors:?}");
+        }
+    }
+}
