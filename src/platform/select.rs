@@ -5,6 +5,7 @@
 //! * Targets and `--all` form a union. Labels and projects filter it, or select on their own.
 //! * This process's own container is never selected.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use crate::config::suggest;
@@ -15,6 +16,9 @@ use super::self_container;
 mod unmatched;
 
 pub use unmatched::Unmatched;
+
+/// Maximum number of names suggested for an unknown target.
+const MAX_SUGGESTIONS: usize = 3;
 
 /// Selection criteria as the user gave them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -180,8 +184,8 @@ pub enum UnmatchedTarget {
     NotFound {
         /// The target as given.
         target: String,
-        /// A similar name and its state, such as `2 running`.
-        suggestion: Option<(String, String)>,
+        /// Similar names and their states, such as `2 running`.
+        suggestions: Vec<(String, String)>,
     },
     /// A prefix of more than one id.
     Ambiguous {
@@ -195,12 +199,14 @@ pub enum UnmatchedTarget {
 impl fmt::Display for UnmatchedTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            UnmatchedTarget::NotFound { target, suggestion: near } => {
+            UnmatchedTarget::NotFound { target, suggestions } => {
                 write!(f, "no deployment '{target}'")?;
-                match near {
-                    Some((near, state)) => write!(f, "; did you mean '{near}' ({state})?"),
-                    None => f.write_str("; `mcpp list` shows the available deployments"),
+                if suggestions.is_empty() {
+                    return f.write_str("; `mcpp list` shows the available deployments");
                 }
+                let names =
+                    suggestions.iter().map(|(name, state)| format!("'{}' ({state})", name.escape_debug()));
+                write!(f, "; did you mean {}?", names.collect::<Vec<_>>().join(" or "))
             }
             UnmatchedTarget::Ambiguous { target, names } => {
                 write!(
@@ -292,8 +298,13 @@ fn look_up(text: &str, all: &[Deployment]) -> Result<Target, UnmatchedTarget> {
         let template = d.template.as_deref();
         template.into_iter().chain([d.name.as_str()])
     });
-    let near = suggest::near_miss(text, names).map(|near| (near.to_owned(), describe_state(near, all)));
-    Err(UnmatchedTarget::NotFound { target: text.to_owned(), suggestion: near })
+    let similar: BTreeSet<&str> = match suggest::near_miss(text, names.clone()) {
+        Some(near) => BTreeSet::from([near]),
+        None => names.filter(|name| lower.len() > 2 && name.to_ascii_lowercase().contains(&lower)).collect(),
+    };
+    let suggestions =
+        similar.into_iter().take(MAX_SUGGESTIONS).map(|name| (name.to_owned(), describe_state(name, all)));
+    Err(UnmatchedTarget::NotFound { target: text.to_owned(), suggestions: suggestions.collect() })
 }
 
 /// Whether `text` is the abbreviated name that prefixes a deployment's log lines: its template or the start of its

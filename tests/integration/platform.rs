@@ -442,6 +442,9 @@ fn unknown_names_get_suggestions() {
     );
     let done = run(&engine, &["status", "filesytem"]).assert_code(1);
     assert_eq!(done.stderr, "mcpp: no deployment 'filesytem'; did you mean 'filesystem' (2 running)?\n");
+    run(&engine, &["status", "mcp-fil"])
+        .assert_code(1)
+        .assert_stderr_contains("mean 'mcp-filesystem-1' (running) or 'mcp-filesystem-2' (running)?");
     run(&engine, &["status", "aa"]).assert_code(1).assert_stderr_contains("'aa' is a prefix of 2 ids");
 }
 

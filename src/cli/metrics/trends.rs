@@ -88,10 +88,12 @@ impl Trends {
         let choice = selection.resolve(&candidates).map_err(|misses| {
             for miss in misses {
                 fail(&match miss {
-                    UnmatchedTarget::NotFound { target, suggestion: Some((near, _)) } => {
+                    UnmatchedTarget::NotFound { target, ref suggestions }
+                        if let Some((near, _)) = suggestions.first() =>
+                    {
                         format!("no samples recorded for '{target}'; did you mean '{near}'?")
                     }
-                    UnmatchedTarget::NotFound { target, suggestion: None } => {
+                    UnmatchedTarget::NotFound { target, .. } => {
                         format!("no samples recorded for '{target}'")
                     }
                     UnmatchedTarget::Ambiguous { .. } => miss.to_string(),
