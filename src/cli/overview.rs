@@ -5,6 +5,7 @@ use crate::platform::discovery::{self, EngineChoice, Environment, FailedCandidat
 use crate::platform::select::is_mcp;
 use crate::platform::{Client, Deployment};
 
+use super::terminal::terminal_width;
 use super::{engine_flags, print};
 
 /// Prints the overview. Exits with 0 even if no container engine is found.
@@ -80,8 +81,14 @@ fn screen(found: &Result<HostSummary, NotFound>, in_checkout: bool) -> String {
     lines.push(("mcpp --help", "every command"));
     lines.truncate(3);
     let width = lines.iter().map(|(command, _)| command.len()).max().unwrap_or(0);
+    let widest = lines.iter().map(|(_, meaning)| width + meaning.len() + 5).max().unwrap_or(0);
+    let fits = terminal_width().is_none_or(|columns| widest <= columns);
     for (command, meaning) in lines {
-        text += &format!("  {command:width$}   {meaning}\n");
+        text += &if fits {
+            format!("  {command:width$}   {meaning}\n")
+        } else {
+            format!("  {command}\n      {meaning}\n")
+        };
     }
     text
 }

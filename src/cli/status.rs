@@ -4,10 +4,11 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use unicode_width::UnicodeWidthStr;
 
 use super::deployments::json_output::{self, DetailLevel};
 use super::deployments::recent_calls::{CallPipeline, CallWatcher};
-use super::deployments::table::{Colour, TableCell, framed, pairs};
+use super::deployments::table::{Colour, TableCell, framed, pairs, wrap};
 use super::deployments::{self, humanize};
 use super::engine_flags::{self, EngineFlags};
 use super::terminal::{ColorFlag, has_colour, terminal_width};
@@ -258,7 +259,7 @@ impl StatusView<'_> {
                 Some(one) => to_page(one, machine, self.detail, self.colours),
                 None => {
                     to_table(statuses, &self.limits, self.detail, terminal_width(), self.colours)
-                        + &to_summary(statuses)
+                        + &to_summary(statuses, terminal_width())
                 }
             };
         }
@@ -367,33 +368,34 @@ pub(super) fn to_table(
         let (sign, _) = humanize::level(seen.health.level).split_once(' ').unwrap_or_default();
         let reasons = humanize::clean(&seen.health.reasons.join("; "));
         let name = humanize::clean(&seen.deployment.name);
-        text += &format!("{sign} {name}: {}\n", colour_of(seen.health.level).paint(&reasons, colours));
+        for line in wrap(&format!("{sign} {name}: {reasons}"), width).lines() {
+            text += &(colour_of(seen.health.level).paint(line, colours) + "\n");
+        }
     }
     for seen in all {
         if let Some(Err(error)) = &seen.probe {
-            text += &format!(
-                "– {}: {}\n",
-                humanize::clean(&seen.deployment.name),
-                humanize::clean(&error.to_string())
-            );
+            text += &wrap(&humanize::clean(&format!("– {}: {error}", seen.deployment.name)), width);
         }
     }
     text
 }
 
-/// Renders the summary line.
-fn to_summary(all: &[DeploymentStatus]) -> String {
+/// Renders the summary line, without the names of the health levels if they do not fit.
+fn to_summary(all: &[DeploymentStatus], width: Option<usize>) -> String {
     let count = |level: HealthLevel| all.iter().filter(|seen| seen.health.level == level).count();
     let memory: u64 = all.iter().filter_map(|seen| seen.usage.as_ref()?.memory).fold(0, u64::saturating_add);
-    format!(
-        "🚀 Deployments: {}    ✅ Healthy: {}    ⚠️ Warning: {}    ❌ Critical: {}    ❔ Unknown: {}    📊 Memory: {}\n",
-        all.len(),
-        count(HealthLevel::Healthy),
-        count(HealthLevel::Warning),
-        count(HealthLevel::Critical),
-        count(HealthLevel::Unknown),
-        humanize::bytes(memory)
-    )
+    let [healthy, warning, critical, unknown] =
+        [HealthLevel::Healthy, HealthLevel::Warning, HealthLevel::Critical, HealthLevel::Unknown].map(count);
+    let line = |levels: String| {
+        format!("🚀 Deployments: {}    {levels}    📊 Memory: {}\n", all.len(), humanize::bytes(memory))
+    };
+    let full = line(format!(
+        "✅ Healthy: {healthy}    ⚠️ Warning: {warning}    ❌ Critical: {critical}    ❔ Unknown: {unknown}"
+    ));
+    if width.is_none_or(|width| full.trim_end().width() <= width) {
+        return full;
+    }
+    line(format!("✅ {healthy}  ⚠️ {warning}  ❌ {critical}  ❔ {unknown}"))
 }
 
 /// Renders the detail view of one deployment.

@@ -5,6 +5,9 @@ use std::io::IsTerminal;
 use clap::ValueEnum;
 use terminal_size::{Width, terminal_size};
 
+/// Width of a terminal that reports no size.
+const DEFAULT_WIDTH: usize = 80;
+
 /// Whether to write colours.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum ColorFlag {
@@ -33,5 +36,5 @@ pub(super) fn terminal_width() -> Option<usize> {
     if !std::io::stdout().is_terminal() {
         return None;
     }
-    terminal_size().map(|(Width(width), _)| usize::from(width))
+    terminal_size().map(|(Width(width), _)| usize::from(width)).or(Some(DEFAULT_WIDTH))
 }

@@ -9,7 +9,7 @@ use crate::platform::mcp::{McpError, ToolInfo, ToolListing};
 use crate::platform::probe::{LABEL, ProbeError, Prober};
 
 use super::deployments::output_value::{OutputObject, OutputValue};
-use super::deployments::table::{TableCell, framed};
+use super::deployments::table::{TableCell, framed, wrap};
 use super::deployments::{self, DeploymentFormat, humanize};
 use super::engine_flags::{self, EngineFlags};
 use super::status::parse_interval;
@@ -150,7 +150,7 @@ fn to_table(name: &str, url: &str, offer: &ToolListing, width: Option<usize>) ->
     let server = server.into_iter().flatten().collect::<Vec<_>>().join(" ");
     let server = if server.is_empty() { server } else { format!(" ({})", humanize::clean(&server)) };
     let (count, took) = (offer.tools.len(), offer.took.as_millis());
-    table + &format!("🛠️ {count} tools of {name}{server}, in {took} ms from {url}\n")
+    table + &wrap(&format!("🛠️ {count} tools of {name}{server}, in {took} ms from {url}"), width)
 }
 
 /// Truncates text to the maximum cell width.

@@ -1,5 +1,9 @@
 //! Terminal output: records appear as they arrive, and progress is shown while there is no other output.
 
+use serde_json::json;
+use unicode_width::UnicodeWidthStr;
+
+use crate::harness::scripted::{MockEngine, Reply};
 use crate::harness::{spawn_in_pty, test_dir, wait_until, write_file};
 
 /// A shell command that prints one record, and a second once the file `seen` exists.
@@ -41,4 +45,30 @@ fn progress_is_not_mixed_with_output_piped_to_another_program() {
     let output = spawn_in_pty(line, dir.path()).wait().assert_code(0);
     let (_, behind) = output.text().split_once("first").unwrap();
     assert!(behind.contains("last") && !behind.contains("B/s"), "{behind:?}");
+}
+
+const LONG_NAME: &str = "mcp-knowledge-graph-0301-101500-9f8e7d6c";
+
+/// A mock container engine with a crashed deployment of this template.
+fn engine(template: &str) -> MockEngine {
+    let all = json!([{ "Id": "aa11", "Names": [LONG_NAME], "State": "exited", "Labels": { "template": template },
+        "Status": "Exited (137) About an hour ago", "Image": "registry.example.org/servers/knowledge-graph:2.4" }]);
+    MockEngine::with_containers(all, |path| {
+        path.starts_with("/containers/aa11/json")
+            .then(|| Reply::Json(200, json!({ "State": { "OOMKilled": true } })))
+    })
+}
+
+#[test]
+fn tables_fit_80_columns() {
+    let (dir, engine) = (test_dir(), engine("knowledge-graph"));
+    for command in ["status", "status --detailed", "list", "list-deployments", "metrics --data-dir ."] {
+        let line = format!(
+            "stty cols 80 rows 24; NO_COLOR=1 \"$MCPP\" {command} --host {} 2>/dev/null",
+            engine.host()
+        );
+        let done = spawn_in_pty(&line, dir.path()).wait().assert_code(0);
+        let text = done.text();
+        assert!(text.contains('┌') && text.lines().all(|line| line.width() <= 80), "{text}");
+    }
 }

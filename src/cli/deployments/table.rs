@@ -163,6 +163,22 @@ fn truncate_middle(text: &str, width: usize) -> String {
     format!("{start}…{end}")
 }
 
+/// Breaks a line at spaces to fit `width`, and indents the continuation lines. A longer word stays whole.
+pub(in crate::cli) fn wrap(line: &str, width: Option<usize>) -> String {
+    const INDENT: &str = "   ";
+    let (mut out, mut column) = (String::new(), 0);
+    for word in line.split_inclusive(' ') {
+        if column > INDENT.len() && width.is_some_and(|width| column + word.trim_end().width() > width) {
+            out.truncate(out.trim_end().len());
+            out.extend(["\n", INDENT]);
+            column = INDENT.len();
+        }
+        out += word;
+        column += word.width();
+    }
+    out + "\n"
+}
+
 /// Renders aligned name-value pairs, one per line.
 pub(in crate::cli) fn pairs(rows: &[(&str, String)]) -> String {
     let width = rows.iter().map(|(name, _)| name.width()).max().unwrap_or(0);
@@ -208,5 +224,12 @@ mod tests {
         assert!(text.contains("✅ Healthy"), "{text}");
         // Shrinking terminates even if the table cannot fit.
         assert!(framed(&["a", "b"], &rows, &[1], Some(3), false).contains('…'));
+    }
+
+    #[test]
+    fn lines_wrap_at_spaces() {
+        assert_eq!(wrap("❌ one two three", Some(10)), "❌ one two\n   three\n");
+        assert_eq!(wrap("unbreakable x", Some(4)), "unbreakable\n   x\n");
+        assert_eq!(wrap("one  two", None), "one  two\n");
     }
 }

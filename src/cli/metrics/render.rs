@@ -6,7 +6,7 @@ use crate::platform::status_collector::DeploymentStatus;
 
 use super::super::deployments::humanize;
 use super::super::deployments::output_value::{OutputObject, OutputValue};
-use super::super::deployments::table::{TableCell, framed};
+use super::super::deployments::table::{TableCell, framed, wrap};
 use super::super::terminal::terminal_width;
 use super::containers::container_metrics;
 use super::tools::{DeploymentToolMetrics, ToolMetrics, ToolsByDeployment};
@@ -126,7 +126,10 @@ impl MetricsView<'_> {
         }
         text += &format!("Tool calls: {}    Errors: {}\n", calls.to_text(), errors.to_text());
         if calls.partial || errors.partial {
-            text += "– means unknown and ≥ a lower bound: some logs do not record all tool calls; run `mcpp doctor` for details\n";
+            text += &wrap(
+                "– means unknown and ≥ a lower bound: some logs do not record all tool calls; run `mcpp doctor` for details",
+                width,
+            );
         }
         text
     }
