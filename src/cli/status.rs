@@ -20,8 +20,10 @@ use crate::platform::probe::{Probe, Prober};
 use crate::platform::status_collector::{DeploymentStatus, StatusCollector, TIMEOUTS};
 use crate::platform::{Client, Deployment};
 use live_screen::LiveScreen;
+use quit_key::QuitKey;
 
 mod live_screen;
+mod quit_key;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -47,7 +49,7 @@ pub struct StatusArgs {
     /// Deployment names, ids, their prefixes, or templates. Default: all MCP deployments.
     #[arg(value_name = "NAME")]
     pub names: Vec<String>,
-    /// Refresh continuously until Ctrl-C.
+    /// Refresh continuously until q or Ctrl-C is pressed.
     #[arg(long, short)]
     pub watch: bool,
     /// Seconds between refreshes.
@@ -157,10 +159,17 @@ fn parse_refresh(text: &str) -> Result<Duration, String> {
 
 /// Runs the command and returns the exit code.
 pub fn run(args: &StatusArgs) -> u8 {
-    engine_flags::block_on(show(args))
+    engine_flags::block_on(async {
+        let quit_key = (args.watch && std::io::stdout().is_terminal()).then(QuitKey::listen).flatten();
+        let Some(quit_key) = quit_key else { return show(args, "").await };
+        tokio::select! {
+            ended = show(args, "    q: quit") => ended,
+            true = quit_key.pressed() => Ok(DONE),
+        }
+    })
 }
 
-async fn show(args: &StatusArgs) -> Result<u8, u8> {
+async fn show(args: &StatusArgs, key_hint: &str) -> Result<u8, u8> {
     let client = args.engine.connect().await?;
     let limits = args.limits.to_thresholds();
     let view = StatusView {
@@ -198,7 +207,7 @@ async fn show(args: &StatusArgs) -> Result<u8, u8> {
         }
         if args.format == StatusFormat::Table {
             text += &format!(
-                "🔄 Auto-refresh: {}s    ⏰ Last Update: {}\n",
+                "🔄 Auto-refresh: {}s    ⏰ Last Update: {}{key_hint}\n",
                 args.refresh.as_secs_f64(),
                 chrono::Utc::now().format("%Y-%m-%d %H:%M:%S UTC")
             );

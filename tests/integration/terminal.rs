@@ -72,3 +72,17 @@ fn tables_fit_80_columns() {
         assert!(text.contains('┌') && text.lines().all(|line| line.width() <= 80), "{text}");
     }
 }
+
+#[test]
+fn q_ends_watch_and_restores_the_terminal() {
+    let (dir, engine) = (test_dir(), engine("graph"));
+    let line = format!(
+        "before=$(stty -g); \"$MCPP\" status --watch --host {} && [ $before = $(stty -g) ]",
+        engine.host()
+    );
+    let mut process = spawn_in_pty(&line, dir.path());
+    wait_until("the first frame", || process.stdout_so_far().contains("q: quit"));
+    process.write_stdin(b"xq");
+    wait_until("the exit", || !process.is_running());
+    assert!(process.wait().assert_code(0).text().ends_with("\x1b[?25h"));
+}
