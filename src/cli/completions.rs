@@ -7,6 +7,8 @@ use clap_complete::Shell;
 
 use super::{DONE, command, fail, print};
 
+mod targets;
+
 /// Arguments of `mcpp completions`.
 #[derive(Debug, Args)]
 #[command(
@@ -15,6 +17,9 @@ use super::{DONE, command, fail, print};
 pub struct CompletionsArgs {
     /// Shell to generate completions for.
     shell: Shell,
+    /// Print the names and templates of the deployments, for the completion scripts.
+    #[arg(long, hide = true)]
+    list_targets: bool,
 }
 
 /// Arguments of `mcpp man`.
@@ -27,9 +32,12 @@ pub struct ManArgs {
 
 /// Writes a completion script to stdout.
 pub fn run(args: &CompletionsArgs) -> u8 {
+    if args.list_targets {
+        return targets::list();
+    }
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut command(), "mcpp", &mut script);
-    print(&String::from_utf8_lossy(&script))
+    print(&targets::extend_script(args.shell, &String::from_utf8_lossy(&script)))
 }
 
 /// Writes the manual pages.

@@ -4,7 +4,7 @@ use serde_json::json;
 use unicode_width::UnicodeWidthStr;
 
 use crate::harness::scripted::{MockEngine, Reply};
-use crate::harness::{spawn_in_pty, test_dir, wait_until, write_file};
+use crate::harness::{mcpp, spawn_in_pty, test_dir, wait_until, write_file};
 
 /// A shell command that prints one record, and a second once the file `seen` exists.
 const SLOWLY: &str = "{ echo 'INFO first'; until [ -e seen ]; do sleep 0.02; done; echo 'INFO last'; }";
@@ -85,4 +85,26 @@ fn q_ends_watch_and_restores_the_terminal() {
     process.write_stdin(b"xq");
     wait_until("the exit", || !process.is_running());
     assert!(process.wait().assert_code(0).text().ends_with("\x1b[?25h"));
+}
+
+#[test]
+fn shell_completion_offers_deployments() {
+    let dir = test_dir();
+    let script = |shell: &str| mcpp(["completions", shell]).output().assert_code(0).text().to_owned();
+    assert_eq!(script("zsh").matches("compadd -- $(mcpp").count(), 5);
+    assert!(script("fish").contains("(mcpp completions"));
+    let press_tab = r#"mcpp() { "$MCPP" "$@"; }; COMP_WORDS=(mcpp "$@"); COMP_CWORD=$#
+        _mcpp_targets mcpp "${COMP_WORDS[-1]}" "${COMP_WORDS[-2]}"; echo "${COMPREPLY[*]}""#;
+    write_file(dir.path(), "complete", script("bash") + press_tab);
+    for (template, words, expected) in [
+        ("graph", "status mcp-k", LONG_NAME),
+        ("graph", "logs --follow gr", "graph"),
+        ("jira", "status --format j", "json"),
+        ("graph", "stat", "status"),
+        ("$(echo expanded)", "tools ''", LONG_NAME),
+    ] {
+        let engine = engine(template);
+        let line = format!("MCPP_HOST={} bash complete {words}", engine.host());
+        assert_eq!(spawn_in_pty(&line, dir.path()).wait().assert_code(0).text().trim(), expected, "{words}");
+    }
 }
