@@ -140,7 +140,7 @@ pub const TOOLS: &[MetricInfo] = &[
         "1 if the deployment's logs provide this tool call signal (`calls`, `errors`, \
          `duration`); 0 if it is missing or incomplete.",
     )
-    .alert("drops from 1 to 0: `mcpp doctor` shows why"),
+    .alert("drops from 1 and stays 0: `mcpp doctor` shows why"),
     counter(
         "mcpp_metrics_overflow_total",
         &["metric"],

@@ -2,7 +2,7 @@ use serde_json::json;
 
 use super::*;
 use crate::event::reducer::AnyAggregate;
-use crate::event::{Cell as Value, Row};
+use crate::event::{Cell as Value, Origin, Row, SharedOrigin};
 use crate::metrics::ExpositionFormat;
 use crate::stages::Stage;
 use crate::stages::aggregator::DynAggregator;
@@ -392,4 +392,34 @@ fn tool_metrics_can_be_read_from_saved_state() {
         panic!("no fold")
     };
     assert_eq!(saved_tools(&sifted.save(&total)), None);
+}
+
+#[test]
+fn coverage_follows_the_newest_container() {
+    let aggregator = aggregator(json!("tools"));
+    let (call, other) = ("Tool 'x' completed in 2ms", "listening");
+    for (records, covered) in [
+        (&[("a", 1, call), ("a", 2, other)][..], " 1"),
+        (&[("a", 1, call), ("b", 2, other)], " 0"),
+        (&[("b", 2, other), ("a", 1, call)], " 0"),
+        (&[("a", 1, other), ("b", 3, call), ("a", 2, other)], " 1"),
+        // The same container, restarted without its middleware.
+        (&[("a", 1, call), ("a", 2, "Error calling tool 'x'")], " 0"),
+        (&[("pod/server", 1, call), ("pod/sidecar", 2, other)], " 1"),
+    ] {
+        let mut total = aggregator.restore(None);
+        for (id, time, line) in records {
+            let mut batch = extracted(&[line]);
+            let origin = Origin { container: Some((*id).to_owned()), ..batch.origins[0].origin.clone() };
+            batch.origins[0] = SharedOrigin::new(origin);
+            Arc::get_mut(&mut batch.partition).unwrap().origin = batch.origins[0].clone();
+            batch.rows[0].engine_time = *time;
+            add(&*aggregator, &mut total, &[batch]);
+            total = aggregator.restore(Some(&aggregator.save(&total)));
+        }
+        let found = exposition(&*aggregator, &total);
+        let coverage = samples_of(&found, "mcpp_extract_coverage");
+        assert_eq!(coverage.iter().filter(|line| line.ends_with(covered)).count(), 3, "{records:?}");
+        assert_eq!(samples_of(&found, "mcp_tool_calls_total"), ["mcp_tool_calls_total{tool=\"x\"} 1"]);
+    }
 }

@@ -5,13 +5,14 @@
 //!   call with its outcome.
 //! * Calls in flight are known if both starts and ends are logged.
 //! * An uncovered signal is unknown and has no series. A covered one starts at 0.
+//! * Coverage describes a deployment's newest container, so a redeployment can lose it.
 
 use std::collections::{BTreeMap, HashSet};
 
 use serde_json::{Value as Json, json};
 
 use super::definition::{LabelSet, MetricDefinition, MetricSource, deployment_of};
-use crate::event::{Batch, CallInFlight, Column, Field, NO_TIME, Nanos, Value};
+use crate::event::{Batch, CallInFlight, Column, Field, Identity, NO_TIME, Nanos, RowFlags, Value};
 use crate::metrics::catalog::{MetricInfo, lookup};
 use crate::metrics::{MetricFamily, MetricLabel, MetricValue as Number, Series, histogram};
 
@@ -47,6 +48,10 @@ pub struct DeploymentTools {
     pub idle_since: Nanos,
     /// The calls in flight; `None` if the output does not report them.
     pub running: Option<CallsInFlight>,
+    /// The container's id and the engine time of its latest record, if the deployment is a single container.
+    container: Option<(Box<str>, Nanos)>,
+    /// Whether `extract` reported `covered` for the container's current run, which supersedes earlier runs.
+    is_reported: bool,
 }
 
 /// Per tool, the number of calls in flight and the start time of the oldest.
@@ -55,22 +60,38 @@ pub type CallsInFlight = BTreeMap<Box<str>, (u64, Nanos)>;
 impl DeploymentTools {
     /// Merges a later observation into this one.
     pub fn merge(&mut self, later: DeploymentTools) {
-        self.covered.iter_mut().zip(later.covered).for_each(|(mine, theirs)| *mine |= theirs);
         // Any input resets the idle timer, however old its timestamps are.
         self.idle_since = NO_TIME;
+        match (&mut self.container, &later.container) {
+            (Some((id, time)), Some((other, other_time))) if id != other => {
+                // The last records of a replaced container may arrive after the first of its successor.
+                if *other_time > *time {
+                    *self = later;
+                }
+                return;
+            }
+            (Some((_, time)), Some((_, other_time))) => *time = (*time).max(*other_time),
+            (None, Some(_)) => self.container = later.container,
+            (_, None) => {}
+        }
+        if later.is_reported {
+            (self.covered, self.is_reported) = ([false; 3], true);
+        }
+        self.covered.iter_mut().zip(later.covered).for_each(|(mine, theirs)| *mine |= theirs);
         self.running = later.running.or(self.running.take());
     }
 
     /// Serializes the state for the checkpoint.
     pub fn to_json(&self) -> Json {
-        json!([self.covered, self.running])
+        json!([self.covered, self.running, self.container])
     }
 
     /// Restores saved state with a new idle timer.
     pub fn from_json(saved: &Json) -> DeploymentTools {
         let shows = serde_json::from_value(saved[0].clone()).unwrap_or_default();
         let running = serde_json::from_value(saved[1].clone()).unwrap_or_default();
-        DeploymentTools { covered: shows, idle_since: NO_TIME, running }
+        let container = serde_json::from_value(saved[2].clone()).unwrap_or_default();
+        DeploymentTools { covered: shows, idle_since: NO_TIME, running, container, is_reported: false }
     }
 }
 
@@ -78,12 +99,21 @@ impl DeploymentTools {
 pub fn for_each_deployment(batch: &Batch, mut f: impl FnMut(&str, DeploymentTools)) {
     let unseen = DeploymentTools { idle_since: NO_TIME, ..DeploymentTools::default() };
     let mut found = vec![unseen; batch.origins.len()];
+    for (origin, found) in found.iter_mut().enumerate() {
+        found.container = sole_container(batch, origin);
+    }
     let mut has_coverage = vec![false; batch.origins.len()];
     for calls in &batch.calls {
         let Some(found) = found.get_mut(usize::from(calls.origin)) else { continue };
         has_coverage[usize::from(calls.origin)] = true;
         let running = calls.running.as_ref().map(|running| group_by_tool(running));
-        found.merge(DeploymentTools { covered: calls.shows, idle_since: NO_TIME, running });
+        let is_reported = found.container.is_some() && calls.formats != [u8::MAX; 3];
+        found.merge(DeploymentTools {
+            covered: calls.shows,
+            running,
+            is_reported,
+            ..DeploymentTools::default()
+        });
     }
     // Exported records have no coverage information, so infer it from their fields.
     for (signal, field) in [Field::TOOL_CALL, Field::TOOL_ERROR, Field::TOOL_DURATION].into_iter().enumerate()
@@ -108,6 +138,18 @@ pub fn for_each_deployment(batch: &Batch, mut f: impl FnMut(&str, DeploymentTool
     for (origin, found) in found.into_iter().enumerate() {
         f(deployment_of(batch, origin), found);
     }
+}
+
+/// The id and latest engine time of the container whose log this batch is from. `None` for other origins, and for
+/// Kubernetes' `POD/CONTAINER`, because replicas and sidecars share a deployment without replacing each other.
+fn sole_container(batch: &Batch, origin: usize) -> Option<(Box<str>, Nanos)> {
+    let id = batch.partition.origin.origin.container.as_deref()?;
+    let is_own = batch.origins[origin].origin.container.as_deref() == Some(id);
+    if batch.partition.identity != Identity::Container || !is_own || id.contains('/') {
+        return None;
+    }
+    let last = batch.rows.iter().rfind(|row| !row.flags.has(RowFlags::EMITTED));
+    Some((id.into(), last.map_or(NO_TIME, |row| row.engine_time)))
 }
 
 fn group_by_tool(running: &[CallInFlight]) -> CallsInFlight {
