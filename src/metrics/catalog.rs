@@ -46,7 +46,7 @@ impl MetricInfo {
 }
 
 const DEPLOYMENT: &[&str] = &["deployment"];
-const TOOL: &[&str] = &["deployment", "tool"];
+const TOOL: &[&str] = &["deployment", "template", "tool"];
 const PIPELINE: &[&str] = &["pipeline"];
 const SINK: &[&str] = &["pipeline", "sink"];
 

@@ -112,9 +112,9 @@ fn every_format_has_known_values_and_omits_unknown_ones() {
         r#"mcp_deployment_network_transmit_bytes_total{deployment="mcp-a"} 20"#,
         r#"mcp_deployment_disk_bytes{deployment="mcp-a"} 4096"#,
         r#"mcp_deployment_out_of_memory{deployment="mcp-b"} 1"#,
-        r#"mcp_tool_calls_total{deployment="mcp-a",tool="read_file"} 3"#,
-        r#"mcp_tool_errors_total{deployment="mcp-a",tool="write_file"} 1"#,
-        r#"mcp_tool_duration_seconds_sum{deployment="mcp-a",tool="read_file"} 2.5"#,
+        r#"mcp_tool_calls_total{deployment="mcp-a",template="demo, \"one\"",tool="read_file"} 3"#,
+        r#"mcp_tool_errors_total{deployment="mcp-a",template="demo, \"one\"",tool="write_file"} 1"#,
+        r#"mcp_tool_duration_seconds_sum{deployment="mcp-a",template="demo, \"one\"",tool="read_file"} 2.5"#,
         r#"mcpp_extract_coverage{deployment="mcp-a",signal="calls"} 1"#,
     ] {
         assert!(has_line(text, line), "{line} is not in\n{text}");
@@ -187,7 +187,7 @@ fn exporter_survives_container_engine_outage() {
     let address = format!("127.0.0.1:{port}");
     let args = ["metrics", "--serve", &address, "--since", "2026-01-01", "--host", &engine.host()];
     let run = mcpp(args).start();
-    let calls = r#"mcp_tool_calls_total{deployment="mcp-a",tool="read_file"} 3"#;
+    let calls = r#"mcp_tool_calls_total{deployment="mcp-a",template="demo, \"one\"",tool="read_file"} 3"#;
     let memory = r#"mcp_deployment_memory_bytes{deployment="mcp-a"} 600000"#;
     let shows = |lines: &[&str]| {
         get(port, "/metrics").is_some_and(|text| lines.iter().all(|line| has_line(&text, line)))
@@ -217,7 +217,7 @@ fn real_containers_are_measured_and_new_ones_are_counted_from_their_beginning() 
     let calls = "for i in 1 2 3 4 5; do echo \"Tool 'read_file' completed in 1.5ms\"; done; sleep 600";
     let container = docker.deployment("eng-numbers", services::BUSYBOX).command(["sh", "-c", calls]).start();
     let series = |name: &str, more: &str| format!("{name}{{deployment=\"{}\"{more}}} ", container.name());
-    let calls = series("mcp_tool_calls_total", ",tool=\"read_file\"") + "5";
+    let calls = series("mcp_tool_calls_total", ",template=\"eng-numbers\",tool=\"read_file\"") + "5";
     let memory = series("mcp_deployment_memory_bytes", "");
     wait_until("its calls", || {
         get(port, "/metrics").is_some_and(|text| has_line(&text, &calls) && text.contains(&memory))
@@ -245,7 +245,7 @@ fn running_pipeline_supplies_counts_missing_from_logs() {
     let pipeline = write_file(dir.path(), "pipeline.yaml", text);
     let data = dir.path().join("data").display().to_string();
     let run = mcpp(["run", &pipeline, "--data-dir", &data]).start();
-    let calls = r#"mcp_tool_calls_total{deployment="mcp-a",tool="read_file"} 3"#;
+    let calls = r#"mcp_tool_calls_total{deployment="mcp-a",template="demo, \"one\"",tool="read_file"} 3"#;
     wait_until("its numbers", || get(port, "/metrics").is_some_and(|text| has_line(&text, calls)));
     let ask = |more: &[&str]| {
         mcpp(["metrics", "--host", &engine.host(), "--data-dir", &data]).args(more).output().assert_code(0)

@@ -243,7 +243,12 @@ fn differences(setting: &Setting, container: &Container, text: &str) -> Vec<Stri
         text.lines().filter_map(move |line| line.strip_prefix(head.as_str())?.rsplit_once(' ')).map(
             |(labels, value)| {
                 (
-                    labels.split('"').nth(1).unwrap_or_default().to_owned(),
+                    labels
+                        .replace(",template=\"orders\"", "")
+                        .split('"')
+                        .nth(1)
+                        .unwrap_or_default()
+                        .to_owned(),
                     value.parse::<f64>().unwrap() as u64,
                 )
             },

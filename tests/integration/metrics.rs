@@ -146,7 +146,8 @@ impl Servers {
         let (file, turns) = (dir.join("app.log").display().to_string(), self.lines as f64);
         let mut truth = Numbers::new();
         let mut put = |name: &str, deployment: &str, tool: &str, value: f64| {
-            truth.insert(format!("{name}{{deployment=\"{deployment}\",tool=\"{tool}\"}}"), value);
+            let template = if deployment == NAME { "template=\"demo\"," } else { "" };
+            truth.insert(format!("{name}{{deployment=\"{deployment}\",{template}tool=\"{tool}\"}}"), value);
         };
         put("mcp_tool_calls_total", &file, "read_file", turns);
         put("mcp_tool_errors_total", &file, "write_file", turns);

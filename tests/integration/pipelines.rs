@@ -458,7 +458,10 @@ fn tool_metrics_exposes_calls_to_scrapers() {
     let command = mcpp(["run"]).args([file("tool-metrics")]).args(["--data-dir"]).args([dir.path()]);
     let command = command.env("DOCKER_HOST", engine.host()).env("LABEL", &mark);
     let process = command.env("LISTEN", &format!("127.0.0.1:{port}")).start();
-    let calls = format!("mcp_tool_calls_total{{deployment=\"{}\",tool=\"read_file\"}} 1\n", server.name());
+    let calls = format!(
+        "mcp_tool_calls_total{{deployment=\"{}\",template=\"demo\",tool=\"read_file\"}} 1\n",
+        server.name()
+    );
     wait_until("the call", || scrape::get(port, "/metrics").is_some_and(|text| text.contains(&calls)));
     process.stop().assert_code(0);
 }

@@ -155,7 +155,7 @@ fn the_metrics_script_collects_status_and_tools() {
         assert!(lines.contains(&took.as_str()), "{all}");
     }
     // mcpp's own counts agree.
-    for container in &containers {
+    for (container, template) in containers.iter().zip(["filesystem", "github"]) {
         let metrics = ["metrics", container.name(), "--output", "prometheus"];
         let done = crate::harness::mcpp(metrics)
             .env("DOCKER_HOST", services::docker().host())
@@ -168,7 +168,10 @@ fn the_metrics_script_collects_status_and_tools() {
             ("mcp_tool_duration_seconds_count", "read_file", "1"),
             ("mcp_tool_duration_seconds_sum", "read_file", "0.012"),
         ] {
-            let line = format!("{metric}{{deployment=\"{}\",tool=\"{tool}\"}} {value}", container.name());
+            let line = format!(
+                "{metric}{{deployment=\"{}\",template=\"{template}\",tool=\"{tool}\"}} {value}",
+                container.name()
+            );
             assert!(done.text().lines().any(|found| found == line), "{line} is not in\n{}", done.text());
         }
         let status = format!("mcp_deployment_status{{deployment=\"{}\",", container.name());

@@ -21,6 +21,7 @@ use crate::metrics::catalog::{MetricInfo, lookup};
 use crate::metrics::{MetricFamily, MetricLabel, MetricValue, MetricsSnapshot, Series};
 
 mod definition;
+mod deployment_labels;
 mod events;
 mod series;
 mod settings;
@@ -28,6 +29,7 @@ mod tool_metrics;
 
 use definition::LabelSet;
 pub(super) use definition::{MAX_VALUE_BYTES, truncate};
+use deployment_labels::DeploymentLabels;
 use series::{OTHER, SeriesRow, SeriesTable, SeriesValue, values};
 use settings::{MeterSettings, MetricsSettings};
 use tool_metrics::{DeploymentTools, SIGNALS};
@@ -52,6 +54,7 @@ pub struct Metrics {
     groups: Vec<LabelSet>,
     /// Whether the first group contains the tool metrics.
     tools: bool,
+    labels: DeploymentLabels,
     custom: Vec<MeterSettings>,
     /// Maximum number of series per metric.
     max_series: usize,
@@ -146,6 +149,16 @@ impl Metrics {
         }
     }
 
+    /// Inserts each deployment's labels after the label `deployment` of a tool metric.
+    fn add_deployment_labels(&self, counts: &SeriesCounts, family: &mut MetricFamily) {
+        for series in &mut family.series {
+            if let Some(deployment) = series.label("deployment").and_then(|name| counts.deployments.get(name))
+            {
+                series.labels.splice(1..1, self.labels.to_labels(&deployment.labels));
+            }
+        }
+    }
+
     /// Builds a family with one series per metric name.
     fn by_metric(&self, metric: &MetricInfo, number: impl Fn(usize) -> u64) -> MetricFamily {
         let series = self.groups.iter().enumerate().flat_map(|(at, group)| {
@@ -174,6 +187,7 @@ pub fn saved_tools(saved: &Json) -> Option<MetricsSnapshot> {
     let tools = Metrics {
         groups,
         tools: true,
+        labels: DeploymentLabels::default(),
         custom: Vec::new(),
         max_series: usize::MAX,
         idle: Nanos::MAX,
@@ -191,7 +205,7 @@ impl Reducer for Metrics {
         for (at, group) in self.groups.iter().enumerate() {
             delta.rejected[at] += group.absorb(&mut delta.tables[at], batch);
         }
-        tool_metrics::for_each_deployment(batch, |name, found| {
+        tool_metrics::for_each_deployment(batch, &self.labels, |name, found| {
             let name = std::str::from_utf8(truncate(name.as_bytes())).unwrap_or_default();
             match delta.deployments.get_mut(name) {
                 Some(known) => known.merge(found),
@@ -228,6 +242,9 @@ impl Aggregator for Metrics {
         for (_, label) in self.groups.iter().flat_map(|group| &group.labels) {
             output.set(*label, FieldType::Text, Presence::Maybe, KIND.name);
         }
+        if self.tools {
+            output.set(Field::TEMPLATE, FieldType::Text, Presence::Maybe, KIND.name);
+        }
         output.open = true;
         output
     }
@@ -263,7 +280,7 @@ impl Aggregator for Metrics {
             }
         }
         for (name, known) in saved["deployments"].as_object().into_iter().flatten() {
-            counts.deployments.insert(name.as_str().into(), DeploymentTools::from_json(known));
+            counts.deployments.insert(name.as_str().into(), DeploymentTools::from_json(name, known));
         }
         counts
     }
@@ -333,10 +350,12 @@ impl Aggregator for Metrics {
                 let mut values = values(&row.key);
                 (values.next().unwrap_or_default(), values.next().unwrap_or_default())
             });
-            families.extend(tool_metrics::in_flight(
-                total.deployments.iter().map(|(name, one)| (&**name, one)),
-                rows,
-            ));
+            let mut in_flight =
+                tool_metrics::in_flight(total.deployments.iter().map(|(name, one)| (&**name, one)), rows);
+            for family in families.iter_mut().take(SIGNALS.len()).chain(&mut in_flight) {
+                self.add_deployment_labels(total, family);
+            }
+            families.extend(in_flight);
             let series = total.deployments.iter().flat_map(|(name, one)| {
                 SIGNALS.iter().zip(one.covered).map(|(signal, shows)| Series {
                     labels: vec![

@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::definition::{LabelSet, MetricDefinition, MetricSource};
+use super::deployment_labels::DeploymentLabels;
 use super::{Metrics, tool_metrics};
 use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
@@ -20,7 +21,7 @@ use crate::stages::fields::field_refs::{self, FieldNames, check_field, decode_se
 /// has found:
 ///
 /// - `mcp_tool_calls_total`, `mcp_tool_errors_total` and the histogram `mcp_tool_duration_seconds`, with the labels
-///   `deployment` and `tool`.
+///   `deployment`, `template` and `tool`.
 /// - `mcpp_extract_coverage` with `deployment` and `signal` (`calls`, `errors`, `duration`): 1 if the deployment's
 ///   output reports that signal. If it is 0, the true value is unknown: the series is absent, or too low if only some
 ///   errors are logged.
@@ -57,6 +58,8 @@ pub enum BuiltinMetrics {
 pub struct OwnSettings {
     /// Also count the tool metrics.
     tools: bool,
+    /// Container labels to add to the tool metrics, such as `[team]`. `com.example.team` becomes `com_example_team`.
+    labels: Vec<String>,
     /// Custom metrics, such as `{ counter: log_events_total, labels: [deployment, level] }`.
     own: Vec<MeterSettings>,
     /// Maximum number of series per metric. Further label values are counted in one series whose labels are all
@@ -73,7 +76,14 @@ impl Default for OwnSettings {
     fn default() -> Self {
         let day = Interval(std::time::Duration::from_secs(24 * 60 * 60));
         let minute = Interval(std::time::Duration::from_secs(60));
-        OwnSettings { tools: true, own: Vec::new(), max_series: 10_000, idle: day, every: minute }
+        OwnSettings {
+            tools: true,
+            labels: Vec::new(),
+            own: Vec::new(),
+            max_series: 10_000,
+            idle: day,
+            every: minute,
+        }
     }
 }
 
@@ -110,6 +120,18 @@ pub fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
         return None;
     }
     let before = diags.findings.len();
+    let mut labels = DeploymentLabels::default();
+    for (at, key) in config.labels.iter().enumerate() {
+        let added = if config.tools {
+            labels.add(key)
+        } else {
+            Err("`labels` applies only to the tool metrics".to_owned())
+        };
+        if let Err(message) = added {
+            let range = settings.range_at(&["labels", &at.to_string()]);
+            diags.error(range, message, "this label", Some("remove it".to_owned()));
+        }
+    }
     let mut groups = Vec::new();
     if config.tools {
         groups.push(tool_metrics::group());
@@ -141,6 +163,7 @@ pub fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     let metrics = Metrics {
         groups,
         tools: config.tools,
+        labels,
         custom: config.own,
         max_series: config.max_series.max(1),
         idle,

@@ -49,10 +49,15 @@ fn count(aggregator: &dyn DynAggregator, batches: &[Batch]) -> Vec<String> {
     exposition(aggregator, &total)
 }
 
-/// A metric's samples, without buckets and without the deployment label.
+/// A metric's samples, without buckets and without the deployment's labels.
 fn samples_of(shown: &[String], name: &str) -> Vec<String> {
     let lines = shown.iter().filter(|line| line.starts_with(name) && !line.contains("_bucket"));
-    lines.map(|line| line.replace("deployment=\"mcp-demo-0127-164730-abcdef12\",", "")).collect()
+    lines
+        .map(|line| {
+            line.replace("deployment=\"mcp-demo-0127-164730-abcdef12\",", "")
+                .replace("template=\"demo\",", "")
+        })
+        .collect()
 }
 
 const LINES: &[&str] = &[
@@ -338,6 +343,9 @@ fn invalid_settings_are_rejected() {
     let own = |meter: Json| json!({ "own": [meter] });
     for (settings, wanted) in [
         (json!({ "tools": false }), "this stage counts nothing"),
+        (json!({ "labels": ["tool"] }), "tool metrics already have the label `tool`"),
+        (json!({ "labels": ["a.b", "a-b"] }), "tool metrics already have the label `a_b`"),
+        (json!({ "labels": ["1st"] }), "`1st` is not a valid label name"),
         (own(json!({ "labels": "level" })), "a metric must have exactly one kind"),
         (own(json!({ "counter": "a_total", "gauge": "b" })), "a metric must have exactly one kind"),
         (own(json!({ "counter": "a" })), "counter names must end in `_total`, and other names must not"),
@@ -422,4 +430,24 @@ fn coverage_follows_the_newest_container() {
         assert_eq!(coverage.iter().filter(|line| line.ends_with(covered)).count(), 3, "{records:?}");
         assert_eq!(samples_of(&found, "mcp_tool_calls_total"), ["mcp_tool_calls_total{tool=\"x\"} 1"]);
     }
+}
+
+#[test]
+fn counters_continue_when_deployment_labels_change() {
+    const NAME: &str = "mcp-demo-0127-164730-abcdef12";
+    let calls = |labels: &str, count: u8| {
+        format!(r#"mcp_tool_calls_total{{deployment="{NAME}",{labels}template="demo",tool="x"}} {count}"#)
+    };
+    let (plain, labelled) = (aggregator(json!("tools")), aggregator(json!({ "labels": ["note", "absent"] })));
+    let mut total = plain.restore(None);
+    add(&*plain, &mut total, &[extracted(&["tool_call: x"])]);
+    let mut saved = plain.save(&total);
+    // Version 0.1 saves neither the container nor labels.
+    saved["deployments"][NAME].as_array_mut().unwrap().truncate(2);
+    let mut total = labelled.restore(Some(&saved));
+    assert_eq!(exposition(&*labelled, &total)[0], calls("", 1));
+    add(&*labelled, &mut total, &[extracted(&["tool_call: x"])]);
+    let saved = labelled.save(&total);
+    assert_eq!(exposition(&*labelled, &labelled.restore(Some(&saved)))[0], calls(r#"note="a \"b\"","#, 2));
+    assert_eq!(exposition(&*plain, &plain.restore(Some(&saved)))[0], calls("", 2));
 }

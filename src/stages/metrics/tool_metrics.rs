@@ -12,7 +12,10 @@ use std::collections::{BTreeMap, HashSet};
 use serde_json::{Value as Json, json};
 
 use super::definition::{LabelSet, MetricDefinition, MetricSource, deployment_of};
-use crate::event::{Batch, CallInFlight, Column, Field, Identity, NO_TIME, Nanos, RowFlags, Value};
+use super::deployment_labels::{DeploymentLabels, LabelValues, TEMPLATE};
+use crate::event::{
+    Batch, CallInFlight, Column, Field, Identity, NO_TIME, Nanos, RowFlags, Value, template_of,
+};
 use crate::metrics::catalog::{MetricInfo, lookup};
 use crate::metrics::{MetricFamily, MetricLabel, MetricValue as Number, Series, histogram};
 
@@ -48,6 +51,8 @@ pub struct DeploymentTools {
     pub idle_since: Nanos,
     /// The calls in flight; `None` if the output does not report them.
     pub running: Option<CallsInFlight>,
+    /// The template and the selected container labels.
+    pub labels: LabelValues,
     /// The container's id and the engine time of its latest record, if the deployment is a single container.
     container: Option<(Box<str>, Nanos)>,
     /// Whether `extract` reported `covered` for the container's current run, which supersedes earlier runs.
@@ -78,29 +83,46 @@ impl DeploymentTools {
             (self.covered, self.is_reported) = ([false; 3], true);
         }
         self.covered.iter_mut().zip(later.covered).for_each(|(mine, theirs)| *mine |= theirs);
+        self.labels.extend(later.labels);
         self.running = later.running.or(self.running.take());
     }
 
     /// Serializes the state for the checkpoint.
     pub fn to_json(&self) -> Json {
-        json!([self.covered, self.running, self.container])
+        json!([self.covered, self.running, self.container, self.labels])
     }
 
     /// Restores saved state with a new idle timer.
-    pub fn from_json(saved: &Json) -> DeploymentTools {
+    pub fn from_json(name: &str, saved: &Json) -> DeploymentTools {
         let shows = serde_json::from_value(saved[0].clone()).unwrap_or_default();
         let running = serde_json::from_value(saved[1].clone()).unwrap_or_default();
+        // Without saved labels, the series would change their identity at the deployment's next record.
+        let from_name = template_of(name).map(|template| (TEMPLATE.to_owned(), template.to_owned()));
+        let labels =
+            serde_json::from_value(saved[3].clone()).unwrap_or_else(|_| from_name.into_iter().collect());
         let container = serde_json::from_value(saved[2].clone()).unwrap_or_default();
-        DeploymentTools { covered: shows, idle_since: NO_TIME, running, container, is_reported: false }
+        DeploymentTools {
+            covered: shows,
+            idle_since: NO_TIME,
+            running,
+            labels,
+            container,
+            is_reported: false,
+        }
     }
 }
 
 /// Calls `f` with each deployment of a batch and the state observed for it.
-pub fn for_each_deployment(batch: &Batch, mut f: impl FnMut(&str, DeploymentTools)) {
+pub fn for_each_deployment(
+    batch: &Batch,
+    labels: &DeploymentLabels,
+    mut f: impl FnMut(&str, DeploymentTools),
+) {
     let unseen = DeploymentTools { idle_since: NO_TIME, ..DeploymentTools::default() };
     let mut found = vec![unseen; batch.origins.len()];
     for (origin, found) in found.iter_mut().enumerate() {
         found.container = sole_container(batch, origin);
+        found.labels = labels.values(&batch.origins[origin].origin);
     }
     let mut has_coverage = vec![false; batch.origins.len()];
     for calls in &batch.calls {
