@@ -2,7 +2,7 @@
 //!
 //! * A single poll reads the existing logs for at most a few seconds; after a timeout the counts are unknown.
 //! * For repeated polls, a second pipeline follows the logs and each poll queries the window. The first poll gives the
-//!   same result as a single one.
+//!   same result as a single one, and the counts stay unknown until the existing logs are read.
 //! * Calls are bucketed by the second in which they ended, so that old ones expire from the window.
 
 use std::collections::{BTreeMap, HashMap};
@@ -24,7 +24,7 @@ use super::super::engine_flags::EngineFlags;
 use super::log_pipeline::LogPipeline;
 
 /// How long a poll waits for the logs to be read.
-const READ_TIMEOUT: Duration = Duration::from_secs(4);
+pub(in crate::cli) const READ_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Tool calls by container and second.
 #[derive(Debug, Default)]
@@ -63,6 +63,20 @@ impl RecentCalls {
             // Bound the number of buckets, whatever timestamps the log contains.
             while buckets.len() as i64 > self.window / SECOND + 1 {
                 buckets.pop_first();
+            }
+        }
+    }
+
+    /// Raises each bucket to its count in `other`. Both may have read the same records, and neither overcounts.
+    fn raise_to(&self, other: &RecentCalls) {
+        let mut by_container = self.by_container.lock().unwrap_or_else(PoisonError::into_inner);
+        let first = unix_now().saturating_sub(self.window).div_euclid(SECOND);
+        for (id, theirs) in other.by_container.lock().unwrap_or_else(PoisonError::into_inner).iter_mut() {
+            *theirs = theirs.split_off(&first);
+            let buckets = by_container.entry(id.clone()).or_default();
+            for (second, calls) in theirs {
+                let own = buckets.entry(*second).or_default();
+                (own.calls, own.errors) = (own.calls.max(calls.calls), own.errors.max(calls.errors));
             }
         }
     }
@@ -138,7 +152,9 @@ fn time_of(row: &Row) -> Nanos {
 /// A pipeline that counts tool calls.
 pub(in crate::cli) struct CallPipeline {
     counts: Arc<RecentCalls>,
+    /// `None` once the pipeline has ended.
     reader: Option<LogPipeline>,
+    is_complete: bool,
 }
 
 impl CallPipeline {
@@ -170,24 +186,23 @@ impl CallPipeline {
         let counts = RecentCalls::new(window);
         let sinks = json!({ "calls": { "blackhole": {} } });
         let reader = LogPipeline::start("status", source, &sinks, |_, _| counts.sink(), once);
-        CallPipeline { counts, reader: reader.ok() }
+        CallPipeline { counts, reader: reader.ok(), is_complete: false }
     }
 
     /// Waits for the final counts. Returns `None` on timeout or failure.
     pub(in crate::cli) async fn finish(mut self) -> Option<HashMap<String, ToolCalls>> {
-        self.wait().await.then(|| self.counts.in_window())
+        self.wait(READ_TIMEOUT).await.then(|| self.counts.in_window())
     }
 
-    /// Waits for the pipeline to finish. Returns `false` on timeout or failure.
-    async fn wait(&mut self) -> bool {
-        let Some(mut reader) = self.reader.take() else { return false };
-        match tokio::time::timeout(READ_TIMEOUT, reader.wait()).await {
-            Ok(ended) => matches!(ended, Some(Ok(_))),
-            Err(_) => {
-                tracing::info!("counting tool calls timed out: the logs are too long");
-                false
+    /// Waits for the pipeline to finish. Returns `false` on failure, or if it is still reading after `timeout`.
+    async fn wait(&mut self, timeout: Duration) -> bool {
+        if let Some(reader) = &mut self.reader {
+            match tokio::time::timeout(timeout, reader.wait()).await {
+                Ok(ended) => (self.reader, self.is_complete) = (None, matches!(ended, Some(Ok(_)))),
+                Err(_) => tracing::info!("counting tool calls timed out: the logs are too long"),
             }
         }
+        self.is_complete
     }
 }
 
@@ -195,8 +210,13 @@ impl CallPipeline {
 pub(in crate::cli) struct CallWatcher {
     /// Reads the logs that existed at the first poll.
     first: CallPipeline,
-    /// Reads the same logs, then follows them.
-    following: CallPipeline,
+    /// Counts from the followed logs.
+    following: Arc<RecentCalls>,
+    /// The pipeline that follows the logs, unless the caller runs it.
+    _follower: Option<LogPipeline>,
+    /// How long the next poll waits for `first`.
+    timeout: Duration,
+    started: Nanos,
 }
 
 impl CallWatcher {
@@ -208,24 +228,59 @@ impl CallWatcher {
         names: &[String],
         window: Nanos,
     ) -> CallWatcher {
+        let CallPipeline { counts, reader, .. } = CallPipeline::start(engine, chosen, names, window, false);
         CallWatcher {
-            first: CallPipeline::read(engine, chosen, window),
-            following: CallPipeline::start(engine, chosen, names, window, false),
+            _follower: reader,
+            ..CallWatcher::new(CallPipeline::read(engine, chosen, window), counts)
         }
     }
 
-    /// Returns the current counts, or `None` if the initial read failed.
+    /// Combines a read of the existing logs with the counts of a pipeline that follows them.
+    pub(in crate::cli) fn new(first: CallPipeline, following: Arc<RecentCalls>) -> CallWatcher {
+        CallWatcher { first, following, _follower: None, timeout: READ_TIMEOUT, started: unix_now() }
+    }
+
+    /// Returns the current counts, or `None` while the window includes logs that are not read.
     pub(in crate::cli) async fn in_window(&mut self) -> Option<HashMap<String, ToolCalls>> {
-        if self.first.reader.is_some() && !self.first.wait().await {
-            return None;
+        let is_complete = self.first.wait(std::mem::take(&mut self.timeout)).await;
+        if !is_complete {
+            let is_followed = unix_now().saturating_sub(self.started) >= self.following.window;
+            return is_followed.then(|| self.following.in_window());
         }
-        let mut all = self.first.counts.in_window();
-        for (id, calls) in self.following.counts.in_window() {
-            // Both pipelines read the same records and neither overcounts, so take the maximum.
-            let known = all.entry(id).or_default();
-            known.calls = known.calls.max(calls.calls);
-            known.errors = known.errors.max(calls.errors);
-        }
-        Some(all)
+        self.first.counts.raise_to(&self.following);
+        Some(self.first.counts.in_window())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const WINDOW: Nanos = 3_600 * SECOND;
+
+    /// A watcher whose two pipelines have each counted two of three calls.
+    fn watcher(is_complete: bool) -> CallWatcher {
+        let now = unix_now() / SECOND;
+        let [counts, following] = [[3, 2], [2, 1]].map(|ages| {
+            let counts = RecentCalls::new(WINDOW);
+            counts.add(
+                &mut ages.map(|age| ("a".into(), now - age, ToolCalls { calls: 1, errors: 0 })).to_vec(),
+            );
+            counts
+        });
+        CallWatcher::new(CallPipeline { counts, reader: None, is_complete }, following)
+    }
+
+    #[tokio::test]
+    async fn overlapping_reads_count_each_call_once() {
+        assert_eq!(watcher(true).in_window().await.unwrap()["a"].calls, 3);
+    }
+
+    #[tokio::test]
+    async fn partial_counts_stay_unknown_for_one_window() {
+        let mut watcher = watcher(false);
+        assert_eq!((watcher.in_window().await, watcher.in_window().await), (None, None));
+        watcher.started -= WINDOW;
+        assert!(watcher.in_window().await.is_some());
     }
 }
