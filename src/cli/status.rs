@@ -1,5 +1,6 @@
 //! `mcpp status`: shows the health and resource usage of deployments, once or continuously.
 
+use std::collections::HashMap;
 use std::io::IsTerminal;
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use clap::{Args, ValueEnum};
 use unicode_width::UnicodeWidthStr;
 
 use super::deployments::json_output::{self, DetailLevel};
-use super::deployments::recent_calls::{CallPipeline, CallWatcher};
+use super::deployments::recent_calls::{CallPipeline, CallVisibility, CallWatcher};
 use super::deployments::table::{Colour, TableCell, framed, pairs, wrap};
 use super::deployments::{self, humanize};
 use super::engine_flags::{self, EngineFlags};
@@ -15,7 +16,7 @@ use super::terminal::{ColorFlag, has_colour, terminal_width};
 use super::{DONE, fail, print};
 use crate::config::units::Interval;
 use crate::platform::deployment::ContainerState;
-use crate::platform::health::{HealthLevel, Machine, Thresholds, memory_limit};
+use crate::platform::health::{HealthLevel, Machine, Thresholds, ToolCalls, memory_limit};
 use crate::platform::probe::{Probe, Prober};
 use crate::platform::status_collector::{DeploymentStatus, StatusCollector, TIMEOUTS};
 use crate::platform::{Client, Deployment};
@@ -172,7 +173,7 @@ pub fn run(args: &StatusArgs) -> u8 {
 async fn show(args: &StatusArgs, key_hint: &str) -> Result<u8, u8> {
     let client = args.engine.connect().await?;
     let limits = args.limits.to_thresholds();
-    let view = StatusView {
+    let mut view = StatusView {
         client: &client,
         limits,
         detail: DetailLevel { health_only: args.health_only, detailed: args.detailed },
@@ -180,6 +181,7 @@ async fn show(args: &StatusArgs, key_hint: &str) -> Result<u8, u8> {
         single: args.names.len() == 1,
         watch: args.watch,
         colours: has_colour(args.color),
+        visibility: CallVisibility::default(),
     };
     let mut chosen = deployments::select(&client, &args.names).await?;
     let mut collector = StatusCollector::start(&client, limits).await;
@@ -189,7 +191,8 @@ async fn show(args: &StatusArgs, key_hint: &str) -> Result<u8, u8> {
     }
     if !args.watch {
         let calls = CallPipeline::read(&args.engine, &chosen, limits.tool_window);
-        let statuses = collector.collect(chosen, args.detailed, calls.finish()).await;
+        let recent = view.observe_calls(&args.engine, &chosen, calls.finish());
+        let statuses = collector.collect(chosen.clone(), args.detailed, recent).await;
         return Ok(print(&view.render(&statuses, collector.machine())));
     }
     // Use short timeouts so that a hanging container engine is reported promptly.
@@ -198,7 +201,8 @@ async fn show(args: &StatusArgs, key_hint: &str) -> Result<u8, u8> {
     let mut screen = LiveScreen::new(args.format == StatusFormat::Table && std::io::stdout().is_terminal());
     loop {
         let begun = tokio::time::Instant::now();
-        let mut statuses = collector.collect(chosen, args.detailed, calls.in_window()).await;
+        let recent = view.observe_calls(&args.engine, &chosen, calls.in_window());
+        let mut statuses = collector.collect(chosen.clone(), args.detailed, recent).await;
         let mut text = view.render(&statuses, collector.machine());
         if screen.overflows(&text) {
             // Keep unhealthy deployments visible.
@@ -255,9 +259,38 @@ struct StatusView<'a> {
     single: bool,
     watch: bool,
     colours: bool,
+    visibility: CallVisibility,
 }
 
 impl StatusView<'_> {
+    /// Waits for the recent calls, and updates their visibility if the output shows it.
+    async fn observe_calls(
+        &mut self,
+        engine: &EngineFlags,
+        chosen: &[Deployment],
+        recent: impl Future<Output = Option<HashMap<String, ToolCalls>>>,
+    ) -> Option<HashMap<String, ToolCalls>> {
+        let recent = recent.await;
+        if self.format == StatusFormat::Table && !self.detail.health_only {
+            self.visibility.update(engine, chosen, recent.as_ref()).await;
+        }
+        recent
+    }
+
+    /// Renders the hint for deployments whose logs show no tool calls, if there are any.
+    fn visibility_hint(&self, statuses: &[DeploymentStatus]) -> String {
+        let invisible = statuses
+            .iter()
+            .map(|one| &one.deployment)
+            .filter(|one| self.visibility.invisible.contains(&one.id));
+        let subject = match invisible.collect::<Vec<_>>()[..] {
+            [] => return String::new(),
+            [one] => humanize::clean(&one.name),
+            ref several => format!("({} deployments)", several.len()),
+        };
+        wrap(&format!("– tool calls not visible: mcpp doctor {subject}"), terminal_width())
+    }
+
     fn render(&self, statuses: &[DeploymentStatus], machine: Machine) -> String {
         let one = match statuses {
             [one] if self.single => Some(one),
@@ -265,9 +298,12 @@ impl StatusView<'_> {
         };
         if self.format == StatusFormat::Table {
             return match one {
-                Some(one) => to_page(one, machine, self.detail, self.colours),
+                Some(one) => {
+                    to_page(one, machine, self.detail, self.colours) + &self.visibility_hint(statuses)
+                }
                 None => {
                     to_table(statuses, &self.limits, self.detail, terminal_width(), self.colours)
+                        + &self.visibility_hint(statuses)
                         + &to_summary(statuses, terminal_width())
                 }
             };

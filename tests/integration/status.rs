@@ -269,3 +269,15 @@ fn unreadable_podman_log_is_reported_once() {
     process.write_stdin(b"\x03");
     assert_eq!(process.wait().text().matches("cannot read logs").count(), 1);
 }
+
+#[test]
+fn invisible_tool_calls_get_a_hint_and_idle_servers_do_not() {
+    let docker = services::docker();
+    let [idle, silent] = ["tool_call: lookup", "listening"].map(|line| {
+        let script = format!("echo {line}; exec sleep 600");
+        docker.deployment("eng-hint", services::BUSYBOX).command(["sh", "-c", &script]).start()
+    });
+    let args = ["status", idle.name(), silent.name(), "--tool-window", "1ms", "--host", docker.host()];
+    let hint = format!("tool calls not visible: mcpp doctor {}\n", silent.name());
+    wait_until("the hint", || mcpp(args).output().assert_code(0).text().contains(&hint));
+}

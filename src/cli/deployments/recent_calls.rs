@@ -5,7 +5,7 @@
 //!   same result as a single one, and the counts stay unknown until the existing logs are read.
 //! * Calls are bucketed by the second in which they ended, so that old ones expire from the window.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -25,6 +25,12 @@ use super::log_pipeline::LogPipeline;
 
 /// How long a poll waits for the logs to be read.
 pub(in crate::cli) const READ_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// How far back the logs are searched for any tool call, as in `mcpp doctor`.
+pub(in crate::cli) const LOOKBACK: Nanos = 6 * 3_600 * SECOND;
+
+/// How long `status` waits for that search.
+const LOOKBACK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Tool calls by container and second.
 #[derive(Debug, Default)]
@@ -249,6 +255,44 @@ impl CallWatcher {
         }
         self.first.counts.raise_to(&self.following);
         Some(self.first.counts.in_window())
+    }
+}
+
+/// Finds the running deployments whose logs show no tool calls.
+#[derive(Default)]
+pub(in crate::cli) struct CallVisibility {
+    /// Ids of the containers that were running at the last update.
+    checked: HashSet<String>,
+    /// Ids of those without a logged call.
+    pub(in crate::cli) invisible: HashSet<String>,
+}
+
+impl CallVisibility {
+    /// Applies the `recent` counts. Searches the older log of a container without calls once, because it may be idle.
+    pub(in crate::cli) async fn update(
+        &mut self,
+        engine: &EngineFlags,
+        chosen: &[Deployment],
+        recent: Option<&HashMap<String, ToolCalls>>,
+    ) {
+        let Some(recent) = recent else { return };
+        let lacks_calls = |counts: &HashMap<String, ToolCalls>, id: &String| {
+            counts.get(id).is_none_or(|own| own.calls == 0)
+        };
+        let running = chosen.iter().filter(|one| one.state == ContainerState::Running);
+        let new =
+            running.clone().filter(|one| !self.checked.contains(&one.id) && lacks_calls(recent, &one.id));
+        let new: Vec<Deployment> = new.cloned().collect();
+        self.checked = running.map(|one| one.id.clone()).collect();
+        self.invisible.retain(|id| self.checked.contains(id) && lacks_calls(recent, id));
+        if new.is_empty() {
+            return;
+        }
+        let mut search = CallPipeline::read(engine, &new, LOOKBACK);
+        if search.wait(LOOKBACK_TIMEOUT).await {
+            let older = search.counts.in_window();
+            self.invisible.extend(new.into_iter().map(|one| one.id).filter(|id| lacks_calls(&older, id)));
+        }
     }
 }
 
