@@ -27,6 +27,7 @@ use tools::ToolsByDeployment;
 
 mod containers;
 mod exporter;
+mod known_tools;
 mod render;
 mod tool_counts;
 mod tools;
@@ -51,7 +52,7 @@ Examples:
 
 Tool call counts come from a running `mcpp run` if it reads the deployment with the stage `metrics: tools` and no
 filter before it; these counts survive log rotation. Otherwise calls are counted in the retained logs, from --since if given.
---serve always counts in the logs from its own start, also for health. The source is printed to stderr. Percentiles are accurate to 5%.
+--serve always counts in the logs from its own start; known tools start at 0. The source is printed to stderr. Percentiles are accurate to 5%.
 
 --duration shows recorded history: a running `mcpp run` with a `docker` source samples its containers every minute and keeps
 the samples for a week, unless `trends:` in its file overrides that.";

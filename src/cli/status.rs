@@ -356,7 +356,7 @@ fn traffic(first: Option<u64>, second: Option<u64>) -> String {
 
 /// Formats the probe's tool count and latency.
 fn tools(status: &DeploymentStatus) -> Option<String> {
-    let Some(Ok(Probe { tools, took })) = &status.probe else { return None };
+    let Some(Ok(Probe { tools, took, .. })) = &status.probe else { return None };
     Some(format!("{tools} in {} ms", took.as_millis()))
 }
 

@@ -29,6 +29,12 @@ const DEFAULT_PATHS: [&str; 2] = ["/mcp", "/mcp/"];
 /// Maximum ports probed per deployment.
 const MAX_PORTS: usize = 16;
 
+/// Maximum number of tool names retained per deployment.
+const MAX_NAMES: usize = 500;
+
+/// The length limit that MCP recommends for tool names.
+const MAX_NAME_BYTES: usize = 128;
+
 /// Probes the deployments of one container engine.
 #[derive(Clone, Debug)]
 pub struct Prober {
@@ -41,10 +47,12 @@ pub struct Prober {
 }
 
 /// The result of a successful probe.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Probe {
     /// Number of tools.
     pub tools: usize,
+    /// Tool names, limited in number and length.
+    pub names: Vec<String>,
     /// Probe duration.
     pub took: Duration,
 }
@@ -133,7 +141,15 @@ impl Prober {
     /// has no port.
     pub async fn measure(&self, deployment: &Deployment) -> Option<Result<Probe, ProbeError>> {
         match self.list_tools(deployment, None).await {
-            Ok((_, offer)) => Some(Ok(Probe { tools: offer.tools.len(), took: offer.took })),
+            Ok((_, offer)) => {
+                let names = offer
+                    .tools
+                    .iter()
+                    .map(|tool| &tool.name)
+                    .filter(|name| (1..=MAX_NAME_BYTES).contains(&name.len()));
+                let names = names.take(MAX_NAMES).cloned().collect();
+                Some(Ok(Probe { tools: offer.tools.len(), names, took: offer.took }))
+            }
             Err(ProbeError::NotRunning(_) | ProbeError::NoPort) => None,
             Err(error) => Some(Err(error)),
         }

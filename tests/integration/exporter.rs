@@ -408,3 +408,39 @@ fn exporter_reports_a_server_until_it_answers_again() {
     }
     run.stop().assert_code(0);
 }
+
+#[test]
+fn exporter_starts_from_earlier_logs_and_loses_coverage_with_the_container() {
+    let (docker, name, port) = (services::docker(), services::unique("billing"), port());
+    let tools = json!([{ "name": "refund" }, { "name": "quote" }]);
+    let server = MockServer::start(move |request| mcp::handle_request(request, &tools));
+    let deploy = |print: &str| {
+        docker.shell(&name, &format!("{print}; exec sleep 600")).label("mcpp.url", &server.url()).start()
+    };
+    let fail = "echo \"Tool 'refund' failed after 4ms: declined\"";
+    let first = deploy(fail);
+    wait_until("the failure", || first.logs([""; 0]).0.contains("declined"));
+    let address = format!("127.0.0.1:{port}");
+    let run = mcpp(["metrics", &name, "--probe", "--serve", &address, "--host", docker.host()]).start();
+    let errors = |tool: &str, count: u8| {
+        format!(r#"mcp_tool_errors_total{{deployment="{name}",tool="{tool}"}} {count}"#)
+    };
+    let coverage =
+        |value: u8| format!(r#"mcpp_extract_coverage{{deployment="{name}",signal="errors"}} {value}"#);
+    let scrape = |lines: &[String]| {
+        wait_for(&lines[0], || {
+            get(port, "/metrics").filter(|text| lines.iter().all(|line| has_line(text, line)))
+        })
+    };
+    let warning = format!(r#"mcp_deployment_status{{deployment="{name}"}} 0.5"#);
+    scrape(&[errors("refund", 0), errors("quote", 0), coverage(1), warning]);
+    first.exec(["sh", "-c", &format!("{fail} >/proc/1/fd/1")]);
+    let text = scrape(&[errors("refund", 1), errors("quote", 0)]);
+    assert!(!has_line(&text, &errors("refund", 0)), "{text}");
+    assert_promtool_accepts(&text);
+    first.remove();
+    let _second = deploy("echo listening");
+    let text = scrape(&[coverage(0), errors("refund", 1)]);
+    assert!(!text.contains("quote"), "{text}");
+    run.stop().assert_code(0);
+}

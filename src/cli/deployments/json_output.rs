@@ -104,7 +104,7 @@ pub(in crate::cli) fn nested(
 /// Builds the output for a tool probe: its result or its error.
 fn probe(result: &Result<Probe, ProbeError>) -> OutputObject {
     match result {
-        Ok(Probe { tools, took }) => {
+        Ok(Probe { tools, took, .. }) => {
             OutputObject::default().add("tools", *tools as i64).add("duration_ms", took.as_secs_f64() * 1e3)
         }
         Err(error) => OutputObject::default().add("error", error.to_string()),

@@ -2,6 +2,7 @@
 //!
 //! * Containers are polled every few seconds, independently of scrapes, because a poll can exceed a scrape timeout.
 //! * Tool calls are counted from process start, like in any exporter, so a scraper sees a reset rather than a jump.
+//!   Health also covers the calls before the start.
 //! * An unreachable container engine is retried and reported by `mcpp_engine_up`. Meanwhile call counts remain and
 //!   container metrics are absent.
 
@@ -14,9 +15,10 @@ use serde_json::json;
 use tokio::time::{Instant, sleep_until};
 
 use super::super::deployments::log_pipeline::LogPipeline;
-use super::super::deployments::recent_calls::RecentCalls;
+use super::super::deployments::recent_calls::{CallPipeline, CallWatcher, RecentCalls};
 use super::super::run_report::report;
 use super::super::{DONE, FAILED, deployments, fail};
+use super::known_tools::{EarlierLogs, KnownTools};
 use super::{MetricsArgs, containers, sinks};
 use crate::config::units;
 use crate::event::{BoxFuture, unix_now};
@@ -61,12 +63,13 @@ pub(super) async fn run(args: &MetricsArgs, listen: SocketAddr) -> Result<u8, u8
     let since = args.start_time()?.unwrap_or(now);
     let client = args.engine.connect().await?.with_timeouts(TIMEOUTS);
     let selection = args.to_selection();
-    let (choice, _) = deployments::select_by(&client, &selection).await?;
+    let (choice, chosen) = deployments::select_by(&client, &selection).await?;
     let mut source = args.to_source(choice.to_targets(), Some(since));
     source.insert("all".to_owned(), json!(selection.all));
     source.insert("labels".to_owned(), json!(args.label));
     source.insert("projects".to_owned(), json!(args.project));
-    let recent_calls = RecentCalls::new(Thresholds::default().tool_window);
+    let window = Thresholds::default().tool_window;
+    let recent_calls = RecentCalls::new(window);
     let collector = args.start_collector(&client).await?;
     let mut page = None;
     let replace = |_: &str, sink| match sink {
@@ -78,9 +81,11 @@ pub(super) async fn run(args: &MetricsArgs, listen: SocketAddr) -> Result<u8, u8
     };
     let mut reader = LogPipeline::start("metrics", source, &sinks(Some(listen)), replace, false)?;
     let page = page.ok_or(FAILED)?;
+    let calls = CallWatcher::new(CallPipeline::read(&args.engine, &chosen, window), recent_calls);
+    let earlier = EarlierLogs::read(args, &chosen)?;
     let ended = tokio::select! {
         ended = reader.wait() => ended,
-        never = poll_containers(&client, collector, &choice, &recent_calls, &page) => match never {},
+        never = poll_containers(&client, collector, &choice, calls, earlier, &page) => match never {},
     };
     match ended {
         Some(Ok(outcome)) => Err(report(&outcome).clamp(DONE, FAILED)),
@@ -94,9 +99,11 @@ async fn poll_containers(
     client: &Client,
     mut collector: StatusCollector,
     choice: &ResolvedSelection,
-    recent_calls: &RecentCalls,
+    mut calls: CallWatcher,
+    mut earlier: EarlierLogs,
     page: &ExporterPage,
 ) -> Infallible {
+    earlier.wait().await;
     let mut is_unreachable = false;
     loop {
         let begun = Instant::now();
@@ -104,8 +111,8 @@ async fn poll_containers(
             Ok(all) => {
                 is_unreachable = false;
                 let chosen = deployments::filter_selected(all, choice);
-                let statuses =
-                    collector.collect(chosen, false, async { Some(recent_calls.in_window()) }).await;
+                let statuses = collector.collect(chosen, false, calls.in_window()).await;
+                page.update(|shown| shown.known = earlier.known_tools(&statuses));
                 Some(containers::snapshot(&statuses, collector.machine()))
             }
             Err(error) => {
@@ -141,6 +148,7 @@ struct ExportedState {
     /// `None` until the first poll; no metrics are published before that.
     containers: Option<MetricsSnapshot>,
     tools: Arc<MetricsSnapshot>,
+    known: KnownTools,
 }
 
 impl ExporterPage {
@@ -150,7 +158,7 @@ impl ExporterPage {
         change(&mut state);
         if let Some(containers) = &state.containers {
             let mut all = containers.clone();
-            all.families.extend(state.tools.families.iter().cloned());
+            all.families.extend(state.known.complete(&state.tools).families);
             self.sink.publish(Arc::new(all));
         }
     }

@@ -107,7 +107,7 @@ async fn count_in_logs(
     if unreadable > 0 {
         eprintln!("mcpp: {}", unreadable_message(deployments, unreadable));
     }
-    let counted = MetricsSnapshot::clone(&last.0.lock().unwrap_or_else(PoisonError::into_inner));
+    let counted = last.snapshot();
     Ok(CountedCalls { counted, recent: Some(recent_calls.in_window()), code })
 }
 
@@ -189,7 +189,14 @@ fn deployment_names(metrics: &MetricsSnapshot) -> BTreeSet<&str> {
 
 /// A sink that keeps the last metrics for the command.
 #[derive(Clone, Default)]
-struct LastMetrics(Arc<Mutex<Arc<MetricsSnapshot>>>);
+pub(super) struct LastMetrics(Arc<Mutex<Arc<MetricsSnapshot>>>);
+
+impl LastMetrics {
+    /// Returns a copy of the last metrics.
+    pub(super) fn snapshot(&self) -> MetricsSnapshot {
+        MetricsSnapshot::clone(&self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
 
 impl MetricSink for LastMetrics {
     fn open(&self) -> Result<(), SendError> {
