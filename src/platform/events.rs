@@ -10,7 +10,9 @@ use tokio_stream::Stream;
 use crate::event::Nanos;
 
 use super::api_types::EventLine;
-use super::client::{Client, ClientError, ReadTimeout, Response, ResponseBody, percent_encode};
+use super::client::{
+    Client, ClientError, EngineProduct, ReadTimeout, Response, ResponseBody, percent_encode,
+};
 
 const MAX_LINE_BYTES: usize = 1 << 20;
 
@@ -203,6 +205,9 @@ impl Client {
         until: Option<Nanos>,
     ) -> Result<impl Stream<Item = Result<ContainerEvent, ClientError>> + Unpin + use<>, ClientError> {
         let mut path = format!("/events?filters={}", percent_encode(r#"{"type":["container"]}"#));
+        // Podman stops reading its event log when the clock passes `until`, even if past events are unread.
+        let margin = if self.product() == EngineProduct::Podman { crate::event::SECOND } else { 0 };
+        let until = until.map(|time| time.saturating_add(margin));
         for (key, time) in [("since", since), ("until", until)] {
             if let Some(time) = time {
                 path += &format!("&{key}={}", to_seconds(time));

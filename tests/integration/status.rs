@@ -281,3 +281,13 @@ fn invisible_tool_calls_get_a_hint_and_idle_servers_do_not() {
     let hint = format!("tool calls not visible: mcpp doctor {}\n", silent.name());
     wait_until("the hint", || mcpp(args).output().assert_code(0).text().contains(&hint));
 }
+
+#[test]
+fn past_podman_events_explain_a_stop() {
+    let podman = services::podman();
+    let container = podman.deployment("eng-killed", services::BUSYBOX).command(["sleep", "600"]).start();
+    container.kill();
+    wait_until("the reason", || {
+        run_json(&podman, &["status", container.name()])["status"]["reasons"][0] == "stopped by request"
+    });
+}
