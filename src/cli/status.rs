@@ -1,26 +1,30 @@
 //! `mcpp status`: shows the health and resource usage of deployments, once or continuously.
 
+use std::collections::HashMap;
 use std::io::IsTerminal;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use unicode_width::UnicodeWidthStr;
 
 use super::deployments::json_output::{self, DetailLevel};
-use super::deployments::recent_calls::{CallPipeline, CallWatcher};
-use super::deployments::table::{Colour, TableCell, framed, pairs};
+use super::deployments::recent_calls::{CallPipeline, CallVisibility, CallWatcher};
+use super::deployments::table::{Colour, TableCell, framed, pairs, wrap};
 use super::deployments::{self, humanize};
 use super::engine_flags::{self, EngineFlags};
 use super::terminal::{ColorFlag, has_colour, terminal_width};
 use super::{DONE, fail, print};
 use crate::config::units::Interval;
 use crate::platform::deployment::ContainerState;
-use crate::platform::health::{HealthLevel, Machine, Thresholds, memory_limit};
+use crate::platform::health::{HealthLevel, Machine, Thresholds, ToolCalls, memory_limit};
 use crate::platform::probe::{Probe, Prober};
 use crate::platform::status_collector::{DeploymentStatus, StatusCollector, TIMEOUTS};
 use crate::platform::{Client, Deployment};
 use live_screen::LiveScreen;
+use quit_key::QuitKey;
 
 mod live_screen;
+mod quit_key;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -31,11 +35,12 @@ Examples:
   mcpp status --probe
   mcpp status --format json | jq '.deployments[] | select(.status.health == \"critical\")'
 
-The worst signal determines health. critical: exited with an error, out of memory, dead, restarted 3 times in 10 minutes,
+The worst signal determines health. critical: exited with an error or under the restart policy always or unless-stopped,
+out of memory, dead, restarted 3 times in 10 minutes, 3 unanswered probes in 2 minutes (with --probe),
 or its health check reports unhealthy. warning: over 60 % of its CPU limit or 80 % of its memory limit for a
 minute, restarted in the last 10 minutes, over 10 % of its logged tool calls failed in 5 minutes,
 or its health check is still starting. healthy: running, and none of the above.
-unknown: paused, never started, exited without an error, or not reported by the container engine. CPU and memory are measured
+unknown: paused, never started, finished with exit code 0, or not reported by the container engine. CPU and memory are measured
 over a second; with --watch over the last minute.";
 
 /// Arguments of `mcpp status`.
@@ -45,7 +50,7 @@ pub struct StatusArgs {
     /// Deployment names, ids, their prefixes, or templates. Default: all MCP deployments.
     #[arg(value_name = "NAME")]
     pub names: Vec<String>,
-    /// Refresh continuously until Ctrl-C.
+    /// Refresh continuously until q or Ctrl-C is pressed.
     #[arg(long, short)]
     pub watch: bool,
     /// Seconds between refreshes.
@@ -100,6 +105,12 @@ struct HealthLimits {
     /// Time window for counting tool calls.
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_interval)]
     tool_window: Duration,
+    /// Treat N unanswered probes in a row as critical.
+    #[arg(long, value_name = "N", default_value = "3", value_parser = clap::value_parser!(u32).range(1..))]
+    probes_critical: u32,
+    /// Time window for counting unanswered probes.
+    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = parse_interval)]
+    probe_window: Duration,
 }
 
 impl HealthLimits {
@@ -113,6 +124,8 @@ impl HealthLimits {
             restart_window: nanos(self.restart_window),
             tool_errors: self.tool_errors_warning,
             tool_window: nanos(self.tool_window),
+            probes: self.probes_critical,
+            probe_window: nanos(self.probe_window),
         }
     }
 }
@@ -147,13 +160,20 @@ fn parse_refresh(text: &str) -> Result<Duration, String> {
 
 /// Runs the command and returns the exit code.
 pub fn run(args: &StatusArgs) -> u8 {
-    engine_flags::block_on(show(args))
+    engine_flags::block_on(async {
+        let quit_key = (args.watch && std::io::stdout().is_terminal()).then(QuitKey::listen).flatten();
+        let Some(quit_key) = quit_key else { return show(args, "").await };
+        tokio::select! {
+            ended = show(args, "    q: quit") => ended,
+            true = quit_key.pressed() => Ok(DONE),
+        }
+    })
 }
 
-async fn show(args: &StatusArgs) -> Result<u8, u8> {
+async fn show(args: &StatusArgs, key_hint: &str) -> Result<u8, u8> {
     let client = args.engine.connect().await?;
     let limits = args.limits.to_thresholds();
-    let view = StatusView {
+    let mut view = StatusView {
         client: &client,
         limits,
         detail: DetailLevel { health_only: args.health_only, detailed: args.detailed },
@@ -161,16 +181,18 @@ async fn show(args: &StatusArgs) -> Result<u8, u8> {
         single: args.names.len() == 1,
         watch: args.watch,
         colours: has_colour(args.color),
+        visibility: CallVisibility::default(),
     };
     let mut chosen = deployments::select(&client, &args.names).await?;
     let mut collector = StatusCollector::start(&client, limits).await;
     if args.probe {
         let prober = Prober::new(&client, args.probe_timeout).map_err(|error| fail(&error.to_string()))?;
-        collector = collector.with_prober(prober);
+        collector = collector.with_prober(prober, Duration::ZERO);
     }
     if !args.watch {
         let calls = CallPipeline::read(&args.engine, &chosen, limits.tool_window);
-        let statuses = collector.collect(chosen, args.detailed, calls.finish()).await;
+        let recent = view.observe_calls(&args.engine, &chosen, calls.finish());
+        let statuses = collector.collect(chosen.clone(), args.detailed, recent).await;
         return Ok(print(&view.render(&statuses, collector.machine())));
     }
     // Use short timeouts so that a hanging container engine is reported promptly.
@@ -179,7 +201,8 @@ async fn show(args: &StatusArgs) -> Result<u8, u8> {
     let mut screen = LiveScreen::new(args.format == StatusFormat::Table && std::io::stdout().is_terminal());
     loop {
         let begun = tokio::time::Instant::now();
-        let mut statuses = collector.collect(chosen, args.detailed, calls.in_window()).await;
+        let recent = view.observe_calls(&args.engine, &chosen, calls.in_window());
+        let mut statuses = collector.collect(chosen.clone(), args.detailed, recent).await;
         let mut text = view.render(&statuses, collector.machine());
         if screen.overflows(&text) {
             // Keep unhealthy deployments visible.
@@ -188,7 +211,7 @@ async fn show(args: &StatusArgs) -> Result<u8, u8> {
         }
         if args.format == StatusFormat::Table {
             text += &format!(
-                "🔄 Auto-refresh: {}s    ⏰ Last Update: {}\n",
+                "🔄 Auto-refresh: {}s    ⏰ Last Update: {}{key_hint}\n",
                 args.refresh.as_secs_f64(),
                 chrono::Utc::now().format("%Y-%m-%d %H:%M:%S UTC")
             );
@@ -236,9 +259,38 @@ struct StatusView<'a> {
     single: bool,
     watch: bool,
     colours: bool,
+    visibility: CallVisibility,
 }
 
 impl StatusView<'_> {
+    /// Waits for the recent calls, and updates their visibility if the output shows it.
+    async fn observe_calls(
+        &mut self,
+        engine: &EngineFlags,
+        chosen: &[Deployment],
+        recent: impl Future<Output = Option<HashMap<String, ToolCalls>>>,
+    ) -> Option<HashMap<String, ToolCalls>> {
+        let recent = recent.await;
+        if self.format == StatusFormat::Table && !self.detail.health_only {
+            self.visibility.update(engine, chosen, recent.as_ref()).await;
+        }
+        recent
+    }
+
+    /// Renders the hint for deployments whose logs show no tool calls, if there are any.
+    fn visibility_hint(&self, statuses: &[DeploymentStatus]) -> String {
+        let invisible = statuses
+            .iter()
+            .map(|one| &one.deployment)
+            .filter(|one| self.visibility.invisible.contains(&one.id));
+        let subject = match invisible.collect::<Vec<_>>()[..] {
+            [] => return String::new(),
+            [one] => humanize::clean(&one.name),
+            ref several => format!("({} deployments)", several.len()),
+        };
+        wrap(&format!("– tool calls not visible: mcpp doctor {subject}"), terminal_width())
+    }
+
     fn render(&self, statuses: &[DeploymentStatus], machine: Machine) -> String {
         let one = match statuses {
             [one] if self.single => Some(one),
@@ -246,10 +298,13 @@ impl StatusView<'_> {
         };
         if self.format == StatusFormat::Table {
             return match one {
-                Some(one) => to_page(one, machine, self.detail, self.colours),
+                Some(one) => {
+                    to_page(one, machine, self.detail, self.colours) + &self.visibility_hint(statuses)
+                }
                 None => {
                     to_table(statuses, &self.limits, self.detail, terminal_width(), self.colours)
-                        + &to_summary(statuses)
+                        + &self.visibility_hint(statuses)
+                        + &to_summary(statuses, terminal_width())
                 }
             };
         }
@@ -301,7 +356,7 @@ fn traffic(first: Option<u64>, second: Option<u64>) -> String {
 
 /// Formats the probe's tool count and latency.
 fn tools(status: &DeploymentStatus) -> Option<String> {
-    let Some(Ok(Probe { tools, took })) = &status.probe else { return None };
+    let Some(Ok(Probe { tools, took, .. })) = &status.probe else { return None };
     Some(format!("{tools} in {} ms", took.as_millis()))
 }
 
@@ -358,33 +413,34 @@ pub(super) fn to_table(
         let (sign, _) = humanize::level(seen.health.level).split_once(' ').unwrap_or_default();
         let reasons = humanize::clean(&seen.health.reasons.join("; "));
         let name = humanize::clean(&seen.deployment.name);
-        text += &format!("{sign} {name}: {}\n", colour_of(seen.health.level).paint(&reasons, colours));
+        for line in wrap(&format!("{sign} {name}: {reasons}"), width).lines() {
+            text += &(colour_of(seen.health.level).paint(line, colours) + "\n");
+        }
     }
     for seen in all {
         if let Some(Err(error)) = &seen.probe {
-            text += &format!(
-                "– {}: {}\n",
-                humanize::clean(&seen.deployment.name),
-                humanize::clean(&error.to_string())
-            );
+            text += &wrap(&humanize::clean(&format!("– {}: {error}", seen.deployment.name)), width);
         }
     }
     text
 }
 
-/// Renders the summary line.
-fn to_summary(all: &[DeploymentStatus]) -> String {
+/// Renders the summary line, without the names of the health levels if they do not fit.
+fn to_summary(all: &[DeploymentStatus], width: Option<usize>) -> String {
     let count = |level: HealthLevel| all.iter().filter(|seen| seen.health.level == level).count();
     let memory: u64 = all.iter().filter_map(|seen| seen.usage.as_ref()?.memory).fold(0, u64::saturating_add);
-    format!(
-        "🚀 Deployments: {}    ✅ Healthy: {}    ⚠️ Warning: {}    ❌ Critical: {}    ❔ Unknown: {}    📊 Memory: {}\n",
-        all.len(),
-        count(HealthLevel::Healthy),
-        count(HealthLevel::Warning),
-        count(HealthLevel::Critical),
-        count(HealthLevel::Unknown),
-        humanize::bytes(memory)
-    )
+    let [healthy, warning, critical, unknown] =
+        [HealthLevel::Healthy, HealthLevel::Warning, HealthLevel::Critical, HealthLevel::Unknown].map(count);
+    let line = |levels: String| {
+        format!("🚀 Deployments: {}    {levels}    📊 Memory: {}\n", all.len(), humanize::bytes(memory))
+    };
+    let full = line(format!(
+        "✅ Healthy: {healthy}    ⚠️ Warning: {warning}    ❌ Critical: {critical}    ❔ Unknown: {unknown}"
+    ));
+    if width.is_none_or(|width| full.trim_end().width() <= width) {
+        return full;
+    }
+    line(format!("✅ {healthy}  ⚠️ {warning}  ❌ {critical}  ❔ {unknown}"))
 }
 
 /// Renders the detail view of one deployment.

@@ -46,7 +46,7 @@ impl MetricInfo {
 }
 
 const DEPLOYMENT: &[&str] = &["deployment"];
-const TOOL: &[&str] = &["deployment", "tool"];
+const TOOL: &[&str] = &["deployment", "template", "tool"];
 const PIPELINE: &[&str] = &["pipeline"];
 const SINK: &[&str] = &["pipeline", "sink"];
 
@@ -108,7 +108,17 @@ pub const CONTAINERS: &[MetricInfo] = &[
         "Size of the container's writable layer. Omitted with `--serve` because it is slow to compute.",
     ),
     gauge("mcp_deployment_tools", DEPLOYMENT, "Number of tools offered. Only with `--probe`."),
-    gauge("mcp_deployment_probe_seconds", DEPLOYMENT, "Time taken to list the tools. Only with `--probe`."),
+    gauge(
+        "mcp_deployment_probe_seconds",
+        DEPLOYMENT,
+        "Time taken to list the tools, or to fail. Only with `--probe`.",
+    ),
+    gauge(
+        "mcp_deployment_probe_success",
+        DEPLOYMENT,
+        "1 if the server listed its tools, otherwise 0. Only with `--probe`.",
+    )
+    .alert("0: `mcpp tools NAME` shows why"),
 ];
 
 /// Tool call metrics of the `metrics` stage.
@@ -130,7 +140,7 @@ pub const TOOLS: &[MetricInfo] = &[
         "1 if the deployment's logs provide this tool call signal (`calls`, `errors`, \
          `duration`); 0 if it is missing or incomplete.",
     )
-    .alert("drops from 1 to 0: `mcpp doctor` shows why"),
+    .alert("drops from 1 and stays 0: `mcpp doctor` shows why"),
     counter(
         "mcpp_metrics_overflow_total",
         &["metric"],

@@ -193,6 +193,16 @@ pub(super) struct HostConfig {
     pub(super) cpuset_cpus: Option<String>,
     #[serde(deserialize_with = "lenient::value")]
     pub(super) auto_remove: Option<bool>,
+    #[serde(deserialize_with = "lenient::value")]
+    pub(super) restart_policy: RestartPolicy,
+}
+
+/// `RestartPolicy` of [`HostConfig`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct RestartPolicy {
+    #[serde(deserialize_with = "lenient::text")]
+    pub(super) name: Option<String>,
 }
 
 /// `LogConfig` of [`HostConfig`].
@@ -241,6 +251,9 @@ pub(super) struct EventLine {
     pub(super) time: Option<i64>,
     #[serde(rename = "timeNano", deserialize_with = "lenient::number")]
     pub(super) time_nano: Option<i64>,
+    /// Podman's health check result. Docker appends it to the action.
+    #[serde(rename = "HealthStatus", deserialize_with = "lenient::text")]
+    pub(super) health_status: Option<String>,
 }
 
 /// `Actor` of [`EventLine`].

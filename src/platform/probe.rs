@@ -29,6 +29,12 @@ const DEFAULT_PATHS: [&str; 2] = ["/mcp", "/mcp/"];
 /// Maximum ports probed per deployment.
 const MAX_PORTS: usize = 16;
 
+/// Maximum number of tool names retained per deployment.
+const MAX_NAMES: usize = 500;
+
+/// The length limit that MCP recommends for tool names.
+const MAX_NAME_BYTES: usize = 128;
+
 /// Probes the deployments of one container engine.
 #[derive(Clone, Debug)]
 pub struct Prober {
@@ -41,10 +47,12 @@ pub struct Prober {
 }
 
 /// The result of a successful probe.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Probe {
     /// Number of tools.
     pub tools: usize,
+    /// Tool names, limited in number and length.
+    pub names: Vec<String>,
     /// Probe duration.
     pub took: Duration,
 }
@@ -114,8 +122,11 @@ impl Prober {
         }
         let until = Instant::now() + self.timeout;
         let targets = self.targets(deployment, endpoint.or_else(|| deployment.label(LABEL)))?;
-        let mut probes: FuturesUnordered<_> =
-            targets.ports.iter().map(|addresses| self.probe_port(addresses, &targets.paths, until)).collect();
+        let mut probes: FuturesUnordered<_> = targets
+            .ports
+            .iter()
+            .map(|addresses| self.probe_port(deployment, addresses, &targets.paths, until))
+            .collect();
         let mut tried = Vec::new();
         while let Some(result) = probes.next().await {
             match result {
@@ -130,7 +141,15 @@ impl Prober {
     /// has no port.
     pub async fn measure(&self, deployment: &Deployment) -> Option<Result<Probe, ProbeError>> {
         match self.list_tools(deployment, None).await {
-            Ok((_, offer)) => Some(Ok(Probe { tools: offer.tools.len(), took: offer.took })),
+            Ok((_, offer)) => {
+                let names = offer
+                    .tools
+                    .iter()
+                    .map(|tool| &tool.name)
+                    .filter(|name| (1..=MAX_NAME_BYTES).contains(&name.len()));
+                let names = names.take(MAX_NAMES).cloned().collect();
+                Some(Ok(Probe { tools: offer.tools.len(), names, took: offer.took }))
+            }
             Err(ProbeError::NotRunning(_) | ProbeError::NoPort) => None,
             Err(error) => Some(Err(error)),
         }
@@ -138,6 +157,7 @@ impl Prober {
 
     async fn probe_port(
         &self,
+        deployment: &Deployment,
         addresses: &[String],
         paths: &[String],
         until: Instant,
@@ -148,10 +168,11 @@ impl Prober {
                 let endpoint = format!("{address}{path}");
                 let Ok(url) = Url::parse(&endpoint) else { continue };
                 let shown = without_secrets(&url).to_string();
-                let error = match mcp::list_tools(&self.http, &url, until).await {
-                    Ok(offer) => return Ok((shown, offer)),
-                    Err(error) => error,
-                };
+                let error =
+                    match mcp::list_tools(&self.http, &url, container_port(deployment, &url), until).await {
+                        Ok(offer) => return Ok((shown, offer)),
+                        Err(error) => error,
+                    };
                 let (is_unreachable, is_wrong_path) =
                     (matches!(error, McpError::Unreachable(_)), error.is_wrong_path());
                 tried.push(FailedAddress { url: shown, error });
@@ -225,6 +246,14 @@ impl Prober {
         }
         all
     }
+}
+
+/// The container port that is published at the port of `url`.
+fn container_port(deployment: &Deployment, url: &Url) -> Option<u16> {
+    deployment.ports.iter().find_map(|port| {
+        let (_, published) = port.published.as_ref()?;
+        (url.port_or_known_default() == Some(*published)).then_some(port.container_port)
+    })
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use crate::harness::scrape::{get, port};
 use crate::harness::scripted::{MockEngine, Reply};
 use crate::harness::web::{HttpReply, MockServer};
-use crate::harness::{mcp, mcpp, services, test_dir, wait_until, write_file};
+use crate::harness::{mcp, mcpp, services, test_dir, wait_for, wait_until, write_file};
 use mcpp::metrics::catalog::{CONTAINERS, INTERNAL, MetricInfo, TOOLS};
 use serde_json::{Value, json};
 
@@ -112,9 +112,9 @@ fn every_format_has_known_values_and_omits_unknown_ones() {
         r#"mcp_deployment_network_transmit_bytes_total{deployment="mcp-a"} 20"#,
         r#"mcp_deployment_disk_bytes{deployment="mcp-a"} 4096"#,
         r#"mcp_deployment_out_of_memory{deployment="mcp-b"} 1"#,
-        r#"mcp_tool_calls_total{deployment="mcp-a",tool="read_file"} 3"#,
-        r#"mcp_tool_errors_total{deployment="mcp-a",tool="write_file"} 1"#,
-        r#"mcp_tool_duration_seconds_sum{deployment="mcp-a",tool="read_file"} 2.5"#,
+        r#"mcp_tool_calls_total{deployment="mcp-a",template="demo, \"one\"",tool="read_file"} 3"#,
+        r#"mcp_tool_errors_total{deployment="mcp-a",template="demo, \"one\"",tool="write_file"} 1"#,
+        r#"mcp_tool_duration_seconds_sum{deployment="mcp-a",template="demo, \"one\"",tool="read_file"} 2.5"#,
         r#"mcpp_extract_coverage{deployment="mcp-a",signal="calls"} 1"#,
     ] {
         assert!(has_line(text, line), "{line} is not in\n{text}");
@@ -187,7 +187,7 @@ fn exporter_survives_container_engine_outage() {
     let address = format!("127.0.0.1:{port}");
     let args = ["metrics", "--serve", &address, "--since", "2026-01-01", "--host", &engine.host()];
     let run = mcpp(args).start();
-    let calls = r#"mcp_tool_calls_total{deployment="mcp-a",tool="read_file"} 3"#;
+    let calls = r#"mcp_tool_calls_total{deployment="mcp-a",template="demo, \"one\"",tool="read_file"} 3"#;
     let memory = r#"mcp_deployment_memory_bytes{deployment="mcp-a"} 600000"#;
     let shows = |lines: &[&str]| {
         get(port, "/metrics").is_some_and(|text| lines.iter().all(|line| has_line(&text, line)))
@@ -217,7 +217,7 @@ fn real_containers_are_measured_and_new_ones_are_counted_from_their_beginning() 
     let calls = "for i in 1 2 3 4 5; do echo \"Tool 'read_file' completed in 1.5ms\"; done; sleep 600";
     let container = docker.deployment("eng-numbers", services::BUSYBOX).command(["sh", "-c", calls]).start();
     let series = |name: &str, more: &str| format!("{name}{{deployment=\"{}\"{more}}} ", container.name());
-    let calls = series("mcp_tool_calls_total", ",tool=\"read_file\"") + "5";
+    let calls = series("mcp_tool_calls_total", ",template=\"eng-numbers\",tool=\"read_file\"") + "5";
     let memory = series("mcp_deployment_memory_bytes", "");
     wait_until("its calls", || {
         get(port, "/metrics").is_some_and(|text| has_line(&text, &calls) && text.contains(&memory))
@@ -245,7 +245,7 @@ fn running_pipeline_supplies_counts_missing_from_logs() {
     let pipeline = write_file(dir.path(), "pipeline.yaml", text);
     let data = dir.path().join("data").display().to_string();
     let run = mcpp(["run", &pipeline, "--data-dir", &data]).start();
-    let calls = r#"mcp_tool_calls_total{deployment="mcp-a",tool="read_file"} 3"#;
+    let calls = r#"mcp_tool_calls_total{deployment="mcp-a",template="demo, \"one\"",tool="read_file"} 3"#;
     wait_until("its numbers", || get(port, "/metrics").is_some_and(|text| has_line(&text, calls)));
     let ask = |more: &[&str]| {
         mcpp(["metrics", "--host", &engine.host(), "--data-dir", &data]).args(more).output().assert_code(0)
@@ -332,8 +332,7 @@ fn listed(text: &str) -> BTreeSet<&'static str> {
 fn exposed_metrics_match_the_catalog() {
     let server =
         MockServer::start(|requests| mcp::handle_request(requests, &json!([{ "name": "read_file" }])));
-    let ports = json!([{ "IP": "0.0.0.0", "PrivatePort": 8000, "PublicPort": server.port(), "Type": "tcp" }]);
-    let engine = engine_with(Arc::default(), false, ports);
+    let engine = engine_for(&server);
     let once = mcpp(["metrics", "--probe", "--host", &engine.host()]).output().assert_code(0);
     let mut shown = listed(once.text());
 
@@ -369,4 +368,79 @@ fn exposed_metrics_match_the_catalog() {
     exporter.stop().assert_code(0);
     let all = [CONTAINERS, TOOLS, INTERNAL].into_iter().flatten().map(|metric| metric.name);
     assert_eq!(all.filter(|name| !shown.contains(name)).collect::<Vec<_>>(), Vec::<&str>::new());
+}
+
+/// A mock container engine whose running container publishes the port of `server`.
+fn engine_for(server: &MockServer) -> MockEngine {
+    let ports = json!([{ "IP": "0.0.0.0", "PrivatePort": 8000, "PublicPort": server.port(), "Type": "tcp" }]);
+    engine_with(Arc::default(), false, ports)
+}
+
+#[test]
+fn hung_server_is_critical_after_three_probes() {
+    let server = MockServer::start(|_| HttpReply::Hang);
+    let engine = engine_for(&server);
+    let args = ["status", "mcp-a", "--probe", "--probe-timeout", "1s", "--format", "json", "--host"];
+    let one = mcpp(args).args([engine.host()]).output().assert_code(0).json_document();
+    assert_eq!(one["status"]["health"], "critical");
+    assert_eq!(one["status"]["reasons"], json!(["runs but does not answer"]));
+}
+
+#[test]
+fn exporter_reports_a_server_until_it_answers_again() {
+    let answers = Arc::new(AtomicBool::new(false));
+    let is_up = answers.clone();
+    let server = MockServer::start(move |request| match is_up.load(Ordering::SeqCst) {
+        true => mcp::handle_request(request, &json!([])),
+        false => HttpReply::Raw(Vec::new()),
+    });
+    let (engine, port) = (engine_for(&server), port());
+    let run = mcpp(["metrics", "--probe", "--serve", &format!("127.0.0.1:{port}"), "--host", &engine.host()])
+        .start();
+    for value in [0, 1] {
+        let probe = format!(r#"mcp_deployment_probe_success{{deployment="mcp-a"}} {value}"#);
+        let text = wait_for(&probe, || get(port, "/metrics").filter(|text| has_line(text, &probe)));
+        let status =
+            format!(r#"mcp_deployment_status{{deployment="mcp-a",template="demo, \"one\""}} {value}"#);
+        assert!(has_line(&text, &status) && text.contains("mcp_deployment_probe_seconds{"), "{text}");
+        assert!(server.requests().len() >= 3);
+        answers.store(true, Ordering::SeqCst);
+    }
+    run.stop().assert_code(0);
+}
+
+#[test]
+fn exporter_starts_from_earlier_logs_and_loses_coverage_with_the_container() {
+    let (docker, name, port) = (services::docker(), services::unique("billing"), port());
+    let tools = json!([{ "name": "refund" }, { "name": "quote" }]);
+    let server = MockServer::start(move |request| mcp::handle_request(request, &tools));
+    let deploy = |print: &str| {
+        docker.shell(&name, &format!("{print}; exec sleep 600")).label("mcpp.url", &server.url()).start()
+    };
+    let fail = "echo \"Tool 'refund' failed after 4ms: declined\"";
+    let first = deploy(fail);
+    wait_until("the failure", || first.logs([""; 0]).0.contains("declined"));
+    let address = format!("127.0.0.1:{port}");
+    let run = mcpp(["metrics", &name, "--probe", "--serve", &address, "--host", docker.host()]).start();
+    let errors = |tool: &str, count: u8| {
+        format!(r#"mcp_tool_errors_total{{deployment="{name}",tool="{tool}"}} {count}"#)
+    };
+    let coverage =
+        |value: u8| format!(r#"mcpp_extract_coverage{{deployment="{name}",signal="errors"}} {value}"#);
+    let scrape = |lines: &[String]| {
+        wait_for(&lines[0], || {
+            get(port, "/metrics").filter(|text| lines.iter().all(|line| has_line(text, line)))
+        })
+    };
+    let warning = format!(r#"mcp_deployment_status{{deployment="{name}"}} 0.5"#);
+    scrape(&[errors("refund", 0), errors("quote", 0), coverage(1), warning]);
+    first.exec(["sh", "-c", &format!("{fail} >/proc/1/fd/1")]);
+    let text = scrape(&[errors("refund", 1), errors("quote", 0)]);
+    assert!(!has_line(&text, &errors("refund", 0)), "{text}");
+    assert_promtool_accepts(&text);
+    first.remove();
+    let _second = deploy("echo listening");
+    let text = scrape(&[coverage(0), errors("refund", 1)]);
+    assert!(!text.contains("quote"), "{text}");
+    run.stop().assert_code(0);
 }

@@ -237,3 +237,57 @@ fn scripts_that_call_the_python_package_work() {
     assert!(done.status.success(), "{output}");
     assert_eq!(String::from_utf8_lossy(&done.stdout).trim(), "eng-script healthy running");
 }
+
+#[test]
+fn stopped_service_is_down_and_finished_job_is_not() {
+    let docker = services::docker();
+    let script = "trap 'exit 0' TERM; echo ready; sleep 600 & wait";
+    let service = docker.deployment("eng-service", services::BUSYBOX).option("--restart=unless-stopped");
+    let service = service.command(["sh", "-c", script]).start();
+    let job = docker.deployment("eng-job", services::BUSYBOX).command(["true"]).start();
+    wait_until("the signal handler", || service.logs([""; 0]).0.contains("ready"));
+    docker.cli(["stop", service.id()]);
+    assert_eq!(run_json(&docker, &["status", service.name()])["status"]["reasons"][0], "stopped by request");
+    for (container, health) in [(&service, "critical"), (&job, "unknown")] {
+        assert_eq!(container.wait(), 0);
+        assert_eq!(run_json(&docker, &["status", container.name()])["status"]["health"], health);
+        let list = run_json(&docker, &["list"]);
+        let listed = list.as_array().unwrap().iter().find(|one| one["id"] == container.name()).unwrap();
+        assert_eq!(listed["health"], health);
+    }
+}
+
+#[test]
+fn unreadable_podman_log_is_reported_once() {
+    let podman = services::podman();
+    let mute = podman.deployment("eng-no-log", services::BUSYBOX).option("--log-driver=none");
+    let mute = mute.command(["sleep", "600"]).start();
+    let dir = crate::harness::test_dir();
+    let line = format!("exec \"$MCPP\" logs {} --follow --host {}", mute.name(), podman.host());
+    let mut process = crate::harness::spawn_in_pty(&line, dir.path());
+    wait_until("the warning", || process.stdout_so_far().contains("skipping it"));
+    process.write_stdin(b"\x03");
+    assert_eq!(process.wait().text().matches("cannot read logs").count(), 1);
+}
+
+#[test]
+fn invisible_tool_calls_get_a_hint_and_idle_servers_do_not() {
+    let docker = services::docker();
+    let [idle, silent] = ["tool_call: lookup", "listening"].map(|line| {
+        let script = format!("echo {line}; exec sleep 600");
+        docker.deployment("eng-hint", services::BUSYBOX).command(["sh", "-c", &script]).start()
+    });
+    let args = ["status", idle.name(), silent.name(), "--tool-window", "1ms", "--host", docker.host()];
+    let hint = format!("tool calls not visible: mcpp doctor {}\n", silent.name());
+    wait_until("the hint", || mcpp(args).output().assert_code(0).text().contains(&hint));
+}
+
+#[test]
+fn past_podman_events_explain_a_stop() {
+    let podman = services::podman();
+    let container = podman.deployment("eng-killed", services::BUSYBOX).command(["sleep", "600"]).start();
+    container.kill();
+    wait_until("the reason", || {
+        run_json(&podman, &["status", container.name()])["status"]["reasons"][0] == "stopped by request"
+    });
+}

@@ -1,6 +1,10 @@
 //! Terminal output: records appear as they arrive, and progress is shown while there is no other output.
 
-use crate::harness::{spawn_in_pty, test_dir, wait_until, write_file};
+use serde_json::json;
+use unicode_width::UnicodeWidthStr;
+
+use crate::harness::scripted::{MockEngine, Reply};
+use crate::harness::{mcpp, spawn_in_pty, test_dir, wait_until, write_file};
 
 /// A shell command that prints one record, and a second once the file `seen` exists.
 const SLOWLY: &str = "{ echo 'INFO first'; until [ -e seen ]; do sleep 0.02; done; echo 'INFO last'; }";
@@ -41,4 +45,66 @@ fn progress_is_not_mixed_with_output_piped_to_another_program() {
     let output = spawn_in_pty(line, dir.path()).wait().assert_code(0);
     let (_, behind) = output.text().split_once("first").unwrap();
     assert!(behind.contains("last") && !behind.contains("B/s"), "{behind:?}");
+}
+
+const LONG_NAME: &str = "mcp-knowledge-graph-0301-101500-9f8e7d6c";
+
+/// A mock container engine with a crashed deployment of this template.
+fn engine(template: &str) -> MockEngine {
+    let all = json!([{ "Id": "aa11", "Names": [LONG_NAME], "State": "exited", "Labels": { "template": template },
+        "Status": "Exited (137) About an hour ago", "Image": "registry.example.org/servers/knowledge-graph:2.4" }]);
+    MockEngine::with_containers(all, |path| {
+        path.starts_with("/containers/aa11/json")
+            .then(|| Reply::Json(200, json!({ "State": { "OOMKilled": true } })))
+    })
+}
+
+#[test]
+fn tables_fit_80_columns() {
+    let (dir, engine) = (test_dir(), engine("knowledge-graph"));
+    for command in ["status", "status --detailed", "list", "list-deployments", "metrics --data-dir ."] {
+        let line = format!(
+            "stty cols 80 rows 24; NO_COLOR=1 \"$MCPP\" {command} --host {} 2>/dev/null",
+            engine.host()
+        );
+        let done = spawn_in_pty(&line, dir.path()).wait().assert_code(0);
+        let text = done.text();
+        assert!(text.contains('┌') && text.lines().all(|line| line.width() <= 80), "{text}");
+    }
+}
+
+#[test]
+fn q_ends_watch_and_restores_the_terminal() {
+    let (dir, engine) = (test_dir(), engine("graph"));
+    let line = format!(
+        "before=$(stty -g); \"$MCPP\" status --watch --host {} && [ $before = $(stty -g) ]",
+        engine.host()
+    );
+    let mut process = spawn_in_pty(&line, dir.path());
+    wait_until("the first frame", || process.stdout_so_far().contains("q: quit"));
+    process.write_stdin(b"xq");
+    wait_until("the exit", || !process.is_running());
+    assert!(process.wait().assert_code(0).text().ends_with("\x1b[?25h"));
+}
+
+#[test]
+fn shell_completion_offers_deployments() {
+    let dir = test_dir();
+    let script = |shell: &str| mcpp(["completions", shell]).output().assert_code(0).text().to_owned();
+    assert_eq!(script("zsh").matches("compadd -- $(mcpp").count(), 5);
+    assert!(script("fish").contains("(mcpp completions"));
+    let press_tab = r#"mcpp() { "$MCPP" "$@"; }; COMP_WORDS=(mcpp "$@"); COMP_CWORD=$#
+        _mcpp_targets mcpp "${COMP_WORDS[-1]}" "${COMP_WORDS[-2]}"; echo "${COMPREPLY[*]}""#;
+    write_file(dir.path(), "complete", script("bash") + press_tab);
+    for (template, words, expected) in [
+        ("graph", "status mcp-k", LONG_NAME),
+        ("graph", "logs --follow gr", "graph"),
+        ("jira", "status --format j", "json"),
+        ("graph", "stat", "status"),
+        ("$(echo expanded)", "tools ''", LONG_NAME),
+    ] {
+        let engine = engine(template);
+        let line = format!("MCPP_HOST={} bash complete {words}", engine.host());
+        assert_eq!(spawn_in_pty(&line, dir.path()).wait().assert_code(0).text().trim(), expected, "{words}");
+    }
 }

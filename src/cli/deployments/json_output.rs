@@ -85,7 +85,7 @@ pub(in crate::cli) fn nested(
         .maybe("cpu_percent", usage.and_then(|usage| usage.cpu_percent));
     if detail.detailed {
         let cpus = details.and_then(|details| details.nano_cpus).map(|nano| nano as f64 / 1e9);
-        let cpus = cpus.or_else(|| usage.and_then(|usage| usage.cpus).map(f64::from));
+        let cpus = cpus.or_else(|| usage.and_then(|usage| usage.cpus.or(machine.cpus)).map(f64::from));
         container = container
             .maybe("cpu_limit", cpus)
             .maybe("processes", usage.and_then(|usage| usage.processes))
@@ -104,7 +104,7 @@ pub(in crate::cli) fn nested(
 /// Builds the output for a tool probe: its result or its error.
 fn probe(result: &Result<Probe, ProbeError>) -> OutputObject {
     match result {
-        Ok(Probe { tools, took }) => {
+        Ok(Probe { tools, took, .. }) => {
             OutputObject::default().add("tools", *tools as i64).add("duration_ms", took.as_secs_f64() * 1e3)
         }
         Err(error) => OutputObject::default().add("error", error.to_string()),
@@ -140,7 +140,8 @@ pub(in crate::cli) fn status(
 
 /// Evaluates health from the container list alone, without usage samples or history.
 pub(in crate::cli) fn listed_health(deployment: &Deployment) -> Health {
-    let signs = HealthInputs { deployment, samples: &[], recent: None, tools: None, now: 0 };
+    let signs =
+        HealthInputs { deployment, samples: &[], recent: None, tools: None, unresponsive: false, now: 0 };
     evaluate(&signs, &Thresholds::default())
 }
 

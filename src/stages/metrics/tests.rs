@@ -2,7 +2,7 @@ use serde_json::json;
 
 use super::*;
 use crate::event::reducer::AnyAggregate;
-use crate::event::{Cell as Value, Row};
+use crate::event::{Cell as Value, Origin, Row, SharedOrigin};
 use crate::metrics::ExpositionFormat;
 use crate::stages::Stage;
 use crate::stages::aggregator::DynAggregator;
@@ -49,10 +49,15 @@ fn count(aggregator: &dyn DynAggregator, batches: &[Batch]) -> Vec<String> {
     exposition(aggregator, &total)
 }
 
-/// A metric's samples, without buckets and without the deployment label.
+/// A metric's samples, without buckets and without the deployment's labels.
 fn samples_of(shown: &[String], name: &str) -> Vec<String> {
     let lines = shown.iter().filter(|line| line.starts_with(name) && !line.contains("_bucket"));
-    lines.map(|line| line.replace("deployment=\"mcp-demo-0127-164730-abcdef12\",", "")).collect()
+    lines
+        .map(|line| {
+            line.replace("deployment=\"mcp-demo-0127-164730-abcdef12\",", "")
+                .replace("template=\"demo\",", "")
+        })
+        .collect()
 }
 
 const LINES: &[&str] = &[
@@ -338,6 +343,9 @@ fn invalid_settings_are_rejected() {
     let own = |meter: Json| json!({ "own": [meter] });
     for (settings, wanted) in [
         (json!({ "tools": false }), "this stage counts nothing"),
+        (json!({ "labels": ["tool"] }), "tool metrics already have the label `tool`"),
+        (json!({ "labels": ["a.b", "a-b"] }), "tool metrics already have the label `a_b`"),
+        (json!({ "labels": ["1st"] }), "`1st` is not a valid label name"),
         (own(json!({ "labels": "level" })), "a metric must have exactly one kind"),
         (own(json!({ "counter": "a_total", "gauge": "b" })), "a metric must have exactly one kind"),
         (own(json!({ "counter": "a" })), "counter names must end in `_total`, and other names must not"),
@@ -392,4 +400,54 @@ fn tool_metrics_can_be_read_from_saved_state() {
         panic!("no fold")
     };
     assert_eq!(saved_tools(&sifted.save(&total)), None);
+}
+
+#[test]
+fn coverage_follows_the_newest_container() {
+    let aggregator = aggregator(json!("tools"));
+    let (call, other) = ("Tool 'x' completed in 2ms", "listening");
+    for (records, covered) in [
+        (&[("a", 1, call), ("a", 2, other)][..], " 1"),
+        (&[("a", 1, call), ("b", 2, other)], " 0"),
+        (&[("b", 2, other), ("a", 1, call)], " 0"),
+        (&[("a", 1, other), ("b", 3, call), ("a", 2, other)], " 1"),
+        // The same container, restarted without its middleware.
+        (&[("a", 1, call), ("a", 2, "Error calling tool 'x'")], " 0"),
+        (&[("pod/server", 1, call), ("pod/sidecar", 2, other)], " 1"),
+    ] {
+        let mut total = aggregator.restore(None);
+        for (id, time, line) in records {
+            let mut batch = extracted(&[line]);
+            let origin = Origin { container: Some((*id).to_owned()), ..batch.origins[0].origin.clone() };
+            batch.origins[0] = SharedOrigin::new(origin);
+            Arc::get_mut(&mut batch.partition).unwrap().origin = batch.origins[0].clone();
+            batch.rows[0].engine_time = *time;
+            add(&*aggregator, &mut total, &[batch]);
+            total = aggregator.restore(Some(&aggregator.save(&total)));
+        }
+        let found = exposition(&*aggregator, &total);
+        let coverage = samples_of(&found, "mcpp_extract_coverage");
+        assert_eq!(coverage.iter().filter(|line| line.ends_with(covered)).count(), 3, "{records:?}");
+        assert_eq!(samples_of(&found, "mcp_tool_calls_total"), ["mcp_tool_calls_total{tool=\"x\"} 1"]);
+    }
+}
+
+#[test]
+fn counters_continue_when_deployment_labels_change() {
+    const NAME: &str = "mcp-demo-0127-164730-abcdef12";
+    let calls = |labels: &str, count: u8| {
+        format!(r#"mcp_tool_calls_total{{deployment="{NAME}",{labels}template="demo",tool="x"}} {count}"#)
+    };
+    let (plain, labelled) = (aggregator(json!("tools")), aggregator(json!({ "labels": ["note", "absent"] })));
+    let mut total = plain.restore(None);
+    add(&*plain, &mut total, &[extracted(&["tool_call: x"])]);
+    let mut saved = plain.save(&total);
+    // Version 0.1 saves neither the container nor labels.
+    saved["deployments"][NAME].as_array_mut().unwrap().truncate(2);
+    let mut total = labelled.restore(Some(&saved));
+    assert_eq!(exposition(&*labelled, &total)[0], calls("", 1));
+    add(&*labelled, &mut total, &[extracted(&["tool_call: x"])]);
+    let saved = labelled.save(&total);
+    assert_eq!(exposition(&*labelled, &labelled.restore(Some(&saved)))[0], calls(r#"note="a \"b\"","#, 2));
+    assert_eq!(exposition(&*plain, &plain.restore(Some(&saved)))[0], calls("", 2));
 }
