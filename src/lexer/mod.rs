@@ -9,6 +9,7 @@ pub mod json;
 pub mod key_value;
 pub mod level;
 pub mod timestamp;
+mod zone_name;
 
 /// Settings for property tests that try the same cases on every run.
 #[cfg(test)]

@@ -4,6 +4,8 @@
 //! * An unknown format or an out-of-range month, day or hour gives `None`, never a guess.
 //! * The current time is never used: [`LineTime`] records a missing year, date or zone.
 
+use super::zone_name;
+
 /// Nanoseconds since the Unix epoch, UTC.
 pub type Nanos = i64;
 
@@ -367,68 +369,41 @@ fn fraction_at(b: &[u8], at: usize) -> (Nanos, usize) {
 
 /// Applies the zone that follows a local time, if any.
 pub(crate) fn zoned(b: &[u8], local: Nanos, end: usize) -> (LineTime, usize) {
-    match offset(b, end) {
-        Some((offset, end)) => (LineTime::Known(local - offset * SECOND), end),
+    match zone_at(b, end) {
+        Some((Some(offset), end)) => (LineTime::Known(local - offset * SECOND), end),
+        Some((None, end)) => (LineTime::Local(local), end),
         None => (LineTime::Local(local), end),
     }
 }
 
-/// Zone abbreviations that are unambiguous in logs, with offsets in minutes.
-const ZONES: [(&[u8], i64); 16] = [
-    (b"UTC", 0),
-    (b"GMT", 0),
-    (b"WET", 0),
-    (b"CET", 60),
-    (b"CEST", 120),
-    (b"EET", 120),
-    (b"EEST", 180),
-    (b"MSK", 180),
-    (b"JST", 540),
-    (b"EST", -300),
-    (b"EDT", -240),
-    (b"CDT", -300),
-    (b"MST", -420),
-    (b"MDT", -360),
-    (b"PST", -480),
-    (b"PDT", -420),
-];
-
-/// Parses a zone at `at`, after an optional space. Returns its UTC offset in seconds and its end.
-pub(crate) fn offset(b: &[u8], at: usize) -> Option<(i64, usize)> {
+/// Parses a zone at `at`, after an optional space. Returns its UTC offset in seconds, if known, and its end.
+fn zone_at(b: &[u8], at: usize) -> Option<(Option<i64>, usize)> {
     let (blank, at) = match b.get(at)? {
         b' ' => (true, at + 1),
-        b'Z' | b'z' if b.get(at + 1).is_none_or(|c| !c.is_ascii_alphanumeric()) => return Some((0, at + 1)),
+        b'Z' | b'z' if b.get(at + 1).is_none_or(|c| !c.is_ascii_alphanumeric()) => {
+            return Some((Some(0), at + 1));
+        }
         b'+' | b'-' | b'U' | b'G' => (false, at),
         _ => return None,
     };
-    let sign = match b.get(at)? {
-        b'+' => 1,
-        b'-' => -1,
-        b'A'..=b'Z' => {
-            let letters = b[at..].iter().take(5).take_while(|c| c.is_ascii_uppercase()).count();
-            if !matches!(letters, 3 | 4) || !matches!(b[at + letters - 1], b'T' | b'C' | b'K') {
-                return None;
-            }
-            let name = &b[at..at + letters];
-            let (_, minutes) = ZONES.iter().find(|(zone, _)| *zone == name)?;
-            let end = at + letters;
-            return b.get(end).is_none_or(|c| !c.is_ascii_alphanumeric()).then_some((minutes * 60, end));
-        }
-        _ => return None,
-    };
-    let hours = two_digits(b, at + 1)?;
-    let (minutes, mut end) = match (count_digits(b, at + 1, 5), b.get(at + 3)) {
-        (4, _) => (two_digits(b, at + 3)?, at + 5),
-        (2, Some(b':')) if count_digits(b, at + 4, 3) == 2 => (two_digits(b, at + 4)?, at + 6),
-        (2, _) if !blank => (0, at + 3),
-        _ => return None,
-    };
-    if hours > 14 || minutes > 59 {
-        return None;
+    if b.get(at)?.is_ascii_uppercase() {
+        let (offset, end) = zone_name::parse_at(b, at)?;
+        // Java and JavaScript: `GMT+05:30`.
+        let shifted = numeric_zone(b, end).filter(|_| offset == Some(0));
+        return Some(shifted.map_or((offset, end), |(offset, end)| (Some(offset), end)));
     }
-    if blank && b.get(end) == Some(&b' ') {
-        // Go prints the zone name after the offset.
-        end += if b[end..].starts_with(b" UTC") { 4 } else { 0 };
+    let (offset, mut end) = numeric_zone(b, at)?;
+    if blank && end == at + 3 {
+        // A message may start with `-12`, but not with `-03`.
+        let is_padded = b[at + 1] == b'0' && matches!(b.get(end), Some(b' ' | b':'));
+        if !is_padded && !zone_name::precedes_header(b, end) {
+            return None;
+        }
+    } else if blank && b.get(end) == Some(&b' ') {
+        // Go prints the zone's name after the offset, or repeats the offset if there is no name.
+        let name = zone_name::parse_at(b, end + 1).filter(|(named, _)| named.is_none_or(|n| n == offset));
+        let number = numeric_zone(b, end + 1).filter(|(repeated, _)| *repeated == offset);
+        end = name.map(|(_, end)| end).or(number.map(|(_, end)| end)).unwrap_or(end);
     }
     if b.get(end) == Some(&b'[')
         && let Some(close) = b[end..].iter().take(40).position(|c| *c == b']')
@@ -436,7 +411,31 @@ pub(crate) fn offset(b: &[u8], at: usize) -> Option<(i64, usize)> {
     {
         end += close + 1; // Java: `+01:00[Europe/Berlin]`
     }
-    Some((sign * (hours * 3_600 + minutes * 60), end))
+    Some((Some(offset), end))
+}
+
+/// Parses `+07`, `+0530` or `-03:00`. Returns the offset in seconds and its end.
+#[inline]
+fn numeric_zone(b: &[u8], at: usize) -> Option<(i64, usize)> {
+    let sign = match b.get(at)? {
+        b'+' => 1,
+        b'-' => -1,
+        _ => return None,
+    };
+    let hours = two_digits(b, at + 1)?;
+    let (minutes, end) = match (count_digits(b, at + 1, 5), b.get(at + 3)) {
+        (4, _) => (two_digits(b, at + 3)?, at + 5),
+        // Amazon RDS puts a colon and the client's address after the zone.
+        (2, Some(b':'))
+            if count_digits(b, at + 4, 3) == 2
+                && !(b.get(at + 6) == Some(&b'.') && count_digits(b, at + 7, 1) == 1) =>
+        {
+            (two_digits(b, at + 4)?, at + 6)
+        }
+        (2, _) => (0, at + 3),
+        _ => return None,
+    };
+    (hours <= 14 && minutes <= 59).then_some((sign * (hours * 3_600 + minutes * 60), end))
 }
 
 #[inline]
@@ -613,8 +612,8 @@ fn name_first(b: &[u8], at: usize) -> Option<ParsedTime> {
     if year.is_none() {
         // ctime and `date` put the year last, sometimes after a zone.
         let mut zone_end = end;
-        if let Some((offset, after)) = offset(b, end) {
-            (zone, zone_end) = (Some(offset), after);
+        if let Some((offset, after)) = zone_at(b, end) {
+            (zone, zone_end) = (offset, after);
         }
         let year_at = zone_end + 1;
         let is_year = b.get(year_at - 1) == Some(&b' ') && count_digits(b, year_at, 5) == 4;

@@ -1,3 +1,5 @@
+mod runtimes;
+
 use std::path::Path;
 use std::sync::Arc;
 

@@ -1,0 +1,56 @@
+//! Record boundaries, times and levels in the output of runtimes and gateways.
+
+use super::*;
+use crate::event::time::to_rfc3339;
+
+/// Parses a file, and checks that escaped lines in batches of one, with the state restored in between, give the same.
+fn events(text: &str) -> Vec<Event> {
+    let parse = Parse::default();
+    let lines: Vec<Line<'_>> = text.lines().map(|line| (NO_TIME, OutputStream::None, line)).collect();
+    let (mut state, mut found) = (parse.new_state(), Vec::new());
+    for (seq, line) in text.lines().enumerate() {
+        let escaped = serde_json::to_string(line).unwrap();
+        let mut batch =
+            batch_of(&[(NO_TIME, OutputStream::None, &escaped[1..escaped.len() - 1])], seq as u64);
+        batch.rows[0].raw = batch.rows[0].raw.escaped(true);
+        parse.apply(&mut state, &mut batch, 0);
+        found.extend(events_of(&batch));
+        state = ParseState::restore(&state.save()).unwrap();
+    }
+    let mut last = batch_of(&[], 0);
+    parse.flush(&mut state, &mut last, 0, FlushReason::EndOfInput);
+    found.extend(events_of(&last));
+    assert_eq!(found, parse_all(&parse, &lines), "{text}");
+    found
+}
+
+/// Checks each record's level and number of lines, written as `ERROR:3 -:1`.
+fn assert_records(table: &[(&str, &str)]) {
+    let show = |event: &Event| format!("{}:{}", event.level.map_or("-", Level::as_str), event.records);
+    let found = |text| events(text).iter().map(show).collect::<Vec<_>>().join(" ");
+    let all = table.iter().map(|(text, expected)| (text, expected, found(text)));
+    let wrong: Vec<_> = all.filter(|(_, expected, found)| *expected != found).collect();
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+fn zones_shift_the_time_and_do_not_hide_the_level() {
+    for (zone, utc) in [
+        ("+04", "08:00"),
+        ("-11", "23:00"),
+        ("AEDT", "01:00"),
+        ("WIB", "05:00"),
+        ("WEST", "11:00"),
+        ("GMT+05:30", "06:30"),
+        ("+0100 CET", "11:00"),
+        ("+0400 +04", "08:00"),
+        ("IST", "12:00"),
+        ("UZT", "12:00"),
+    ] {
+        let event = events(&format!("2026-05-04 12:00:00.250 {zone} [9] WARNING:  slow")).remove(0);
+        assert_eq!((&to_rfc3339(event.time)[11..16], event.level), (utc, Some(Level::Warn)), "{zone}");
+    }
+    for text in ["-12 degrees", "POST [7] sent", "WEST gate open"] {
+        assert_eq!(events(&format!("2026-05-04 12:00:00 {text}"))[0].message, text);
+    }
+}
