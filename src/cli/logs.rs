@@ -168,6 +168,9 @@ pub struct LogsArgs {
     /// Assume this time zone for timestamps without one: UTC, +02:00, Europe/Berlin.
     #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
     pub timezone: Option<String>,
+    /// Read dates such as 03/04/2026 in this order of day, month and year.
+    #[arg(long, value_name = "ORDER", value_parser = ["dmy", "mdy", "ymd"], hide_short_help = true)]
+    pub date_order: Option<String>,
     /// With --follow, delay new records this long to order them across deployments.
     #[arg(long, value_name = "DURATION", default_value = REORDER, hide_short_help = true)]
     pub reorder: String,
@@ -344,10 +347,16 @@ impl LogsArgs {
     }
 
     fn parse_settings(&self) -> Value {
-        match &self.timezone {
-            Some(zone) => json!({ "format": "auto", "timezone": zone }),
-            None => json!("auto"),
+        if self.timezone.is_none() && self.date_order.is_none() {
+            return json!("auto");
         }
+        let mut settings = json!({ "format": "auto" });
+        for (name, value) in [("timezone", &self.timezone), ("date_order", &self.date_order)] {
+            if let Some(value) = value {
+                settings[name] = json!(value);
+            }
+        }
+        settings
     }
 
     fn to_source(&self, env: LogsEnvironment) -> Result<Value, String> {

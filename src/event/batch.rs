@@ -19,6 +19,7 @@ use super::span::{Span, Text};
 use super::time::{NO_TIME, Nanos};
 use super::tool_calls::ToolCallCoverage;
 use super::value::{Cell, Column, Cursor, Value};
+use crate::lexer::date_order::DateOrders;
 
 use memchr::memmem;
 
@@ -154,6 +155,8 @@ pub struct Batch {
     /// Whether the input may contain escapes that hide characters (`\u0041`, `\/`) or terminal codes. False only if the
     /// decoder has checked; searching the raw bytes is then equivalent to searching the decoded text.
     pub unicode_escapes: bool,
+    /// The orders of day and month that a sample of the input allows.
+    pub date_orders: DateOrders,
     /// Prefilter matches in the buffer.
     pub hits: PrefilterHits,
     /// Tool call coverage that this batch changed.
@@ -185,6 +188,7 @@ impl Batch {
             unconfirmed_times: [Nanos::MAX; 3],
             epoch: 0,
             unicode_escapes: true,
+            date_orders: DateOrders::ANY,
             hits: PrefilterHits::default(),
             calls: Vec::new(),
             counts: BatchCounts::default(),
@@ -208,6 +212,7 @@ impl Batch {
         self.offset = 0;
         (self.previous_time, self.watermark, self.unconfirmed_times) = (NO_TIME, NO_TIME, [Nanos::MAX; 3]);
         self.unicode_escapes = true;
+        self.date_orders = DateOrders::ANY;
         self.hits.clear();
         self.calls.clear();
         self.counts = BatchCounts::default();

@@ -4,6 +4,7 @@
 //! * The functions accept any bytes and use no clock, settings or other module of the crate.
 
 pub mod ansi;
+pub mod date_order;
 pub mod escape;
 pub mod json;
 pub mod key_value;

@@ -4,6 +4,7 @@
 //! * An unknown format or an out-of-range month, day or hour gives `None`, never a guess.
 //! * The current time is never used: [`LineTime`] records a missing year, date or zone.
 
+use super::date_order::DateOrders;
 use super::zone_name;
 
 /// Nanoseconds since the Unix epoch, UTC.
@@ -30,6 +31,63 @@ pub enum LineTime {
     },
     /// Only a time of day (env_logger short forms, zerolog's `3:04PM`): nanoseconds since midnight.
     OfDay(Nanos),
+    /// A date whose order of day and month depends on the log, and nanoseconds since midnight.
+    Unordered(NumericDate, Nanos),
+}
+
+/// A date of three numbers that does not start with a four-digit year. At least one order gives a valid date.
+// Six bytes, so that `LineTime` fits two words.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NumericDate {
+    first: u8,
+    second: u8,
+    /// The hundreds of the last number, and the remainder.
+    last: [u8; 2],
+    slashes: bool,
+    /// The zone's offset in quarter hours, or `NO_ZONE`.
+    zone: i8,
+}
+
+impl NumericDate {
+    const NO_ZONE: i8 = i8::MIN;
+
+    /// The valid orders, each with its time as if it were UTC. The most usual order for the separator is first.
+    pub fn readings(self, of_day: Nanos) -> impl Iterator<Item = (DateOrders, Nanos)> {
+        let [first, second, century, last] =
+            [self.first, self.second, self.last[0], self.last[1]].map(i64::from);
+        let year = if century == 0 { 2000 + last } else { century * 100 + last };
+        let mut days = [
+            (
+                DateOrders::YEAR_FIRST,
+                midnight(2000 + first, second, last).filter(|_| century == 0 && first > 12),
+            ),
+            (DateOrders::MONTH_FIRST, midnight(year, first, second)),
+            (DateOrders::DAY_FIRST, midnight(year, second, first)),
+        ];
+        if !self.slashes {
+            days.reverse();
+        }
+        days.into_iter().filter_map(move |(order, day)| Some((order, day? + of_day)))
+    }
+
+    /// The orders that give a valid date.
+    pub fn orders(self) -> DateOrders {
+        self.readings(0).fold(DateOrders::NONE, |all, (order, _)| all.union(order))
+    }
+
+    /// The UTC offset, if the timestamp has a zone.
+    pub fn offset(self) -> Option<Nanos> {
+        (self.zone != NumericDate::NO_ZONE).then(|| i64::from(self.zone) * 900 * SECOND)
+    }
+}
+
+impl LineTime {
+    /// Reads an unordered date in its most usual order, for a timestamp that has no log as context.
+    pub fn in_usual_order(self) -> LineTime {
+        let LineTime::Unordered(date, of_day) = self else { return self };
+        let Some((_, local)) = date.readings(of_day).next() else { return self };
+        date.offset().map_or(LineTime::Local(local), |offset| LineTime::Known(local - offset))
+    }
 }
 
 /// The format of a timestamp. Some headers occur with only one of them.
@@ -547,17 +605,14 @@ fn day_first(b: &[u8], at: usize, digits: usize) -> Option<ParsedTime> {
     let last = number(b, next + 1, digits)?;
     let full = match digits {
         2 => 2000 + last,
-        4 => last,
+        4 if last >= 100 => last,
         _ => return None,
     };
     next += 1 + digits;
-    let (year, month, day, format) = match (separator, digits) {
-        _ if named.is_some() => (full, second, first, TimeFormat::Month),
-        (b'/', 2) if first > 12 && last <= 31 => (2000 + first, second, last, TimeFormat::MonthFirst),
-        (b'/', _) if first > 12 => (full, second, first, TimeFormat::MonthFirst),
-        (b'/', _) => (full, first, second, TimeFormat::MonthFirst),
-        (b'-', 4) if second > 12 => (full, first, second, TimeFormat::Dashes),
-        (b'-', 4) | (b'.', _) => (full, second, first, TimeFormat::Dashes),
+    let format = match (separator, digits) {
+        _ if named.is_some() => TimeFormat::Month,
+        (b'/', _) => TimeFormat::MonthFirst,
+        (b'-', 4) | (b'.', _) => TimeFormat::Dashes,
         _ => return None,
     };
     if !matches!(b.get(next)?, b' ' | b':' | b',' | b'T') {
@@ -568,7 +623,20 @@ fn day_first(b: &[u8], at: usize, digits: usize) -> Option<ParsedTime> {
         next += 1;
     }
     let (of_day, end, _) = time_of_day(b, next)?;
-    let (time, end) = zoned(b, midnight(year, month, day)? + of_day, end);
+    if named.is_some() || separator == b'.' {
+        let (time, end) = zoned(b, midnight(full, second, first)? + of_day, end);
+        return Some(ParsedTime { time, end, format, t_separator: false });
+    }
+    let (offset, end) = zone_at(b, end).unwrap_or((None, end));
+    let date = NumericDate {
+        first: first as u8,
+        second: second as u8,
+        last: [(last / 100) as u8, (last % 100) as u8],
+        slashes: separator == b'/',
+        zone: offset.map_or(NumericDate::NO_ZONE, |seconds| (seconds / 900) as i8),
+    };
+    date.readings(of_day).next()?;
+    let time = LineTime::Unordered(date, of_day);
     Some(ParsedTime { time, end, format, t_separator: false })
 }
 

@@ -21,7 +21,7 @@ use crate::config::units::Size;
 use crate::config::{Diags, Settings};
 use crate::event::unix_now;
 use crate::event::{BoxFuture, FlushReason, Identity, Origin, PartitionId, Schema, SharedOrigin};
-use crate::input::decode::{ContentIds, reserve, sniff, template_of};
+use crate::input::decode::{ContentIds, reserve, sample_dates, sniff, template_of};
 use crate::input::file_reader::decode_stream;
 use crate::input::idle_timer::IdleTimer;
 use crate::input::path_patterns::{longest, validate_line_limit};
@@ -29,6 +29,7 @@ use crate::input::{
     PartitionSender, PartitionStart, RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender,
     text_schema,
 };
+use crate::lexer::date_order::DateOrders;
 use crate::telemetry::read_counters::READ;
 
 /// Entry in the list of source kinds.
@@ -317,7 +318,8 @@ impl Stdin {
             identity: Identity::Stream,
             origin: SharedOrigin::new(origin),
         };
-        let decoder = sniff(head).decoder(self.max_line_bytes);
+        let decoder =
+            sniff(head).sampling_decoder(self.max_line_bytes, || sample_dates(head, DateOrders::ANY));
         let decoder = if self.id.is_some() { ContentIds::wrap(decoder) } else { decoder };
         sender.open(partition, PartitionStart { decoder, saved: None, seq: 0, start: Value::Null })
     }

@@ -244,6 +244,25 @@ fn tail_counts_matches_and_shows_their_context() {
 }
 
 #[test]
+fn date_order_is_decided_for_the_whole_file() {
+    let dir = crate::harness::test_dir();
+    let start =
+        "05/06/2021 08:00:00 WARN first\n".to_owned() + &"06/06/2021 08:00:00 INFO more\n".repeat(5000);
+    for (last, flag, date, is_reported) in [
+        ("13/06/2021", None, "2021-06-05", false),
+        ("06/13/2021", None, "2021-05-06", false),
+        ("07/06/2021", None, "2021-05-06", true),
+        ("07/06/2021", Some("--date-order=dmy"), "2021-06-05", false),
+    ] {
+        let path = write_file(dir.path(), "a.log", format!("{start}{last} 08:00:00 INFO last\n"));
+        let flags = ["logs", "--file", &path, "--level", "warn", "--format", "json"];
+        let done = mcpp(flags.into_iter().chain(flag)).output().assert_code(0);
+        assert!(done.text().contains(date), "{last}: {}", done.text());
+        assert_eq!(done.stderr.matches("ambiguous").count(), usize::from(is_reported), "{last}");
+    }
+}
+
+#[test]
 fn client_disconnect_is_not_an_error() {
     let dir = crate::harness::test_dir();
     let text = "Error in standalone SSE writer\nTraceback (most recent call last):\n  File \"x.py\", line 37, in f\n    raise ClosedResourceError from None\nanyio.ClosedResourceError\n";

@@ -6,6 +6,7 @@ use super::prefix::PrefixLayout;
 use super::{Cri, JsonFile, LineDecoder, cri, json_file, strip_bom};
 use crate::event::time::TimeReader;
 use crate::input::DynDecoder;
+use crate::lexer::date_order::DateOrders;
 
 /// Maximum number of lines to inspect.
 const SNIFF_LINES: usize = 100;
@@ -28,10 +29,19 @@ pub enum Framing {
 impl Framing {
     /// Creates the decoder for this framing, which truncates records to `max_len` bytes.
     pub fn decoder(self, max_len: usize) -> Arc<dyn DynDecoder> {
+        self.sampling_decoder(max_len, || DateOrders::ANY)
+    }
+
+    /// Like [`Framing::decoder`]. Calls `sample` for plain lines, whose dates have no engine time to compare with.
+    pub fn sampling_decoder(
+        self,
+        max_len: usize,
+        sample: impl FnOnce() -> DateOrders,
+    ) -> Arc<dyn DynDecoder> {
         match self {
             Framing::Docker => Arc::new(JsonFile::new(max_len)),
             Framing::Cri => Arc::new(Cri::new(max_len)),
-            Framing::Lines(layout) => Arc::new(LineDecoder::new(layout, max_len)),
+            Framing::Lines(layout) => Arc::new(LineDecoder::new(layout, max_len).with_date_orders(sample())),
         }
     }
 

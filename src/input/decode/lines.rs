@@ -23,6 +23,7 @@ use crate::event::{
     Span, StageState,
 };
 use crate::input::Decoder;
+use crate::lexer::date_order::DateOrders;
 
 /// Maximum number of names whose rendered origin is cached. Further names are rendered again on each use.
 const MAX_CACHED_NAMES: usize = 1024;
@@ -43,17 +44,28 @@ pub struct LineDecoder {
     max_len: usize,
     /// Number of initial lines checked for a prefix if `layout` has none.
     detect_lines: u64,
+    date_orders: DateOrders,
 }
 
 impl LineDecoder {
     /// Creates a decoder for the given prefix layout that truncates records to `max_len` bytes.
     pub fn new(layout: PrefixLayout, max_len: usize) -> LineDecoder {
-        LineDecoder { layout, max_len, detect_lines: DETECT_LINES }
+        LineDecoder { layout, max_len, detect_lines: DETECT_LINES, date_orders: DateOrders::ANY }
     }
 
     /// Creates a decoder without prefix detection.
     pub fn plain(max_len: usize) -> LineDecoder {
-        LineDecoder { layout: PrefixLayout::default(), max_len, detect_lines: 0 }
+        LineDecoder {
+            layout: PrefixLayout::default(),
+            max_len,
+            detect_lines: 0,
+            date_orders: DateOrders::ANY,
+        }
+    }
+
+    /// Passes the date orders of a sample of the input to every batch.
+    pub fn with_date_orders(self, date_orders: DateOrders) -> LineDecoder {
+        LineDecoder { date_orders, ..self }
     }
 }
 
@@ -108,6 +120,7 @@ impl Decoder for LineDecoder {
     }
 
     fn decode(&self, state: &mut LineState, batch: &mut Batch, mut seq: u64) -> u64 {
+        batch.date_orders = self.date_orders;
         let text = take_text(batch);
         let buf = text.buf();
         let mut layout = if self.layout == PrefixLayout::default() { state.detected } else { self.layout };

@@ -9,6 +9,7 @@
 
 mod content_ids;
 mod cri;
+mod date_sample;
 mod detect;
 pub mod docker_stream;
 pub mod json_file;
@@ -22,6 +23,7 @@ mod stream_positions;
 pub(crate) use crate::event::template_of;
 pub use content_ids::ContentIds;
 pub use cri::{Cri, CriState};
+pub use date_sample::sample_dates;
 pub use detect::{Framing, sniff};
 pub use docker_stream::DockerStream;
 pub use json_file::{JsonFile, JsonFileState};

@@ -23,6 +23,7 @@ use memchr::{memchr, memrchr};
 use serde_json::Value;
 use tokio::runtime::Handle;
 
+use super::date_probes::date_orders;
 use super::descriptors::Descriptor;
 use super::file_owners::{Claim, FileOwners, renamed_key};
 use super::file_position::{FINGERPRINT_LEN, FileId, FilePosition, Fingerprint, file_seed, has_time};
@@ -960,7 +961,7 @@ impl Tail {
         };
         let PartitionOpening { saved, seq, gap } = self.saved.take().unwrap_or_default();
         let start = self.open.as_ref().map_or(Value::Null, |open| open.position.to_json());
-        let decoder = format.decoder(cx.max_len);
+        let decoder = format.sampling_decoder(cx.max_len, || date_orders(self.open.as_mut()));
         let decoder = match self.target.since {
             Some(since) => SinceFilter::wrap(decoder, since),
             None => decoder,

@@ -122,6 +122,11 @@ impl TextFile {
         matches!(&*self.text.borrow(), TextSource::Encoded(packed) if !packed.is_fully_decoded())
     }
 
+    /// Whether the text is stored as it is, so that a read at any offset is cheap.
+    pub(super) fn is_plain(&self) -> bool {
+        matches!(&*self.text.borrow(), TextSource::Plain)
+    }
+
     /// Modification time; 0 if unknown.
     pub(super) fn modified(&self) -> Nanos {
         self.file.metadata().map_or(0, |m| m.mtime().saturating_mul(SECOND).saturating_add(m.mtime_nsec()))

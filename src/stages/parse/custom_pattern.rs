@@ -359,7 +359,7 @@ fn to_cell(text: &[u8], part: Span, GroupReader { ty, unit }: GroupReader) -> Op
             Cell::Bytes(scaled.or_else(|| text.parse().ok()).or_else(|| units::parse_size_bytes(text))?)
         }
         FieldType::Level => Cell::Level(parse_level(text.as_bytes())?),
-        FieldType::Time => match formats::parse_time(text.as_bytes())? {
+        FieldType::Time => match formats::parse_time(text.as_bytes())?.in_usual_order() {
             formats::LineTime::Known(time) | formats::LineTime::Local(time) => Cell::Time(time),
             _ => return None,
         },

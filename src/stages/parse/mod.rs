@@ -26,7 +26,7 @@ use std::sync::{Arc, OnceLock};
 use regex::bytes::Regex;
 
 pub use literal_filter::LiteralFilter;
-pub use settings::{Multiline, ParseOptions, ParseSettings};
+pub use settings::{DateOrder, Multiline, ParseOptions, ParseSettings};
 pub use state::ParseState;
 
 use super::prefilter::RequiredLiterals;
@@ -35,6 +35,7 @@ use crate::config::diagnostic::Severity;
 use crate::config::units::Size;
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Field, FlushReason, Levels, Nanos, Presence, Schema};
+use crate::lexer::date_order::DateOrders;
 use custom_pattern::{PatternError, PatternRule};
 use multiline::{MultilineBatch, MultilineScratch};
 use settings::ParseFormat;
@@ -61,6 +62,7 @@ thread_local! {
 pub struct Parse {
     format: ParseFormat,
     zone: Option<DefaultZone>,
+    date_order: Option<DateOrders>,
     max_record: usize,
     multiline: Multiline,
     /// The configured pattern for the first line of a record.
@@ -79,6 +81,7 @@ impl Default for Parse {
         Parse {
             format: ParseFormat::Auto,
             zone: None,
+            date_order: None,
             max_record: DEFAULT_MAX_RECORD,
             multiline: Multiline::Auto,
             start_pattern: None,
@@ -156,6 +159,11 @@ impl Parse {
                 ),
             }
         }
+        parse.date_order = map.date_order.map(|order| match order {
+            DateOrder::Dmy => DateOrders::DAY_FIRST,
+            DateOrder::Mdy => DateOrders::MONTH_FIRST,
+            DateOrder::Ymd => DateOrders::YEAR_FIRST,
+        });
         if let Some(Size(bytes)) = map.max_record {
             if (1024..=64 << 20).contains(&bytes) {
                 parse.max_record = bytes as usize;
@@ -196,7 +204,15 @@ impl Parse {
     ) {
         // Take the scratch out while in use, so that a panic leaves it empty rather than inconsistent.
         let mut scratch = SCRATCH.with(|scratch| scratch.take());
+        let has_guessed = |state: &ParseState| state.slots.iter().any(|slot| slot.zone_state.guessed_order);
+        let had_guessed = has_guessed(state);
         f(MultilineBatch::new(self, state, batch, &mut scratch, now));
+        if !had_guessed && has_guessed(state) {
+            tracing::warn!(
+                log = %batch.partition.name,
+                "dates are ambiguous, so day and month may be swapped; set `--date-order` or `date_order:` to dmy, mdy or ymd"
+            );
+        }
         SCRATCH.with(|cell| cell.replace(scratch));
     }
 }

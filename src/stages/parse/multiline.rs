@@ -212,6 +212,9 @@ impl<'a> MultilineBatch<'a> {
             None => self.state.add(hash, row.stream),
         };
         self.state.slots[slot].last_used = self.state.batches;
+        let given = self.parse.date_order.unwrap_or(self.batch.date_orders);
+        let orders = &mut self.state.slots[slot].zone_state.date_orders;
+        *orders = orders.common(given).unwrap_or(given);
         while self.scratch.open.len() <= slot {
             self.scratch.open.push(OpenRecord::default());
         }

@@ -43,10 +43,24 @@ pub struct ParseOptions {
     /// Time zone for timestamps without one: `UTC`, `+02:00` or a name such as `Europe/Berlin`. Default: `UTC`, unless
     /// the container engine's timestamps indicate another offset.
     pub timezone: Option<String>,
+    /// Order of the parts of a date such as `03/04/2026`. Default: the order that the log's other dates show.
+    pub date_order: Option<DateOrder>,
     /// Maximum size of a joined record. Default: `1MiB`. Longer records are split, marked and counted.
     pub max_record: Option<Size>,
     /// How to join lines into records.
     pub multiline: Option<Multiline>,
+}
+
+/// Order of the parts of a date.
+#[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum DateOrder {
+    /// Day, month, year.
+    Dmy,
+    /// Month, day, year.
+    Mdy,
+    /// Two-digit year, month, day.
+    Ymd,
 }
 
 /// How to join lines into records.

@@ -6,6 +6,7 @@
 //!   put a line in the future.
 //! * A missing year or date is chosen to be nearest to the engine time, or else to the stream's last full timestamp. If
 //!   neither is known, the latest candidate before the read time is used.
+//! * The order of day and month follows the engine time, or else the other dates of the log. A guess is reported.
 //! * A timestamp more than a day from the engine time is replaced by it and counted.
 //! * A whole-second timestamp is replaced by the engine time if that is in the same second, which preserves the order
 //!   relative to lines without timestamps. If the engine time is just after that second, the end of the second is used.
@@ -14,7 +15,8 @@ use chrono::{DateTime, Datelike, LocalResult, NaiveDateTime, TimeZone};
 use serde::{Deserialize, Serialize};
 
 use crate::event::{Batch, NO_TIME, Nanos, Row, SECOND};
-use crate::lexer::timestamp::{LineTime, midnight};
+use crate::lexer::date_order::DateOrders;
+use crate::lexer::timestamp::{LineTime, NumericDate, midnight};
 
 const MINUTE: Nanos = 60 * SECOND;
 const QUARTER: Nanos = 15 * MINUTE;
@@ -62,11 +64,26 @@ pub struct ZoneState {
     pub warm: bool,
     /// Timestamps without a date or year were seen, so no line may be skipped.
     pub partial: bool,
+    /// The orders of day and month that the log's dates allow.
+    #[serde(default)]
+    pub date_orders: DateOrders,
+    /// The order of day and month was guessed for some line.
+    #[serde(default)]
+    pub guessed_order: bool,
 }
 
 impl Default for ZoneState {
     fn default() -> ZoneState {
-        ZoneState { offset: None, other: (0, 0), last: NO_TIME, rich: None, warm: false, partial: false }
+        ZoneState {
+            offset: None,
+            other: (0, 0),
+            last: NO_TIME,
+            rich: None,
+            warm: false,
+            partial: false,
+            date_orders: DateOrders::ANY,
+            guessed_order: false,
+        }
     }
 }
 
@@ -170,11 +187,14 @@ pub fn resolve(
     state: &mut ZoneState,
 ) -> (Option<Nanos>, bool) {
     state.warm = true;
-    let is_complete = matches!(time, LineTime::Known(_) | LineTime::Local(_));
+    let is_complete = matches!(time, LineTime::Known(_) | LineTime::Local(_) | LineTime::Unordered(..));
     state.partial |= !is_complete;
     let found = match time {
         LineTime::Known(t) => Some(t),
         LineTime::Local(local) => Some(to_utc(local, engine, zone, state)),
+        LineTime::Unordered(date, of_day) => order_date(date, of_day, engine, read_at, state).map(|local| {
+            date.offset().map_or_else(|| to_utc(local, engine, zone, state), |offset| local - offset)
+        }),
         // The date may be from a zone that is already a day ahead.
         LineTime::NoYear { month, day, of_day } => reference(engine, read_at, DAY, zone, state)
             .and_then(|near| with_year(month, day, of_day, near))
@@ -195,6 +215,32 @@ pub fn resolve(
     }
     state.last = found;
     (Some(found), false)
+}
+
+/// Chooses the order of a date's parts and returns the local time.
+#[inline(never)]
+fn order_date(
+    date: NumericDate,
+    of_day: Nanos,
+    engine: Nanos,
+    read_at: Nanos,
+    state: &mut ZoneState,
+) -> Option<Nanos> {
+    if engine != NO_TIME {
+        return date.readings(of_day).map(|(_, local)| local).min_by_key(|local| local.abs_diff(engine));
+    }
+    // A date that contradicts the log is read on its own.
+    let common = state.date_orders.common(date.orders());
+    state.date_orders = common.unwrap_or(state.date_orders);
+    // Any later line may decide the order.
+    state.partial |= !state.date_orders.is_decided();
+    let allowed = common.unwrap_or(DateOrders::ANY);
+    let times = || date.readings(of_day).filter_map(|(order, local)| allowed.common(order).map(|_| local));
+    let usual = times().next()?;
+    // A log that is being written has today's date. After a guess, consistency matters more.
+    let today = times().find(|local| !state.guessed_order && local.abs_diff(read_at) < DAY as u64);
+    state.guessed_order |= today.is_none() && times().any(|local| local != usual);
+    today.or(Some(usual))
 }
 
 /// Refines a whole-second timestamp at the start of a line with the engine time.
@@ -333,11 +379,11 @@ mod line_time {
     use super::super::formats::LineTime;
 
     pub fn serialize<S: Serializer>(time: &Option<LineTime>, to: S) -> Result<S::Ok, S::Error> {
-        time.map(|time| match time {
+        time.map(|time| match time.in_usual_order() {
             LineTime::Known(t) => (0u8, 0u8, 0u8, t),
             LineTime::Local(t) => (1, 0, 0, t),
             LineTime::NoYear { month, day, of_day } => (2, month, day, of_day),
-            LineTime::OfDay(t) => (3, 0, 0, t),
+            LineTime::OfDay(t) | LineTime::Unordered(_, t) => (3, 0, 0, t),
         })
         .serialize(to)
     }

@@ -62,7 +62,7 @@ fn timed_group(f: &mut LineScanner, stamp: ParsedTime) -> bool {
 
 /// PHP names the zone: `[22-Nov-2026 19:46:55 Europe/Berlin]`.
 fn in_zone(f: &LineScanner, stamp: &ParsedTime) -> Option<ParsedTime> {
-    let LineTime::Local(local) = stamp.time else { return None };
+    let LineTime::Local(local) = stamp.time.in_usual_order() else { return None };
     let close = f.find(stamp.end, b']', 40).filter(|_| f.at(stamp.end) == Some(b' '))?;
     let name = std::str::from_utf8(&f.line[stamp.end + 1..close]).ok().filter(|name| name.contains('/'))?;
     let time = LineTime::Known(DefaultZone::parse(name)?.to_utc(local, Nanos::MAX));

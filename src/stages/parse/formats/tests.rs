@@ -40,7 +40,8 @@ fn render_parsed(line: &[u8]) -> String {
     let of_day =
         |nanos: i64| to_rfc3339(nanos)[11..29].trim_end_matches('0').trim_end_matches('.').to_owned();
     let full = |nanos: i64| format!("{}T{}", &to_rfc3339(nanos)[..10], of_day(nanos));
-    let time = parsed.time.map_or("-".into(), |time| match time {
+    let time = parsed.time.map_or("-".into(), |time| match time.in_usual_order() {
+        LineTime::Unordered(..) => unreachable!("a parsed date has a valid order"),
         LineTime::Known(nanos) => full(nanos) + "Z",
         LineTime::Local(nanos) => full(nanos),
         LineTime::NoYear { month, day, of_day: nanos } => format!("{month}-{day}T{}", of_day(nanos)),

@@ -54,3 +54,11 @@ fn zones_shift_the_time_and_do_not_hide_the_level() {
         assert_eq!(events(&format!("2026-05-04 12:00:00 {text}"))[0].message, text);
     }
 }
+
+#[test]
+fn date_order_follows_earlier_lines_or_the_engine_time() {
+    let found = events("30/04/2026 12:00:00 INFO a\n01/05/2026 12:00:00 +0200 INFO b");
+    assert_eq!(&to_rfc3339(found[1].time)[..13], "2026-05-01T10");
+    let line = (found[1].time + 5 * SECOND, OutputStream::Stdout, "01/05/2026 10:00:00 INFO b");
+    assert_eq!(parse_all(&Parse::default(), &[line])[0].time, found[1].time);
+}

@@ -69,7 +69,7 @@ fn parses_common_timestamp_formats() {
         ("2026-11-22", local(ns("2026-11-22T00:00:00Z"))),
         (" 2026-11-22T19:46:55Z ", known(ns(whole))),
     ] {
-        assert_eq!(parse_time(text.as_bytes()), Some(expected), "{text}");
+        assert_eq!(parse_time(text.as_bytes()).map(LineTime::in_usual_order), Some(expected), "{text}");
     }
 }
 

@@ -1,0 +1,30 @@
+//! Reads parts of a file to find its order of day and month.
+
+use super::open_file::{OpenFile, SNIFF_BYTES};
+use crate::input::decode::sample_dates;
+use crate::lexer::date_order::DateOrders;
+
+/// Number of evenly spaced parts read after an ambiguous start. They include the end of the file.
+const PROBES: u64 = 16;
+
+/// Returns the orders that the file's dates allow. Read errors are left to the reader, which reports them.
+pub(super) fn date_orders(open: Option<&mut OpenFile>) -> DateOrders {
+    let Some(OpenFile { file, .. }) = open else { return DateOrders::ANY };
+    let mut text = file.head(SNIFF_BYTES).unwrap_or_default();
+    let mut orders = sample_dates(&text, DateOrders::ANY);
+    if orders == DateOrders::ANY || !file.is_plain() {
+        return orders;
+    }
+    let last = file.available(0).unwrap_or(0).saturating_sub(SNIFF_BYTES as u64);
+    for probe in 0..PROBES {
+        if last == 0
+            || orders.is_decided()
+            || file.read_at(last - last / PROBES * probe, SNIFF_BYTES, &mut text).is_err()
+        {
+            break;
+        }
+        let first_line = memchr::memchr(b'\n', &text).unwrap_or(text.len());
+        orders = sample_dates(&text[first_line..], orders);
+    }
+    orders
+}
