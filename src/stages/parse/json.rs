@@ -5,6 +5,7 @@
 //! * Among equally ranked keys, the first with a valid value is used. A member with an invalid value stays a field.
 
 mod escaped;
+mod journal;
 mod nested;
 mod repair;
 mod shape_cache;
@@ -51,6 +52,8 @@ pub struct JsonRecord {
     pub origin: Option<[Span; 4]>,
     /// The record is an mcpp export, so tool extraction has already run on it.
     pub exported: bool,
+    /// The record is from journald, which may write a message as a list of bytes.
+    pub is_journal: bool,
     /// Index of the first record field.
     pub rest_at: u32,
     /// Number of record fields.
@@ -107,6 +110,9 @@ impl JsonReader {
             }
             self.pick_members(text, span, source, &mut doc, &mut picked);
         }
+        if picked.is_journal {
+            self.read_journal(batch, span, &mut doc, &picked);
+        }
         if picked.wants_pairs(&doc, dropped_levels) {
             self.push_pairs(batch, span, &mut doc, &picked);
         }
@@ -134,7 +140,11 @@ impl JsonReader {
         // Only the quotes are escaped, and the values exclude them.
         let span = span.escaped(false);
         self.pick_members(text, span, source, &mut doc, &mut picked);
-        self.shapes.insert(text, &self.members, &picked);
+        if picked.is_journal {
+            self.read_journal(batch, span, &mut doc, &picked);
+        } else {
+            self.shapes.insert(text, &self.members, &picked);
+        }
         if picked.wants_pairs(&doc, dropped_levels) {
             self.push_pairs(batch, span, &mut doc, &picked);
         }
@@ -216,6 +226,15 @@ impl JsonReader {
         {
             doc.extra.logger = scalar(span, m);
             picked.logger = at;
+        }
+        let key = |at: u32| self.members.get(at as usize).map(|(m, _)| &text[m.key.0..m.key.1]);
+        picked.is_journal = key(picked.message) == Some(b"MESSAGE");
+        // Serilog's compact format omits the level Information.
+        if doc.level.is_none()
+            && key(picked.time) == Some(b"@t")
+            && !self.members.iter().any(|(m, _)| &text[m.key.0..m.key.1] == b"@l")
+        {
+            (doc.level, picked.implied_level) = (Some(Level::Info), Some(Level::Info));
         }
         if doc.time.is_none() {
             read_mongodb(text, span, &self.members, doc, picked);
@@ -314,6 +333,10 @@ struct PickedMembers {
     level: u32,
     message: u32,
     logger: u32,
+    /// The level that the format implies if no member states one.
+    implied_level: Option<Level>,
+    /// The record has the keys of `journalctl -o json`.
+    is_journal: bool,
     fields: u32,
     record: u32,
     origin: [u32; 4],
@@ -328,6 +351,8 @@ impl Default for PickedMembers {
             level: none,
             message: none,
             logger: none,
+            implied_level: None,
+            is_journal: false,
             fields: none,
             record: none,
             origin: [none; 4],
@@ -430,7 +455,10 @@ pub fn push_members(batch: &mut Batch, span: Span) -> Option<(u32, u16)> {
 fn read_level(text: &[u8], m: &JsonMember) -> Option<(Level, JsonMember)> {
     let value = &text[m.value.0..m.value.1];
     let level = match m.kind {
-        JsonType::String => level_word(&value[1..value.len() - 1]),
+        JsonType::String => match level_word(&value[1..value.len() - 1]) {
+            None => return decorated_level(text, m),
+            level => level,
+        },
         JsonType::Number => match json::parse_number(value) {
             Value::Int(n) => level_number(n),
             _ => None,
@@ -447,6 +475,26 @@ fn read_level(text: &[u8], m: &JsonMember) -> Option<(Level, JsonMember)> {
         _ => None,
     };
     level.map(|level| (level, *m))
+}
+
+/// Reads a level between spaces or colour codes. The returned member is narrowed to the word.
+#[cold]
+fn decorated_level(text: &[u8], m: &JsonMember) -> Option<(Level, JsonMember)> {
+    let end = m.value.1 - 1;
+    let skip_decoration = |mut at: usize| loop {
+        match &text[at..end] {
+            [b' ', ..] => at += 1,
+            [b'\\', b't', ..] => at += 2,
+            [b'\\', b'u', b'0', b'0', b'1', b'b' | b'B', b'[', code @ ..] => {
+                at = end - code.len() + memchr::memchr(b'm', code)? + 1;
+            }
+            _ => return Some(at),
+        }
+    };
+    let start = skip_decoration(m.value.0 + 1)?;
+    let stop = start + text[start..end].iter().take_while(|b| b.is_ascii_alphabetic()).count();
+    let level = level_word(&text[start..stop])?;
+    (skip_decoration(stop)? == end).then_some((level, JsonMember { value: (start - 1, stop + 1), ..*m }))
 }
 
 /// Syslog counts from 0 to 7 (so do GELF and journald), pino and bunyan from 10 to 60.

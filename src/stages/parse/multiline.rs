@@ -397,7 +397,7 @@ impl<'a> MultilineBatch<'a> {
         // With a prefilter, a record that it cannot rule out may be wanted regardless of its level.
         let was_searched = open.buffered.is_none() && is_line;
         let dropped_levels = match &self.parse.prefilter {
-            Some(_) if open.hit || !was_searched => Levels::default(),
+            Some(_) if open.hit || !was_searched || !can_skip => Levels::default(),
             _ => self.parse.dropped_levels,
         };
         let from = open.input_row;

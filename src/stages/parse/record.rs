@@ -288,6 +288,8 @@ impl RecordParser {
         row.flags.set(RowFlags::PARSED);
         row.flags.set(RowFlags::JSON);
         row.level = doc.level;
+        // The prefilter cannot search a list of bytes.
+        zone_state.partial |= doc.is_journal;
         row.message = doc.message.unwrap_or(span);
         (row.fields_start, row.fields_len) = (doc.rest_at, doc.rest_len);
         if !set_time(batch, row, doc.time, zone_state, cx.zone)

@@ -62,7 +62,7 @@ pub struct ZoneState {
     pub rich: Option<LineTime>,
     /// A line has been parsed, so the prefilter may start skipping lines.
     pub warm: bool,
-    /// Timestamps without a date or year were seen, so no line may be skipped.
+    /// No line may be skipped: timestamps depend on earlier ones, or the prefilter cannot see all text.
     pub partial: bool,
     /// The orders of day and month that the log's dates allow.
     #[serde(default)]

@@ -55,7 +55,7 @@ pub fn parse_line(line: &[u8], forced: bool, out: &mut ParsedLine) -> bool {
                 }
             }
             b"level" | b"lvl" | b"severity" | b"loglevel" if out.level.is_none() => {
-                let word = &line[text.clone()];
+                let word = line[text.clone()].trim_ascii();
                 out.level = Level::parse(word).or_else(|| Level::parse_with_offset(word));
                 if out.level.is_some() {
                     out.level_text = text;

@@ -38,7 +38,9 @@ pub use time_first::leading_time_and_level;
 use scanner::LineScanner;
 
 use crate::event::Level;
+use crate::lexer::json::{self, JsonType};
 use crate::lexer::timestamp::{self, TimeFormat};
+use crate::stages::fields::key_aliases::{KeyRole, role};
 
 /// The result of parsing one line. Reused between lines: `clear` it first.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -87,6 +89,28 @@ pub fn parse_line(line: &[u8], parsed: &mut ParsedLine) -> bool {
 /// Like [`parse_line`], for the text after another header.
 fn parse_nested(line: &[u8], parsed: &mut ParsedLine) -> bool {
     dispatch(&mut LineScanner { nested: true, ..LineScanner::new(line, parsed, true) })
+}
+
+/// Returns the level that a relayed line states in its own header or JSON members, and the range of the word.
+pub fn own_level(line: &[u8]) -> Option<(Level, Range<usize>)> {
+    if line.starts_with(b"{") {
+        let mut found = None;
+        json::members(line, |m| {
+            if found.is_some() || !matches!(role(&line[m.key.0..m.key.1]), Some(KeyRole::Level(0..3))) {
+                return;
+            }
+            let quote = usize::from(m.kind == JsonType::String);
+            let range = m.value.0 + quote..m.value.1 - quote;
+            let number = timestamp::number(line, range.start, range.len()).filter(|number| *number >= 10);
+            let level =
+                number.map_or_else(|| Level::parse(line[range.clone()].trim_ascii()), Level::from_pino);
+            found = level.map(|level| (level, range));
+        })?;
+        return found;
+    }
+    let mut parsed = ParsedLine::default();
+    let has_header = logfmt::parse_line(line, false, &mut parsed) || parse_nested(line, &mut parsed);
+    Some((parsed.level.filter(|_| has_header)?, parsed.level_text))
 }
 
 /// Whether a line has a header and so starts a record: [`parse_line`] without field extraction.

@@ -1,6 +1,6 @@
 //! Syslog: RFC 3164 with or without priority, RFC 5424, and the RFC 3339 header of rsyslog and journalctl.
 //!
-//! * The level is the priority's severity. Without a priority it comes from the message, which may have its own header.
+//! * A level in the message's own header overrides the priority, which often only reflects the output stream.
 //! * Structured data parameters become fields.
 
 use std::ops::Range;
@@ -8,13 +8,27 @@ use std::ops::Range;
 use super::logfmt;
 use super::scanner::{LineScanner, is_name, level_at, word_end};
 use super::time_first::{KeyValuePolicy, finish};
-use super::{FieldValue, LineTime, ParsedLine, key_values, parse_nested};
+use super::{FieldValue, LineTime, ParsedLine, key_values, own_level, parse_nested};
 use crate::event::Level;
 use crate::lexer::key_value::{closing_quote, quoted_value};
 use crate::lexer::timestamp;
 
 /// `<165>…`: both RFCs.
 pub(super) fn priority(f: &mut LineScanner) -> bool {
+    if !prioritised_header(f) {
+        return false;
+    }
+    let at = f.out.message.start;
+    if f.extract_fields
+        && !f.nested
+        && let Some((level, word)) = own_level(&f.line[at..])
+    {
+        (f.out.level, f.out.level_text) = (Some(level), at + word.start..at + word.end);
+    }
+    true
+}
+
+fn prioritised_header(f: &mut LineScanner) -> bool {
     let digits = timestamp::count_digits(f.line, 1, 4);
     if digits == 0 || digits > 3 || f.at(1 + digits) != Some(b'>') {
         return false;

@@ -206,7 +206,7 @@ impl JsonReader {
         let (values, DocumentShape { members, picked, .. }) = (&self.shapes.values, &self.shapes.known[at]);
         // Only the quotes are escaped, and the values exclude them.
         let span = span.escaped(false);
-        let mut doc = JsonRecord::default();
+        let mut doc = JsonRecord { level: picked.implied_level, ..JsonRecord::default() };
         let time = member(members, values, picked.time)?;
         doc.time = Some(read_time(text, &time, &mut self.iso)?);
         doc.in_seconds = is_in_seconds(&text[time.value.0..time.value.1]);

@@ -83,7 +83,7 @@ pub(super) fn read_json_message(batch: &mut Batch, row: &mut Row) {
                 .filter(|pair| field_for_key(batch.text.stored(pair.key)) == Some(Field::LEVEL));
             row.level = own
                 .filter_map(|pair| match pair.value {
-                    Cell::Text(level) => Level::parse(batch.text.stored(level)),
+                    Cell::Text(level) => Level::parse(batch.text.stored(level).trim_ascii()),
                     _ => None,
                 })
                 .next();

@@ -62,3 +62,34 @@ fn date_order_follows_earlier_lines_or_the_engine_time() {
     let line = (found[1].time + 5 * SECOND, OutputStream::Stdout, "01/05/2026 10:00:00 INFO b");
     assert_eq!(parse_all(&Parse::default(), &[line])[0].time, found[1].time);
 }
+
+#[test]
+fn padded_coloured_and_implied_levels_are_read() {
+    assert_records(&[
+        (r#"{"level":" INFO","msg":"a"}"#, "INFO:1"),
+        (r#"level="warn " msg=a"#, "WARN:1"),
+        (r#"{"level":"\u001b[1m\u001B[38;5;9mERROR \u001b[0m","msg":"a"}"#, "ERROR:1"),
+        (r#"{"level":"error budget","msg":"a"}"#, "-:1"),
+        (&"{\"@t\":\"2026-05-04T12:00:00Z\",\"@m\":\"a\"}\n".repeat(2), "INFO:1 INFO:1"),
+        (r#"{"@t":"2026-05-04T12:00:00Z","@m":"a","@l":"Odd"}"#, "-:1"),
+    ]);
+}
+
+#[test]
+fn own_level_overrides_the_syslog_priority() {
+    assert_records(&[
+        ("<27>May  4 12:00:00 box mill[3]: INFO:mill.wheel:turning", "INFO:1"),
+        (r#"<30>1 2026-05-04T12:00:00Z box mill 3 - - {"level":50,"msg":"stuck"}"#, "ERROR:1"),
+        ("<27>May  4 12:00:00 box mill[3]: info page is missing", "ERROR:1"),
+        ("<27>May  4 12:00:00 box mill[3]: config: missing", "ERROR:1"),
+        (r#"{"PRIORITY":"3","MESSAGE":"level=debug msg=turning"}"#, "DEBUG:1"),
+    ]);
+}
+
+#[test]
+fn journal_bytes_are_text_even_with_a_prefilter() {
+    let line = format!(r#"{{"PRIORITY":"4","MESSAGE":{:?}}}"#, b"\x1b[1mwheel\x1b[0m stuck\r");
+    let parse = Parse { prefilter: LiteralFilter::new(&["wheel"]), ..Parse::default() };
+    let found = parse_all(&parse, &[(NO_TIME, OutputStream::None, line.as_str()); 2]);
+    assert_eq!(found.iter().map(|event| &event.message).collect::<Vec<_>>(), ["wheel stuck"; 2]);
+}
