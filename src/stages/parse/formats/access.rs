@@ -1,4 +1,4 @@
-//! Web server logs: common and combined format, uvicorn, morgan, gin, nginx's error log.
+//! Web server logs: common and combined format, uvicorn, morgan, gin, Envoy, nginx's error log.
 //!
 //! * Access lines have no level.
 //! * The message starts at the request; client details become fields.
@@ -77,6 +77,35 @@ fn request_and_response(f: &mut LineScanner, at: usize) -> Option<()> {
     let Some(agent_end) = quote_end(f.line, agent) else { return Some(()) };
     quoted(f, "user_agent", agent + 1..agent_end);
     Some(())
+}
+
+/// Parses the default access log of Envoy and Istio after the timestamp: `"POST /mcp HTTP/1.1" status flags`, Istio's
+/// details, then `received sent duration upstream_time "forwarded_for" "agent" …`.
+pub(super) fn envoy(f: &mut LineScanner, at: usize) -> bool {
+    let Some(close) = quote_end(f.line, at) else { return false };
+    let line = f.line;
+    let mut end = close + 1;
+    let columns: [Range<usize>; 12] = std::array::from_fn(|_| {
+        let start = f.skip(end);
+        end = quote_end(line, start).map_or_else(|| word_end(line, start), |quote| quote + 1);
+        start..end
+    });
+    let is_number = |column: &Range<usize>| timestamp::number(line, column.start, column.len()).is_some();
+    if !is_method(&line[at + 1..word_end(line, at)]) || !is_number(&columns[0]) {
+        return false;
+    }
+    request(f, at + 1..close);
+    f.add_number("http.status", columns[0].clone());
+    if let Some([_, sent, millis, _, _, agent]) =
+        columns[2..].windows(6).find(|six| six[..3].iter().all(is_number))
+    {
+        f.add_number("http.bytes", sent.clone());
+        duration(f, millis.clone());
+        if let Some(quote) = quote_end(line, agent.start) {
+            quoted(f, "user_agent", agent.start + 1..quote);
+        }
+    }
+    f.done("access", at)
 }
 
 fn quoted(f: &mut LineScanner, name: &'static str, range: Range<usize>) {

@@ -3,7 +3,7 @@
 use super::bracket_groups::{self, parse_level};
 use super::scanner::{LetterCase, LevelWord, LineScanner, is_name, level_at};
 use super::time_first::{self, KeyValuePolicy, after_level, finish, trimmed};
-use super::{LineTime, go, node, rust, single_programs};
+use super::{LineTime, access, go, node, rust, single_programs};
 use crate::event::{Level, Nanos};
 use crate::lexer::timestamp::{self, ParsedTime, TimeFormat};
 use crate::stages::parse::time_resolution::DefaultZone;
@@ -51,6 +51,7 @@ fn timed_group(f: &mut LineScanner, stamp: ParsedTime) -> bool {
         None => return false,
         // Any text after a timestamp matches some format.
         Some(first) if !f.extract_fields && first != b':' => return true,
+        Some(b'"') if access::envoy(f, at) => return true,
         Some(_) => {}
     }
     let inside = ParsedTime {

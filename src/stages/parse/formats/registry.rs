@@ -51,7 +51,7 @@ const SHARED: &[&str] = &[
 ];
 
 const FORMATS: &[NamedFormat] = &[
-    with_parser("access", access_line),
+    NamedFormat { name: "access", detected_as: &["access"], parser: Some(access_line) },
     detected("apache-error", &["brackets"]),
     detected("bunyan", &["bunyan"]),
     detected("debug", &["debug"]),

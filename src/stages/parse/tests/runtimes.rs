@@ -93,3 +93,13 @@ fn journal_bytes_are_text_even_with_a_prefilter() {
     let found = parse_all(&parse, &[(NO_TIME, OutputStream::None, line.as_str()); 2]);
     assert_eq!(found.iter().map(|event| &event.message).collect::<Vec<_>>(), ["wheel stuck"; 2]);
 }
+
+#[test]
+fn envoy_and_istio_access_logs_have_http_fields() {
+    for details in ["UT", r#"UT "-" "-""#, r#"UT response_timeout - "TLS error: 1 2 3""#] {
+        let line =
+            format!(r#"[2026-05-04T12:00:00.1Z] "GET /sse HTTP/2" 504 {details} 0 24 1500 - "-" "a b" "id""#);
+        let values: Vec<String> = parse_one(&line).1.into_iter().map(|(_, value)| value).collect();
+        assert_eq!(values, ["GET", "/sse", "2", "Int(504)", "Int(24)", "Float(1500.0)", "a b"], "{line}");
+    }
+}
