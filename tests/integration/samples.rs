@@ -249,7 +249,13 @@ fn records_and_levels_of_every_case_are_as_stated() {
         let events = run(&parse, &read(file), &[]);
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
         for event in &events {
-            if let Some(level) = event.level
+            // The cases state the levels as written, but a client disconnect becomes INFO.
+            let mut written = event.level;
+            if event.message == "Error in standalone SSE writer" {
+                assert_eq!(event.level, Some(Level::Info), "{file}");
+                written = (!event.raw.starts_with(b"Error")).then_some(Level::Error);
+            }
+            if let Some(level) = written
                 && !event.flags.has(RowFlags::CRASH)
             {
                 *counts.entry(level.as_str()).or_default() += 1;

@@ -34,7 +34,7 @@ use super::{Scan, Stage, StageKind};
 use crate::config::diagnostic::Severity;
 use crate::config::units::Size;
 use crate::config::{Diags, Settings};
-use crate::event::{Batch, Field, FlushReason, Levels, Nanos, Presence, Schema};
+use crate::event::{Batch, Field, FlushReason, Level, Levels, Nanos, Presence, Schema};
 use crate::lexer::date_order::DateOrders;
 use custom_pattern::{PatternError, PatternRule};
 use multiline::{MultilineBatch, MultilineScratch};
@@ -278,6 +278,11 @@ impl Scan for Parse {
         // records are dropped as soon as their level is parsed.
         let dropped_levels = match required.levels.is_empty() {
             true => Levels::default(),
+            // A client disconnect is logged as an error and becomes INFO only once its message is parsed.
+            false if required.levels.contains(&Level::Info) => required
+                .levels
+                .iter()
+                .fold(Levels::ALL.without(Level::Error), |dropped, level| dropped.without(*level)),
             false => required.levels.iter().fold(Levels::ALL, |dropped, level| dropped.without(*level)),
         };
         let texts: Vec<&str> = required.texts.iter().map(|text| &**text).collect();

@@ -23,6 +23,7 @@ use crate::event::{
     Batch, Cell, Levels, Origin, OutputStream, RecordField, Row, RowFlags, SharedOrigin, Span, Text,
 };
 
+mod disconnect;
 mod message;
 
 pub use message::finish_record;

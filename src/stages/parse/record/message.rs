@@ -5,6 +5,7 @@ use memchr::{memchr, memmem};
 use super::super::continuation::ContinuationState;
 use super::super::formats::ParsedLine;
 use super::super::json::push_members;
+use super::disconnect;
 use crate::event::{Batch, Cell, Field, Level, Row, RowFlags, Span};
 use crate::lexer::ansi::{self, ESC};
 use crate::stages::fields::key_aliases::field_for_key;
@@ -91,13 +92,14 @@ pub(super) fn read_json_message(batch: &mut Batch, row: &mut Row) {
     }
 }
 
-/// The Python SDK prints this with a traceback when a client disconnects. It is not a failure.
-const CLIENT_DISCONNECTED: &[u8] = b"Error in standalone SSE writer";
-
-/// Sets the level and flags of crash output, and counts unparsed records.
+/// Sets the level and flags of crash output and client disconnects, and counts unparsed records.
 pub fn finish_record(batch: &mut Batch, row: &mut Row, state: &ContinuationState) {
-    let is_crash = state.is_crash() && !batch.text.stored(row.message).starts_with(CLIENT_DISCONNECTED);
-    if is_crash && row.level.is_none() {
+    if matches!(row.level, None | Some(Level::Error))
+        && matches!(batch.text.stored(row.message).first(), Some(b'E' | b'S'))
+    {
+        disconnect::downgrade(batch, row);
+    }
+    if state.is_crash() && row.level.is_none() {
         row.level = Some(Level::Error);
         row.flags.set(RowFlags::CRASH);
         row.flags.set(RowFlags::PARSED);

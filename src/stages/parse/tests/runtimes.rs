@@ -103,3 +103,20 @@ fn envoy_and_istio_access_logs_have_http_fields() {
         assert_eq!(values, ["GET", "/sse", "2", "Int(504)", "Int(24)", "Float(1500.0)", "a b"], "{line}");
     }
 }
+
+const TRACEBACK: &str = "Traceback (most recent call last):\n  File \"mill.py\", line 4, in turn\n";
+
+#[test]
+fn client_disconnect_is_one_info_line() {
+    let router = format!("ERROR:mcp.server:Error in message router\n{TRACEBACK}");
+    assert_eq!(events(&format!("{router}anyio.ClosedResourceError"))[0].message, "Error in message router");
+    assert_records(&[
+        (&format!("{router}anyio.ClosedResourceError"), "INFO:4"),
+        (
+            r#"{"level":"ERROR","message":"SSE response error","exc_info":"Traceback\nanyio.BrokenResourceError"}"#,
+            "INFO:1",
+        ),
+        (&format!("Error in standalone SSE writer\n{TRACEBACK}KeyError: 1"), "ERROR:4"),
+        (&format!("Error calling tool 'turn'\n{TRACEBACK}anyio.ClosedResourceError"), "ERROR:4"),
+    ]);
+}
