@@ -97,6 +97,9 @@ pub struct ContinuationState {
     /// The stack trace of the most recent error has been seen.
     #[serde(default)]
     told: bool,
+    /// The latest frames follow their exception, as in Java and Node, so another exception is a new record.
+    #[serde(default)]
+    trace_ended: bool,
     /// Remaining lines allowed in a PEM block (`-----BEGIN …`).
     #[serde(default)]
     armour: u8,
@@ -164,9 +167,27 @@ impl ContinuationState {
         let joins = match first {
             b' ' | b'\t' => self.joins_indented(line, &mut first_line),
             b'}' | b')' | b']' => self.joins_closing_bracket(line),
+            _ if self.trace_ended
+                && (is_exception(line)
+                    || is_java_exception(line)
+                    || starts_traceback(line)
+                    || line.starts_with(b"Error: ")) =>
+            {
+                false
+            }
             _ => self.joins_unindented(line, first, immediate, &mut first_line),
         };
         if joins {
+            let rest = line.trim_ascii_start();
+            self.trace_ended = match first {
+                b' ' | b'\t' | b'}' | b')' | b']' => {
+                    self.trace_ended
+                        || is_frame(rest)
+                            && !rest.starts_with(b"File ")
+                            && self.kind != RecordClass::Traceback
+                }
+                _ => false,
+            };
             self.armour = pem_line_budget(line);
             self.blanks = 0;
             self.last = if self.width > 0 { python_rich::cells(trim_end(line)) as u16 } else { 0 };
@@ -183,6 +204,15 @@ impl ContinuationState {
         let rest = &line[n..];
         let is_rich = matches!(self.kind, RecordClass::Rich | RecordClass::RichBare);
         if !is_rich && n >= 8 && python_rich::parse_header(line).is_some() {
+            return false;
+        }
+        // Without a chaining line, an exception group after a finished traceback is a separate crash.
+        if self.kind == RecordClass::Traceback
+            && self.phase == 1
+            && n == 2
+            && rest.starts_with(b"+")
+            && starts_traceback(rest)
+        {
             return false;
         }
         match self.kind {
@@ -404,6 +434,9 @@ impl ContinuationState {
             }
             return false;
         }
+        if is_exception(line) || line.starts_with(b"Error: ") {
+            return false;
+        }
         // If records have headers, a headerless line is part of the exception message.
         let is_text = (first_line.headed || first_line.validation && !line.contains(&b' '))
             && self.texts < MAX_EXCEPTION_LINES;
@@ -479,6 +512,9 @@ impl ContinuationState {
         if !first_line.reports_failure() {
             return false;
         }
+        if first_line.caught && !first_line.announces && self.weak == 0 && is_exception(line) {
+            return false;
+        }
         if is_exception(line) || first == b'#' && line.get(1).is_some_and(u8::is_ascii_digit) {
             self.told = false;
             return true;
@@ -552,6 +588,7 @@ impl ContinuationState {
             opener: false,
             frames: false,
             told: false,
+            trace_ended: false,
             armour: 0,
             column: 0,
             width: 0,

@@ -120,3 +120,21 @@ fn client_disconnect_is_one_info_line() {
         (&format!("Error calling tool 'turn'\n{TRACEBACK}anyio.ClosedResourceError"), "ERROR:4"),
     ]);
 }
+
+#[test]
+fn consecutive_stack_traces_are_separate_records() {
+    let traces = [
+        "RangeError: too far\n    at turn (/mill.js:1:2) {\n  code: 7\n}\n",
+        "Error: stuck\n    at turn (/mill.js:1:2)\n",
+        "org.mill.WheelException: a\n\tat org.mill.A.b(A.java:1)\nCaused by: java.io.IOException\n\t... 2 more\n",
+        "Exception in thread \"main\" java.lang.Error\n\tat org.mill.A.b(A.java:1)\n",
+        "2026-05-04 12:00:00 ERROR turn failed\njava.io.IOException: a\n\tat org.mill.A.b(A.java:1)\n",
+        &format!("{TRACEBACK}OSError: dry\n"),
+    ];
+    for first in traces {
+        for second in traces {
+            let expected = format!("ERROR:{} ERROR:{}", first.lines().count(), second.lines().count());
+            assert_records(&[(&format!("{first}{second}"), &expected)]);
+        }
+    }
+}
