@@ -618,7 +618,7 @@ fn day_first(b: &[u8], at: usize, digits: usize) -> Option<ParsedTime> {
     if !matches!(b.get(next)?, b' ' | b':' | b',' | b'T') {
         return None;
     }
-    next += 1;
+    next += if b[next..].starts_with(b"::") { 2 } else { 1 }; // Erlang doubles the colon
     while b.get(next) == Some(&b' ') {
         next += 1;
     }

@@ -11,6 +11,7 @@
 
 mod first_line;
 mod markers;
+mod runtimes;
 
 pub use first_line::FirstLine;
 
@@ -21,6 +22,8 @@ use markers::{
     is_java_exception, is_monolog_stack, is_pair, is_pem_line, is_register, is_strong_continuation,
     mentions_validation_error, parse_jul_second_line, pem_line_budget, starts_record, starts_traceback,
 };
+
+use runtimes::Runtime;
 
 use super::formats;
 use super::line_shape::{
@@ -72,6 +75,12 @@ pub enum RecordClass {
     Jul,
     /// Output of Python's `warnings`. `phase` 1: the source line has been seen.
     Warning,
+    /// A GlassFish record, from `[#|` to `|#]`. `phase` 1: the end has been seen.
+    GlassFish,
+    /// An Erlang report, from `=ERROR REPORT====` to a blank line.
+    ErlangReport,
+    /// A klog record with values between `=<` and ` >`. `phase` 1: no value is open.
+    Klog,
 }
 
 /// Multiline state of an open record.
@@ -110,6 +119,12 @@ pub struct ContinuationState {
     /// Rich: where the text of the last line ends, in cells.
     last: u16,
     about: Option<FirstLine>,
+    /// The runtime whose unindented lines continue a text record.
+    #[serde(default)]
+    runtime: Runtime,
+    /// Hash of the request tags that Rails repeats on every line; 0 if there are none.
+    #[serde(default)]
+    tags: u16,
 }
 
 impl ContinuationState {
@@ -165,6 +180,13 @@ impl ContinuationState {
             return true;
         }
         let joins = match first {
+            _ if matches!(
+                self.kind,
+                RecordClass::GlassFish | RecordClass::ErlangReport | RecordClass::Klog
+            ) =>
+            {
+                self.joins_delimited(line)
+            }
             b' ' | b'\t' => self.joins_indented(line, &mut first_line),
             b'}' | b')' | b']' => self.joins_closing_bracket(line),
             _ if self.trace_ended
@@ -397,7 +419,11 @@ impl ContinuationState {
                 }
                 return immediate && self.joins_weakly(line, first, true);
             }
-            RecordClass::Complete | RecordClass::Blank => {}
+            RecordClass::Complete
+            | RecordClass::Blank
+            | RecordClass::GlassFish
+            | RecordClass::ErlangReport
+            | RecordClass::Klog => {}
         }
         false
     }
@@ -462,6 +488,9 @@ impl ContinuationState {
         {
             return true;
         }
+        if first == b'[' && self.runtime != Runtime::Unknown && self.joins_ruby(line) {
+            return true;
+        }
         // Most lines start with a date, a JSON document or a bracket.
         if matches!(first, b'0'..=b'9' | b'{' | b'[' | b'<' | b'"' | b'(') {
             return self.texts == 0 && self.about.is_some_and(|a| a.empty) && !formats::has_header(line);
@@ -486,6 +515,10 @@ impl ContinuationState {
             return true;
         }
         let first_line = self.about(read_first_line);
+        if self.joins_ruby(line) || immediate && self.joins_beam(line, first_line) {
+            self.opener = ends_with_open_bracket(line);
+            return true;
+        }
         // An error line is immediately followed by its exception, then by the stack trace.
         let is_error = immediate && matches!(first_line.level, Some(Level::Error | Level::Fatal));
         if first_line.headed
@@ -594,6 +627,8 @@ impl ContinuationState {
             width: 0,
             last: 0,
             about: None,
+            runtime: Runtime::Unknown,
+            tags: 0,
         }
     }
 
@@ -681,7 +716,11 @@ impl ContinuationState {
             return RecordClass::Jul;
         }
         self.opener = ends_with_open_bracket(line);
-        RecordClass::Text
+        if first.is_ascii_digit() {
+            RecordClass::Text
+        } else {
+            self.classify_runtime(trim_end(line), line.ends_with(b"  "))
+        }
     }
 
     fn start_rich(&mut self, header: &python_rich::RichHeader, line: &[u8]) -> RecordClass {

@@ -24,6 +24,7 @@ use crate::event::{
 };
 
 mod disconnect;
+mod klog_values;
 mod message;
 
 pub use message::finish_record;
@@ -383,8 +384,13 @@ impl RecordParser {
                 }
                 ExtraFields::default()
             }
-            (ParseFormat::Auto | ParseFormat::Json, RecordClass::Complete | RecordClass::Json) => {
+            (ParseFormat::Auto | ParseFormat::Json, RecordClass::Complete | RecordClass::Json)
+            | (ParseFormat::Auto, RecordClass::GlassFish) => {
                 return self.read_plain(batch, row, whole, zone_state, cx);
+            }
+            (ParseFormat::Auto | ParseFormat::Named(_), RecordClass::Klog) => {
+                let line = batch.text.push(&klog_values::quote(batch.text.stored(whole)));
+                self.read_plain(batch, row, line, zone_state, cx)
             }
             (ParseFormat::Auto, _) if formats::is_jul_first(&batch.text.stored(whole)[..first]) => {
                 return self.read_plain(batch, row, whole, zone_state, cx);

@@ -29,6 +29,9 @@ pub struct FirstLine {
     /// The message ends with a colon, so more text follows.
     #[serde(default)]
     pub announces: bool,
+    /// The message reports the end of a process, in the words of Elixir's logger.
+    #[serde(default)]
+    pub terminated: bool,
 }
 
 impl FirstLine {
@@ -44,6 +47,7 @@ impl FirstLine {
             caught: !headed
                 && (is_exception(message) || message.starts_with(b"Error: ") || message.starts_with(b"PHP ")),
             validation: mentions_validation_error(message),
+            terminated: message.ends_with(b" terminating") || message.ends_with(b" terminated"),
             announces: message.trim_ascii_end().ends_with(b":"),
         }
     }

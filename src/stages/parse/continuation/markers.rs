@@ -55,6 +55,7 @@ pub(super) fn is_frame(rest: &[u8]) -> bool {
     match rest.first() {
         Some(b'a') => rest.starts_with(b"at ") && memchr::memchr3(b'(', b':', b'.', rest).is_some(),
         Some(b'F') => rest.starts_with(b"File \"") || rest.starts_with(b"File '"),
+        Some(b'f') => rest.starts_with(b"from ") && is_ruby_frame(rest),
         // Java: `... 12 more`, `... 12 common frames omitted`.
         Some(b'.') => {
             rest.starts_with(b"... ")
@@ -62,6 +63,12 @@ pub(super) fn is_frame(rest: &[u8]) -> bool {
         }
         _ => false,
     }
+}
+
+/// A Ruby stack frame: `lib/mill.rb:4:in 'turn'`.
+pub(super) fn is_ruby_frame(line: &[u8]) -> bool {
+    line.ends_with(b"'")
+        && memmem::find(line, b":in ").is_some_and(|at| at > 0 && line[at - 1].is_ascii_digit())
 }
 
 /// A Go stack frame without a package: `panic({0x5f3a80?, 0x6b4d10?})`.

@@ -1,5 +1,5 @@
-//! Java: Spring Boot and two-line `java.util.logging`. Logback, log4j2 and slf4j-simple use the shared layouts in
-//! [`time_first`](super::time_first).
+//! Java: Spring Boot, GlassFish and two-line `java.util.logging`. Logback, log4j2 and slf4j-simple use the shared
+//! layouts in [`time_first`](super::time_first).
 
 use super::scanner::{LineScanner, level_at};
 use super::time_first::{KeyValuePolicy, finish, trimmed};
@@ -84,4 +84,26 @@ pub(super) fn jul(f: &mut LineScanner) -> bool {
     };
     f.set_level(level, word);
     finish(f, "jul", word.end + 1, KeyValuePolicy::Keep)
+}
+
+/// GlassFish and Payara: `[#|time|LEVEL|product|logger|key=value;|text|#]`. The text may have several lines.
+pub(super) fn glassfish(f: &mut LineScanner) -> bool {
+    let mut columns = [0..0, 0..0, 0..0, 0..0, 0..0];
+    let mut at = b"[#|".len();
+    for column in &mut columns {
+        let Some(bar) = f.find(at, b'|', 1000) else { return false };
+        (*column, at) = (at..bar, bar + 1);
+    }
+    let [time, level, _, logger, _] = columns;
+    let Some(stamp) = timestamp::parse_at(f.line, time.start) else { return false };
+    f.set_time(stamp);
+    if let Some(word) = level_at(f.line, level.start) {
+        f.set_level(level.start, word);
+    }
+    f.set_logger(logger);
+    let text = f.line[at..].trim_ascii_start();
+    let start = f.line.len() - text.len();
+    let length = text.strip_suffix(b"|#]").unwrap_or(text).trim_ascii_end().len();
+    (f.out.format, f.out.message) = ("glassfish", start..start + length);
+    true
 }

@@ -12,6 +12,7 @@ mod access;
 mod bracket_groups;
 mod bracketed;
 mod delimited;
+mod erlang;
 mod go;
 mod java;
 mod key_values;
@@ -128,6 +129,8 @@ fn dispatch(f: &mut LineScanner) -> bool {
     let Some(first) = f.at(0) else { return false };
     let matched = match first {
         b'0'..=b'9' => numeric(f),
+        b'[' if f.starts(1, b"#|") => java::glassfish(f),
+        b'=' => erlang::report(f),
         b'[' => bracketed::line(f),
         b'<' => syslog::priority(f) || fall_back(f, go::zerolog_untimed),
         b' ' => padded(f),

@@ -51,7 +51,7 @@ pub(super) fn strip_ansi(batch: &mut Batch, span: Span, scratch: &mut Vec<u8>) -
 pub(super) fn is_open_ended(parsed: &ParsedLine, stored: &[u8], clean: usize) -> bool {
     let message = parsed.message.clone();
     // These formats parse trailing JSON or quoted parts.
-    const NEEDS_WHOLE_LINE: [&str; 5] = ["zap", "winston", "monolog", "access", "nginx-error"];
+    const NEEDS_WHOLE_LINE: [&str; 6] = ["glassfish", "zap", "winston", "monolog", "access", "nginx-error"];
     // Spaces before the backslash are not trailing whitespace.
     stored[message.end..clean].iter().all(|&b| b == b' ')
         && message.start < message.end

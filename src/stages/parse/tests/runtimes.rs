@@ -138,3 +138,60 @@ fn consecutive_stack_traces_are_separate_records() {
         }
     }
 }
+
+const REPORTS: [(&str, &str); 11] = [
+    (
+        "[#|2026-05-04T12:00:00.1+0200|WARNING|gf|a.b|_T=1;|\n  low\n\n2026-05-04 12:00:00 water|#]\n  next",
+        "WARN:4 -:1",
+    ),
+    (
+        "[#|2026-05-04T12:00:00Z|INFO|gf|||cut\n[#|2026-05-04T12:00:00Z|SEVERE|gf|||a \"b\"|#]",
+        "INFO:1 ERROR:1",
+    ),
+    (
+        "E, [2026-05-04T12:00:00.1 #3] ERROR -- : [a] [7f]   \n[a] [7f] Mill::Dry (no):\n[a] [7f] m.rb:1:in 'x'\n[a] [80] next",
+        "ERROR:3 -:1",
+    ),
+    (
+        "[7f] Started\n[7f]   \n[7f] KeyError (no):\n[7f]   \n[7f] rack (3.0) m.rb:1:in `x'\n[7f] Done",
+        "-:1 ERROR:4 -:1",
+    ),
+    (
+        "W, [2026-05-04T12:00:00.1 #3]  WARN -- : dry (Mill::Dry)\n/m.rb:1:in 'x'\n/m.rb:9:in '<main>'\nready",
+        "WARN:3 -:1",
+    ),
+    ("m.rb:1:in 'x': dry (IOError)\n\tfrom m.rb:9:in '<main>'\nready", "ERROR:2 -:1"),
+    (
+        "12:00:00.100 [error] GenServer Mill terminating\n** (KeyError) no\nsuch key\n    (mill 1.0) m.ex:4: M.x/1\nLast message: :turn\nState: %{\n  a: 1\n}\nready",
+        "ERROR:8 -:1",
+    ),
+    (
+        "12:00:00.100 [error] #PID<0.9.0> running Mill terminated\nServer: a:80 (http)\nRequest: GET /\n** (exit) dry",
+        "ERROR:4",
+    ),
+    ("** (KeyError) a\n    m.ex:4: M.x/1\n** (KeyError) b\n    m.ex:4: M.x/1", "ERROR:2 ERROR:2"),
+    (
+        "=WARNING REPORT==== 4-May-2026::12:00:00.1 ===\nLow\n{dry,[]}\n=CRASH REPORT==== 4-May-2026::12:00:01 ===\n  crasher:\n\nready",
+        "WARN:3 ERROR:3 -:1",
+    ),
+    (KLOG, "INFO:6"),
+];
+
+const KLOG: &str = "I0504 12:00:00.100000 1 m.go:4] \"Ran\" out=<\n\t2026-05-04 12:00:00 ERROR \"a\"\n\tb\n > err=<\n\tc\n > pod=\"p\"";
+
+#[test]
+fn reports_of_runtimes_are_whole() {
+    assert_records(&REPORTS);
+    assert_eq!(events(REPORTS[0].0)[0].message, "low\n\n2026-05-04 12:00:00 water");
+}
+
+#[test]
+fn klog_values_of_several_lines_are_fields() {
+    let lines: Vec<Line<'_>> =
+        KLOG.lines().chain(["next"]).map(|line| (NO_TIME, OutputStream::None, line)).collect();
+    let mut batch = batch_of(&lines, 0);
+    Parse::default().apply(&mut ParseState::default(), &mut batch, 0);
+    let fields = batch.record_fields(&batch.rows[0]).iter();
+    let values: Vec<String> = fields.map(|field| plain(&batch, batch.cell_value(field.value))).collect();
+    assert_eq!(values[..3], ["2026-05-04 12:00:00 ERROR \"a\"\nb", "c", "p"]);
+}
