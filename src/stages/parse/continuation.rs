@@ -10,6 +10,7 @@
 //! No weak continuation follows the last stack frame, because the message has ended by then.
 
 mod first_line;
+mod json_lines;
 mod markers;
 mod runtimes;
 
@@ -51,7 +52,7 @@ pub enum RecordClass {
     Complete,
     /// White space only, so far.
     Blank,
-    /// A JSON document over several lines.
+    /// A JSON document over several lines. `phase` 1: a second line has joined.
     Json,
     /// A Python traceback. `phase` 0: frames, 1: exception message, 2: a chained exception follows.
     Traceback,
@@ -125,12 +126,20 @@ pub struct ContinuationState {
     /// Hash of the request tags that Rails repeats on every line; 0 if there are none.
     #[serde(default)]
     tags: u16,
+    /// Number of open brackets of a JSON document whose indentation does not show its end; otherwise 0.
+    #[serde(default)]
+    depth: u8,
 }
 
 impl ContinuationState {
     /// Whether no further line can join the record.
     pub fn is_complete(&self) -> bool {
         self.kind == RecordClass::Complete
+    }
+
+    /// Whether the rules need all of the next line unescaped, rather than only its start and end.
+    pub fn reads_whole_lines(&self) -> bool {
+        matches!(self.kind, RecordClass::Json | RecordClass::ErlangReport)
     }
 
     /// Whether the record is crash output, whose level defaults to ERROR.
@@ -180,6 +189,7 @@ impl ContinuationState {
             return true;
         }
         let joins = match first {
+            _ if self.depth > 0 => self.joins_json(line),
             _ if matches!(
                 self.kind,
                 RecordClass::GlassFish | RecordClass::ErlangReport | RecordClass::Klog
@@ -212,6 +222,7 @@ impl ContinuationState {
             };
             self.armour = pem_line_budget(line);
             self.blanks = 0;
+            self.phase |= u8::from(self.kind == RecordClass::Json);
             self.last = if self.width > 0 { python_rich::cells(trim_end(line)) as u16 } else { 0 };
         }
         joins
@@ -345,6 +356,10 @@ impl ContinuationState {
             RecordClass::Rich | RecordClass::RichBare => return false,
             RecordClass::Drawn => return starts_box(line),
             RecordClass::Banner => return is_ascii_art(line) && !formats::has_header(line),
+            RecordClass::Json if first == b'"' && self.phase == 0 => {
+                self.depth = 1;
+                return self.joins_json(line);
+            }
             RecordClass::Json => {
                 // An unindented document continues with members and elements.
                 return matches!(first, b'"' | b'{' | b'[');
@@ -629,6 +644,7 @@ impl ContinuationState {
             about: None,
             runtime: Runtime::Unknown,
             tags: 0,
+            depth: 0,
         }
     }
 
@@ -642,6 +658,12 @@ impl ContinuationState {
                 }
                 if end.len() == 1 {
                     self.opener = true;
+                    return RecordClass::Json;
+                }
+                if first == b'{'
+                    && let Some(depth) = json_lines::opening_depth(end)
+                {
+                    (self.depth, self.opener) = (depth, json_lines::expects_value(end));
                     return RecordClass::Json;
                 }
                 if first == b'['

@@ -5,6 +5,7 @@
 //! * Single lines are not copied. Joined lines that are contiguous in the buffer become one span.
 //! * Records still open at the end of the batch are buffered in the stage state.
 
+mod adjacent_objects;
 mod open_record;
 mod plain_view;
 
@@ -57,6 +58,8 @@ pub struct MultilineScratch {
     joined: Vec<u8>,
     /// Maps old row indexes to new ones, if sparse columns need remapping.
     row_map: Vec<u32>,
+    /// Old and new row index of each further event that a line was split into, in ascending order.
+    split_rows: Vec<(u32, u32)>,
 }
 
 /// Context for processing one batch.
@@ -146,6 +149,7 @@ impl<'a> MultilineBatch<'a> {
             self.batch.remove_column(field);
         }
         self.scratch.row_map.clear();
+        self.scratch.split_rows.clear();
         if self.remap_rows {
             self.scratch.row_map.resize(rows.len(), u32::MAX);
         }
@@ -236,8 +240,11 @@ impl<'a> MultilineBatch<'a> {
         }
         let mut scratch = std::mem::take(&mut self.scratch.view);
         let stored = self.batch.text.stored(row.raw);
-        let view = multiline_view(stored, row.raw.is_escaped(), self.has_ansi, &mut scratch);
         let open = &mut self.scratch.open[slot];
+        let view = match open.live && open.state.as_ref().is_some_and(ContinuationState::reads_whole_lines) {
+            true => plain_view(stored, row.raw.is_escaped(), self.has_ansi, &mut scratch),
+            false => multiline_view(stored, row.raw.is_escaped(), self.has_ansi, &mut scratch),
+        };
         let mut joins = false;
         let mut cut = false;
         if open.live {
@@ -446,6 +453,9 @@ impl<'a> MultilineBatch<'a> {
             }
             _ => self.scratch.parser.read_line(self.batch, &mut row, zone_state, cx),
         };
+        if !row.flags.has(RowFlags::PARSED) && state.is_complete() && self.split_objects(slot, from, row) {
+            return;
+        }
         finish_record(self.batch, &mut row, state);
         self.emit(from, row, extra, dropped_levels);
     }
@@ -770,12 +780,16 @@ impl MultilineBatch<'_> {
             })
             .collect();
         for (field, cells) in sparse {
+            let copies = self.scratch.split_rows.iter().filter_map(|&(from, to)| {
+                Some((to, cells[cells.binary_search_by_key(&from, |(row, _)| *row).ok()?].1))
+            });
             let mut cells: Vec<_> = cells
-                .into_iter()
-                .filter_map(|(row, cell)| match row_map.get(row as usize) {
+                .iter()
+                .filter_map(|&(row, cell)| match row_map.get(row as usize) {
                     Some(&u32::MAX) | None => None,
                     Some(&to) => Some((to, cell)),
                 })
+                .chain(copies)
                 .collect();
             cells.sort_unstable_by_key(|(row, _)| *row);
             self.batch.set_column(field, Column::Sparse(cells));

@@ -19,7 +19,8 @@ pub(super) fn multiline_view<'a>(
         let has_ansi = has_ansi && memmem::find(stored, b"\\u001").is_some();
         // Most lines are dates, documents or tool calls, for which the first bytes suffice.
         let prefix_suffices = match stored.first() {
-            None | Some(b'0'..=b'9' | b'{') => true,
+            None | Some(b'0'..=b'9') => true,
+            Some(b'{') => stored.ends_with(b"}"),
             Some(b't') => is_documented_tool_line(stored),
             _ => false,
         };

@@ -195,3 +195,22 @@ fn klog_values_of_several_lines_are_fields() {
     let values: Vec<String> = fields.map(|field| plain(&batch, batch.cell_value(field.value))).collect();
     assert_eq!(values[..3], ["2026-05-04 12:00:00 ERROR \"a\"\nb", "c", "p"]);
 }
+
+const DOCUMENTS: [(&str, &str); 6] = [
+    ("{\"level\":\"warn\",\"msg\":\"a {\",\n\"list\":[\n{\"b\":\"]\"}\n]}\n\"next\"", "WARN:4 -:1"),
+    ("{\n\"a\":{\n\"b\":1\n},\n\"level\":\"info\"\n}\nready", "INFO:6 -:1"),
+    ("{\"level\":\"warn\",\"list\":[1,\n{\"level\":\"info\"}", "-:1 INFO:1"),
+    ("{\"level\":\"warn\",\nready", "-:1 -:1"),
+    (r#"{"level":"info","msg":"}{"}{"level":"warn"} {"level":"error"}"#, "INFO:1 WARN:1 ERROR:1"),
+    (r#"{"level":"info"} and {"level":"warn"}"#, "-:1"),
+];
+
+#[test]
+fn each_json_object_is_a_record_wherever_lines_break() {
+    assert_records(&DOCUMENTS);
+    let mut batch = batch_of(&[(NO_TIME, OutputStream::None, DOCUMENTS[4].0)], 0);
+    batch.set(0, Field::EVENT_KIND, crate::event::Cell::Int(7));
+    Parse::default().apply(&mut ParseState::default(), &mut batch, 0);
+    assert!(batch.rows.is_sorted_by(|a, b| a.key < b.key));
+    assert_eq!((batch.counts.emitted, &*plain(&batch, batch.value(2, Field::EVENT_KIND))), (2, "Int(7)"));
+}
