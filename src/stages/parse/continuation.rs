@@ -12,6 +12,7 @@
 mod first_line;
 mod json_lines;
 mod markers;
+mod prefixed;
 mod runtimes;
 
 pub use first_line::FirstLine;
@@ -27,6 +28,7 @@ use markers::{
 use runtimes::Runtime;
 
 use super::formats;
+use super::line_prefix::may_have_prefix;
 use super::line_shape::{
     indent, is_blank, is_documented_tool_line, is_exception, is_go_function, is_goroutine, is_labelled,
     is_python_warning, is_script_line, is_tool_line, starts_box, trim_end,
@@ -129,6 +131,12 @@ pub struct ContinuationState {
     /// Number of open brackets of a JSON document whose indentation does not show its end; otherwise 0.
     #[serde(default)]
     depth: u8,
+    /// The first line has a prefix before the record.
+    #[serde(default)]
+    pub prefixed: bool,
+    /// Hash of the server name that a gateway puts before every line; 0 if there is none.
+    #[serde(default)]
+    server: u16,
 }
 
 impl ContinuationState {
@@ -140,6 +148,11 @@ impl ContinuationState {
     /// Whether the rules need all of the next line unescaped, rather than only its start and end.
     pub fn reads_whole_lines(&self) -> bool {
         matches!(self.kind, RecordClass::Json | RecordClass::ErlangReport)
+    }
+
+    /// Whether even a single line needs the multiline parser, which removes prefixes and Rich's columns.
+    pub fn needs_unwrapping(&self) -> bool {
+        self.prefixed || matches!(self.kind, RecordClass::Rich | RecordClass::RichBare)
     }
 
     /// Whether the record is crash output, whose level defaults to ERROR.
@@ -172,6 +185,11 @@ impl ContinuationState {
             || self.kind == RecordClass::Node && self.phase == NODE_PHASE_DONE
         {
             return false;
+        }
+        let mut line = line;
+        if self.server != 0 || may_have_prefix(line) {
+            let Some(text) = self.strip_prefix(line, &mut first_line) else { return false };
+            line = text;
         }
         let first = match line.first() {
             None | Some(b' ' | b'\t' | b'\r') if is_blank(line) => {
@@ -236,7 +254,9 @@ impl ContinuationState {
         let n = indent(line);
         let rest = &line[n..];
         let is_rich = matches!(self.kind, RecordClass::Rich | RecordClass::RichBare);
-        if !is_rich && n >= 8 && python_rich::parse_header(line).is_some() {
+        if !is_rich
+            && (n >= 8 && python_rich::parse_header(line).is_some() || self.is_independent(rest, first_line))
+        {
             return false;
         }
         // Without a chaining line, an exception group after a finished traceback is a separate crash.
@@ -600,6 +620,14 @@ impl ContinuationState {
 impl ContinuationState {
     /// Creates the state for a record that starts with `line`.
     pub fn begin(line: &[u8]) -> ContinuationState {
+        if may_have_prefix(line) {
+            ContinuationState::begin_prefixed(line)
+        } else {
+            ContinuationState::begin_bare(line)
+        }
+    }
+
+    fn begin_bare(line: &[u8]) -> ContinuationState {
         let mut state = ContinuationState::new(RecordClass::Text);
         state.kind = state.classify(line);
         state.armour = pem_line_budget(line);
@@ -609,15 +637,16 @@ impl ContinuationState {
     /// Blank lines belong to the banner or crash report that follows them.
     fn follow_blank(&mut self, line: &[u8]) -> bool {
         let next = ContinuationState::begin(line);
-        let joins = matches!(
-            next.kind,
-            RecordClass::Drawn
-                | RecordClass::Banner
-                | RecordClass::Traceback
-                | RecordClass::GoPanic
-                | RecordClass::RustPanic
-                | RecordClass::Crash
-        );
+        let joins = !next.prefixed
+            && matches!(
+                next.kind,
+                RecordClass::Drawn
+                    | RecordClass::Banner
+                    | RecordClass::Traceback
+                    | RecordClass::GoPanic
+                    | RecordClass::RustPanic
+                    | RecordClass::Crash
+            );
         if joins {
             *self = next;
         }
@@ -645,6 +674,8 @@ impl ContinuationState {
             runtime: Runtime::Unknown,
             tags: 0,
             depth: 0,
+            prefixed: false,
+            server: 0,
         }
     }
 

@@ -11,6 +11,7 @@ mod continuation;
 mod custom_pattern;
 pub mod formats;
 mod json;
+mod line_prefix;
 mod line_shape;
 mod literal_filter;
 mod multiline;

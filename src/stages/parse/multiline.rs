@@ -17,6 +17,7 @@ use super::super::Scan;
 use super::continuation::{ContinuationState, RecordClass};
 use super::formats::ParsedLine;
 use super::json::ExtraFields;
+use super::line_prefix::starts_with_progress;
 use super::line_shape::{is_documented_tool_line, trim_end};
 use super::record::{RecordContext, RecordParser, analyse_first_line, finish_record};
 use super::settings::{Multiline, ParseFormat};
@@ -417,7 +418,8 @@ impl<'a> MultilineBatch<'a> {
             None => self.join_lines(slot),
         };
         let single = alone && first == row.raw.len();
-        let extra = if single && !matches!(state.kind, RecordClass::Rich | RecordClass::RichBare) {
+        let extra = if single && !(matches!(self.parse.format, ParseFormat::Auto) && state.needs_unwrapping())
+        {
             let cx = RecordContext {
                 format: &self.parse.format,
                 zone: self.parse.zone,
@@ -446,9 +448,8 @@ impl<'a> MultilineBatch<'a> {
         let format = &self.parse.format;
         let cx = RecordContext { format, zone: self.parse.zone, has_ansi: self.has_ansi, dropped_levels };
         let zone_state = &mut self.state.slots[slot].zone_state;
-        let extra = match (format, state.kind) {
-            // Rich records use the same parser whether or not they were wrapped.
-            (ParseFormat::Auto, RecordClass::Rich | RecordClass::RichBare) => {
+        let extra = match format {
+            ParseFormat::Auto if state.needs_unwrapping() => {
                 self.parse_joined(slot, &mut row, 0, state, dropped_levels)
             }
             _ => self.scratch.parser.read_line(self.batch, &mut row, zone_state, cx),
@@ -933,6 +934,7 @@ fn classify_start(line: &[u8]) -> Option<LineStart> {
     let (first, [.., before, last]) = (line.first()?, line) else { return None };
     match first {
         b'{' => (*last == b'}').then_some(LineStart::Document),
+        b'0'..=b'9' if starts_with_progress(line) => None,
         b'0'..=b'9' | b't' => {
             let opens = matches!(last, b'{' | b'[' | b'(' | b'-') || last.is_ascii_whitespace();
             // A trailing escape may encode whitespace. The very common escapes of `<`, `>` and `&` do not.
@@ -1006,9 +1008,8 @@ impl MultilineBatch<'_> {
             &mut scratch,
         ));
         self.scratch.view = scratch;
-        let is_rich = matches!(self.parse.format, ParseFormat::Auto)
-            && matches!(state.kind, RecordClass::Rich | RecordClass::RichBare);
-        if is_rich || first < row.raw.len() {
+        let is_wrapped = matches!(self.parse.format, ParseFormat::Auto) && state.needs_unwrapping();
+        if is_wrapped || first < row.raw.len() {
             return self.parse_joined(slot, row, first, &state, Levels::default());
         }
         let cx = RecordContext {

@@ -15,6 +15,7 @@ use super::continuation::{ContinuationState, RecordClass};
 use super::formats;
 use super::formats::{FieldValue, ParsedLine, logfmt};
 use super::json::{ExtraFields, JsonReader, JsonRecord};
+use super::line_prefix;
 use super::line_shape::{self, trim_end};
 use super::python_rich;
 use super::settings::ParseFormat;
@@ -30,7 +31,8 @@ mod message;
 pub use message::finish_record;
 
 use message::{
-    contains_ansi, is_open_ended, read_json_message, skip_empty_first_line, strip_ansi, trim_message,
+    contains_ansi, is_open_ended, level_from_prefix, read_json_message, skip_empty_first_line, strip_ansi,
+    trim_message,
 };
 
 /// Capacity of the cross-batch cache of origins named in exported records.
@@ -371,6 +373,65 @@ impl RecordParser {
             let text = batch.text.stored(whole);
             first = memchr(b'\n', text).unwrap_or(text.len());
         }
+        if state.prefixed && matches!(cx.format, ParseFormat::Auto) {
+            return self.read_prefixed(batch, row, whole, state, zone_state, cx);
+        }
+        self.read_unprefixed(batch, row, (whole, first), state, zone_state, cx)
+    }
+
+    /// Parses a record without the prefixes of its lines. A server's name becomes the field `gateway.server`.
+    #[cold]
+    fn read_prefixed(
+        &mut self,
+        batch: &mut Batch,
+        row: &mut Row,
+        whole: Span,
+        state: &ContinuationState,
+        zone_state: &mut ZoneState,
+        cx: RecordContext<'_>,
+    ) -> ExtraFields {
+        let mut lines = batch.text.stored(whole).split(|b| *b == b'\n');
+        let first = lines.next().unwrap_or_default();
+        let server = line_prefix::split_server(first).map(|(name, _)| whole.slice(2, 2 + name.len()));
+        self.text.clear();
+        self.text.extend_from_slice(line_prefix::strip(first));
+        let first = self.text.len();
+        for line in lines {
+            self.text.push(b'\n');
+            self.text.extend_from_slice(
+                server.and(line_prefix::split_server(line)).map_or(line, |(_, text)| text),
+            );
+        }
+        let is_known = state.is_crash()
+            || line_shape::is_documented_tool_line(&self.text)
+            || level_from_prefix(&self.text).is_some();
+        let text = batch.text.push(&self.text);
+        let extra = self.read_unprefixed(batch, row, (text, first), state, zone_state, cx);
+        let Some(server) = server else { return extra };
+        if !is_known && !row.flags.has(RowFlags::PARSED) {
+            // The line may be an ordinary list item.
+            row.message = whole;
+            return extra;
+        }
+        if row.fields_len == 0 {
+            row.fields_start = batch.pairs.len() as u32;
+        }
+        let key = batch.text.push(b"gateway.server");
+        batch.pairs.push(RecordField { key, value: Cell::Text(server) });
+        row.fields_len = row.fields_len.saturating_add(1);
+        extra
+    }
+
+    /// Parses the plain text `whole`, whose first line has the length `first`.
+    fn read_unprefixed(
+        &mut self,
+        batch: &mut Batch,
+        row: &mut Row,
+        (whole, first): (Span, usize),
+        state: &ContinuationState,
+        zone_state: &mut ZoneState,
+        cx: RecordContext<'_>,
+    ) -> ExtraFields {
         row.message = whole;
         let extra = match (cx.format, state.kind) {
             (ParseFormat::Text | ParseFormat::Rule(_), _) => {
@@ -480,6 +541,7 @@ fn to_cell(text: &mut Text, line: Span, value: &FieldValue) -> Cell {
 /// Analyses a record's first line for the multiline rules: header, level and failure keywords.
 pub fn analyse_first_line(line: &[u8], parsed: &mut ParsedLine) -> super::continuation::FirstLine {
     parsed.clear();
+    let line = line_prefix::strip(line);
     if logfmt::parse_line(line, false, parsed) || formats::parse_line(line, parsed) {
         let message = line.get(parsed.message.clone()).unwrap_or(b"");
         return super::continuation::FirstLine::new(true, parsed.level, message);

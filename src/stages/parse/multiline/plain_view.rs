@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use memchr::{memchr, memmem};
 
+use super::super::line_prefix::starts_with_progress;
 use super::super::line_shape::is_documented_tool_line;
 use crate::lexer::ansi::{self, ESC};
 
@@ -19,7 +20,8 @@ pub(super) fn multiline_view<'a>(
         let has_ansi = has_ansi && memmem::find(stored, b"\\u001").is_some();
         // Most lines are dates, documents or tool calls, for which the first bytes suffice.
         let prefix_suffices = match stored.first() {
-            None | Some(b'0'..=b'9') => true,
+            None => true,
+            Some(b'0'..=b'9') => !starts_with_progress(stored),
             Some(b'{') => stored.ends_with(b"}"),
             Some(b't') => is_documented_tool_line(stored),
             _ => false,

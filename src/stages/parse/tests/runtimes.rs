@@ -214,3 +214,54 @@ fn each_json_object_is_a_record_wherever_lines_break() {
     assert!(batch.rows.is_sorted_by(|a, b| a.key < b.key));
     assert_eq!((batch.counts.emitted, &*plain(&batch, batch.value(2, Field::EVENT_KIND))), (2, "Int(7)"));
 }
+
+const PREFIXED: [(&str, &str); 13] = [
+    ("3/10 sacks\rWARNING: torn", "WARN:1"),
+    (
+        "- mill: ERROR:m:turn failed\n- mill: Traceback (most recent call last):\n- mill:   File \"m.py\", line 1\n- mill: OSError: dry\n- oven:   hot\n  > done",
+        "ERROR:4 -:1 -:1",
+    ),
+    ("- mill: {\"level\":\"warn\",\"msg\":\"low\"}\n- oven: level=info msg=hot", "WARN:1 INFO:1"),
+    (
+        "- mill: [05/04/26 12:00:00] INFO     Grinding all   m.py:1\n- mill:                              wheat",
+        "INFO:2",
+    ),
+    ("ERROR: check failed:\n- name: required\n- size: too big", "ERROR:3"),
+    ("- name: mill\n  size: 3", "-:2"),
+    ("INFO: start\n 10%|#  |\r 20%|## |\r2026-05-04 12:00:00 ERROR dry", "INFO:1 ERROR:1"),
+    (
+        "100%|#|\r100%|#| 9/9 [00:01<00:00, 9it/s]Traceback (most recent call last):\n  File \"m.py\", line 1\nOSError",
+        "ERROR:3",
+    ),
+    ("ERROR: no user a\rINFO: fine", "ERROR:1"),
+    ("> Ready\n  - Calling tool turn with arguments: {}\n    tool_call: grind", "-:1 -:1 -:1"),
+    (
+        "INFO: group\n      2026-05-04 12:00:00 WARN low\n        {\"level\":\"error\"}",
+        "INFO:1 WARN:1 ERROR:1",
+    ),
+    ("INFO: output was:\n      2026-05-04 12:00:00 WARN low", "INFO:2"),
+    ("info: Mill.Wheel[0]\n      tool_call: grind", "INFO:2"),
+];
+
+#[test]
+fn records_are_found_behind_prefixes() {
+    assert_records(&PREFIXED);
+    let (event, fields, _) = parse_one("- mill: WARNING:wheel:low");
+    assert_eq!((&*event.message, fields), ("low", vec![("gateway.server".into(), "mill".into())]));
+    assert_eq!(events("- size: 3")[0].message, "- size: 3");
+}
+
+proptest::proptest! {
+    #![proptest_config(crate::lexer::seeded())]
+
+    #[test]
+    fn mixed_and_truncated_lines_do_not_depend_on_batches(
+        picks in proptest::collection::vec((0..1000usize, 1..4usize, 1..200usize), 1..5),
+    ) {
+        let lines: Vec<&str> = REPORTS.iter().chain(&DOCUMENTS).chain(&PREFIXED).flat_map(|(text, _)| text.lines()).collect();
+        let picked = picks.iter().flat_map(|&(start, count, length)| {
+            lines[start % lines.len()..].iter().take(count).map(move |line| &line[..length.min(line.len())])
+        });
+        events(&picked.collect::<Vec<_>>().join("\n"));
+    }
+}
