@@ -70,3 +70,17 @@ pub(super) fn php(f: &mut LineScanner, at: usize) -> bool {
     (f.out.level, f.out.level_text) = (Some(*level), at + 4..end - 1);
     finish(f, "php", end, KeyValuePolicy::Keep)
 }
+
+/// PostgreSQL with any `log_line_prefix` that starts with the process id: `[42]: user=a,db=b ERROR:  text`. The prefix
+/// stays in the message.
+pub(super) fn postgres(f: &mut LineScanner, at: usize) -> bool {
+    if f.at(at) != Some(b'[') || !f.at(at + 1).is_some_and(|c| c.is_ascii_digit()) {
+        return false;
+    }
+    let Some(end) = f.find_text(at, b":  ", 200) else { return false };
+    let start = end - f.line[..end].iter().rev().take_while(|c| c.is_ascii_uppercase()).count();
+    let word = &f.line[start..end];
+    let Some(level) = Level::parse(word).or((word == b"LOG").then_some(Level::Info)) else { return false };
+    (f.out.level, f.out.level_text) = (Some(level), start..end);
+    finish(f, "timestamp", at, KeyValuePolicy::Keep)
+}

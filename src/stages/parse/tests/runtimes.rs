@@ -56,6 +56,11 @@ fn zones_shift_the_time_and_do_not_hide_the_level() {
 }
 
 #[test]
+fn postgres_level_follows_a_custom_prefix() {
+    assert_records(&[("2026-05-04 12:00:00 +04 [9]: [3-1] user=m,db=mill FATAL:  no role", "FATAL:1")]);
+}
+
+#[test]
 fn date_order_follows_earlier_lines_or_the_engine_time() {
     let found = events("30/04/2026 12:00:00 INFO a\n01/05/2026 12:00:00 +0200 INFO b");
     assert_eq!(&to_rfc3339(found[1].time)[..13], "2026-05-01T10");
