@@ -349,7 +349,7 @@ fn parses_shared_layouts() {
             "2026-11-22 19:46:55 +0000 UTC m=+0.001 started",
             "timestamp 2026-11-22T19:46:55Z - [] m=+0.001 started",
         ),
-        ("2026-11-22 19:46:55 +0100 CET error x", "timestamp 2026-11-22T18:46:55Z - [] CET error x"),
+        ("2026-11-22 19:46:55 +0100 CET error x", "timestamp 2026-11-22T18:46:55Z - [] error x"),
         (
             "2026-11-22 19:46:55.123 [http-nio-8080-exec-1] [trace=abc,span=def] INFO  c.e.Main - msg",
             "python 2026-11-22T19:46:55.123 INFO [c.e.Main] msg | thread.name: http-nio-8080-exec-1",
