@@ -4,11 +4,13 @@
 //! * The functions accept any bytes and use no clock, settings or other module of the crate.
 
 pub mod ansi;
+pub mod date_order;
 pub mod escape;
 pub mod json;
 pub mod key_value;
 pub mod level;
 pub mod timestamp;
+mod zone_name;
 
 /// Settings for property tests that try the same cases on every run.
 #[cfg(test)]

@@ -4,6 +4,9 @@
 //! * An unknown format or an out-of-range month, day or hour gives `None`, never a guess.
 //! * The current time is never used: [`LineTime`] records a missing year, date or zone.
 
+use super::date_order::DateOrders;
+use super::zone_name;
+
 /// Nanoseconds since the Unix epoch, UTC.
 pub type Nanos = i64;
 
@@ -28,6 +31,63 @@ pub enum LineTime {
     },
     /// Only a time of day (env_logger short forms, zerolog's `3:04PM`): nanoseconds since midnight.
     OfDay(Nanos),
+    /// A date whose order of day and month depends on the log, and nanoseconds since midnight.
+    Unordered(NumericDate, Nanos),
+}
+
+/// A date of three numbers that does not start with a four-digit year. At least one order gives a valid date.
+// Six bytes, so that `LineTime` fits two words.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NumericDate {
+    first: u8,
+    second: u8,
+    /// The hundreds of the last number, and the remainder.
+    last: [u8; 2],
+    slashes: bool,
+    /// The zone's offset in quarter hours, or `NO_ZONE`.
+    zone: i8,
+}
+
+impl NumericDate {
+    const NO_ZONE: i8 = i8::MIN;
+
+    /// The valid orders, each with its time as if it were UTC. The most usual order for the separator is first.
+    pub fn readings(self, of_day: Nanos) -> impl Iterator<Item = (DateOrders, Nanos)> {
+        let [first, second, century, last] =
+            [self.first, self.second, self.last[0], self.last[1]].map(i64::from);
+        let year = if century == 0 { 2000 + last } else { century * 100 + last };
+        let mut days = [
+            (
+                DateOrders::YEAR_FIRST,
+                midnight(2000 + first, second, last).filter(|_| century == 0 && first > 12),
+            ),
+            (DateOrders::MONTH_FIRST, midnight(year, first, second)),
+            (DateOrders::DAY_FIRST, midnight(year, second, first)),
+        ];
+        if !self.slashes {
+            days.reverse();
+        }
+        days.into_iter().filter_map(move |(order, day)| Some((order, day? + of_day)))
+    }
+
+    /// The orders that give a valid date.
+    pub fn orders(self) -> DateOrders {
+        self.readings(0).fold(DateOrders::NONE, |all, (order, _)| all.union(order))
+    }
+
+    /// The UTC offset, if the timestamp has a zone.
+    pub fn offset(self) -> Option<Nanos> {
+        (self.zone != NumericDate::NO_ZONE).then(|| i64::from(self.zone) * 900 * SECOND)
+    }
+}
+
+impl LineTime {
+    /// Reads an unordered date in its most usual order, for a timestamp that has no log as context.
+    pub fn in_usual_order(self) -> LineTime {
+        let LineTime::Unordered(date, of_day) = self else { return self };
+        let Some((_, local)) = date.readings(of_day).next() else { return self };
+        date.offset().map_or(LineTime::Local(local), |offset| LineTime::Known(local - offset))
+    }
 }
 
 /// The format of a timestamp. Some headers occur with only one of them.
@@ -367,68 +427,41 @@ fn fraction_at(b: &[u8], at: usize) -> (Nanos, usize) {
 
 /// Applies the zone that follows a local time, if any.
 pub(crate) fn zoned(b: &[u8], local: Nanos, end: usize) -> (LineTime, usize) {
-    match offset(b, end) {
-        Some((offset, end)) => (LineTime::Known(local - offset * SECOND), end),
+    match zone_at(b, end) {
+        Some((Some(offset), end)) => (LineTime::Known(local - offset * SECOND), end),
+        Some((None, end)) => (LineTime::Local(local), end),
         None => (LineTime::Local(local), end),
     }
 }
 
-/// Zone abbreviations that are unambiguous in logs, with offsets in minutes.
-const ZONES: [(&[u8], i64); 16] = [
-    (b"UTC", 0),
-    (b"GMT", 0),
-    (b"WET", 0),
-    (b"CET", 60),
-    (b"CEST", 120),
-    (b"EET", 120),
-    (b"EEST", 180),
-    (b"MSK", 180),
-    (b"JST", 540),
-    (b"EST", -300),
-    (b"EDT", -240),
-    (b"CDT", -300),
-    (b"MST", -420),
-    (b"MDT", -360),
-    (b"PST", -480),
-    (b"PDT", -420),
-];
-
-/// Parses a zone at `at`, after an optional space. Returns its UTC offset in seconds and its end.
-pub(crate) fn offset(b: &[u8], at: usize) -> Option<(i64, usize)> {
+/// Parses a zone at `at`, after an optional space. Returns its UTC offset in seconds, if known, and its end.
+fn zone_at(b: &[u8], at: usize) -> Option<(Option<i64>, usize)> {
     let (blank, at) = match b.get(at)? {
         b' ' => (true, at + 1),
-        b'Z' | b'z' if b.get(at + 1).is_none_or(|c| !c.is_ascii_alphanumeric()) => return Some((0, at + 1)),
+        b'Z' | b'z' if b.get(at + 1).is_none_or(|c| !c.is_ascii_alphanumeric()) => {
+            return Some((Some(0), at + 1));
+        }
         b'+' | b'-' | b'U' | b'G' => (false, at),
         _ => return None,
     };
-    let sign = match b.get(at)? {
-        b'+' => 1,
-        b'-' => -1,
-        b'A'..=b'Z' => {
-            let letters = b[at..].iter().take(5).take_while(|c| c.is_ascii_uppercase()).count();
-            if !matches!(letters, 3 | 4) || !matches!(b[at + letters - 1], b'T' | b'C' | b'K') {
-                return None;
-            }
-            let name = &b[at..at + letters];
-            let (_, minutes) = ZONES.iter().find(|(zone, _)| *zone == name)?;
-            let end = at + letters;
-            return b.get(end).is_none_or(|c| !c.is_ascii_alphanumeric()).then_some((minutes * 60, end));
-        }
-        _ => return None,
-    };
-    let hours = two_digits(b, at + 1)?;
-    let (minutes, mut end) = match (count_digits(b, at + 1, 5), b.get(at + 3)) {
-        (4, _) => (two_digits(b, at + 3)?, at + 5),
-        (2, Some(b':')) if count_digits(b, at + 4, 3) == 2 => (two_digits(b, at + 4)?, at + 6),
-        (2, _) if !blank => (0, at + 3),
-        _ => return None,
-    };
-    if hours > 14 || minutes > 59 {
-        return None;
+    if b.get(at)?.is_ascii_uppercase() {
+        let (offset, end) = zone_name::parse_at(b, at)?;
+        // Java and JavaScript: `GMT+05:30`.
+        let shifted = numeric_zone(b, end).filter(|_| offset == Some(0));
+        return Some(shifted.map_or((offset, end), |(offset, end)| (Some(offset), end)));
     }
-    if blank && b.get(end) == Some(&b' ') {
-        // Go prints the zone name after the offset.
-        end += if b[end..].starts_with(b" UTC") { 4 } else { 0 };
+    let (offset, mut end) = numeric_zone(b, at)?;
+    if blank && end == at + 3 {
+        // A message may start with `-12`, but not with `-03`.
+        let is_padded = b[at + 1] == b'0' && matches!(b.get(end), Some(b' ' | b':'));
+        if !is_padded && !zone_name::precedes_header(b, end) {
+            return None;
+        }
+    } else if blank && b.get(end) == Some(&b' ') {
+        // Go prints the zone's name after the offset, or repeats the offset if there is no name.
+        let name = zone_name::parse_at(b, end + 1).filter(|(named, _)| named.is_none_or(|n| n == offset));
+        let number = numeric_zone(b, end + 1).filter(|(repeated, _)| *repeated == offset);
+        end = name.map(|(_, end)| end).or(number.map(|(_, end)| end)).unwrap_or(end);
     }
     if b.get(end) == Some(&b'[')
         && let Some(close) = b[end..].iter().take(40).position(|c| *c == b']')
@@ -436,7 +469,31 @@ pub(crate) fn offset(b: &[u8], at: usize) -> Option<(i64, usize)> {
     {
         end += close + 1; // Java: `+01:00[Europe/Berlin]`
     }
-    Some((sign * (hours * 3_600 + minutes * 60), end))
+    Some((Some(offset), end))
+}
+
+/// Parses `+07`, `+0530` or `-03:00`. Returns the offset in seconds and its end.
+#[inline]
+fn numeric_zone(b: &[u8], at: usize) -> Option<(i64, usize)> {
+    let sign = match b.get(at)? {
+        b'+' => 1,
+        b'-' => -1,
+        _ => return None,
+    };
+    let hours = two_digits(b, at + 1)?;
+    let (minutes, end) = match (count_digits(b, at + 1, 5), b.get(at + 3)) {
+        (4, _) => (two_digits(b, at + 3)?, at + 5),
+        // Amazon RDS puts a colon and the client's address after the zone.
+        (2, Some(b':'))
+            if count_digits(b, at + 4, 3) == 2
+                && !(b.get(at + 6) == Some(&b'.') && count_digits(b, at + 7, 1) == 1) =>
+        {
+            (two_digits(b, at + 4)?, at + 6)
+        }
+        (2, _) => (0, at + 3),
+        _ => return None,
+    };
+    (hours <= 14 && minutes <= 59).then_some((sign * (hours * 3_600 + minutes * 60), end))
 }
 
 #[inline]
@@ -548,28 +605,38 @@ fn day_first(b: &[u8], at: usize, digits: usize) -> Option<ParsedTime> {
     let last = number(b, next + 1, digits)?;
     let full = match digits {
         2 => 2000 + last,
-        4 => last,
+        4 if last >= 100 => last,
         _ => return None,
     };
     next += 1 + digits;
-    let (year, month, day, format) = match (separator, digits) {
-        _ if named.is_some() => (full, second, first, TimeFormat::Month),
-        (b'/', 2) if first > 12 && last <= 31 => (2000 + first, second, last, TimeFormat::MonthFirst),
-        (b'/', _) if first > 12 => (full, second, first, TimeFormat::MonthFirst),
-        (b'/', _) => (full, first, second, TimeFormat::MonthFirst),
-        (b'-', 4) if second > 12 => (full, first, second, TimeFormat::Dashes),
-        (b'-', 4) | (b'.', _) => (full, second, first, TimeFormat::Dashes),
+    let format = match (separator, digits) {
+        _ if named.is_some() => TimeFormat::Month,
+        (b'/', _) => TimeFormat::MonthFirst,
+        (b'-', 4) | (b'.', _) => TimeFormat::Dashes,
         _ => return None,
     };
     if !matches!(b.get(next)?, b' ' | b':' | b',' | b'T') {
         return None;
     }
-    next += 1;
+    next += if b[next..].starts_with(b"::") { 2 } else { 1 }; // Erlang doubles the colon
     while b.get(next) == Some(&b' ') {
         next += 1;
     }
     let (of_day, end, _) = time_of_day(b, next)?;
-    let (time, end) = zoned(b, midnight(year, month, day)? + of_day, end);
+    if named.is_some() || separator == b'.' {
+        let (time, end) = zoned(b, midnight(full, second, first)? + of_day, end);
+        return Some(ParsedTime { time, end, format, t_separator: false });
+    }
+    let (offset, end) = zone_at(b, end).unwrap_or((None, end));
+    let date = NumericDate {
+        first: first as u8,
+        second: second as u8,
+        last: [(last / 100) as u8, (last % 100) as u8],
+        slashes: separator == b'/',
+        zone: offset.map_or(NumericDate::NO_ZONE, |seconds| (seconds / 900) as i8),
+    };
+    date.readings(of_day).next()?;
+    let time = LineTime::Unordered(date, of_day);
     Some(ParsedTime { time, end, format, t_separator: false })
 }
 
@@ -613,8 +680,8 @@ fn name_first(b: &[u8], at: usize) -> Option<ParsedTime> {
     if year.is_none() {
         // ctime and `date` put the year last, sometimes after a zone.
         let mut zone_end = end;
-        if let Some((offset, after)) = offset(b, end) {
-            (zone, zone_end) = (Some(offset), after);
+        if let Some((offset, after)) = zone_at(b, end) {
+            (zone, zone_end) = (offset, after);
         }
         let year_at = zone_end + 1;
         let is_year = b.get(year_at - 1) == Some(&b' ') && count_digits(b, year_at, 5) == 4;

@@ -10,7 +10,10 @@
 //! No weak continuation follows the last stack frame, because the message has ended by then.
 
 mod first_line;
+mod json_lines;
 mod markers;
+mod prefixed;
+mod runtimes;
 
 pub use first_line::FirstLine;
 
@@ -22,7 +25,10 @@ use markers::{
     mentions_validation_error, parse_jul_second_line, pem_line_budget, starts_record, starts_traceback,
 };
 
+use runtimes::Runtime;
+
 use super::formats;
+use super::line_prefix::may_have_prefix;
 use super::line_shape::{
     indent, is_blank, is_documented_tool_line, is_exception, is_go_function, is_goroutine, is_labelled,
     is_python_warning, is_script_line, is_tool_line, starts_box, trim_end,
@@ -48,7 +54,7 @@ pub enum RecordClass {
     Complete,
     /// White space only, so far.
     Blank,
-    /// A JSON document over several lines.
+    /// A JSON document over several lines. `phase` 1: a second line has joined.
     Json,
     /// A Python traceback. `phase` 0: frames, 1: exception message, 2: a chained exception follows.
     Traceback,
@@ -72,6 +78,12 @@ pub enum RecordClass {
     Jul,
     /// Output of Python's `warnings`. `phase` 1: the source line has been seen.
     Warning,
+    /// A GlassFish record, from `[#|` to `|#]`. `phase` 1: the end has been seen.
+    GlassFish,
+    /// An Erlang report, from `=ERROR REPORT====` to a blank line.
+    ErlangReport,
+    /// A klog record with values between `=<` and ` >`. `phase` 1: no value is open.
+    Klog,
 }
 
 /// Multiline state of an open record.
@@ -97,6 +109,9 @@ pub struct ContinuationState {
     /// The stack trace of the most recent error has been seen.
     #[serde(default)]
     told: bool,
+    /// The latest frames follow their exception, as in Java and Node, so another exception is a new record.
+    #[serde(default)]
+    trace_ended: bool,
     /// Remaining lines allowed in a PEM block (`-----BEGIN …`).
     #[serde(default)]
     armour: u8,
@@ -107,12 +122,37 @@ pub struct ContinuationState {
     /// Rich: where the text of the last line ends, in cells.
     last: u16,
     about: Option<FirstLine>,
+    /// The runtime whose unindented lines continue a text record.
+    #[serde(default)]
+    runtime: Runtime,
+    /// Hash of the request tags that Rails repeats on every line; 0 if there are none.
+    #[serde(default)]
+    tags: u16,
+    /// Number of open brackets of a JSON document whose indentation does not show its end; otherwise 0.
+    #[serde(default)]
+    depth: u8,
+    /// The first line has a prefix before the record.
+    #[serde(default)]
+    pub prefixed: bool,
+    /// Hash of the server name that a gateway puts before every line; 0 if there is none.
+    #[serde(default)]
+    server: u16,
 }
 
 impl ContinuationState {
     /// Whether no further line can join the record.
     pub fn is_complete(&self) -> bool {
         self.kind == RecordClass::Complete
+    }
+
+    /// Whether the rules need all of the next line unescaped, rather than only its start and end.
+    pub fn reads_whole_lines(&self) -> bool {
+        matches!(self.kind, RecordClass::Json | RecordClass::ErlangReport)
+    }
+
+    /// Whether even a single line needs the multiline parser, which removes prefixes and Rich's columns.
+    pub fn needs_unwrapping(&self) -> bool {
+        self.prefixed || matches!(self.kind, RecordClass::Rich | RecordClass::RichBare)
     }
 
     /// Whether the record is crash output, whose level defaults to ERROR.
@@ -146,6 +186,11 @@ impl ContinuationState {
         {
             return false;
         }
+        let mut line = line;
+        if self.server != 0 || may_have_prefix(line) {
+            let Some(text) = self.strip_prefix(line, &mut first_line) else { return false };
+            line = text;
+        }
         let first = match line.first() {
             None | Some(b' ' | b'\t' | b'\r') if is_blank(line) => {
                 self.blanks = self.blanks.saturating_add(1);
@@ -162,13 +207,40 @@ impl ContinuationState {
             return true;
         }
         let joins = match first {
+            _ if self.depth > 0 => self.joins_json(line),
+            _ if matches!(
+                self.kind,
+                RecordClass::GlassFish | RecordClass::ErlangReport | RecordClass::Klog
+            ) =>
+            {
+                self.joins_delimited(line)
+            }
             b' ' | b'\t' => self.joins_indented(line, &mut first_line),
             b'}' | b')' | b']' => self.joins_closing_bracket(line),
+            _ if self.trace_ended
+                && (is_exception(line)
+                    || is_java_exception(line)
+                    || starts_traceback(line)
+                    || line.starts_with(b"Error: ")) =>
+            {
+                false
+            }
             _ => self.joins_unindented(line, first, immediate, &mut first_line),
         };
         if joins {
+            let rest = line.trim_ascii_start();
+            self.trace_ended = match first {
+                b' ' | b'\t' | b'}' | b')' | b']' => {
+                    self.trace_ended
+                        || is_frame(rest)
+                            && !rest.starts_with(b"File ")
+                            && self.kind != RecordClass::Traceback
+                }
+                _ => false,
+            };
             self.armour = pem_line_budget(line);
             self.blanks = 0;
+            self.phase |= u8::from(self.kind == RecordClass::Json);
             self.last = if self.width > 0 { python_rich::cells(trim_end(line)) as u16 } else { 0 };
         }
         joins
@@ -182,7 +254,18 @@ impl ContinuationState {
         let n = indent(line);
         let rest = &line[n..];
         let is_rich = matches!(self.kind, RecordClass::Rich | RecordClass::RichBare);
-        if !is_rich && n >= 8 && python_rich::parse_header(line).is_some() {
+        if !is_rich
+            && (n >= 8 && python_rich::parse_header(line).is_some() || self.is_independent(rest, first_line))
+        {
+            return false;
+        }
+        // Without a chaining line, an exception group after a finished traceback is a separate crash.
+        if self.kind == RecordClass::Traceback
+            && self.phase == 1
+            && n == 2
+            && rest.starts_with(b"+")
+            && starts_traceback(rest)
+        {
             return false;
         }
         match self.kind {
@@ -293,6 +376,10 @@ impl ContinuationState {
             RecordClass::Rich | RecordClass::RichBare => return false,
             RecordClass::Drawn => return starts_box(line),
             RecordClass::Banner => return is_ascii_art(line) && !formats::has_header(line),
+            RecordClass::Json if first == b'"' && self.phase == 0 => {
+                self.depth = 1;
+                return self.joins_json(line);
+            }
             RecordClass::Json => {
                 // An unindented document continues with members and elements.
                 return matches!(first, b'"' | b'{' | b'[');
@@ -367,7 +454,11 @@ impl ContinuationState {
                 }
                 return immediate && self.joins_weakly(line, first, true);
             }
-            RecordClass::Complete | RecordClass::Blank => {}
+            RecordClass::Complete
+            | RecordClass::Blank
+            | RecordClass::GlassFish
+            | RecordClass::ErlangReport
+            | RecordClass::Klog => {}
         }
         false
     }
@@ -404,6 +495,9 @@ impl ContinuationState {
             }
             return false;
         }
+        if is_exception(line) || line.starts_with(b"Error: ") {
+            return false;
+        }
         // If records have headers, a headerless line is part of the exception message.
         let is_text = (first_line.headed || first_line.validation && !line.contains(&b' '))
             && self.texts < MAX_EXCEPTION_LINES;
@@ -427,6 +521,9 @@ impl ContinuationState {
         if self.frames
             && (trim_end(line) == b"\"}" || first == b'#' && line.get(1).is_some_and(u8::is_ascii_digit))
         {
+            return true;
+        }
+        if first == b'[' && self.runtime != Runtime::Unknown && self.joins_ruby(line) {
             return true;
         }
         // Most lines start with a date, a JSON document or a bracket.
@@ -453,6 +550,10 @@ impl ContinuationState {
             return true;
         }
         let first_line = self.about(read_first_line);
+        if self.joins_ruby(line) || immediate && self.joins_beam(line, first_line) {
+            self.opener = ends_with_open_bracket(line);
+            return true;
+        }
         // An error line is immediately followed by its exception, then by the stack trace.
         let is_error = immediate && matches!(first_line.level, Some(Level::Error | Level::Fatal));
         if first_line.headed
@@ -477,6 +578,9 @@ impl ContinuationState {
             return true;
         }
         if !first_line.reports_failure() {
+            return false;
+        }
+        if first_line.caught && !first_line.announces && self.weak == 0 && is_exception(line) {
             return false;
         }
         if is_exception(line) || first == b'#' && line.get(1).is_some_and(u8::is_ascii_digit) {
@@ -516,6 +620,14 @@ impl ContinuationState {
 impl ContinuationState {
     /// Creates the state for a record that starts with `line`.
     pub fn begin(line: &[u8]) -> ContinuationState {
+        if may_have_prefix(line) {
+            ContinuationState::begin_prefixed(line)
+        } else {
+            ContinuationState::begin_bare(line)
+        }
+    }
+
+    fn begin_bare(line: &[u8]) -> ContinuationState {
         let mut state = ContinuationState::new(RecordClass::Text);
         state.kind = state.classify(line);
         state.armour = pem_line_budget(line);
@@ -525,15 +637,16 @@ impl ContinuationState {
     /// Blank lines belong to the banner or crash report that follows them.
     fn follow_blank(&mut self, line: &[u8]) -> bool {
         let next = ContinuationState::begin(line);
-        let joins = matches!(
-            next.kind,
-            RecordClass::Drawn
-                | RecordClass::Banner
-                | RecordClass::Traceback
-                | RecordClass::GoPanic
-                | RecordClass::RustPanic
-                | RecordClass::Crash
-        );
+        let joins = !next.prefixed
+            && matches!(
+                next.kind,
+                RecordClass::Drawn
+                    | RecordClass::Banner
+                    | RecordClass::Traceback
+                    | RecordClass::GoPanic
+                    | RecordClass::RustPanic
+                    | RecordClass::Crash
+            );
         if joins {
             *self = next;
         }
@@ -552,11 +665,17 @@ impl ContinuationState {
             opener: false,
             frames: false,
             told: false,
+            trace_ended: false,
             armour: 0,
             column: 0,
             width: 0,
             last: 0,
             about: None,
+            runtime: Runtime::Unknown,
+            tags: 0,
+            depth: 0,
+            prefixed: false,
+            server: 0,
         }
     }
 
@@ -570,6 +689,12 @@ impl ContinuationState {
                 }
                 if end.len() == 1 {
                     self.opener = true;
+                    return RecordClass::Json;
+                }
+                if first == b'{'
+                    && let Some(depth) = json_lines::opening_depth(end)
+                {
+                    (self.depth, self.opener) = (depth, json_lines::expects_value(end));
                     return RecordClass::Json;
                 }
                 if first == b'['
@@ -644,7 +769,11 @@ impl ContinuationState {
             return RecordClass::Jul;
         }
         self.opener = ends_with_open_bracket(line);
-        RecordClass::Text
+        if first.is_ascii_digit() {
+            RecordClass::Text
+        } else {
+            self.classify_runtime(trim_end(line), line.ends_with(b"  "))
+        }
     }
 
     fn start_rich(&mut self, header: &python_rich::RichHeader, line: &[u8]) -> RecordClass {

@@ -5,6 +5,7 @@
 //! * Single lines are not copied. Joined lines that are contiguous in the buffer become one span.
 //! * Records still open at the end of the batch are buffered in the stage state.
 
+mod adjacent_objects;
 mod open_record;
 mod plain_view;
 
@@ -16,6 +17,7 @@ use super::super::Scan;
 use super::continuation::{ContinuationState, RecordClass};
 use super::formats::ParsedLine;
 use super::json::ExtraFields;
+use super::line_prefix::starts_with_progress;
 use super::line_shape::{is_documented_tool_line, trim_end};
 use super::record::{RecordContext, RecordParser, analyse_first_line, finish_record};
 use super::settings::{Multiline, ParseFormat};
@@ -57,6 +59,8 @@ pub struct MultilineScratch {
     joined: Vec<u8>,
     /// Maps old row indexes to new ones, if sparse columns need remapping.
     row_map: Vec<u32>,
+    /// Old and new row index of each further event that a line was split into, in ascending order.
+    split_rows: Vec<(u32, u32)>,
 }
 
 /// Context for processing one batch.
@@ -146,6 +150,7 @@ impl<'a> MultilineBatch<'a> {
             self.batch.remove_column(field);
         }
         self.scratch.row_map.clear();
+        self.scratch.split_rows.clear();
         if self.remap_rows {
             self.scratch.row_map.resize(rows.len(), u32::MAX);
         }
@@ -212,6 +217,9 @@ impl<'a> MultilineBatch<'a> {
             None => self.state.add(hash, row.stream),
         };
         self.state.slots[slot].last_used = self.state.batches;
+        let given = self.parse.date_order.unwrap_or(self.batch.date_orders);
+        let orders = &mut self.state.slots[slot].zone_state.date_orders;
+        *orders = orders.common(given).unwrap_or(given);
         while self.scratch.open.len() <= slot {
             self.scratch.open.push(OpenRecord::default());
         }
@@ -233,8 +241,11 @@ impl<'a> MultilineBatch<'a> {
         }
         let mut scratch = std::mem::take(&mut self.scratch.view);
         let stored = self.batch.text.stored(row.raw);
-        let view = multiline_view(stored, row.raw.is_escaped(), self.has_ansi, &mut scratch);
         let open = &mut self.scratch.open[slot];
+        let view = match open.live && open.state.as_ref().is_some_and(ContinuationState::reads_whole_lines) {
+            true => plain_view(stored, row.raw.is_escaped(), self.has_ansi, &mut scratch),
+            false => multiline_view(stored, row.raw.is_escaped(), self.has_ansi, &mut scratch),
+        };
         let mut joins = false;
         let mut cut = false;
         if open.live {
@@ -394,7 +405,7 @@ impl<'a> MultilineBatch<'a> {
         // With a prefilter, a record that it cannot rule out may be wanted regardless of its level.
         let was_searched = open.buffered.is_none() && is_line;
         let dropped_levels = match &self.parse.prefilter {
-            Some(_) if open.hit || !was_searched => Levels::default(),
+            Some(_) if open.hit || !was_searched || !can_skip => Levels::default(),
             _ => self.parse.dropped_levels,
         };
         let from = open.input_row;
@@ -407,7 +418,8 @@ impl<'a> MultilineBatch<'a> {
             None => self.join_lines(slot),
         };
         let single = alone && first == row.raw.len();
-        let extra = if single && !matches!(state.kind, RecordClass::Rich | RecordClass::RichBare) {
+        let extra = if single && !(matches!(self.parse.format, ParseFormat::Auto) && state.needs_unwrapping())
+        {
             let cx = RecordContext {
                 format: &self.parse.format,
                 zone: self.parse.zone,
@@ -436,13 +448,15 @@ impl<'a> MultilineBatch<'a> {
         let format = &self.parse.format;
         let cx = RecordContext { format, zone: self.parse.zone, has_ansi: self.has_ansi, dropped_levels };
         let zone_state = &mut self.state.slots[slot].zone_state;
-        let extra = match (format, state.kind) {
-            // Rich records use the same parser whether or not they were wrapped.
-            (ParseFormat::Auto, RecordClass::Rich | RecordClass::RichBare) => {
+        let extra = match format {
+            ParseFormat::Auto if state.needs_unwrapping() => {
                 self.parse_joined(slot, &mut row, 0, state, dropped_levels)
             }
             _ => self.scratch.parser.read_line(self.batch, &mut row, zone_state, cx),
         };
+        if !row.flags.has(RowFlags::PARSED) && state.is_complete() && self.split_objects(slot, from, row) {
+            return;
+        }
         finish_record(self.batch, &mut row, state);
         self.emit(from, row, extra, dropped_levels);
     }
@@ -767,12 +781,16 @@ impl MultilineBatch<'_> {
             })
             .collect();
         for (field, cells) in sparse {
+            let copies = self.scratch.split_rows.iter().filter_map(|&(from, to)| {
+                Some((to, cells[cells.binary_search_by_key(&from, |(row, _)| *row).ok()?].1))
+            });
             let mut cells: Vec<_> = cells
-                .into_iter()
-                .filter_map(|(row, cell)| match row_map.get(row as usize) {
+                .iter()
+                .filter_map(|&(row, cell)| match row_map.get(row as usize) {
                     Some(&u32::MAX) | None => None,
                     Some(&to) => Some((to, cell)),
                 })
+                .chain(copies)
                 .collect();
             cells.sort_unstable_by_key(|(row, _)| *row);
             self.batch.set_column(field, Column::Sparse(cells));
@@ -916,6 +934,7 @@ fn classify_start(line: &[u8]) -> Option<LineStart> {
     let (first, [.., before, last]) = (line.first()?, line) else { return None };
     match first {
         b'{' => (*last == b'}').then_some(LineStart::Document),
+        b'0'..=b'9' if starts_with_progress(line) => None,
         b'0'..=b'9' | b't' => {
             let opens = matches!(last, b'{' | b'[' | b'(' | b'-') || last.is_ascii_whitespace();
             // A trailing escape may encode whitespace. The very common escapes of `<`, `>` and `&` do not.
@@ -989,9 +1008,8 @@ impl MultilineBatch<'_> {
             &mut scratch,
         ));
         self.scratch.view = scratch;
-        let is_rich = matches!(self.parse.format, ParseFormat::Auto)
-            && matches!(state.kind, RecordClass::Rich | RecordClass::RichBare);
-        if is_rich || first < row.raw.len() {
+        let is_wrapped = matches!(self.parse.format, ParseFormat::Auto) && state.needs_unwrapping();
+        if is_wrapped || first < row.raw.len() {
             return self.parse_joined(slot, row, first, &state, Levels::default());
         }
         let cx = RecordContext {

@@ -3,7 +3,7 @@
 use super::bracket_groups::{self, parse_level};
 use super::scanner::{LetterCase, LevelWord, LineScanner, is_name, level_at};
 use super::time_first::{self, KeyValuePolicy, after_level, finish, trimmed};
-use super::{LineTime, go, node, rust, single_programs};
+use super::{LineTime, access, go, node, rust, single_programs};
 use crate::event::{Level, Nanos};
 use crate::lexer::timestamp::{self, ParsedTime, TimeFormat};
 use crate::stages::parse::time_resolution::DefaultZone;
@@ -51,6 +51,7 @@ fn timed_group(f: &mut LineScanner, stamp: ParsedTime) -> bool {
         None => return false,
         // Any text after a timestamp matches some format.
         Some(first) if !f.extract_fields && first != b':' => return true,
+        Some(b'"') if access::envoy(f, at) => return true,
         Some(_) => {}
     }
     let inside = ParsedTime {
@@ -62,7 +63,7 @@ fn timed_group(f: &mut LineScanner, stamp: ParsedTime) -> bool {
 
 /// PHP names the zone: `[22-Nov-2026 19:46:55 Europe/Berlin]`.
 fn in_zone(f: &LineScanner, stamp: &ParsedTime) -> Option<ParsedTime> {
-    let LineTime::Local(local) = stamp.time else { return None };
+    let LineTime::Local(local) = stamp.time.in_usual_order() else { return None };
     let close = f.find(stamp.end, b']', 40).filter(|_| f.at(stamp.end) == Some(b' '))?;
     let name = std::str::from_utf8(&f.line[stamp.end + 1..close]).ok().filter(|name| name.contains('/'))?;
     let time = LineTime::Known(DefaultZone::parse(name)?.to_utc(local, Nanos::MAX));

@@ -5,6 +5,7 @@ use memchr::{memchr, memmem};
 use super::super::continuation::ContinuationState;
 use super::super::formats::ParsedLine;
 use super::super::json::push_members;
+use super::disconnect;
 use crate::event::{Batch, Cell, Field, Level, Row, RowFlags, Span};
 use crate::lexer::ansi::{self, ESC};
 use crate::stages::fields::key_aliases::field_for_key;
@@ -50,7 +51,7 @@ pub(super) fn strip_ansi(batch: &mut Batch, span: Span, scratch: &mut Vec<u8>) -
 pub(super) fn is_open_ended(parsed: &ParsedLine, stored: &[u8], clean: usize) -> bool {
     let message = parsed.message.clone();
     // These formats parse trailing JSON or quoted parts.
-    const NEEDS_WHOLE_LINE: [&str; 5] = ["zap", "winston", "monolog", "access", "nginx-error"];
+    const NEEDS_WHOLE_LINE: [&str; 6] = ["glassfish", "zap", "winston", "monolog", "access", "nginx-error"];
     // Spaces before the backslash are not trailing whitespace.
     stored[message.end..clean].iter().all(|&b| b == b' ')
         && message.start < message.end
@@ -83,7 +84,7 @@ pub(super) fn read_json_message(batch: &mut Batch, row: &mut Row) {
                 .filter(|pair| field_for_key(batch.text.stored(pair.key)) == Some(Field::LEVEL));
             row.level = own
                 .filter_map(|pair| match pair.value {
-                    Cell::Text(level) => Level::parse(batch.text.stored(level)),
+                    Cell::Text(level) => Level::parse(batch.text.stored(level).trim_ascii()),
                     _ => None,
                 })
                 .next();
@@ -91,13 +92,14 @@ pub(super) fn read_json_message(batch: &mut Batch, row: &mut Row) {
     }
 }
 
-/// The Python SDK prints this with a traceback when a client disconnects. It is not a failure.
-const CLIENT_DISCONNECTED: &[u8] = b"Error in standalone SSE writer";
-
-/// Sets the level and flags of crash output, and counts unparsed records.
+/// Sets the level and flags of crash output and client disconnects, and counts unparsed records.
 pub fn finish_record(batch: &mut Batch, row: &mut Row, state: &ContinuationState) {
-    let is_crash = state.is_crash() && !batch.text.stored(row.message).starts_with(CLIENT_DISCONNECTED);
-    if is_crash && row.level.is_none() {
+    if matches!(row.level, None | Some(Level::Error))
+        && matches!(batch.text.stored(row.message).first(), Some(b'E' | b'S'))
+    {
+        disconnect::downgrade(batch, row);
+    }
+    if state.is_crash() && row.level.is_none() {
         row.level = Some(Level::Error);
         row.flags.set(RowFlags::CRASH);
         row.flags.set(RowFlags::PARSED);
@@ -109,7 +111,7 @@ pub fn finish_record(batch: &mut Batch, row: &mut Row, state: &ContinuationState
 }
 
 /// Infers the level of a headerless line from its prefix, as in `Error: no such file`. The prefix stays in the message.
-fn level_from_prefix(text: &[u8]) -> Option<Level> {
+pub(super) fn level_from_prefix(text: &[u8]) -> Option<Level> {
     const WORDS: [(&[u8], Level); 6] = [
         (b"PHP Fatal error: ", Level::Fatal),
         (b"PHP Warning: ", Level::Warn),
