@@ -592,3 +592,60 @@ fn export_round_trips() {
     }
     assert!(wrong.is_empty(), "{} wrong:\n{}", wrong.len(), wrong.join("\n"));
 }
+
+/// Summarises a log as `TOOL calls/errors/durations`, and checks that batch boundaries do not matter.
+fn totals(log: &str) -> String {
+    let extract = extract_with("");
+    let events = run(&*extract, log.as_bytes(), &[]);
+    assert_eq!(run(&*extract, log.as_bytes(), &vec![1; log.len()]), events, "{log}");
+    let mut tools: BTreeMap<&str, [u32; 3]> = BTreeMap::new();
+    for event in &events {
+        let signals = [event.call, !event.error.is_empty(), event.duration.is_some()];
+        for at in (0..3).filter(|at| signals[*at]) {
+            tools.entry(if event.tool.is_empty() { "?" } else { &event.tool }).or_default()[at] += 1;
+        }
+    }
+    let tools =
+        tools.iter().map(|(tool, [calls, errors, durations])| format!("{tool} {calls}/{errors}/{durations}"));
+    tools.collect::<Vec<_>>().join(", ")
+}
+
+/// Checks pairs of expected [`totals`] and log.
+fn assert_totals(cases: &[(&str, &str)]) {
+    let mut wrong = String::new();
+    for (expected, log) in cases {
+        let found = totals(log);
+        if found != *expected {
+            wrong += &format!("found {found:?}, expected {expected:?}:\n{log}\n");
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong}");
+}
+
+#[test]
+fn refused_calls_belong_to_their_tool() {
+    let ran = "level=INFO msg=mcp.tool mcp.tool.name=ship duration_s=0.1 outcome=error_result
+level=INFO msg=mcp.request mcp.method=tools/call duration_s=0.1 outcome=ok\n";
+    let refused = |tool: &str| {
+        format!(
+            "level=WARN msg=mcp.rate_limit.denied mcp.tool.name={tool} mcp.rate_limit.key=k
+level=INFO msg=mcp.request mcp.method=tools/call duration_s=0.001 outcome=error error=\"rate limit exceeded\"\n"
+        )
+    };
+    assert_eq!(
+        totals(&[ran, &refused("quote").repeat(2), &refused("ship")].concat()),
+        "quote 2/2/0, ship 2/2/1"
+    );
+}
+
+#[test]
+fn error_lines_merge_only_across_reporters() {
+    let unknown =
+        "Tool 'ship' not listed, no validation will be performed\nError calling tool 'ship': gone\n";
+    assert_totals(&[
+        ("ship 0/2/0", "Tool 'ship' raised an unexpected exception\nTool 'ship' failed: 'no stock'"),
+        ("ship 0/1/0", unknown),
+        ("ship 0/2/0", &unknown.repeat(2)),
+        ("ship 1/1/0", &format!("Handler called: call_tool ship with {{}}\n{unknown}")),
+    ]);
+}

@@ -373,6 +373,10 @@ impl ContainerCalls {
         let class = seen.error.unwrap_or(ErrorClass::Tool);
         let may_count = !seen.deferred && self.claim_signal(seen.format, CallSignal::Errors, name);
         let mut outcome = RecordOutcome::uncounted(name);
+        let reporter = if seen.format == CallFormat::Error { seen.wording as u8 } else { 0 };
+        if reporter != 0 && self.merge_repeated_error(reporter, name, record) {
+            return outcome;
+        }
         let same = |call: &ToolCall| call.name == name && name != NAMELESS && call.errors & bit == 0;
         let found = if seen.deferred {
             None
@@ -381,7 +385,8 @@ impl ContainerCalls {
             self.open.iter().position(running).map(CallSlot::Open).or_else(|| {
                 let matches_finished = |call: &ToolCall| {
                     let is_candidate = call.matches_name(name) && call.errors & bit == 0;
-                    if call.stub && call.views.0 != seen.wording && call.name == name && call.errors == bit {
+                    let reworded = reporter == 0 && call.views.0 != seen.wording;
+                    if call.stub && reworded && call.name == name && call.errors == bit {
                         return call.is_near(record, MAX_LINE_GAP);
                     }
                     let own = same(call) && call.starts & bit != 0 && call.ends == 0;
@@ -395,6 +400,7 @@ impl ContainerCalls {
             stub.stub = true;
             stub.class = Some(class);
             stub.errors = bit;
+            stub.reporters = reporter;
             stub.views.0 = seen.wording;
             stub.failed = may_count;
             outcome.error = may_count.then_some(class);
@@ -404,11 +410,34 @@ impl ContainerCalls {
         let call = self.slot(slot);
         outcome.error = (may_count && !call.failed).then_some(class);
         call.failed |= may_count;
+        call.reporters |= reporter;
         call.class = call.class.or(Some(class));
         update_call(call, seen, name, record);
         call.errors |= bit;
         outcome.name = call.name;
         outcome
+    }
+
+    /// Adds a reporter to a failure that another one has just logged. Returns whether there is such a failure.
+    fn merge_repeated_error(&mut self, reporter: u8, name: u32, record: &RecordRef) -> bool {
+        let known = self.done.iter_mut().chain(&mut self.open).rfind(|call| {
+            call.name == name
+                && call.reporters != 0
+                && call.reporters & reporter == 0
+                && call.is_near(record, MAX_LINE_GAP)
+        });
+        let Some(known) = known else { return false };
+        known.reporters |= reporter;
+        let known = *known;
+        // The first report may precede the call's start line.
+        let started_since = |call: &&mut ToolCall| call.name == name && call.last_seq > known.last_seq;
+        if known.stub
+            && let Some(call) = self.open.iter_mut().find(started_since)
+        {
+            call.failed |= known.failed;
+            call.class = call.class.or(known.class);
+        }
+        true
     }
 
     fn on_duration(&mut self, seen: &Observation, name: u32, record: &RecordRef) -> RecordOutcome {

@@ -215,6 +215,22 @@ fn build_error_phrases() -> AhoCorasick {
     search.expect("a few short literals make an automaton")
 }
 
+/// The component that wrote a line of [`CallFormat::Error`]. Each component logs a failure once, so two lines describe
+/// the same failure only if their reporters differ.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ErrorReporter {
+    /// The Python SDK's tool lookup.
+    Lookup,
+    /// The Python SDK's dispatcher.
+    Sdk,
+    /// A framework on top of an SDK, such as FastMCP.
+    Framework,
+    /// The server's own code.
+    Server,
+    /// A gateway in front of the server.
+    Gateway,
+}
+
 /// The phase of a call that a record reports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CallPhase {
@@ -282,6 +298,12 @@ impl Observation {
             vague: false,
             parent: 0,
         }
+    }
+
+    /// Creates a failure in a log that shows only some failures. Its wording is the reporter's bit.
+    pub fn failure(reporter: ErrorReporter, class: ErrorClass) -> Observation {
+        let seen = Observation::new(CallFormat::Error, CallPhase::Error);
+        Observation { wording: 1 << reporter as u8, error: Some(class), ..seen }
     }
 
     /// Sets the outcome: an error, or `None` for success.

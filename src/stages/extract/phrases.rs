@@ -9,7 +9,9 @@ use std::sync::OnceLock;
 use memchr::memmem::{self, Finder};
 
 use super::duration::{self, DurationUnit};
-use super::observation::{CallFormat, CallPhase, ErrorClass, Observation, Observations, take_name};
+use super::observation::{
+    CallFormat, CallPhase, ErrorClass, ErrorReporter, Observation, Observations, take_name,
+};
 
 /// A literal with a lazily built searcher.
 struct Phrase {
@@ -143,11 +145,11 @@ pub fn framework(text: &[u8], found: &mut Observations<'_>) -> bool {
         request_timing(rest, found);
     } else if let Some((name, rest)) = after_phrase(text, &ERROR_CALLING).and_then(quoted) {
         if matches!(rest.first(), None | Some(b':' | b'\n' | b' ' | b'\r')) {
-            failure(ErrorClass::from_text(rest), name, found);
+            found.add(Observation::failure(ErrorReporter::Framework, ErrorClass::from_text(rest)), name);
         }
     } else if let Some((name, rest)) = after_phrase(text, &INVALID_ARGUMENTS).and_then(quoted) {
         if matches!(rest.first(), None | Some(b':' | b'\n' | b' ' | b'\r')) {
-            failure(ErrorClass::InvalidParams, name, found);
+            found.add(Observation::failure(ErrorReporter::Framework, ErrorClass::InvalidParams), name);
         }
     } else if let Some(rest) = after_phrase(text, &ERROR_IN_CALL) {
         let mut seen = Observation::new(CallFormat::Middleware, CallPhase::Error);
@@ -167,15 +169,9 @@ pub fn framework(text: &[u8], found: &mut Observations<'_>) -> bool {
         && let Some((name, end)) = take_name(rest)
         && matches!(rest.get(end), None | Some(b':' | b'\n'))
     {
-        failure(ErrorClass::from_text(rest), name, found);
+        found.add(Observation::failure(ErrorReporter::Server, ErrorClass::from_text(rest)), name);
     }
     found.seen.len() > before
-}
-
-fn failure(class: ErrorClass, name: &[u8], found: &mut Observations<'_>) {
-    let mut seen = Observation::new(CallFormat::Error, CallPhase::Error);
-    seen.error = Some(class);
-    found.add(seen, name);
 }
 
 fn tool_quoted(name: &[u8], rest: &[u8], found: &mut Observations<'_>) {
@@ -191,17 +187,13 @@ fn tool_quoted(name: &[u8], rest: &[u8], found: &mut Observations<'_>) {
         let seen = Observation::new(CallFormat::Timing, CallPhase::End).with_outcome(Some(class));
         found.add(seen.with_duration(took.map(|(ns, _)| ns)), name);
     } else if rest.starts_with(b" raised an unexpected exception") {
-        // Another line may report the same failure.
-        failure(ErrorClass::Tool, name, found);
-        if let Some(seen) = found.seen.last_mut() {
-            seen.wording = u32::MAX;
-        }
+        found.add(Observation::failure(ErrorReporter::Sdk, ErrorClass::Tool), name);
     } else if let Some(rest) = rest.strip_prefix(b" failed: ") {
-        failure(ErrorClass::from_text(rest), name, found);
+        found.add(Observation::failure(ErrorReporter::Sdk, ErrorClass::from_text(rest)), name);
     } else if rest.starts_with(b" rejected arguments") {
-        failure(ErrorClass::InvalidParams, name, found);
+        found.add(Observation::failure(ErrorReporter::Sdk, ErrorClass::InvalidParams), name);
     } else if rest.starts_with(b" not listed") {
-        failure(ErrorClass::UnknownTool, name, found);
+        found.add(Observation::failure(ErrorReporter::Lookup, ErrorClass::UnknownTool), name);
     }
 }
 

@@ -279,11 +279,12 @@ fn name_in_payload(value: Value<'_>) -> Vec<u8> {
     name
 }
 
-/// Recognises mcp-go's records: `mcp.tool` for a handler run, `mcp.request` for any request.
+/// Recognises mcp-go's records: `mcp.tool` for a handler run, `mcp.request` for any request, and
+/// `mcp.rate_limit.denied` for a refused call.
 pub fn mcp_go(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
     let text = record.text;
     let word = &text[..text.iter().position(|b| *b == b' ').unwrap_or(text.len())];
-    if !matches!(word, b"mcp.tool" | b"mcp.request") {
+    if !matches!(word, b"mcp.tool" | b"mcp.request" | b"mcp.rate_limit.denied") {
         return false;
     }
     let facts = RecordFacts::from_record(record);
@@ -294,6 +295,9 @@ pub fn mcp_go(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
         let seen =
             Observation::new(CallFormat::Library, CallPhase::End).with_outcome(failed).with_duration(took);
         found.add(seen, &facts.tool);
+    } else if word == b"mcp.rate_limit.denied" {
+        let seen = Observation::new(CallFormat::Library, CallPhase::End);
+        found.add(seen.with_outcome(Some(ErrorClass::Protocol)), &facts.tool);
     } else if facts.method && failed == Some(ErrorClass::UnknownTool) {
         // No handler ran, so no other line reports this call. The request's duration is not a tool duration.
         found.add(
@@ -301,6 +305,9 @@ pub fn mcp_go(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
             &facts.error_name,
         );
     } else if facts.method {
+        // No handler runs for a refused call.
+        let took =
+            took.filter(|_| failed.is_none() || memmem::find(record.raw(), b"rate limit exceeded").is_none());
         found.add(
             Observation::new(CallFormat::Request, CallPhase::End).with_outcome(failed).with_duration(took),
             &facts.error_name,

@@ -120,6 +120,9 @@ pub struct ToolCall {
     pub errors: u16,
     /// Formats that have reported its duration.
     pub durations: u16,
+    /// Bit set of the [reporters](super::observation::ErrorReporter) that have logged its failure.
+    #[serde(default)]
+    pub reporters: u8,
     /// Wording hashes of its first record and of its end record.
     pub views: (u32, u32),
     /// The duration, if reported.
@@ -157,6 +160,7 @@ impl ToolCall {
             ends: 0,
             errors: 0,
             durations: 0,
+            reporters: 0,
             views: (0, 0),
             duration: None,
             class: None,
