@@ -649,3 +649,28 @@ fn error_lines_merge_only_across_reporters() {
         ("ship 1/1/0", &format!("Handler called: call_tool ship with {{}}\n{unknown}")),
     ]);
 }
+
+#[test]
+fn rewritten_export_has_the_same_counts() {
+    let tools = extract_with("");
+    let mut wrong = Vec::new();
+    for (file, deployment) in all_logs().into_iter().zip([None, Some("a")].into_iter().cycle()) {
+        let first = export(&*tools, &read(&file), Feed { deployment, ..Feed::default() });
+        let mut rewritten = String::new();
+        for line in lines_of(&first) {
+            let mut sorted: BTreeMap<String, Json> = serde_json::from_slice(line).expect("an export is JSON");
+            if let Some(Json::String(time)) = sorted.get_mut("timestamp") {
+                time.replace_range(26.., "+00:00");
+            }
+            for key in ["level", "tool", "tool_call", "tool_error"] {
+                sorted.entry(key.to_owned()).or_default();
+            }
+            rewritten += &(serde_json::to_string(&sorted).expect("JSON") + "\n");
+        }
+        let [expected, found] = [&read(&file)[..], rewritten.as_bytes()].map(|log| counted(&*tools, log).0);
+        if found != expected {
+            wrong.push(format!("{file}: {found:?}, expected {expected:?}"));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}

@@ -355,6 +355,10 @@ impl Scan for Extract {
                 state.mark_exported(&batch.partition.origin.origin);
                 walk.containers.clear();
             }
+            if is_extracted && state.may_be_rewritten() && own_export::implies_rewritten(batch, at) {
+                state.mark_rewritten();
+                walk.containers.clear();
+            }
             let time = clock(row.engine_time, row.timestamp);
             if (time != NO_TIME && time >= state.due) || row.key.seq >= state.due_seq {
                 self.expire(state, time, row.key.seq, at, &mut walk.synthetic);
@@ -369,7 +373,9 @@ impl Scan for Extract {
                 }
                 self.recognise(batch, &row, &mut walk.scratch);
             }
-            if walk.scratch.seen.is_empty() || state.exported && own_export::mark_if_exported(batch, at) {
+            if walk.scratch.seen.is_empty()
+                || state.exported && own_export::mark_if_exported(batch, at, state.rewritten)
+            {
                 continue;
             }
             self.correlate(state, batch, at, &mut walk);
@@ -386,6 +392,7 @@ impl Scan for Extract {
         let mut synthetic = Vec::new();
         let at = batch.rows.len();
         state.exported &= matches!(reason, FlushReason::Idle | FlushReason::LivePause);
+        state.rewritten &= state.exported;
         for container in 0..state.containers.len() {
             match reason {
                 // Only the container engine's time is comparable with the clock; a line's timestamp may be arbitrary.

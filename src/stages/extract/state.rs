@@ -75,6 +75,8 @@ pub struct ExtractState {
     pub due_seq: u64,
     /// Whether the partition contains mcpp's own export; see `own_export.rs`.
     pub exported: bool,
+    /// Whether another tool has rewritten that export.
+    pub rewritten: bool,
     /// Number of names that triggers the next compaction.
     compact_at: usize,
 }
@@ -88,6 +90,7 @@ impl Default for ExtractState {
             due: Nanos::MAX,
             due_seq: u64::MAX,
             exported: false,
+            rewritten: false,
             compact_at: MAX_NAMES,
         }
     }
@@ -160,6 +163,18 @@ impl ExtractState {
             self.containers.remove(at);
             self.refresh();
         }
+    }
+
+    /// Whether to look for a rewritten export. An export from which nothing was extracted needs no such check.
+    pub fn may_be_rewritten(&self) -> bool {
+        !self.rewritten && (!self.exported || !self.containers.is_empty())
+    }
+
+    /// Marks the partition as a rewritten export, and discards the calls of all its deployments.
+    pub fn mark_rewritten(&mut self) {
+        (self.exported, self.rewritten) = (true, true);
+        self.containers.clear();
+        self.refresh();
     }
 
     /// Recomputes the next deadline and the number of open calls.
@@ -250,7 +265,10 @@ impl StageState for ExtractState {
             })
             .collect();
         let names: Vec<&str> = self.names.list.iter().map(|name| &**name).collect();
-        json!({ "version": VERSION, "names": names, "containers": containers, "exported": self.exported })
+        json!({
+            "version": VERSION, "names": names, "containers": containers,
+            "exported": self.exported, "rewritten": self.rewritten,
+        })
     }
 
     fn restore(saved: &Value) -> Result<Self, String> {
@@ -289,13 +307,16 @@ impl StageState for ExtractState {
             containers: Vec<SavedContainer>,
             #[serde(default)]
             exported: bool,
+            #[serde(default)]
+            rewritten: bool,
         }
         match saved["version"].as_u64() {
             Some(VERSION) => {}
             version => return Err(format!("tool calls saved as version {version:?}, not {VERSION}")),
         }
         let saved = <Saved as serde::Deserialize>::deserialize(saved).map_err(|e| e.to_string())?;
-        let mut state = ExtractState { exported: saved.exported, ..ExtractState::default() };
+        let mut state =
+            ExtractState { exported: saved.exported, rewritten: saved.rewritten, ..ExtractState::default() };
         for name in &saved.names {
             ToolNames::intern(&mut state.names, name.as_bytes());
         }

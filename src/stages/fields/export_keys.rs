@@ -87,6 +87,21 @@ pub fn may_be_export(line: &[u8]) -> bool {
         && parse_header(line, &mut members.iter()).is_some_and(|head| !head.has_stray_alias)
 }
 
+/// Whether a line may be an exported record after another tool has changed its key order, time format or nulls.
+pub fn may_be_rewritten_export(line: &[u8]) -> bool {
+    let (mut has_message, mut fits) = (false, true);
+    let end = json::members(line, |m| match (&line[m.key.0..m.key.1], m.kind) {
+        (b"message", JsonType::String | JsonType::Null) => has_message = true,
+        (b"level", JsonType::String) => {
+            let value = &line[m.value.0 + 1..m.value.1 - 1];
+            fits &= value.is_empty() || Level::ALL.iter().any(|level| level.as_str().as_bytes() == value);
+        }
+        (b"level", kind) => fits &= kind == JsonType::Null,
+        _ => {}
+    });
+    end.is_some() && has_message && fits
+}
+
 /// Whether the text has the export's timestamp format: `2026-11-22T12:00:00.000000001Z`.
 fn is_time(text: &[u8]) -> bool {
     text.len() == 30 && text[19] == b'.' && text[29] == b'Z'
