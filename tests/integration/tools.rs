@@ -313,6 +313,14 @@ fn check(case: &Json, events: &[Event], failures: &mut Vec<String>) {
     if nameless > unnamed("durations") || !right {
         say(format!("{named} durations and {nameless} without a name, stated {stated}"));
     }
+    let all = [count(events, |e| e.call), count(events, |e| !e.error.is_empty()), found];
+    for (key, found) in ["calls", "errors", "durations"].into_iter().zip(all) {
+        let (stated, found) = (&case["total"][key], found.values().sum::<u64>());
+        let bound = |at: usize| stated.as_u64().or(stated[at].as_u64()).unwrap_or(found);
+        if !(bound(0)..=bound(1)).contains(&found) {
+            say(format!("{found} {key} in total, stated {stated}"));
+        }
+    }
     for (tool, seconds) in case["seconds"].as_object().into_iter().flatten() {
         let mut stated: Vec<f64> =
             seconds.as_array().expect("a list").iter().filter_map(Json::as_f64).collect();
@@ -361,6 +369,13 @@ const LESS: &[(&str, [u64; 3])] = &[
     ("mcp-go/http-withlogger-text.stderr.log", [10, 4, 9]),
     ("mcp-go/http-withlogger-text-legacy.stderr.log", [10, 4, 9]),
     ("mcp-go/http-withlogger-default.stderr.log", [10, 4, 9]),
+    ("mcp-go19/http-slog-json.stderr.log", [10, 4, 9]),
+    ("contextforge/json-info.stderr.log", [10, 4, 9]),
+    // These gateways refuse some requests before they become calls.
+    ("mcpo/silent-behind.stderr.log", [8, 2, 0]),
+    ("litellm/info.stdout.log", [9, 4, 0]),
+    // Error results are logged only at trace.
+    ("rmcp316/http-debug.stdout.log", [10, 2, 10]),
     // Handler wrappers miss unknown tools and invalid arguments, and some miss error results.
     ("mcp-go/http-middleware-log.stderr.log", [9, 3, 9]),
     ("mcp-go/http-hooks-example.stderr.log", [10, 2, 10]),
@@ -373,6 +388,7 @@ const LESS: &[(&str, [u64; 3])] = &[
     ("ts-sdk/http-console.stderr.log", [10, 4, 6]),
     ("ts-sdk/stdio-console.stderr.log", [10, 4, 6]),
     ("ts-sdk/http-debug.stderr.log", [10, 4, 6]),
+    ("ts-server26/http-console.stderr.log", [10, 4, 6]),
     // One container's streams, stored in two files.
     ("ts-sdk/http-winston-simple.stdout.log", [10, 4, 6]),
     ("ts-sdk/http-winston-simple.stderr.log", [4, 4, 4]),
@@ -673,4 +689,88 @@ fn rewritten_export_has_the_same_counts() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn gateways_and_servers_are_recognised() {
+    assert_totals(&[
+        // rmcp's pretty format, at debug and at trace.
+        ("? 2/1/2", r#"  2026-05-01T08:00:00.100000Z DEBUG rmcp::service: received request, id: 1, method: "tools/call"
+    at src/service.rs:9
+
+  2026-05-01T08:00:00.200000Z DEBUG rmcp::service: received request, id: 2, method: "tools/call"
+  2026-05-01T08:00:00.300000Z  WARN rmcp::service: response error, id: 9, error: ErrorData { code: ErrorCode(-32601) }
+  2026-05-01T08:00:00.400000Z  WARN rmcp::service: response error, id: 2, error: ErrorData { code: ErrorCode(-32603) }
+  2026-05-01T08:00:00.500000Z DEBUG rmcp::service: response message, id: 1
+    at src/service.rs:9"#),
+        ("ship 1/1/1", r#"  2026-05-01T08:00:00.100000Z DEBUG rmcp::service: received request, id: 1, method: "tools/call"
+  2026-05-01T08:00:00.200000Z TRACE rmcp::service: received request payload, id: 1, request: CallToolRequest(Request { name: "ship" })
+  2026-05-01T08:00:00.300000Z DEBUG rmcp::service: response message, id: 1
+  2026-05-01T08:00:00.400000Z TRACE rmcp::service: response message payload, id: 1, result: CallToolResult(CallToolResult { is_error: Some(true) })"#),
+        // mcpo, with its server's lines.
+        ("ship 2/1/0", "Calling endpoint: ship, with no args
+Processing request of type CallToolRequest
+Calling endpoint: ship, with args: {'n': 1}
+Error calling tool 'ship'
+MCP Error calling ship: Traceback (most recent call last):"),
+        // LiteLLM.
+        ("gone 0/1/0, ship 1/1/0", "08:00:00 - LiteLLM:INFO: client.py:1 - MCP client calling tool 'ship'
+08:00:01 - LiteLLM:ERROR: client.py:2 - MCP client call_tool failed - Error Type: OSError, Error: reset, Tool: ship, Server: s
+08:00:02 - LiteLLM:ERROR: operations.py:3 - HTTPException in MCP tool call: 404: Tool 'gone' not found"),
+        // ContextForge as text.
+        ("shop-ship 1/1/0", "2026-05-01T08:00:00 - mcpgateway.services.tool_service - INFO - Invoking tool: shop-ship with arguments: None
+2026-05-01T08:00:00 - mcpgateway.services.structured_logger - INFO - [tool_service] MCP tool call started: ship
+2026-05-01T08:00:00 - mcpgateway.services.structured_logger - ERROR - [tool_service] Tool 'shop-ship' invocation failed"),
+        // MCP Toolbox as JSON.
+        ("gone 1/1/0", r#"{"severity":"DEBUG","message":"tool name: gone"}
+{"severity":"DEBUG","message":"invalid tool name: tool with name \"gone\" does not exist"}"#),
+        // Lasso.
+        ("shop_ship 3/3/0", &"Processing request of type CallToolRequest
+Executing dynamic tool 'shop_ship' (proxied from shop/ship)
+Calling tool shop/ship
+Error executing dynamic tool 'shop_ship': closed\n".repeat(3)),
+        // mcp-hub.
+        ("gone 0/1/0, quote 0/1/0, ship 2/0/2", r#"{"type":"error","message":"Tool not found","data":{"server":"shop","tool":"gone"},"code":"TOOL_ERROR"}
+{"type":"debug","message":"Error executing tools 'quote': closed","data":{}}
+{"type":"warn","message":"shop stderr: INFO Tool 'ship' completed in 3ms\nINFO Tool 'ship' completed in 4ms","data":{}}"#),
+        // mcp-remote.
+        ("? 1/0/0", "[7] [Local→Remote] tools/call\n[2026-05-01T08:00:00.000Z][7] [Local→Remote] tools/call"),
+        // supergateway.
+        ("quote 1/0/1, ship 1/1/0", r#"[supergateway] Stdio → SSE: {
+  method: 'tools/call',
+  params: { arguments: { name: 'x}' }, name: 'ship' },
+  jsonrpc: '2.0',
+  id: 'a'
+}
+[supergateway] Response: {"jsonrpc":"2.0","id":"a","error":{"code":-32603,"message":"x"}}
+[supergateway] Child stderr: [05/01/26 08:00:00] INFO     Tool 'quote' completed in   timing.py:12
+                             3.50ms"#),
+        // n8n-mcp.
+        ("ship 3/3/0", &"[2026-05-01T08:00:00.000Z] [n8n-mcp] [INFO] Tool call received { toolName: 'ship', n: 1 }
+[2026-05-01T08:00:00.000Z] [n8n-mcp] [DEBUG] Executing tool: ship { n: 1 }
+[2026-05-01T08:00:00.000Z] [n8n-mcp] [INFO] Tool execution: ship { n: 1 }
+[2026-05-01T08:00:00.000Z] [n8n-mcp] [ERROR] Error executing tool ship TypeError: x\n".repeat(3)),
+        // Serena.
+        ("find_file 2/2/2", "INFO  2026-05-01 08:00:00,100 [Task-1:init] serena.task_executor:stop:3 - Task-1:init completed in 0.100 seconds
+INFO  2026-05-01 08:00:00,200 [Task-2:FindFileTool] serena.task_executor:start:2 - Task-2:FindFileTool starting ...
+ERROR 2026-05-01 08:00:00,250 [Task-2:FindFileTool] serena.tools.tools_base:task:4 - Error executing tool: no project
+INFO  2026-05-01 08:00:00,300 [Task-2:FindFileTool] serena.task_executor:stop:3 - Task-2:FindFileTool completed in 0.100 seconds
+INFO  2026-05-01 08:00:00,400 [Task-3:FindFileTool] serena.task_executor:start:2 - Task-3:FindFileTool starting ...
+ERROR 2026-05-01 08:00:00,500 [Task-3:FindFileTool] serena.task_executor:exit:3 - Task-3:FindFileTool failed after 0.100 seconds
+ERROR 2026-05-01 08:00:00,500 [Task-3:FindFileTool] serena.task_executor:run:5 - Error during execution of Task-3:FindFileTool: x"),
+        // kubernetes-mcp-server.
+        ("pods_get 1/0/0", r#"I0501 08:00:00.000001       1 middleware.go:9] "mcp tool call: pods_get(map[name:a])""#),
+        // git-mcp-server.
+        ("git_log 1/1/1", r#"{"level":30,"requestId":"A","operation":"HandleToolRequest","toolName":"git_log","metrics":{"durationMs":4.5,"isSuccess":false},"msg":"Tool execution finished."}
+{"level":50,"requestId":"A","operation":"HandleToolRequest","toolName":"git_log","error":"x","msg":"Tool execution failed"}
+{"level":50,"requestId":"A","operation":"tool:git_log","toolName":"git_log","msg":"Error in tool:git_log: x"}"#),
+        // Envoy AI Gateway.
+        ("ship 2/1/2", r#"{"duration":7,"mcp.method.name":"tools/call","mcp.tool.name":"ship","response_code":200,"start_time":"2026-05-01T08:00:00.1Z"}
+{"duration":7,"mcp.method.name":"tools/call","mcp.tool.name":"ship","response_code":503,"start_time":"2026-05-01T08:00:00.2Z"}"#),
+        // agentgateway.
+        ("ship 1/1/1", "2026-05-01T08:00:00.000001Z\tinfo\trequest http.status=200 protocol=mcp mcp.method.name=tools/call \
+             gen_ai.tool.name=ship mcp.error.code=-32602 duration=4ms"),
+        // ToolHive.
+        ("ship 1/1/1", r#"{"msg":"audit_event","audit_id":"1","type":"mcp_tool_call","outcome":"denied","target":{"name":"ship"},"metadata":{"extra":{"duration_ms":1}}}"#),
+    ]);
 }

@@ -204,9 +204,10 @@ const GO_MIDDLEWARE: SuggestedFix = SuggestedFix {
 
 const RUST_DEBUG: SuggestedFix = SuggestedFix {
     id: "rmcp_debug",
-    description: "enable rmcp request logging, if the server's tracing subscriber reads RUST_LOG",
+    description: "enable rmcp request logging, if the server's tracing subscriber reads RUST_LOG; \
+           the log then contains arguments and results",
     target: PasteTarget::Environment,
-    snippet: "RUST_LOG=info,rmcp=debug",
+    snippet: "RUST_LOG=info,rmcp=trace",
     enables: [true, true, false],
 };
 
@@ -334,8 +335,8 @@ pub(super) const SERVERS: &[ServerKind] = &[
         markers: &["rmcp::", "RUST_BACKTRACE"],
         variables: &["RUST_LOG", "RUST_VERSION"],
         reasons: [
-            "rmcp logs requests at debug only",
-            "rmcp identifies failed requests at debug only",
+            "rmcp logs requests at debug, and their tool names at trace",
+            "rmcp logs error results at trace only",
             "rmcp does not measure calls",
         ],
         fixes: &[&RUST_DEBUG, &LINE],

@@ -115,6 +115,7 @@ fn snippets_enable_the_promised_signals() {
         ("fastmcp_detailed_timing", recorded("fastmcp3/http-detailed-timing.stderr.log")),
         ("fastmcp_detailed_timing", recorded("fastmcp4/http-detailed-timing.stderr.log")),
         ("rmcp_debug", recorded("rmcp/full-debug.stdout.log")),
+        ("rmcp_debug", recorded("rmcp316/http-trace.stdout.log")),
         ("java_debug", recorded("spring-ai1/debug.stdout.log")),
         // The output of each snippet when run.
         (
@@ -186,7 +187,7 @@ fn container_details_complement_the_log() {
         (with_variables(&[python]), printed, "Python's", &["python_line", "python_unbuffered"]),
         (with_variables(&[python, ("PYTHONUNBUFFERED", "1")]), printed, "Python's", &["python_line"]),
         (Details { tty: true, ..with_variables(&[python]) }, printed, "Python's", &["python_line"]),
-        (with_variables(&[("RUST_LOG", "info,rmcp=debug")]), printed, "rmcp", &["line"]),
+        (with_variables(&[("RUST_LOG", "info,rmcp=trace")]), printed, "rmcp", &["line"]),
         (
             Details { transport: Some("stdio".to_owned()), ..Details::default() },
             printed,

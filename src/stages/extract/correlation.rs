@@ -382,7 +382,10 @@ impl ContainerCalls {
             None
         } else {
             let running = |call: &ToolCall| same(call) || call.is_unnamed_failure(name, record);
-            self.open.iter().position(running).map(CallSlot::Open).or_else(|| {
+            // Calls whose ends are not logged stay open after they return, so the newest one is the running one.
+            let endless = (CallFormat::Gateway.bit() | CallFormat::Handler.bit()) & !self.end_formats;
+            let newest = self.open.iter().rposition(|call| call.starts & endless != 0 && same(call));
+            newest.or_else(|| self.open.iter().position(running)).map(CallSlot::Open).or_else(|| {
                 let matches_finished = |call: &ToolCall| {
                     let is_candidate = call.matches_name(name) && call.errors & bit == 0;
                     let reworded = reporter == 0 && call.views.0 != seen.wording;
@@ -468,7 +471,9 @@ impl ContainerCalls {
 
 /// Whether an end can be matched only by request id, because responses to other requests look the same.
 fn needs_id_match(seen: &Observation) -> bool {
-    seen.format == CallFormat::Rpc || (seen.format == CallFormat::Library && seen.id != 0 && seen.parent == 0)
+    let is_rmcp =
+        matches!(seen.format, CallFormat::Library | CallFormat::Request) && seen.id != 0 && seen.parent == 0;
+    seen.format == CallFormat::Rpc || is_rmcp
 }
 
 /// Updates a call with the name and time from another line about it.
@@ -536,7 +541,8 @@ impl ContainerCalls {
                 continue;
             }
             if call.ends & bit == 0 && call.is_near(record, MAX_LINE_GAP) {
-                offer(if call.name == name { 3 } else { 2 }, CallSlot::Open(at));
+                let same_id = seen.id != 0 && call.id == seen.id;
+                offer(2 + u8::from(call.name == name) + 2 * u8::from(same_id), CallSlot::Open(at));
             }
         }
         if seen.phase == CallPhase::Call {
@@ -570,6 +576,10 @@ impl ContainerCalls {
             }
             let same_id = own && seen.id != 0 && seen.id == call.id;
             if needs_id_match(seen) && !same_id {
+                continue;
+            }
+            // rmcp logs the payload, which has the outcome, after the summary of a response.
+            if same_id && seen.format == CallFormat::Request && call.starts & CallFormat::Library.bit() != 0 {
                 continue;
             }
             if seen.format == CallFormat::Rpc && !directions_match(call.views.0, seen.wording) {
@@ -795,7 +805,7 @@ impl ContainerCalls {
         let may_follow =
             matches!(seen.format, CallFormat::Structured | CallFormat::KeyValue | CallFormat::Request);
         let is_first = !self.waited_for_name && outcome.call && call.name == NAMELESS;
-        if !may_follow || !is_first || matches!(found, Some(CallSlot::Done(_))) {
+        if !may_follow || needs_id_match(seen) || !is_first || matches!(found, Some(CallSlot::Done(_))) {
             return false;
         }
         self.waited_for_name = true;

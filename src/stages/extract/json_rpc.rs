@@ -9,6 +9,7 @@ use memchr::memmem;
 use crate::event::json::{self, JsonType};
 use crate::event::{Cell, Value, escape};
 
+use super::js_object;
 use super::observation::{CallFormat, CallPhase, ErrorClass, Observation, Observations, hash, wording};
 use super::record::RecordView;
 
@@ -17,6 +18,9 @@ const MAX_ATTEMPTS: usize = 48;
 
 /// Maximum number of messages read from one record.
 const MAX_MESSAGES: usize = 100;
+
+/// Maximum number of JavaScript objects around a message.
+const MAX_WRAPPERS: usize = 2;
 
 /// The word that every message contains.
 pub const MARKER: &[u8] = b"jsonrpc";
@@ -63,6 +67,12 @@ fn scan(text: &[u8], found: &mut Observations<'_>) {
     let Some(word) = memmem::find(text, MARKER) else { return };
     if text[word + MARKER.len()..].starts_with(b"='") && parse_python_repr(text, found) {
         return;
+    }
+    if text[word + MARKER.len()..].starts_with(b": '")
+        && let Some(at) = js_object::start(text)
+    {
+        let view = wording(CallFormat::Rpc, &text[..at]) << 2 | direction(&text[..at]);
+        return parse_js_object(&text[at..], view, MAX_WRAPPERS, found);
     }
     // A field that is still quoted: `data="{\"jsonrpc\":…"`.
     if text[..word].ends_with(b"\\\"") || text[..word].ends_with(b"\\u0022") {
@@ -172,6 +182,36 @@ fn parse_python_repr(text: &[u8], found: &mut Observations<'_>) -> bool {
         return false;
     }
     true
+}
+
+/// Parses a message that Node has printed, `{ jsonrpc: '2.0', id: 4, … }`, inside up to `wrappers` other objects.
+fn parse_js_object(object: &[u8], view: u32, wrappers: usize, found: &mut Observations<'_>) {
+    let member = |name: &[u8]| js_object::member(object, name);
+    if member(MARKER).is_empty() {
+        js_object::members(object, |_, inner| {
+            if wrappers > 0 && found.seen.len() < MAX_MESSAGES {
+                parse_js_object(inner, view, wrappers - 1, found);
+            }
+        });
+        return;
+    }
+    // The other message of the pair may be JSON.
+    let id = member(b"id");
+    let id = js_object::string(id).map_or(hash(id), |id| hash(&[b"\"", id, b"\""].concat()));
+    let seen = |phase| Observation { id, wording: view, ..Observation::new(CallFormat::Rpc, phase) };
+    let (result, error) = (member(b"result"), member(b"error"));
+    if member(b"method") == b"'tools/call'" {
+        match js_object::string(js_object::member(member(b"params"), b"name")) {
+            Some(name) => found.add(seen(CallPhase::Start), name),
+            // A summary of the request must not take precedence over lines that name the tool.
+            None => found.add(Observation::new(CallFormat::Bare, CallPhase::Start), b""),
+        }
+    } else if let Value::Int(code) = js_object::value(js_object::member(error, b"code")) {
+        found.add(seen(CallPhase::End).with_outcome(Some(ErrorClass::from_code(code, error))), b"");
+    } else if !result.is_empty() {
+        let failed = js_object::member(result, b"isError") == b"true";
+        found.add(seen(CallPhase::End).with_outcome(failed.then(|| ErrorClass::from_text(result))), b"");
+    }
 }
 
 /// The relevant members of a message.

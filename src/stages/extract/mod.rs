@@ -11,13 +11,16 @@
 pub mod correlation;
 pub mod custom_rule;
 pub mod duration;
+mod js_object;
 pub mod json_rpc;
 pub mod observation;
 pub mod otel;
 mod own_export;
 pub mod phrases;
 pub mod prefilter;
+mod programs;
 pub mod record;
+mod relayed;
 pub mod rust_tracing;
 pub mod settings;
 pub mod state;
@@ -105,7 +108,8 @@ impl Extract {
     }
 
     /// Runs the recognisers on a record and stores the observations in `scratch`.
-    fn recognise(&self, batch: &Batch, row: &Row, scratch: &mut RecognizerScratch) {
+    fn recognise(&self, batch: &Batch, at: usize, scratch: &mut RecognizerScratch) {
+        let row = &batch.rows[at];
         let RecognizerScratch { text, unescaped: more, names, seen } = scratch;
         let mut found = Observations { names, seen };
         text.clear();
@@ -114,51 +118,24 @@ impl Extract {
         if self.try_rules(batch, row, text, more, &mut found) || !self.tools {
             return;
         }
-        let record = RecordView { batch, row, text };
+        let logger = record::plain(batch.value(at, Field::LOGGER), more);
+        let record = RecordView { batch, row, text, logger };
         let families = self.search.families(batch, row);
-        if families.intersects(FormatFamilies::DOCUMENT) {
-            phrases::document(text, &mut found);
-            if !found.seen.is_empty() {
-                return;
-            }
-        }
-        // Checked first, because its error text may resemble a framework line.
-        if families.intersects(FormatFamilies::METHOD) && structured::middleware(&record, &mut found) {
-            return;
-        }
-        if families.intersects(FormatFamilies::FRAMEWORK) && phrases::framework(text, &mut found) {
-            return;
-        }
-        if families.intersects(FormatFamilies::RPC) {
-            json_rpc::messages(&record, &mut found);
-            if !found.seen.is_empty() {
-                return;
-            }
-        }
-        if families.intersects(FormatFamilies::METHOD.union(FormatFamilies::FIELD))
-            && structured::mcp_go(&record, &mut found)
+        if families.intersects(FormatFamilies::RELAYED)
+            && let Some(messages) = relayed::messages(text)
         {
-            return;
-        }
-        if families.intersects(FormatFamilies::RMCP) && rust_tracing::rmcp(&record, &mut found) {
-            return;
-        }
-        if families.intersects(FormatFamilies::SPAN) && rust_tracing::spans(&record, &mut found) {
-            return;
-        }
-        if families.intersects(FormatFamilies::OTEL) && otel::spans(&record, &mut found) {
-            return;
-        }
-        if families.intersects(FormatFamilies::GATEWAY) {
-            phrases::gateway(text, &mut found);
-            phrases::spring(text, &mut found);
-            if !found.seen.is_empty() {
-                return;
+            // The level and the fields are the gateway's.
+            let row = &Row { level: None, fields_len: 0, ..*row };
+            for text in &messages {
+                recognise_families(
+                    &RecordView { row, text, ..record },
+                    self.search.families_in(text),
+                    &mut found,
+                );
             }
+            return;
         }
-        if families.intersects(FormatFamilies::FIELD.union(FormatFamilies::METHOD)) {
-            structured::record(&record, &mut found);
-        }
+        recognise_families(&record, families, &mut found);
     }
 
     fn try_rules(
@@ -306,6 +283,57 @@ impl Extract {
     }
 }
 
+/// Runs the built-in recognisers of the given families until one accepts the record.
+fn recognise_families(record: &RecordView<'_>, families: FormatFamilies, found: &mut Observations<'_>) {
+    let (text, before) = (record.text, found.seen.len());
+    if families.intersects(FormatFamilies::DOCUMENT) {
+        phrases::document(text, found);
+        if found.seen.len() > before {
+            return;
+        }
+    }
+    // Checked first, because its error text may resemble a framework line.
+    if families.intersects(FormatFamilies::METHOD) && structured::middleware(record, found) {
+        return;
+    }
+    if families.intersects(FormatFamilies::FRAMEWORK) && phrases::framework(text, found) {
+        return;
+    }
+    if families.intersects(FormatFamilies::PROGRAM) && programs::recognise(record, found) {
+        return;
+    }
+    if families.intersects(FormatFamilies::RPC) {
+        json_rpc::messages(record, found);
+        if found.seen.len() > before {
+            return;
+        }
+    }
+    if families.intersects(FormatFamilies::METHOD.union(FormatFamilies::FIELD))
+        && structured::mcp_go(record, found)
+    {
+        return;
+    }
+    if families.intersects(FormatFamilies::RMCP) && rust_tracing::rmcp(record, found) {
+        return;
+    }
+    if families.intersects(FormatFamilies::SPAN) && rust_tracing::spans(record, found) {
+        return;
+    }
+    if families.intersects(FormatFamilies::OTEL) && otel::spans(record, found) {
+        return;
+    }
+    if families.intersects(FormatFamilies::GATEWAY) {
+        phrases::gateway(text, found);
+        phrases::spring(text, found);
+        if found.seen.len() > before {
+            return;
+        }
+    }
+    if families.intersects(FormatFamilies::FIELD.union(FormatFamilies::METHOD)) {
+        structured::record(record, found);
+    }
+}
+
 /// `tool_call: `, `tool_error: `, `tool_duration: ` at the start of a message, which may still be escaped.
 fn document_head(text: &[u8], found: &mut Observations<'_>) -> bool {
     let (phase, rest) = match text {
@@ -371,7 +399,7 @@ impl Scan for Extract {
                 if !hits.any(batch, &row) {
                     continue;
                 }
-                self.recognise(batch, &row, &mut walk.scratch);
+                self.recognise(batch, at, &mut walk.scratch);
             }
             if walk.scratch.seen.is_empty()
                 || state.exported && own_export::mark_if_exported(batch, at, state.rewritten)

@@ -8,19 +8,23 @@ use std::sync::OnceLock;
 
 use memchr::memmem::{self, Finder};
 
+use crate::event::Level;
+
 use super::duration::{self, DurationUnit};
 use super::observation::{
     CallFormat, CallPhase, ErrorClass, ErrorReporter, Observation, Observations, take_name,
 };
+use super::record::first_line;
 
 /// A literal with a lazily built searcher.
-struct Phrase {
+pub(super) struct Phrase {
     text: &'static str,
     finder: OnceLock<Finder<'static>>,
 }
 
 impl Phrase {
-    const fn new(text: &'static str) -> Phrase {
+    /// Creates a phrase.
+    pub(super) const fn new(text: &'static str) -> Phrase {
         Phrase { text, finder: OnceLock::new() }
     }
 
@@ -58,18 +62,28 @@ pub fn begins_with_phrase(line: &[u8]) -> bool {
 
 /// Returns the text after `phrase` if the phrase starts the message or follows a header (`INFO: `, `[x] `,
 /// `logger - `).
-fn after_phrase<'a>(text: &'a [u8], phrase: &Phrase) -> Option<&'a [u8]> {
+pub(super) fn after_phrase<'a>(text: &'a [u8], phrase: &Phrase) -> Option<&'a [u8]> {
     let line = &text[..memchr::memchr(b'\n', text).unwrap_or(text.len())];
     let at = phrase.find(line)?;
     let header = &line[..at];
     let fits = match header.trim_ascii_end().last() {
         None => true,
         Some(b':' | b']' | b')' | b'-' | b'|' | b'>') => header.ends_with(b" ") || header.ends_with(b":"),
-        _ => false,
+        _ => header.trim_ascii_end().rsplit(u8::is_ascii_whitespace).next().is_some_and(is_level),
     };
     // `ToolError: Error calling tool 'x'` quotes an error.
     let quotes = memmem::find(header, b"Error").is_some() || memmem::find(header, b"Exception").is_some();
     (fits && !quotes && header.len() <= 200).then(|| &text[at + phrase.text.len()..])
+}
+
+/// Whether a word is a level in capitals.
+pub(super) fn is_level(word: &[u8]) -> bool {
+    word.len() > 2 && word.iter().all(u8::is_ascii_uppercase) && Level::parse(word).is_some()
+}
+
+/// Whether the text starts with an error as Node prints it after a message: ` TypeError: …`.
+fn starts_with_error(text: &[u8]) -> bool {
+    text.split(|b| *b == b' ').nth(1).is_some_and(|word| word.ends_with(b"Error:"))
 }
 
 /// `'NAME'` at the start of the text, and what follows.
@@ -167,7 +181,7 @@ pub fn framework(text: &[u8], found: &mut Observations<'_>) -> bool {
         }
     } else if let Some(rest) = after_phrase(text, &ERROR_EXECUTING)
         && let Some((name, end)) = take_name(rest)
-        && matches!(rest.get(end), None | Some(b':' | b'\n'))
+        && (matches!(rest.get(end), None | Some(b':' | b'\n')) || starts_with_error(&rest[end..]))
     {
         found.add(Observation::failure(ErrorReporter::Server, ErrorClass::from_text(rest)), name);
     }
@@ -230,10 +244,6 @@ pub fn gateway(text: &[u8], found: &mut Observations<'_>) {
     } else if rest.starts_with(b" with arguments") {
         found.add(Observation::new(CallFormat::Gateway, CallPhase::Start), name);
     }
-}
-
-fn first_line(text: &[u8]) -> &[u8] {
-    &text[..memchr::memchr(b'\n', text).unwrap_or(text.len())]
 }
 
 /// Extracts the tool name from an error text: `Error calling tool 'x'`, `Unknown tool: 'x'`, `tool "x" not found`, or

@@ -4,6 +4,8 @@ use aho_corasick::{AhoCorasick, Input, MatchKind};
 
 use crate::event::{Batch, Row, Span};
 
+use super::relayed;
+
 /// A record about a tool call contains at least one of these. Only the first character may be a quote, so that a JSON
 /// escape before it does not break the match.
 ///
@@ -12,7 +14,8 @@ use crate::event::{Batch, Row, Span};
 pub const LITERALS: &[&str] = &[
     "onrpc",
     "s/call",
-    "ool '",
+    "ool ",
+    "ool]",
     "ool_",
     "\"tool",
     "'tool",
@@ -22,20 +25,45 @@ pub const LITERALS: &[&str] = &[
     "ool.name",
     ".tool",
     "pTool",
-    "l_tool ",
     "Processing requ",
     "lToolRequest(",
     "lToolResult",
-    "alling tool",
+    "alling ",
     "uting tool",
     "nse error",
+    "nse message",
     "te_tool",
     ".busy",
     "_inner",
 ];
 
 /// Escapes that may hide a literal: colour codes inside `tool=`, and quotes as Unicode escapes.
-const ESCAPED_FORMS: &[&str] = &["ool\u{1b}", "ool\\u001b", "ool\\u001B", "u0022", "u0027"];
+const ESCAPED_FORMS: &[&str] = &["ool\u{1b}", "ool\\u001", "u0022", "u0027"];
+
+// With more patterns the SIMD search reads half as many bytes per step.
+const _: () = assert!(LITERALS.len() + ESCAPED_FORMS.len() <= 32);
+
+/// Further literals that select recognisers. Only records with one of [`LITERALS`] are searched for them.
+const REFINEMENTS: &[&str] = &["ool '", "l_tool ", "alling tool", relayed::MARKER];
+
+/// The refinements for [`FormatFamilies::PROGRAM`].
+const PROGRAM_LITERALS: &[&str] = &[
+    "Calling endpoint",
+    "rror calling ",
+    "MCP client ",
+    "tool call: ",
+    "Invoking tool",
+    "dynamic tool",
+    "executing tools",
+    "tool_service",
+    "tool name: ",
+    "Remote]",
+    "\"code",
+    "serena.",
+    "audit_id",
+    "response_code",
+    "http.status",
+];
 
 /// The set of format families that a record may belong to, based on its literals.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -60,13 +88,20 @@ impl FormatFamilies {
     pub const SPAN: FormatFamilies = FormatFamilies(1 << 7);
     /// OpenTelemetry spans.
     pub const OTEL: FormatFamilies = FormatFamilies(1 << 8);
-    /// All families.
-    pub const ALL: FormatFamilies = FormatFamilies(u16::MAX);
+    /// The families above, which are tried if literals cannot decide.
+    pub const GENERAL: FormatFamilies = FormatFamilies((1 << 9) - 1);
+    /// Particular gateways and servers.
+    pub const PROGRAM: FormatFamilies = FormatFamilies(1 << 9);
+    /// A server's output inside a gateway's record.
+    pub const RELAYED: FormatFamilies = FormatFamilies(1 << 10);
 
     fn from_literal(literal: &str) -> FormatFamilies {
         match literal {
             "onrpc" => FormatFamilies::RPC,
-            "s/call" => FormatFamilies::METHOD.union(FormatFamilies::FRAMEWORK).union(FormatFamilies::OTEL),
+            "s/call" => FormatFamilies::METHOD
+                .union(FormatFamilies::FRAMEWORK)
+                .union(FormatFamilies::OTEL)
+                .union(FormatFamilies::RMCP),
             "ool '" | "l_tool " | "uting tool" => FormatFamilies::FRAMEWORK,
             "ool_" => FormatFamilies::DOCUMENT.union(FormatFamilies::FIELD),
             "ool:" => FormatFamilies::FIELD.union(FormatFamilies::GATEWAY),
@@ -77,10 +112,13 @@ impl FormatFamilies {
             "alling tool" => {
                 FormatFamilies::GATEWAY.union(FormatFamilies::FIELD).union(FormatFamilies::FRAMEWORK)
             }
-            "nse error" => FormatFamilies::RMCP,
+            "nse error" | "nse message" => FormatFamilies::RMCP,
             "te_tool" => FormatFamilies::OTEL.union(FormatFamilies::SPAN),
             ".busy" | "_inner" => FormatFamilies::SPAN,
-            _ => FormatFamilies::ALL,
+            "ool " | "ool]" | "alling " => FormatFamilies(0),
+            relayed::MARKER => FormatFamilies::RELAYED,
+            _ if PROGRAM_LITERALS.contains(&literal) => FormatFamilies::PROGRAM,
+            _ => FormatFamilies::GENERAL,
         }
     }
 
@@ -115,12 +153,13 @@ impl FamilySearch {
         if tools {
             literals.extend(known());
         }
+        let refined = || known().chain(REFINEMENTS.iter().chain(PROGRAM_LITERALS).copied());
         // Leftmost matching enables the SIMD searcher.
         let first = AhoCorasick::builder().match_kind(MatchKind::LeftmostFirst).build(&literals);
         FamilySearch {
             first: first.expect("a few short literals make an automaton"),
-            classifier: AhoCorasick::new(known()).expect("a few short literals make an automaton"),
-            families: known().map(FormatFamilies::from_literal).collect(),
+            classifier: AhoCorasick::new(refined()).expect("a few short literals make an automaton"),
+            families: refined().map(FormatFamilies::from_literal).collect(),
             all,
         }
     }
@@ -132,19 +171,22 @@ impl FamilySearch {
 
     /// Returns the families whose literals occur in a record.
     pub fn families(&self, batch: &Batch, row: &Row) -> FormatFamilies {
-        if self.all {
-            return FormatFamilies::ALL;
-        }
-        let mut families = FormatFamilies(0);
+        let mut families = if self.all { FormatFamilies::GENERAL } else { FormatFamilies(0) };
         for span in [row.raw, row.message] {
-            for found in self.classifier.find_overlapping_iter(batch.text.stored(span)) {
-                families = families.union(self.families[found.pattern().as_usize()]);
-            }
+            families = families.union(self.families_in(batch.text.stored(span)));
             if is_within(row.message, row.raw) {
                 break;
             }
         }
         families
+    }
+
+    /// Returns the families whose literals occur in a text.
+    pub fn families_in(&self, text: &[u8]) -> FormatFamilies {
+        let found = self.classifier.find_overlapping_iter(text);
+        found
+            .map(|found| self.families[found.pattern().as_usize()])
+            .fold(FormatFamilies(0), FormatFamilies::union)
     }
 }
 

@@ -4,6 +4,8 @@ use crate::event::json::{self, JsonType};
 use crate::event::{Batch, Cell, Row, Value, escape};
 use crate::lexer::key_value::{FieldValue, closing_quote, key_start, unquoted_value};
 
+use super::js_object;
+
 /// Maximum object nesting depth searched for fields.
 const MAX_DEPTH: usize = 4;
 
@@ -16,10 +18,12 @@ pub struct RecordView<'a> {
     pub row: &'a Row,
     /// The message without escapes and colours.
     pub text: &'a [u8],
+    /// The logger name; empty if there is none.
+    pub logger: &'a [u8],
 }
 
 /// Wrapper objects that loggers put fields in. Their members are treated as top-level fields.
-const BUNDLES: [&[u8]; 19] = [
+const BUNDLES: [&[u8]; 20] = [
     b"fields",
     b"extra",
     b"context",
@@ -29,6 +33,7 @@ const BUNDLES: [&[u8]; 19] = [
     b"attrs",
     b"meta",
     b"metadata",
+    b"metrics",
     b"props",
     b"properties",
     b"labels",
@@ -66,10 +71,21 @@ impl<'a> RecordView<'a> {
         } else if let Some(at) = python_dict(self.text) {
             dict(&self.text[at..], f);
             pairs(&self.text[..at], f);
+        } else if let Some(at) = js_object::start(self.text) {
+            js_object::members(&self.text[at..], |key, value| f(key, js_object::value(value)));
+            return pairs(&self.text[..at], f);
         } else {
             pairs(self.text, f);
         }
         indented_fields(self.text, f);
+    }
+
+    /// Returns a parsed text field as stored; empty if it is missing.
+    pub fn word(&self, name: &[u8]) -> &'a [u8] {
+        match self.batch.own_value(self.row, name) {
+            Value::Text(text) | Value::Escaped(text) => text,
+            _ => b"",
+        }
     }
 
     /// Returns the value of the first of `names` that exists. `a.b` matches nested fields.
@@ -88,6 +104,11 @@ impl<'a> RecordView<'a> {
         });
         found
     }
+}
+
+/// Returns the text before the first newline.
+pub fn first_line(text: &[u8]) -> &[u8] {
+    &text[..memchr::memchr(b'\n', text).unwrap_or(text.len())]
 }
 
 /// Returns the range of a JSON object that ends the message.
@@ -198,7 +219,9 @@ fn dict<'a>(text: &'a [u8], f: &mut dyn FnMut(&[u8], Value<'a>)) {
 
 /// Calls `f` for every indented `key: value` below the first line, as pino-pretty writes fields.
 fn indented_fields<'a>(text: &'a [u8], f: &mut dyn FnMut(&[u8], Value<'a>)) {
-    for line in text.split(|b| *b == b'\n').skip(1).take(40) {
+    for end in memchr::memchr_iter(b'\n', text).take(40) {
+        let rest = &text[end + 1..];
+        let line = first_line(rest);
         let inner = line.trim_ascii();
         let indent = line.len() - line.trim_ascii_start().len();
         let Some(colon) = memchr::memchr(b':', inner) else { continue };
@@ -211,6 +234,7 @@ fn indented_fields<'a>(text: &'a [u8], f: &mut dyn FnMut(&[u8], Value<'a>)) {
         let value = &inner[colon + 2..];
         match value {
             [b'"', inside @ .., b'"'] => f(key, Value::Escaped(inside)),
+            b"{" if BUNDLES.contains(&key) => object(b"", &rest[indent + colon + 2..], 0, f),
             b"true" => f(key, Value::Bool(true)),
             b"false" => f(key, Value::Bool(false)),
             [b'0'..=b'9' | b'-', ..] => f(key, json::parse_number(value)),

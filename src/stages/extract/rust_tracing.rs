@@ -14,6 +14,9 @@ use super::record::{RecordView, pairs, plain};
 
 /// Recognises rmcp's `received request`, `response message` and `response error`. Returns whether the record is one of
 /// these.
+///
+/// From rmcp 3.13 on, the debug lines have only id and method. They are a less complete format than the payloads, which
+/// follow at trace level.
 pub fn rmcp(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
     let text = record.text;
     let phase = if text.starts_with(b"received request") {
@@ -24,7 +27,8 @@ pub fn rmcp(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
         return false;
     };
     let mut scratch = Vec::new();
-    let id = match record.field(&[b"id", b"fields.id"]) {
+    let pretty_id = pretty_id(text);
+    let id = match pretty_id.map_or_else(|| record.field(&[b"id", b"fields.id"]), Value::Text) {
         Value::Int(n) => hash(n.to_string().as_bytes()),
         value => Some(plain(value, &mut scratch)).filter(|id| !id.is_empty()).map_or(0, hash),
     };
@@ -33,6 +37,7 @@ pub fn rmcp(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
     }
     let mut seen = Observation::new(CallFormat::Library, phase);
     seen.id = id;
+    let summary = Observation { id, ..Observation::new(CallFormat::Request, phase) };
     let mut whole = Vec::new();
     let body: &[u8] = match record.field(&[
         b"request",
@@ -42,6 +47,7 @@ pub fn rmcp(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
         b"error",
         b"fields.error",
     ]) {
+        _ if pretty_id.is_some() => text,
         // The value was cut at its first space; the message has all of it.
         Value::Text(part) if memmem::find(text, part).is_some() => text,
         Value::Missing | Value::Json(_) => text,
@@ -49,19 +55,35 @@ pub fn rmcp(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
     };
     let debug = |word: &str| memmem::find(body, word.as_bytes());
     if phase == CallPhase::Start {
-        let Some(at) = debug("CallToolRequest(") else { return true };
+        let Some(at) = debug("CallToolRequest(") else {
+            let method = plain(record.field(&[b"method", b"fields.method"]), &mut scratch);
+            if method == b"tools/call" || debug(", method: \"tools/call\"").is_some() {
+                found.add(summary, b"");
+            }
+            return true;
+        };
         let name = memmem::find(&body[at..], b"name: \"").map(|n| &body[at + n + 7..]);
         let name = name.and_then(|rest| rest.get(..memchr::memchr(b'"', rest)?)).unwrap_or_default();
-        seen.wording = hash(&body[at..]) as u32;
         found.add(seen, name);
     } else if text.starts_with(b"response error") {
         let code = debug("ErrorCode(").and_then(|at| number(&body[at + 10..])).unwrap_or(0);
-        found.add(seen.with_outcome(Some(ErrorClass::from_code(code, body))), b"");
+        // This line is the same in both formats.
+        for seen in [seen, summary] {
+            found.add(seen.with_outcome(Some(ErrorClass::from_code(code, body))), b"");
+        }
     } else if debug("CallToolResult").is_some() {
         let failed = debug("is_error: Some(true)").map(|_| ErrorClass::from_text(body));
         found.add(seen.with_outcome(failed), b"");
+    } else {
+        found.add(summary, b"");
     }
     true
+}
+
+/// Returns the request id in the pretty format: `received request, id: 3, …`.
+fn pretty_id(text: &[u8]) -> Option<&[u8]> {
+    let words = text.iter().position(|b| !b.is_ascii_lowercase() && *b != b' ')?;
+    text[words..].strip_prefix(b", id: ")?.split(|b| matches!(b, b',' | b'\n' | b'\r')).next()
 }
 
 fn number(text: &[u8]) -> Option<i64> {

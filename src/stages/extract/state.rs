@@ -131,7 +131,7 @@ impl ContainerCalls {
     pub fn in_flight(&self) -> Option<impl Iterator<Item = &ToolCall>> {
         let shows = |call: &&ToolCall| self.end_formats & call.starts != 0 && call.unnamed.is_none();
         let known = self.open.iter().chain(&self.done).any(|call| shows(&call));
-        known.then(|| self.open.iter().filter(shows))
+        known.then(|| self.open.iter().filter(shows).filter(|call| !call.failed))
     }
 }
 

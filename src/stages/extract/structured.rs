@@ -30,6 +30,8 @@ struct RecordFacts<'a> {
     /// The outcome that the fields report.
     outcome: Option<FieldOutcome>,
     logger: bool,
+    /// Whether the record carries the request context of git-mcp-server.
+    in_request: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -110,14 +112,17 @@ impl<'a> RecordFacts<'a> {
             b"name" => self.name = self.name.or(Some(value)),
             b"hostname" | b"pid" => self.logger = true,
             b"event" if self.event.is_empty() => self.event.extend_from_slice(plain(value, scratch)),
+            b"operation" => self.in_request |= plain(value, scratch) == b"HandleToolRequest",
             b"payload" => self.payload = self.payload.or(Some(value)),
             b"method" | b"mcp.method" | b"mcp.method.name" | b"rpc.method" | b"mcp_method" => {
                 self.method |= plain(value, scratch) == b"tools/call";
             }
             b"error" | b"err" | b"exception" | b"error.type" | b"error_type" | b"error_message"
-            | b"errorMessage" | b"error.message" => self.add_error(value, scratch),
+            | b"errorMessage" | b"error.message" | b"mcp.error.code" | b"mcp.error.message" => {
+                self.add_error(value, scratch)
+            }
             b"isError" | b"is_error" | b"iserror" | b"failed" => self.add_flag(value, scratch, false),
-            b"success" | b"ok" | b"succeeded" => self.add_flag(value, scratch, true),
+            b"success" | b"ok" | b"succeeded" | b"isSuccess" => self.add_flag(value, scratch, true),
             b"status" if matches!(value, Value::Int(200..=599)) => {
                 let outcome = if matches!(value, Value::Int(400..)) {
                     FieldOutcome::Failure
@@ -342,6 +347,10 @@ fn mentions_failure(text: &[u8]) -> bool {
 /// A record that names a tool in a field, or `tools/call` as its method.
 pub fn record(record: &RecordView<'_>, found: &mut Observations<'_>) {
     let facts = RecordFacts::from_record(record);
+    // Every record of such a request names the tool, and one has the duration and the outcome.
+    if facts.in_request && (facts.duration.is_none() || facts.outcome.is_none()) {
+        return;
+    }
     let phase = phase_from_message(record.text);
     let prose = &record.text[..record.text.iter().take(80).position(|b| *b == b'{').unwrap_or(0)];
     let is_document = record.raw().trim_ascii_start().first() == Some(&b'{');
