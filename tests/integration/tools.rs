@@ -774,3 +774,83 @@ ERROR 2026-05-01 08:00:00,500 [Task-3:FindFileTool] serena.task_executor:run:5 -
         ("ship 1/1/1", r#"{"msg":"audit_event","audit_id":"1","type":"mcp_tool_call","outcome":"denied","target":{"name":"ship"},"metadata":{"extra":{"duration_ms":1}}}"#),
     ]);
 }
+
+#[test]
+fn repeated_sentences_are_calls() {
+    let logs = [
+        [
+            "[08:00:00.100] INFO (7): tool ship finished in 3ms",
+            "[08:00:00.200] ERROR (7): tool ship failed: no stock",
+        ],
+        ["[success] [shop] Tool `ship` done (3ms)", "[error] [shop] Tool `ship` threw TypeError: x"],
+        [
+            "2026-05-01 08:00:00.100\tINFO\t/app/a.ts:1\tshop\ttool completed { name: 'ship', ms: 3 }",
+            "2026-05-01 08:00:00.200\tERROR\t/app/a.ts:2\tshop\ttool failed { name: 'ship' }",
+        ],
+        [
+            "[2026-05-01T08:00:00.100] [INFO] tools - ship ok 3 ms",
+            "[2026-05-01T08:00:00.200] [WARN] tools - ship error: x",
+        ],
+        [
+            "2026-05-01 08:00:00 info: Executed tool ship in 0.3s",
+            "2026-05-01 08:00:00 error: Tool failed: ship - x",
+        ],
+        [
+            "🔧 Tool called: ship {\"status\":\"failed\"}\n✅ ship completed in 3ms",
+            "🔧 Tool called: ship {}\n❌ ship failed: Tool x not found",
+        ],
+        ["[TOOL] ship({\"a\":1}) → ✓ 3ms", "[TOOL] ship({}) → ✗ no stock"],
+        [
+            "2026/05/01 08:00:00 INFO tool call name=ship took=3ms",
+            "2026/05/01 08:00:00 WARN tool call name=ship err=closed",
+        ],
+        [
+            "Running tool ship\nExecuting tool: ship\nTool ship done: 4 rows in 3ms",
+            "Running tool ship\nError in tool ship: x\nTool ship failed",
+        ],
+    ]
+    .map(|[success, failure]| [success, failure, success, success].join("\n"));
+    assert_totals(&logs.each_ref().map(|log| ("ship 4/1/3", log.as_str())));
+    assert_totals(&[
+        ("", &"tool ship done in 3ms\n".repeat(2)),
+        ("ship 0/3/0", &"Error in tool ship: x\n".repeat(3)),
+    ]);
+}
+
+#[test]
+fn other_repeated_sentences_are_not_calls() {
+    let logs = [
+        "Registered tool ship in 3ms",
+        "✅ Tool get_stock registered successfully",
+        "✅ Tool: get_stock",
+        "Tool get_stock failed to load",
+        "Tool discovery completed in 3ms",
+        "Tool call failed: connection refused",
+        "Tool call failed: connection timed out",
+        "Tool call result: fine",
+        "Tool get_stock failed, retrying in 3s",
+        "nightly_backup completed in 3s",
+        "Tool execution completed normally in 3ms",
+        "tool call permitted",
+        "pool main started",
+        "the build tool make finished in 3s",
+        "RuntimeError: tool ship failed",
+    ]
+    .map(|line| format!("{line}\n").repeat(4));
+    assert_totals(&logs.each_ref().map(|log| ("", log.as_str())));
+}
+
+#[test]
+fn recorded_sentences_need_no_rules() {
+    let mut wrong = Vec::new();
+    for case in cases() {
+        let file = case["file"].as_str().expect("a file");
+        if ["hooks-log", "middleware-log", "winston-printf", "-console."]
+            .iter()
+            .any(|part| file.contains(part))
+        {
+            check(&case, &run(&*extract_with(""), &read(file), &[]), &mut wrong);
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}

@@ -86,7 +86,9 @@ fn missing_signals_in_samples_have_a_reason_and_a_fix() {
             let stated = expected_count(case, name);
             let fixed = diagnosis.fixes.iter().any(|fix| fix.enables[at]);
             let good = match signal {
-                SignalCoverage::Shown { .. } => stated > 0 || stated_elsewhere(case),
+                SignalCoverage::Shown { .. } => {
+                    stated > 0 || stated_elsewhere(case) || case["acceptable"][name].is_array()
+                }
                 // A custom log format needs a rule, which the fix mentions.
                 SignalCoverage::Missing(why) => {
                     !why.is_empty() && fixed && (stated == 0 || case["custom"] == true)

@@ -17,6 +17,7 @@ use crate::event::{NO_TIME, Nanos, SECOND, SharedOrigin};
 
 use super::json_rpc::{directions_match, is_outbound};
 use super::observation::{CallFormat, CallPhase, ErrorClass, Observation};
+use super::repetition::{Candidate, SentenceHistory};
 use super::tool_call::{CallOutcome, MAX_LINE_GAP, NAME_TIMEOUT, NAMELESS, RecordRef, ToolCall, elapsed};
 
 /// The timeout in records, used if neither the container engine nor the line provides a time.
@@ -92,6 +93,8 @@ pub struct ContainerCalls {
     pub explicit_starts: bool,
     /// Whether a call has already waited for its name.
     pub waited_for_name: bool,
+    /// The author's own sentences about calls.
+    pub sentences: SentenceHistory,
     /// Unfinished calls, oldest first.
     pub open: VecDeque<ToolCall>,
     /// Finished calls and errors without a call, oldest first.
@@ -121,6 +124,7 @@ impl ContainerCalls {
             duration_formats: 0,
             explicit_starts: false,
             waited_for_name: false,
+            sentences: SentenceHistory::default(),
             open: VecDeque::new(),
             done: VecDeque::new(),
         }
@@ -139,6 +143,22 @@ impl ContainerCalls {
         };
         self.formats_seen |= seen.format.bit();
         outcome
+    }
+
+    /// Applies a remembered sentence. If another format's start line has timed out meanwhile and counted the call, that
+    /// call is reopened first.
+    pub fn observe_earlier(&mut self, sentence: &Candidate) -> RecordOutcome {
+        let seen = self.sentences.observation(sentence);
+        let precedes = |call: &ToolCall| {
+            !call.stub && call.matches_name(sentence.name) && call.place.key.seq < sentence.record.key.seq
+        };
+        let newest_open = self.open.iter().filter(|call| precedes(call)).map(|call| call.place.key.seq).max();
+        let timed_out =
+            |call: &ToolCall| precedes(call) && call.ends == 0 && Some(call.place.key.seq) > newest_open;
+        if let Some(call) = self.done.iter().rposition(timed_out).and_then(|at| self.done.remove(at)) {
+            self.open.push_front(call);
+        }
+        self.observe(&seen, sentence.name, &sentence.record)
     }
 
     fn slot(&mut self, slot: CallSlot) -> &mut ToolCall {
@@ -209,7 +229,7 @@ impl ContainerCalls {
         if seen.format.always_ends() {
             self.end_formats |= bit;
         }
-        let others = self.formats_seen & !bit != 0 || seen.id != 0;
+        let others = self.formats_seen & !bit != 0 || seen.id != 0 || self.may_repeat_start(seen);
         if let Some(slot) = if others { self.find_started(seen, name, record) } else { None } {
             let call = self.slot(slot);
             // A more complete format claims a call that a less complete one started.
@@ -245,6 +265,12 @@ impl ContainerCalls {
         self.open.push_back(call);
         self.drop_endless(record);
         outcome
+    }
+
+    /// Whether a handler's start is worded differently from that of the newest call.
+    fn may_repeat_start(&self, seen: &Observation) -> bool {
+        seen.format == CallFormat::Handler
+            && self.open.back().is_some_and(|call| call.views.0 != seen.wording)
     }
 
     /// Drops counted calls that are too old or whose ends are never logged, so that they do not accumulate.
@@ -499,6 +525,10 @@ fn is_repeated_end(call: &ToolCall, seen: &Observation, name: u32, record: &Reco
     if seen.id != 0 && call.id != 0 {
         return seen.id == call.id;
     }
+    // Starts are logged, so another call would still be open.
+    if seen.format == CallFormat::Handler && call.starts != 0 {
+        return true;
+    }
     match (call.duration, seen.duration) {
         // Many short calls take the same number of milliseconds, so only a precise or long duration identifies a call.
         (Some(a), Some(b)) => {
@@ -538,6 +568,13 @@ impl ContainerCalls {
                 if seen.id != 0 && call.id == seen.id && call.views.0 != seen.wording {
                     return Some(CallSlot::Open(at));
                 }
+                // A handler may announce a call in several sentences.
+                if seen.format == CallFormat::Handler
+                    && call.views.0 != seen.wording
+                    && call.is_near(record, MAX_LINE_GAP)
+                {
+                    offer(1, CallSlot::Open(at));
+                }
                 continue;
             }
             if call.ends & bit == 0 && call.is_near(record, MAX_LINE_GAP) {
@@ -565,6 +602,10 @@ impl ContainerCalls {
         let mut best: Option<((u8, i64), usize)> = None;
         for (at, call) in self.open.iter().enumerate() {
             if call.ends & bit != 0 || !call.matches_name(name) {
+                continue;
+            }
+            // A remembered sentence cannot end a later call.
+            if record.key.is_late() && call.place.key.seq > record.key.seq {
                 continue;
             }
             let own = call.starts & bit != 0;
@@ -764,7 +805,12 @@ impl ContainerCalls {
 
     /// Whether the call has no end although its format logs ends.
     pub fn lacks_end(&self, call: &ToolCall) -> bool {
-        !call.failed && call.ends == 0 && self.end_formats & call.starts != 0
+        !call.failed && call.ends == 0 && self.expects_end(call)
+    }
+
+    /// Whether an end line must follow the call's start. An author's sentence may end it in unrecognised words.
+    pub fn expects_end(&self, call: &ToolCall) -> bool {
+        self.end_formats & call.starts & !CallFormat::Handler.bit() != 0
     }
 
     /// Evicts the oldest open call, and passes it to `f` if it must still be counted.

@@ -144,6 +144,18 @@ pub fn parse(text: &[u8], default_unit: Option<DurationUnit>) -> Option<i64> {
     parse_prefix(text, default_unit).and_then(|(ns, end)| (end == text.len()).then_some(ns))
 }
 
+/// Finds `in 3ms`, `after 3ms`, `took 3ms` or `(3ms` near the start of a line, before any printed object.
+pub fn find_in_sentence(line: &[u8]) -> Option<i64> {
+    let digits =
+        line.iter().take(200).take_while(|b| **b != b'{').enumerate().filter(|(_, b)| b.is_ascii_digit());
+    digits
+        .filter(|(at, _)| {
+            [" in ", " after ", " took ", "("].iter().any(|lead| line[..*at].ends_with(lead.as_bytes()))
+        })
+        .find_map(|(at, _)| parse_prefix(&line[at..], None))
+        .map(|(ns, _)| ns)
+}
+
 /// Converts a field value to a duration. A number without a unit needs `default_unit`.
 pub fn from_value(value: Value<'_>, default_unit: Option<DurationUnit>) -> Option<i64> {
     match value {
@@ -200,6 +212,9 @@ pub fn unit_of_key(key: &[u8]) -> Option<Option<DurationUnit>> {
                 | b"dur"
         )
     };
+    if key == b"ms" {
+        return Some(Some(DurationUnit::Ms));
+    }
     if base(lower) {
         return Some(None);
     }

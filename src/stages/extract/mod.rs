@@ -21,12 +21,16 @@ pub mod prefilter;
 mod programs;
 pub mod record;
 mod relayed;
+pub mod repetition;
 pub mod rust_tracing;
+mod sentence;
 pub mod settings;
 pub mod state;
 pub mod structured;
 pub mod synthetic_events;
 pub mod tool_call;
+
+use std::ops::Range;
 
 use super::prefilter::{PushdownHint, RequiredLiterals};
 use super::{Scan, StageKind};
@@ -34,10 +38,11 @@ use crate::config::{Diags, Settings};
 use crate::event::{Batch, Field, FlushReason, Level, NO_TIME, Nanos, Presence, Row, RowFlags, Schema};
 use crate::lexer::ansi;
 use custom_rule::ExtractRule;
-use observation::{CallPhase, Observations, RecognizerScratch};
+use observation::{CallPhase, NameEvidence, Observation, Observations, RecognizerScratch};
 pub use prefilter::LITERALS;
 use prefilter::{FamilySearch, FormatFamilies};
 use record::RecordView;
+use repetition::Candidate;
 use settings::{ExtractSettings, build};
 use state::{ExtractState, MAX_OPEN_CALLS, ToolNames, is_due};
 use synthetic_events::{OutcomeWriter, SyntheticEvent};
@@ -170,11 +175,20 @@ impl Extract {
         let Some(container) = self.container(state, batch, &row, at, walk) else { return };
         let mut record = RecordRef::from_row(batch, &row);
         let mut used = false;
-        for seen in &walk.scratch.seen {
+        for seen in &mut walk.scratch.seen {
             let name = match &seen.name {
                 Some(range) => ToolNames::intern(&mut state.names, &walk.scratch.names[range.clone()]),
                 None => NAMELESS,
             };
+            if seen.evidence != NameEvidence::Format {
+                let sentence = Candidate::new(seen, name, &record);
+                let Some(admitted) = admit_sentence(state, container, sentence, at, &mut walk.synthetic)
+                else {
+                    record.key.index += 1;
+                    continue;
+                };
+                *seen = admitted;
+            }
             let before = state.containers[container].open.len();
             let outcome = state.containers[container].observe(seen, name, &record);
             let after = state.containers[container].open.len();
@@ -283,6 +297,38 @@ impl Extract {
     }
 }
 
+/// Returns a sentence's observation if it counts. The remembered sentences then become events before row `before`.
+#[inline(never)]
+fn admit_sentence(
+    state: &mut ExtractState,
+    container: usize,
+    sentence: Candidate,
+    before: usize,
+    synthetic: &mut Vec<SyntheticEvent>,
+) -> Option<Observation> {
+    let calls = &mut state.containers[container];
+    if !calls.sentences.admit(sentence) {
+        return None;
+    }
+    let remembered = std::mem::take(&mut calls.sentences.candidates);
+    for earlier in &remembered {
+        let outcome = calls.observe_earlier(earlier);
+        if outcome.call || outcome.error.is_some() || outcome.duration.is_some() {
+            synthetic.push(SyntheticEvent {
+                before,
+                record: earlier.record,
+                origin: calls.origin.clone(),
+                outcome,
+            });
+        }
+    }
+    let seen = calls.sentences.observation(&sentence);
+    if !remembered.is_empty() {
+        state.refresh();
+    }
+    Some(seen)
+}
+
 /// Runs the built-in recognisers of the given families until one accepts the record.
 fn recognise_families(record: &RecordView<'_>, families: FormatFamilies, found: &mut Observations<'_>) {
     let (text, before) = (record.text, found.seen.len());
@@ -331,6 +377,9 @@ fn recognise_families(record: &RecordView<'_>, families: FormatFamilies, found: 
     }
     if families.intersects(FormatFamilies::FIELD.union(FormatFamilies::METHOD)) {
         structured::record(record, found);
+    }
+    if families.intersects(FormatFamilies::SENTENCE) && found.seen.len() == before {
+        sentence::recognise(record, found);
     }
 }
 
@@ -400,6 +449,12 @@ impl Scan for Extract {
                     continue;
                 }
                 self.recognise(batch, at, &mut walk.scratch);
+                let RecognizerScratch { names, seen, .. } = &mut walk.scratch;
+                let is_known =
+                    |name: Range<usize>| state.knows_tool(&batch.origin(&row).origin, &names[name]);
+                seen.retain(|seen| {
+                    seen.evidence != NameEvidence::Guessed || seen.name.clone().is_some_and(is_known)
+                });
             }
             if walk.scratch.seen.is_empty()
                 || state.exported && own_export::mark_if_exported(batch, at, state.rewritten)

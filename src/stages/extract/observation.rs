@@ -28,7 +28,7 @@ pub enum CallFormat {
     Record,
     /// Gateways: `Calling tool NAME with arguments: {…}`, `Calling tool NAME took: 1.2s`.
     Gateway,
-    /// `Handler called: call_tool NAME with {…}`.
+    /// `Handler called: call_tool NAME with {…}`, and the sentences that authors log in their handlers.
     Handler,
     /// `Request tools/call completed in 1.2ms`: everything but the name.
     Request,
@@ -248,6 +248,17 @@ pub enum CallPhase {
     Duration,
 }
 
+/// Why a word is taken for a tool name.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum NameEvidence {
+    /// The line has a known format.
+    Format,
+    /// A sentence calls it a tool.
+    Stated,
+    /// It is the subject of a sentence, which is relevant only if other lines name such a tool.
+    Guessed,
+}
+
 /// One fact that a record reports about a call.
 #[derive(Clone, Debug)]
 pub struct Observation {
@@ -260,6 +271,8 @@ pub struct Observation {
     pub wording: u32,
     /// Range of the tool name in the scratch buffer `names`.
     pub name: Option<Range<usize>>,
+    /// Why the name is taken for a tool's.
+    pub evidence: NameEvidence,
     /// Hash of the request's id; 0 if there is none.
     pub id: u64,
     /// The error class, if the call failed.
@@ -288,6 +301,7 @@ impl Observation {
             phase,
             wording: format as u32,
             name: None,
+            evidence: NameEvidence::Format,
             id: 0,
             error: None,
             has_outcome: false,

@@ -35,6 +35,11 @@ pub const LITERALS: &[&str] = &[
     "te_tool",
     ".busy",
     "_inner",
+    "TOOL",
+    "ols]",
+    "ols - ",
+    "failed",
+    "pleted in ",
 ];
 
 /// Escapes that may hide a literal: colour codes inside `tool=`, and quotes as Unicode escapes.
@@ -94,6 +99,8 @@ impl FormatFamilies {
     pub const PROGRAM: FormatFamilies = FormatFamilies(1 << 9);
     /// A server's output inside a gateway's record.
     pub const RELAYED: FormatFamilies = FormatFamilies(1 << 10);
+    /// Authors' own sentences.
+    pub const SENTENCE: FormatFamilies = FormatFamilies(1 << 11);
 
     fn from_literal(literal: &str) -> FormatFamilies {
         match literal {
@@ -101,10 +108,11 @@ impl FormatFamilies {
             "s/call" => FormatFamilies::METHOD
                 .union(FormatFamilies::FRAMEWORK)
                 .union(FormatFamilies::OTEL)
-                .union(FormatFamilies::RMCP),
+                .union(FormatFamilies::RMCP)
+                .union(FormatFamilies::SENTENCE),
             "ool '" | "l_tool " | "uting tool" => FormatFamilies::FRAMEWORK,
             "ool_" => FormatFamilies::DOCUMENT.union(FormatFamilies::FIELD),
-            "ool:" => FormatFamilies::FIELD.union(FormatFamilies::GATEWAY),
+            "ool:" => FormatFamilies::FIELD.union(FormatFamilies::SENTENCE).union(FormatFamilies::GATEWAY),
             "ool.name" => FormatFamilies::FIELD.union(FormatFamilies::OTEL),
             "\"tool" | "'tool" | "ool=" | "oolName" | ".tool" | "pTool" => FormatFamilies::FIELD,
             "Processing requ" => FormatFamilies::FRAMEWORK,
@@ -115,9 +123,12 @@ impl FormatFamilies {
             "nse error" | "nse message" => FormatFamilies::RMCP,
             "te_tool" => FormatFamilies::OTEL.union(FormatFamilies::SPAN),
             ".busy" | "_inner" => FormatFamilies::SPAN,
-            "ool " | "ool]" | "alling " => FormatFamilies(0),
+            "ool " | "ool]" | "alling " | "TOOL" | "ols]" | "ols - " | "failed" | "pleted in " => {
+                FormatFamilies::SENTENCE
+            }
             relayed::MARKER => FormatFamilies::RELAYED,
             _ if PROGRAM_LITERALS.contains(&literal) => FormatFamilies::PROGRAM,
+            _ if literal.starts_with("ool") => FormatFamilies::GENERAL.union(FormatFamilies::SENTENCE),
             _ => FormatFamilies::GENERAL,
         }
     }

@@ -12,6 +12,7 @@ use crate::event::{EventKey, NO_TIME, Nanos, Origin, SharedOrigin, StageState};
 
 use super::correlation::{CallSignal, ContainerCalls, START_TIMEOUT_RECORDS};
 use super::observation::CallFormat;
+use super::repetition::SentenceHistory;
 use super::tool_call::{NAMELESS, ToolCall};
 
 /// Maximum number of open calls per partition.
@@ -129,7 +130,7 @@ impl ContainerCalls {
 
     /// The unfinished calls, if the output reports both starts and ends.
     pub fn in_flight(&self) -> Option<impl Iterator<Item = &ToolCall>> {
-        let shows = |call: &&ToolCall| self.end_formats & call.starts != 0 && call.unnamed.is_none();
+        let shows = |call: &&ToolCall| self.expects_end(call) && call.unnamed.is_none();
         let known = self.open.iter().chain(&self.done).any(|call| shows(&call));
         known.then(|| self.open.iter().filter(shows).filter(|call| !call.failed))
     }
@@ -140,6 +141,15 @@ impl ExtractState {
     pub fn find(&self, origin: &Origin) -> Option<usize> {
         let key = container_key(origin);
         self.containers.iter().position(|container| &*container.key == key)
+    }
+
+    /// Whether earlier lines of a container have named this tool.
+    pub fn knows_tool(&self, origin: &Origin, name: &[u8]) -> bool {
+        let Some(name) = self.names.numbers.get(name) else { return false };
+        self.find(origin).map(|at| &self.containers[at]).is_some_and(|container| {
+            container.tools.contains_key(name)
+                || container.sentences.candidates.iter().any(|sentence| sentence.name == *name)
+        })
     }
 
     /// Adds a container. The caller must evict one first if needed: see [`ExtractState::eviction_candidate`].
@@ -209,6 +219,11 @@ impl ExtractState {
                     .get(call.name)
                     .map_or(NAMELESS, |name| ToolNames::intern(&mut names, name.as_bytes()));
             }
+            for sentence in &mut container.sentences.candidates {
+                sentence.name = old
+                    .get(sentence.name)
+                    .map_or(NAMELESS, |name| ToolNames::intern(&mut names, name.as_bytes()));
+            }
             let tools = container.tools.iter().filter_map(|(name, best)| {
                 let name = old.get(*name)?;
                 Some((ToolNames::intern(&mut names, name.as_bytes()), *best))
@@ -240,7 +255,8 @@ impl StageState for ExtractState {
             };
             keys.extend(container.open.iter().filter(is_pending).map(|call| call.place.key));
             let may_be_lost = |call: &&ToolCall| call.counted && container.lacks_end(call);
-            keys.extend(container.open.iter().filter(may_be_lost).map(|call| call.place.key.to_late()));
+            keys.extend(container.open.iter().filter(may_be_lost).map(|call| call.place.lost_key()));
+            keys.extend(container.sentences.candidates.iter().map(|sentence| sentence.record.key));
         }
         keys.sort_unstable();
         keys
@@ -259,7 +275,7 @@ impl StageState for ExtractState {
                         "container": origin.container, "image": origin.image, "labels": origin.labels,
                     },
                     "used": c.last_used, "authority": c.best_rank, "nameless": c.nameless, "tools": &*c.tools,
-                    "changes": c.changes, "told": c.formats_seen,
+                    "changes": c.changes, "told": c.formats_seen, "sentences": c.sentences,
                     "ended": c.end_formats, "timed": c.duration_formats, "worded": c.explicit_starts, "unnamed": c.waited_for_name, "open": c.open, "done": c.done,
                 })
             })
@@ -298,6 +314,8 @@ impl StageState for ExtractState {
             worded: bool,
             #[serde(default)]
             unnamed: bool,
+            #[serde(default)]
+            sentences: SentenceHistory,
             open: std::collections::VecDeque<ToolCall>,
             done: std::collections::VecDeque<ToolCall>,
         }
@@ -336,6 +354,7 @@ impl StageState for ExtractState {
                 duration_formats: c.timed,
                 explicit_starts: c.worded,
                 waited_for_name: c.unnamed,
+                sentences: c.sentences,
                 open: c.open,
                 done: c.done,
             });

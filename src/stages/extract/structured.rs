@@ -11,7 +11,7 @@ use super::observation::{
     CallFormat, CallPhase, ErrorClass, Observation, Observations, hash, is_name, wording,
 };
 use super::phrases::name_in_error;
-use super::record::{RecordView, plain};
+use super::record::{RecordView, first_line, plain};
 
 /// The fields of a record that are relevant to tool calls.
 #[derive(Default)]
@@ -188,6 +188,38 @@ impl<'a> RecordFacts<'a> {
     }
 }
 
+/// The fields that complete a sentence: `tool finished name=ship took=3ms`.
+#[derive(Default)]
+pub(super) struct SentenceFields {
+    /// Whether a field names the tool, which leaves the record to [`record`].
+    pub has_tool: bool,
+    /// The field `name`, unless it is the logger's.
+    pub name: Vec<u8>,
+    /// The duration in nanoseconds.
+    pub duration: Option<i64>,
+    /// The reported failure.
+    pub error: Option<ErrorClass>,
+    /// Whether a field reports success.
+    pub succeeded: bool,
+}
+
+impl SentenceFields {
+    /// Reads the fields of a record.
+    pub(super) fn from_record(record: &RecordView<'_>) -> SentenceFields {
+        let facts = RecordFacts::from_record(record);
+        let name = facts.name.filter(|_| !facts.logger).unwrap_or(Value::Missing);
+        SentenceFields {
+            has_tool: !facts.tool.is_empty(),
+            name: plain(name, &mut Vec::new()).to_vec(),
+            duration: facts.duration.and_then(|(unit, value)| {
+                duration::from_value(value, unit.or_else(|| family_unit(record, value)))
+            }),
+            error: facts.error.or((facts.outcome == Some(FieldOutcome::Failure)).then_some(ErrorClass::Tool)),
+            succeeded: facts.outcome == Some(FieldOutcome::Success),
+        }
+    }
+}
+
 fn outcome_word(word: &[u8]) -> Option<FieldOutcome> {
     let mut buf = [0u8; 24];
     let lower = buf.get_mut(..word.len())?;
@@ -322,7 +354,7 @@ pub fn mcp_go(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
 }
 
 /// Words for tool operations other than calls, such as registering, listing and disabling.
-const NON_CALL_WORDS: [&str; 12] = [
+pub(super) const NON_CALL_WORDS: [&str; 12] = [
     "regist",
     "loaded",
     "loading",
@@ -414,6 +446,11 @@ pub fn record(record: &RecordView<'_>, found: &mut Observations<'_>) {
             Some(_) => seen.phase = CallPhase::Start,
             None => seen.phase = CallPhase::Middle,
         }
+    }
+    if seen.phase == CallPhase::End && facts.duration.is_none() {
+        // After a colon comes the reason, whose times are not the call's.
+        let statement = first_line(record.text).split(|b| failed.is_some() && b":,\"".contains(b)).next();
+        seen.duration = statement.and_then(duration::find_in_sentence);
     }
     found.add(seen, tool);
 }

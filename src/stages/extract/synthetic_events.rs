@@ -37,7 +37,7 @@ impl SyntheticEvent {
         let mut record = call.place;
         if call.counted {
             // The event that counted the call already uses this key.
-            record.key = record.key.to_late();
+            record.key = record.lost_key();
         }
         SyntheticEvent { before, record, origin: origin.clone(), outcome }
     }

@@ -719,7 +719,7 @@ fn state_of_another_version_is_rejected() {
 proptest::proptest! {
     #[test]
     fn nothing_panics_and_batch_boundaries_do_not_matter(
-        picks in proptest::collection::vec((0usize..20, 0i64..50_000), 1..40), cut in 0usize..40
+        picks in proptest::collection::vec((0usize..24, 0i64..50_000), 1..40), cut in 0usize..40
     ) {
         let pieces = [
             "tool_call: a", "tool_error: a x", "tool_duration: a 3ms", "Tool 'a' completed in 5ms",
@@ -731,6 +731,7 @@ proptest::proptest! {
             r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"a"}}"#,
             r#"{"jsonrpc":"2.0","id":1,"result":{}}"#, "noise", "- Calling tool a with arguments: {}",
             "> Calling tool a took: 5ms", "{\"tool\":\"\\u0061",
+            "Running tool a", "tool a done (3ms)", "a failed: x", "Child stderr: tool b done (3ms)",
         ];
         let mut time = 0;
         let text: Vec<String> = picks.iter().map(|(pick, step)| {
@@ -781,4 +782,48 @@ fn source_code_in_a_stack_trace_is_not_a_call() {
         engine: false,
     };
     assert_eq!(run(&lines), ["1 call calc", "2 tool calc"]);
+}
+
+#[test]
+fn earlier_sentences_follow_as_events() {
+    let lines = Lines::untimed("tool a done (1ms)\ntool b threw: x\ntool b done (2ms)\ntool a done (3ms)");
+    assert_eq!(
+        run(&lines),
+        ["1+late 1 call 1000us a", "2+late 1 call tool b", "3+late 1 call 2000us b", "4 call 3000us a"]
+    );
+}
+
+#[test]
+fn remembered_sentences_are_bounded_and_do_not_block() {
+    let shape =
+        |n: u32| (0..7).map(|bit| if n >> bit & 1 == 0 { " ok" } else { " done" }).collect::<String>();
+    let lines =
+        Lines::untimed(&(0..100).map(|n| format!("tool a{}\n", shape(n))).collect::<Vec<_>>().concat());
+    let mut state = ExtractState::default();
+    Extract::tools().apply(&mut state, &mut lines.batch(0, 100), 0);
+    assert_eq!(state.pending_keys().len(), repetition::MAX_CANDIDATES);
+    assert!(state.pending_keys().iter().all(|key| key.is_late()));
+}
+
+#[test]
+fn remembered_sentence_does_not_repeat_a_counted_call() {
+    for sentences in
+        [&["Running tool a"][..], &["tool a done (1ms)"], &["Running tool a", "tool a done (1ms)"]]
+    {
+        let mut text = String::new();
+        for time in [0, 60_000, 120_000, 180_000] {
+            for line in ["Processing request of type CallToolRequest"].iter().chain(sentences) {
+                text += &format!("{time} {line}\n");
+            }
+        }
+        let found = run(&Lines::clocked(&text));
+        assert_eq!(found.iter().filter(|event| event.contains("call")).count(), 4, "{found:?}");
+    }
+}
+
+#[test]
+fn sentence_without_a_recognised_end_is_not_lost() {
+    let lines = Lines::untimed(&("Running tool a\ntool a done\n".repeat(3) + "Running tool a\nall is well"));
+    let found = run_until(&Extract::tools(), &lines, &[], FlushReason::ContainerExit);
+    assert_eq!(found[3..], ["7+1 call a"]);
 }

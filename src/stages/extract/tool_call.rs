@@ -59,6 +59,12 @@ impl RecordRef {
         }
     }
 
+    /// The key of the event that reports a counted call as lost. It differs from the record's key, even if that is late.
+    pub fn lost_key(&self) -> EventKey {
+        let offset = if self.key.is_late() { EventKey::LATE >> 1 } else { 0 };
+        EventKey { index: self.key.index | offset, ..self.key }.to_late()
+    }
+
     /// The time used for timeouts: the container engine's, else the line's timestamp.
     pub fn clock(&self) -> Nanos {
         clock(self.engine_time, self.timestamp)
