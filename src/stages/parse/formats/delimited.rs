@@ -83,7 +83,7 @@ pub(super) fn dashes(f: &mut LineScanner, at: usize) -> bool {
         let loose = part == 0 && !f.has_level() && next_is_level(f, end + 3);
         if loose && !level_segment(f, segment_range.clone()) {
             f.set_logger(segment_range);
-        } else if !segment(f, segment_range) {
+        } else if !segment(f, segment_range.clone()) && !name_and_level(f, segment_range) {
             break;
         }
         at = (end + 3).min(f.line.len());
@@ -98,6 +98,23 @@ pub(super) fn dashes(f: &mut LineScanner, at: usize) -> bool {
         return finish(f, "timestamp", start, KeyValuePolicy::Keep);
     }
     finish(f, "python", at, KeyValuePolicy::Keep)
+}
+
+/// Parses LiteLLM's segment `name:LEVEL: file.py:12`.
+fn name_and_level(f: &mut LineScanner, part: Range<usize>) -> bool {
+    if !f.has_level()
+        && let Some(colon) = f.find(part.start, b':', part.len())
+        && let Some(word) = level_at(f.line, colon + 1)
+        && f.starts(word.end, b": ")
+        && word.end + 2 < part.end
+        && code_location(f.line, word.end + 2..part.end).is_some()
+    {
+        f.set_logger(part.start..colon);
+        f.set_level(colon + 1, word);
+        f.add_location(word.end + 2..part.end);
+        return true;
+    }
+    false
 }
 
 fn next_is_level(f: &LineScanner, at: usize) -> bool {
