@@ -383,6 +383,9 @@ pub fn record(record: &RecordView<'_>, found: &mut Observations<'_>) {
     if facts.in_request && (facts.duration.is_none() || facts.outcome.is_none()) {
         return;
     }
+    if facts.error.is_some() && facts.duration.is_none() && is_exported_span_error(record) {
+        return;
+    }
     let phase = phase_from_message(record.text);
     let prose = &record.text[..record.text.iter().take(80).position(|b| *b == b'{').unwrap_or(0)];
     let is_document = record.raw().trim_ascii_start().first() == Some(&b'{');
@@ -453,6 +456,12 @@ pub fn record(record: &RecordView<'_>, found: &mut Observations<'_>) {
         seen.duration = statement.and_then(duration::find_in_sentence);
     }
     found.add(seen, tool);
+}
+
+/// Whether this is an exported `#[instrument(err)]` event. It names the tool, but only the span's end counts.
+fn is_exported_span_error(record: &RecordView<'_>) -> bool {
+    let is_bare = matches!(record.text.first(), None | Some(b'{')) || record.text.starts_with(b"error=");
+    is_bare && has_key(record.raw(), "span") && has_key(record.raw(), "logger")
 }
 
 /// Handles `method=tools/call` without a tool field. The call has no name unless its error contains one.
