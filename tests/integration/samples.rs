@@ -375,10 +375,13 @@ fn log_tool_prefixes_do_not_change_records() {
             continue;
         }
         let plain = essence(run(&parse, &text, &[]));
+        // A line's own time counts only if it is near the container engine's.
+        let day =
+            if memchr::memmem::find(&text, b"2026/12/23").is_some() { "2026-12-23" } else { "2026-11-22" };
         for (tool, prefix) in TOOLS {
             let mut with = Vec::new();
             for (number, line) in lines.iter().enumerate() {
-                with.extend_from_slice(prefix(number).as_bytes());
+                with.extend_from_slice(prefix(number).replace("2026-11-22", day).as_bytes());
                 with.extend_from_slice(line);
                 with.push(b'\n');
             }

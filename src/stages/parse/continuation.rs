@@ -485,6 +485,9 @@ impl ContinuationState {
         let mut first_line = self.about(read_first_line);
         if self.phase == 0 {
             if line.starts_with(b"> File ") || starts_box(line) {
+                if line.starts_with("╰".as_bytes()) {
+                    self.width = python_rich::cells(trim_end(line)) as u16;
+                }
                 return true;
             }
             if is_exception(line) || !formats::has_header(line) {
@@ -498,8 +501,12 @@ impl ContinuationState {
         if is_exception(line) || line.starts_with(b"Error: ") {
             return false;
         }
+        // Rich wraps the exception message at the width of its box.
+        let word = line.split(|b| *b == b' ').next().unwrap_or(line);
+        let is_wrapped =
+            self.width > 0 && usize::from(self.last) + python_rich::cells(word) >= usize::from(self.width);
         // If records have headers, a headerless line is part of the exception message.
-        let is_text = (first_line.headed || first_line.validation && !line.contains(&b' '))
+        let is_text = (is_wrapped || first_line.headed || first_line.validation && !line.contains(&b' '))
             && self.texts < MAX_EXCEPTION_LINES;
         self.texts += 1;
         immediate

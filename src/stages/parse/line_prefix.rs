@@ -10,6 +10,9 @@ use super::line_shape::{is_documented_tool_line, is_exception};
 /// Maximum length of a server's name.
 const MAX_NAME_BYTES: usize = 100;
 
+/// The text before the first line of each piece of output that supergateway relays.
+const SUPERGATEWAY: &[u8] = b"[supergateway] Child stderr: ";
+
 /// Splits `- NAME: text`, as Docker's MCP gateway relays a server's output, into name and text.
 #[inline]
 pub fn split_server(line: &[u8]) -> Option<(&[u8], &[u8])> {
@@ -42,6 +45,7 @@ pub fn may_have_prefix(line: &[u8]) -> bool {
     match line.first() {
         Some(b'0'..=b'9') => starts_with_progress(line),
         None | Some(b'{') => false,
+        Some(b'[') if line.starts_with(SUPERGATEWAY) => true,
         Some(b'-' | b' ' | b'\t') => true,
         _ => !is_documented_tool_line(line) && memchr(b'\r', line).is_some(),
     }
@@ -89,6 +93,7 @@ pub fn strip(line: &[u8]) -> &[u8] {
         return line;
     }
     let line = split_server(line).map_or(line, |(_, text)| text);
+    let line = line.strip_prefix(SUPERGATEWAY).filter(|text| !text.trim_ascii().is_empty()).unwrap_or(line);
     let text = line.trim_ascii_start();
     let is_indented = text.len() < line.len() && is_own_record(text) && !formats::has_header(line);
     if is_indented { text } else { after_progress_bar(line).unwrap_or(line) }

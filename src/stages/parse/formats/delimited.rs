@@ -66,6 +66,9 @@ pub(super) fn dashes(f: &mut LineScanner, at: usize) -> bool {
     for part in 0..6 {
         at = f.skip(at);
         let dash = f.find_text(at, b" - ", MAX_HEADER_BYTES);
+        // An empty message leaves no space after the last dash.
+        let dash = dash
+            .or_else(|| Some(at + f.line.get(at..)?.strip_suffix(b" -").filter(|_| !f.has_level())?.len()));
         if !f.has_level()
             && let Some(word) = level_at(f.line, at)
             && matches!(f.at(word.end), Some(b':'))

@@ -270,3 +270,17 @@ proptest::proptest! {
         events(&picked.collect::<Vec<_>>().join("\n"));
     }
 }
+
+#[test]
+fn gateway_records_are_whole_and_have_their_level() {
+    let rule = "─".repeat(37);
+    let boxed = format!(
+        "╭─ Traceback (most recent call last) ─╮\n╰{rule}╯\nKeyError: the shop has no shelf named \nbasement\nready"
+    );
+    assert_records(&[
+        ("[supergateway] Child stderr: WARNING:shop:low stock", "WARN:1"),
+        ("08:00:00 - LiteLLM Proxy:WARNING: shop.py:12 - low stock", "WARN:1"),
+        ("2026-05-01 08:00:00,100 - WARNING - ", "WARN:1"),
+        (&boxed, "ERROR:4 -:1"),
+    ]);
+}

@@ -21,10 +21,12 @@ fn strip_colours(line: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Whether a line is JSON, logfmt or Rich output, which other modules parse.
+/// Whether a line is JSON, logfmt, Rich or relayed output, which other modules parse.
 fn has_other_parser(line: &[u8]) -> bool {
     let rich = line.len() > 19 && line[0] == b'[' && line[3] == b'/' && line[6] == b'/';
-    rich || [&b"{"[..], b"time=", b"level="].iter().any(|start| line.starts_with(start))
+    rich || [&b"{"[..], b"time=", b"level=", b"[supergateway] Child"]
+        .iter()
+        .any(|start| line.starts_with(start))
 }
 
 #[test]
