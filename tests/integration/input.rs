@@ -743,3 +743,17 @@ fn a_log_replaced_by_more_zeros_than_it_had_text_is_no_gap() {
     let output = process.stop().assert_code(0);
     assert!(!output.stderr.contains("rotated away"), "{}", output.stderr);
 }
+
+#[test]
+fn byte_order_mark_before_a_container_log_is_skipped() {
+    let dir = test_dir();
+    let docker = r#"{"log":"WARN low on ink\n","stream":"stderr","time":"2026-03-01T08:00:00Z"}"#;
+    for line in [docker, "2026-03-01T08:00:00Z stderr F WARN low on ink"] {
+        let path = write_file(dir.path(), "a.log", format!("\u{feff}{line}\r\n"));
+        for flags in [&[][..], &["--filter", "on ink"]] {
+            let events = json_of(&path).args(flags).output().assert_code(0).json();
+            assert_messages(&events, &["low on ink"]);
+            assert_eq!(events[0]["stream"], "stderr");
+        }
+    }
+}

@@ -9,7 +9,7 @@ use memchr::memchr;
 use serde_json::{Value, json};
 
 use super::partial_lines::{PartialLines, SourceRecord};
-use super::{Ordinals, record_position, restore_text, row, take_text, truncated_len};
+use super::{Ordinals, first_record_start, record_position, restore_text, row, take_text, truncated_len};
 use crate::event::time::{TimeReader, parse_rfc3339};
 use crate::event::{Batch, EventKey, FlushReason, NO_TIME, Nanos, OutputStream, RowFlags, Span, StageState};
 use crate::input::Decoder;
@@ -58,7 +58,7 @@ impl Decoder for Cri {
     fn decode(&self, state: &mut CriState, batch: &mut Batch, mut seq: u64) -> u64 {
         let text = take_text(batch);
         let buf = text.buf();
-        let mut at = 0;
+        let mut at = first_record_start(batch, buf, seq);
         while at < buf.len() {
             let end = memchr(b'\n', &buf[at..]).map_or(buf.len(), |length| at + length);
             seq += 1;

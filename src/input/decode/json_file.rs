@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use string_scan::{has_unicode_escapes, scan_string};
 
 use super::partial_lines::{PartialLines, SourceRecord};
-use super::{Ordinals, record_position, restore_text, row, take_text, truncated_len};
+use super::{Ordinals, first_record_start, record_position, restore_text, row, take_text, truncated_len};
 use crate::event::json::{self, JsonType};
 use crate::event::time::{TimeReader, parse_rfc3339};
 use crate::event::{
@@ -85,7 +85,7 @@ impl Decoder for JsonFile {
         let buf = text.buf();
         let mut hits = std::mem::take(&mut batch.hits);
         batch.unicode_escapes = false;
-        let (mut at, mut line) = (0, 0);
+        let (mut at, mut line) = (first_record_start(batch, buf, seq), 0);
         while at < buf.len() {
             let end = match hits.is_searched() {
                 true => hits.line_ends().get(line).map(|end| *end as usize),

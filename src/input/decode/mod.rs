@@ -117,6 +117,11 @@ pub(crate) fn truncated_len(line: &[u8], max_len: usize) -> usize {
     end
 }
 
+/// Offset of the first record in a buffer. Skips a byte order mark at the start of a partition or file.
+fn first_record_start(batch: &Batch, buf: &[u8], seq: u64) -> usize {
+    if seq == 0 || batch.offset == 0 { buf.len() - strip_bom(buf).len() } else { 0 }
+}
+
 /// Builds the row for one line.
 fn row(span: Span, time: Nanos, stream: OutputStream, seq: u64, position: u64) -> Row {
     Row {
