@@ -9,6 +9,7 @@ pub mod json;
 pub mod key_value;
 pub mod level;
 pub mod timestamp;
+pub mod windows_1252;
 
 /// Settings for property tests that try the same cases on every run.
 #[cfg(test)]

@@ -757,3 +757,12 @@ fn byte_order_mark_before_a_container_log_is_skipped() {
         }
     }
 }
+
+#[test]
+fn windows_1252_lines_are_parsed_and_filtered_as_text() {
+    let dir = test_dir();
+    let text = b"INFO plain\r\nWARN Z\xfcrich: 5 \x80\r\n{\"level\":\"info\",\"msg\":\"Z\xfcrich\"}\r\nINFO Z\xc3\xbcrich\r\n";
+    let path = write_file(dir.path(), "a.log", text);
+    let events = json_of(&path).args(["--filter", "Zürich"]).output().assert_code(0).json();
+    assert_messages(&events, &["Zürich: 5 €", "Zürich", "Zürich"]);
+}

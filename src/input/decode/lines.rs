@@ -2,6 +2,7 @@
 //!
 //! * All bytes are kept, including invalid UTF-8 and NUL. Only the line ending (`\n` or `\r\n`) and a sparse-file hole
 //!   before a line are stripped.
+//! * A line that is evidently Windows-1252 is converted to UTF-8.
 //! * A prefix supplies the origin and engine time. A line that lacks the expected prefix is kept whole, counted, and
 //!   gets the time of the previous line.
 //! * If sniffing found no prefix, detection continues for the first [`DETECT_LINES`] lines, because a tool that follows
@@ -23,6 +24,7 @@ use crate::event::{
     Span, StageState,
 };
 use crate::input::Decoder;
+use crate::lexer::windows_1252;
 
 /// Maximum number of names whose rendered origin is cached. Further names are rendered again on each use.
 const MAX_CACHED_NAMES: usize = 1024;
@@ -111,6 +113,7 @@ impl Decoder for LineDecoder {
         let text = take_text(batch);
         let buf = text.buf();
         let mut layout = if self.layout == PrefixLayout::default() { state.detected } else { self.layout };
+        let first_row = batch.rows.len();
         let mut at = 0;
         while at < buf.len() {
             let end = memchr(b'\n', &buf[at..]).map_or(buf.len(), |length| at + length);
@@ -159,11 +162,25 @@ impl Decoder for LineDecoder {
             batch.rows.push(row);
             at = end + 1;
         }
+        if windows_1252::has_stray_byte(strip_bom(buf)) {
+            convert_windows_1252(batch, buf, first_row);
+        }
         restore_text(batch, text);
         seq
     }
 
     fn flush(&self, _state: &mut LineState, _batch: &mut Batch, _now: Nanos, _end: FlushReason) {}
+}
+
+/// Replaces the text of Windows-1252 rows, from `first_row` on, with UTF-8.
+#[cold]
+fn convert_windows_1252(batch: &mut Batch, buf: &[u8], first_row: usize) {
+    for row in &mut batch.rows[first_row..] {
+        if let Some(text) = windows_1252::decode(&buf[row.raw.start()..][..row.raw.len()]) {
+            row.raw = batch.text.push(text.as_bytes());
+            row.message = row.raw;
+        }
+    }
 }
 
 /// Strips the byte order mark that Windows programs write.
