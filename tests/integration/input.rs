@@ -766,3 +766,27 @@ fn windows_1252_lines_are_parsed_and_filtered_as_text() {
     let events = json_of(&path).args(["--filter", "Zürich"]).output().assert_code(0).json();
     assert_messages(&events, &["Zürich: 5 €", "Zürich", "Zürich"]);
 }
+
+#[test]
+fn archives_are_refused_with_the_command_that_unpacks_them() {
+    let dir = test_dir();
+    let good = write_file(dir.path(), "good.log", "BZh9 is text\n");
+    let tar = |flags| {
+        Command::new("tar").args([flags, "-", "good.log"]).current_dir(dir.path()).output().unwrap().stdout
+    };
+    for (bytes, command) in [
+        (b"\xfd7zXZ\0\0\x04\n".to_vec(), "`xz -dk"),
+        (b"BZh91AY&SY\x01\n".to_vec(), "`bzip2 -dk"),
+        (b"PK\x03\x04\n\0".to_vec(), "`unzip"),
+        (tar("-cf"), "`tar -xf"),
+        (tar("-czf"), "`tar -xzf"),
+    ] {
+        let path = write_file(dir.path(), "packed", &bytes);
+        for run in [json_of(&path), mcpp(["logs", "-"]).stdin(bytes)] {
+            let output = run.output().assert_code(1);
+            assert!(output.stdout.is_empty() && output.stderr.contains(command), "{}", output.stderr);
+        }
+        let both = json_of(&path).args(["--file", &good]).output().assert_code(0);
+        assert_messages(&both.json(), &["BZh9 is text"]);
+    }
+}

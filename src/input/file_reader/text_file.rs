@@ -15,9 +15,10 @@ use std::sync::Arc;
 use super::json_array::ArrayReader;
 use crate::event::{Nanos, SECOND};
 use crate::input::decode::reserve;
-use compression::{Decompressor, FileFormat, SNIFF_BYTES};
+use compression::{Decompressor, FileFormat, SNIFF_BYTES, TextEncoding};
 use growing_file::GrowingFile;
 
+mod archive;
 mod compression;
 mod growing_file;
 
@@ -90,10 +91,13 @@ impl TextFile {
             }
         }
         if matches!(*text, TextSource::Unknown) {
-            *text = match FileFormat::detect(&self.raw_head(SNIFF_BYTES)?) {
+            let head = self.raw_head(SNIFF_BYTES)?;
+            archive::refuse(&head, None)?;
+            *text = match FileFormat::detect(&head) {
                 FileFormat::Unknown => TextSource::Unknown,
                 FileFormat::Plain => TextSource::Plain,
                 FileFormat::Encoded(encoding) => {
+                    archive::refuse(&growing_file::peek(&self.file, encoding, SNIFF_BYTES), Some(encoding))?;
                     let growing = GrowingFile::new(self.file.clone(), self.path.clone(), encoding);
                     TextSource::Encoded(Box::new(growing))
                 }
@@ -211,10 +215,33 @@ fn read_full(file: &File, offset: u64, out: &mut [u8]) -> io::Result<usize> {
 
 /// Wraps a stream in a decoder for any encoding that a file may have. Plain text passes through unbuffered.
 pub(crate) fn decode_stream(mut raw: impl Read + Send + 'static) -> io::Result<Box<dyn Read + Send>> {
+    let head = read_head(&mut raw, |head| FileFormat::detect(head) != FileFormat::Unknown)?;
+    let form = FileFormat::detect(&head);
+    let raw = Cursor::new(head).chain(raw);
+    match form {
+        FileFormat::Encoded(encoding) => {
+            refuse_archive(ArrayReader::new(Decompressor::new(encoding, raw)), Some(encoding))
+        }
+        FileFormat::Plain | FileFormat::Unknown => refuse_archive(raw, None),
+    }
+}
+
+/// Returns the stream unless it is an archive. Waits for no more than the first line.
+fn refuse_archive(
+    mut text: impl Read + Send + 'static,
+    outer: Option<TextEncoding>,
+) -> io::Result<Box<dyn Read + Send>> {
+    let head = read_head(&mut text, |head| head.contains(&b'\n'))?;
+    archive::refuse(&head, outer)?;
+    Ok(Box::new(Cursor::new(head).chain(text)))
+}
+
+/// Reads until `is_enough` accepts the bytes, up to [`SNIFF_BYTES`] or EOF.
+fn read_head(stream: &mut impl Read, is_enough: impl Fn(&[u8]) -> bool) -> io::Result<Vec<u8>> {
     let mut head = vec![0; SNIFF_BYTES];
     let mut have = 0;
-    while have < head.len() && FileFormat::detect(&head[..have]) == FileFormat::Unknown {
-        match raw.read(&mut head[have..]) {
+    while have < head.len() && !is_enough(&head[..have]) {
+        match stream.read(&mut head[have..]) {
             Ok(0) => break,
             Ok(more) => have += more,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -222,12 +249,7 @@ pub(crate) fn decode_stream(mut raw: impl Read + Send + 'static) -> io::Result<B
         }
     }
     head.truncate(have);
-    let form = FileFormat::detect(&head);
-    let raw = Cursor::new(head).chain(raw);
-    Ok(match form {
-        FileFormat::Encoded(encoding) => Box::new(ArrayReader::new(Decompressor::new(encoding, raw))),
-        FileFormat::Plain | FileFormat::Unknown => Box::new(raw),
-    })
+    Ok(head)
 }
 
 #[cfg(test)]

@@ -363,6 +363,14 @@ impl Drop for GrowingFile {
     }
 }
 
+/// Decodes up to `limit` leading bytes of a file.
+pub(super) fn peek(file: &Arc<File>, encoding: TextEncoding, limit: usize) -> Vec<u8> {
+    let mut head = Vec::new();
+    // The regular read reports damaged and incomplete data.
+    drop(reader(file, encoding).take(limit as u64).read_to_end(&mut head));
+    head
+}
+
 fn reader(file: &Arc<File>, encoding: TextEncoding) -> ArrayReader<Decompressor<GrowingBytes>> {
     let bytes = GrowingBytes { file: file.clone(), at: 0, before: Vec::new() };
     ArrayReader::new(Decompressor::new(encoding, bytes))

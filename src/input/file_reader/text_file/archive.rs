@@ -1,0 +1,32 @@
+//! Recognises archives and compression formats that mcpp cannot read, so that they are refused instead of shown as text.
+
+use std::io;
+
+use super::compression::TextEncoding;
+
+/// Offset of the magic in a tar header.
+const TAR_MAGIC_AT: usize = 257;
+
+/// Fails if `head` starts an unsupported format. `outer` is the encoding that `head` was decoded from.
+pub(super) fn refuse(head: &[u8], outer: Option<TextEncoding>) -> io::Result<()> {
+    let is_tar = |magic: &[u8]| magic.starts_with(b"ustar\0") || magic.starts_with(b"ustar  \0");
+    let (name, command) = match head {
+        [0xfd, b'7', b'z', b'X', b'Z', 0, ..] => ("xz", "xz -dk"),
+        [b'B', b'Z', b'h', b'1'..=b'9', block @ ..]
+            if block.starts_with(b"1AY&SY") || block.starts_with(b"\x17rE8P\x90") =>
+        {
+            ("bzip2", "bzip2 -dk")
+        }
+        [b'P', b'K', 3, 4, ..] | [b'P', b'K', 5, 6, ..] => ("zip", "unzip"),
+        [b'7', b'z', 0xbc, 0xaf, 0x27, 0x1c, ..] => ("7z", "7z x"),
+        [0x04, 0x22, 0x4d, 0x18, ..] => ("lz4", "lz4 -d"),
+        _ if head.get(TAR_MAGIC_AT..).is_some_and(is_tar) => match outer {
+            Some(TextEncoding::Gzip) => ("tar.gz", "tar -xzf"),
+            Some(TextEncoding::Zstd) => ("tar.zst", "tar --zstd -xf"),
+            _ => ("tar", "tar -xf"),
+        },
+        _ => return Ok(()),
+    };
+    let message = format!("the {name} format is not supported; unpack it with `{command} FILE`");
+    Err(io::Error::new(io::ErrorKind::InvalidData, message))
+}
