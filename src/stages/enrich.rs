@@ -17,6 +17,7 @@ use crate::stages::fields::field_refs;
 use super::prefilter::{PushdownHint, StageLiterals};
 use super::{Map, Stage, StageKind};
 
+mod csv;
 mod lookup;
 
 use lookup::{LookupTable, TableSettings};

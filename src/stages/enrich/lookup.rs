@@ -5,17 +5,18 @@ use serde_json::{Map, Value as Json};
 
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Cell, Constant, Field, FieldType, Presence, Schema};
+use crate::lexer::windows_1252;
 use crate::stages::fields::field_refs;
 
-use super::{cell, type_of, write_text};
+use super::{cell, csv, type_of, write_text};
 
 /// Fields from a CSV or JSON file, for example
 /// `lookup: { file: teams.csv, key: deployment, on: name, fields: [team, owner] }`.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TableSettings {
-    /// Path relative to the pipeline file's directory. Formats: CSV with a header row, a JSON array of objects, a JSON
-    /// object of objects by key, or one JSON object per line.
+    /// Path relative to the pipeline file's directory. Formats: CSV with a header row (separated by commas, semicolons
+    /// or tabs), a JSON array of objects, a JSON object of objects by key, or one JSON object per line.
     file: String,
     /// The field of the event to look up, for example `deployment`.
     key: String,
@@ -49,9 +50,12 @@ impl LookupTable {
     /// Reads the configured file. Errors in the file or the settings are reported to `diags`.
     pub fn read(lookup: &TableSettings, settings: &Settings<'_>, diags: &mut Diags) -> Option<LookupTable> {
         let location = |name: &str| settings.range_at(&["lookup", name]);
+        let key_column = lookup.on.as_deref().unwrap_or(&lookup.key);
         let lines = settings.read_file(&lookup.file).and_then(|bytes| {
-            let text = String::from_utf8(bytes).map_err(|_| format!("{} is not UTF-8", lookup.file))?;
-            read_lines(text.trim_start_matches('\u{feff}')).map_err(|e| format!("{}: {e}", lookup.file))
+            let text = decode_text(bytes)
+                .ok_or_else(|| format!("{} has an unknown encoding; save it as UTF-8", lookup.file))?;
+            read_lines(text.trim_start_matches('\u{feff}'), key_column)
+                .map_err(|e| format!("{}: {e}", lookup.file))
         });
         let lines = match lines {
             Ok(lines) => lines,
@@ -66,13 +70,14 @@ impl LookupTable {
             None => find(&lookup.key).or(lines.first_is_key.then_some(0)),
         };
         let Some(on) = on else {
-            let name = lookup.on.as_deref().unwrap_or(&lookup.key);
-            report_column(location("on"), name, &lines.names, diags);
+            report_column(location("on"), key_column, &lines.names, diags);
             return None;
         };
         let mut wanted = Vec::new();
         match &lookup.fields {
-            None => wanted.extend((0..lines.names.len()).filter(|at| *at != on)),
+            None => {
+                wanted.extend((0..lines.names.len()).filter(|at| *at != on && !lines.names[*at].is_empty()))
+            }
             Some(fields) => {
                 for (at, name) in fields.iter().enumerate() {
                     match find(name) {
@@ -190,7 +195,7 @@ pub fn constant(json: &Json) -> Option<Constant> {
     })
 }
 
-fn read_lines(text: &str) -> Result<TableRows, String> {
+fn read_lines(text: &str, key_column: &str) -> Result<TableRows, String> {
     let (objects, by_key) = match text.trim_start().chars().next() {
         None => return Err("the file is empty".to_owned()),
         Some('[') => {
@@ -198,7 +203,7 @@ fn read_lines(text: &str) -> Result<TableRows, String> {
             (objects, false)
         }
         Some('{') => json_objects(text)?,
-        Some(_) => return csv_lines(text),
+        Some(_) => return csv_lines(text, key_column),
     };
     let mut names: Vec<String> = by_key.then(|| KEY.to_owned()).into_iter().collect();
     for object in &objects {
@@ -239,63 +244,22 @@ fn json_objects(text: &str) -> Result<(Vec<Map<String, Json>>, bool), String> {
     Ok((objects, false))
 }
 
-fn csv_lines(text: &str) -> Result<TableRows, String> {
-    let mut rows = csv(text)?.into_iter();
-    let names = rows.next().ok_or("the file is empty")?;
-    let mut lines = Vec::new();
-    for (at, row) in rows.enumerate() {
-        if row.len() == 1 && row[0].is_empty() {
-            continue;
-        }
-        if row.len() != names.len() {
-            return Err(format!(
-                "record {} has {} columns, the header has {}",
-                at + 2,
-                row.len(),
-                names.len()
-            ));
-        }
-        let values = row.into_iter().map(|v| (!v.is_empty()).then(|| Constant::Text(v.into())));
-        lines.push(values.collect());
-    }
+fn csv_lines(text: &str, key_column: &str) -> Result<TableRows, String> {
+    let (names, rows) = csv::read(text, key_column)?;
+    let to_constant = |value: String| (!value.is_empty()).then(|| Constant::Text(value.into()));
+    let lines = rows.into_iter().map(|row| row.into_iter().map(to_constant).collect()).collect();
     Ok(TableRows { names, lines, first_is_key: true })
 }
 
-/// Parses RFC 4180 CSV. Quoted values may contain commas, newlines and doubled quotes.
-fn csv(text: &str) -> Result<Vec<Vec<String>>, String> {
-    let (mut rows, mut row, mut value) = (Vec::new(), Vec::new(), String::new());
-    let (mut quoted, mut was_quoted) = (false, false);
-    let mut chars = text.chars().peekable();
-    while let Some(c) = chars.next() {
-        match c {
-            '"' if quoted && chars.peek() == Some(&'"') => {
-                chars.next();
-                value.push('"');
-            }
-            '"' if quoted => quoted = false,
-            _ if quoted => value.push(c),
-            '"' if value.is_empty() && !was_quoted => (quoted, was_quoted) = (true, true),
-            ',' => {
-                row.push(std::mem::take(&mut value));
-                was_quoted = false;
-            }
-            '\r' if chars.peek() == Some(&'\n') => {}
-            '\n' => {
-                row.push(std::mem::take(&mut value));
-                rows.push(std::mem::take(&mut row));
-                was_quoted = false;
-            }
-            _ => value.push(c),
-        }
-    }
-    if quoted {
-        return Err("a quote is not closed".to_owned());
-    }
-    if !value.is_empty() || !row.is_empty() || was_quoted {
-        row.push(value);
-        rows.push(row);
-    }
-    Ok(rows)
+/// Decodes UTF-8, Windows-1252, or UTF-16 with a byte order mark.
+fn decode_text(bytes: Vec<u8>) -> Option<String> {
+    let unit = match bytes[..] {
+        [0xff, 0xfe, ..] => u16::from_le_bytes,
+        [0xfe, 0xff, ..] => u16::from_be_bytes,
+        _ => return windows_1252::decode(&bytes).or_else(|| String::from_utf8(bytes).ok()),
+    };
+    let units: Option<Vec<u16>> = bytes.chunks(2).map(|pair| pair.try_into().ok().map(unit)).collect();
+    String::from_utf16(&units?).ok()
 }
 
 #[cfg(test)]
@@ -303,18 +267,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn csv_follows_rfc_4180() {
-        let cases: [(&str, &[&[&str]]); 6] = [
-            ("a,b\n1,2\n", &[&["a", "b"], &["1", "2"]]),
-            ("a,b\r\n1,2", &[&["a", "b"], &["1", "2"]]),
-            ("\"a,x\",\"b\"\"y\"\n", &[&["a,x", "b\"y"]]),
-            ("\"a\nb\",\n", &[&["a\nb", ""]]),
-            ("a,\"\"", &[&["a", ""]]),
-            ("", &[]),
-        ];
-        for (text, expected) in cases {
-            assert_eq!(csv(text).unwrap(), expected, "{text}");
+    fn windows_encodings_are_decoded() {
+        for bytes in [&b"K\xf6"[..], b"K\xc3\xb6", b"\xff\xfeK\0\xf6\0", b"\xfe\xff\0K\0\xf6"] {
+            assert_eq!(decode_text(bytes.to_vec()).unwrap().trim_start_matches('\u{feff}'), "Kö");
         }
-        assert!(csv("\"a").is_err());
     }
 }
