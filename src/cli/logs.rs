@@ -60,6 +60,9 @@ const TOOL_EVENTS: &str =
 /// the call is known to be over.
 const LINES: &str = "not event.kind == \"tool_call\"";
 
+/// Like [`LINES`], but keeps failures that no line counts, such as a call lost in a crash.
+const LINES_AND_FAILURES: &str = "(not event.kind == \"tool_call\") or exists(tool.error)";
+
 /// Arguments of `mcpp logs`.
 #[derive(Clone, Debug, Default, Args)]
 #[command(after_help = EXAMPLES)]
@@ -91,7 +94,8 @@ pub struct LogsArgs {
     /// Read these files: text, NDJSON, JSON arrays or container engine logs, also as `.gz` or `.zst`. Quote globs.
     #[arg(long, value_name = "PATH", num_args = 1..)]
     pub file: Vec<String>,
-    /// Show only records whose level or message matches this regular expression, such as "ERROR|WARN".
+    /// Show only records whose level or message matches this regular expression, such as "ERROR|WARN". Failed tool
+    /// calls count as ERROR.
     #[arg(long, value_name = "REGEX")]
     pub filter: Option<String>,
     /// Show only records that match this expression, such as "level >= WARN and tool.duration > 1s".
@@ -306,7 +310,8 @@ impl LogsArgs {
             None => self.to_sink(env),
         };
         let mut filter = self.to_filter(&mut flags)?;
-        let lines = if self.hides_call_events(env) { Some(json!({ "where": LINES })) } else { None };
+        let lines = if self.filter.is_some() { LINES_AND_FAILURES } else { LINES };
+        let lines = self.hides_call_events(env).then(|| json!({ "where": lines }));
         let filter = lines.into_iter().chain(filter.take()).map(|filter| json!({ "filter": filter }));
         let mut sinks = json!({});
         if let Some(expression) = &self.fail_on {
@@ -426,6 +431,9 @@ impl LogsArgs {
             if let Some(regex) = regex {
                 filter.insert(key.to_owned(), json!(regex));
             }
+        }
+        if self.filter.is_some() {
+            filter.insert("failed_calls".to_owned(), json!(true));
         }
         if let Some(expression) = &self.fail_on {
             let key = if filter.is_empty() { "where" } else { "also" };

@@ -47,6 +47,8 @@ pub struct FilterPatterns {
     /// alternation, a `|` preceded by a backslash, also works.
     #[serde(rename = "match")]
     pub matching: Option<String>,
+    /// With `match`: a failed tool call also has the level `ERROR`, whatever level it was logged at. Default: `false`.
+    pub failed_calls: Option<bool>,
     /// Drop events whose level or message matches this regular expression.
     pub exclude: Option<String>,
     /// Keep events for which this expression is true.
@@ -69,6 +71,8 @@ const ALSO: &[&str] = &["also"];
 #[derive(Debug, Clone, Default)]
 pub struct Filter {
     matching: Option<FilterPattern>,
+    /// Whether failed tool calls count as matches of `matching`.
+    matches_failed_calls: bool,
     exclude: Option<FilterPattern>,
     condition: Option<Expr>,
     also: Option<Expr>,
@@ -117,6 +121,8 @@ impl Filter {
                 }
             }
         }
+        filter.matches_failed_calls = patterns.failed_calls == Some(true)
+            && filter.matching.as_ref().is_some_and(|pattern| pattern.levels[Level::Error as usize - 1]);
         if let Some(text) = &patterns.condition {
             filter.condition = Expr::from_setting(text, settings, path, diags);
         }
@@ -144,6 +150,7 @@ impl Filter {
         }
         if let Some(pattern) = &self.matching
             && !pattern.is_match(batch, row, &mut scratch.text)
+            && !(self.matches_failed_calls && batch.assigned_value(row, Field::TOOL_ERROR) != Value::Missing)
         {
             return false;
         }
@@ -256,6 +263,10 @@ impl Map for Filter {
     fn pushdown_hint(&self, input: &Schema, stage_literals: StageLiterals<'_>) -> PushdownHint {
         if self.also.is_some() {
             return PushdownHint::Drops(Err("`also` keeps additional events".into()));
+        }
+        // Records with the literals of `extract` always pass the prefilter, and those include all failed calls.
+        if self.matches_failed_calls && stage_literals("extract").is_none() {
+            return PushdownHint::Drops(Err("`failed_calls` keeps additional events".into()));
         }
         let condition = self.condition.as_ref().map(|condition| condition.literals(input, stage_literals));
         let pattern = self.matching.as_ref().map(FilterPattern::required_literals);

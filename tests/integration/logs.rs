@@ -512,3 +512,16 @@ fn own_container_is_neither_suggested_nor_read() {
     assert!(reported.contains("no deployment specified") && reported.contains(other.name()), "{reported}");
     assert!(!reported.contains(own.name()), "{reported}");
 }
+
+#[test]
+fn error_filter_shows_failed_calls_of_any_level() {
+    let log =
+        "INFO Tool 'print' completed in 2ms\nDEBUG Tool 'scan' failed after 3ms: lid is open\nINFO idle\n";
+    let run = |input: &str, flags: [&str; 2]| {
+        mcpp(["logs", "-"]).args(flags).stdin(input.to_owned()).output().assert_code(0).text().to_owned()
+    };
+    for input in [log, &run(log, ["--format", "json"])] {
+        assert_eq!(run(input, ["--filter", "ERROR|WARN"]).trim(), "DEBUG ✗ scan 3 ms lid is open");
+        assert_eq!(run(input, ["--filter", "WARN"]), "");
+    }
+}

@@ -17,7 +17,7 @@ fn flags_become_a_pipeline() {
     assert_eq!(pipeline["sources"], json!({ "input": { "file": { "paths": ["a.log"] } } }));
     let filter = json!({
         "where": "level >= WARN and tool.name == \"read\\\"file\"",
-        "match": "ERROR|WARN", "before": 1, "after": 2,
+        "match": "ERROR|WARN", "failed_calls": true, "before": 1, "after": 2,
     });
     assert_eq!(pipeline["stages"][2]["filter"], filter);
 }
@@ -65,7 +65,7 @@ fn targets_become_a_source_and_fail_on_a_sink() {
     let logs = LogsArgs { filter: Some("INFO".into()), until: Some("2026-01-27".into()), ..logs };
     let pipeline = logs.to_pipeline(AROUND).unwrap().0;
     assert!(pipeline["stages"][2]["period"].is_object(), "judged within the times");
-    assert_eq!(shown(&pipeline), json!({ "match": "INFO", "also": "level >= ERROR" }));
+    assert_eq!(shown(&pipeline), json!({ "match": "INFO", "failed_calls": true, "also": "level >= ERROR" }));
 }
 
 #[test]
