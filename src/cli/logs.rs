@@ -122,9 +122,10 @@ pub struct LogsArgs {
     /// Show only events of this tool.
     #[arg(long, value_name = "NAME")]
     pub tool: Option<String>,
-    /// Show only tool events.
-    #[arg(long)]
-    pub tools: bool,
+    /// Show only tool calls: one line per call on a terminal, or their records with --tools=full and in a pipe.
+    #[arg(long, value_name = "full", num_args = 0..=1, require_equals = true, value_parser = ToolDetail::parse)]
+    #[arg(default_value = "false", default_missing_value = "true", hide_default_value = true)]
+    pub tools: ToolDetail,
     /// Show N records after each match.
     #[arg(short = 'A', long = "after-context", value_name = "N")]
     pub after: Option<usize>,
@@ -250,6 +251,30 @@ impl TailCount {
     }
 }
 
+/// The value of `--tools`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ToolDetail {
+    /// Records are not limited to tool events.
+    #[default]
+    Off,
+    /// One line per call on a terminal, else the records.
+    Auto,
+    /// The records.
+    Full,
+}
+
+impl ToolDetail {
+    /// Also accepts the booleans of `MCPP_TOOLS`.
+    fn parse(text: &str) -> Result<ToolDetail, String> {
+        match &*text.to_ascii_lowercase() {
+            "full" => Ok(ToolDetail::Full),
+            "1" | "t" | "true" | "y" | "yes" | "on" => Ok(ToolDetail::Auto),
+            "0" | "f" | "false" | "n" | "no" | "off" => Ok(ToolDetail::Off),
+            _ => Err("expected `full`, `true` or `false`".to_owned()),
+        }
+    }
+}
+
 /// Process context that affects how the flags are interpreted.
 #[derive(Clone, Copy, Debug)]
 pub struct LogsEnvironment {
@@ -272,6 +297,21 @@ impl LogsArgs {
     pub fn uses_default_tail(&self, env: LogsEnvironment) -> bool {
         let has_range = self.since.is_some() || self.until.is_some() || self.tail.is_some();
         env.terminal && self.writes_to_stdout() && !has_range && !self.is_piped()
+    }
+
+    /// Whether each tool call is shown as one line. Context and `--fail-on` ask for other records too.
+    fn shows_call_lines(&self, env: LogsEnvironment) -> bool {
+        self.tools == ToolDetail::Auto
+            && env.terminal
+            && self.writes_to_stdout()
+            && matches!(self.format, LogFormat::Auto | LogFormat::Plain)
+            && self.context_counts() == (0, 0)
+            && self.fail_on.is_none()
+    }
+
+    /// Returns the number of context records before and after a match.
+    fn context_counts(&self) -> (usize, usize) {
+        (self.before.or(self.context).unwrap_or(0), self.after.or(self.context).unwrap_or(0))
     }
 
     /// Whether records go to standard output.
@@ -385,7 +425,7 @@ impl LogsArgs {
         };
         let exports = self.to.is_some() || self.format == LogFormat::Json && self.tail_limit(env).is_none();
         !(exports
-            || self.tools
+            || self.tools != ToolDetail::Off
             || self.tool.is_some()
             || mentions_tools(&self.where_)
             || mentions_tools(&self.fail_on))
@@ -463,7 +503,7 @@ impl LogsArgs {
         if let Some(tool) = &self.tool {
             conditions.push(("--tool", tool, format!("tool.name == {}", quoted(tool))));
         }
-        if self.tools {
+        if self.tools != ToolDetail::Off {
             conditions.push(("--tools", "", TOOL_EVENTS.to_owned()));
         }
         if let Some(expression) = &self.where_ {
@@ -506,6 +546,7 @@ impl LogsArgs {
     /// Builds the console sink's settings.
     fn to_sink(&self, env: LogsEnvironment) -> Value {
         let format = match self.format {
+            _ if self.shows_call_lines(env) => "calls",
             LogFormat::Auto | LogFormat::Plain => "human",
             LogFormat::Json => "json",
             LogFormat::Raw => "raw",
@@ -649,9 +690,10 @@ fn run_pipeline(args: &LogsArgs, env: LogsEnvironment, pipeline: &Value, flags: 
         tail_context::count_only_matches(args, &mut plan);
     }
     let uses_default_tail = args.uses_default_tail(env);
+    let unit = if args.shows_call_lines(env) { "calls at most" } else { "records" };
     let print_tail_hint = || {
         eprintln!(
-            "mcpp: showing the last {DEFAULT_TAIL} records; use --tail all, --tail N or --since TIME for more"
+            "mcpp: showing the last {DEFAULT_TAIL} {unit}; use --tail all, --tail N or --since TIME for more"
         );
     };
     if uses_default_tail && args.follow {

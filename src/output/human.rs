@@ -4,7 +4,7 @@
 //!   visible, and the server's own colours are stripped.
 //! * Red is used only for errors.
 //! * No information is lost: only words that repeat a tool's symbol, name or duration are omitted. Lines are wrapped
-//!   only on a terminal and never truncated.
+//!   only on a terminal and never truncated. The exception is a [`CallLine`], which summarises records.
 //!
 //! Formatting has two steps. [`Human::encode`] runs in the lane and writes a *draft*: the sanitised text with style
 //! markers. The [`Printer`] runs after the merge, knows all deployments and the terminal width, and renders drafts as
@@ -21,10 +21,13 @@ use crate::event::{Batch, Cell, Field, Level, RecordField, Row, RowFlags, Span, 
 use super::Event;
 use super::template::write_value;
 
+mod call_line;
+mod failure_reason;
 mod printer;
 mod sanitize;
 mod short_names;
 
+pub use call_line::CallLine;
 pub use printer::{DisplayZone, Printer};
 pub use sanitize::{clean, clean_bytes};
 pub use short_names::ShortNames;
@@ -49,6 +52,9 @@ mod label {
 /// Size of a draft header: level, label kind, and the lengths of label and template.
 const HEADER_SIZE: usize = 6;
 
+/// Replaces the level in the draft of a [`CallLine`], which has no level column and is cut instead of wrapped.
+const ONE_LINE: u8 = u8::MAX;
+
 /// Encodes events as drafts.
 #[derive(Debug, Default)]
 pub struct Human {
@@ -62,21 +68,7 @@ impl Human {
     /// Appends the draft of an event.
     pub fn encode(&self, event: &Event<'_>, out: &mut Vec<u8>) {
         let (batch, row) = (event.batch, event.row());
-        let origin = &batch.origin(row).origin;
-        let (kind, name) = match (&origin.deployment, &*batch.partition.name) {
-            (Some(name), _) => (label::DEPLOYMENT, &**name),
-            (None, "") => (label::NONE, ""),
-            (None, name) => (label::FILE, name),
-        };
-        let (name, template) =
-            (sanitize_label(name), sanitize_label(origin.template.as_deref().unwrap_or("")));
-        out.push(row.level.map_or(0, |level| level as u8));
-        out.push(kind);
-        out.extend_from_slice(&(name.len() as u16).to_le_bytes());
-        out.extend_from_slice(&(template.len() as u16).to_le_bytes());
-        out.extend_from_slice(name.as_bytes());
-        out.extend_from_slice(template.as_bytes());
-
+        write_header(batch, row, row.level.map_or(0, |level| level as u8), out);
         let tool = ToolSummary::from_event(event);
         let mut scratch = Vec::new();
         let error = tool.as_ref().and_then(|tool| tool.error_message(batch, row, &mut scratch));
@@ -157,6 +149,23 @@ impl Human {
             }
         }
     }
+}
+
+/// Appends the header and the labels of a draft.
+fn write_header(batch: &Batch, row: &Row, level: u8, out: &mut Vec<u8>) {
+    let origin = &batch.origin(row).origin;
+    let (kind, name) = match (&origin.deployment, &*batch.partition.name) {
+        (Some(name), _) => (label::DEPLOYMENT, &**name),
+        (None, "") => (label::NONE, ""),
+        (None, name) => (label::FILE, name),
+    };
+    let (name, template) = (sanitize_label(name), sanitize_label(origin.template.as_deref().unwrap_or("")));
+    out.push(level);
+    out.push(kind);
+    out.extend_from_slice(&(name.len() as u16).to_le_bytes());
+    out.extend_from_slice(&(template.len() as u16).to_le_bytes());
+    out.extend_from_slice(name.as_bytes());
+    out.extend_from_slice(template.as_bytes());
 }
 
 /// Limits the key occurrences that are checked, because text and value may both be long and repetitive.
@@ -392,6 +401,7 @@ pub fn duration(ns: i64) -> String {
 /// A decoded draft.
 struct Draft<'a> {
     level: Option<Level>,
+    one_line: bool,
     kind: u8,
     name: &'a str,
     template: &'a str,
@@ -407,6 +417,7 @@ impl<'a> Draft<'a> {
         let (template, text) = rest.split_at_checked(template_length)?;
         Some(Draft {
             level: Level::ALL.into_iter().find(|level| *level as u8 == header[0]),
+            one_line: header[0] == ONE_LINE,
             kind: header[1],
             // If a name is truncated mid-character, omit the label but still show the event.
             name: std::str::from_utf8(name).unwrap_or(""),

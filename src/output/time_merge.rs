@@ -194,6 +194,11 @@ impl TimeMerge {
         TimeMerge { sort_fallback: Some((MAX_MERGED_PARTITIONS, last)), ..self }
     }
 
+    /// Removes the tail limit of the external sort, for a consumer that selects frames itself.
+    pub fn keep_all_frames(&mut self) {
+        self.sort_fallback = self.sort_fallback.map(|(threshold, _)| (threshold, None));
+    }
+
     /// The directory for temporary files, if the external sort is in use.
     pub fn temp_dir(&self) -> Option<&Path> {
         self.sorter.as_ref().map(ExternalSort::temp_dir)

@@ -19,13 +19,20 @@ use crate::event::time::to_rfc3339;
 use crate::event::unix_now;
 use crate::event::{BoxFuture, NO_TIME, Schema};
 
-use crate::output::human::{DisplayZone, Human, Printer, clean_bytes};
+use crate::output::human::{CallLine, DisplayZone, Human, Printer, clean_bytes};
 use crate::output::line_format::{LineFormat, has_no_line};
-use crate::output::time_merge::{FrameRole, LastFrames, MergeError, TimeMerge};
-use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, Event, Frame, SendError, Sink, SinkKind};
+use crate::output::time_merge::{LastFrames, MergeError, TimeMerge};
+use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, Event, SendError, Sink, SinkKind};
 
+mod call_view;
+mod renderer;
 mod settings;
+mod view;
+
+use call_view::CallView;
+use renderer::{LineBuffer, Renderer};
 pub use settings::{ColorChoice, ConsoleSettings, ConsoleStream, OutputOrder, StreamReader};
+use view::{TaggedBody, Tagger, View};
 
 /// Registry entry for this sink.
 pub const KIND: SinkKind = SinkKind {
@@ -40,6 +47,8 @@ pub const KIND: SinkKind = SinkKind {
 pub enum ConsoleFormat {
     /// Human-readable output.
     Human,
+    /// One line per tool call.
+    Calls,
     /// JSON, raw or templated lines.
     Line(LineFormat),
 }
@@ -48,6 +57,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let settings: ConsoleSettings = crate::output::settings::read(given, diags)?;
     let format = match settings.format.as_str() {
         "human" => Some(ConsoleFormat::Human),
+        "calls" => Some(ConsoleFormat::Calls),
         other => LineFormat::parse(other, given, "human, ", diags).map(ConsoleFormat::Line),
     };
     let mut highlight = Vec::new();
@@ -87,6 +97,8 @@ enum ScreenState {
 /// The `console` sink.
 pub struct Console {
     format: ConsoleFormat,
+    /// Set if there is a view.
+    tagger: Option<Tagger>,
     human: Human,
     id: bool,
     timestamps: bool,
@@ -102,10 +114,7 @@ struct ConsoleState {
     out: Box<dyn Write + Send>,
     reader: StreamReader,
     merge: TimeMerge,
-    tail: Option<LastFrames>,
-    printer: Printer,
-    /// Output that has not been written yet.
-    unwritten: Vec<u8>,
+    renderer: Renderer,
 }
 
 impl Console {
@@ -144,8 +153,16 @@ impl Console {
             Some(window) => merge.with_window(window.0, unix_now()),
             None => merge.with_external_sort(settings.tail),
         };
-        Console {
+        let printer = Printer::new(zone, colour).with_full_times(settings.timestamps);
+        let lines = LineBuffer {
+            tail: settings.tail.map(LastFrames::new),
+            printer: (!matches!(format, ConsoleFormat::Line(_))).then_some(printer),
+            width: None,
+            unwritten: Vec::new(),
+        };
+        let console = Console {
             format,
+            tagger: None,
             human: Human {
                 highlight: if colour { highlight } else { Vec::new() },
                 terminal: screen != ScreenState::None,
@@ -160,11 +177,21 @@ impl Console {
                 out,
                 reader: StreamReader::File,
                 merge,
-                tail: settings.tail.map(LastFrames::new),
-                printer: Printer::new(zone, colour).with_full_times(settings.timestamps),
-                unwritten: Vec::new(),
+                renderer: Renderer { view: None, lines },
             }),
+        };
+        match console.format {
+            ConsoleFormat::Calls => console.with_view(Box::new(call_view::tag), Box::<CallView>::default()),
+            _ => console,
         }
+    }
+
+    fn with_view(mut self, tagger: Tagger, view: Box<dyn View>) -> Console {
+        self.tagger = Some(tagger);
+        let state = self.state.get_mut().unwrap_or_else(|e| e.into_inner());
+        state.renderer.view = Some(view);
+        state.merge.keep_all_frames();
+        self
     }
 
     fn lock(&self) -> MutexGuard<'_, ConsoleState> {
@@ -210,52 +237,51 @@ impl ConsoleState {
     /// Adds a chunk to the merge and renders the frames that are ready.
     fn add_chunk(
         &mut self,
-        human: bool,
         width: Option<usize>,
         from: &ChunkOrigin,
         chunk: &Chunk,
     ) -> Result<(), MergeError> {
-        if human {
+        self.renderer.lines.width = width;
+        if self.renderer.lines.printer.is_some() {
             for at in 0..chunk.frames.len() {
-                self.printer.register_name(chunk.body(at));
+                self.renderer.register_name(chunk.body(at));
             }
         }
-        let ConsoleState { merge, tail, printer, unwritten, .. } = self;
-        merge.add(from, chunk, |frame, body| {
-            render_or_buffer(tail, printer, human, width, frame, body, unwritten)
-        })?;
-        self.flush_tail_if_caught_up(human, width);
+        self.merge.add(from, chunk, |frame, body| self.renderer.push(frame, body))?;
+        self.flush_tail_if_caught_up();
         Ok(())
     }
 
-    /// Renders the frames whose merge window has expired.
-    fn poll(&mut self, human: bool, width: Option<usize>) {
-        let ConsoleState { merge, tail, printer, unwritten, .. } = self;
-        merge.flush_expired(Instant::now(), |frame, body| {
-            render_or_buffer(tail, printer, human, width, frame, body, unwritten)
-        });
-        self.flush_tail_if_caught_up(human, width);
+    /// Renders the frames whose delay has expired.
+    fn poll(&mut self, width: Option<usize>) {
+        let now = Instant::now();
+        self.renderer.lines.width = width;
+        self.merge.flush_expired(now, |frame, body| self.renderer.push(frame, body));
+        self.renderer.flush_view(Some(now));
+        self.flush_tail_if_caught_up();
     }
 
     /// Renders the tail once the backlog has been read.
-    fn flush_tail_if_caught_up(&mut self, human: bool, width: Option<usize>) {
-        if self.tail.is_some() && self.merge.has_caught_up() {
-            flush_tail(&mut self.tail, &mut self.printer, human, width, &mut self.unwritten);
+    fn flush_tail_if_caught_up(&mut self) {
+        if self.renderer.lines.tail.is_some() && self.merge.has_caught_up() {
+            self.renderer.flush();
         }
     }
 
-    fn finish(&mut self, human: bool, width: Option<usize>) -> Result<(), MergeError> {
-        let ConsoleState { merge, tail, printer, unwritten, out, reader } = self;
+    fn finish(&mut self, width: Option<usize>) -> Result<(), MergeError> {
+        let ConsoleState { merge, renderer, out, reader } = self;
+        renderer.lines.width = width;
         merge.finish(|frame, body| {
-            render_or_buffer(tail, printer, human, width, frame, body, unwritten);
+            renderer.push(frame, body);
+            let unwritten = &mut renderer.lines.unwritten;
             if unwritten.len() < FLUSH_THRESHOLD { Ok(()) } else { write(out.as_mut(), *reader, unwritten) }
         })?;
-        flush_tail(tail, printer, human, width, unwritten);
+        renderer.flush();
         self.write().map_err(MergeError::Consumer)
     }
 
     fn write(&mut self) -> io::Result<()> {
-        write(self.out.as_mut(), self.reader, &mut self.unwritten)
+        write(self.out.as_mut(), self.reader, &mut self.renderer.lines.unwritten)
     }
 }
 
@@ -280,52 +306,6 @@ fn write(out: &mut dyn Write, reader: StreamReader, unwritten: &mut Vec<u8>) -> 
     };
     unwritten.drain(..done);
     result
-}
-
-/// Renders a frame, or buffers it while the tail of the backlog is being collected.
-fn render_or_buffer(
-    tail: &mut Option<LastFrames>,
-    printer: &mut Printer,
-    human: bool,
-    width: Option<usize>,
-    frame: &Frame,
-    body: &[u8],
-    out: &mut Vec<u8>,
-) {
-    if FrameRole::from_group(frame.group) == FrameRole::New {
-        flush_tail(tail, printer, human, width, out);
-    }
-    match tail {
-        Some(tail) => tail.push(frame, body),
-        None => render(printer, human, width, frame, body, out),
-    }
-}
-
-fn flush_tail(
-    tail: &mut Option<LastFrames>,
-    printer: &mut Printer,
-    human: bool,
-    width: Option<usize>,
-    out: &mut Vec<u8>,
-) {
-    for (frame, body) in tail.take().iter().flat_map(LastFrames::iter) {
-        render(printer, human, width, frame, body, out);
-    }
-}
-
-fn render(
-    printer: &mut Printer,
-    human: bool,
-    width: Option<usize>,
-    frame: &Frame,
-    body: &[u8],
-    out: &mut Vec<u8>,
-) {
-    if human {
-        printer.print(body, frame.time, width, out);
-    } else {
-        out.extend_from_slice(body);
-    }
 }
 
 /// Makes a JSON line safe for a terminal by escaping the control characters that JSON leaves unescaped.
@@ -360,6 +340,7 @@ impl Sink for Console {
         let start = chunk.bytes.len();
         match &self.format {
             ConsoleFormat::Human => self.human.encode(&event, &mut chunk.bytes),
+            ConsoleFormat::Calls => CallLine::write_header(&event, &mut chunk.bytes),
             ConsoleFormat::Line(line) => {
                 if self.timestamps && *line == LineFormat::Raw && !has_no_line(&event) {
                     let row = event.row();
@@ -379,6 +360,9 @@ impl Sink for Console {
                     chunk.bytes.extend_from_slice(&body);
                 }
             }
+        }
+        if let Some(tagger) = &self.tagger {
+            TaggedBody::append(tagger, &event, &mut chunk.bytes);
         }
         chunk.end_frame(&event, id);
     }
@@ -403,12 +387,11 @@ impl Sink for Console {
         Box::pin(async move {
             let mut state = self.lock();
             // Unwritten output means this is a retry: the chunk is already merged and only the write failed.
-            if state.unwritten.is_empty() {
-                let shown =
-                    state.add_chunk(matches!(self.format, ConsoleFormat::Human), self.width(), from, chunk);
+            if state.renderer.lines.unwritten.is_empty() {
+                let shown = state.add_chunk(self.width(), from, chunk);
                 shown.map_err(|stuck| self.merge_error(state.temp_dir(), stuck))?;
             }
-            if !state.unwritten.is_empty() {
+            if !state.renderer.lines.unwritten.is_empty() {
                 state.write().map_err(|cause| self.error(cause))?;
             }
             Ok(ChunkResult::AllStored)
@@ -418,7 +401,7 @@ impl Sink for Console {
     fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {
         Box::pin(async move {
             let mut state = self.lock();
-            let finished = state.finish(matches!(self.format, ConsoleFormat::Human), self.width());
+            let finished = state.finish(self.width());
             finished.map_err(|stuck| self.merge_error(state.temp_dir(), stuck))
         })
     }
@@ -428,13 +411,15 @@ impl Sink for Console {
     }
 
     fn next_tick(&self) -> Option<Instant> {
-        self.lock().merge.next_deadline()
+        let state = self.lock();
+        let view = state.renderer.view.as_ref().and_then(|view| view.next_deadline());
+        view.into_iter().chain(state.merge.next_deadline()).min()
     }
 
     fn tick(&self) -> BoxFuture<'_, Result<(), SendError>> {
         Box::pin(async move {
             let mut state = self.lock();
-            state.poll(matches!(self.format, ConsoleFormat::Human), self.width());
+            state.poll(self.width());
             state.write().map_err(|cause| self.error(cause))
         })
     }

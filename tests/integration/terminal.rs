@@ -42,3 +42,44 @@ fn progress_is_not_mixed_with_output_piped_to_another_program() {
     let (_, behind) = output.text().split_once("first").unwrap();
     assert!(behind.contains("last") && !behind.contains("B/s"), "{behind:?}");
 }
+
+#[test]
+fn tools_shows_one_line_per_call_on_a_terminal() {
+    let dir = test_dir();
+    let log = [
+        "INFO tool_call: scan {\"dpi\": 300}",
+        "INFO tool_call: print",
+        "ERROR tool_error: print tray \x1b[2J is empty",
+        "INFO tool_duration: print 0.004s",
+        "INFO tool_duration: scan 1.5s",
+        &format!("WARN Tool 'copy' failed after 7ms: {}", "jam ".repeat(50)),
+        "INFO tool_call: fax\n",
+    ];
+    write_file(dir.path(), "a.log", log.join("\n"));
+    let shown = |variables: &str, flags: &str| -> Vec<String> {
+        let line =
+            format!("stty cols 80 rows 24; {variables} \"$MCPP\" logs -q --no-color --file a.log {flags}");
+        let output = spawn_in_pty(&line, dir.path()).wait().assert_code(0);
+        assert!(!output.text().contains("\x1b[2J"));
+        output.text().lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect()
+    };
+    let calls = shown("", "--tools");
+    let [scan, print, copy, fax] = &calls[..] else { panic!("{calls:?}") };
+    assert_eq!([scan, fax], ["✓ scan 1.5 s", "→ fax"]);
+    assert!(print.starts_with("✗ print 4 ms tray") && print.ends_with("is empty"), "{print}");
+    assert!(copy.starts_with("✗ copy 7 ms jam") && copy.ends_with('…'), "{copy}");
+    assert_eq!(shown("MCPP_TOOLS=yes", "--tail 3"), calls[1..]);
+    for flags in ["--tools=full", "--tools | cat", "--tools --format json"] {
+        assert!(shown("", flags)[0].contains("dpi"), "{flags}");
+    }
+}
+
+#[test]
+fn a_running_call_is_shown_before_its_outcome() {
+    let dir = test_dir();
+    let server = SLOWLY.replace("first", "tool_call: scan").replace("last", "tool_error: scan lid is open");
+    let process = spawn_in_pty(&format!("{server} | \"$MCPP\" logs - -q --no-color --tools"), dir.path());
+    wait_until("the call", || process.stdout_so_far().contains("→ scan"));
+    write_file(dir.path(), "seen", "");
+    assert!(process.wait().assert_code(0).text().contains("✗ scan"));
+}

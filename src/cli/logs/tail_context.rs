@@ -25,8 +25,8 @@ const CONTEXT_GROUP: u32 = 1;
 
 /// Wraps the output sink so that `--tail` counts only matches.
 pub(super) fn count_only_matches(args: &LogsArgs, plan: &mut Plan) {
-    let before = args.before.or(args.context).unwrap_or(0);
-    if before + args.after.or(args.context).unwrap_or(0) == 0 {
+    let (before, after) = args.context_counts();
+    if before + after == 0 {
         return;
     }
     // Errors were reported when the plan was built.

@@ -92,6 +92,10 @@ impl Printer {
             }
             columns += self.names.width + 1;
         }
+        if draft.one_line {
+            let space = width.map_or(usize::MAX, |width| width.saturating_sub(columns).max(MIN_TEXT_WIDTH));
+            return self.write_cut(draft.text, space, out);
+        }
         let level = draft.level.map_or("", Level::as_str);
         let style: &[u8] = match draft.level {
             Some(Level::Error | Level::Fatal) => &[1, 31],
@@ -197,6 +201,18 @@ impl Printer {
             }
         }
         self.set_style(mark::PLAIN, &mut style, out);
+    }
+
+    /// Appends styled text and a newline, ending in an ellipsis if the text needs `space` columns or more.
+    fn write_cut(&self, text: &str, space: usize, out: &mut Vec<u8>) {
+        let (mut width, mut style) = (0, mark::PLAIN);
+        let cut = text.find(|c: char| {
+            width += c.width().unwrap_or(0);
+            width >= space
+        });
+        self.write_segment(&text[..cut.unwrap_or(text.len())], &mut style, out);
+        self.set_style(mark::PLAIN, &mut style, out);
+        out.extend_from_slice(if cut.is_some() { "…\n" } else { "\n" }.as_bytes());
     }
 
     fn write_wrapped(&self, line: &str, start: usize, area: &TextArea, style: &mut u8, out: &mut Vec<u8>) {

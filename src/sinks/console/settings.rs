@@ -14,7 +14,7 @@ use crate::telemetry::follow_status::{Terminal, lock_terminal_for_output};
 #[serde(default, deny_unknown_fields)]
 pub struct ConsoleSettings {
     /// Output format: `human` (time, deployment, level, message), `json` (one object per line), `raw` (the record as it
-    /// was read), or a template such as `"{timestamp} {level} {message}"`.
+    /// was read), `calls` (one line per tool call), or a template such as `"{timestamp} {level} {message}"`.
     pub format: String,
     /// When to use colours. `auto`: on a terminal, unless `NO_COLOR` is set; `CLICOLOR_FORCE` enables them for other
     /// outputs.

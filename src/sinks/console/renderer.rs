@@ -1,0 +1,85 @@
+//! Turns merged frames into output: through the view, if any, then the tail, then the printer.
+
+use std::time::Instant;
+
+use crate::output::Frame;
+use crate::output::human::Printer;
+use crate::output::time_merge::{FrameRole, LastFrames};
+
+use super::view::{TaggedBody, View};
+
+/// The steps after the merge.
+pub(super) struct Renderer {
+    pub(super) view: Option<Box<dyn View>>,
+    pub(super) lines: LineBuffer,
+}
+
+/// The frames to show.
+pub(super) struct LineBuffer {
+    /// The tail of the backlog, while it is being collected.
+    pub(super) tail: Option<LastFrames>,
+    /// Renders drafts; `None` if frames are finished lines.
+    pub(super) printer: Option<Printer>,
+    /// Current terminal width.
+    pub(super) width: Option<usize>,
+    /// Output that has not been written yet.
+    pub(super) unwritten: Vec<u8>,
+}
+
+impl Renderer {
+    /// Registers a frame's deployment with the printer.
+    pub(super) fn register_name(&mut self, body: &[u8]) {
+        let Some(printer) = &mut self.lines.printer else { return };
+        let tagged = self.view.as_ref().and_then(|_| TaggedBody::split(body));
+        printer.register_name(tagged.map_or(body, |tagged| tagged.body));
+    }
+
+    /// Adds the next frame.
+    #[inline]
+    pub(super) fn push(&mut self, frame: &Frame, body: &[u8]) {
+        let Some(view) = &mut self.view else { return self.lines.push(frame, body) };
+        if let Some(tagged) = TaggedBody::split(body) {
+            view.push(frame, tagged, &mut |frame, body| self.lines.push(frame, body));
+        }
+    }
+
+    /// Adds the frames that the view delayed until `now`, or all of them.
+    pub(super) fn flush_view(&mut self, now: Option<Instant>) {
+        if let Some(view) = &mut self.view {
+            view.flush(now, &mut |frame, body| self.lines.push(frame, body));
+        }
+    }
+
+    /// Renders all delayed frames and the tail.
+    pub(super) fn flush(&mut self) {
+        self.flush_view(None);
+        self.lines.flush_tail();
+    }
+}
+
+impl LineBuffer {
+    #[inline]
+    fn push(&mut self, frame: &Frame, body: &[u8]) {
+        if FrameRole::from_group(frame.group) == FrameRole::New {
+            self.flush_tail();
+        }
+        match &mut self.tail {
+            Some(tail) => tail.push(frame, body),
+            None => self.render(frame, body),
+        }
+    }
+
+    fn flush_tail(&mut self) {
+        for (frame, body) in self.tail.take().iter().flat_map(LastFrames::iter) {
+            self.render(frame, body);
+        }
+    }
+
+    #[inline]
+    fn render(&mut self, frame: &Frame, body: &[u8]) {
+        match &mut self.printer {
+            Some(printer) => printer.print(body, frame.time, self.width, &mut self.unwritten),
+            None => self.unwritten.extend_from_slice(body),
+        }
+    }
+}
