@@ -3,7 +3,7 @@
 //! The flags are translated to a pipeline, which is checked and run like any other.
 
 use std::io::IsTerminal;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Args, ValueEnum};
@@ -16,13 +16,16 @@ use super::terminal::ColorFlag;
 use super::{DONE, FAILED, INTERRUPTED, MATCHED, USAGE, check, fail, progress, signals};
 use crate::config::flag_sources::{Condition, FlagSources};
 use crate::config::units::{self, Interval};
+use crate::config::{Diags, Settings};
 use crate::engine::{self, EngineOptions};
 use crate::event::{Level, Nanos, time, unix_now};
 use crate::plan::{self, Plan};
 use crate::platform::select::{LabelFilter, Selection};
+use crate::stages::filter::Filter;
 use crate::telemetry::read_counters::READ;
 use crate::telemetry::{Progress, error_chain};
 
+mod event_context;
 mod fail_on;
 mod follow_status;
 mod forward;
@@ -88,7 +91,8 @@ pub struct LogsArgs {
     /// Read container logs from files if possible (auto), only from files, or only through the API.
     #[arg(long, value_enum, default_value = "auto", hide_short_help = true)]
     pub read: ReadMode,
-    /// Also show container starts, exits, restarts and health changes as records.
+    /// Also show container starts, exits, restarts and health changes as records. With -A, -B or -C, show only these
+    /// and the log lines around them.
     #[arg(long)]
     pub events: bool,
     /// Read these files: text, NDJSON, JSON arrays or container engine logs, also as `.gz` or `.zst`. Quote globs.
@@ -309,6 +313,14 @@ impl LogsArgs {
             && self.fail_on.is_none()
     }
 
+    /// Whether lifecycle events are printed with context.
+    fn shows_event_context(&self) -> bool {
+        self.events
+            && self.context_counts() != (0, 0)
+            && self.to.is_none()
+            && self.input() == Ok(LogInput::Engine)
+    }
+
     /// Returns the number of context records before and after a match.
     fn context_counts(&self) -> (usize, usize) {
         (self.before.or(self.context).unwrap_or(0), self.after.or(self.context).unwrap_or(0))
@@ -479,6 +491,9 @@ impl LogsArgs {
             let key = if filter.is_empty() { "where" } else { "also" };
             filter.insert(key.to_owned(), json!(expression));
         }
+        if filter.is_empty() && self.shows_event_context() {
+            filter.insert("where".to_owned(), json!(event_context::LIFECYCLE_EVENTS));
+        }
         for (key, own) in [("before", self.before), ("after", self.after)] {
             // Context is meaningless without a filter.
             if let Some(records) = own.or(self.context).filter(|_| !filter.is_empty()) {
@@ -486,6 +501,13 @@ impl LogsArgs {
             }
         }
         Ok((!filter.is_empty()).then_some(Value::Object(filter)))
+    }
+
+    /// Compiles the filter; `None` if there is none or it is invalid.
+    fn build_filter(&self) -> Option<Filter> {
+        let settings = self.to_filter(&mut FlagSources::default()).ok()??;
+        let node = FlagSources::default().to_tree(&settings);
+        Filter::from_settings(&Settings { node: &node, dir: Path::new("") }, &mut Diags::default())
     }
 
     fn conditions(&self) -> Result<Vec<Condition<'_>>, String> {
@@ -686,11 +708,19 @@ fn run_pipeline(args: &LogsArgs, env: LogsEnvironment, pipeline: &Value, flags: 
     let Some(mut plan) = checked.plan.filter(|_| !fail_on::has_findings(&checked.report)) else {
         return USAGE;
     };
-    if args.tail_limit(env).is_some() {
+    if args.shows_event_context() {
+        event_context::filter_after_merge(args, env, &mut plan);
+    } else if args.tail_limit(env).is_some() {
         tail_context::count_only_matches(args, &mut plan);
     }
     let uses_default_tail = args.uses_default_tail(env);
-    let unit = if args.shows_call_lines(env) { "calls at most" } else { "records" };
+    let unit = if args.shows_call_lines(env) {
+        "calls at most"
+    } else if args.shows_event_context() {
+        "matches at most"
+    } else {
+        "records"
+    };
     let print_tail_hint = || {
         eprintln!(
             "mcpp: showing the last {DEFAULT_TAIL} {unit}; use --tail all, --tail N or --since TIME for more"

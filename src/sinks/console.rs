@@ -25,11 +25,13 @@ use crate::output::time_merge::{LastFrames, MergeError, TimeMerge};
 use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, Event, SendError, Sink, SinkKind};
 
 mod call_view;
+mod context_view;
 mod renderer;
 mod settings;
 mod view;
 
 use call_view::CallView;
+use context_view::ContextView;
 use renderer::{LineBuffer, Renderer};
 pub use settings::{ColorChoice, ConsoleSettings, ConsoleStream, OutputOrder, StreamReader};
 use view::{TaggedBody, Tagger, View};
@@ -54,6 +56,11 @@ pub enum ConsoleFormat {
 }
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
+    Some(AnySink::Sink(Box::new(from_settings(given, diags)?)))
+}
+
+/// Builds a console, reporting invalid settings to `diags`.
+pub fn from_settings(given: &Settings<'_>, diags: &mut Diags) -> Option<Console> {
     let settings: ConsoleSettings = crate::output::settings::read(given, diags)?;
     let format = match settings.format.as_str() {
         "human" => Some(ConsoleFormat::Human),
@@ -76,7 +83,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     if highlight.len() < settings.highlight.len() {
         return None;
     }
-    Some(AnySink::Sink(Box::new(Console::new(&settings, format?, highlight, given.dir))))
+    Some(Console::new(&settings, format?, highlight, given.dir))
 }
 
 /// Buffered bytes that trigger a write while the merge is drained on close.
@@ -184,6 +191,17 @@ impl Console {
             ConsoleFormat::Calls => console.with_view(Box::new(call_view::tag), Box::<CallView>::default()),
             _ => console,
         }
+    }
+
+    /// Shows only matches, each with `before` and `after` events from any partition of its container.
+    pub fn with_context(
+        self,
+        before: usize,
+        after: usize,
+        is_match: impl Fn(&Event<'_>) -> bool + Send + Sync + 'static,
+    ) -> Console {
+        let tagger: Tagger = Box::new(move |event, out| out.push(u8::from(is_match(event))));
+        self.with_view(tagger, Box::new(ContextView::new(before, after)))
     }
 
     fn with_view(mut self, tagger: Tagger, view: Box<dyn View>) -> Console {

@@ -525,3 +525,27 @@ fn error_filter_shows_failed_calls_of_any_level() {
         assert_eq!(run(input, ["--filter", "WARN"]), "");
     }
 }
+
+#[test]
+fn context_of_an_exit_is_the_end_of_that_containers_log() {
+    let engine = services::docker();
+    let run = services::unique("run");
+    let selected = format!("{RUN}={run}");
+    let _other = start(&engine, &run, "other", &counter("other", 0, 200, "0.01"));
+    let script = "until [ -e /go ]; do sleep 0.05; done; for i in 1 2 3 4 5; do echo \"INFO <<step-$i>>\"; sleep 0.1; done; exit 3";
+    let failing = start(&engine, &run, "failing", script);
+    let command = || logs(&engine, &["--label", &selected, "--events", "-B", "3", "--format", "json"]);
+    let follower = command().args(["--follow"]).start();
+    failing.exec(["touch", "/go"]);
+    assert_eq!(failing.wait(), 3);
+    let exit = format!("{} exited with code 3", failing.name());
+    for flags in [["--tail", "1"], ["--where", "event.kind == \"container_exit\""], ["--filter", "exited"]] {
+        let shown = command().args(flags).output().assert_code(0).messages();
+        assert_eq!(shown, ["<<step-3>>", "<<step-4>>", "<<step-5>>", &exit], "{flags:?}");
+    }
+    wait_until("the exit and the last line", || {
+        let text = follower.stdout_so_far();
+        text.contains(&exit) && text.contains("step-5")
+    });
+    follower.stop();
+}

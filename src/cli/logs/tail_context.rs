@@ -4,13 +4,11 @@
 //! * With more than 512 containers or files, the tail is found through a temporary file and context records count too.
 
 use std::collections::HashMap;
-use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use serde_json::Value;
 
-use crate::config::flag_sources::FlagSources;
 use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Schema};
 use crate::output::time_merge::FrameRole;
@@ -30,10 +28,7 @@ pub(super) fn count_only_matches(args: &LogsArgs, plan: &mut Plan) {
         return;
     }
     // Errors were reported when the plan was built.
-    let Ok(Some(settings)) = args.to_filter(&mut FlagSources::default()) else { return };
-    let node = FlagSources::default().to_tree(&settings);
-    let given = Settings { node: &node, dir: Path::new("") };
-    let Some(filter) = Filter::from_settings(&given, &mut Diags::default()) else { return };
+    let Some(filter) = args.build_filter() else { return };
     let Some(at) = plan.branches.iter().position(|branch| branch.name == OUTPUT) else { return };
     let branch = plan.branches.remove(at);
     let sink = match branch.sink {
