@@ -249,3 +249,67 @@ fn output_and_exit_code_pass_through() {
     assert_eq!(missing.status.code(), Some(126));
     assert!(String::from_utf8_lossy(&missing.stderr).contains("/nonexistent/mcpp"));
 }
+
+#[test]
+fn scripts_find_calls_in_other_notations() {
+    let directory = test_dir();
+    let machine = machine(directory.path());
+    let prints = "echo \"INFO Tool 'scan' completed in 250ms\"; echo \"INFO Tool 'scan' failed after 4ms: lid is open\"; \
+                  echo 'INFO tool_duration: fax 12ms'; echo 'INFO unknown key tool_call:'";
+    let container =
+        services::docker().deployment("office", services::BUSYBOX).command(["sh", "-c", prints]).start();
+    container.wait();
+    let analysis = run(&machine, &[&script("log_analyzer.py"), container.name()]);
+    assert!(analysis.ends_with("Tool Usage:\n   scan: 2 calls\n"), "{analysis}");
+    let all = run(&machine, &["-c", "import custom_metrics; custom_metrics.collect_tool_metrics()"]);
+    for (metric, sample) in
+        [("errors_total", "scan inc"), ("duration_seconds", "scan 0.25"), ("duration_seconds", "fax 0.012")]
+    {
+        let line = format!("mcp_tool_{metric} deployment={} tool={sample}\n", container.name());
+        assert_eq!(all.matches(&line).count(), 1, "{line} in\n{all}");
+    }
+}
+
+#[test]
+fn the_platforms_flags_are_translated() {
+    let directory = test_dir();
+    let machine = machine(directory.path());
+    let template = services::unique("office");
+    let server = MockServer::start(|requests| mcp::handle_request(requests, &json!([{ "name": "scan" }])));
+    let docker = services::docker();
+    let deployment = || docker.deployment(&template, services::BUSYBOX);
+    let running =
+        deployment().label("mcpp.url", &format!("{}/mcp", server.url())).command(["sleep", "600"]).start();
+    let stopped = deployment().command(["false"]).start();
+    stopped.wait();
+    let shim = |line: &str| {
+        run(&machine, &["-m", "mcp_platform"].into_iter().chain(line.split(' ')).collect::<Vec<_>>())
+    };
+    for (line, expected) in [
+        (&*format!("--backend docker list-deployments --template {template} --format grouped"), [true, true]),
+        ("-v list-deployments --all --status=stopped --format json", [false, true]),
+        ("list-deployments --template no-such-template", [false, false]),
+        ("--backend=podman list --deployed --backend docker", [true, false]),
+    ] {
+        let listed = shim(line);
+        assert_eq!([&running, &stopped].map(|one| listed.contains(one.name())), expected, "{line}");
+    }
+    assert!(shim(&format!("list-tools {} --force-refresh", running.name())).contains("scan"));
+}
+
+#[test]
+fn the_platforms_own_program_is_skipped() {
+    use std::os::unix::fs::PermissionsExt;
+    let directory = test_dir();
+    let machine = machine(directory.path());
+    let client =
+        write_file(&machine, "mcpp", "#!/usr/bin/env python\nfrom mcp_platform import main\nmain()\n");
+    std::fs::set_permissions(client, std::fs::Permissions::from_mode(0o755)).unwrap();
+    let binaries = Path::new(env!("CARGO_BIN_EXE_mcpp")).parent().unwrap();
+    for (second, code) in [(binaries, 0), (&*machine, 127)] {
+        let mut command = python(&machine);
+        command.env_remove("MCPP_BIN").env("PATH", std::env::join_paths([&*machine, second]).unwrap());
+        let output = command.args(["-m", "mcp_platform", "--version"]).output().unwrap();
+        assert_eq!(output.status.code(), Some(code));
+    }
+}
