@@ -27,17 +27,36 @@ pub(super) fn find(event: &Event<'_>, tool: &ToolSummary<'_>) -> String {
         None => batch.text.plain(row.message, &mut scratch),
     };
     let text = clean(text, true);
-    let reason = exception(&text).or_else(|| quoted_reason(&text)).unwrap_or(&text);
-    // Each layer of a server may add its own prefix.
-    let reason = (0..2).fold(reason, |text, _| tool.strip_redundant_prefix(after_duration(text)));
-    let line = reason.trim_start().lines().next().unwrap_or_default();
-    line.trim_end().chars().take(MAX_LEN).collect()
+    // A message of one word, such as `close`, names the event and not its cause.
+    if field.is_none() && !text.contains(' ') {
+        return String::new();
+    }
+    shorten(&text, tool).chars().take(MAX_LEN).collect()
+}
+
+/// Reduces an error text to the line with its cause.
+fn shorten<'t>(text: &'t str, tool: &ToolSummary<'_>) -> &'t str {
+    let pair = || Some(text.split_once(" error=")?.1);
+    let text = exception(text).or_else(pair).or_else(|| quoted_reason(text)).unwrap_or(text);
+    let line = text.trim_start().lines().next().unwrap_or_default().trim_end();
+    let mut reason = after_duration(line);
+    // Each layer of a server may add a prefix that ends in the tool's name, and may quote the rest.
+    for quote in ["'", ""] {
+        if let Some((head, rest)) = reason.split_once(&format!("ing tool {quote}{}{quote}: ", tool.name)) {
+            let opening = head.rsplit(": ").next().and_then(|inner| inner.chars().next());
+            reason = rest.strip_suffix(|c| matches!(c, '"' | '\'') && Some(c) == opening).unwrap_or(rest);
+        }
+    }
+    tool.strip_redundant_prefix(reason)
 }
 
 /// The exception line of the first Python traceback, plain or boxed.
 fn exception(text: &str) -> Option<&str> {
     let (_, frames) = text.split_once("Traceback (most recent call last)")?;
-    frames.lines().skip(1).find(|line| line.starts_with(char::is_alphabetic))
+    frames.lines().skip(1).find(|line| {
+        let class = line.split(' ').next().unwrap_or_default();
+        class.starts_with(char::is_alphabetic) && (class.ends_with(':') || class.ends_with("Error"))
+    })
 }
 
 /// The first line of the error's text in a printed response: JSON, or Rust's debug format.
@@ -60,5 +79,36 @@ fn after_duration(text: &str) -> &str {
     match text.split_once(": ") {
         Some((head, rest)) if head.contains(" failed after ") => rest,
         _ => text,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn scan() -> ToolSummary<'static> {
+        ToolSummary { name: "scan".to_owned(), error: None, duration: None, call: true }
+    }
+
+    #[test]
+    fn wrappers_around_the_cause_are_removed() {
+        for text in [
+            "Request tools/call failed after 2ms: Error calling tool 'scan': OSError: jam\nmore",
+            "Tool 'scan' failed: 'Error executing tool scan: OSError: jam'",
+            "event=done error=OSError: jam",
+            "oops\nTraceback (most recent call last):\n  File \"a.py\"\nOSError: jam",
+            r#"sent {"result":{"content":[{"type":"text","text":"OSError: jam\nmore"}]}}"#,
+        ] {
+            assert_eq!(shorten(text, &scan()), "OSError: jam", "{text}");
+        }
+    }
+
+    proptest::proptest! {
+        #![proptest_config(crate::lexer::seeded())]
+
+        #[test]
+        fn a_reason_is_one_line(text in r#"(\{ text: "|calling tool scan: | error=|[é\\n"'\n ]){0,10}"#) {
+            assert!(!shorten(&text, &scan()).contains('\n'));
+        }
     }
 }
