@@ -33,7 +33,7 @@ pub fn has_stray_byte(text: &[u8]) -> bool {
 /// Decodes `text`, or returns `None` unless it is evidently Windows-1252.
 pub fn decode(text: &[u8]) -> Option<String> {
     if !has_stray_byte(text)
-        || text.utf8_chunks().any(|chunk| !chunk.valid().is_ascii())
+        || text.utf8_chunks().any(|chunk| !chunk.valid().is_ascii() || chunk.invalid().len() > 2)
         || text.split(u8::is_ascii).any(|run| run.len() > MAX_RUN)
     {
         return None;
