@@ -3,7 +3,7 @@
 //! The flags are translated to a pipeline, which is checked and run like any other.
 
 use std::io::IsTerminal;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Args, ValueEnum};
@@ -16,13 +16,16 @@ use super::terminal::ColorFlag;
 use super::{DONE, FAILED, INTERRUPTED, MATCHED, USAGE, check, fail, progress, signals};
 use crate::config::flag_sources::{Condition, FlagSources};
 use crate::config::units::{self, Interval};
+use crate::config::{Diags, Settings};
 use crate::engine::{self, EngineOptions};
 use crate::event::{Level, Nanos, time, unix_now};
 use crate::plan::{self, Plan};
 use crate::platform::select::{LabelFilter, Selection};
+use crate::stages::filter::Filter;
 use crate::telemetry::read_counters::READ;
 use crate::telemetry::{Progress, error_chain};
 
+mod event_context;
 mod fail_on;
 mod follow_status;
 mod forward;
@@ -60,6 +63,9 @@ const TOOL_EVENTS: &str =
 /// the call is known to be over.
 const LINES: &str = "not event.kind == \"tool_call\"";
 
+/// Like [`LINES`], but keeps failures that no line counts, such as a call lost in a crash.
+const LINES_AND_FAILURES: &str = "(not event.kind == \"tool_call\") or exists(tool.error)";
+
 /// Arguments of `mcpp logs`.
 #[derive(Clone, Debug, Default, Args)]
 #[command(after_help = EXAMPLES)]
@@ -85,13 +91,15 @@ pub struct LogsArgs {
     /// Read container logs from files if possible (auto), only from files, or only through the API.
     #[arg(long, value_enum, default_value = "auto", hide_short_help = true)]
     pub read: ReadMode,
-    /// Also show container starts, exits, restarts and health changes as records.
+    /// Also show container starts, exits, restarts and health changes as records. With -A, -B or -C, show only these
+    /// and the log lines around them.
     #[arg(long)]
     pub events: bool,
     /// Read these files: text, NDJSON, JSON arrays or container engine logs, also as `.gz` or `.zst`. Quote globs.
     #[arg(long, value_name = "PATH", num_args = 1..)]
     pub file: Vec<String>,
-    /// Show only records whose level or message matches this regular expression, such as "ERROR|WARN".
+    /// Show only records whose level or message matches this regular expression, such as "ERROR|WARN". Failed tool
+    /// calls count as ERROR.
     #[arg(long, value_name = "REGEX")]
     pub filter: Option<String>,
     /// Show only records that match this expression, such as "level >= WARN and tool.duration > 1s".
@@ -118,9 +126,10 @@ pub struct LogsArgs {
     /// Show only events of this tool.
     #[arg(long, value_name = "NAME")]
     pub tool: Option<String>,
-    /// Show only tool events.
-    #[arg(long)]
-    pub tools: bool,
+    /// Show only tool calls: one line per call on a terminal, or their records with --tools=full and in a pipe.
+    #[arg(long, value_name = "full", num_args = 0..=1, require_equals = true, value_parser = ToolDetail::parse)]
+    #[arg(default_value = "false", default_missing_value = "true", hide_default_value = true)]
+    pub tools: ToolDetail,
     /// Show N records after each match.
     #[arg(short = 'A', long = "after-context", value_name = "N")]
     pub after: Option<usize>,
@@ -249,6 +258,30 @@ impl TailCount {
     }
 }
 
+/// The value of `--tools`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ToolDetail {
+    /// Records are not limited to tool events.
+    #[default]
+    Off,
+    /// One line per call on a terminal, else the records.
+    Auto,
+    /// The records.
+    Full,
+}
+
+impl ToolDetail {
+    /// Also accepts the booleans of `MCPP_TOOLS`.
+    fn parse(text: &str) -> Result<ToolDetail, String> {
+        match &*text.to_ascii_lowercase() {
+            "full" => Ok(ToolDetail::Full),
+            "1" | "t" | "true" | "y" | "yes" | "on" => Ok(ToolDetail::Auto),
+            "0" | "f" | "false" | "n" | "no" | "off" => Ok(ToolDetail::Off),
+            _ => Err("expected `full`, `true` or `false`".to_owned()),
+        }
+    }
+}
+
 /// Process context that affects how the flags are interpreted.
 #[derive(Clone, Copy, Debug)]
 pub struct LogsEnvironment {
@@ -271,6 +304,29 @@ impl LogsArgs {
     pub fn uses_default_tail(&self, env: LogsEnvironment) -> bool {
         let has_range = self.since.is_some() || self.until.is_some() || self.tail.is_some();
         env.terminal && self.writes_to_stdout() && !has_range && !self.is_piped()
+    }
+
+    /// Whether each tool call is shown as one line. Context and `--fail-on` ask for other records too.
+    fn shows_call_lines(&self, env: LogsEnvironment) -> bool {
+        self.tools == ToolDetail::Auto
+            && env.terminal
+            && self.writes_to_stdout()
+            && matches!(self.format, LogFormat::Auto | LogFormat::Plain)
+            && self.context_counts() == (0, 0)
+            && self.fail_on.is_none()
+    }
+
+    /// Whether lifecycle events are printed with context.
+    fn shows_event_context(&self) -> bool {
+        self.events
+            && self.context_counts() != (0, 0)
+            && self.to.is_none()
+            && self.input() == Ok(LogInput::Engine)
+    }
+
+    /// Returns the number of context records before and after a match.
+    fn context_counts(&self) -> (usize, usize) {
+        (self.before.or(self.context).unwrap_or(0), self.after.or(self.context).unwrap_or(0))
     }
 
     /// Whether records go to standard output.
@@ -309,7 +365,8 @@ impl LogsArgs {
             None => self.to_sink(env),
         };
         let mut filter = self.to_filter(&mut flags)?;
-        let lines = if self.hides_call_events(env) { Some(json!({ "where": LINES })) } else { None };
+        let lines = if self.filter.is_some() { LINES_AND_FAILURES } else { LINES };
+        let lines = self.hides_call_events(env).then(|| json!({ "where": lines }));
         let filter = lines.into_iter().chain(filter.take()).map(|filter| json!({ "filter": filter }));
         let mut sinks = json!({});
         if let Some(expression) = &self.fail_on {
@@ -389,7 +446,7 @@ impl LogsArgs {
         };
         let exports = self.to.is_some() || self.format == LogFormat::Json && self.tail_limit(env).is_none();
         !(exports
-            || self.tools
+            || self.tools != ToolDetail::Off
             || self.tool.is_some()
             || mentions_tools(&self.where_)
             || mentions_tools(&self.fail_on))
@@ -436,9 +493,15 @@ impl LogsArgs {
                 filter.insert(key.to_owned(), json!(regex));
             }
         }
+        if self.filter.is_some() {
+            filter.insert("failed_calls".to_owned(), json!(true));
+        }
         if let Some(expression) = &self.fail_on {
             let key = if filter.is_empty() { "where" } else { "also" };
             filter.insert(key.to_owned(), json!(expression));
+        }
+        if filter.is_empty() && self.shows_event_context() {
+            filter.insert("where".to_owned(), json!(event_context::LIFECYCLE_EVENTS));
         }
         for (key, own) in [("before", self.before), ("after", self.after)] {
             // Context is meaningless without a filter.
@@ -447,6 +510,13 @@ impl LogsArgs {
             }
         }
         Ok((!filter.is_empty()).then_some(Value::Object(filter)))
+    }
+
+    /// Compiles the filter; `None` if there is none or it is invalid.
+    fn build_filter(&self) -> Option<Filter> {
+        let settings = self.to_filter(&mut FlagSources::default()).ok()??;
+        let node = FlagSources::default().to_tree(&settings);
+        Filter::from_settings(&Settings { node: &node, dir: Path::new("") }, &mut Diags::default())
     }
 
     fn conditions(&self) -> Result<Vec<Condition<'_>>, String> {
@@ -464,7 +534,7 @@ impl LogsArgs {
         if let Some(tool) = &self.tool {
             conditions.push(("--tool", tool, format!("tool.name == {}", quoted(tool))));
         }
-        if self.tools {
+        if self.tools != ToolDetail::Off {
             conditions.push(("--tools", "", TOOL_EVENTS.to_owned()));
         }
         if let Some(expression) = &self.where_ {
@@ -507,6 +577,7 @@ impl LogsArgs {
     /// Builds the console sink's settings.
     fn to_sink(&self, env: LogsEnvironment) -> Value {
         let format = match self.format {
+            _ if self.shows_call_lines(env) => "calls",
             LogFormat::Auto | LogFormat::Plain => "human",
             LogFormat::Json => "json",
             LogFormat::Raw => "raw",
@@ -646,13 +717,22 @@ fn run_pipeline(args: &LogsArgs, env: LogsEnvironment, pipeline: &Value, flags: 
     let Some(mut plan) = checked.plan.filter(|_| !fail_on::has_findings(&checked.report)) else {
         return USAGE;
     };
-    if args.tail_limit(env).is_some() {
+    if args.shows_event_context() {
+        event_context::filter_after_merge(args, env, &mut plan);
+    } else if args.tail_limit(env).is_some() {
         tail_context::count_only_matches(args, &mut plan);
     }
     let uses_default_tail = args.uses_default_tail(env);
+    let unit = if args.shows_call_lines(env) {
+        "calls at most"
+    } else if args.shows_event_context() {
+        "matches at most"
+    } else {
+        "records"
+    };
     let print_tail_hint = || {
         eprintln!(
-            "mcpp: showing the last {DEFAULT_TAIL} records; use --tail all, --tail N or --since TIME for more"
+            "mcpp: showing the last {DEFAULT_TAIL} {unit}; use --tail all, --tail N or --since TIME for more"
         );
     };
     if uses_default_tail && args.follow {

@@ -11,6 +11,7 @@ pub mod key_value;
 pub mod level;
 pub mod timestamp;
 mod zone_name;
+pub mod windows_1252;
 
 /// Settings for property tests that try the same cases on every run.
 #[cfg(test)]

@@ -743,3 +743,50 @@ fn a_log_replaced_by_more_zeros_than_it_had_text_is_no_gap() {
     let output = process.stop().assert_code(0);
     assert!(!output.stderr.contains("rotated away"), "{}", output.stderr);
 }
+
+#[test]
+fn byte_order_mark_before_a_container_log_is_skipped() {
+    let dir = test_dir();
+    let docker = r#"{"log":"WARN low on ink\n","stream":"stderr","time":"2026-03-01T08:00:00Z"}"#;
+    for line in [docker, "2026-03-01T08:00:00Z stderr F WARN low on ink"] {
+        let path = write_file(dir.path(), "a.log", format!("\u{feff}{line}\r\n"));
+        for flags in [&[][..], &["--filter", "on ink"]] {
+            let events = json_of(&path).args(flags).output().assert_code(0).json();
+            assert_messages(&events, &["low on ink"]);
+            assert_eq!(events[0]["stream"], "stderr");
+        }
+    }
+}
+
+#[test]
+fn windows_1252_lines_are_parsed_and_filtered_as_text() {
+    let dir = test_dir();
+    let text = b"INFO plain\r\nWARN Z\xfcrich: 5 \x80\r\n{\"level\":\"info\",\"msg\":\"Z\xfcrich\"}\r\nINFO Z\xc3\xbcrich\r\n";
+    let path = write_file(dir.path(), "a.log", text);
+    let events = json_of(&path).args(["--filter", "Zürich"]).output().assert_code(0).json();
+    assert_messages(&events, &["Zürich: 5 €", "Zürich", "Zürich"]);
+}
+
+#[test]
+fn archives_are_refused_with_the_command_that_unpacks_them() {
+    let dir = test_dir();
+    let good = write_file(dir.path(), "good.log", "BZh9 is text\n");
+    let tar = |flags| {
+        Command::new("tar").args([flags, "-", "good.log"]).current_dir(dir.path()).output().unwrap().stdout
+    };
+    for (bytes, command) in [
+        (b"\xfd7zXZ\0\0\x04\n".to_vec(), "`xz -dk"),
+        (b"BZh91AY&SY\x01\n".to_vec(), "`bzip2 -dk"),
+        (b"PK\x03\x04\n\0".to_vec(), "`unzip"),
+        (tar("-cf"), "`tar -xf"),
+        (tar("-czf"), "`tar -xzf"),
+    ] {
+        let path = write_file(dir.path(), "packed", &bytes);
+        for run in [json_of(&path), mcpp(["logs", "-"]).stdin(bytes)] {
+            let output = run.output().assert_code(1);
+            assert!(output.stdout.is_empty() && output.stderr.contains(command), "{}", output.stderr);
+        }
+        let both = json_of(&path).args(["--file", &good]).output().assert_code(0);
+        assert_messages(&both.json(), &["BZh9 is text"]);
+    }
+}

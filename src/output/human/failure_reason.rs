@@ -1,0 +1,114 @@
+//! Finds the one line of a record that explains why a tool call failed.
+
+use crate::event::Value;
+use crate::output::Event;
+use crate::output::template::write_value;
+
+use super::{ERROR_KEYS, ToolSummary, clean};
+
+/// Maximum length of a reason, in characters.
+const MAX_LEN: usize = 300;
+
+/// Keys that are tried after [`ERROR_KEYS`].
+const MORE_KEYS: [&[u8]; 5] =
+    [b"err.message", b"mcp.error.message", b"exception.message", b"reason", b"result"];
+
+/// Returns the sanitised reason from an error field, else from the message. Empty if the record gives none.
+pub(super) fn find(event: &Event<'_>, tool: &ToolSummary<'_>) -> String {
+    let (batch, row) = (event.batch, event.row());
+    let mut fields = ERROR_KEYS.iter().chain(&MORE_KEYS).map(|key| batch.own_value(row, key));
+    let field = fields.find(|value| matches!(value, Value::Text([_, ..]) | Value::Escaped([_, ..])));
+    let mut scratch = Vec::new();
+    let text = match field {
+        Some(value) => {
+            write_value(value, &mut scratch);
+            &scratch[..]
+        }
+        None => batch.text.plain(row.message, &mut scratch),
+    };
+    let text = clean(text, true);
+    // A message of one word, such as `close`, names the event and not its cause.
+    if field.is_none() && !text.contains(' ') {
+        return String::new();
+    }
+    shorten(&text, tool).chars().take(MAX_LEN).collect()
+}
+
+/// Reduces an error text to the line with its cause.
+fn shorten<'t>(text: &'t str, tool: &ToolSummary<'_>) -> &'t str {
+    let pair = || Some(text.split_once(" error=")?.1);
+    let text = exception(text).or_else(pair).or_else(|| quoted_reason(text)).unwrap_or(text);
+    let line = text.trim_start().lines().next().unwrap_or_default().trim_end();
+    let mut reason = after_duration(line);
+    // Each layer of a server may add a prefix that ends in the tool's name, and may quote the rest.
+    for quote in ["'", ""] {
+        if let Some((head, rest)) = reason.split_once(&format!("ing tool {quote}{}{quote}: ", tool.name)) {
+            let opening = head.rsplit(": ").next().and_then(|inner| inner.chars().next());
+            reason = rest.strip_suffix(|c| matches!(c, '"' | '\'') && Some(c) == opening).unwrap_or(rest);
+        }
+    }
+    tool.strip_redundant_prefix(reason)
+}
+
+/// The exception line of the first Python traceback, plain or boxed.
+fn exception(text: &str) -> Option<&str> {
+    let (_, frames) = text.split_once("Traceback (most recent call last)")?;
+    frames.lines().skip(1).find(|line| {
+        let class = line.split(' ').next().unwrap_or_default();
+        class.starts_with(char::is_alphabetic) && (class.ends_with(':') || class.ends_with("Error"))
+    })
+}
+
+/// The first line of the error's text in a printed response: JSON, or Rust's debug format.
+fn quoted_reason(text: &str) -> Option<&str> {
+    let (_, object) = text.split_once('{')?;
+    let value = ["\"error\":", "\"text\":", "\"message\":", " text:", " message:"]
+        .into_iter()
+        .find_map(|key| object.split_once(key)?.1.trim_start().strip_prefix('"'))?;
+    let mut chars = value.char_indices();
+    while let Some((at, c)) = chars.next() {
+        if c == '"' || c == '\\' && matches!(chars.next(), Some((_, 'n'))) {
+            return Some(&value[..at]);
+        }
+    }
+    Some(value)
+}
+
+/// Strips `… failed after 3ms: `.
+fn after_duration(text: &str) -> &str {
+    match text.split_once(": ") {
+        Some((head, rest)) if head.contains(" failed after ") => rest,
+        _ => text,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn scan() -> ToolSummary<'static> {
+        ToolSummary { name: "scan".to_owned(), error: None, duration: None, call: true }
+    }
+
+    #[test]
+    fn wrappers_around_the_cause_are_removed() {
+        for text in [
+            "Request tools/call failed after 2ms: Error calling tool 'scan': OSError: jam\nmore",
+            "Tool 'scan' failed: 'Error executing tool scan: OSError: jam'",
+            "event=done error=OSError: jam",
+            "oops\nTraceback (most recent call last):\n  File \"a.py\"\nOSError: jam",
+            r#"sent {"result":{"content":[{"type":"text","text":"OSError: jam\nmore"}]}}"#,
+        ] {
+            assert_eq!(shorten(text, &scan()), "OSError: jam", "{text}");
+        }
+    }
+
+    proptest::proptest! {
+        #![proptest_config(crate::lexer::seeded())]
+
+        #[test]
+        fn a_reason_is_one_line(text in r#"(\{ text: "|calling tool scan: | error=|[é\\n"'\n ]){0,10}"#) {
+            assert!(!shorten(&text, &scan()).contains('\n'));
+        }
+    }
+}
