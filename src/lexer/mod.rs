@@ -10,8 +10,8 @@ pub mod json;
 pub mod key_value;
 pub mod level;
 pub mod timestamp;
-mod zone_name;
 pub mod windows_1252;
+mod zone_name;
 
 /// Settings for property tests that try the same cases on every run.
 #[cfg(test)]

@@ -38,21 +38,21 @@ use super::network_sink::{FrameRange, NetworkSink, Request, RequestError, SinkRe
 use super::{Chunk, FrameResult, Rejection};
 
 mod batcher;
-mod dead_letters;
+mod dead_letter_buffer;
 mod group_queues;
 mod outage_log;
+mod poison_events;
 mod spill;
 pub mod spool;
-mod suspects;
 
 pub use super::delivery_settings::{DeliveryOptions, DeliverySettings, SpoolChoice, SpoolSettings, WhenFull};
 use super::network_sink::in_flight::{ChunkPool, Delegated, InFlightBatch, PendingAck};
 use batcher::Batcher;
-use dead_letters::PendingLetters;
+use dead_letter_buffer::PendingLetters;
 use group_queues::{DeliveryQueues, FailedGroup, GroupQueue};
 use outage_log::OutageLog;
+use poison_events::SuspectEvents;
 use spool::{AppendResult, Spool};
-use suspects::SuspectEvents;
 
 /// Memory limit above which new batches go to the spool, if there is one.
 const MAX_BUFFERED_BYTES: usize = 8 << 20;
@@ -429,12 +429,12 @@ impl<'a> DeliveryQueue<'a> {
             let (sink, timeout) = (self.sink, self.options.timeout);
             attempts.push(Box::pin(async move {
                 if let Err(reason) = request.prepare(sink) {
-                    return (number, request, Err(RequestError::Refused { status: None, reason }));
+                    return (number, request, Err(RequestError::Rejected { status: None, reason }));
                 }
                 failpoint::point("deliver-before-send");
                 let result = tokio::time::timeout(timeout, sink.send(&request)).await;
                 let result = result.unwrap_or_else(|_| {
-                    Err(RequestError::Later {
+                    Err(RequestError::Retryable {
                         reason: format!("no response within {timeout:?}"),
                         after: None,
                     })
@@ -487,7 +487,7 @@ impl<'a> DeliveryQueue<'a> {
                 self.context.health.bytes.add(sent as u64);
                 self.handle_response(request, response);
             }
-            Err(RequestError::Later { reason, after }) => {
+            Err(RequestError::Retryable { reason, after }) => {
                 let may_be_poison = after.is_none() && self.sink.may_have_poison_events();
                 self.handle_failure(
                     request,
@@ -497,7 +497,7 @@ impl<'a> DeliveryQueue<'a> {
                     may_be_poison,
                 )
             }
-            Err(RequestError::Failed { status, reason }) => self.handle_failure(
+            Err(RequestError::ServerError { status, reason }) => self.handle_failure(
                 request,
                 Rejection { status: Some(status), reason },
                 None,
@@ -510,7 +510,7 @@ impl<'a> DeliveryQueue<'a> {
             Err(RequestError::TooLarge { reason }) => {
                 self.split_or_reject(request, Rejection { status: Some(413), reason })
             }
-            Err(RequestError::Refused { status, reason }) => {
+            Err(RequestError::Rejected { status, reason }) => {
                 self.split_or_reject(request, Rejection { status, reason })
             }
         }
@@ -538,7 +538,7 @@ impl<'a> DeliveryQueue<'a> {
             let wait = self.retry_delay(retry_after, min_delay, 1);
             return self.separate(request, now + wait, &reason);
         }
-        if may_be_poison && others_succeeded && request.attempts >= suspects::ATTEMPTS_BEFORE_SPLIT {
+        if may_be_poison && others_succeeded && request.attempts >= poison_events::ATTEMPTS_BEFORE_SPLIT {
             if request.len() == 1 && self.suspects.has_capacity() {
                 let wait = self.options.retry_delay(None, 1);
                 return self.suspects.add(request, now + wait, self.successes);
@@ -568,7 +568,7 @@ impl<'a> DeliveryQueue<'a> {
         self.record_failed_group(&request, &reason);
         let is_comparing = self.retry_queue.front().is_some_and(|first| first.is_deferred);
         let is_searching = self.poison_search == PoisonSearch::Searching && !is_comparing;
-        if is_searching && request.attempts >= suspects::ATTEMPTS_BEFORE_SPLIT {
+        if is_searching && request.attempts >= poison_events::ATTEMPTS_BEFORE_SPLIT {
             // No later request can show whether this one is at fault, so narrow it down to one event.
             if request.len() > 1 { self.halve(request) } else { self.defer(request, now) }
         } else {

@@ -198,7 +198,7 @@ impl Chunk {
 pub enum FrameResult {
     /// Stored durably.
     Stored,
-    /// Throttled; retry.
+    /// Throttled or unconfirmed; retry.
     Busy,
     /// Failed for an event-specific reason, such as a server error on this event or a blocked index; retry.
     Retry(Rejection),

@@ -3,7 +3,7 @@
 //! * A sink defines how to encode an event, build a request and interpret the response. [`delivery`](super::delivery)
 //!   handles everything else: batching, retries, concurrency, timeouts, dead letters, spooling and health.
 //! * A request consists of frames of one group, so any part of it can be resent, split off or dead-lettered.
-//! * An ambiguous response is [`RequestError::Later`], because a duplicate is better than a loss.
+//! * An ambiguous response is [`RequestError::Retryable`], because a duplicate is better than a loss.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -100,7 +100,7 @@ pub trait NetworkSink: Send + Sync {
 pub enum SinkResponse {
     /// Every frame is stored.
     AllStored,
-    /// One result per frame, in order. If all are busy, the request counts as failed; use [`RequestError::Later`] to
+    /// One result per frame, in order. If all are busy, the request counts as failed; use [`RequestError::Retryable`] to
     /// give a reason.
     Each {
         /// The result of each frame.
@@ -115,7 +115,7 @@ pub enum SinkResponse {
 pub enum RequestError {
     /// A transient error: connection, timeout, 408, 425, 429, 5xx. The same request is retried.
     #[error("{reason}")]
-    Later {
+    Retryable {
         /// The error message.
         reason: String,
         /// The requested retry delay; zero if the destination throttled without giving one. `None` if it did not
@@ -125,7 +125,7 @@ pub enum RequestError {
     /// A server error (500), caused by the server or by a poison event. The request is retried, and bisected down to
     /// that event if other requests succeed.
     #[error("{reason}")]
-    Failed {
+    ServerError {
         /// Response status.
         status: u16,
         /// The error message.
@@ -147,7 +147,7 @@ pub enum RequestError {
     /// The request is permanently rejected (400, 422) because of an unidentified event. It is resent in two halves; a
     /// single event becomes a dead letter.
     #[error("{reason}")]
-    Refused {
+    Rejected {
         /// Response status.
         status: Option<u16>,
         /// The error message.
@@ -158,7 +158,7 @@ pub enum RequestError {
 impl RequestError {
     /// The retryable error for an unreachable destination.
     pub fn unreachable(error: &dyn std::error::Error) -> RequestError {
-        RequestError::Later { reason: error_chain(error), after: None }
+        RequestError::Retryable { reason: error_chain(error), after: None }
     }
 }
 

@@ -310,7 +310,7 @@ impl UnansweredKeys {
 impl HttpSink {
     /// Builds a request's URL and headers.
     fn url_and_headers(&self, request: &Request) -> Result<(Url, HeaderMap), RequestError> {
-        let rejected = |what: &str| RequestError::Refused {
+        let rejected = |what: &str| RequestError::Rejected {
             status: None,
             reason: format!("cannot build a request for this event: {what}"),
         };
@@ -366,11 +366,11 @@ impl HttpSink {
                     if excerpt.is_empty() { "" } else { ": " }
                 );
                 // A zero delay prevents splitting, which would change the idempotency key.
-                Err(RequestError::Later { reason, after: reply.retry_after().or(Some(Duration::ZERO)) })
+                Err(RequestError::Retryable { reason, after: reply.retry_after().or(Some(Duration::ZERO)) })
             }
             false => reply.check_with_format_hint(&self.display_url, self.compression, "format"),
         };
-        if !matches!(result, Err(RequestError::Later { .. } | RequestError::Failed { .. })) {
+        if !matches!(result, Err(RequestError::Retryable { .. } | RequestError::ServerError { .. })) {
             self.unanswered.end(key);
         }
         result.map(|()| SinkResponse::AllStored)

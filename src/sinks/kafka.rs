@@ -353,7 +353,7 @@ impl KafkaSink {
         });
         let busy = results.iter().find_map(|result| match result {
             MessageResult::Busy(reason) | MessageResult::Fatal(reason) => {
-                Some(RequestError::Later { reason: reason.clone(), after: None })
+                Some(RequestError::Retryable { reason: reason.clone(), after: None })
             }
             _ => None,
         });
@@ -362,7 +362,7 @@ impl KafkaSink {
             _ => None,
         });
         // A single rejected message was alone in its batch. With several, splitting the request finds the bad one.
-        let several = in_batches.next().and(in_batches.next()).map(|rejection| RequestError::Refused {
+        let several = in_batches.next().and(in_batches.next()).map(|rejection| RequestError::Rejected {
             status: rejection.status,
             reason: rejection.reason.clone(),
         });
@@ -481,7 +481,7 @@ impl NetworkSink for KafkaSink {
                 .iter_frames()
                 .map(|frame| record(&frame, session.producer.is_overtaken(message_id(&frame))));
             let Some(records) = records.collect::<Option<Vec<_>>>() else {
-                return Err(RequestError::Refused {
+                return Err(RequestError::Rejected {
                     status: None,
                     reason: "cannot decode the record's topic".to_owned(),
                 });
@@ -529,7 +529,7 @@ impl NetworkSink for KafkaSink {
                     .producer
                     .callbacks
                     .outage_error()
-                    .unwrap_or(RequestError::Later { reason: error.to_string(), after: None })),
+                    .unwrap_or(RequestError::Retryable { reason: error.to_string(), after: None })),
                 Err(error) => Err(RequestError::unreachable(&error)),
             }
         })

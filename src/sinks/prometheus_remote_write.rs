@@ -273,14 +273,14 @@ impl SampleWriter {
                         tracing::info!("{} accepts metrics again", self.display_url);
                     }
                 }
-                Err(RequestError::Later { reason, after }) => {
+                Err(RequestError::Retryable { reason, after }) => {
                     return self.schedule_retry(waiting, &reason, after);
                 }
-                Err(RequestError::Failed { reason, .. }) => {
+                Err(RequestError::ServerError { reason, .. }) => {
                     return self.schedule_retry(waiting, &reason, None);
                 }
                 Err(
-                    RequestError::Refused { reason, .. }
+                    RequestError::Rejected { reason, .. }
                     | RequestError::TooLarge { reason }
                     | RequestError::Denied { reason },
                 ) => waiting.record_rejection(reason),
@@ -303,10 +303,10 @@ impl SampleWriter {
         let status = reply.status;
         reply.check(&self.display_url).map_err(|error| match error {
             // Other sinks retry 408 and 425; remote write must not.
-            RequestError::Later { reason, .. }
+            RequestError::Retryable { reason, .. }
                 if status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS =>
             {
-                RequestError::Refused { status: Some(status.as_u16()), reason }
+                RequestError::Rejected { status: Some(status.as_u16()), reason }
             }
             other => other,
         })

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use crate::harness::mock_server::{HttpReply, MockServer};
 use crate::harness::scrape::{get, port};
-use crate::harness::web::{HttpReply, MockServer};
 use crate::harness::{append, mcpp, require_failpoints, test_dir, wait_for, wait_until, write_file};
 use serde_json::Value;
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::harness::web::{HttpReply, MockServer};
+use crate::harness::mock_server::{HttpReply, MockServer};
 use crate::harness::{ProcessOutput, export, mcpp, wait_until, write_file};
 
 /// Writes the logs of two deployments: one in JSON, the other in Python's format with tool lines.
@@ -771,7 +771,7 @@ fn run_and_check_warn_about_missing_containers() {
     let container = |name: &str, state: &str| serde_json::json!({ "Id": format!("{name:0<64}"), "Names": [format!("/{name}")], "State": state });
     let all = ["web", "github", "a\u{1b}[2J"].map(|name| container(name, "running"));
     let all = serde_json::json!([all[0], all[1], all[2], container("gone", "exited")]);
-    let engine = crate::harness::scripted::MockEngine::with_containers(all, |_| None);
+    let engine = crate::harness::mock_engine::MockEngine::with_containers(all, |_| None);
     let dir = crate::harness::test_dir();
     let file = |targets: &str| {
         let host = engine.host();

@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::harness::mock_server::{HttpReply, MockServer, RecordedRequest};
 use crate::harness::otlp::{self, GrpcServer};
-use crate::harness::web::{HttpReply, MockServer, RecordedRequest};
 use crate::harness::{export, mcpp, test_dir, write_file};
 use serde_json::{Value, json};
 

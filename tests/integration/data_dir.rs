@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::harness::web::{HttpReply, MockServer};
+use crate::harness::mock_server::{HttpReply, MockServer};
 use crate::harness::{Mcpp, append, export, mcpp, test_dir, wait_until, write_file};
 
 fn run(dir: &Path, files: &[&str]) -> Mcpp {

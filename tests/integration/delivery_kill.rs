@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use crate::harness::mock_server::{HttpReply, MockServer};
 use crate::harness::scrape::Scraper;
-use crate::harness::web::{HttpReply, MockServer};
 use crate::harness::writer::{Framing, Log, grow};
 use crate::harness::{export, mcpp, require_failpoints, spooled, test_dir, wait_until, write_file};
 use serde_json::Value;

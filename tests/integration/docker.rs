@@ -5,10 +5,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use crate::harness::boxes::*;
+use crate::harness::containers::*;
+use crate::harness::mock_server::{HttpReply, MockServer};
 use crate::harness::scrape::Scraper;
 use crate::harness::services::{Container, docker, unique};
-use crate::harness::web::{HttpReply, MockServer};
 use crate::harness::{Process, WAIT_TIMEOUT, export, require_failpoints, test_dir, wait_until};
 use serde_json::Value;
 

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::harness::boxes::*;
+use crate::harness::containers::*;
 use crate::harness::services::{Container, docker, podman, unique};
 use crate::harness::{export, test_dir, wait_until};
 

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use crate::harness::boxes::*;
+use crate::harness::containers::*;
 use crate::harness::scrape::Scraper;
 use crate::harness::services::{docker, unique};
 use crate::harness::{require_failpoints, test_dir, wait_until};

@@ -5,9 +5,9 @@ use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::harness::mock_server::{HttpReply, MockServer};
 use crate::harness::scrape::Scraper;
 use crate::harness::search::{Node, Search, both, elasticsearch, opensearch};
-use crate::harness::web::{HttpReply, MockServer};
 use crate::harness::{Mcpp, append, export, mcpp, require_failpoints, test_dir, wait_until, write_file};
 use serde_json::{Value, json};
 

@@ -6,9 +6,9 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use crate::harness::mock_engine::{MockEngine, Reply};
+use crate::harness::mock_server::{HttpReply, MockServer};
 use crate::harness::scrape::{get, port};
-use crate::harness::scripted::{MockEngine, Reply};
-use crate::harness::web::{HttpReply, MockServer};
 use crate::harness::{mcp, mcpp, services, test_dir, wait_for, wait_until, write_file};
 use mcpp::metrics::catalog::{CONTAINERS, INTERNAL, MetricInfo, TOOLS};
 use serde_json::{Value, json};

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
+use crate::harness::mock_server::{HttpReply, MockServer};
 use crate::harness::search::{Search, both};
-use crate::harness::web::{HttpReply, MockServer};
 use crate::harness::{mcpp, spooled, test_dir, wait_until, write_file};
 use serde_json::json;
 

@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
+use crate::harness::mock_server::{HttpReply, MockServer};
 use crate::harness::scrape::{get, port as free_port};
 use crate::harness::services::{self, Container};
-use crate::harness::web::{HttpReply, MockServer};
 use crate::harness::{Process, mcpp, test_dir, wait_until, write_file};
 
 type Counts = BTreeMap<String, u64>;

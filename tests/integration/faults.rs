@@ -7,8 +7,8 @@ use std::process::Command;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Mutex};
 
+use crate::harness::mock_server::{HttpReply, MockServer};
 use crate::harness::scrape::Scraper;
-use crate::harness::web::{HttpReply, MockServer};
 use crate::harness::writer::{Framing, Log, grow};
 use crate::harness::{export, mcpp, spooled, test_dir, wait_for, wait_until, write_file};
 use serde_json::Value;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::harness::web::{HttpReply, MockServer, RecordedRequest};
+use crate::harness::mock_server::{HttpReply, MockServer, RecordedRequest};
 use crate::harness::{ProcessOutput, export, mcpp, test_dir, wait_until, write_file};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::harness::loki::{EntryAdapter, Loki, Rules, StreamAdapter, Version, streams};
-use crate::harness::web::{HttpReply, MockServer};
+use crate::harness::mock_server::{HttpReply, MockServer};
 use crate::harness::{ProcessOutput, export, mcpp, test_dir, write_file};
 use serde_json::Value;
 

@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::harness::scripted::MockEngine;
+use crate::harness::mock_engine::MockEngine;
+use crate::harness::mock_server::{HttpReply, MockServer, RecordedRequest};
 use crate::harness::services::{self, Container, ContainerBuilder, Engine};
-use crate::harness::web::{HttpReply, MockServer, RecordedRequest};
 use crate::harness::{ProcessOutput, mcp, mcpp, wait_for};
 use serde_json::{Value, json};
 

@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use crate::harness::mock_server::{HttpReply, MockServer};
 use crate::harness::scrape::{get, port};
-use crate::harness::web::{HttpReply, MockServer};
 use crate::harness::{export, mcpp, require_failpoints, services, test_dir, wait_until, write_file};
 use serde_json::{Value, json};
 

@@ -222,7 +222,7 @@ fn last_sighup_wins_and_none_applies_after_a_stop() {
 
 #[test]
 fn undelivered_events_reach_the_corrected_url_after_sighup() {
-    let messages = |web: &crate::harness::web::MockServer| -> Vec<String> {
+    let messages = |web: &crate::harness::mock_server::MockServer| -> Vec<String> {
         let lines = web.requests().into_iter().flat_map(|requests| requests.lines());
         lines.map(|event| event["message"].as_str().unwrap().to_owned()).collect()
     };
@@ -231,7 +231,9 @@ fn undelivered_events_reach_the_corrected_url_after_sighup() {
     for spool in ["false", "true"] {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("in.log"), expected.join("\n") + "\n").unwrap();
-        let web = crate::harness::web::MockServer::start(|_| crate::harness::web::HttpReply::status(204));
+        let web = crate::harness::mock_server::MockServer::start(|_| {
+            crate::harness::mock_server::HttpReply::status(204)
+        });
         let text = |port: u16| {
             format!(
                 "shutdown: 2s\nsources: {{ in: {{ file: {{ paths: [in.log] }} }} }}\n\

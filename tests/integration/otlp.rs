@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::harness::mock_server::{HttpReply as Web1, MockServer};
 use crate::harness::otlp::{Call, GrpcResponse, GrpcServer, Record, http_records, partial, read_http};
-use crate::harness::web::{HttpReply as Web1, MockServer};
 use crate::harness::{ProcessOutput, export, mcpp, test_dir, write_file};
 use opentelemetry_proto::tonic::common::v1::any_value::Value as Any;
 use prost::Message as _;

@@ -1,7 +1,7 @@
 //! A panic in a stage affects only the lines that cause it.
 
 use crate::harness::export;
-use crate::harness::script::{
+use crate::harness::mock_pipeline::{
     self, Script, SinkMode, Step, batches, branch_counters, messages, panics_on, recording_branch,
 };
 use mcpp::config::{Diags, Settings};
@@ -35,11 +35,11 @@ fn text(from: u64, to: u64, marked: &[u64]) -> String {
 
 /// Runs two partitions through a pipeline with the panicking stage. Returns the outcome and the sink's output.
 fn run(partitions: Vec<Vec<Step>>, dead: &std::path::Path) -> (mcpp::engine::RunOutcome, Vec<String>) {
-    let mut plan = script::plan(PIPELINE, Script { partitions, ends: true });
+    let mut plan = mock_pipeline::plan(PIPELINE, Script { partitions, ends: true });
     plan.stages.push(panics_on("boom"));
     let (branch, kept) = recording_branch("kept", SinkMode::Stored);
     plan.branches.push(branch);
-    let outcome = script::run(plan, Some(dead));
+    let outcome = mock_pipeline::run(plan, Some(dead));
     let kept = messages(&kept);
     (outcome, kept)
 }
@@ -135,7 +135,7 @@ fn poisoned_stage_state_does_not_affect_later_events() {
         .collect();
     let partitions = vec![batches(&text, &[3, 8, 20])];
     let pipeline = PIPELINE.replace("stages:\n  - parse: auto\n", "");
-    let mut plan = script::plan(&pipeline, Script { partitions, ends: true });
+    let mut plan = mock_pipeline::plan(&pipeline, Script { partitions, ends: true });
     plan.stages.push(PlannedStage {
         kind: "holds",
         key: "main/holds/0/0".to_owned(),
@@ -144,7 +144,7 @@ fn poisoned_stage_state_does_not_affect_later_events() {
     });
     let (branch, kept) = recording_branch("kept", SinkMode::Stored);
     plan.branches.push(branch);
-    let outcome = script::run(plan, Some(dir.path()));
+    let outcome = mock_pipeline::run(plan, Some(dir.path()));
     let found: Vec<u64> = messages(&kept).iter().flat_map(|message| export::numbers("a", message)).collect();
     assert_eq!(found, (0..39).filter(|number| *number != 7).collect::<Vec<u64>>());
     assert_eq!(branch_counters(&outcome, "kept").dead_lettered.get(), 2);
@@ -169,10 +169,11 @@ fn poison_dead_letters_are_redacted() {
     let dir = crate::harness::test_dir();
     let pipeline = PIPELINE.replace("  - parse: auto\n", "  - parse: auto\n  - redact: {}\n");
     let line = "2026-01-27T16:00:00Z INFO boom password=hunter2hunter2 <<a-0>>\n";
-    let mut plan = script::plan(&pipeline, Script { partitions: vec![batches(line, &[])], ends: true });
+    let mut plan =
+        mock_pipeline::plan(&pipeline, Script { partitions: vec![batches(line, &[])], ends: true });
     // Panic before redaction.
     plan.stages.insert(0, panics_on("boom"));
-    let outcome = script::run(plan, Some(dir.path()));
+    let outcome = mock_pipeline::run(plan, Some(dir.path()));
     assert_eq!(outcome.dead_letters, 1);
     let letters = export::read(&dir.path().join("dead-letters/counts.ndjson"));
     let text = letters[0].to_string();

@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::harness::mock_server::{HttpReply, MockServer};
 use crate::harness::scrape;
 use crate::harness::search::{both, opensearch};
 use crate::harness::services::{Container, Engine, deployment_name, docker, unique};
-use crate::harness::web::{HttpReply, MockServer};
 use crate::harness::{ProcessOutput, export, mcpp, test_dir, wait_until, write_file};
 
 /// The pipeline files that the tests below cover.

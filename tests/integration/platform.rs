@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use tokio_stream::StreamExt as _;
 
-use crate::harness::scripted::{self, MockEngine, Reply};
+use crate::harness::mock_engine::{self, MockEngine, Reply};
 use crate::harness::{Mcpp, ProcessOutput, mcpp, wait_until};
 use mcpp::platform::address::{Address, TlsFiles};
 use mcpp::platform::client::{ReadTimeout, Timeouts};
@@ -285,7 +285,7 @@ fn ten_thousand_containers_are_listed() {
             one
         })
         .collect();
-    let body = scripted::to_bytes(200, &json!(all));
+    let body = mock_engine::to_bytes(200, &json!(all));
     let engine = MockEngine::with_containers(json!([]), move |path| {
         path.starts_with("/containers/json").then(|| Reply::Bytes(body.clone()))
     });
@@ -564,9 +564,9 @@ fn tls_engine() -> u16 {
                 return;
             };
             let mut stream = rustls::Stream::new(&mut tls, &mut tcp);
-            let Some(path) = scripted::read_path(&mut stream) else { continue };
-            let body = if path == "/version" { scripted::version() } else { json!([]) };
-            drop(stream.write_all(&scripted::to_bytes(200, &body)));
+            let Some(path) = mock_engine::read_path(&mut stream) else { continue };
+            let body = if path == "/version" { mock_engine::version() } else { json!([]) };
+            drop(stream.write_all(&mock_engine::to_bytes(200, &body)));
         }
     });
     port

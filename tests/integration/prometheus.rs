@@ -4,9 +4,9 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use crate::harness::mock_server::{HttpReply, MockServer};
 use crate::harness::scrape::{get, port};
 use crate::harness::services::{self, BUSYBOX};
-use crate::harness::web::{HttpReply, MockServer};
 use crate::harness::{append, mcpp, test_dir, wait_until, write_file};
 use serde_json::Value;
 

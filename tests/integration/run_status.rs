@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use crate::harness::web::{HttpReply, MockServer};
+use crate::harness::mock_server::{HttpReply, MockServer};
 use crate::harness::{append, mcpp, spawn_in_pty, test_dir, wait_for, wait_until, write_file};
 
 /// Runs a shell command in which `mcpp` resolves to the binary under test.

@@ -5,8 +5,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::harness::mock_server::MockServer;
 use crate::harness::services::{self, Container};
-use crate::harness::web::MockServer;
 use crate::harness::{mcp, test_dir, write_file};
 use serde_json::json;
 

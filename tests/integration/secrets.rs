@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 
-use crate::harness::web::{HttpReply, MockServer};
+use crate::harness::mock_server::{HttpReply, MockServer};
 use crate::harness::{ProcessOutput, append, loki, mcpp, test_dir, write_file};
 
 const VALUES: [&str; 9] = [

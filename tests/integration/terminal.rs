@@ -3,7 +3,7 @@
 use serde_json::json;
 use unicode_width::UnicodeWidthStr;
 
-use crate::harness::scripted::{MockEngine, Reply};
+use crate::harness::mock_engine::{MockEngine, Reply};
 use crate::harness::{mcpp, spawn_in_pty, test_dir, wait_until, write_file};
 
 /// A shell command that prints one record, and a second once the file `seen` exists.

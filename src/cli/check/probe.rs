@@ -67,7 +67,7 @@ async fn probe_sink(sink: &dyn NetworkSink) -> Result<String, String> {
     let response = tokio::time::timeout(TIMEOUT, sink.probe()).await;
     let response = response.unwrap_or_else(|_| {
         let reason = format!("no response within {TIMEOUT:?}");
-        Err(crate::output::network_sink::RequestError::Later { reason, after: None })
+        Err(crate::output::network_sink::RequestError::Retryable { reason, after: None })
     });
     let result = response.map_err(|error| error.to_string());
     sink.close().await;

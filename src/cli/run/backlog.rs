@@ -1,4 +1,4 @@
-//! Reports the backlog at the start of a following run: size, estimated time and progress.
+//! Reports the backlog at the start of a run in follow mode: size, estimated time and progress.
 //!
 //! * A backlog that is read within moments is not reported.
 //! * A terminal gets a progress bar; otherwise progress is printed at doubling intervals.

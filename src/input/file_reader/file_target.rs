@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use tokio::sync::mpsc::UnboundedSender;
 
-use super::missing_text::{Gap, MissingText};
+use super::gaps::{Gap, GapReport};
 use super::resume::{self, PendingFile};
 use super::run_boundaries::RunBoundaries;
 use crate::event::{Nanos, Origin};
@@ -40,7 +40,7 @@ pub(crate) struct FileTarget {
     /// Rotation size in bytes, if known. A rotated file is at least this long.
     pub(crate) rotates_at: Option<u64>,
     /// Receives reports of data lost before it could be read.
-    pub(crate) gaps: Option<UnboundedSender<MissingText>>,
+    pub(crate) gaps: Option<UnboundedSender<GapReport>>,
 }
 
 impl FileTarget {
@@ -55,7 +55,7 @@ impl FileTarget {
         if let Some(gaps) = &self.gaps {
             let (key, name, origin) = (self.key.clone(), self.name.clone(), self.origin.clone());
             // The receiver closes only when the source stops.
-            drop(gaps.send(MissingText { key, name, origin, gap }));
+            drop(gaps.send(GapReport { key, name, origin, gap }));
         }
     }
 }

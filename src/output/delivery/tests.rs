@@ -291,7 +291,7 @@ fn batches(count: usize, each: usize) -> Vec<Vec<String>> {
 }
 
 fn retryable(reason: &str) -> RequestError {
-    RequestError::Later { reason: reason.to_owned(), after: None }
+    RequestError::Retryable { reason: reason.to_owned(), after: None }
 }
 
 fn rejected(why: &str) -> FrameResult {
@@ -455,7 +455,7 @@ fn oversized_or_rejected_request_is_bisected_to_the_bad_event() {
         move |_, bodies| match bodies {
             _ if bodies.len() > 50 => Err(RequestError::TooLarge { reason: "413".to_owned() }),
             _ if bodies.iter().any(|body| bad.contains(body)) => {
-                Err(RequestError::Refused { status: Some(400), reason: "bad".to_owned() })
+                Err(RequestError::Rejected { status: Some(400), reason: "bad".to_owned() })
             }
             _ => Ok(SinkResponse::AllStored),
         }
@@ -474,7 +474,7 @@ fn single_in_flight_request_preserves_order_across_rejections_and_retries() {
     let order = arrived.clone();
     // Reject the whole request, then throttle its first half.
     let remote = ScriptedSink::new(move |attempt, bodies| match (attempt, bodies.len()) {
-        (0, _) => Err(RequestError::Refused { status: Some(400), reason: "one is bad".into() }),
+        (0, _) => Err(RequestError::Rejected { status: Some(400), reason: "one is bad".into() }),
         (1, _) => Err(retryable("busy")),
         _ => {
             order.lock().unwrap().extend_from_slice(bodies);
@@ -731,7 +731,7 @@ fn without_red(groups: Grouping) -> ScriptedSink {
             }
             _ if bodies.iter().any(is_red) => {
                 let after = Some(Duration::from_millis(20));
-                Err(RequestError::Later { reason: "429 red is over its limit".into(), after })
+                Err(RequestError::Retryable { reason: "429 red is over its limit".into(), after })
             }
             _ => Ok(SinkResponse::AllStored),
         }
@@ -832,7 +832,7 @@ fn a_group_may_fill_half_of_the_spool_and_its_oldest_events_become_dead_letters(
 fn poison_event_is_dead_lettered_and_blocks_nothing() {
     for in_flight in [1, 4] {
         let remote = ScriptedSink::new(|_, bodies| match bodies.iter().any(|body| body == "{\"n\":123}") {
-            true => Err(RequestError::Failed { status: 500, reason: "500: cannot digest this".into() }),
+            true => Err(RequestError::ServerError { status: 500, reason: "500: cannot digest this".into() }),
             false => Ok(SinkResponse::AllStored),
         });
         let delivery = DeliveryOptions {
@@ -858,7 +858,7 @@ fn sole_request_is_also_bisected() {
             move |body: &String| bad.iter().any(|n| *body == format!("{{\"n\":{n}}}"))
         };
         let remote = ScriptedSink::new(move |_, bodies| match bodies.iter().any(&is_bad) {
-            true => Err(RequestError::Failed { status: 500, reason: "500".into() }),
+            true => Err(RequestError::ServerError { status: 500, reason: "500".into() }),
             false => Ok(SinkResponse::AllStored),
         });
         let stop = Some(Duration::from_millis(600));
@@ -870,7 +870,7 @@ fn sole_request_is_also_bisected() {
 
 #[test]
 fn full_outage_produces_no_dead_letters() {
-    let fails = || RequestError::Failed { status: 500, reason: "500".into() };
+    let fails = || RequestError::ServerError { status: 500, reason: "500".into() };
     let delivery = |in_flight| DeliveryOptions {
         in_flight,
         events: 50,
@@ -907,7 +907,7 @@ fn poison_event_does_not_keep_others_in_the_spool_at_shutdown() {
         let away = ScriptedSink::new(|_, _| Err(retryable("503")));
         deliver(&away, &delivery, Some(dir.path()), &batches(30, 10), None);
         let remote = ScriptedSink::new(|_, bodies| match bodies.iter().any(|body| body == "{\"n\":5}") {
-            true => Err(RequestError::Failed { status: 500, reason: "500".into() }),
+            true => Err(RequestError::ServerError { status: 500, reason: "500".into() }),
             false => Ok(SinkResponse::AllStored),
         });
         let outcome = deliver(&remote, &delivery, Some(dir.path()), &[], None);
@@ -977,7 +977,7 @@ fn poison_events_do_not_block_spool_reads() {
     };
     let all: Vec<Vec<String>> = (0..30).map(|batch| (0..10).map(|n| name(batch, n)).collect()).collect();
     let remote = ScriptedSink::new(|_, bodies| match bodies.iter().any(|body| body.starts_with("bad")) {
-        true => Err(RequestError::Failed { status: 500, reason: "500".into() }),
+        true => Err(RequestError::ServerError { status: 500, reason: "500".into() }),
         false => Ok(SinkResponse::AllStored),
     });
     let delivery = DeliveryOptions { events: 5, ..fast_options() };
@@ -1042,7 +1042,7 @@ fn group_events_leave_the_main_spool_only_after_dead_letters_are_synced() {
 #[test]
 fn suspect_backoff_grows_while_nothing_else_is_sent() {
     let remote = ScriptedSink::new(|_, bodies| match bodies.iter().any(|body| body == "{\"n\":3}") {
-        true => Err(RequestError::Failed { status: 500, reason: "500".into() }),
+        true => Err(RequestError::ServerError { status: 500, reason: "500".into() }),
         false => Ok(SinkResponse::AllStored),
     });
     let delivery = DeliveryOptions { events: 5, max_backoff: Duration::from_secs(10), ..fast_options() };
@@ -1077,13 +1077,13 @@ fn flaky_sink(seed: u64, groups: Grouping) -> ScriptedSink {
         let after = (pseudorandom(&[seed, attempt], 2) == 0).then_some(Duration::from_millis(3));
         let reason = "drawn".to_owned();
         match pseudorandom(&[seed, turn, group(&bodies[0]), 1], 12) {
-            0 => Err(RequestError::Later { reason, after }),
-            1 => Err(RequestError::Failed { status: 500, reason }),
+            0 => Err(RequestError::Retryable { reason, after }),
+            1 => Err(RequestError::ServerError { status: 500, reason }),
             2 => Err(RequestError::Denied { reason }),
             3 if bodies.len() > 3 => Err(RequestError::TooLarge { reason }),
-            4 if bodies.len() > 1 => Err(RequestError::Refused { status: Some(400), reason }),
+            4 if bodies.len() > 1 => Err(RequestError::Rejected { status: Some(400), reason }),
             5 if bodies.iter().any(|body| body.ends_with('7')) => {
-                Err(RequestError::Failed { status: 500, reason })
+                Err(RequestError::ServerError { status: 500, reason })
             }
             6..=8 => Ok(SinkResponse::AllStored),
             _ => {

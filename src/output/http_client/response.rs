@@ -26,7 +26,7 @@ pub(super) fn transport_error(error: reqwest::Error, target: &str) -> RequestErr
     } else {
         format!("lost the connection to {target}: {}", root_cause(&error))
     };
-    RequestError::Later { reason, after: None }
+    RequestError::Retryable { reason, after: None }
 }
 
 /// A hint for connection errors that are not self-explanatory.
@@ -71,15 +71,15 @@ pub(super) fn check(response: &HttpResponse, target: &str) -> Result<(), Request
     let after = retry_after(&response.headers, SystemTime::now());
     Err(match status.as_u16() {
         // Throttling, unrelated to the events.
-        408 | 425 | 429 | 503 => RequestError::Later { reason, after: after.or(Some(Duration::ZERO)) },
-        500.. if after.is_some() => RequestError::Later { reason, after },
+        408 | 425 | 429 | 503 => RequestError::Retryable { reason, after: after.or(Some(Duration::ZERO)) },
+        500.. if after.is_some() => RequestError::Retryable { reason, after },
         // A gateway got no valid response from upstream.
-        502 | 504 => RequestError::Later { reason, after },
-        status @ 500.. => RequestError::Failed { status, reason },
+        502 | 504 => RequestError::Retryable { reason, after },
+        status @ 500.. => RequestError::ServerError { status, reason },
         // Wrong address, account or format: every event would fail, and none is at fault.
         300..=399 | 401..=407 | 410 | 411 | 415 | 421 | 426 | 451 => RequestError::Denied { reason },
         413 => RequestError::TooLarge { reason },
-        other => RequestError::Refused { status: Some(other), reason },
+        other => RequestError::Rejected { status: Some(other), reason },
     })
 }
 

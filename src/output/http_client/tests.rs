@@ -25,10 +25,10 @@ fn reply(status: u16, headers: &[(&str, &str)], body: &str) -> HttpResponse {
 fn status_maps_to_the_right_error() {
     let name = |status: u16| match reply(status, &[], "said").check("http://a") {
         Ok(()) => "ok",
-        Err(RequestError::Later { .. } | RequestError::Failed { .. }) => "later",
+        Err(RequestError::Retryable { .. } | RequestError::ServerError { .. }) => "later",
         Err(RequestError::Denied { .. }) => "denied",
         Err(RequestError::TooLarge { .. }) => "too large",
-        Err(RequestError::Refused { status: reported, .. }) => {
+        Err(RequestError::Rejected { status: reported, .. }) => {
             assert_eq!(reported, Some(status));
             "refused"
         }
@@ -60,7 +60,7 @@ fn retry_after_accepts_seconds_or_a_date() {
 
 #[test]
 fn body_excerpt_is_short_and_on_one_line() {
-    let Err(RequestError::Refused { reason, .. }) = reply(400, &[], "bad\n\x1b[31mline").check("http://a/b")
+    let Err(RequestError::Rejected { reason, .. }) = reply(400, &[], "bad\n\x1b[31mline").check("http://a/b")
     else {
         panic!("400 is a refusal")
     };

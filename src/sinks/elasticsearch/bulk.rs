@@ -97,7 +97,7 @@ struct BulkItem<'a> {
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum BulkFailure<'a> {
-    Told(#[serde(borrow)] FailureReason<'a>),
+    Structured(#[serde(borrow)] FailureReason<'a>),
     Text(String),
     Other(IgnoredAny),
 }
@@ -136,7 +136,7 @@ pub(super) fn parse_response(
     with_id: bool,
     to: &str,
 ) -> Result<ChunkResult, RequestError> {
-    let invalid = |why: String| RequestError::Later {
+    let invalid = |why: String| RequestError::Retryable {
         reason: format!("{to} returned an invalid bulk response: {why}"),
         after: None,
     };
@@ -217,14 +217,14 @@ pub(super) fn combine_results(
     };
     match rejections.iter().all(is_locked) {
         true => Err(RequestError::Denied { reason }),
-        false => Err(RequestError::Later { reason, after: retry_after }),
+        false => Err(RequestError::Retryable { reason, after: retry_after }),
     }
 }
 
 /// Formats a failure and its causes on one line.
 fn describe_failure(failure: Option<&BulkFailure<'_>>) -> String {
     let text = match failure {
-        Some(BulkFailure::Told(root)) => {
+        Some(BulkFailure::Structured(root)) => {
             let mut text = String::new();
             let mut next = Some(root);
             while let Some(cause) = next {
@@ -308,7 +308,7 @@ mod tests {
             r#"{"errors":true,"items":[{"create":{"status":201}}]}"#,
             r#"<html>"#,
         ] {
-            assert!(matches!(read(body, 2), Err(RequestError::Later { .. })), "{body}");
+            assert!(matches!(read(body, 2), Err(RequestError::Retryable { .. })), "{body}");
         }
     }
 
@@ -373,7 +373,7 @@ mod tests {
             let verdicts = vec![own.clone(), full.clone()];
             assert_eq!(conclude(&verdicts), Ok(SinkResponse::Each { results: verdicts, after: None }));
         }
-        assert!(matches!(conclude(&[full.clone(), full.clone()]), Err(RequestError::Later { .. })));
+        assert!(matches!(conclude(&[full.clone(), full.clone()]), Err(RequestError::Retryable { .. })));
         // If some documents are stored, only rejections with a specific cause keep their reason.
         let verdicts = vec![FrameResult::Stored, closed.clone(), FrameResult::Busy, FrameResult::Busy];
         assert_eq!(
@@ -387,7 +387,7 @@ mod tests {
         // OpenSearch's per-document response when its disk is full.
         let reason = "index [a] blocked by: [TOO_MANY_REQUESTS/12/disk usage exceeded flood-stage watermark]";
         let reported = format!("http://a answered 429 for a document: cluster_block_exception: {reason}");
-        let busy = RequestError::Later { reason: reported, after: None };
+        let busy = RequestError::Retryable { reason: reported, after: None };
         assert_eq!(rejected(429, "cluster_block_exception", reason), Err(busy));
     }
 }

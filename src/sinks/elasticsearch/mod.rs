@@ -278,8 +278,8 @@ impl Elasticsearch {
         let retry_after = reply.retry_after();
         match bulk::parse_response(&reply.body, documents, self.with_id, &to) {
             Ok(results) => Ok(BulkResult { results, retry_after, node: to }),
-            Err(RequestError::Later { reason, .. }) => {
-                Err(RequestError::Later { reason, after: retry_after })
+            Err(RequestError::Retryable { reason, .. }) => {
+                Err(RequestError::Retryable { reason, after: retry_after })
             }
             Err(other) => Err(other),
         }
@@ -319,7 +319,7 @@ impl Elasticsearch {
                 (all(FrameResult::Stored), after)
             }
             Ok(BulkResult { results: ChunkResult::Each(again), retry_after: after, .. }) => (again, after),
-            Err(RequestError::Later { reason, after }) => (retry(reason), after),
+            Err(RequestError::Retryable { reason, after }) => (retry(reason), after),
             // The retry will be smaller, because it omits the documents already stored.
             Err(RequestError::TooLarge { reason }) if results.contains(&FrameResult::Stored) => {
                 (retry(reason), None)
@@ -330,7 +330,7 @@ impl Elasticsearch {
             Err(RequestError::TooLarge { reason }) => {
                 (all(FrameResult::Rejected(Rejection { status: Some(413), reason })), None)
             }
-            Err(RequestError::Refused { status, reason }) => {
+            Err(RequestError::Rejected { status, reason }) => {
                 (all(FrameResult::Rejected(Rejection { status, reason })), None)
             }
             Err(other) => (retry(other.to_string()), None),

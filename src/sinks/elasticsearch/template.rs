@@ -83,14 +83,14 @@ pub(super) async fn install(
     };
     match written {
         // New indices keep using the older template.
-        Err(RequestError::Refused { reason, .. } | RequestError::Denied { reason }) if found.is_some() => {
+        Err(RequestError::Rejected { reason, .. } | RequestError::Denied { reason }) if found.is_some() => {
             tracing::warn!(
                 "cannot update the index template {name}, keeping the installed version: {reason}"
             );
             Ok(())
         }
         // The events are not at fault: the cluster's settings have to be corrected.
-        Err(RequestError::Refused { reason, .. }) => {
+        Err(RequestError::Rejected { reason, .. }) => {
             Err(RequestError::Denied { reason: format!("the index template cannot be installed: {reason}") })
         }
         other => other,

@@ -112,7 +112,7 @@ fn common_value(request: &Request, field: Field) -> Result<String, RequestError>
         };
         if common.as_ref().is_some_and(|common| *common != value) {
             let reason = format!("the events differ in the field {key}, which the URL or a header uses");
-            return Err(RequestError::Refused { status: None, reason });
+            return Err(RequestError::Rejected { status: None, reason });
         }
         common = Some(value);
     }

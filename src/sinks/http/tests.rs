@@ -122,7 +122,7 @@ fn spooled_events_use_the_current_settings() {
     assert_eq!(rendered(&chunk("user=1", &[a]), new, "{n}"), Ok(("http://b/a/1".to_owned(), "1".to_owned())));
     assert!(matches!(
         rendered(&chunk("user=1", &[a, b]), new, "x"),
-        Err(RequestError::Refused { status: None, .. })
+        Err(RequestError::Rejected { status: None, .. })
     ));
     assert_eq!(
         rendered(&chunk("", &[a, b]), "http://b/{none}", "{n}"),

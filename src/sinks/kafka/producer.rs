@@ -74,7 +74,7 @@ impl ClientContext for ProducerCallbacks {
                 let reason = outage.last_reason.clone().unwrap_or(reason);
                 // Keep an authentication error: it also closes connections, and is more specific.
                 if !matches!(outage.error, Some(RequestError::Denied { .. })) {
-                    outage.error = Some(RequestError::Later { reason, after: None });
+                    outage.error = Some(RequestError::Retryable { reason, after: None });
                 }
             }
             Some(RDKafkaErrorCode::Authentication | RDKafkaErrorCode::SaslAuthenticationFailed) => {

@@ -98,7 +98,7 @@ fn rejected_batch_is_split_until_one_record_remains() {
         too_large: true,
     };
     let answer = |fates: &[MessageResult]| KafkaSink::combine_results(&session, &request, fates);
-    assert!(matches!(answer(&[refused(), refused()]), Err(RequestError::Refused { .. })));
+    assert!(matches!(answer(&[refused(), refused()]), Err(RequestError::Rejected { .. })));
     let Ok(SinkResponse::Each { results: verdicts, .. }) = answer(&[refused(), MessageResult::Stored]) else {
         panic!("one was alone")
     };

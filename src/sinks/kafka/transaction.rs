@@ -80,10 +80,10 @@ pub async fn send<'r>(
                 // Splitting the request finds the bad record.
                 MessageResult::Rejected(refusal)
                 | MessageResult::BatchRejected { rejection: refusal, .. } => {
-                    RequestError::Refused { status: refusal.status, reason: refusal.reason }
+                    RequestError::Rejected { status: refusal.status, reason: refusal.reason }
                 }
                 MessageResult::Busy(reason) | MessageResult::Fatal(reason) => {
-                    RequestError::Later { reason, after: None }
+                    RequestError::Retryable { reason, after: None }
                 }
                 MessageResult::Stored => unreachable!("only failed messages are selected"),
             });
@@ -141,7 +141,7 @@ impl TransactionState {
             }
             return Err(outage.unwrap_or_else(|| match classify_error(&error) {
                 MessageResult::Denied(reason) => RequestError::Denied { reason },
-                _ => RequestError::Later { reason: error.to_string(), after: None },
+                _ => RequestError::Retryable { reason: error.to_string(), after: None },
             }));
         }
         Ok(())

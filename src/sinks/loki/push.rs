@@ -47,7 +47,7 @@ impl Loki {
         if tenant.is_empty() {
             return Ok(request);
         }
-        let tenant = HeaderValue::from_str(tenant).map_err(|_| RequestError::Refused {
+        let tenant = HeaderValue::from_str(tenant).map_err(|_| RequestError::Rejected {
             status: None,
             reason: "the tenant must be a single line of plain text".to_owned(),
         })?;

@@ -61,7 +61,7 @@ pub(super) fn interpret(
         _ => Err(reply
             .check(to)
             .err()
-            .unwrap_or(RequestError::Later { reason: text.into_owned(), after: None })),
+            .unwrap_or(RequestError::Retryable { reason: text.into_owned(), after: None })),
     }
 }
 
@@ -228,10 +228,10 @@ mod tests {
                     FrameResult::Rejected(_) => 'r',
                 })
                 .collect(),
-            Err(RequestError::Later { .. } | RequestError::Failed { .. }) => "later".to_owned(),
+            Err(RequestError::Retryable { .. } | RequestError::ServerError { .. }) => "later".to_owned(),
             Err(RequestError::Denied { .. }) => "denied".to_owned(),
             Err(RequestError::TooLarge { .. }) => "too large".to_owned(),
-            Err(RequestError::Refused { .. }) => "refused".to_owned(),
+            Err(RequestError::Rejected { .. }) => "refused".to_owned(),
         }
     }
 

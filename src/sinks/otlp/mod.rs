@@ -424,7 +424,7 @@ impl NetworkSink for Otlp {
         Box::pin(async {
             // Every receiver accepts an empty request.
             let body = self.transcode(Vec::new()).and_then(|body| self.compress_and_frame(body));
-            let body = body.map_err(|reason| RequestError::Refused { status: None, reason })?;
+            let body = body.map_err(|reason| RequestError::Rejected { status: None, reason })?;
             let (_, display_url) = self.post(body, 0).await?;
             Ok(format!("{display_url} accepts {}", self.signal.item_name()))
         })

@@ -84,7 +84,7 @@ pub(super) fn from_http(reply: &HttpResponse, sent: usize, to: &str) -> Result<S
         };
         return match decoded.check(to) {
             // Every record has attributes, so this is not caused by any one record.
-            Err(RequestError::Refused { reason, .. }) if is_disallowed => Err(RequestError::Denied {
+            Err(RequestError::Rejected { reason, .. }) if is_disallowed => Err(RequestError::Denied {
                 reason: format!(
                     "{reason}; set `allow_structured_metadata: true` under `limits_config` in Loki, or use the sink `loki`, which does not need it"
                 ),
@@ -149,10 +149,10 @@ pub(super) fn from_grpc(
     let Some(code) = header("grpc-status").and_then(|code| code.trim().parse::<u16>().ok()) else {
         let reason =
             format!("{to} answered without a status: it does not speak gRPC, or the response was truncated");
-        return Err(RequestError::Later { reason, after: None });
+        return Err(RequestError::Retryable { reason, after: None });
     };
     if code == 0 {
-        let message = unframe(&reply.body).ok_or_else(|| RequestError::Later {
+        let message = unframe(&reply.body).ok_or_else(|| RequestError::Retryable {
             reason: format!("{to} returned a response that cannot be decoded"),
             after: None,
         })?;
@@ -165,9 +165,9 @@ pub(super) fn from_grpc(
     Err(match code {
         8 if message.contains("larger than max") => RequestError::TooLarge { reason },
         8 if after.is_none() => RequestError::Denied { reason },
-        1 | 4 | 8 | 10 | 11 | 14 | 15 => RequestError::Later { reason, after },
+        1 | 4 | 8 | 10 | 11 | 14 | 15 => RequestError::Retryable { reason, after },
         5 | 7 | 12 | 16 => RequestError::Denied { reason },
-        _ => RequestError::Refused { status: Some(code), reason },
+        _ => RequestError::Rejected { status: Some(code), reason },
     })
 }
 
@@ -316,7 +316,7 @@ mod tests {
             ("application/json", br#"{"code":3,"message":"bad attribute"}"#.to_vec()),
             ("text/plain", b"bad attribute".to_vec()),
         ] {
-            let refused = RequestError::Refused {
+            let refused = RequestError::Rejected {
                 status: Some(400),
                 reason: "http://a answered 400 Bad Request: bad attribute".to_owned(),
             };
@@ -339,13 +339,13 @@ mod tests {
             let body = frame(false, &partial(0, "")).unwrap();
             match from_grpc(&reply(200, "application/grpc", body), &trailers, 1, "a") {
                 Ok(_) => "ok".to_owned(),
-                Err(RequestError::Later { after, .. }) => {
+                Err(RequestError::Retryable { after, .. }) => {
                     format!("later {:?}", after.map(|after| after.as_secs()))
                 }
-                Err(RequestError::Failed { reason, .. }) => format!("failed {reason}"),
+                Err(RequestError::ServerError { reason, .. }) => format!("failed {reason}"),
                 Err(RequestError::Denied { reason }) => format!("denied {reason}"),
                 Err(RequestError::TooLarge { .. }) => "too large".to_owned(),
-                Err(RequestError::Refused { reason, .. }) => format!("refused {reason}"),
+                Err(RequestError::Rejected { reason, .. }) => format!("refused {reason}"),
             }
         };
         for (code, message, details, means) in [
@@ -373,8 +373,8 @@ mod tests {
         let whole = frame(false, &partial(5, "no")).unwrap().to_vec();
         assert_eq!(rejected(judge(whole.clone(), &ok)), (5, "no".to_owned()));
         for body in [vec![], whole[..4].to_vec(), whole[..6].to_vec(), [&[1], &whole[1..]].concat()] {
-            assert!(matches!(judge(body, &ok), Err(RequestError::Later { .. })));
+            assert!(matches!(judge(body, &ok), Err(RequestError::Retryable { .. })));
         }
-        assert!(matches!(judge(whole, &HeaderMap::new()), Err(RequestError::Later { .. })));
+        assert!(matches!(judge(whole, &HeaderMap::new()), Err(RequestError::Retryable { .. })));
     }
 }

@@ -13,7 +13,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use crate::event::{Nanos, Origin};
 use crate::input::decode::sniff;
 use crate::input::file_reader::{
-    FilePosition, FileTarget, MissingText, PathsProvider, RunBoundaries, RunBoundary, Waker, container_seed,
+    FilePosition, FileTarget, GapReport, PathsProvider, RunBoundaries, RunBoundary, Waker, container_seed,
 };
 use crate::platform::Deployment;
 
@@ -32,7 +32,7 @@ struct LogFilesState {
     waker: Mutex<Option<Waker>>,
     has_new: AtomicBool,
     since: Option<Nanos>,
-    gaps: Option<UnboundedSender<MissingText>>,
+    gaps: Option<UnboundedSender<GapReport>>,
 }
 
 struct LogFileEntry {
@@ -51,7 +51,7 @@ struct LogFileEntry {
 
 impl LogFiles {
     /// Records before `since` are skipped. Lost text is reported to `gaps`.
-    pub(super) fn new(since: Option<Nanos>, gaps: Option<UnboundedSender<MissingText>>) -> LogFiles {
+    pub(super) fn new(since: Option<Nanos>, gaps: Option<UnboundedSender<GapReport>>) -> LogFiles {
         LogFiles { inner: Arc::new(LogFilesState { since, gaps, ..LogFilesState::default() }) }
     }
 

@@ -30,7 +30,7 @@ use crate::event::{
     FlushReason, Identity, NO_TIME, Nanos, Origin, PartitionId, SECOND, SharedOrigin, unix_now,
 };
 use crate::input::decode::DockerStream;
-use crate::input::file_reader::{self, FilePosition, MissingText, RunBoundary};
+use crate::input::file_reader::{self, FilePosition, GapReport, RunBoundary};
 use crate::input::{DynDecoder, PartitionStart, RunMode, Shutdown, SourceError, SourceSender};
 use crate::net::backoff::Backoff;
 use crate::platform::deployment::ContainerState;
@@ -230,7 +230,7 @@ struct Supervisor {
     /// The container engine's log directory, if it is on this machine.
     log_dir: Option<PathBuf>,
     /// Gaps reported by the file reader.
-    gap_receiver: mpsc::UnboundedReceiver<MissingText>,
+    gap_receiver: mpsc::UnboundedReceiver<GapReport>,
 }
 
 impl Supervisor {
@@ -333,9 +333,9 @@ impl Supervisor {
         Some(Path::new(&folder).join("containers")).filter(|folder| folder.read_dir().is_ok())
     }
 
-    fn report_file_gap(&self, lost: MissingText) {
+    fn report_file_gap(&self, lost: GapReport) {
         let Some(lifecycle) = &self.lifecycle else { return };
-        let MissingText { key, name, origin, gap } = lost;
+        let GapReport { key, name, origin, gap } = lost;
         let known = self.known.get(&key).map(|known| &known.deployment);
         let (name, origin) = known.map_or((name, origin), |one| (one.name.clone(), one.to_origin()));
         let text = format!("text of {name} was deleted before it could be read{}", gap.to_message_suffix());

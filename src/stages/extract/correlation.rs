@@ -263,7 +263,7 @@ impl ContainerCalls {
         call.id = seen.id;
         call.views.0 = seen.wording;
         self.open.push_back(call);
-        self.drop_endless(record);
+        self.evict_unfinished(record);
         outcome
     }
 
@@ -274,7 +274,7 @@ impl ContainerCalls {
     }
 
     /// Drops counted calls that are too old or whose ends are never logged, so that they do not accumulate.
-    fn drop_endless(&mut self, record: &RecordRef) {
+    fn evict_unfinished(&mut self, record: &RecordRef) {
         while let Some(call) = self.open.front() {
             let endless = self.end_formats & call.starts == 0 && self.open.len() > MAX_ENDLESS;
             let old = elapsed(call.place.clock(), record.clock()).is_some_and(|age| age > RETENTION);

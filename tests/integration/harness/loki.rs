@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use prost::Message as _;
 use serde_json::Value;
 
-use super::web::{HttpReply, MockServer, RecordedRequest};
+use super::mock_server::{HttpReply, MockServer, RecordedRequest};
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct PushRequest {

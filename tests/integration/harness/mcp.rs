@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::web::{HttpReply, RecordedRequest};
+use super::mock_server::{HttpReply, RecordedRequest};
 
 /// Handles a request as a server that offers `tools`.
 pub fn handle_request(http: &RecordedRequest, tools: &Value) -> HttpReply {

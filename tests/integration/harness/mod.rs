@@ -1,19 +1,19 @@
 //! Integration test harness: runs the binary as a user would, writes growing and rotating files, and waits for
 //! conditions without depending on timing.
 
-pub mod boxes;
+pub mod containers;
 pub mod export;
 #[cfg(feature = "kafka")]
 pub mod kafka;
 pub mod loki;
 pub mod mcp;
+pub mod mock_engine;
+pub mod mock_pipeline;
+pub mod mock_server;
 pub mod otlp;
 pub mod scrape;
-pub mod script;
-pub mod scripted;
 pub mod search;
 pub mod services;
-pub mod web;
 pub mod writer;
 
 use std::io::{Read, Write};

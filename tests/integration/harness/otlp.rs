@@ -17,7 +17,7 @@ use opentelemetry_proto::tonic::common::v1::any_value::Value as Any;
 use opentelemetry_proto::tonic::logs::v1::LogRecord;
 use prost::Message as _;
 
-use super::web::RecordedRequest;
+use super::mock_server::RecordedRequest;
 
 /// A log record with its resource and scope.
 #[derive(Clone, Debug)]

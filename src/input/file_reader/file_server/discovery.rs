@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use super::super::file_owners::parent_key;
 use super::super::file_position::{FINGERPRINT_LEN, FileId, FilePosition};
-use super::super::missing_text::Gap;
+use super::super::gaps::Gap;
 use super::super::tail::{self, Tail};
 use super::super::text_file::TextFile;
 use super::super::{resume, rotated_files, unwritten_zeros};

@@ -5,7 +5,7 @@ use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::harness::script::{RecordedEvents, SinkMode, messages, recording_branch};
+use crate::harness::mock_pipeline::{RecordedEvents, SinkMode, messages, recording_branch};
 use crate::harness::{Process, export, mcpp, test_dir, wait_until, write_file};
 use mcpp::plan::Plan;
 use tokio::sync::watch;

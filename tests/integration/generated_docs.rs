@@ -1,6 +1,6 @@
 //! Checks that the manual, the JSON Schema and the metrics page match the code.
 //!
-//! `MCPP_BLESS=1 tests/run manual::` regenerates them.
+//! `MCPP_BLESS=1 tests/run generated_docs::` regenerates them.
 
 use std::fmt::Write;
 use std::fs;
@@ -11,13 +11,13 @@ use mcpp::plan::{CheckOptions, Plan, reference};
 
 const PAGE: &str = "docs/pipeline.md";
 const SCHEMA: &str = "docs/pipeline.schema.json";
-const MARK: &str = "<!-- the rest is generated: MCPP_BLESS=1 tests/run manual:: -->\n";
+const MARK: &str = "<!-- the rest is generated: MCPP_BLESS=1 tests/run generated_docs:: -->\n";
 
 const METRICS: &str = "docs/metrics.md";
 const METRICS_HEAD: &str = "\
 # Metrics
 
-Every metric that mcpp exposes. This page is generated from `src/metrics/catalog.rs` by `MCPP_BLESS=1 tests/run manual::`.
+Every metric that mcpp exposes. This page is generated from `src/metrics/catalog.rs` by `MCPP_BLESS=1 tests/run generated_docs::`.
 Names are the same in Prometheus text, OpenMetrics, protobuf (with native histograms) and `prometheus_remote_write`.
 
 Labels without a value are omitted. A series with an unknown value is omitted too, never reported as 0. Define custom metrics with the
@@ -52,7 +52,7 @@ fn reference_matches_the_types() {
         fs::write(PAGE, wanted).unwrap();
         return;
     }
-    assert!(page == wanted, "{PAGE} is out of date: MCPP_BLESS=1 tests/run manual::");
+    assert!(page == wanted, "{PAGE} is out of date: MCPP_BLESS=1 tests/run generated_docs::");
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn schema_matches_the_types() {
         return;
     }
     let found = fs::read_to_string(SCHEMA).unwrap_or_default();
-    assert!(found == wanted, "{SCHEMA} is out of date: MCPP_BLESS=1 tests/run manual::");
+    assert!(found == wanted, "{SCHEMA} is out of date: MCPP_BLESS=1 tests/run generated_docs::");
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn metrics_page_matches_the_catalog() {
         return;
     }
     let found = fs::read_to_string(METRICS).unwrap_or_default();
-    assert!(found == page, "{METRICS} is out of date: MCPP_BLESS=1 tests/run manual::");
+    assert!(found == page, "{METRICS} is out of date: MCPP_BLESS=1 tests/run generated_docs::");
 }
 
 #[test]

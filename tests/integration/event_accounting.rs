@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::harness::scrape;
-use crate::harness::script::{
+use crate::harness::mock_pipeline::{
     self, Script, SinkMode, Step, batches, branch_counters, messages, recording_branch,
 };
+use crate::harness::scrape;
 use mcpp::input::{RunMode, Shutdown, Source, SourceError, SourceSender};
 use mcpp::metrics::ExpositionFormat;
 use mcpp::metrics::self_metrics::{self, ObservedPipeline};
@@ -48,7 +48,7 @@ fn text(lines: u64) -> String {
 }
 
 fn plan(steps: Vec<Vec<Step>>, ends: bool) -> mcpp::plan::Plan {
-    script::plan(PIPELINE, Script { partitions: steps, ends })
+    mock_pipeline::plan(PIPELINE, Script { partitions: steps, ends })
 }
 
 #[test]
@@ -56,7 +56,7 @@ fn filtered_joined_throttled_and_rejected_events_are_accounted_for() {
     let mut plan = plan(vec![batches(&text(400), &[7, 100, 101, 333]), batches(&text(90), &[])], true);
     let (branch, kept) = recording_branch("kept", SinkMode::Mixed("slow"));
     plan.branches.push(branch);
-    let outcome = script::run(plan, None);
+    let outcome = mock_pipeline::run(plan, None);
     let kept_counters = branch_counters(&outcome, "kept");
     assert_eq!(kept_counters.delivered.get(), messages(&kept).len() as u64);
     for counter in [
@@ -85,14 +85,14 @@ fn undelivered_events_count_as_in_flight_and_replays_as_replayed() {
         (plan, kept, late)
     };
     let (plan, kept, late) = first(SinkMode::Down);
-    let outcome = script::run_until_stopped(plan, dir.path());
+    let outcome = mock_pipeline::run_until_stopped(plan, dir.path());
     let good = branch_counters(&outcome, "good");
     assert_eq!(good.delivered.get(), messages(&kept).len() as u64);
     assert!(outcome.undelivered > 0 && messages(&late).is_empty());
     assert!(branch_counters(&outcome, "other").in_flight.get() > 0);
 
     let (plan, again, late) = first(SinkMode::Stored);
-    let outcome = script::run(plan, Some(dir.path()));
+    let outcome = mock_pipeline::run(plan, Some(dir.path()));
     assert!(branch_counters(&outcome, "good").replayed.get() > 0, "the good sink does not see it again");
     let both = [messages(&kept), messages(&again)].concat();
     assert_eq!(both, messages(&late), "each sink has everything once, in order");
@@ -105,7 +105,7 @@ fn buffered_events_count_as_held() {
     let mut plan = plan(vec![batches(open, &[])], false);
     let (branch, kept) = recording_branch("kept", SinkMode::Stored);
     plan.branches.push(branch);
-    let outcome = script::run(plan, Some(dir.path()));
+    let outcome = mock_pipeline::run(plan, Some(dir.path()));
     let counters = branch_counters(&outcome, "kept");
     assert!(counters.held.get() > 0, "{counters:?}");
     assert_eq!(messages(&kept).len() as u64, counters.delivered.get());
@@ -115,7 +115,7 @@ fn buffered_events_count_as_held() {
     let mut plan = self::plan(vec![steps], true);
     let (branch, kept) = recording_branch("kept", SinkMode::Stored);
     plan.branches.push(branch);
-    let outcome = script::run(plan, Some(dir.path()));
+    let outcome = mock_pipeline::run(plan, Some(dir.path()));
     assert_eq!(messages(&kept).len(), 2, "{:?}", messages(&kept));
     assert_eq!(branch_counters(&outcome, "kept").held.get(), 0);
 }
@@ -175,7 +175,7 @@ proptest! {
     #[test]
     fn counts_do_not_depend_on_batches(ends in proptest::collection::vec(0usize..120, 0..12)) {
         let run = |ends: &[usize]| {
-            let outcome = script::run(plan(vec![batches(&text(100), ends)], true), None);
+            let outcome = mock_pipeline::run(plan(vec![batches(&text(100), ends)], true), None);
             outcome.branches.iter().map(|(_, c)| all(c).map(Counter::get)).collect::<Vec<_>>()
         };
         prop_assert_eq!(run(&ends), run(&[]));
@@ -230,7 +230,7 @@ fn hanging_or_panicking_source_ends_the_run_and_its_events_are_acked() {
         let pipeline =
             "shutdown: 1s\nsources: { in: { stdin: {} } }\nsinks: { nothing: { blackhole: {} } }\n";
         let run = |script: Script, fault: Option<Fault>| {
-            let mut plan = script::plan(pipeline, Script { partitions: Vec::new(), ends: true });
+            let mut plan = mock_pipeline::plan(pipeline, Script { partitions: Vec::new(), ends: true });
             let script = Box::new(script);
             plan.sources[0].source = match fault {
                 Some(fault) => Box::new(Faulty(*script, fault)),
@@ -239,8 +239,8 @@ fn hanging_or_panicking_source_ends_the_run_and_its_events_are_acked() {
             let (branch, kept) = recording_branch("kept", SinkMode::Stored);
             plan.branches.push(branch);
             let outcome = match fault {
-                Some(Fault::Hangs) => script::run_until_stopped(plan, dir.path()),
-                _ => script::run(plan, Some(dir.path())),
+                Some(Fault::Hangs) => mock_pipeline::run_until_stopped(plan, dir.path()),
+                _ => mock_pipeline::run(plan, Some(dir.path())),
             };
             (outcome, messages(&kept).len())
         };

@@ -1,6 +1,6 @@
 //! Snapshot tests of `mcpp check` diagnostics for invalid pipeline files.
 //!
-//! `MCPP_BLESS=1 tests/run bad::` regenerates the expected output; review the diff before committing.
+//! `MCPP_BLESS=1 tests/run config_errors::` regenerates the expected output; review the diff before committing.
 
 use std::path::{Path, PathBuf};
 

@@ -14,7 +14,7 @@ use crate::telemetry::read_counters::READ;
 
 /// A report of log data that was removed before it could be read.
 #[derive(Clone, Debug)]
-pub(crate) struct MissingText {
+pub(crate) struct GapReport {
     /// Key of the partition, without the source's name.
     pub(crate) key: String,
     /// Display name.

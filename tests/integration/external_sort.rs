@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::harness::scripted::{MockEngine, Reply};
+use crate::harness::mock_engine::{MockEngine, Reply};
 use crate::harness::{mcpp, wait_until};
 use serde_json::{Value, json};
 
