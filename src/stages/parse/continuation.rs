@@ -21,8 +21,9 @@ use serde::{Deserialize, Serialize};
 
 use markers::{
     ends_with_open_bracket, is_ascii_art, is_database_note, is_frame, is_go_builtin_call, is_group_end,
-    is_java_exception, is_monolog_stack, is_pair, is_pem_line, is_register, is_strong_continuation,
-    mentions_validation_error, parse_jul_second_line, pem_line_budget, starts_record, starts_traceback,
+    is_java_exception, is_monolog_stack, is_numbered_frame, is_pair, is_pem_line, is_register,
+    is_strong_continuation, mentions_validation_error, parse_jul_second_line, pem_line_budget, starts_record,
+    starts_traceback,
 };
 
 use runtimes::Runtime;
@@ -521,7 +522,7 @@ impl ContinuationState {
         immediate: bool,
         read_first_line: &mut dyn FnMut() -> FirstLine,
     ) -> bool {
-        if is_monolog_stack(line) {
+        if is_monolog_stack(line) || is_numbered_frame(line, self.frames && self.blanks == 0) {
             (self.frames, self.told) = (true, true);
             return true;
         }

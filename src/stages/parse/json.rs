@@ -13,7 +13,7 @@ mod times;
 
 use nested::{read_log, read_mongodb, read_properties, read_record};
 use shape_cache::ShapeCache;
-use times::{is_in_seconds, read_time};
+use times::{is_in_seconds, read_request_start, read_time};
 
 use crate::event::json::{self, JsonMember, JsonType};
 use crate::event::{Batch, Cell, Identity, Level, Levels, RecordField, Row, Span, Value};
@@ -238,6 +238,7 @@ impl JsonReader {
         }
         if doc.time.is_none() {
             read_mongodb(text, span, &self.members, doc, picked);
+            doc.time = doc.time.or_else(|| read_request_start(text, &self.members, &mut self.iso));
         }
         let export_markers = origin.iter().chain(&tool[..1]);
         doc.exported =

@@ -934,6 +934,8 @@ fn classify_start(line: &[u8]) -> Option<LineStart> {
     let (first, [.., before, last]) = (line.first()?, line) else { return None };
     match first {
         b'{' => (*last == b'}').then_some(LineStart::Document),
+        // The first of numbered stack frames.
+        b'0' if line.starts_with(b"0. ") => None,
         b'0'..=b'9' if starts_with_progress(line) => None,
         b'0'..=b'9' | b't' => {
             let opens = matches!(last, b'{' | b'[' | b'(' | b'-') || last.is_ascii_whitespace();

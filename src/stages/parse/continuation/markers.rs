@@ -7,6 +7,15 @@ use memchr::memmem;
 use super::super::line_shape::{is_goroutine, is_python_warning, starts_box, trim_end};
 use crate::event::Level;
 
+/// Whether a line is a first frame like `0. f(int) @ 0x1f`, or a numbered line directly after another frame.
+pub(super) fn is_numbered_frame(line: &[u8], follows_frame: bool) -> bool {
+    if !follows_frame {
+        return line.starts_with(b"0. ") && memchr::memmem::find(line, b" @ 0x").is_some();
+    }
+    let digits = line.iter().take(3).take_while(|b| b.is_ascii_digit()).count();
+    digits > 0 && line[digits..].starts_with(b". ")
+}
+
 /// Whether the line starts with a logfmt pair: `time=… level=…`.
 pub(super) fn is_pair(line: &[u8]) -> bool {
     let end = line.iter().position(|b| !(b.is_ascii_alphanumeric() || matches!(b, b'_' | b'.' | b'@')));

@@ -155,7 +155,9 @@ fn header_parts(f: &mut LineScanner, start: usize, stamp: ParsedTime) -> bool {
             f.set_logger(at..dot - 1);
             return trailing_json::finish(f, "monolog", word.end + 1, KeyValuePolicy::Strip);
         }
-        if stamp.format == TimeFormat::OfDay && name.is_empty() && bracket_groups::metadata(f, at..end) {
+        // Elixir and Sidekiq put pairs before the level. Sidekiq's first pair is the process id.
+        let has_pairs = stamp.format == TimeFormat::OfDay || f.starts(start, b"pid=");
+        if has_pairs && name.is_empty() && bracket_groups::metadata(f, at..end) {
             at = end;
             continue;
         }

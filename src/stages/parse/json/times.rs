@@ -65,3 +65,14 @@ pub(super) fn read_time(text: &[u8], m: &JsonMember, iso: &mut TimeReader) -> Op
         _ => None,
     }
 }
+
+/// Reads `start_time` in an access log record such as Envoy's. In other documents it is data, like a meeting's start.
+pub(super) fn read_request_start(
+    text: &[u8],
+    members: &[(JsonMember, Option<KeyRole>)],
+    iso: &mut TimeReader,
+) -> Option<LineTime> {
+    let find = |key: &[u8]| members.iter().map(|(m, _)| m).find(|m| &text[m.key.0..m.key.1] == key);
+    find(b"response_code")?;
+    read_time(text, find(b"start_time")?, iso)
+}

@@ -284,3 +284,27 @@ fn gateway_records_are_whole_and_have_their_level() {
         (&boxed, "ERROR:4 -:1"),
     ]);
 }
+
+#[test]
+fn level_follows_process_pairs() {
+    assert_records(&[
+        ("2026-05-04T12:00:00.250Z pid=7 tid=x9 class=Mail::Send WARN: late", "WARN:1"),
+        ("2026-05-04T12:00:00.250Z pid=7 said that ERROR: is a word", "-:1"),
+    ]);
+}
+
+#[test]
+fn numbered_frames_join_their_record() {
+    assert_records(&[
+        ("2026.05.04 12:00:00.250000 [ 3 ] {} <Error> Disk: full\n\n0. write() @ 0x1f\n1. ?", "ERROR:4"),
+        ("2026.05.04 12:00:00.250000 [ 3 ] {} <Error> Disk: full\n1. Buy a disk", "ERROR:1 -:1"),
+    ]);
+}
+
+#[test]
+fn start_time_dates_only_access_records_without_another_time() {
+    let time = |more: &str| events(&format!(r#"{{"start_time":"2026-05-04T12:00:00.250Z",{more}}}"#))[0].time;
+    assert!(to_rfc3339(time(r#""response_code":204"#)).starts_with("2026-05-04T12:00:00.25"));
+    assert!(to_rfc3339(time(r#""response_code":204,"ts":"2026-05-04T12:00:09Z""#)).contains("12:00:09"));
+    assert_eq!(time(r#""room":4"#), NO_TIME);
+}
