@@ -195,6 +195,27 @@ impl<'a> Sentence<'a> {
         Some(sentence)
     }
 
+    /// Reads a heading and a list of labelled values: `Tool call - User: ann, ToolName: ship, Duration: 3ms`.
+    fn read_labelled(words: &'a [Word<'a>]) -> Option<Sentence<'a>> {
+        let value = |label: &[u8]| {
+            let pair = words
+                .windows(2)
+                .find(|pair| pair[1].gap == b": " && pair[0].text.eq_ignore_ascii_case(label))?;
+            Some(&pair[1])
+        };
+        let name = value(b"toolname")?;
+        let heading = &words[..words.iter().position(Word::follows_separator)?];
+        let mut sentence = Sentence::read(heading)?;
+        if !sentence.mentions_tool || sentence.name.is_some() || sentence.end != heading.last()?.end {
+            return None;
+        }
+        sentence.name = Some(name);
+        if let Some(Meaning::Duration(ns)) = value(b"duration").map(|word| word.meaning) {
+            sentence.duration = Some(ns);
+        }
+        Some(sentence)
+    }
+
     /// Whether a failure's reason or a start's arguments begin at this word.
     fn ends_before(&self, word: &Word<'_>) -> bool {
         let is_reason =
@@ -266,6 +287,9 @@ impl<'a> Sentence<'a> {
 pub fn recognise(record: &RecordView<'_>, found: &mut Observations<'_>) {
     let line = first_line(&record.text[..record.text.len().min(MAX_LENGTH)]);
     let words = split(line);
+    if Sentence::read_labelled(&words).is_some_and(|sentence| sentence.add(record, found)) {
+        return;
+    }
     for (at, word) in words.iter().enumerate() {
         let may_start = at == 0 || word.follows_separator() || is_level(words[at - 1].text);
         if may_start && Sentence::read(&words[at..]).is_some_and(|sentence| sentence.add(record, found)) {

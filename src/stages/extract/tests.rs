@@ -827,3 +827,13 @@ fn sentence_without_a_recognised_end_is_not_lost() {
     let found = run_until(&Extract::tools(), &lines, &[], FlushReason::ContainerExit);
     assert_eq!(found[3..], ["7+1 call a"]);
 }
+
+#[test]
+fn label_names_the_tool_of_a_heading() {
+    let call =
+        "Tool started - User: ann, ToolName: ship\nTool done - User: ann, ToolName: ship, Duration: 3ms\n";
+    let counts = run(&Lines::untimed(&call.repeat(3)));
+    assert_eq!(counts.len(), 3, "{counts:?}");
+    assert!(counts.iter().all(|count| count.ends_with("call 3000us ship")), "{counts:?}");
+    assert!(run(&Lines::untimed(&"Tool call permitted - User: ann, ToolName: ship\n".repeat(3))).is_empty());
+}
