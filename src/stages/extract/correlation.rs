@@ -413,7 +413,8 @@ impl ContainerCalls {
             let newest = self.open.iter().rposition(|call| call.starts & endless != 0 && same(call));
             newest.or_else(|| self.open.iter().position(running)).map(CallSlot::Open).or_else(|| {
                 let matches_finished = |call: &ToolCall| {
-                    let is_candidate = call.matches_name(name) && call.errors & bit == 0;
+                    let is_over = call.views.1 == Observation::AFTER_RESULT;
+                    let is_candidate = call.matches_name(name) && call.errors & bit == 0 && !is_over;
                     let reworded = reporter == 0 && call.views.0 != seen.wording;
                     if call.stub && reworded && call.name == name && call.errors == bit {
                         return call.is_near(record, MAX_LINE_GAP);
@@ -518,6 +519,12 @@ fn update_call(call: &mut ToolCall, seen: &Observation, name: u32, record: &Reco
 fn is_repeated_end(call: &ToolCall, seen: &Observation, name: u32, record: &RecordRef) -> bool {
     if seen.parent != 0 || call.parent != 0 {
         return seen.id != 0 && (call.parent == seen.id || call.id == seen.parent);
+    }
+    if call.views.1 == Observation::AFTER_RESULT {
+        return false;
+    }
+    if seen.wording == Observation::AFTER_RESULT {
+        return call.is_near(record, MAX_LINE_GAP);
     }
     if call.name != name || call.views.1 == seen.wording || !call.is_near(record, MAX_LINE_GAP) {
         return false;
@@ -682,7 +689,8 @@ impl ContainerCalls {
                 continue;
             }
             if call.stub {
-                let fits = call.errors & bit == 0 && seen.error.is_some();
+                let threw = seen.wording == Observation::AFTER_RESULT && call.reporters != 0;
+                let fits = call.errors & bit == 0 && (seen.error.is_some() || threw);
                 let deferred = call.errors == bit && !call.failed && call.name == name;
                 if (fits || deferred) && call.is_near(record, MAX_LINE_GAP + SECOND) {
                     return Some(CallSlot::Done(at));

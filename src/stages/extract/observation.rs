@@ -294,6 +294,9 @@ pub struct Observation {
 }
 
 impl Observation {
+    /// The wording of an end without a name that follows the line with the tool's result or exception.
+    pub const AFTER_RESULT: u32 = u32::MAX;
+
     /// Creates an observation without details.
     pub fn new(format: CallFormat, phase: CallPhase) -> Observation {
         Observation {

@@ -26,8 +26,9 @@ pub const LITERALS: &[&str] = &[
     ".tool",
     "pTool",
     "Processing requ",
-    "lToolRequest(",
-    "lToolResult",
+    "lToolRe",
+    "IsError = ",
+    "hrew an unhandled",
     "alling ",
     "uting tool",
     "nse error",
@@ -43,13 +44,14 @@ pub const LITERALS: &[&str] = &[
 ];
 
 /// Escapes that may hide a literal: colour codes inside `tool=`, and quotes as Unicode escapes.
-const ESCAPED_FORMS: &[&str] = &["ool\u{1b}", "ool\\u001", "u0022", "u0027"];
+const ESCAPED_FORMS: &[&str] = &["ool\u{1b}", "ool\\u001", "u002"];
 
 // With more patterns the SIMD search reads half as many bytes per step.
 const _: () = assert!(LITERALS.len() + ESCAPED_FORMS.len() <= 32);
 
 /// Further literals that select recognisers. Only records with one of [`LITERALS`] are searched for them.
-const REFINEMENTS: &[&str] = &["ool '", "l_tool ", "alling tool", relayed::MARKER];
+const REFINEMENTS: &[&str] =
+    &["ool '", "l_tool ", "alling tool", "lToolRequest(", "lToolResult", "u0022", "u0027", relayed::MARKER];
 
 /// The refinements for [`FormatFamilies::PROGRAM`].
 const PROGRAM_LITERALS: &[&str] = &[
@@ -65,6 +67,7 @@ const PROGRAM_LITERALS: &[&str] = &[
     "Remote]",
     "\"code",
     "serena.",
+    "request handler ",
     "audit_id",
     "response_code",
     "http.status",
@@ -126,6 +129,9 @@ impl FormatFamilies {
             "ool " | "ool]" | "alling " | "TOOL" | "ols]" | "ols - " | "failed" | "pleted in " => {
                 FormatFamilies::SENTENCE
             }
+            "IsError = " | "hrew an unhandled" => FormatFamilies::PROGRAM,
+            // Their refinements decide.
+            "lToolRe" | "u002" => FormatFamilies(0),
             relayed::MARKER => FormatFamilies::RELAYED,
             _ if PROGRAM_LITERALS.contains(&literal) => FormatFamilies::PROGRAM,
             _ if literal.starts_with("ool") => FormatFamilies::GENERAL.union(FormatFamilies::SENTENCE),

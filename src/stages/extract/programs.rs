@@ -61,9 +61,36 @@ pub fn recognise(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool 
         found.add(failure(reason), name);
         return true;
     }
-    [mcpo, litellm, context_forge, toolbox, mcp_remote, mcp_hub, serena, toolhive, access_log]
+    [mcpo, litellm, context_forge, toolbox, mcp_remote, mcp_hub, serena, toolhive, access_log, csharp_sdk]
         .iter()
         .any(|program| program(record, found))
+}
+
+/// The C# SDK logs a tool's result or exception, and then the duration of the request without the tool's name.
+fn csharp_sdk(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
+    let text = first_line(record.text);
+    let end = Observation::new(CallFormat::Request, CallPhase::End);
+    if let Some(rest) = after(text, " method 'tools/call' request handler ") {
+        let took = after(rest, " in ").and_then(|text| duration::parse_prefix(text, None)).map(|(ns, _)| ns);
+        let end = Observation { wording: Observation::AFTER_RESULT, ..end }.with_duration(took);
+        if rest.starts_with(b"completed") {
+            found.add(end, b"");
+        } else if rest.starts_with(b"failed") {
+            found.add(end.with_outcome(Some(ErrorClass::from_code(0, record.text))), b"");
+        }
+        return true;
+    }
+    let Some((name, at)) = take_name(text).filter(|_| text.starts_with(b"\"")) else { return false };
+    let seen = match text[at..].trim_ascii_end() {
+        b" completed. IsError = False." => end.with_outcome(None),
+        b" completed. IsError = True." => end.with_outcome(Some(ErrorClass::Tool)),
+        rest if rest.starts_with(b" threw an unhandled exception.") => {
+            Observation::failure(ErrorReporter::Sdk, ErrorClass::Tool)
+        }
+        _ => return false,
+    };
+    found.add(seen, name);
+    true
 }
 
 /// mcpo logs a traceback for every failure, including error results.

@@ -829,6 +829,33 @@ fn sentence_without_a_recognised_end_is_not_lost() {
 }
 
 #[test]
+fn csharp_sdk_lines_count_each_call_once() {
+    let text = r#"@ called.
+"add" completed. IsError = False.
+@ completed in 2.5ms.
+"add" completed. IsError = True.
+@ completed in 3ms.
+"add" threw an unhandled exception.
+@ completed in 4ms.
+GetPrompt "greet" threw an unhandled exception.
+@ failed in 5ms.
+"add" completed. IsError = False."#
+        .replace('@', "Server (Sums 2.0) method 'tools/call' request handler");
+    assert_eq!(
+        run(&Lines::untimed(&text)),
+        [
+            "2 call add",
+            "3 2500us add",
+            "4 call tool add",
+            "5 3000us add",
+            "7 call tool 4000us add",
+            "10 call add",
+            "9+1 call protocol 5000us"
+        ]
+    );
+}
+
+#[test]
 fn label_names_the_tool_of_a_heading() {
     let call =
         "Tool started - User: ann, ToolName: ship\nTool done - User: ann, ToolName: ship, Duration: 3ms\n";
