@@ -282,4 +282,5 @@ def show(work, who, size, figures, note=""):
     print(f"{work} {who} {size / cpu:.0f} MB/CPU-s {size / wall:.0f} MB/s {memory:.0f} MiB {note}".rstrip(), flush=True)
 
 
-main()
+if __name__ == "__main__":
+    main()

@@ -7,7 +7,7 @@
 //!   the delay that the destination requested.
 //! * A group of events (tenant, address, index) that fails while others succeed gets its own queue ([`group_queues`]),
 //!   so that it blocks nothing else. Order is preserved only within a group.
-//! * A single event that fails while other requests succeed is retried separately ([`suspects`]) and eventually
+//! * A single event that fails while other requests succeed is retried separately ([`poison_events`]) and eventually
 //!   dead-lettered. During a full outage, retries never stop.
 //! * With a spool, an error, a full memory buffer or a slow response spills all pending events to disk in arrival
 //!   order, and new events go to the spool first. Sources block only if the spool is full.

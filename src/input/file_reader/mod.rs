@@ -9,7 +9,7 @@
 //! [`file_server`] drives all partitions and [`tail`] reads one. [`text_file`] reads plain or compressed content,
 //! [`unwritten_zeros`] skips holes, and [`file_position`] defines positions. [`resume`] finds the files that follow a
 //! position, using [`rotated_files`] and, for other directories, [`known_paths`]. [`file_owners`] maps files to
-//! partitions, [`rotation`] detects replaced and removed files, and [`missing_text`] reports gaps.
+//! partitions, [`rotation`] detects replaced and removed files, and [`gaps`] reports gaps.
 
 mod date_probes;
 mod descriptors;

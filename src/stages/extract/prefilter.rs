@@ -26,7 +26,8 @@ pub const LITERALS: &[&str] = &[
     ".tool",
     "pTool",
     "Processing requ",
-    "lToolRe",
+    "lToolRequest(",
+    "lToolResult",
     "IsError = ",
     "hrew an unhandled",
     "alling ",
@@ -36,7 +37,12 @@ pub const LITERALS: &[&str] = &[
     "te_tool",
     ".busy",
     "_inner",
-    "TOOL",
+    // The search before parsing cannot tell a bare `TOOL` from the common `tool`.
+    "TOOL ",
+    "TOOL]",
+    "TOOL:",
+    "TOOL_",
+    "TOOLS]",
     "ols]",
     "ols - ",
     "failed",
@@ -44,14 +50,13 @@ pub const LITERALS: &[&str] = &[
 ];
 
 /// Escapes that may hide a literal: colour codes inside `tool=`, and quotes as Unicode escapes.
-const ESCAPED_FORMS: &[&str] = &["ool\u{1b}", "ool\\u001", "u002"];
+const ESCAPED_FORMS: &[&str] = &["ool\u{1b}", "ool\\u001", "u0022", "u0027"];
 
-// With more patterns the SIMD search reads half as many bytes per step.
-const _: () = assert!(LITERALS.len() + ESCAPED_FORMS.len() <= 32);
+/// Prefixes that replace their literals in the search for candidates, which is fastest with at most 32 patterns.
+const SHARED_PREFIXES: [&str; 3] = ["TOOL", "lToolRe", "u002"];
 
 /// Further literals that select recognisers. Only records with one of [`LITERALS`] are searched for them.
-const REFINEMENTS: &[&str] =
-    &["ool '", "l_tool ", "alling tool", "lToolRequest(", "lToolResult", "u0022", "u0027", relayed::MARKER];
+const REFINEMENTS: &[&str] = &["ool '", "l_tool ", "alling tool", relayed::MARKER];
 
 /// The refinements for [`FormatFamilies::PROGRAM`].
 const PROGRAM_LITERALS: &[&str] = &[
@@ -126,12 +131,11 @@ impl FormatFamilies {
             "nse error" | "nse message" => FormatFamilies::RMCP,
             "te_tool" => FormatFamilies::OTEL.union(FormatFamilies::SPAN),
             ".busy" | "_inner" => FormatFamilies::SPAN,
-            "ool " | "ool]" | "alling " | "TOOL" | "ols]" | "ols - " | "failed" | "pleted in " => {
+            "ool " | "ool]" | "alling " | "ols]" | "ols - " | "failed" | "pleted in " => {
                 FormatFamilies::SENTENCE
             }
             "IsError = " | "hrew an unhandled" => FormatFamilies::PROGRAM,
-            // Their refinements decide.
-            "lToolRe" | "u002" => FormatFamilies(0),
+            _ if literal.starts_with("TOOL") => FormatFamilies::SENTENCE,
             relayed::MARKER => FormatFamilies::RELAYED,
             _ if PROGRAM_LITERALS.contains(&literal) => FormatFamilies::PROGRAM,
             _ if literal.starts_with("ool") => FormatFamilies::GENERAL.union(FormatFamilies::SENTENCE),
@@ -155,6 +159,8 @@ impl FormatFamilies {
 pub struct FamilySearch {
     /// Finds the next literal.
     first: AhoCorasick,
+    /// Number of leading patterns of `first` that come from rules.
+    rule_literals: usize,
     /// Finds all literals in a record; its patterns are parallel to `families`.
     classifier: AhoCorasick,
     families: Vec<FormatFamilies>,
@@ -168,7 +174,10 @@ impl FamilySearch {
         let known = || LITERALS.iter().chain(ESCAPED_FORMS).copied();
         let mut literals: Vec<&str> = rules.iter().map(String::as_str).collect();
         if tools {
-            literals.extend(known());
+            let is_unshared =
+                |literal: &&str| !SHARED_PREFIXES.iter().any(|prefix| literal.starts_with(prefix));
+            literals.extend(known().filter(is_unshared).chain(SHARED_PREFIXES));
+            debug_assert!(literals.len() - rules.len() <= 32, "more patterns halve the SIMD search's step");
         }
         let refined = || known().chain(REFINEMENTS.iter().chain(PROGRAM_LITERALS).copied());
         // Leftmost matching enables the SIMD searcher.
@@ -177,7 +186,21 @@ impl FamilySearch {
             first: first.expect("a few short literals make an automaton"),
             classifier: AhoCorasick::new(refined()).expect("a few short literals make an automaton"),
             families: refined().map(FormatFamilies::from_literal).collect(),
+            rule_literals: rules.len(),
             all,
+        }
+    }
+
+    /// The offset of the first literal at or after `from`.
+    fn find(&self, text: &[u8], mut from: usize) -> Option<usize> {
+        loop {
+            let found = self.first.find(Input::new(text).range(from..))?;
+            // Container engines escape every `&`, which shares its prefix with the escaped quotes.
+            if found.pattern().as_usize() < self.rule_literals || !text[found.start()..].starts_with(b"u0026")
+            {
+                return Some(found.start());
+            }
+            from = found.start() + 1;
         }
     }
 
@@ -221,18 +244,17 @@ impl LiteralHits<'_> {
         if self.search.all || self.span(batch, row.raw) {
             return true;
         }
-        !is_within(row.message, row.raw) && self.search.first.is_match(batch.text.stored(row.message))
+        !is_within(row.message, row.raw) && self.search.find(batch.text.stored(row.message), 0).is_some()
     }
 
     fn span(&mut self, batch: &Batch, span: Span) -> bool {
         if span.is_side() {
-            return self.search.first.is_match(batch.text.stored(span));
+            return self.search.find(batch.text.stored(span), 0).is_some();
         }
         let start = span.start();
         if start < self.from || self.next < start {
             self.from = start;
-            let found = self.search.first.find(Input::new(batch.text.buf()).range(start..));
-            self.next = found.map_or(usize::MAX, |found| found.start());
+            self.next = self.search.find(batch.text.buf(), start).unwrap_or(usize::MAX);
         }
         self.next < start + span.len()
     }

@@ -37,8 +37,11 @@ type CommonBytes = [[WindowPositions; 16]; WINDOW];
 pub(super) fn choose(literals: &[&[u8]], length: usize) -> Vec<LiteralWindow> {
     let sample = index_sample();
     let mut chosen: Vec<Option<LiteralWindow>> = vec![None; literals.len()];
+    // Longest first gave the fewest false positives on recorded logs.
+    let mut order: Vec<usize> = (0..literals.len()).collect();
+    order.sort_by_key(|&number| std::cmp::Reverse(literals[number].len()));
     for _ in 0..ROUNDS {
-        for number in 0..literals.len() {
+        for &number in &order {
             chosen[number] = None;
             let mut best = (f64::INFINITY, LiteralWindow::default());
             for group in 0..GROUPS {
