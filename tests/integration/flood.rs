@@ -109,10 +109,12 @@ fn run(engine: &Engine, read: &str) {
     }
     output.wait_for(&format!("<<goes-err-{MANY}>>"));
     // The container is still printing; everything written so far must arrive.
-    let (out, err) = goes.logs(["--tail=1000"]);
-    let written = [(out, "out"), (err, "err")].map(|(text, stream)| {
-        let last = numbers(&text, "goes", stream).pop();
-        (stream, last)
+    // Podman may return no complete line for a log that is being written.
+    let written = crate::harness::wait_for("the tail of the log", || {
+        let (out, err) = goes.logs(["--tail=1000"]);
+        let last =
+            [(out, "out"), (err, "err")].map(|(text, stream)| (stream, numbers(&text, "goes", stream).pop()));
+        last.iter().any(|(_, number)| number.is_some()).then_some(last)
     });
     // An open log stays readable after it is removed.
     let mut log = File::open(goes.log_path()).unwrap();
@@ -166,7 +168,6 @@ fn run(engine: &Engine, read: &str) {
             assert_same_sequence(&ours, &theirs, &format!("{name} {stream}"));
         }
     }
-    assert!(written.iter().any(|(_, least)| least.is_some()), "it was writing");
     // If the API reader cannot request the end of the log, it may warn although nothing is missing.
     let warned = read == "api" && done.stderr.contains(&end);
     let mut all = String::new();
