@@ -25,6 +25,7 @@ use crate::input::{RunMode, Shutdown, Source, SourceError, SourceKind, SourceSen
 
 mod consumer;
 mod context;
+mod offset_history;
 mod record_codec;
 
 use consumer::GroupMember;
@@ -32,6 +33,9 @@ use context::ConsumerCallbacks;
 
 /// Timeout for each attempt to fetch the cluster id.
 const CLUSTER_ID_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// librdkafka's default for `socket.timeout.ms`.
+const SOCKET_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Entry in the list of source kinds.
 pub const KIND: SourceKind = SourceKind {
@@ -195,7 +199,11 @@ impl Kafka {
         }
         let consumer: BaseConsumer<ConsumerCallbacks> =
             config.create_with_context(ConsumerCallbacks::default()).map_err(to_error)?;
-        let mut warned = false;
+        let socket_timeout =
+            config.get("socket.timeout.ms").and_then(|ms| ms.parse().ok()).map(Duration::from_millis);
+        // Long enough for a broker to restart.
+        let stall_timeout = 5 * socket_timeout.unwrap_or(SOCKET_TIMEOUT);
+        let (began, mut failure) = (Instant::now(), None);
         let cluster = loop {
             if *shutdown.borrow() {
                 return Ok(());
@@ -203,9 +211,18 @@ impl Kafka {
             if let Some(cluster) = consumer.client().fetch_cluster_id(CLUSTER_ID_TIMEOUT) {
                 break cluster;
             }
-            if !std::mem::replace(&mut warned, true) {
+            // Polling runs the error callback.
+            std::iter::from_fn(|| consumer.poll(Duration::from_millis(20))).take(100).for_each(drop);
+            let failure = failure.get_or_insert_with(|| {
                 let why = consumer.context().take_broker_error().unwrap_or_else(|| "no response".to_owned());
-                tracing::warn!(source = "kafka", "cannot reach {}: {why}", self.settings.brokers.join(","));
+                let failure = format!("cannot reach {}: {why}", self.settings.brokers.join(","));
+                tracing::warn!(source = "kafka", "{failure}");
+                failure
+            });
+            if mode.once && began.elapsed() >= stall_timeout {
+                return Err(SourceError::Nothing(format!(
+                    "kafka: {failure}; check `brokers`, `tls` and `sasl`"
+                )));
             }
         };
         let topics: Vec<&str> = self.settings.topics.iter().map(String::as_str).collect();
@@ -225,12 +242,15 @@ impl Kafka {
             origin: SharedOrigin::new(origin),
             max_record_bytes: self.max_record_bytes,
             assigned: HashMap::new(),
+            released: HashMap::new(),
             change: None,
             warned_at: HashMap::new(),
             committed_at: Instant::now(),
             verified_at: Instant::now(),
             joined: false,
             began: Instant::now(),
+            active_at: Instant::now(),
+            stall_timeout,
         };
         member.run()
     }

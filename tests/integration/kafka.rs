@@ -689,3 +689,92 @@ fn a_failed_commit_of_an_idle_partition_is_repeated() {
     process.stop().assert_code(0);
     assert_eq!(group_offset(&group_client(&brokers, "group"), topic), Offset::Offset(5));
 }
+
+/// Replaces a topic with one that has `records` lines.
+fn recreate(broker: &str, topic: &str, name: &str, records: usize) {
+    kafka::delete(broker, topic);
+    kafka::create(broker, topic, 1);
+    kafka::Writer::new(broker, topic).write(name, 0..records);
+}
+
+fn exported_ids(dir: &Path) -> BTreeSet<String> {
+    export::read(&dir.join("out.ndjson")).iter().map(|event| event["id"].to_string()).collect()
+}
+
+fn edit(path: &str, from: &str, to: &str) {
+    std::fs::write(path, std::fs::read_to_string(path).unwrap().replace(from, to)).unwrap();
+}
+
+#[test]
+fn a_topic_recreated_during_a_run_is_read_from_its_start_with_new_ids() {
+    let (broker, dir, topic, group) = (kafka::shared(), test_dir(), unique("mcpp-again"), unique("group"));
+    kafka::create(&broker, &topic, 1);
+    kafka::Writer::new(&broker, &topic).write("a", 0..30);
+    let process = run(dir.path(), &from_kafka(dir.path(), &broker, &topic, &group)).start();
+    wait_until("the first topic", || exported_now(dir.path()).len() == 30);
+    // A suspended member misses the deletion, so no rebalance follows.
+    process.signal("STOP");
+    recreate(&broker, &topic, "b", 20);
+    process.signal("CONT");
+    wait_until("the second topic", || exported_now(dir.path()).len() == 50);
+    recreate(&broker, &topic, "c", 10);
+    wait_until("the third topic", || exported_now(dir.path()).len() == 60);
+    process.stop().assert_code(0);
+    assert_eq!((exported(dir.path()).len(), exported_ids(dir.path()).len()), (60, 60));
+    assert_eq!(group_offset(&group_client(&broker, &group), &topic), Offset::Offset(10));
+}
+
+#[test]
+fn a_topic_recreated_between_runs_has_new_ids_for_every_member() {
+    let (broker, topic, group) = (kafka::shared(), unique("mcpp-between"), unique("group"));
+    let (first, second) = (test_dir(), test_dir());
+    let read = |dir: &Path, group: &str| {
+        run(dir, &from_kafka(dir, &broker, &topic, group)).args(["--once"]).output().assert_code(0);
+        exported_ids(dir)
+    };
+    kafka::create(&broker, &topic, 1);
+    kafka::Writer::new(&broker, &topic).write("a", 0..10);
+    let ids = read(first.path(), &unique("other"));
+    assert_eq!(read(first.path(), &group), ids, "a record that is read again keeps its id");
+    recreate(&broker, &topic, "b", 4);
+    let mut ids = read(first.path(), &group);
+    kafka::Writer::new(&broker, &topic).write("b", 4..12);
+    ids.extend(read(second.path(), &group));
+    assert_eq!(ids.len(), 22);
+}
+
+#[test]
+fn start_now_reads_a_later_topic_from_its_start() {
+    let (broker, dir, topic, group) = (kafka::shared(), test_dir(), unique("mcpp-now"), unique("group"));
+    let later = format!("{topic}-later");
+    kafka::create(&broker, &topic, 1);
+    kafka::Writer::new(&broker, &topic).write("old", 0..3);
+    let pipeline = from_kafka(dir.path(), &broker, &format!("'^{topic}.*'"), &group);
+    edit(&pipeline, "stages:", "start: now\nstages:");
+    edit(&pipeline, "session.", "topic.metadata.refresh.interval.ms: 1000, session.");
+    let (process, client) = (run(dir.path(), &pipeline).start(), group_client(&broker, &group));
+    wait_until("the first commit", || group_offset(&client, &topic) == Offset::Offset(3));
+    process.signal("STOP");
+    kafka::create(&broker, &later, 1);
+    kafka::Writer::new(&broker, &later).write("new", 0..5);
+    process.signal("CONT");
+    wait_until("the later topic", || group_offset(&client, &later) == Offset::Offset(5));
+    process.stop().assert_code(0);
+    assert_exactly_once(&exported(dir.path()), &wanted("new", 0..5));
+}
+
+#[test]
+fn once_ends_when_the_brokers_send_nothing() {
+    let (cluster, dir, topic) = (MockCluster::new(1).unwrap(), test_dir(), "stalled");
+    cluster.create_topic(topic, 1, 1).unwrap();
+    let brokers = cluster.bootstrap_servers();
+    kafka::Writer::new(&brokers, topic).write("line", 0..5);
+    let pipeline = from_kafka(dir.path(), &brokers, topic, "group");
+    edit(&pipeline, "session.", "socket.timeout.ms: 1500, session.");
+    let fail = || run(dir.path(), &pipeline).args(["--once"]).output().assert_code(1);
+    let error = RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION;
+    cluster.request_errors(RDKafkaApiKey::Fetch, &[error; 10_000]);
+    fail().assert_stderr_contains("the remaining records did not arrive");
+    cluster.broker_down(1).unwrap();
+    fail().assert_stderr_contains("check `brokers`");
+}

@@ -7,6 +7,7 @@
 //! * A partition resumes from its saved state if no other member can have advanced past it, otherwise from the group's
 //!   offset with empty state.
 //! * A partition under backpressure is paused; the others continue.
+//! * A partition whose offsets start over is flushed, drained and reopened.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -18,10 +19,12 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer as _};
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
 use rdkafka::message::{BorrowedMessage, Headers as _, Message as _};
 use rdkafka::{Offset, TopicPartitionList};
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::context::{AssignmentChange, ConsumerCallbacks, TopicPartition, assign, partition_list, unassign};
+use super::offset_history::OffsetHistory;
 use super::record_codec::{KafkaRecord, ProducerSequence, RecordDecoder, timestamp_nanos};
 use crate::event::unix_now;
 use crate::event::{EventId, FlushReason, Identity, PartitionId, SharedOrigin};
@@ -75,6 +78,8 @@ pub struct GroupMember {
     pub(super) origin: Arc<SharedOrigin>,
     pub(super) max_record_bytes: usize,
     pub(super) assigned: HashMap<TopicPartition, AssignedPartition>,
+    /// The histories of revoked partitions. Deleting a topic also deletes the group's copy.
+    pub(super) released: HashMap<TopicPartition, OffsetHistory>,
     /// The rebalance in progress.
     pub(super) change: Option<PendingChange>,
     pub(super) warned_at: HashMap<String, Instant>,
@@ -83,6 +88,10 @@ pub struct GroupMember {
     /// An assignment has been received.
     pub(super) joined: bool,
     pub(super) began: Instant,
+    /// When records last arrived or waited for the lanes.
+    pub(super) active_at: Instant,
+    /// How long `once` mode waits for the brokers.
+    pub(super) stall_timeout: Duration,
 }
 
 /// An assignment change that is not applied yet.
@@ -105,6 +114,11 @@ pub struct AssignedPartition {
     /// The next offset.
     next: u64,
     committed: Option<u64>,
+    /// The brokers have reported an offset for the group.
+    has_group_offset: bool,
+    history: OffsetHistory,
+    /// Where to reopen the partition, once its offsets have started over.
+    rewind_to: Option<u64>,
     paused: bool,
     /// In `once` mode, the high watermark at assignment.
     end: Option<u64>,
@@ -113,8 +127,21 @@ pub struct AssignedPartition {
     next_marker_at: Option<Instant>,
 }
 
-fn position(offset: u64) -> Value {
-    json!({ "offset": offset })
+/// The brokers' view of a partition.
+struct BrokerOffsets {
+    /// The group's offset, and the history stored with it.
+    committed: Option<u64>,
+    history: OffsetHistory,
+    low: u64,
+    high: u64,
+}
+
+fn position(offset: u64, history: &OffsetHistory) -> Value {
+    json!({ "offset": offset, "history": history })
+}
+
+fn kafka_offset(offset: u64) -> Offset {
+    Offset::Offset(i64::try_from(offset).unwrap_or(i64::MAX))
 }
 
 fn offset_of(offsets: &TopicPartitionList, part: &TopicPartition) -> Option<u64> {
@@ -173,11 +200,29 @@ impl GroupMember {
         if let Some(error) = self.consumer.context().take_broker_error() {
             self.warn_throttled(error);
         }
+        self.check_progress()?;
         self.send_pending(quiet);
+        self.advance_rewinds();
         self.advance_rebalance();
         if self.committed_at.elapsed() >= COMMIT_INTERVAL {
             self.commit(None, CommitMode::Async);
             self.committed_at = Instant::now();
+        }
+        Ok(())
+    }
+
+    /// In `once` mode, fails if the remaining records do not arrive.
+    fn check_progress(&mut self) -> Result<(), SourceError> {
+        let is_busy = |state: &AssignedPartition| {
+            !state.pending.is_empty() || (state.sender.is_none() && !state.committable.is_drained())
+        };
+        if !self.mode.once || !self.joined || self.assigned.values().any(is_busy) {
+            self.active_at = Instant::now();
+        } else if self.active_at.elapsed() >= self.stall_timeout {
+            return Err(SourceError::Nothing(format!(
+                "kafka: the remaining records did not arrive within {} s; check the brokers, then run again to continue",
+                self.stall_timeout.as_secs()
+            )));
         }
         Ok(())
     }
@@ -195,7 +240,7 @@ impl GroupMember {
     fn is_done(&self) -> bool {
         let at_end = |(part, state): (&TopicPartition, &AssignedPartition)| {
             let is_read = |end| state.next >= end || self.consumer.context().has_read(part, end);
-            state.end.is_some_and(is_read) && state.pending.is_empty()
+            state.end.is_some_and(is_read) && state.pending.is_empty() && state.rewind_to.is_none()
         };
         self.mode.once && self.joined && self.change.is_none() && self.assigned.iter().all(at_end)
     }
@@ -209,7 +254,7 @@ impl GroupMember {
                 if let Some(due) = state.next_marker_at
                     && now >= due
                 {
-                    sender.send_marker(unix_now(), position(state.next), FlushReason::Idle);
+                    sender.send_marker(unix_now(), position(state.next, &state.history), FlushReason::Idle);
                     let next = due + Duration::from_secs(1);
                     state.next_marker_at =
                         (next.duration_since(state.last_record_at) <= LAST_IDLE_MARKER).then_some(next);
@@ -226,7 +271,7 @@ impl GroupMember {
                     permit.buffer.extend_from_slice(&state.pending);
                     state.pending.clear();
                     state.records = 0;
-                    sender.send(permit, 0, 0, unix_now(), position(state.next), None);
+                    sender.send(permit, 0, 0, unix_now(), position(state.next, &state.history), None);
                     failpoint::point("kafka-handed-over");
                     if std::mem::take(&mut state.paused)
                         && let Err(error) = self.consumer.resume(&partition_list(std::slice::from_ref(part)))
@@ -240,6 +285,60 @@ impl GroupMember {
                 None => {}
             }
         }
+    }
+
+    /// Flushes and drains the partitions whose offsets have started over, then reopens them.
+    fn advance_rewinds(&mut self) {
+        if self.change.is_some() {
+            return;
+        }
+        let due = self.assigned.iter().filter(|(_, state)| state.pending.is_empty());
+        let due: Vec<_> =
+            due.filter_map(|(part, state)| state.rewind_to.map(|to| (part.clone(), to))).collect();
+        for (part, offset) in due {
+            let Some(state) = self.assigned.get_mut(&part) else { continue };
+            if let Some(sender) = &mut state.sender {
+                tracing::warn!(
+                    source = "kafka",
+                    "{}[{}] was deleted, recreated or truncated after offset {}; reading from offset {offset}",
+                    part.0,
+                    part.1,
+                    state.next
+                );
+                sender.send_marker(unix_now(), position(state.next, &state.history), FlushReason::EndOfInput);
+                self.start_drain(&[part]);
+            } else if state.committable.is_drained() {
+                let history = state.history.rewound();
+                if let Err(error) = self.reopen(&part, offset, history) {
+                    // Poll before the next attempt: a deleted topic ends with a rebalance.
+                    return self.warn_throttled(format!("cannot reopen {}[{}]: {error}", part.0, part.1));
+                }
+            }
+        }
+    }
+
+    /// Reopens a drained partition at `offset`, with empty stage state.
+    fn reopen(&mut self, part: &TopicPartition, offset: u64, history: OffsetHistory) -> KafkaResult<()> {
+        let (low, high) = self.watermarks(part)?;
+        let offset = offset.min(high).max(low);
+        self.consumer.resume(&partition_list(std::slice::from_ref(part)))?;
+        self.consumer.seek(&part.0, part.1, kafka_offset(offset), REQUEST_TIMEOUT)?;
+        self.sender.forget(&self.key(part));
+        let state = self.open_one(part, BrokerOffsets { committed: Some(offset), history, low, high });
+        // The group does not have this offset yet.
+        self.assigned
+            .insert(part.clone(), AssignedPartition { committed: None, has_group_offset: false, ..state });
+        Ok(())
+    }
+
+    /// The partition's key in the checkpoint.
+    fn key(&self, part: &TopicPartition) -> String {
+        format!("{}/{}/{}", self.cluster, part.0, part.1)
+    }
+
+    fn watermarks(&self, part: &TopicPartition) -> KafkaResult<(u64, u64)> {
+        let (low, high) = self.consumer.fetch_watermarks(&part.0, part.1, REQUEST_TIMEOUT)?;
+        Ok((u64::try_from(low).unwrap_or(0), u64::try_from(high).unwrap_or(0)))
     }
 
     /// Advances the pending assignment change, or starts the next one.
@@ -301,7 +400,7 @@ impl GroupMember {
             failpoint::point("kafka-committed");
         }
         for part in parts {
-            self.assigned.remove(part);
+            self.released.extend(self.assigned.remove_entry(part).map(|(part, state)| (part, state.history)));
         }
         if let Err(error) = unassign(&self.consumer, &partition_list(parts)) {
             tracing::warn!(source = "kafka", "cannot unassign partitions: {error}");
@@ -315,15 +414,15 @@ impl GroupMember {
         let mut offsets = TopicPartitionList::with_capacity(parts.len());
         let mut all = Vec::with_capacity(parts.len());
         for part in parts {
-            let offset = offset_of(&committed, part);
-            let (low, high) = self.consumer.fetch_watermarks(&part.0, part.1, REQUEST_TIMEOUT)?;
-            let unsigned = |offset: i64| u64::try_from(offset).unwrap_or(0);
-            all.push((part, offset, unsigned(low), unsigned(high)));
+            let (low, high) = self.watermarks(part)?;
+            let entry = committed.find_partition(&part.0, part.1);
+            let history =
+                entry.and_then(|entry| serde_json::from_str(entry.metadata()).ok()).unwrap_or_default();
+            all.push((part, BrokerOffsets { committed: offset_of(&committed, part), history, low, high }));
         }
-        for (part, offset, low, high) in all {
-            let state = self.open_one(part, offset, low, high);
-            let next = i64::try_from(state.next).unwrap_or(i64::MAX);
-            offsets.add_partition_offset(&part.0, part.1, Offset::Offset(next))?;
+        for (part, found) in all {
+            let state = self.open_one(part, found);
+            offsets.add_partition_offset(&part.0, part.1, kafka_offset(state.next))?;
             self.assigned.insert(part.clone(), state);
         }
         assign(&self.consumer, &offsets)?;
@@ -335,25 +434,31 @@ impl GroupMember {
         Ok(())
     }
 
-    fn open_one(
-        &self,
-        part: &TopicPartition,
-        committed: Option<u64>,
-        low: u64,
-        high: u64,
-    ) -> AssignedPartition {
-        let key = format!("{}/{}/{}", self.cluster, part.0, part.1);
+    fn open_one(&mut self, part: &TopicPartition, found: BrokerOffsets) -> AssignedPartition {
+        let BrokerOffsets { committed, low, high, .. } = found;
+        let key = self.key(part);
         let name = format!("{}[{}]", part.0, part.1);
         let saved = self.sender.resume(&key);
-        let offset = saved.as_ref().and_then(|saved| saved.position.get()["offset"].as_u64());
-        // If the group's offset is past the saved one, another member has read on and the saved state is stale.
-        let own =
-            offset.filter(|own| committed.is_some_and(|group| group <= *own) && (low..=high).contains(own));
+        let saved_position: Value = saved.as_ref().map(|saved| saved.position.get()).unwrap_or_default();
+        let offset = saved_position["offset"].as_u64();
+        let saved_history = OffsetHistory::deserialize(&saved_position["history"]).unwrap_or_default();
+        // The saved state is stale if another member has read on or has rewound the partition.
+        let own = offset.filter(|own| {
+            committed.is_some_and(|group| group <= *own)
+                && (low..=high).contains(own)
+                && !saved_history.is_behind(&found.history)
+        });
+        let mut history = OffsetHistory::default();
+        for copy in [found.history, saved_history].into_iter().chain(self.released.remove(part)) {
+            history.merge(&if committed.is_none() || copy.exceeds(high) { copy.rewound() } else { copy });
+        }
         let group = committed.map(|group| if group > high { low } else { group });
         if group != committed {
             tracing::warn!(source = "kafka", partition = %name, offset = committed, end = high, "the group's offset is past the end of a recreated or truncated topic; reading from the start");
         }
-        let start = own.or(group).unwrap_or(if self.mode.from_now { high } else { low });
+        // A partition that was created during the run, or recreated since the last one, has no backlog to skip.
+        let from_now = self.mode.from_now && !self.joined && offset.is_none_or(|offset| offset <= high);
+        let start = own.or(group).unwrap_or(if from_now { high } else { low });
         let next = start.max(low);
         if next > start {
             tracing::warn!(source = "kafka", partition = %name, records = next - start, "records expired before they were read; increase the topic's retention");
@@ -370,7 +475,7 @@ impl GroupMember {
             decoder: Arc::new(RecordDecoder::new(self.max_record_bytes)),
             saved,
             seq: next,
-            start: position(next),
+            start: position(next, &history),
         };
         let mut sender = self.sender.open(partition, opened);
         // Restored state may buffer records after the group's offset, which advances only once they are flushed.
@@ -384,6 +489,9 @@ impl GroupMember {
             since: now,
             next,
             committed,
+            has_group_offset: committed.is_some(),
+            history,
+            rewind_to: None,
             paused: false,
             end: self.mode.once.then_some(high),
             last_record_at: now,
@@ -399,12 +507,16 @@ impl GroupMember {
         }
         let mut offsets = TopicPartitionList::new();
         for (part, state) in &mut self.assigned {
-            let acked = state.committable.offset();
+            let (acked, history) = match state.rewind_to {
+                Some(offset) => (offset.min(state.committable.offset()), &state.history.rewound()),
+                None => (state.committable.offset(), &state.history),
+            };
             if parts.is_some_and(|parts| !parts.contains(part)) || state.committed == Some(acked) {
                 continue;
             }
-            let offset = Offset::Offset(i64::try_from(acked).unwrap_or(i64::MAX));
-            if offsets.add_partition_offset(&part.0, part.1, offset).is_ok() {
+            let mut entry = offsets.add_partition(&part.0, part.1);
+            entry.set_metadata(json!(history).to_string());
+            if entry.set_offset(kafka_offset(acked)).is_ok() {
                 state.committed = Some(acked);
             }
         }
@@ -428,7 +540,16 @@ impl GroupMember {
         if !parts.is_empty()
             && let Ok(stored) = self.consumer.committed_offsets(partition_list(&parts), VERIFY_TIMEOUT)
         {
-            self.assigned.iter_mut().for_each(|(part, state)| state.committed = offset_of(&stored, part));
+            for (part, state) in &mut self.assigned {
+                state.committed = offset_of(&stored, part);
+                let is_answered =
+                    stored.find_partition(&part.0, part.1).is_some_and(|entry| entry.error().is_ok());
+                // The brokers delete a group's offsets together with the topic.
+                if is_answered && state.has_group_offset && state.committed.is_none() {
+                    state.rewind_to = Some(0);
+                }
+                state.has_group_offset |= state.committed.is_some();
+            }
         }
     }
 
@@ -438,7 +559,11 @@ impl GroupMember {
         if self.mode.once {
             for state in self.assigned.values_mut() {
                 if let Some(sender) = &mut state.sender {
-                    sender.send_marker(unix_now(), position(state.next), FlushReason::EndOfInput);
+                    sender.send_marker(
+                        unix_now(),
+                        position(state.next, &state.history),
+                        FlushReason::EndOfInput,
+                    );
                 }
             }
         }
@@ -479,10 +604,16 @@ fn buffer_message(
     let part = (message.topic().to_owned(), message.partition());
     let Some(reading) = assigned.get_mut(&part) else { return };
     let offset = u64::try_from(message.offset()).unwrap_or(0);
-    // Drop messages prefetched before a revocation or a seek.
-    if reading.sender.is_none() || offset < reading.next {
+    // The next owner, or the reopened partition, reads these messages.
+    if reading.sender.is_none() || reading.rewind_to.is_some() {
         return;
     }
+    // librdkafka goes back when the offset that it requests is out of range.
+    if offset < reading.next {
+        reading.rewind_to = Some(offset);
+        return;
+    }
+    let time_ms = message.timestamp().to_millis();
     let (mut id, mut origin, mut epoch, mut seq) = (None, None, None, None);
     for header in message.headers().into_iter().flat_map(|headers| headers.iter()) {
         match header.key {
@@ -495,7 +626,13 @@ fn buffer_message(
     }
     let text = |bytes: &[u8]| std::str::from_utf8(bytes).ok().and_then(EventId::parse);
     let id = id.and_then(text).map_or_else(
-        || xxh3_128(format!("kafka1\0{cluster}\0{}\0{}\0{offset}", part.0, part.1).as_bytes()),
+        || {
+            let location = format!("kafka1\0{cluster}\0{}\0{}\0{offset}", part.0, part.1);
+            match time_ms.filter(|time| reading.history.is_reused(offset, *time)) {
+                Some(time) => xxh3_128(format!("{location}\0{time}").as_bytes()),
+                None => xxh3_128(location.as_bytes()),
+            }
+        },
         |id| id.0,
     );
     let number = origin
@@ -504,7 +641,7 @@ fn buffer_message(
         .and_then(|((origin, epoch), seq)| ProducerSequence::parse(origin, epoch, seq));
     let record = KafkaRecord {
         offset,
-        time: timestamp_nanos(message.timestamp().to_millis()),
+        time: timestamp_nanos(time_ms),
         id,
         number,
         value: message.payload().unwrap_or_default(),
@@ -515,6 +652,7 @@ fn buffer_message(
     record.write(&mut reading.pending);
     reading.records += 1;
     reading.next = offset + 1;
+    reading.history.record(offset, time_ms.unwrap_or(0));
     reading.last_record_at = Instant::now();
     reading.next_marker_at = Some(reading.last_record_at + FIRST_IDLE_MARKER);
 }

@@ -72,6 +72,14 @@ pub fn create(broker: &str, topic: &str, partitions: i32) {
     results.into_iter().for_each(|one| drop(one.unwrap()));
 }
 
+/// Deletes a topic.
+pub fn delete(broker: &str, topic: &str) {
+    let admin: AdminClient<DefaultClientContext> =
+        ClientConfig::new().set("bootstrap.servers", broker).create().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.block_on(admin.delete_topics(&[topic], &AdminOptions::new())).unwrap().remove(0).unwrap();
+}
+
 /// Reads a topic from the start until `records` records have arrived, then briefly waits for extra ones.
 pub fn read(broker: &str, topic: &str, records: usize) -> Vec<ConsumedRecord> {
     collect(broker, topic, |found| found.len() >= records)
