@@ -99,6 +99,16 @@ impl LookupTable {
         let mut index = Vec::with_capacity(rows.len());
         index.extend(rows.into_iter().filter_map(|row| Some((hash(&key_of(&file.row(row), on)?), row))));
         index.sort_unstable();
+        if index.is_empty() || (columns.is_empty() && lookup.fields.is_none()) {
+            let missing = if index.is_empty() { "no row with a key" } else { "no column besides the key" };
+            let help = "use CSV with a header row and commas, semicolons or tabs, or JSON objects".to_owned();
+            diags.warning(
+                location("file"),
+                format!("this lookup adds nothing: {} has {missing}", lookup.file),
+                "this file",
+                Some(help),
+            );
+        }
         let table = LookupTable {
             key: Field::named(&lookup.key),
             key_name: lookup.key.clone(),

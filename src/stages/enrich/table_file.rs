@@ -59,12 +59,13 @@ impl TableFile {
         let mut rows = Vec::new();
         let offset = |row: &str| (row.as_ptr().addr() - text.as_ptr().addr()) as RowOffset;
         let body = text.trim_start_matches('\u{feff}');
-        if !body.trim_start().starts_with(['[', '{']) {
+        let json = skip_comments(body);
+        if !json.trim_start().starts_with(['[', '{']) {
             let layout = csv::scan(body, key_column, |row| rows.push(offset(row)))?;
             let format = TableFormat::Csv { separator: layout.separator };
             return Ok((TableFile { text, format, names: layout.header, types: Vec::new() }, rows));
         }
-        let (format, starts) = scan_json(body)?;
+        let (format, starts) = scan_json(json)?;
         rows.extend(starts.into_iter().map(|row| offset(row.get())));
         let mut file = TableFile { text, format, names: Vec::new(), types: Vec::new() };
         file.find_columns(&rows)?;
@@ -130,6 +131,21 @@ impl TableFile {
         let mut object = first_object(text[values.byte_offset()..].split_once(':')?.1)?;
         object.insert(KEY.to_owned(), key);
         Some(object)
+    }
+}
+
+/// Removes comment lines before JSON. Other text keeps them: a CSV header may start with `#`.
+fn skip_comments(text: &str) -> &str {
+    let mut rest = text.trim_start();
+    while rest.starts_with('#') || rest.starts_with("//") {
+        rest = rest.split_once('\n').map_or("", |(_, rest)| rest.trim_start());
+    }
+    let members = rest.trim_start_matches(|c: char| c == '[' || c.is_whitespace()).strip_prefix('{');
+    let has_comments = rest.len() < text.trim_start().len();
+    if has_comments && members.is_some_and(|members| members.trim_start().starts_with('"')) {
+        rest
+    } else {
+        text
     }
 }
 

@@ -76,6 +76,14 @@ fn lookup_adds_fields_by_key() {
     let files = [
         ("t.csv", "name,team,owner\nx,\"A, B\",\ny,C,me\n"),
         ("t.json", r#"[{"name":"x","team":"A, B"},{"name":"y","team":"C","owner":"me"}]"#),
+        (
+            "t.json",
+            concat!(
+                "// Teams\r\n# 2026\n",
+                r#"[{"name":"x","team":"A, B"},{"name":"y","team":"C","owner":"me"}]"#
+            ),
+        ),
+        ("t.csv", "#,name,team,owner\n[1],x,\"A, B\",\n[2],y,C,me\n"),
         ("t.json", r#"{"x":{"team":"A, B"},"y":{"team":"C","owner":"me"}}"#),
         (
             "t.ndjson",
