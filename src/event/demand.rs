@@ -32,6 +32,11 @@ impl FieldDemand {
         self.roots.insert(root_name(name).to_owned());
     }
 
+    /// Whether the field, or another of the same object, is read by name.
+    pub fn reads(&self, field: Field) -> bool {
+        self.roots.contains(root_name(field.name()))
+    }
+
     /// Notes that a stage removes the field.
     pub fn remove(&mut self, field: Field) {
         if let Some(removed) = &mut self.all_except {
@@ -52,7 +57,7 @@ impl FieldDemand {
     pub fn needs(&self, field: Field) -> bool {
         field.known().is_some()
             || field.alias_target().is_some()
-            || self.roots.contains(root_name(field.name()))
+            || self.reads(field)
             || self.all_except.as_ref().is_some_and(|removed| !removed.contains(&field))
     }
 }

@@ -205,6 +205,22 @@ pub struct KnownField {
     pub doc: &'static str,
 }
 
+impl KnownField {
+    /// Explains how events get this field. With `open`, records may have their own field of this name.
+    pub fn help(&self, open: bool) -> String {
+        let name = self.name;
+        match self.from {
+            "extract" => "put `extract: tools` before it".to_owned(),
+            "enrich" if open => format!(
+                "put `enrich: {{ {name}: true }}` before it, or write `{RECORD_PREFIX}{name}` for the record's field"
+            ),
+            "enrich" => format!("put `enrich: {{ {name}: true }}` before it"),
+            "source" => "use a source that sets it".to_owned(),
+            from => format!("put `{from}` before it"),
+        }
+    }
+}
+
 macro_rules! known {
     ($($konst:ident $name:literal $ty:ident $json:literal $ecs:literal $otlp:literal $from:literal $doc:literal;)*) => {
         /// Every built-in field, in NDJSON export order.

@@ -37,6 +37,10 @@ pub struct Schema {
     pub filtered: bool,
     /// Whether a stage before this point has parsed the records.
     pub parsed: bool,
+    /// Whether only some of the paths to this point parse their records.
+    pub partly_parsed: bool,
+    /// The earlier stage that removed or replaced parsed values. The raw text still has them.
+    pub edited_by: Option<&'static str>,
     /// Whether this point is inside a `when`, where lines cannot be joined.
     pub conditional: bool,
     /// The earlier stage whose results are lost if `parse` joins lines here.
@@ -63,6 +67,8 @@ impl Schema {
             open: self.open || other.open,
             filtered: self.filtered || other.filtered,
             parsed: self.parsed && other.parsed,
+            partly_parsed: partly_parsed.is_some() || self.partly_parsed || other.partly_parsed,
+            edited_by: self.edited_by.or(other.edited_by),
             conditional: self.conditional,
             lost_by_joining: partly_parsed.or(self.lost_by_joining).or(other.lost_by_joining),
             labels: self.labels.clone().or_else(|| other.labels.clone()),
@@ -141,7 +147,7 @@ impl Schema {
 
     /// Marks the records as parsed, which restores all their own fields.
     pub fn mark_parsed(&mut self) {
-        self.parsed = true;
+        (self.parsed, self.partly_parsed) = (true, false);
         self.removed.clear();
     }
 
@@ -164,6 +170,9 @@ impl Schema {
 
     /// Removes a field; `by` is the kind of the stage that does so.
     pub fn remove(&mut self, field: Field, by: &'static str) {
+        if self.get(field).map_or(self.open, |old| old.from == "parse") {
+            self.edited_by = Some(by);
+        }
         self.fields.retain(|f| f.field != field);
         self.required.retain(|required| *required != field);
         self.removed.push((field, by));

@@ -102,6 +102,11 @@ pub trait Source: Send {
         None
     }
 
+    /// A warning, if its paths match files but its other settings reject them all.
+    fn selection_warning(&self) -> Option<String> {
+        None
+    }
+
     /// The container engine and the selection of containers that it follows.
     fn containers(&self) -> Option<(&EngineChoice, &Selection)> {
         None

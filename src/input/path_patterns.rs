@@ -236,6 +236,21 @@ impl PathPatterns {
         self.include.iter().map(String::as_str).filter(|text| !has_match(text)).collect()
     }
 
+    /// The matching files that are not excluded, found lazily.
+    pub(crate) fn files(&self) -> impl Iterator<Item = PathBuf> {
+        let found = self.include.iter().flat_map(|text| {
+            Some(PathBuf::from(text)).filter(|path| path.is_file()).into_iter().chain(matching_files(text))
+        });
+        found.filter(|path| !self.is_excluded(path))
+    }
+
+    /// A warning, if there are matching files and all are excluded.
+    pub(crate) fn exclusion_warning(&self) -> Option<String> {
+        let excludes_all =
+            !self.exclude.is_empty() && self.files().next().is_none() && self.missing().len() < self.count();
+        excludes_all.then(|| "`exclude` covers every matching file".to_owned())
+    }
+
     /// Number of include patterns.
     pub(crate) fn count(&self) -> usize {
         self.include.len()

@@ -104,7 +104,11 @@ impl Template {
                 continue;
             }
             let names = input.names();
-            let near = near_miss(name, names.iter().map(String::as_str));
+            let exported =
+                input.iter().filter_map(|found| found.field.known()).find(|known| known.json == name);
+            let near = exported
+                .map(|known| known.name)
+                .or_else(|| near_miss(name, names.iter().map(String::as_str)));
             let help = match field.known() {
                 Some(known) => Some(format!("`{name}` is set by `{}`", known.from)),
                 None => near.map(|near| format!("did you mean `{near}`?")),
@@ -112,6 +116,13 @@ impl Template {
             let range = settings.range_in(path, bytes.clone());
             if !input.open {
                 diags.error(range, format!("no event has a field `{name}` here"), "unknown field", help);
+            } else if let Some(known) = field.known() {
+                diags.warning(
+                    range,
+                    format!("no source or earlier stage sets `{name}`"),
+                    "possibly always empty",
+                    Some(known.help(true)),
+                );
             } else if near.is_some_and(|near| near != name) {
                 // Only a warning: a record may have its own field of this name.
                 diags.warning(range, format!("no field `{name}`"), "not known", help);

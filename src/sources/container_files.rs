@@ -6,7 +6,7 @@
 
 mod metadata;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use glob::Pattern;
@@ -17,10 +17,13 @@ use tokio::runtime::Handle;
 
 use crate::config::units::Size;
 use crate::config::{Diags, Settings};
-use crate::event::{BoxFuture, Schema, SharedOrigin};
+use crate::event::{BoxFuture, Origin, Schema, SharedOrigin};
 use crate::input::file_reader::{self, FilePosition, FileTarget, PathsProvider, container_seed};
 use crate::input::path_patterns::{PathPatterns, longest, validate_line_limit};
 use crate::input::{RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, text_schema};
+
+/// Maximum number of containers that a warning names.
+const MAX_LISTED: usize = 10;
 
 /// Entry in the list of source kinds.
 pub const KIND: SourceKind = SourceKind {
@@ -93,6 +96,16 @@ pub struct ContainerFiles {
     max_line_bytes: usize,
 }
 
+impl ContainerFiles {
+    fn selects(&self, origin: &Origin) -> bool {
+        let name = origin.deployment.as_deref().unwrap_or_default();
+        (self.names.is_empty() || self.names.iter().any(|pattern| pattern.matches(name)))
+            && self.labels.iter().all(|(key, value)| {
+                origin.labels.iter().any(|(k, v)| k == key && (value.is_empty() || v == value))
+            })
+    }
+}
+
 impl Source for ContainerFiles {
     fn schema(&self) -> Schema {
         text_schema("container_files")
@@ -106,12 +119,34 @@ impl Source for ContainerFiles {
         self.paths.matching_pattern(path)
     }
 
+    fn selection_warning(&self) -> Option<String> {
+        let mut rejected = BTreeSet::new();
+        if !self.names.is_empty() || !self.labels.is_empty() {
+            for path in self.paths.files() {
+                let origin = metadata::from_path(&path).origin;
+                if self.selects(&origin) {
+                    return None;
+                }
+                rejected.insert(origin.deployment.unwrap_or_default().escape_debug().to_string());
+            }
+        }
+        if rejected.is_empty() {
+            return self.paths.exclusion_warning();
+        }
+        let more = if rejected.len() > MAX_LISTED { ", …" } else { "" };
+        let names: Vec<String> = rejected.into_iter().take(MAX_LISTED).collect();
+        Some(format!("no container matches `names` and `labels`; found: {}{more}", names.join(", ")))
+    }
+
     fn run(
         self: Box<Self>,
         sender: SourceSender,
         mode: RunMode,
         shutdown: Shutdown,
     ) -> BoxFuture<'static, Result<(), SourceError>> {
+        if let Some(warning) = self.selection_warning() {
+            tracing::warn!("{warning}");
+        }
         let patterns = self.paths.describe();
         // The patterns cover several container engines, so one match is enough.
         if !mode.once && self.paths.missing().len() == self.paths.count() {
@@ -148,11 +183,7 @@ impl PathsProvider for ContainerFiles {
             return None;
         }
         let name = info.origin.deployment.clone().unwrap_or_default();
-        let wanted = self.names.is_empty() || self.names.iter().any(|pattern| pattern.matches(&name));
-        let labelled = self.labels.iter().all(|(key, value)| {
-            info.origin.labels.iter().any(|(k, v)| k == key && (value.is_empty() || v == value))
-        });
-        (wanted && labelled).then(|| FileTarget {
+        self.selects(&info.origin).then(|| FileTarget {
             path: path.to_owned(),
             name,
             container_seed: Some(container_seed(&info.key)),

@@ -96,6 +96,10 @@ impl Source for FileSource {
         self.paths.matching_pattern(path)
     }
 
+    fn selection_warning(&self) -> Option<String> {
+        self.paths.exclusion_warning()
+    }
+
     fn run(
         self: Box<Self>,
         sender: SourceSender,
@@ -119,6 +123,9 @@ impl Source for FileSource {
                 describe_missing(name),
                 if mode.once { "" } else { "; waiting for it to appear" }
             );
+        }
+        if let Some(warning) = self.selection_warning() {
+            tracing::warn!("{warning}");
         }
         let patterns = self.paths.describe();
         let longest = self.max_line_bytes;

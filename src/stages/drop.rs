@@ -30,6 +30,14 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
         if let Some(reason) = protection_reason(name) {
             let range = names.range(settings, &[], at);
             diags.error(range, format!("`{name}` cannot be dropped: {reason}"), "protected field", None);
+        } else if name == "msg" {
+            let help = "replace it with `set: { message: … }`; write `record.msg` if records have both keys";
+            diags.warning(
+                names.range(settings, &[], at),
+                "`parse` makes `msg` the message, which cannot be dropped",
+                "stays in the output",
+                Some(help.into()),
+            );
         }
     }
     let fields = names.as_slice().iter().map(|name| (Field::named(name), name.clone())).collect();
@@ -54,6 +62,7 @@ struct Drop {
 impl Map for Drop {
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
         field_refs::check_fields(&self.names, &[], input, settings, diags);
+        field_refs::check_computed_members(self.names.as_slice(), input, settings, diags);
         let mut output = input.clone();
         for (field, _) in &self.fields {
             output.remove(*field, KIND.name);

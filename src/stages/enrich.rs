@@ -56,7 +56,7 @@ pub struct EnrichSettings {
     /// The path of the file that a `file` source read, as `log.file.path`.
     #[serde(default)]
     path: bool,
-    /// Constant fields to add to every event. They override record fields of the same name.
+    /// Constant fields to add to every event. A record field of the same name becomes `record.NAME`.
     #[serde(default)]
     fields: BTreeMap<String, Json>,
     /// Fields from a CSV or JSON file.

@@ -258,7 +258,17 @@ impl Map for Filter {
         }
         let mut output = input.to_filtered();
         if let (Some(condition), None) = (&self.condition, &self.also) {
-            condition.required().into_iter().for_each(|field| output.require(field));
+            let required = condition.required();
+            if input.partly_parsed && required.contains(&Field::LEVEL) {
+                let help = Some("give each source its own `parse`".to_owned());
+                diags.warning(
+                    settings.range_at(self.path),
+                    "this drops every event that was not parsed",
+                    "needs a level",
+                    help,
+                );
+            }
+            required.into_iter().for_each(|field| output.require(field));
         }
         output
     }

@@ -50,9 +50,11 @@ impl Keep {
 impl Map for Keep {
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
         field_refs::check_fields(&self.names, &[], input, settings, diags);
+        field_refs::check_computed_members(self.names.as_slice(), input, settings, diags);
         let mut output = Schema::default();
         (output.filtered, output.parsed) = (input.filtered, input.parsed);
         (output.conditional, output.lost_by_joining) = (input.conditional, input.lost_by_joining);
+        (output.partly_parsed, output.edited_by) = (input.partly_parsed, input.parsed.then_some(KIND.name));
         if self.keeps(Field::LABELS) {
             output.copy_labels(input);
         }

@@ -74,6 +74,18 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
         if secret_names::normalize(name).len() < 2 {
             let range = settings.range_at(&["names", &at.to_string()]);
             diags.error(range, format!("`{name}` is not a valid secret name"), "too short", None);
+        } else if let Some((_, key)) = name.rsplit_once('.') {
+            let range = settings.range_at(&["names", &at.to_string()]);
+            let help = format!(
+                "write `{key}` to mask it in nested objects too, or `{}` for the single key",
+                name.replace('.', "_")
+            );
+            diags.warning(
+                range,
+                format!("`{name}` matches one key, not a path"),
+                "nested values stay readable",
+                Some(help),
+            );
         }
     }
     if diags.has_errors() {

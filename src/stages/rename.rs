@@ -27,7 +27,7 @@ pub const KIND: StageKind = StageKind {
 };
 
 /// Maps old names to new names, for example `rename: { msg: message, request_id: trace.id }`. A dotted old name also
-/// matches a nested field. An existing field with the new name is replaced.
+/// matches a nested field. The new name is a top-level field, and replaces an existing one.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 pub struct RenameSettings(BTreeMap<String, String>);
 
@@ -80,6 +80,8 @@ fn fits(from: FieldType, to: FieldType) -> bool {
 impl Map for Renames {
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
         let mut output = input.clone();
+        let names: Vec<String> = self.0.iter().map(|rename| rename.old.clone()).collect();
+        field_refs::check_computed_members(&names, input, settings, diags);
         let mut types = Vec::new();
         for rename in &self.0 {
             field_refs::check_field(&rename.old, settings.key_at(&[&rename.old]), input, diags);

@@ -6,16 +6,18 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::expr::{EvalScratch, Expr, ValueExpr, report};
-use super::fields::field_refs;
 use super::fields::field_writer::{FieldWriter, read_only_reason};
 use super::fields::json_builder::MAX_COMPUTED_LEN;
+use super::fields::{field_refs, record_fields};
 use super::prefilter::{PushdownHint, StageLiterals};
 use super::{Map, Stage, StageKind};
 use crate::config::document::NodeValue;
 use crate::config::{Diags, Settings};
-use crate::event::{Batch, Cell, Field, FieldDemand, FieldType, Presence, Schema};
+use crate::event::{Batch, Cell, Field, FieldDemand, FieldType, Presence, Schema, Value};
 
 /// `set`
 pub const KIND: StageKind = StageKind {
@@ -27,6 +29,9 @@ pub const KIND: StageKind = StageKind {
 
 /// Maximum derived text of a batch. Only huge constants on tiny lines reach it.
 const MAX_SIDE_LEN: usize = 256 << 20;
+
+/// A copied field that this many events lack, before any has it, is probably text without quotes.
+const MISSES_BEFORE_WARNING: usize = 100;
 
 thread_local! {
     /// Per-lane buffers for evaluation and for the result.
@@ -70,7 +75,7 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
             SetValue::Bool(yes) => yes.to_string(),
         };
         let value = Expr::from_setting(&text, settings, &[name], diags);
-        assignments.extend(value.map(|value| Assignment { field: Field::named(name), value: value.into() }));
+        assignments.extend(value.map(|value| Assignment::new(Field::named(name), value.into())));
     }
     (assignments.len() == entries.len()).then(|| Stage::Map(Box::new(Set(assignments))))
 }
@@ -80,9 +85,63 @@ struct Set(Vec<Assignment>);
 struct Assignment {
     field: Field,
     value: ValueExpr,
+    /// The expression reads the field that it sets, as when masking it.
+    is_update: bool,
+    /// The number of events that lacked a copied field before the first one had it.
+    initial_misses: AtomicUsize,
+    /// Set once a type miss was logged.
+    warned: OnceLock<()>,
 }
 
 impl Assignment {
+    fn new(field: Field, value: ValueExpr) -> Assignment {
+        let mut demand = FieldDemand::default();
+        value.add_demand(&mut demand);
+        Assignment {
+            field,
+            value,
+            is_update: demand.reads(field),
+            initial_misses: AtomicUsize::new(0),
+            warned: OnceLock::new(),
+        }
+    }
+
+    /// Warns once about `env: production` if the first events have no field `production`.
+    fn watch_copied_field(&self, batch: &Batch) {
+        if self.initial_misses.load(Ordering::Relaxed) >= MISSES_BEFORE_WARNING {
+            return;
+        }
+        let Some(field) = self.value.as_bare_field().filter(|field| field.known().is_none()) else { return };
+        if batch.alive().any(|row| batch.value(row, field) != Value::Missing) {
+            return self.initial_misses.store(MISSES_BEFORE_WARNING, Ordering::Relaxed);
+        }
+        let misses = batch.alive().count();
+        let before = self.initial_misses.fetch_add(misses, Ordering::Relaxed);
+        if before < MISSES_BEFORE_WARNING && before + misses >= MISSES_BEFORE_WARNING {
+            let (name, word) = (self.field.name(), field.name());
+            tracing::warn!(
+                "`set` has no value for `{name}`: no event so far has a field `{word}`; write '\"{word}\"' for the text"
+            );
+        }
+    }
+
+    /// Writes an update to where the name was read from, so that the old value does not remain under another name.
+    fn update(&self, writer: &FieldWriter, batch: &mut Batch, row: usize, cell: Cell) {
+        let name = self.field.name();
+        if let Some(target @ (Field::MESSAGE | Field::LOGGER)) = self.field.alias_target()
+            && batch.assigned_value(row, self.field) == Value::Missing
+            && record_fields::find(batch, row, name).is_none()
+            && batch.value(row, self.field) != Value::Missing
+        {
+            return FieldWriter::new(batch, target).write(batch, row, cell);
+        }
+        let is_text = self.field.known().is_some_and(|known| known.ty == FieldType::Text);
+        if is_text && batch.assigned_value(row, self.field) == Value::Missing {
+            record_fields::remove(batch, row, name);
+        }
+        writer.write(batch, row, cell);
+    }
+
     /// Checks the expression and returns the field's type.
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> FieldType {
         let name = self.field.name();
@@ -162,6 +221,9 @@ impl Map for Set {
                 old => old.map_or(Presence::Maybe, |old| old.presence),
             };
             schema.set(assignment.field, ty, presence, KIND.name);
+            if assignment.is_update || assignment.field.known().is_some_and(|known| known.from == "parse") {
+                schema.edited_by.get_or_insert(KIND.name);
+            }
             // The members of an object are unknown.
             schema.open |= ty == FieldType::Json;
         }
@@ -177,12 +239,19 @@ impl Map for Set {
                     continue;
                 }
                 for (assignment, writer) in self.0.iter().zip(&writers) {
-                    if let Some(cell) = assignment.compute(batch, row, scratch, text) {
-                        writer.write(batch, row, cell);
+                    let misses = batch.counts.type_misses;
+                    match assignment.compute(batch, row, scratch, text) {
+                        Some(cell) if assignment.is_update => assignment.update(writer, batch, row, cell),
+                        Some(cell) => writer.write(batch, row, cell),
+                        None => {}
+                    }
+                    if batch.counts.type_misses > misses && assignment.warned.set(()).is_ok() {
+                        tracing::warn!("`set` leaves `{}` unchanged where the result is too large or does not fit its type", assignment.field.name());
                     }
                 }
             }
         });
+        self.0.iter().for_each(|assignment| assignment.watch_copied_field(batch));
     }
 
     fn pushdown_hint(&self, _input: &Schema, _stage_literals: StageLiterals<'_>) -> PushdownHint {

@@ -29,6 +29,7 @@ mod growing;
 mod hosts;
 mod http;
 mod http_source;
+mod ineffective_settings;
 mod input;
 #[cfg(feature = "kafka")]
 mod kafka;

@@ -240,3 +240,10 @@ fn a_start_pattern_matches_container_text_with_or_without_escapes() {
         );
     }
 }
+
+#[test]
+fn masking_a_field_leaves_no_original_under_another_name() {
+    let line = r#"{"msg":"one","target":"db","host":"web"}"#;
+    let events = shape(line, "- set: { msg: upper(msg), target: upper(target), host: upper(host) }");
+    assert_eq!(events, [json!({"message": "ONE", "logger": "DB", "host": "WEB", "deployment": "app"})]);
+}

@@ -47,6 +47,13 @@ pub(super) fn add_warnings(checked: &mut CheckedPipeline, connect: bool) {
     for planned in &plan.sources {
         let Some(entry) = entries.iter().find(|entry| entry.name == planned.name) else { continue };
         found.extend(container_warning(planned, entry.location.clone(), connect));
+        found.extend(planned.source.selection_warning().map(|message| Finding {
+            severity: Severity::Warning,
+            message,
+            range: entry.location.clone(),
+            label: "reads nothing".to_owned(),
+            help: None,
+        }));
     }
     let report = &mut checked.report;
     for finding in &mut found {

@@ -106,9 +106,8 @@ fn type_of(name: &FieldRef, schema: &Schema, problems: &mut Vec<ExprError>) -> O
         let message = format!("no source or earlier stage sets `{}`", name.text);
         let help = match known.from {
             _ if is_window => Some(format!("add `{}` to `by:` to keep it in window events", name.text)),
-            "extract" => Some("put `extract: tools` before it".to_owned()),
             "source" => None,
-            from => Some(format!("put `{from}` before it")),
+            _ => Some(known.help(schema.open)),
         };
         let (range, label) = (name.range.clone(), "no event has it".to_owned());
         // With an open schema, the name may refer to a record field.
@@ -130,6 +129,9 @@ fn type_of(name: &FieldRef, schema: &Schema, problems: &mut Vec<ExprError>) -> O
     let here: Vec<&str> = schema.iter().map(|f| f.field.name()).collect();
     let help = match suggest::near_miss(&name.text, names) {
         Some(near) => Some(format!("did you mean `{near}`?")),
+        None if schema.edited_by == Some("keep") => {
+            Some("add it to `keep`, or put this before `keep`".to_owned())
+        }
         None if !is_window && schema.get(Field::LOGGER).is_none() => {
             Some("record fields are available after `parse: auto`".to_owned())
         }

@@ -5,13 +5,57 @@
 //! filter requires that field, or another field that only some records have.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
-use super::{CompareOp, Comparison, Expr, ExprError, ExprNode, FieldRef};
+use super::term::{Term, TermKind};
+use super::{CompareOp, Comparison, Expr, ExprError, ExprNode, FieldRef, Literal};
 use crate::config::diagnostic::Severity;
 use crate::event::{Field, Presence, Schema};
 
 /// The fields whose absence decides a condition, each with the result.
 type Outcomes = BTreeMap<Field, bool>;
+
+/// A comparison that is false without one field.
+struct FieldComparison<'a> {
+    subject: &'a FieldRef,
+    /// The left side, which may be a function of the field.
+    operand: Range<usize>,
+    op: CompareOp,
+    op_end: usize,
+    literals: &'a [Literal],
+}
+
+impl<'a> FieldComparison<'a> {
+    fn from_node(node: &'a ExprNode) -> Option<Self> {
+        match node {
+            ExprNode::Compare(compare) => Some(Self::new(compare, &compare.subject, &compare.subject.range)),
+            ExprNode::CompareTerm(compare) => {
+                Some(Self::new(compare, first_argument(&compare.subject)?, &compare.subject.range))
+            }
+            _ => None,
+        }
+    }
+
+    fn new<S>(compare: &'a Comparison<S>, subject: &'a FieldRef, operand: &Range<usize>) -> Self {
+        Self {
+            subject,
+            operand: operand.clone(),
+            op: compare.op,
+            op_end: compare.op_range.end,
+            literals: &compare.literals,
+        }
+    }
+}
+
+/// The field in `lower(trim(path))`.
+fn first_argument(term: &Term) -> Option<&FieldRef> {
+    match &term.kind {
+        TermKind::Field(name) => Some(name),
+        TermKind::Select(term, _) => first_argument(term),
+        TermKind::Call(call) => first_argument(call.arguments.first()?),
+        _ => None,
+    }
+}
 
 impl Expr {
     /// Reports comparisons that drop events without the field. Events that match `also` are kept regardless.
@@ -29,11 +73,11 @@ impl Expr {
             let is_narrowed = field.known().is_none() && narrowing.iter().any(|other| *other != field);
             is_negative(compare)
                 && !is_narrowed
-                && may_be_missing(&compare.subject, schema)
+                && may_be_missing(compare.subject, schema)
                 && rank(&actual) == 0
                 && also_actual < rank(&intended).max(also_intended)
         });
-        compares.into_iter().map(|compare| self.problem(compare)).collect()
+        compares.iter().map(|compare| self.problem(compare)).collect()
     }
 
     /// The fields without which no event satisfies the condition.
@@ -41,9 +85,9 @@ impl Expr {
         required(&outcomes(&self.root, false)).collect()
     }
 
-    fn problem(&self, compare: &Comparison) -> ExprError {
-        let name = &self.text[compare.subject.range.clone()];
-        let literals = match compare.literals.as_slice() {
+    fn problem(&self, compare: &FieldComparison<'_>) -> ExprError {
+        let (name, field) = (&self.text[compare.operand.clone()], &self.text[compare.subject.range.clone()]);
+        let literals = match compare.literals {
             [first, .., last] => &self.text[first.range.start..last.range.end],
             [only] => &self.text[only.range.clone()],
             [] => "",
@@ -54,11 +98,11 @@ impl Expr {
         };
         ExprError {
             severity: Severity::Warning,
-            range: compare.subject.range.start..compare.op_range.end,
+            range: compare.operand.start..compare.op_end,
             message: format!("this drops every event without `{}`", compare.subject.text),
             label: "false if the field is missing".to_owned(),
             help: Some(format!(
-                "write `{suggestion}` to keep them, or add `exists({name}) and` to drop them explicitly"
+                "write `{suggestion}` to keep them, or add `exists({field}) and` to drop them explicitly"
             )),
         }
     }
@@ -77,7 +121,7 @@ fn may_be_missing(name: &FieldRef, schema: &Schema) -> bool {
     }
 }
 
-fn is_negative(compare: &Comparison) -> bool {
+fn is_negative(compare: &FieldComparison<'_>) -> bool {
     matches!(compare.op, CompareOp::Ne | CompareOp::NotIn)
 }
 
@@ -100,8 +144,10 @@ fn outcomes(node: &ExprNode, as_intended: bool) -> Outcomes {
             outcomes(node, as_intended).into_iter().map(|(field, passes)| (field, !passes)).collect()
         }
         ExprNode::Exists(name) | ExprNode::Is(name) => [(name.field, false)].into(),
-        ExprNode::Compare(compare) => [(compare.subject.field, as_intended && is_negative(compare))].into(),
-        ExprNode::CompareTerm(_) | ExprNode::Relate(_) | ExprNode::Term(_) | ExprNode::Bad => Outcomes::new(),
+        _ => FieldComparison::from_node(node)
+            .iter()
+            .map(|compare| (compare.subject.field, as_intended && is_negative(compare)))
+            .collect(),
     }
 }
 
@@ -120,12 +166,11 @@ fn chain_outcomes(nodes: &[ExprNode], decisive: bool, as_intended: bool) -> Outc
     decided
 }
 
-fn collect<'a>(node: &'a ExprNode, compares: &mut Vec<&'a Comparison>) {
+fn collect<'a>(node: &'a ExprNode, compares: &mut Vec<FieldComparison<'a>>) {
     match node {
         ExprNode::Or(nodes) | ExprNode::And(nodes) => nodes.iter().for_each(|node| collect(node, compares)),
         ExprNode::Not(node) => collect(node, compares),
-        ExprNode::Compare(compare) => compares.push(compare),
-        _ => {}
+        _ => compares.extend(FieldComparison::from_node(node)),
     }
 }
 

@@ -210,7 +210,10 @@ fn types_are_checked_against_the_schema() {
         ),
         ("tool.call > true", ">: `tool.call` is true or false and has no order (write ==)"),
         ("message contains 5", "5: `contains` takes text (quote it)"),
-        ("host == \"x\"", "host: no source or earlier stage sets `host` (put `enrich` before it)"),
+        (
+            "host == \"x\"",
+            "host: no source or earlier stage sets `host` (put `enrich: { host: true }` before it)",
+        ),
         (
             "frobnicate == 1",
             "frobnicate: no field `frobnicate` (expected one of: message, timestamp, level, level.text, logger, tool.name, tool.call, tool.duration, status, size)",

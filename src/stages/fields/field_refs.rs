@@ -108,11 +108,7 @@ pub(crate) fn unknown_field_warning(name: &str, input: &Schema) -> Option<(Strin
         return None;
     }
     if let Some(known) = Field::named(name).known() {
-        let from = if known.from == "extract" { "extract: tools" } else { known.from };
-        return Some((
-            format!("no source or earlier stage sets `{name}`"),
-            format!("put `{from}` before it"),
-        ));
+        return Some((format!("no source or earlier stage sets `{name}`"), known.help(input.open)));
     }
     let is_written = |known: &&KnownField| known.json == name && exists(known.name, input);
     let near = KNOWN.iter().find(is_written).map(|known| known.name.to_owned());
@@ -134,6 +130,26 @@ pub fn check_fields(
 ) {
     for (at, name) in names.as_slice().iter().enumerate() {
         check_field(name, names.range(settings, path, at), input, diags);
+    }
+}
+
+/// Warns if `names` has `a` but not a computed `a.b`, which is a top-level field unless the record has an object `a`.
+pub fn check_computed_members(names: &[String], input: &Schema, settings: &Settings<'_>, diags: &mut Diags) {
+    let is_listed = |name: &str| names.iter().any(|listed| listed == name);
+    for member in input.iter().filter(|field| field.from == "set").map(|field| field.field.name()) {
+        let mut parents = member.match_indices('.').map(|(dot, _)| &member[..dot]);
+        if let Some(parent) = parents.find(|parent| is_listed(parent))
+            && !is_listed(member)
+        {
+            let message =
+                format!("`{parent}` includes `{member}` only in records that have an object `{parent}`");
+            diags.warning(
+                settings.range(),
+                message,
+                "may miss a computed field",
+                Some(format!("name `{member}` as well")),
+            );
+        }
     }
 }
 

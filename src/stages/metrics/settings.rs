@@ -31,8 +31,8 @@ use crate::stages::fields::field_refs::{self, FieldNames, check_field, decode_se
 /// Put it in the `stages:` of the sink that exposes the metrics. Values survive restarts, and each event is counted
 /// once. An event sink receives one event per label set every minute, with the metrics as fields.
 ///
-/// To add custom metrics, write for example
-/// `metrics: { own: [ { counter: log_events_total, labels: [deployment, level] } ] }`:
+/// For custom metrics, with or without those of tools, write for example
+/// `metrics: { own: [ { counter: log_events_total, labels: [deployment, level] } ], tools: false }`:
 #[derive(Deserialize, JsonSchema, Debug)]
 #[serde(untagged)]
 pub enum MetricsSettings {

@@ -6,6 +6,8 @@
 
 mod ambiguity;
 
+use std::sync::OnceLock;
+
 use regex::bytes::Regex;
 
 use super::formats;
@@ -42,6 +44,8 @@ pub struct PatternRule {
     groups: Vec<(usize, GroupTarget)>,
     /// Warnings for groups whose matches never parse as their type.
     warnings: Vec<PatternError>,
+    /// Set once a type miss was logged.
+    warned: OnceLock<()>,
 }
 
 /// An error in a rule, with its location.
@@ -169,7 +173,7 @@ impl PatternRule {
                 Some((group, target))
             })
             .collect();
-        Ok(PatternRule { regex, groups, warnings })
+        Ok(PatternRule { warned: OnceLock::new(), regex, groups, warnings })
     }
 
     /// Returns warnings for groups whose matches never parse as their type.
@@ -248,7 +252,7 @@ impl PatternRule {
             message: e.to_string(),
             help: "write a shorter pattern".to_owned(),
         })?;
-        Ok(PatternRule { regex, groups, warnings })
+        Ok(PatternRule { warned: OnceLock::new(), regex, groups, warnings })
     }
 
     /// Adds the rule's fields to a schema.
@@ -309,26 +313,34 @@ impl PatternRule {
                         row.level = Some(level);
                         extra.level_text = part;
                     }
-                    None => batch.counts.type_misses += 1,
+                    None => self.count_type_miss(batch, "level"),
                 },
                 GroupTarget::Timestamp => match formats::parse_time(text) {
                     Some(time) => {
                         set_time(batch, row, Some(time), zone_state, zone);
                     }
-                    None => batch.counts.type_misses += 1,
+                    None => self.count_type_miss(batch, "timestamp"),
                 },
                 GroupTarget::Custom(name, ty) => match to_cell(text, part, *ty) {
                     Some(value) => {
                         let key = batch.text.push(name.as_bytes());
                         batch.pairs.push(RecordField { key, value });
                     }
-                    None => batch.counts.type_misses += 1,
+                    None => self.count_type_miss(batch, name),
                 },
             }
         }
         row.fields_start = start as u32;
         row.fields_len = (batch.pairs.len() - start).min(usize::from(u16::MAX)) as u16;
         extra
+    }
+
+    /// Counts a value that does not fit its group, and logs the first. The value itself may be secret.
+    fn count_type_miss(&self, batch: &mut Batch, name: &str) {
+        batch.counts.type_misses += 1;
+        if self.warned.set(()).is_ok() {
+            tracing::warn!(log = %batch.partition.name, "`parse` leaves out values of `{name}` that do not fit its type; check the pattern (a duration needs a unit)");
+        }
     }
 }
 

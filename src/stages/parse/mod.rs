@@ -271,6 +271,18 @@ impl Scan for Parse {
         } else if is_reparse {
             self.reparse.get_or_init(|| ());
         }
+        if let Some(kind) = input
+            .edited_by
+            .filter(|_| is_reparse && !matches!(self.format, ParseFormat::Rule(_) | ParseFormat::Text))
+        {
+            let help = format!("remove this stage, or put it before `{kind}`");
+            diags.warning(
+                settings.range(),
+                format!("parsing the record again undoes the earlier `{kind}`"),
+                "restores the original values",
+                Some(help),
+            );
+        }
         let mut schema = input.clone();
         schema.mark_parsed();
         for field in [Field::TIMESTAMP, Field::LEVEL, Field::LEVEL_TEXT, Field::LOGGER] {
