@@ -38,6 +38,7 @@ use super::network_sink::{FrameRange, NetworkSink, Request, RequestError, SinkRe
 use super::{Chunk, FrameResult, Rejection};
 
 mod batcher;
+mod canary;
 mod dead_letter_buffer;
 mod group_queues;
 mod outage_log;
@@ -48,6 +49,7 @@ pub mod spool;
 pub use super::delivery_settings::{DeliveryOptions, DeliverySettings, SpoolChoice, SpoolSettings, WhenFull};
 use super::network_sink::in_flight::{ChunkPool, Delegated, InFlightBatch, PendingAck};
 use batcher::Batcher;
+use canary::CanaryState;
 use dead_letter_buffer::PendingLetters;
 use group_queues::{DeliveryQueues, FailedGroup, GroupQueue};
 use outage_log::OutageLog;
@@ -233,6 +235,7 @@ struct DeliveryQueue<'a> {
     resume_at: Instant,
     /// Detects a poison event if there are no concurrent requests to compare with.
     poison_search: PoisonSearch,
+    canary: CanaryState,
     /// Request groups that have failed since the last success.
     failed_groups: Vec<FailedGroup>,
     /// The last two groups whose requests succeeded, and when.
@@ -301,6 +304,7 @@ impl<'a> DeliveryQueue<'a> {
             failures: 0,
             resume_at: now,
             poison_search: PoisonSearch::Idle,
+            canary: CanaryState::default(),
             failed_groups: Vec::new(),
             succeeded_groups: Vec::new(),
             routes: HashMap::new(),
@@ -387,6 +391,10 @@ impl<'a> DeliveryQueue<'a> {
             if has_pending && self.resume_at > now {
                 due = due.min(self.resume_at);
             }
+            // A group queue has released the memory that stopped the last read.
+            if self.can_refill() {
+                due = due.min(self.resume_at);
+            }
             if let Some(linger) = self.batcher.linger_deadline() {
                 due = due.min(linger.max(self.resume_at));
             }
@@ -447,6 +455,9 @@ impl<'a> DeliveryQueue<'a> {
     /// Picks the next request to send.
     fn next_request(&mut self, now: Instant) -> Option<Request> {
         self.refill(now);
+        if let Some(canary) = self.take_canary(now) {
+            return Some(canary);
+        }
         if now < self.resume_at {
             // One group's backoff does not delay groups that have not failed.
             let failed: Vec<&str> = self.failed_groups.iter().map(|failed| failed.group.as_str()).collect();
@@ -514,6 +525,7 @@ impl<'a> DeliveryQueue<'a> {
                 self.split_or_reject(request, Rejection { status, reason })
             }
         }
+        self.canary.taken_from = None;
     }
 
     /// Schedules a retry for a failed request.
@@ -531,7 +543,12 @@ impl<'a> DeliveryQueue<'a> {
         // The group may have been given its own queue while the request was in flight.
         let Some(request) = self.reroute(request) else { return };
         if request.suspicion.is_some() {
-            return self.handle_suspect_failure(request, rejection, now);
+            return self.handle_suspect_failure(request, may_be_poison.then_some(rejection), now);
+        }
+        if let Some(at) = self.canary.taken_from {
+            // The backoff of the first request continues.
+            self.resume_at = self.resume_at.max(now + retry_after.unwrap_or_default());
+            return self.retry_queue.insert(at.min(self.retry_queue.len()), request);
         }
         let others_succeeded = request.successes_before.is_some_and(|before| self.successes > before);
         if self.is_groups_fault(&request) {
@@ -565,7 +582,9 @@ impl<'a> DeliveryQueue<'a> {
             self.poison_search = PoisonSearch::Idle;
         }
         self.resume_at = now + wait;
-        self.record_failed_group(&request, &reason);
+        let has_response = rejection.status.is_some() || retry_after.is_some() || !min_delay.is_zero();
+        self.record_failed_group(&request, &reason, has_response);
+        self.canary.is_due = may_be_poison && self.needs_canary(&request, now);
         let is_comparing = self.retry_queue.front().is_some_and(|first| first.is_deferred);
         let is_searching = self.poison_search == PoisonSearch::Searching && !is_comparing;
         if is_searching && request.attempts >= poison_events::ATTEMPTS_BEFORE_SPLIT {
@@ -633,6 +652,7 @@ impl<'a> DeliveryQueue<'a> {
     /// Resets the failure state because the destination responded.
     fn mark_healthy(&mut self) {
         self.failures = 0;
+        self.canary = CanaryState::default();
         self.poison_search = PoisonSearch::Idle;
         self.resume_at = Instant::now();
         let outage = match &mut self.group {

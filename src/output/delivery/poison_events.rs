@@ -99,20 +99,23 @@ impl DeliveryQueue<'_> {
         self.closing && self.is_done()
     }
 
-    /// Reschedules or dead-letters a suspect after a failed attempt.
+    /// Reschedules or dead-letters a suspect after a failed attempt. `rejection` is `None` if the event was not at fault.
     pub(super) fn handle_suspect_failure(
         &mut self,
         mut request: Request,
-        rejection: Rejection,
+        rejection: Option<Rejection>,
         now: Instant,
     ) {
         let Some(suspicion) = &mut request.suspicion else { return };
-        if self.successes > suspicion.successes {
+        if rejection.is_some() && self.successes > suspicion.successes {
             suspicion.attempts += 1;
             suspicion.successes = self.successes;
         }
         let SuspectState { since, attempts: tries, .. } = *suspicion;
-        if tries >= MAX_SUSPECT_ATTEMPTS && now.duration_since(since) >= self.options.give_up_after {
+        if let Some(rejection) = rejection
+            && tries >= MAX_SUSPECT_ATTEMPTS
+            && now.duration_since(since) >= self.options.give_up_after
+        {
             request.parts.iter().for_each(|part| self.reject(&request, part, &rejection));
             return self.write_dead_letters(now);
         }

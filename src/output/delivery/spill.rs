@@ -222,6 +222,15 @@ impl DeliveryQueue<'_> {
             || bytes.saturating_sub(self.suspects.bytes()) < self.max_buffered_bytes
     }
 
+    /// Whether the spool has unread entries and the queue has room for them.
+    pub(super) fn can_refill(&self) -> bool {
+        self.spooling
+            && self.read_retry_at.is_none()
+            && self.spool.as_ref().is_some_and(|spool| !spool.is_read())
+            && self.needs_refill()
+            && self.has_buffer_capacity()
+    }
+
     /// Reads entries from the spool, within the memory limit.
     pub(super) fn refill(&mut self, now: Instant) {
         if !self.spooling || self.read_retry_at.is_some_and(|retry_at| now < retry_at) {

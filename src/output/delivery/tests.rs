@@ -1304,3 +1304,85 @@ fn full_group_frees_space_for_others_at_shutdown() {
     assert!(matches!(outcome.ended, Delivered::Spooled(_)), "{:?} {:?}", outcome.ended, outcome.counters);
     assert_eq!((outcome.counters.in_flight.get(), outcome.counters.unaccounted()), (0, 0));
 }
+
+fn throttled() -> RequestError {
+    RequestError::Retryable { reason: "429".into(), after: Some(Duration::ZERO) }
+}
+
+/// Batches of 30 KB for the group `red`, then one event of `blue`.
+fn red_backlog(batches: usize) -> Vec<Vec<String>> {
+    let red = (0..batches).map(|n| vec![format!("red:{n}:{}", "x".repeat(30_000))]);
+    red.chain([vec!["blue:0".to_owned()]]).collect()
+}
+
+/// Imports batches with a spool of 4 MiB, and throttles the events that start with `refused`.
+fn import_refusing(refused: &'static str, dir: &Path, all: &[Vec<String>], seconds: u64) -> (usize, Outcome) {
+    let mut remote = ScriptedSink::new(move |_, bodies| match bodies[0].starts_with(refused) {
+        true => Err(throttled()),
+        false => Ok(SinkResponse::AllStored),
+    });
+    remote.groups = Grouping::Requests;
+    let spool =
+        Spool::open(dir, SpoolSettings { max_size: Size(4 << 20), when_full: WhenFull::Block }).unwrap();
+    let timing = Timing { import: true, stop: Some(Duration::from_secs(seconds)), ..Timing::default() };
+    let options = DeliveryOptions { in_flight: 1, events: 2, ..fast_options() };
+    let outcome =
+        deliver_timed(&remote, &options, storage_with(Some(spool)), all, timing, |_| Ok(()), || Ok(()));
+    (remote.stored().iter().map(|(_, count)| count).sum(), outcome)
+}
+
+#[test]
+fn backlog_of_a_refused_group_does_not_hide_other_groups() {
+    let dir = tempfile::tempdir().unwrap();
+    let (stored, outcome) = import_refusing("red", dir.path(), &red_backlog(55), 25);
+    outcome.assert_accounted(56);
+    assert_eq!((stored, outcome.ended), (1, Delivered::Spooled(55)));
+}
+
+#[test]
+fn no_group_is_evicted_while_all_are_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    for all in [red_backlog(110), Vec::new()] {
+        assert_eq!(import_refusing("", dir.path(), &all, 2).1.letters.len(), 0);
+    }
+    let (stored, outcome) = import_refusing("none", dir.path(), &[], 25);
+    assert_eq!((stored, outcome.ended, outcome.letters.len()), (111, Delivered::All, 0));
+}
+
+#[test]
+fn a_run_of_poison_events_does_not_block_ordered_delivery() {
+    for error in
+        [retryable("connection closed"), RequestError::ServerError { status: 500, reason: "500".into() }]
+    {
+        let remote =
+            ScriptedSink::new(move |_, bodies| match bodies.iter().any(|body| body.starts_with("bad")) {
+                true => Err(error.clone()),
+                false => Ok(SinkResponse::AllStored),
+            });
+        let mut all = batches(40, 5);
+        all.insert(0, (0..7).map(|n| format!("bad {n}")).collect());
+        let options = DeliveryOptions {
+            in_flight: 1,
+            events: 5,
+            give_up_after: Duration::from_millis(100),
+            ..fast_options()
+        };
+        let outcome = deliver(&remote, &options, None, &all, Some(Duration::from_secs(8)));
+        assert_eq!(remote.stored().iter().map(|(_, count)| count).sum::<usize>(), 200);
+        outcome.assert_accounted(207);
+    }
+}
+
+#[test]
+fn throttling_does_not_count_against_a_suspect() {
+    let tries = AtomicUsize::new(0);
+    let remote = ScriptedSink::new(move |_, bodies| {
+        match (bodies[0] == "{\"n\":0}").then(|| tries.fetch_add(1, Ordering::SeqCst)) {
+            Some(0..6) => Err(RequestError::ServerError { status: 500, reason: "500".into() }),
+            Some(6..30) => Err(throttled()),
+            _ => Ok(SinkResponse::AllStored),
+        }
+    });
+    let options = DeliveryOptions { events: 1, give_up_after: Duration::ZERO, ..fast_options() };
+    assert_eq!(deliver(&remote, &options, None, &batches(200, 5), None).letters, []);
+}
