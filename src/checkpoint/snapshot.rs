@@ -64,6 +64,9 @@ pub struct Checkpoint {
     /// Undelivered events emitted by aggregators, by sink name.
     #[serde(default)]
     pub made: HashMap<String, SavedQueue>,
+    /// The last start of each source that skips its backlog. A file created since then is not backlog.
+    #[serde(default, skip_serializing_if = "HashMap::is_empty")]
+    pub started: HashMap<String, crate::event::Nanos>,
 }
 
 /// Events queued for a sink.

@@ -20,6 +20,7 @@ use crate::checkpoint::data_dir::{DataDir, DataDirError};
 use crate::checkpoint::snapshot::new_epoch;
 use crate::checkpoint::snapshot::{Checkpoint, SavedBranch, SavedPartition};
 use crate::checkpoint::{AckTracker, FlushRecord, RawJson, ResumePoint};
+use crate::event::{Nanos, unix_now};
 use serde_json::Value;
 
 use crate::output::{AnySink, SendError};
@@ -94,7 +95,11 @@ impl Checkpointer {
             |b: &Branch| saved.sinks.get(&b.name).map(|state| (0, state.clone())).into_iter().collect();
         let state = CheckpointState {
             store,
-            checkpoint: Checkpoint { partitions: saved.partitions.clone(), ..Checkpoint::default() },
+            checkpoint: Checkpoint {
+                partitions: saved.partitions.clone(),
+                started: saved.started.clone(),
+                ..Checkpoint::default()
+            },
             changed: true,
             opening: HashSet::new(),
             ready: false,
@@ -141,6 +146,13 @@ impl Checkpointer {
             state.checkpoint.partitions.insert(key.to_owned(), initial);
             (state.has_unsaved, state.changed) = (true, true);
         }
+    }
+
+    /// Records that a source has started, and returns when it last did.
+    pub(super) fn record_start(&self, source: &str) -> Option<Nanos> {
+        let mut state = self.lock();
+        state.changed = true;
+        state.checkpoint.started.insert(source.to_owned(), unix_now())
     }
 
     /// Whether a new partition's start position is not saved yet.
@@ -279,7 +291,8 @@ impl Checkpointer {
                 sinks.insert(name.clone(), sink_state.clone());
             }
         }
-        let mut next = Checkpoint { sinks, ..Checkpoint::default() };
+        let mut next =
+            Checkpoint { sinks, started: state.checkpoint.started.clone(), ..Checkpoint::default() };
         let unpublished = aggregates.snapshot(branches, Some(&mut next));
         // Compare everything but the partitions, whose changes are known.
         let partitions = std::mem::take(&mut state.checkpoint.partitions);

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
+use crate::event::Nanos;
 use crate::input::sender::PartitionObserver;
 use crate::telemetry::error_chain;
 
@@ -48,6 +49,9 @@ impl PartitionObserver for StartupBarrier {
         {
             self.shared.report_error(format!("data directory: {}", error_chain(&error)));
         }
+    }
+    fn record_start(&self, source: &str) -> Option<Nanos> {
+        self.shared.checkpointer.as_ref().filter(|_| self.shared.saves_positions)?.record_start(source)
     }
     fn is_full(&self) -> bool {
         self.shared.aggregates.is_full()

@@ -114,6 +114,10 @@ pub trait PartitionObserver: Send + Sync {
     fn ready(&self);
     /// Called when a partition's saved state is obsolete.
     fn forget(&self, _key: &str) {}
+    /// Saves that a source has started, and returns when it last did.
+    fn record_start(&self, _source: &str) -> Option<Nanos> {
+        None
+    }
     /// Whether a sink's queue of emitted events is full, so that reading must pause.
     fn is_full(&self) -> bool {
         false
@@ -260,6 +264,11 @@ impl SourceSender {
     pub fn forget(&self, key: &str) {
         self.resume(key);
         self.shared.observer.forget(&format!("{}{key}", self.prefix));
+    }
+
+    /// Saves that the source has started, and returns when it last did.
+    pub fn record_start(&self) -> Option<Nanos> {
+        self.shared.observer.record_start(self.prefix.trim_end_matches('/'))
     }
 
     /// Whether an unopened partition has saved state.

@@ -55,6 +55,7 @@ mod promql;
 mod pushdown;
 mod readme;
 mod replay;
+mod rotation;
 mod run_status;
 mod samples;
 mod scripts;

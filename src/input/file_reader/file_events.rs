@@ -1,6 +1,6 @@
 //! File change notifications.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -9,6 +9,7 @@ use std::time::Duration;
 use notify::{RecommendedWatcher, RecursiveMode, Watcher as _};
 use tokio::runtime::Handle;
 
+use super::file_position::FileId;
 use crate::input::Shutdown;
 
 /// Capacity of the event queue.
@@ -77,7 +78,8 @@ impl Waker {
 /// Watches directories. Only sleeps if file notifications are unavailable.
 pub(super) struct DirWatcher {
     notify: Option<RecommendedWatcher>,
-    dirs: HashSet<PathBuf>,
+    /// The directory that each path named when it was watched.
+    dirs: HashMap<PathBuf, Option<FileId>>,
     has_unwatched: bool,
     events: Receiver<FileEvent>,
     overflow: Arc<Mutex<EventOverflow>>,
@@ -112,7 +114,7 @@ impl DirWatcher {
             }
             other => other.and_then(Result::ok),
         };
-        DirWatcher { notify, dirs: HashSet::new(), has_unwatched: false, events, overflow, sender }
+        DirWatcher { notify, dirs: HashMap::new(), has_unwatched: false, events, overflow, sender }
     }
 
     /// Whether file notifications are available.
@@ -142,14 +144,17 @@ impl DirWatcher {
             Some(dir) if !dir.as_os_str().is_empty() => dir,
             _ => Path::new("."),
         };
-        if self.dirs.contains(dir) {
-            return;
+        let id = FileId::from_path(dir);
+        match self.dirs.insert(dir.to_owned(), id) {
+            Some(old) if old == id => return,
+            // The watch of a removed directory has ended already.
+            Some(_) => drop(notify.unwatch(dir)),
+            None => {}
         }
         if let Err(cause) = notify.watch(dir, RecursiveMode::NonRecursive) {
             tracing::warn!(path = %dir.display(), %cause, "cannot watch directory; polling it instead");
             self.has_unwatched = true;
         }
-        self.dirs.insert(dir.to_owned());
     }
 
     /// Waits for the first event.
@@ -170,5 +175,31 @@ impl DirWatcher {
             }
         }
         all.into_iter().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_replaced_directory_is_watched_again() {
+        let (root, (_stop, shutdown)) = (tempfile::tempdir().unwrap(), tokio::sync::watch::channel(false));
+        let mut watcher = DirWatcher::new(false, shutdown, &Handle::current());
+        let dir = root.path().join("logs");
+        for name in ["first", "second"] {
+            std::fs::create_dir(&dir).unwrap();
+            watcher.watch(&dir.join(name));
+            std::fs::write(dir.join(name), "line").unwrap();
+            loop {
+                let WakeReason::Written(paths) = watcher.wait(Duration::from_secs(60)) else {
+                    panic!("no event for {name}")
+                };
+                if paths.contains(&dir.join(name)) {
+                    break;
+                }
+            }
+            std::fs::rename(&dir, root.path().join(name)).unwrap();
+        }
     }
 }

@@ -75,6 +75,10 @@ impl FileOwners {
 
     /// Records that a partition has closed a file for good. `exists` is false if the file was unlinked.
     pub(super) fn finish(&self, id: FileId, key: &str, position: &FilePosition, exists: bool) {
+        // A renamed-file partition has taken the file over.
+        if self.files.borrow().get(&id).is_some_and(|owner| is_renamed_from(&owner.key, key)) {
+            return;
+        }
         self.remember(position);
         let mut files = self.files.borrow_mut();
         // Without a creation time, a new file that reuses the inode would be mistaken for this one.

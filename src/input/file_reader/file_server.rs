@@ -138,7 +138,7 @@ pub(crate) fn run(
             break;
         }
         slot.tail.prepare(&cx);
-        if mode.from_now && !cx.once {
+        if !cx.once {
             empty.extend(slot.tail.save_start_position(&cx));
         }
         slot.tail.count_backlog();
@@ -156,6 +156,7 @@ pub(crate) fn run(
         return Err(SourceError::Nothing(format!("no file matches {description}")));
     }
     server.read_all(&cx, handle);
+    server.save_renamed(&cx);
     dir_index::clear_cache();
     let read = server.tails.iter().any(|tail| tail.was_read);
     if mode.once && !read && READ.failed.get() > failed && !*shutdown.borrow() {
@@ -238,14 +239,19 @@ impl FileServer {
         if tail.is_renamed() {
             self.unpinned.push(at);
         } else {
-            if self.watcher.has_notifications() {
-                let names = rotated_files::link_chain(&tail.target.path);
-                names.iter().for_each(|name| self.watcher.watch(name));
-                self.targets.extend(names.into_iter().skip(1).map(|target| (target, at)));
-            }
+            self.watch(&tail.target.path, at);
             self.paths.insert(tail.target.path.clone(), at);
         }
         self.tails.push(TailSlot { tail: Box::new(tail), state: SlotState::Ready, was_read: false });
+    }
+
+    /// Subscribes tail `at` to the changes of a path and its symlink targets.
+    fn watch(&mut self, path: &std::path::Path, at: usize) {
+        if self.watcher.has_notifications() {
+            let names = rotated_files::link_chain(path);
+            names.iter().for_each(|name| self.watcher.watch(name));
+            self.targets.extend(names.into_iter().skip(1).map(|target| (target, at)));
+        }
     }
 
     fn is_stopping(&self) -> bool {
@@ -313,7 +319,7 @@ impl FileServer {
         let more = concurrency.saturating_sub(self.awake.len()).min(self.tails.len() - self.started);
         self.awake.extend(self.started..self.started + more);
         self.started += more;
-        let (mut progress, mut closed, mut renamed) = (false, false, Vec::new());
+        let (mut progress, mut closed) = (false, false);
         for turn in 0..self.awake.len() {
             let at = self.awake[turn];
             if !self.tails[at].can_step() {
@@ -333,9 +339,11 @@ impl FileServer {
             };
             // An ended tail makes room for the next one.
             progress |= matches!(step, ReadStep::Progress | ReadStep::Ended);
-            renamed.extend(self.tails[at].tail.renamed_tail.take());
+            // Added at once, so that its file can be closed when descriptors run out.
+            if let Some(renamed) = self.tails[at].tail.renamed_tail.take() {
+                self.add_renamed(*renamed, cx);
+            }
         }
-        renamed.into_iter().for_each(|tail| self.add_renamed(*tail, cx));
         self.retire(cx);
         (!closed).then_some(progress)
     }
@@ -354,11 +362,20 @@ impl FileServer {
 
     /// Steps one tail within the descriptor limits, and sends its idle marker if that is due.
     fn step(&mut self, at: usize, cx: &TailContext<'_>) -> ReadStep {
-        let opens = self.limits.is_near() && self.tails[at].tail.needs_file();
+        if self.waits_for_original(at, cx) {
+            self.tails[at].tail.tick(Instant::now());
+            return ReadStep::Idle;
+        }
+        let needs_file = self.tails[at].tail.needs_file();
+        if needs_file && !cx.once {
+            self.locate_closed(at, cx);
+        }
+        let opens = needs_file && self.limits.is_near();
         if opens && self.limits.is_reached() {
             self.close_another(at);
         }
         let slot = &mut self.tails[at];
+        let file = slot.tail.last_file();
         let mut step = slot.tail.step(cx);
         if slot.state == SlotState::Polled && step == ReadStep::Progress {
             self.poll_schedule.record_missed();
@@ -378,6 +395,11 @@ impl FileServer {
             if self.limits.is_near() {
                 slot.tail.close_idle();
             }
+        }
+        // The next file may be in a new directory, or at a new symlink target.
+        if slot.tail.last_file() != file && !slot.tail.is_renamed() {
+            let path = slot.tail.target.path.clone();
+            self.watch(&path, at);
         }
         step
     }

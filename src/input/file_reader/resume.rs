@@ -196,6 +196,9 @@ enum FileMatch {
 
 /// Finds the file of a position, at `path` or after a rename, move or copy.
 pub(super) fn locate(position: &FilePosition, path: &Path, known_paths: &KnownPaths) -> ResumedFiles {
+    if let Some(files) = copies_of_empty_log(position, path) {
+        return ResumedFiles { files, exact: false, lost_bytes: None };
+    }
     // Fast path: the file has not moved, so skip the directory listing.
     if let Some(id) = FileId::from_path(path)
         && matches!(match_file(position, &(path.to_owned(), id)), Ok(Some(FileMatch::SameFile)))
@@ -220,6 +223,52 @@ pub(super) fn locate(position: &FilePosition, path: &Path, known_paths: &KnownPa
     // Files modified since the read hold newer data; older files were already read.
     files.retain(|(candidate, _)| candidate == path || is_written_after(position, candidate));
     ResumedFiles { files: from_zero(&files), exact: false, lost_bytes: (!empty).then_some(min_bytes) }
+}
+
+/// The files to read if a log that was empty at `position` has been written, copied and truncated since.
+fn copies_of_empty_log(position: &FilePosition, path: &Path) -> Option<VecDeque<PendingFile>> {
+    let was_empty = position.offset == 0 && position.fingerprint.is_empty() && position.at > 0;
+    if !was_empty || !position.is_same_file(&fs::metadata(path).ok()?) {
+        return None;
+    }
+    let mut files = stable_listing(path);
+    files.retain(|(file, _)| file == path || modified(file) > position.at);
+    (files.len() > 1).then(|| from_zero(&files))
+}
+
+/// If reading resumes in a file named like `app.2.log.gz`, adds the later files of that scheme. Those in `known_paths`
+/// are read as logs of their own.
+pub(super) fn insert_unmatched_rotations(
+    files: &mut VecDeque<PendingFile>,
+    path: &Path,
+    known_paths: &KnownPaths,
+) {
+    let scheme = |file: &Path| {
+        let plain = rotated_files::uncompressed_path(file).unwrap_or_else(|| file.to_owned());
+        plain.to_string_lossy().replace(|c: char| c.is_ascii_digit(), "")
+    };
+    let Some(PendingFile { path: first, start: StartAt::Position(position), .. }) = files.front() else {
+        return;
+    };
+    if first == path {
+        return;
+    }
+    let is_later = |file: &PathBuf| {
+        scheme(file) == scheme(first)
+            && modified(file) > modified(first)
+            && !rotated_files::uncompressed_path(file).is_some_and(|plain| plain.exists())
+    };
+    let mut later: Vec<FoundFile> = candidates(path, position.inode)
+        .into_iter()
+        .filter(is_later)
+        .filter_map(|file| FileId::from_path(&file).map(|id| (file, id)))
+        .filter(|(_, id)| {
+            known_paths.path_of(*id).is_none() && files.iter().all(|queued| queued.id != Some(*id))
+        })
+        .collect();
+    later.sort_by_cached_key(|(file, _)| (modified(file), file.clone()));
+    later.dedup();
+    from_zero(&later).into_iter().rev().for_each(|file| files.insert(1, file));
 }
 
 /// Returns the files of a path, oldest first, and the index of the one that matches the position.

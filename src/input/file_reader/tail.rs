@@ -62,7 +62,7 @@ const COPY_BACK_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a renamed file must be idle before its successor is read, because writers reopen one by one.
 const REPLACED_GRACE: Duration = Duration::from_millis(500);
 
-/// How long an unpinned file is followed after its last write.
+/// How long an unpinned file is followed after its rename and its last write.
 const RENAMED_IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Outcome of one read step.
@@ -251,6 +251,7 @@ impl Tail {
         tail.last_seed = (position.seed, position.generation);
         let located = resume::locate(&position, &tail.target.path, &cx.known_paths);
         tail.files = located.files;
+        resume::insert_unmatched_rotations(&mut tail.files, &tail.target.path, &cx.known_paths);
         // A fully read and removed file is not a gap, even if another partition's file was moved to its path.
         let is_free =
             || FileId::from_path(&tail.target.path).is_none_or(|id| cx.owners.is_taken(id, &tail.target.key));
@@ -290,7 +291,7 @@ impl Tail {
             }
         }
         self.open.iter_mut().for_each(|open| open.file.cache_head());
-        if self.position.is_some()
+        if self.position.is_some() && self.format.is_some()
             || self.open.as_mut().is_some_and(|open| open.has_line(cx.once).unwrap_or(false))
         {
             self.detect_framing();
@@ -759,10 +760,27 @@ impl Tail {
                 let vanished = cause.kind() == io::ErrorKind::NotFound && !cx.once;
                 if !vanished {
                     self.report_error(&pending.path, &cause);
+                } else if let StartAt::Position(position) = &pending.start {
+                    self.queue_copy(position, cx);
                 }
             }
         }
         Some(self.open.is_some())
+    }
+
+    /// Continues in the copy of a file that was compressed while it was closed.
+    fn queue_copy(&mut self, position: &FilePosition, cx: &TailContext<'_>) {
+        if position.until.is_some() {
+            return;
+        }
+        cx.owners.remember(position);
+        let located = resume::locate(position, &self.target.path, &cx.known_paths);
+        if located.exact && located.files[0].path != self.target.path {
+            self.files = located.files;
+            if self.is_renamed() {
+                self.files.truncate(1);
+            }
+        }
     }
 
     /// Continues at a position up to which the same content was already read, in this file or another.
@@ -1024,10 +1042,12 @@ impl Tail {
         &mut self,
         cx: &TailContext<'_>,
     ) -> Option<(PartitionSender, Position)> {
-        let start = self.open.as_ref()?.position.to_lazy();
-        if self.sender.is_some() || self.target.tracks_streams {
+        if self.sender.is_some() || self.saved.is_some() || self.target.tracks_streams {
             return None;
         }
+        let position = &mut self.open.as_mut()?.position;
+        (position.at, position.size) = (unix_now(), 0);
+        let start = position.to_lazy();
         self.format = Some(Framing::Lines(Default::default()));
         self.ensure_sender(cx);
         self.format = None;
@@ -1263,6 +1283,16 @@ impl Tail {
         !self.files.is_empty()
     }
 
+    /// The file that was open last.
+    pub(super) fn last_file(&self) -> Option<FileId> {
+        self.file
+    }
+
+    /// Whether the tail has finished a file and not opened the next.
+    pub(super) fn is_between_files(&self) -> bool {
+        self.file.is_some() && self.open.is_none() && self.closed.is_none()
+    }
+
     /// The fingerprint of the file that was read last.
     pub(super) fn fingerprint(&self) -> Option<Fingerprint> {
         self.position.as_ref().map(|position| position.fingerprint)
@@ -1395,7 +1425,8 @@ impl Tail {
         if open.is_final {
             return Ok(self.end(cx));
         }
-        let idle = unix_now().saturating_sub(open.file.modified());
+        let [_, changed] = change_times(&*open.file.metadata()?);
+        let idle = unix_now().saturating_sub(changed);
         let is_removed = open.file.metadata()?.nlink() == 0;
         let timed_out = self.role == TailRole::Renamed && idle >= RENAMED_IDLE_TIMEOUT.as_nanos() as i64;
         open.is_final = cx.once || open.file.needs_decoding() || is_removed || timed_out;
@@ -1465,6 +1496,16 @@ impl Tail {
             });
         }
         false
+    }
+
+    /// Whether the file to reopen is neither in its directory nor at a known path.
+    pub(super) fn has_lost_file(&self) -> bool {
+        let Some(PendingFile { path, start: StartAt::Position(_), id: Some(id) }) = self.files.front() else {
+            return false;
+        };
+        !self.target.tracks_streams
+            && FileId::from_path(path) != Some(*id)
+            && resume::path_of(*id, &self.target.path, &self.known_paths).is_none()
     }
 
     /// Whether the next step opens a file.

@@ -98,6 +98,18 @@ impl Mcpp {
         self
     }
 
+    /// Limits the number of file descriptors.
+    pub fn max_open_files(self, limit: u32) -> Mcpp {
+        let mut command = Command::new("prlimit");
+        command
+            .arg(format!("--nofile={limit}"))
+            .arg(self.command.get_program())
+            .args(self.command.get_args());
+        command.env_clear().envs(self.command.get_envs().filter_map(|(key, value)| Some((key, value?))));
+        command.current_dir(self.command.get_current_dir().unwrap_or(Path::new(".")));
+        Mcpp { command, ..self }
+    }
+
     /// Aborts the process on the `count`-th hit of a failpoint.
     pub fn failpoint(self, point: &str, count: u32) -> Mcpp {
         require_failpoints();

@@ -17,7 +17,7 @@ use super::super::tail::{self, Tail};
 use super::super::text_file::TextFile;
 use super::super::{dir_index, resume, rotated_files, unwritten_zeros};
 use super::{FileServer, FileTarget, MAX_RENAMED_FILES, SlotState, TailContext, TailSlot};
-use crate::event::Nanos;
+use crate::event::{Nanos, SECOND, unix_now};
 
 /// How long the position of a removed file is kept after its partition ends, because sinks may still be delivering its
 /// events.
@@ -41,12 +41,15 @@ const MAX_CHANGED_PATHS: usize = 1000;
 /// Number of scans that index all paths after a rename. A single scan may miss a file that is being moved.
 const LISTINGS: u8 = 3;
 
+/// How long a compressed file without content counts as being written.
+const FIRST_BLOCK_TIMEOUT: Nanos = 5 * SECOND;
+
 /// Discovery state of a source.
 #[derive(Default)]
 pub(super) struct Discovery {
     /// Skip the existing content of files that have no saved position at startup.
     from_now: bool,
-    /// Time of the previous run's last read, if any.
+    /// Time of the previous run's last read or, failing that, its start.
     last_run: Option<Nanos>,
     /// Paths with saved positions.
     saved: HashSet<PathBuf>,
@@ -62,6 +65,8 @@ pub(super) struct Discovery {
     forced_scan: Option<Instant>,
     /// Remaining scans that index all paths, to find files moved to other directories.
     listings: u8,
+    /// Earliest time at which a missing file causes all paths to be indexed again.
+    next_index: Option<Instant>,
     /// End time, by key, of partitions whose files were removed.
     removed: HashMap<String, Instant>,
 }
@@ -124,13 +129,15 @@ struct FingerprintIndex {
     lengths: HashSet<usize>,
     /// Number of indexed tails.
     indexed: usize,
+    /// A tail that is left out.
+    except: Option<usize>,
 }
 
 impl FingerprintIndex {
     /// Whether compressed content that starts with `head` is a copy of one of the logs.
     fn has_original(&mut self, slots: &[TailSlot], head: &[u8]) -> bool {
         for (at, slot) in slots.iter().enumerate().skip(self.indexed) {
-            if let Some(fingerprint) = slot.tail.fingerprint() {
+            if let Some(fingerprint) = slot.tail.fingerprint().filter(|_| self.except != Some(at)) {
                 self.lengths.insert(fingerprint.len());
                 self.tails.entry(fingerprint).or_default().push(at);
             }
@@ -147,6 +154,7 @@ impl FileServer {
         let keys = cx.sender.unclaimed();
         let saved_position = |key: &String| serde_json::from_value::<FilePosition>(cx.sender.peek(key)?).ok();
         self.discovery.from_now = from_now;
+        self.discovery.last_run = from_now.then(|| cx.sender.record_start()).flatten();
         for position in keys.iter().filter_map(saved_position) {
             self.discovery.last_run = self.discovery.last_run.max(Some(position.at));
             self.discovery.saved.insert(position.path);
@@ -360,7 +368,28 @@ impl FileServer {
             return false;
         }
         let head = unwritten_zeros::head(&mut file, FINGERPRINT_LEN).unwrap_or_default();
-        !head.is_empty() && fingerprints.has_original(&self.tails, &head)
+        if head.is_empty() {
+            // The compressor has created the file, but not written its first block.
+            return self.discovery.started
+                && unix_now().saturating_sub(file.modified()) < FIRST_BLOCK_TIMEOUT;
+        }
+        fingerprints.has_original(&self.tails, &head)
+    }
+
+    /// Whether a rotation has replaced the compressed file of tail `at` with a copy of a log that is still being read.
+    pub(super) fn waits_for_original(&self, at: usize, cx: &TailContext<'_>) -> bool {
+        let tail = &self.tails[at].tail;
+        let path = &tail.target.path;
+        !cx.once
+            && tail.is_between_files()
+            && rotated_files::uncompressed_path(path).is_some()
+            && FileId::from_path(path)
+                .is_some_and(|id| Some(id) != tail.last_file() && cx.owners.owner(id).is_none())
+            && self.is_compressed_copy(
+                path,
+                &mut FingerprintIndex { except: Some(at), ..FingerprintIndex::default() },
+                cx,
+            )
     }
 
     fn open(&mut self, target: FileTarget, metadata: Option<&fs::Metadata>, cx: &TailContext<'_>) {
@@ -470,9 +499,28 @@ impl FileServer {
         self.unpinned.len()
     }
 
+    /// At shutdown, saves the positions of renamed files, so that the next run reads their late writes.
+    pub(super) fn save_renamed(&mut self, cx: &TailContext<'_>) {
+        for &at in &self.unpinned {
+            let slot = &mut self.tails[at];
+            if !slot.has_ended() && !slot.tail.is_open() && !slot.tail.target.tracks_streams {
+                slot.tail.pin(cx);
+            }
+        }
+    }
+
     fn pin(&mut self, at: usize, cx: &TailContext<'_>) {
         self.tails[at].tail.pin(cx);
         self.wake(at);
+    }
+
+    /// Indexes all paths if the closed file of tail `at` may have moved to another directory.
+    pub(super) fn locate_closed(&mut self, at: usize, cx: &TailContext<'_>) {
+        let begun = Instant::now();
+        if self.discovery.next_index.is_none_or(|due| begun >= due) && self.tails[at].tail.has_lost_file() {
+            cx.known_paths.refresh(&self.provider.paths());
+            self.discovery.next_index = Some(begun + begun.elapsed() * SCAN_INTERVAL_FACTOR);
+        }
     }
 
     /// Pins renamed files found in other directories, and closes the others if there are too many.
