@@ -1288,9 +1288,9 @@ impl Tail {
         self.file
     }
 
-    /// Whether the tail has finished a file and not opened the next.
-    pub(super) fn is_between_files(&self) -> bool {
-        self.file.is_some() && self.open.is_none() && self.closed.is_none()
+    /// Whether the next step may move on to another file.
+    pub(super) fn may_switch_files(&self) -> bool {
+        self.file.is_some() && !self.is_renamed() && (self.open.is_none() || !self.read_since_eof)
     }
 
     /// The fingerprint of the file that was read last.

@@ -381,7 +381,7 @@ impl FileServer {
         let tail = &self.tails[at].tail;
         let path = &tail.target.path;
         !cx.once
-            && tail.is_between_files()
+            && tail.may_switch_files()
             && rotated_files::uncompressed_path(path).is_some()
             && FileId::from_path(path)
                 .is_some_and(|id| Some(id) != tail.last_file() && cx.owners.owner(id).is_none())

@@ -79,7 +79,7 @@ fn a_renamed_file_is_drained_before_its_successor() {
     run.wait_for(&["one", "late", "later", "two", "three"]);
     let seen = run.stop();
     assert_eq!(seqs(&seen), [1, 2, 3, 4, 5]);
-    assert_eq!(seen.opened, 1);
+    assert_eq!(seen.opened, 2, "the log, and at shutdown the renamed file");
 }
 
 #[test]
