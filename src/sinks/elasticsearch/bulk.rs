@@ -114,10 +114,12 @@ struct FailureReason<'a> {
 
 /// Prefixes of `TYPE: REASON` for status 400 rejections caused by index or cluster state. Elasticsearch and OpenSearch
 /// use the same texts.
-const STATE_ERRORS: [&str; 8] = [
+const STATE_ERRORS: [&str; 9] = [
     "index_closed_exception: ",
     // The index cannot be created: the shard limit is reached, or its template has invalid settings.
     "validation_exception: ",
+    // The shard limit, as some clusters report it.
+    "illegal_argument_exception: Validation Failed: 1: this action would add ",
     // The index requires a routing value for each document.
     "routing_missing_exception: ",
     "illegal_argument_exception: no write index is defined for alias [",
@@ -357,6 +359,12 @@ mod tests {
             let reported = format!("http://a answered 400 for a document: {kind}: {reason}");
             assert_eq!(rejected(400, kind, reason), Err(RequestError::Denied { reason: reported }));
         }
+        let limit = "Validation Failed: 1: this action would add [10] total shards, but this cluster currently has \
+                       [2402]/[2000] maximum shards open;";
+        assert!(matches!(
+            rejected(400, "illegal_argument_exception", limit),
+            Err(RequestError::Denied { .. })
+        ));
         // A document may quote the same words.
         let quoted = "failed to parse field [a]: no write index is defined for alias [a]";
         assert!(matches!(rejected(400, "mapper_parsing_exception", quoted), Ok(SinkResponse::Each { .. })));
