@@ -233,7 +233,7 @@ impl PartitionState {
         let restored_latest = find("latest").and_then(serde_json::Value::as_i64).unwrap_or(NO_TIME);
         let watermark = find("reading").map(PartitionWatermark::restore).unwrap_or_default();
         let mut epoch = 0;
-        let is_stream = matches!(batch.partition.identity, Identity::Stream);
+        let is_stream = matches!(batch.partition.identity, Identity::Stream | Identity::Content);
         let unreplayable = is_stream && opened.saved.is_none() && opened.start.is_null();
         let checkpointed = shared.saves_positions && !unreplayable;
         let mut pending_delta = None::<Arc<PartitionDelta>>;

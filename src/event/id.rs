@@ -1,7 +1,7 @@
 //! Event ids: stable 128-bit hashes of an event's origin and position.
 //!
 //! An id never depends on the text, read time, batching or reader, so an event replayed after a restart keeps its id.
-//! The exception is named standard input, which has no positions and uses a hash of the text up to the event instead.
+//! The exception is named standard input, which has no positions and uses a hash of the text up to the event's end.
 //!
 //! Version 1 is XXH3-128 over these little-endian inputs: `b"mcpp1"`, the origin's seed (16 bytes), stream (1), engine
 //! time or 0 (8), position (8), records joined (4), index (4). If a record carries an id, that id is the seed, and the
@@ -30,7 +30,7 @@ impl EventId {
         input[5..21].copy_from_slice(&seed.to_le_bytes());
         let time = match batch.partition.identity {
             Identity::Container => row.engine_time,
-            Identity::File | Identity::Stream | Identity::Record => 0,
+            Identity::File | Identity::Stream | Identity::Content | Identity::Record => 0,
         };
         input[21] = row.stream as u8;
         input[22..30].copy_from_slice(&time.to_le_bytes());

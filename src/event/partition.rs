@@ -76,6 +76,8 @@ pub enum Identity {
     File,
     /// A stream that cannot be read again: (origin of the run, seq).
     Stream,
+    /// A named stream that cannot be read again: (name, hash of the text up to the record's end).
+    Content,
     /// A record that carries an id. Each record has its own seed, which is that id.
     Record,
 }

@@ -1,8 +1,8 @@
 //! `stdin`: reads standard input to its end.
 //!
 //! * Input cannot be replayed, so a kill loses undelivered events. `run` warns about this at startup.
-//! * With `id`, event ids derive from it and from the text up to the end of the line. The same input gets the same ids,
-//!   and different input gets different ones.
+//! * With `id`, event ids derive from it and from the text up to the end of the record. The same input gets the same
+//!   ids, and different input gets different ones.
 //! * Without `id`, event ids derive from a random per-run seed and the line number.
 
 use std::hash::{BuildHasher, RandomState};
@@ -315,7 +315,7 @@ impl Stdin {
         let partition = PartitionId {
             key: "stdin".to_owned(),
             name: "stdin".to_owned(),
-            identity: Identity::Stream,
+            identity: if self.id.is_some() { Identity::Content } else { Identity::Stream },
             origin: SharedOrigin::new(origin),
         };
         let decoder =

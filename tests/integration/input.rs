@@ -805,3 +805,22 @@ fn archives_are_refused_with_the_command_that_unpacks_them() {
         assert_messages(&both.json(), &["BZh9 is text"]);
     }
 }
+
+#[test]
+fn id_of_a_record_from_named_stdin_covers_all_of_its_lines() {
+    let dir = test_dir();
+    let text = "sources: { in: { stdin: { id: x } } }\nstages: [ { parse: auto } ]\n\
+                sinks: { out: { console: { format: '{id}' } } }\n";
+    let pipeline = write_file(dir.path(), "app.yaml", text);
+    let id = |frames: usize, error: &str| {
+        let frames = "  File \"a.py\", line 1\n".repeat(frames);
+        let input = format!("ERROR boom\nTraceback (most recent call last):\n{frames}ValueError: {error}\n");
+        let done = mcpp(["run", "--once", &pipeline]).stdin(input).output().assert_code(0);
+        done.text().lines().last().unwrap().to_owned()
+    };
+    // The longer record spans several reads.
+    for frames in [1, 10_000] {
+        assert_eq!(id(frames, "a"), id(frames, "a"));
+        assert_ne!(id(frames, "a"), id(frames, "b"));
+    }
+}

@@ -2,6 +2,7 @@
 //!
 //! * A record's position is a chained hash of its text and all earlier records. Repeated lines get distinct ids,
 //!   identical input gets identical ids, and two inputs diverge at their first difference.
+//! * `parse` gives a multi-line record the position of its last line, which covers all of its text.
 //! * The hash includes the engine time and the origin, which container engines write next to the text.
 
 use std::any::Any;

@@ -173,7 +173,7 @@ impl Decoder for LineDecoder {
                 }
             }
             let position = match batch.partition.identity {
-                Identity::Stream | Identity::Record => seq,
+                Identity::Stream | Identity::Content | Identity::Record => seq,
                 Identity::File | Identity::Container => batch.offset + at as u64,
             };
             let mut row =

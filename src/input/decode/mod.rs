@@ -145,7 +145,7 @@ fn record_position(batch: &Batch, at: usize, ordinal: u64, seq: u64) -> u64 {
     match batch.partition.identity {
         Identity::Container => ordinal,
         Identity::File => batch.offset + at as u64,
-        Identity::Stream | Identity::Record => seq,
+        Identity::Stream | Identity::Content | Identity::Record => seq,
     }
 }
 

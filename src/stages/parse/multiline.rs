@@ -24,8 +24,8 @@ use super::settings::{Multiline, ParseFormat};
 use super::state::{MAX_SLOTS, OpenRecordState, ParseState, StreamState, origin_hash};
 use super::{Parse, formats};
 use crate::event::{
-    Batch, Cell, Column, DropReason, Field, FlushReason, Levels, Nanos, OutputStream, Row, RowFlags,
-    SharedOrigin, Span, Text, escape,
+    Batch, Cell, Column, DropReason, Field, FlushReason, Identity, Levels, Nanos, OutputStream, Row,
+    RowFlags, SharedOrigin, Span, Text, escape,
 };
 use crate::event::{NO_TIME, SECOND};
 use crate::lexer::ansi::{self, ESC};
@@ -306,6 +306,13 @@ impl<'a> MultilineBatch<'a> {
             open.hint = LineHint::None;
             open.bytes += row.raw.len() + 1;
             open.records += row.records.max(1);
+            if self.batch.partition.identity == Identity::Content {
+                // Only the last line's hash covers the whole record.
+                match &mut open.buffered {
+                    Some(buffered) => buffered.position = row.position,
+                    None => open.row.position = row.position,
+                }
+            }
             open.last_time = if time == NO_TIME { open.last_time } else { time };
             if row.flags.has(RowFlags::TRUNCATED) {
                 open.row.flags.set(RowFlags::TRUNCATED);
