@@ -41,7 +41,7 @@ pub fn add(value: &str, is_secret: bool) {
 }
 
 /// Parts of a URL that look like tokens, such as those of a webhook. Host and ordinary path segments stay readable.
-fn tokens(address: &str) -> impl Iterator<Item = &str> {
+pub fn tokens(address: &str) -> impl Iterator<Item = &str> {
     let (_, rest) = address.split_once("://").unwrap_or_default();
     let is_token = |part: &&str| {
         let mixed = part.contains(|c: char| c.is_ascii_digit()) && part.contains(|c: char| c.is_alphabetic());

@@ -152,6 +152,7 @@ impl HttpClient {
         if let Some(password) = &endpoint.password {
             secrets.add(&password.0);
         }
+        secrets.add_path_tokens(endpoint.url.as_str());
         for (name, value) in endpoint.url.query_pairs() {
             secrets.add_parameter(&name, &value);
         }
@@ -174,10 +175,12 @@ impl HttpClient {
         format!("{}{}", &text[..path], self.secrets.mask(&text[path..]))
     }
 
-    /// Masks variable values in the path and query of the `url` setting. The host is not masked, nor is the path if the
-    /// whole URL is one variable.
+    /// Masks variable values in the path and query of the `url` setting, and tokens next to its fields. The host is not
+    /// masked, nor are ordinary path segments if the whole URL is one variable.
     pub fn mask_path(&mut self, url: &str, settings: &Settings<'_>) {
-        Arc::make_mut(&mut self.secrets).add_expanded(url, path_start(url), settings, &["url"]);
+        let secrets = Arc::make_mut(&mut self.secrets);
+        secrets.add_path_tokens(url);
+        secrets.add_expanded(url, path_start(url), settings, &["url"]);
     }
 
     /// Starts a request with the credentials attached.

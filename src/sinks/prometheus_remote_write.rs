@@ -133,7 +133,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let mut labels = BTreeMap::from([("instance".to_owned(), host), ("job".to_owned(), "mcpp".to_owned())]);
     labels.extend(settings.labels);
     let writer = SampleWriter {
-        display_url: endpoint.display_url(),
+        display_url: client.display_url(&endpoint.url),
         url: endpoint.url,
         client,
         every: settings.every.0,

@@ -200,6 +200,22 @@ fn without_a_data_directory_a_dead_letter_in_the_log_holds_no_secret() {
 }
 
 #[test]
+fn literal_token_in_a_path_reaches_no_message_or_dead_letter() {
+    const TOKEN: &str = "literal1234567890";
+    let web = MockServer::start(|request| HttpReply::Full(400, vec![], request.path.clone().into_bytes()));
+    let dir = test_dir();
+    for (kind, rest) in
+        [("http", ""), ("http", "/{deployment}"), ("http", "-{deployment}"), ("loki", ""), ("otlp", "")]
+    {
+        let done = run(dir.path(), &format!("{kind}: {{ url: '{}/services/{TOKEN}{rest}' }}", web.url()), "");
+        assert!(web.requests().last().unwrap().path.contains(TOKEN));
+        let shown =
+            fs::read_to_string(dir.path().join("data/app/dead-letters/out.ndjson")).unwrap() + &done.stderr;
+        assert!(shown.contains("/services/***") && !shown.contains(TOKEN), "{kind} {rest}: {shown}");
+    }
+}
+
+#[test]
 fn data_directory_is_private_to_its_owner() {
     let (web, dir) = (MockServer::start(|_| HttpReply::status(400)), test_dir());
     let sink = format!("http: {{ url: '{}' }}", web.url());

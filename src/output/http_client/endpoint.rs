@@ -1,11 +1,10 @@
-//! Destination URLs: parsing, validation and display without secrets.
+//! Destination URLs: parsing, validation and percent-encoding.
 
 use std::ops::Range;
 
 use reqwest::header::{AUTHORIZATION, HeaderName, HeaderValue};
 use reqwest::{Proxy, Url};
 
-use crate::config::http_defaults::display_url;
 use crate::config::{Diags, Settings};
 
 use super::settings::{MaskedText, basic};
@@ -31,11 +30,6 @@ impl EndpointAddress {
                 None
             }
         }
-    }
-
-    /// The URL for messages, without secrets.
-    pub fn display_url(&self) -> String {
-        display_url(&self.url)
     }
 }
 

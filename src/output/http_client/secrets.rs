@@ -1,6 +1,6 @@
 //! Masks a sink's secrets in the responses of its destination.
 //!
-//! * Secrets are credentials, URL queries, and `${…}` values in headers, even if a field follows them.
+//! * Secrets are credentials, URL queries, path tokens, and `${…}` values in headers, even if a field follows them.
 //! * A server may echo a secret verbatim, percent-encoded or JSON-escaped; all three forms are masked.
 //!
 //! [`secret_masking`] masks long variable values in all of the program's text. This module also masks short and literal
@@ -10,7 +10,7 @@ use std::fmt;
 
 use crate::config::{Settings, secret_masking};
 
-use super::endpoint::escape_into;
+use super::endpoint::{escape_into, unescape};
 
 /// Shorter values would match parts of ordinary words.
 const MIN_SECRET_LEN: usize = 4;
@@ -99,6 +99,15 @@ impl ResponseSecrets {
                     self.add(word);
                 }
             }
+        }
+    }
+
+    /// Adds the parts of a URL's path that look like tokens. The URL may contain fields in braces.
+    pub fn add_path_tokens(&mut self, url: &str) {
+        let url = url.split('?').next().unwrap_or_default().replace(['{', '}'], "/");
+        for token in secret_masking::tokens(&url) {
+            self.add(token);
+            self.add(&String::from_utf8_lossy(&unescape(token)));
         }
     }
 

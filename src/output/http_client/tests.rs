@@ -156,7 +156,7 @@ fn addresses_are_read_and_shown_without_secrets() {
     let mut diags = Diags::default();
     let endpoint =
         EndpointAddress::parse("https://me:p%40ss@host:8443/a/?key=secret", 0..1, &mut diags).unwrap();
-    assert_eq!(endpoint.display_url(), "https://host:8443/a");
+    assert_eq!(http_defaults::display_url(&endpoint.url), "https://host:8443/a");
     assert_eq!(endpoint.url.as_str(), "https://host:8443/a/?key=secret");
     assert_eq!(endpoint.credentials.unwrap().1, "Basic bWU6cEBzcw==");
     for wrong in [

@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 use reqwest::{Method, Url};
 use serde_json::Value;
 
-use crate::config::http_defaults;
 use crate::output::http_client::{EndpointAddress, HttpClient, HttpResponse};
 use crate::output::network_sink::RequestError;
 
@@ -162,7 +161,7 @@ impl Cluster {
         for _ in 0..self.size() {
             let since = Instant::now();
             let Some(url) = self.select_node(since) else { break };
-            let to = http_defaults::display_url(&url);
+            let to = self.client.display_url(&url);
             let request = build(self.client.request(method.clone(), join(&url, path)));
             let mut guard = NodeRequest { cluster: self, url: url.clone(), since, responded: false };
             match self.client.send(request, &to, max_bytes).await {
