@@ -25,9 +25,6 @@ const MAX_FILE_SIZE: u64 = 1 << 20;
 /// Shortest value that is masked inside longer text. Shorter ones would match everywhere.
 const MIN_MASKED_LEN: usize = 3;
 
-/// Values under this key are credentials and are never treated as templates.
-const HEADERS: &str = "headers";
-
 /// Substrings of variable names that indicate a secret. Every `${file:…}` counts as one.
 const SECRET_NAMES: [&str; 8] = ["AUTH", "CREDENTIAL", "KEY", "PASS", "PWD", "SECRET", "TOKEN", "FILE:"];
 
@@ -110,7 +107,7 @@ pub fn expand(
     diags: &mut Diags,
 ) {
     let mut expander = Expander { dir, variables, secrets, diags, texts: SettingTexts::new() };
-    expander.expand_node(node, false);
+    expander.expand_node(node, "", false);
     variables::set_file_texts(expander.texts);
 }
 
@@ -132,13 +129,16 @@ struct Expander<'a> {
 }
 
 impl Expander<'_> {
-    /// `is_secret`: values in this node are credentials, never templates.
-    fn expand_node(&mut self, node: &mut Node, is_secret: bool) {
+    /// `name` is the node's key. `is_secret`: values in this node are credentials, never templates.
+    fn expand_node(&mut self, node: &mut Node, name: &str, is_secret: bool) {
         match &mut node.value {
-            NodeValue::List(items) => items.iter_mut().for_each(|item| self.expand_node(item, is_secret)),
+            NodeValue::List(items) => {
+                items.iter_mut().for_each(|item| self.expand_node(item, name, is_secret))
+            }
             NodeValue::Map(entries) => {
                 for (key, _, value) in entries {
-                    self.expand_node(value, is_secret || key == HEADERS);
+                    let has_credentials = matches!((name, key.as_str()), (_, "headers") | ("http", "body"));
+                    self.expand_node(value, key, is_secret || has_credentials);
                 }
             }
             NodeValue::Text { text, offsets } if text.contains("${") => {
@@ -148,7 +148,10 @@ impl Expander<'_> {
                     self.secrets.ranges.push(node.range.clone());
                 }
                 self.register_secrets(&pieces, is_secret);
-                address::escape(&mut pieces);
+                match &mut pieces[..] {
+                    [whole] if name == "url" && !is_secret => address::escape_credentials(whole),
+                    pieces => address::escape(pieces),
+                }
                 self.register_secrets(&pieces, is_secret);
                 let values = self.value_ranges(&pieces, is_secret);
                 let text: String = pieces.iter().map(|piece| piece.text.as_str()).collect();

@@ -23,6 +23,10 @@ const STARS: &str = "***";
 /// Authorization schemes that precede credentials.
 const SCHEMES: [&str; 2] = ["Bearer ", "Basic "];
 
+/// Substrings that mark a header or parameter name as a credential.
+const CREDENTIALS: [&str; 9] =
+    ["auth", "cookie", "credential", "key", "pass", "secret", "session", "signature", "token"];
+
 static VALUES: RwLock<Vec<String>> = RwLock::new(Vec::new());
 
 /// Registers a value to be masked. Short values are masked as separate words only, and only if they are known to be secret.
@@ -38,6 +42,12 @@ pub fn add(value: &str, is_secret: bool) {
     }
     // Longest first: one value may contain another.
     values.sort_by_key(|value| std::cmp::Reverse(value.len()));
+}
+
+/// Whether a header or parameter of this name holds credentials.
+pub fn is_credential(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    name == "sig" || CREDENTIALS.iter().any(|part| name.contains(part))
 }
 
 /// Parts of a URL that look like tokens, such as those of a webhook. Host and ordinary path segments stay readable.

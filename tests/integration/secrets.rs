@@ -117,6 +117,26 @@ fn variable_is_a_template_if_it_is_the_whole_setting() {
 }
 
 #[test]
+fn secret_that_is_a_whole_body_value_or_in_a_whole_url_is_no_template() {
+    const SECRET: &str = "front{message}back9";
+    let (web, dir) = (MockServer::start(|_| HttpReply::status(400)), test_dir());
+    let send = |sink: &str, value: &str| {
+        let done = run(dir.path(), sink, value).assert_code(0);
+        let shown =
+            fs::read_to_string(dir.path().join("data/app/dead-letters/out.ndjson")).unwrap() + &done.stderr;
+        assert!(!shown.contains("front") && !shown.contains("back9"), "{shown}");
+        web.requests().pop().unwrap()
+    };
+    let sent = send(&format!("http: {{ url: '{}', body: {{ a: ['${{V}}'] }} }}", web.url()), SECRET);
+    assert_eq!(String::from_utf8_lossy(&sent.body), format!(r#"{{"a":["{SECRET}"]}}"#));
+    let whole = "http: { url: '${V}' }";
+    let sent = send(whole, &format!("{}/{{deployment}}?token={SECRET}&key=a-{{deployment}}", web.url()));
+    assert_eq!(decoded(&sent.path), format!("/box?token={SECRET}&key=a-box"));
+    let sent = send(whole, &format!("http://me:{SECRET}@127.0.0.1:{}/in", web.port()));
+    assert_eq!(sent.header("authorization"), Some("Basic bWU6ZnJvbnR7bWVzc2FnZX1iYWNrOQ=="));
+}
+
+#[test]
 fn password_in_a_url_is_sent_unchanged() {
     let (web, dir) = (MockServer::start(|_| HttpReply::status(200)), test_dir());
     let sink = format!("http: {{ url: 'http://me:${{V}}@127.0.0.1:{}/in' }}", web.port());

@@ -3,8 +3,11 @@
 //! * A leading value is itself a URL, so only its braces are encoded: `${URL}/in`.
 //! * Existing percent-encoding (`%41`) is kept.
 //! * In user names, passwords and query parameters (`?key=${KEY}`) delimiters are encoded too.
+//! * A value that is the whole URL may name fields, except in its credentials.
 
 use super::TextPiece;
+use crate::config::secret_masking::is_credential;
+use crate::config::variables::is_template;
 
 /// Prefixes of URLs.
 const SCHEMES: [&str; 4] = ["http://", "https://", "socks5://", "socks5h://"];
@@ -41,11 +44,44 @@ pub(super) fn escape(pieces: &mut [TextPiece]) {
     }
 }
 
+/// Encodes the braces in the credentials of a value that is a whole URL, so that they name no field.
+pub(super) fn escape_credentials(url: &mut TextPiece) {
+    if url.variable.is_none() || !is_template(&url.text) {
+        return;
+    }
+    let Some((scheme, rest)) = url.text.split_once("://") else { return };
+    let authority = rest.split(['/', '?']).next().unwrap_or_default();
+    let (user, rest) = rest.split_at(authority.rfind('@').unwrap_or(0));
+    let mut text = format!("{scheme}://{}", escape_braces(user));
+    for part in rest.split_inclusive(['?', '&']) {
+        match part.split_once('=') {
+            Some((name, value)) if is_credential(name) && has_brace_in_word(value) => {
+                text += &escape_braces(part)
+            }
+            _ => text += part,
+        }
+    }
+    url.offsets.resize(text.len(), url.offsets[0]);
+    url.text = text;
+}
+
+/// Distinguishes a generated secret, `a7{x}9b`, from a template such as `mcp-{deployment}`.
+fn has_brace_in_word(value: &str) -> bool {
+    value
+        .as_bytes()
+        .windows(2)
+        .any(|pair| matches!(pair, [byte, b'{'] | [b'}', byte] if byte.is_ascii_alphanumeric()))
+}
+
+fn escape_braces(text: &str) -> String {
+    text.replace('{', "%7B").replace('}', "%7D")
+}
+
 /// Encodes a value for its position between `before` and `after`.
 fn escaped(before: &str, value: &str, after: &str) -> String {
     let Some((_, before)) = before.split_once("://") else {
         // Braces are invalid in URLs, and would name a field here.
-        return value.replace('{', "%7B").replace('}', "%7D");
+        return escape_braces(value);
     };
     if before.contains('?') {
         return percent_encode(value, if before.ends_with('=') { PARAMETER } else { QUERY });

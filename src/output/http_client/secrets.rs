@@ -8,7 +8,8 @@
 
 use std::fmt;
 
-use crate::config::{Settings, secret_masking};
+use crate::config::Settings;
+use crate::config::secret_masking::{self, is_credential};
 
 use super::endpoint::{escape_into, unescape};
 
@@ -17,10 +18,6 @@ const MIN_SECRET_LEN: usize = 4;
 
 /// Replacement for a secret.
 const MASK: &str = "***";
-
-/// Substrings that mark a header or parameter name as a credential.
-const CREDENTIALS: [&str; 9] =
-    ["auth", "cookie", "credential", "key", "pass", "secret", "session", "signature", "token"];
 
 /// Authentication scheme names, which are not secret.
 const SCHEMES: [&str; 5] = ["apikey", "basic", "bearer", "digest", "token"];
@@ -36,12 +33,6 @@ impl fmt::Debug for ResponseSecrets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Secrets({} forms)", self.forms.len())
     }
-}
-
-/// Whether a header or parameter of this name holds credentials.
-fn is_credential(name: &str) -> bool {
-    let name = name.to_ascii_lowercase();
-    name == "sig" || CREDENTIALS.iter().any(|part| name.contains(part))
 }
 
 impl ResponseSecrets {
