@@ -5,7 +5,7 @@
 //! * A request counts as stored only after a 2xx response has been read completely.
 //! * Events whose fields produce different URLs or headers form different groups.
 //! * A retry keeps its `Idempotency-Key`. A 409 response to a retry means that the server is still processing an
-//!   earlier attempt, so retries continue until a final response.
+//!   earlier attempt, so retries continue until a final response or for five minutes.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
@@ -16,7 +16,7 @@ use reqwest::{Method as Verb, Url};
 
 use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
-use crate::event::{BoxFuture, Field, FieldDemand, Schema};
+use crate::event::{BoxFuture, Field, FieldDemand, Nanos, Schema, unix_now};
 
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::{
@@ -33,6 +33,24 @@ mod target;
 use body::BodyTemplate;
 use target::{TargetValues, UrlTemplate, write_group};
 
+/// How long a request may get 409 responses before the conflict counts as permanent.
+const MAX_CONFLICT_WAIT: Nanos = 300 * 1_000_000_000;
+
+/// Phrases in a 409 response that refer to an unfinished request, in lower case and without separators.
+const IN_PROGRESS_PHRASES: [&str; 11] = [
+    "alreadyprocessing",
+    "beingprocessed",
+    "concurrent",
+    "currentlyprocessing",
+    "idempoten",
+    "inflight",
+    "inprogress",
+    "outstanding",
+    "retrylater",
+    "stillprocessing",
+    "tryagain",
+];
+
 /// Registry entry for this sink.
 pub const KIND: SinkKind = SinkKind {
     name: "http",
@@ -42,8 +60,8 @@ pub const KIND: SinkKind = SinkKind {
 };
 
 /// Sends events as JSON to an HTTP server. A 2xx response means stored. 408, 425, 429 and 5xx are retried, honouring
-/// `Retry-After`, as is a 409 for a retry that the server is still processing. 401, 403, 404, 415 and redirects pause
-/// delivery and are logged. Events rejected with any other status become dead letters.
+/// `Retry-After`, as is a 409 for a retry that the server is still processing, for up to five minutes. 401, 403, 404,
+/// 415 and redirects pause delivery and are logged. Events rejected with any other status become dead letters.
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct HttpSettings {
@@ -294,8 +312,9 @@ fn escape_header_value(value: &[u8], out: &mut Vec<u8>) {
 }
 
 /// Idempotency keys of requests that the server may still be processing, because they have had no final response.
+/// Each has the time of its first 409 response.
 #[derive(Debug, Default)]
-struct UnansweredKeys(Mutex<VecDeque<u128>>);
+struct UnansweredKeys(Mutex<VecDeque<(u128, Option<Nanos>)>>);
 
 impl UnansweredKeys {
     /// Maximum keys remembered. The limit evicts keys of requests that are never retried because their events were
@@ -305,9 +324,9 @@ impl UnansweredKeys {
     /// Records an attempt; returns whether it is a retry.
     fn begin(&self, key: u128) -> bool {
         let mut keys = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_repeated = keys.contains(&key);
+        let is_repeated = keys.iter().any(|(known, _)| *known == key);
         if !is_repeated {
-            keys.push_back(key);
+            keys.push_back((key, None));
             if keys.len() > Self::MAX_KEYS {
                 keys.pop_front();
             }
@@ -315,9 +334,16 @@ impl UnansweredKeys {
         is_repeated
     }
 
+    /// Records a conflict, which began at `since` unless it is already known. Returns whether it may still resolve.
+    fn may_wait(&self, key: u128, since: Nanos, now: Nanos) -> bool {
+        let mut keys = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = keys.iter_mut().find(|(known, _)| *known == key);
+        now - known.map_or(since, |(_, first)| *first.get_or_insert(since)) < MAX_CONFLICT_WAIT
+    }
+
     /// Removes a key after a final response.
     fn end(&self, key: u128) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|known| *known != key);
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|(known, _)| *known != key);
     }
 }
 
@@ -364,6 +390,9 @@ impl HttpSink {
         let (url, headers) = self.url_and_headers(request)?;
         let key = request.id();
         let is_repeated = self.unanswered.begin(key);
+        let now = unix_now();
+        // The halves of a split request have new keys, but must not restart the wait.
+        let since = request.first_attempt_at.filter(|_| !is_repeated).unwrap_or(now);
         let request = self
             .client
             .request(self.method.clone(), url)
@@ -371,7 +400,7 @@ impl HttpSink {
             .header("Idempotency-Key", format!("{key:032x}"))
             .body(request.body().clone());
         let reply = self.client.send(request, &self.display_url, SHORT_RESPONSE_LIMIT).await?;
-        let result = match in_progress(&reply, is_repeated) {
+        let result = match in_progress(&reply, is_repeated) && self.unanswered.may_wait(key, since, now) {
             true => {
                 let (to, status, excerpt) = (&self.display_url, reply.status, reply.body_excerpt());
                 let reason = format!(
@@ -392,10 +421,15 @@ impl HttpSink {
 }
 
 /// Whether the response means that an earlier attempt of this request is still being processed, per section 2.6 of the
-/// draft "The Idempotency-Key HTTP Header Field". After a restart, only the response text reveals the earlier attempt.
+/// draft "The Idempotency-Key HTTP Header Field". After a restart, only the response reveals the earlier attempt.
 fn in_progress(reply: &HttpResponse, is_repeated: bool) -> bool {
-    reply.status.as_u16() == 409
-        && (is_repeated || reply.body_excerpt().to_ascii_lowercase().contains("idempoten"))
+    if reply.status.as_u16() != 409 {
+        return false;
+    }
+    let text = reply.body_excerpt().to_ascii_lowercase().replace([' ', '-', '_'], "");
+    is_repeated
+        || reply.retry_after().is_some()
+        || IN_PROGRESS_PHRASES.iter().any(|phrase| text.contains(phrase))
 }
 
 impl NetworkSink for HttpSink {

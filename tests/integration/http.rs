@@ -160,7 +160,15 @@ fn a_409_to_a_repeated_request_means_that_it_is_in_progress() {
     let conflict = |text: &str| HttpReply::Full(409, vec![], text.as_bytes().to_vec());
     let draft = r#"{"title":"A request is outstanding for this Idempotency-Key"}"#;
     // Vary the outcome of the first attempt; the second and third find it still in progress.
-    for first in [HttpReply::status(500), HttpReply::Hang, conflict(draft)] {
+    for first in [
+        HttpReply::status(500),
+        HttpReply::Hang,
+        // The earlier attempt was made by a killed process.
+        conflict(draft),
+        conflict("Conflict: request in progress"),
+        conflict(r#"{"code":"REQUEST_IN_FLIGHT"}"#),
+        HttpReply::Full(409, vec![("Retry-After", "0".to_owned())], vec![]),
+    ] {
         let (dir, answer) = (test_dir(), first.clone());
         let web = scripted_server(move |at, _| match at {
             0 => answer.clone(),

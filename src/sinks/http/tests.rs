@@ -149,3 +149,15 @@ fn invalid_settings_are_reported_with_their_location() {
         assert!(!findings[0].1.contains("secret"), "{findings:?}");
     }
 }
+
+#[test]
+fn conflict_becomes_permanent_after_the_maximum_wait() {
+    let keys = UnansweredKeys::default();
+    for (now, may_wait) in [(7, true), (MAX_CONFLICT_WAIT, true), (MAX_CONFLICT_WAIT + 7, false)] {
+        keys.begin(1);
+        assert_eq!(keys.may_wait(1, now, now), may_wait, "{now}");
+    }
+    // A half of that request.
+    keys.begin(2);
+    assert!(!keys.may_wait(2, 7, MAX_CONFLICT_WAIT + 8));
+}
