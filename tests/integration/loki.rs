@@ -340,3 +340,20 @@ fn check_connect_detects_structured_metadata_without_storing_entries() {
         }
     }
 }
+
+#[test]
+fn check_connect_reports_metadata_limits_without_storing_entries() {
+    let dir = test_dir();
+    for (config, entries, size, limits) in [
+        (true, 500, 2000, "500 pairs and 2000B"),
+        (true, 0, 2000, "2000B"),
+        (false, 128, 65536, "128 pairs and 65536 bytes"),
+        (false, 20, 0, "20 pairs"),
+        (false, 128, 100, "100 bytes"),
+    ] {
+        let loki = Loki::start(Rules { config, entries, size, ..Rules::defaults(Version::V3_7) });
+        let output = check(dir.path(), &format!("url: '{}'", loki.web.url()), 0);
+        assert!(output.contains(&format!("structured metadata, up to {limits} per entry")), "{output}");
+        assert_eq!(loki.stored().len(), 0, "{limits}");
+    }
+}

@@ -27,8 +27,10 @@ const MAX_TENANTS: usize = 10_000;
 
 /// Error text of Loki 2.9 and later when structured metadata is disabled.
 pub const DISALLOWED: &str = "includes structured metadata, but this feature is disallowed";
-const TOO_LARGE: &str = "structured metadata too large";
-const TOO_MANY: &str = "too many structured metadata labels";
+/// Error text for the size limit.
+pub const TOO_LARGE: &str = "structured metadata too large";
+/// Error text for the limit on pairs.
+pub const TOO_MANY: &str = "too many structured metadata labels";
 
 /// Loki's limits for one entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

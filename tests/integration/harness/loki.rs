@@ -200,8 +200,12 @@ impl Loki {
             "/config" if rules.config => {
                 // Loki omits settings that are false.
                 let metadata = if rules.metadata { "  allow_structured_metadata: true\n" } else { "" };
+                let limits = format!(
+                    "  max_structured_metadata_size: {}B\n  max_structured_metadata_entries_count: {}\n",
+                    rules.size, rules.entries
+                );
                 let text = format!(
-                    "target: all\nlimits_config:\n  max_line_size: 256KB\n{metadata}frontend_worker:\n  a: true\n"
+                    "target: all\nlimits_config:\n  max_line_size: 256KB\n{metadata}{limits}frontend_worker:\n  a: true\n"
                 );
                 HttpReply::Full(
                     200,
