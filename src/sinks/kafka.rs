@@ -152,6 +152,11 @@ fn largest() -> Size {
 /// A template and the name of its setting.
 type NamedTemplate = (&'static str, Template);
 
+/// A librdkafka record and the id that tracks it.
+type TrackedRecord<'p> = (EventId, FutureRecord<'p, [u8], [u8]>);
+
+type RequestResult = Result<SinkResponse, RequestError>;
+
 /// The `kafka` sink.
 pub struct KafkaSink {
     topic: NamedTemplate,
@@ -337,12 +342,37 @@ impl KafkaSink {
         true
     }
 
+    /// Sends a request. Returns the result of each message, and the response that follows from them.
+    async fn send_once(
+        &self,
+        session: &SinkSession,
+        request: &Request,
+    ) -> Result<(Vec<MessageResult>, RequestResult), RequestError> {
+        let producer = &session.producer;
+        let records = records(request.iter_frames(), |id| producer.is_overtaken(id))?;
+        if !self.transactional {
+            let results = producer.send(records).await?;
+            let response = KafkaSink::combine_results(producer, request, &results);
+            return Ok((results, response));
+        }
+        let mut state = session.transaction.lock().await;
+        let results = transaction::send(producer, &mut state, records).await?;
+        let response = match transaction::root_cause(&results) {
+            None => Ok(SinkResponse::AllStored),
+            Some(cause) => Err(transaction::request_error(cause)),
+        };
+        if response.is_ok() {
+            state.acknowledge(request.iter_frames().map(|frame| message_id(&frame)));
+        }
+        Ok((results, response))
+    }
+
     /// Combines per-message results into the response for a request.
     fn combine_results(
         session: &ProducerSession,
         request: &Request,
         results: &[MessageResult],
-    ) -> Result<SinkResponse, RequestError> {
+    ) -> RequestResult {
         let ids: Vec<EventId> = request.iter_frames().map(|frame| message_id(&frame)).collect();
         session.track_overtaken(&ids, results);
         if results.iter().all(|result| *result == MessageResult::Stored) {
@@ -389,6 +419,25 @@ impl KafkaSink {
 /// The id that tracks a message until its request completes.
 fn message_id(frame: &RequestFrame<'_>) -> EventId {
     frame.frame.id.unwrap_or_else(|| EventId(xxh3_128(frame.body)))
+}
+
+/// Converts frames to records.
+fn records<'p>(
+    frames: impl Iterator<Item = RequestFrame<'p>>,
+    is_overtaken: impl Fn(EventId) -> bool,
+) -> Result<std::vec::IntoIter<TrackedRecord<'p>>, RequestError> {
+    let mut records = Vec::new();
+    for frame in frames {
+        let id = message_id(&frame);
+        let Some(record) = record(&frame, is_overtaken(id)) else {
+            return Err(RequestError::Rejected {
+                status: None,
+                reason: "cannot decode the record's topic".to_owned(),
+            });
+        };
+        records.push((id, record));
+    }
+    Ok(records.into_iter())
 }
 
 /// Converts a frame to a librdkafka record, without its sequence number if later ones are already stored. Returns
@@ -493,28 +542,14 @@ impl NetworkSink for KafkaSink {
     fn send<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<SinkResponse, RequestError>> {
         Box::pin(async move {
             let session = self.session()?;
-            let ids = request.iter_frames().map(|frame| message_id(&frame));
-            let records = request
-                .iter_frames()
-                .map(|frame| record(&frame, session.producer.is_overtaken(message_id(&frame))));
-            let Some(records) = records.collect::<Option<Vec<_>>>() else {
-                return Err(RequestError::Rejected {
-                    status: None,
-                    reason: "cannot decode the record's topic".to_owned(),
-                });
-            };
-            let records = ids.zip(records);
             let mut needs_new_session = false;
-            let response = if self.transactional {
-                transaction::send(&session.producer, &mut *session.transaction.lock().await, records).await
-            } else {
-                let results = session.producer.send(records).await;
+            let response = self.send_once(&session, request).await.and_then(|(results, response)| {
                 // Keep a producer that other requests still use; the next rejection shrinks the batches.
-                let is_exclusive = Arc::strong_count(&session) <= 2;
-                needs_new_session = is_exclusive
-                    && results.as_ref().is_ok_and(|results| self.shrink_batches(request, results));
-                results.and_then(|results| KafkaSink::combine_results(&session.producer, request, &results))
-            };
+                let is_exclusive = Arc::strong_count(&session) <= 2
+                    && session.transaction.try_lock().is_ok_and(|state| state.is_settled());
+                needs_new_session = is_exclusive && self.shrink_batches(request, &results);
+                response
+            });
             if let Some(reason) = session.producer.fatal_error() {
                 tracing::warn!(sink = "kafka", "restarting the producer: {reason}");
                 needs_new_session = true;

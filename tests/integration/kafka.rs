@@ -189,7 +189,10 @@ fn oversized_batch_is_resent_in_smaller_ones() {
         create_with(&broker, &topic, 1, &[("max.message.bytes", "20000")]);
         let pipeline = to_kafka(dir.path(), &broker, &topic, &more.replace("ID", &topic));
         let data = dir.path().join(format!("data-{at}"));
-        mcpp(["run", &pipeline, "--once", "--data-dir"]).args([&data]).output();
+        mcpp(["run", &pipeline, "--once", "--log", "info", "--data-dir"])
+            .args([&data])
+            .output()
+            .assert_stderr_contains("sending smaller ones");
         let stored = kafka::read(&broker, &topic, 4_000);
         assert_exactly_once(&messages(&stored), &wanted("line", 0..4_000));
         let letters = mcpp(["dlq", "show", "--data-dir"]).args([&data]).output().assert_code(0);

@@ -15,7 +15,7 @@ use rdkafka::producer::{FutureRecord, Producer as _};
 use tokio::task::JoinHandle;
 
 use crate::event::EventId;
-use crate::output::network_sink::{RequestError, SinkResponse};
+use crate::output::network_sink::RequestError;
 
 use super::producer::{MessageResult, ProducerSession, classify_error};
 
@@ -49,12 +49,13 @@ pub struct TransactionState {
     committed: HashSet<EventId>,
 }
 
-/// Sends records in one transaction.
+/// Sends records in one transaction and returns their results. Unless all are stored, the transaction is aborted.
+/// Committed records are skipped by later calls until [`TransactionState::acknowledge`].
 pub async fn send<'r>(
     session: &Arc<ProducerSession>,
     state: &mut TransactionState,
     records: impl Iterator<Item = (EventId, FutureRecord<'r, [u8], [u8]>)>,
-) -> Result<SinkResponse, RequestError> {
+) -> Result<Vec<MessageResult>, RequestError> {
     state.finish_call(session).await?;
     if !state.initialized {
         state.call(session, BrokerCall::Init).await?;
@@ -73,33 +74,22 @@ pub async fn send<'r>(
         state.call(session, BrokerCall::Begin).await?;
         let sent: Vec<EventId> = missing.iter().map(|(id, _)| *id).collect();
         let results = session.send(missing.into_iter()).await?;
-        if let Some(failed) = root_cause(results) {
+        if root_cause(&results).is_some() {
             state.call(session, BrokerCall::Abort).await?;
-            return Err(match failed {
-                MessageResult::Denied(reason) => RequestError::Denied { reason },
-                // Splitting the request finds the bad record.
-                MessageResult::Rejected(refusal)
-                | MessageResult::BatchRejected { rejection: refusal, .. } => {
-                    RequestError::Rejected { status: refusal.status, reason: refusal.reason }
-                }
-                MessageResult::Busy(reason) | MessageResult::Fatal(reason) => {
-                    RequestError::Retryable { reason, after: None }
-                }
-                MessageResult::Stored => unreachable!("only failed messages are selected"),
-            });
+            let mut results = results.into_iter();
+            let result =
+                |id| if state.committed.contains(id) { Some(MessageResult::Stored) } else { results.next() };
+            return Ok(ids.iter().filter_map(result).collect());
         }
         state.committing = sent;
         state.call(session, BrokerCall::Commit).await?;
     }
-    for id in &ids {
-        state.committed.remove(id);
-    }
-    Ok(SinkResponse::AllStored)
+    Ok(vec![MessageResult::Stored; ids.len()])
 }
 
 /// The root cause of a failed transaction. One rejected record fails the others with secondary errors.
-fn root_cause(results: Vec<MessageResult>) -> Option<MessageResult> {
-    let failed = results.into_iter().filter(|result| *result != MessageResult::Stored);
+pub fn root_cause(results: &[MessageResult]) -> Option<&MessageResult> {
+    let failed = results.iter().filter(|result| **result != MessageResult::Stored);
     failed.min_by_key(|result| match result {
         MessageResult::Denied(_) => 0,
         MessageResult::Rejected(_) | MessageResult::BatchRejected { .. } => 1,
@@ -107,7 +97,34 @@ fn root_cause(results: Vec<MessageResult>) -> Option<MessageResult> {
     })
 }
 
+/// The error of a request whose transaction failed for this root cause.
+pub fn request_error(cause: &MessageResult) -> RequestError {
+    match cause.clone() {
+        MessageResult::Denied(reason) => RequestError::Denied { reason },
+        // Splitting the request finds the bad record.
+        MessageResult::Rejected(rejection) | MessageResult::BatchRejected { rejection, .. } => {
+            RequestError::Rejected { status: rejection.status, reason: rejection.reason }
+        }
+        MessageResult::Busy(reason) | MessageResult::Fatal(reason) => {
+            RequestError::Retryable { reason, after: None }
+        }
+        MessageResult::Stored => unreachable!("a root cause is a failure"),
+    }
+}
+
 impl TransactionState {
+    /// Forgets committed records whose result is being reported.
+    pub fn acknowledge(&mut self, ids: impl Iterator<Item = EventId>) {
+        for id in ids {
+            self.committed.remove(&id);
+        }
+    }
+
+    /// Whether a new producer can take over without repeating committed records.
+    pub fn is_settled(&self) -> bool {
+        self.call.is_none() && self.committed.is_empty()
+    }
+
     async fn call(&mut self, session: &Arc<ProducerSession>, call: BrokerCall) -> Result<(), RequestError> {
         self.call = Some((call, None));
         self.finish_call(session).await
@@ -183,11 +200,8 @@ mod tests {
     fn rejected_record_is_the_root_cause_not_secondary_failures() {
         let refused = MessageResult::Rejected(Rejection::from_reason("too large"));
         let others = || MessageResult::Fatal("purged".to_owned());
-        assert_eq!(
-            root_cause(vec![MessageResult::Stored, others(), refused.clone(), others()]),
-            Some(refused)
-        );
-        assert_eq!(root_cause(vec![MessageResult::Stored, others()]), Some(others()));
-        assert_eq!(root_cause(vec![MessageResult::Stored]), None);
+        assert_eq!(root_cause(&[MessageResult::Stored, others(), refused.clone(), others()]), Some(&refused));
+        assert_eq!(root_cause(&[MessageResult::Stored, others()]), Some(&others()));
+        assert_eq!(root_cause(&[MessageResult::Stored]), None);
     }
 }
