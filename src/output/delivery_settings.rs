@@ -19,8 +19,8 @@ pub struct DeliverySettings {
     pub bytes: Option<Size>,
     /// How long to wait for more events before sending a request that is not full.
     pub linger: Option<Interval>,
-    /// Maximum number of concurrent requests. With `1`, events for one destination (tenant, address, index) arrive in
-    /// the order they were read.
+    /// Maximum number of concurrent requests. With `1`, events for one destination (tenant, address, index, topic)
+    /// arrive in the order they were read.
     #[schemars(range(min = 1, max = 256))]
     pub in_flight: Option<usize>,
     /// How long to wait for a response before retrying the request.
@@ -59,8 +59,8 @@ pub enum WhenFull {
 }
 
 /// Buffer events on disk while a network destination cannot accept them, and deliver them later, even after a restart.
-/// On by default if there are two or more sinks, or if one sink writes to several tenants, addresses or indices, so
-/// that none blocks another. Requires a data directory.
+/// On by default if there are two or more sinks, or if one sink writes to several tenants, addresses, indices or
+/// topics, so that none blocks another. Requires a data directory.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
 #[serde(untagged)]
 pub enum SpoolChoice {

@@ -6,12 +6,14 @@
 //! * Headers let consumers deduplicate. `mcpp-id` is the event id. `mcpp-origin`, `mcpp-epoch` and `mcpp-seq` give its
 //!   sequence number in the source log, so that the `kafka` source can drop records resent after a kill. A sequence
 //!   number is attached only if no lower one can still follow.
+//! * Each topic is a retry group, so a missing or unauthorized one blocks no other. Order holds within a topic, which is
+//!   enough for consumers: they compare sequence numbers per topic partition.
 //! * A full queue or a partition reassignment causes backpressure, never loss.
 //! * A broker accepts or rejects whole batches, comparing their compressed size with `message.max.bytes` or the topic's
 //!   `max.message.bytes`. A rejected batch is resent in smaller ones; only a record rejected on its own becomes a dead
 //!   letter. Later batches may already be stored by then, so resent records carry no sequence number.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -27,7 +29,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::checkpoint::machine_id::machine_id;
 use crate::config::kafka::{ClusterSettings, Sasl, TlsChoice};
 use crate::config::units::Size;
-use crate::config::{Diags, Settings};
+use crate::config::{Diags, Settings, secret_masking};
 use crate::event::{BoxFuture, EventId, EventKey, NO_TIME, Schema};
 
 use crate::output::delivery::DeliveryOptions;
@@ -35,7 +37,7 @@ use crate::output::http_client::RequestBody;
 use crate::output::line_format::LineFormat;
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
 use crate::output::template::Template;
-use crate::output::{AnySink, Chunk, Event, SendError, SinkKind, settings};
+use crate::output::{AnySink, Chunk, Event, FrameResult, Rejection, SendError, SinkKind, settings};
 
 mod producer;
 mod record_header;
@@ -52,6 +54,9 @@ const DEFAULT_BATCH_BYTES: usize = 1_000_000;
 
 /// Lower limit when shrinking batches: the Java producer's default, which every topic should accept.
 const MIN_BATCH_BYTES: usize = 16 << 10;
+
+/// How long a request waits for one of several topics to be created. librdkafka's 30 s would stall the other topics.
+const TOPIC_CREATION_WAIT_MS: &str = "5000";
 
 /// Timeout for the connection check.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -95,7 +100,7 @@ pub struct KafkaSettings {
     #[serde(default = "largest")]
     pub largest: Size,
     /// Send each request in a transaction with this id, which must be unique among running sinks. `read_committed`
-    /// consumers then see all of a request or none of it. Slows delivery.
+    /// consumers then see all of a request's records for a topic or none. Slows delivery.
     pub transactional_id: Option<String>,
     /// Name of this client in the brokers' logs.
     #[serde(default = "client_id")]
@@ -204,11 +209,15 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         diags.error(given.range_at(&["brokers"]), "a broker address is missing", "no address", None);
         return None;
     }
-    let config = configure(&settings, given, diags)?;
+    let mut config = configure(&settings, given, diags)?;
+    let topic = topic?;
+    if topic.1.as_constant().is_none() && config.get("topic.metadata.propagation.max.ms").is_none() {
+        config.set("topic.metadata.propagation.max.ms", TOPIC_CREATION_WAIT_MS);
+    }
     let batch = config.get("batch.size").and_then(|size| size.parse().ok()).unwrap_or(DEFAULT_BATCH_BYTES);
     let id = format!("kafka1\0{}\0{}", machine_id(), given.range().start);
     Some(AnySink::Network(Box::new(KafkaSink {
-        topic: topic?,
+        topic,
         key: key?,
         format: format?,
         headers: headers?,
@@ -349,17 +358,24 @@ impl KafkaSink {
         request: &Request,
     ) -> Result<(Vec<MessageResult>, RequestResult), RequestError> {
         let producer = &session.producer;
-        let records = records(request.iter_frames(), |id| producer.is_overtaken(id))?;
+        // Delivery retries a suspect out of order.
+        let is_overtaken = |id| request.suspicion.is_some() || producer.is_overtaken(id);
+        let records = records(request.iter_frames(), is_overtaken)?;
         if !self.transactional {
             let results = producer.send(records).await?;
-            let response = KafkaSink::combine_results(producer, request, &results);
+            let response = KafkaSink::combine_results(producer, request, &results, self.has_groups());
             return Ok((results, response));
         }
         let mut state = session.transaction.lock().await;
         let results = transaction::send(producer, &mut state, records).await?;
         let response = match transaction::root_cause(&results) {
             None => Ok(SinkResponse::AllStored),
-            Some(cause) => Err(transaction::request_error(cause)),
+            Some(cause) if self.has_groups() && topic_failure(producer, cause).is_some() => {
+                send_by_topic(producer, &mut state, request, cause).await
+            }
+            Some(cause) => {
+                Err(denied_topic(request, &results).unwrap_or_else(|| transaction::request_error(cause)))
+            }
         };
         if response.is_ok() {
             state.acknowledge(request.iter_frames().map(|frame| message_id(&frame)));
@@ -367,27 +383,37 @@ impl KafkaSink {
         Ok((results, response))
     }
 
-    /// Combines per-message results into the response for a request.
+    /// Combines per-message results into the response for a request. With `has_groups`, a denied topic fails alone.
     fn combine_results(
         session: &ProducerSession,
         request: &Request,
         results: &[MessageResult],
+        has_groups: bool,
     ) -> RequestResult {
         let ids: Vec<EventId> = request.iter_frames().map(|frame| message_id(&frame)).collect();
-        session.track_overtaken(&ids, results);
+        let topics: Vec<&[u8]> =
+            request.iter_frames().map(|frame| record_header::topic(frame.header)).collect();
+        session.track_overtaken(&ids, &topics, results);
         if results.iter().all(|result| *result == MessageResult::Stored) {
             return Ok(SinkResponse::AllStored);
         }
-        let any_final = results.iter().any(|result| {
+        let is_final = |result: &MessageResult| {
             matches!(
                 result,
                 MessageResult::Stored | MessageResult::Rejected(_) | MessageResult::BatchRejected { .. }
             )
-        });
+        };
+        let working: BTreeSet<_> = topics
+            .iter()
+            .zip(results)
+            .filter(|(_, result)| is_final(result))
+            .map(|(topic, _)| topic)
+            .collect();
         let denied = results.iter().find_map(|result| match result {
             MessageResult::Denied(reason) => Some(RequestError::Denied { reason: reason.clone() }),
             _ => None,
         });
+        let denied = denied.or_else(|| denied_topic(request, results).filter(|_| !has_groups));
         let busy = results.iter().find_map(|result| match result {
             MessageResult::Busy(reason) | MessageResult::Fatal(reason) => {
                 Some(RequestError::Retryable { reason: reason.clone(), after: None })
@@ -403,17 +429,81 @@ impl KafkaSink {
             status: rejection.status,
             reason: rejection.reason.clone(),
         });
-        let error = denied.or(several).or(busy.filter(|_| !any_final));
+        let error = denied.or(several).or(busy.filter(|_| working.is_empty()));
         if let Some(error) = error {
             let stored = ids.iter().zip(results).filter(|(_, result)| **result == MessageResult::Stored);
             session.remember_stored(stored.map(|(id, _)| *id));
             return Err(error);
         }
-        Ok(SinkResponse::Each {
-            results: results.iter().map(MessageResult::to_frame_result).collect(),
-            after: None,
-        })
+        let results = topics.iter().zip(results).map(|(topic, result)| match result {
+            // If a topic failed only in part, its other records count as busy, which keeps them in order.
+            MessageResult::TopicDenied(reason) if !working.contains(topic) => {
+                FrameResult::Retry(topic_rejection(topic, reason))
+            }
+            result => result.to_frame_result(),
+        });
+        Ok(SinkResponse::Each { results: results.collect(), after: None })
     }
+}
+
+/// Resends a request whose transaction failed for `cause`, with one transaction per topic.
+async fn send_by_topic(
+    producer: &Arc<ProducerSession>,
+    state: &mut transaction::TransactionState,
+    request: &Request,
+    cause: &MessageResult,
+) -> RequestResult {
+    let mut topics: BTreeMap<&[u8], Vec<RequestFrame<'_>>> = BTreeMap::new();
+    for frame in request.iter_frames() {
+        topics.entry(record_header::topic(frame.header)).or_default().push(frame);
+    }
+    let mut failed = BTreeMap::new();
+    for (topic, frames) in &topics {
+        let results = if topics.len() == 1 {
+            vec![cause.clone()]
+        } else {
+            let records = records(frames.iter().copied(), |_| false)?;
+            transaction::send(producer, state, records).await?
+        };
+        if let Some(cause) = transaction::root_cause(&results) {
+            let reason = topic_failure(producer, cause).ok_or_else(|| transaction::request_error(cause))?;
+            failed.insert(*topic, FrameResult::Retry(topic_rejection(topic, reason)));
+        }
+    }
+    let result = |frame: RequestFrame<'_>| {
+        failed.get(record_header::topic(frame.header)).cloned().unwrap_or(FrameResult::Stored)
+    };
+    Ok(SinkResponse::Each { results: request.iter_frames().map(result).collect(), after: None })
+}
+
+/// The reason for a failed transaction, if a single topic may have caused it.
+fn topic_failure<'c>(producer: &ProducerSession, cause: &'c MessageResult) -> Option<&'c str> {
+    match cause {
+        MessageResult::TopicDenied(reason) => Some(reason),
+        // If the coordinator refuses a topic, librdkafka purges the records of all topics without giving the reason.
+        MessageResult::Fatal(_) if producer.fatal_error().is_none() => {
+            Some("the transaction was aborted; check the permission to write to the topic")
+        }
+        _ => None,
+    }
+}
+
+/// The error for a request's first denied topic, if any.
+fn denied_topic(request: &Request, results: &[MessageResult]) -> Option<RequestError> {
+    request.iter_frames().zip(results).find_map(|(frame, result)| {
+        let MessageResult::TopicDenied(reason) = result else { return None };
+        Some(RequestError::Denied {
+            reason: topic_rejection(record_header::topic(frame.header), reason).reason,
+        })
+    })
+}
+
+fn topic_rejection(topic: &[u8], reason: &str) -> Rejection {
+    Rejection::from_reason(format!("cannot write to {}: {reason}", display_topic(topic)))
+}
+
+fn display_topic(topic: &[u8]) -> String {
+    format!("topic {}", secret_masking::mask(&String::from_utf8_lossy(topic)))
 }
 
 /// The id that tracks a message until its request completes.
@@ -477,6 +567,18 @@ impl NetworkSink for KafkaSink {
     /// librdkafka reports a result for each record.
     fn may_have_poison_events(&self) -> bool {
         false
+    }
+
+    fn has_groups(&self) -> bool {
+        self.topic.1.as_constant().is_none()
+    }
+
+    fn group_name(&self, _group: &str, frame: &RequestFrame<'_>) -> Option<String> {
+        Some(display_topic(self.retry_group(frame)))
+    }
+
+    fn retry_group<'a>(&self, frame: &RequestFrame<'a>) -> &'a [u8] {
+        record_header::topic(frame.header)
     }
 
     fn check(&self, input: &Schema, given: &Settings<'_>, diags: &mut Diags) {

@@ -531,6 +531,73 @@ fn unauthorized_topic_pauses_delivery_and_is_reported() {
 }
 
 #[test]
+fn missing_topic_blocks_no_other_and_is_delivered_in_order_once_it_exists() {
+    for more in ["", ", transactional_id: ID"] {
+        let (broker, dir, prefix) = (kafka::shared(), test_dir(), unique("mcpp-groups"));
+        let (present, missing) = (format!("{prefix}-INFO"), format!("{prefix}-WARN"));
+        kafka::create(&broker, &present, 1);
+        let more = more.replace("ID", &prefix) + ", librdkafka: { allow.auto.create.topics: false }";
+        let pipeline = to_kafka(dir.path(), &broker, &format!("'{prefix}-{{level}}'"), &more);
+        edit(&pipeline, "sinks: { out: {", "sinks: { out: { delivery: { retry_most: 300ms },");
+        let log = write_file(dir.path(), "app.log", "");
+        let write = |numbers: std::ops::Range<usize>| {
+            let text = lines("line", numbers.clone());
+            append(&log, text.replace("INFO", "WARN") + &text);
+            kafka::read(&broker, &present, numbers.end);
+        };
+        let agent = run(dir.path(), &pipeline).start();
+        write(0..10);
+        write(10..20);
+        agent.stop().assert_stderr_contains(&format!("cannot write to topic {missing}"));
+        let agent = run(dir.path(), &pipeline).start();
+        write(20..30);
+        kafka::create(&broker, &missing, 1);
+        write(30..40);
+        let expected: Vec<String> = (0..40).map(|n| format!("line-{n}")).collect();
+        for topic in [&present, &missing] {
+            assert_eq!(messages(&kafka::read(&broker, topic, 40)), expected, "{topic}{more}");
+        }
+        agent.stop().assert_code(0);
+        // The source must not take the delayed records for duplicates.
+        let pipeline = from_kafka(dir.path(), &broker, &format!("{present}, {missing}"), &unique("group"));
+        run(dir.path(), &pipeline).args(["--once"]).output().assert_code(0);
+        assert_eq!(exported(dir.path()).len(), 80, "{more}");
+    }
+}
+
+#[test]
+fn unauthorized_topic_blocks_no_other() {
+    use RDKafkaRespErr::{RD_KAFKA_RESP_ERR_NO_ERROR, RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED};
+    let (dir, cluster) = (test_dir(), MockCluster::new(1).unwrap());
+    cluster.create_topic("INFO", 1, 1).unwrap();
+    cluster.create_topic("WARN", 1, 1).unwrap();
+    cluster.topic_error("WARN", RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED).unwrap();
+    let brokers = cluster.bootstrap_servers();
+    let log = write_file(dir.path(), "app.log", "WARN one\nINFO two\n");
+    let agent = run(dir.path(), &to_kafka(dir.path(), &brokers, "'{level}'", "")).start();
+    kafka::read(&brokers, "INFO", 1);
+    append(&log, "WARN three\nINFO four\n");
+    assert_eq!(messages(&kafka::read(&brokers, "INFO", 2)), ["two", "four"]);
+    cluster.topic_error("WARN", RD_KAFKA_RESP_ERR_NO_ERROR).unwrap();
+    assert_eq!(messages(&kafka::read(&brokers, "WARN", 2)), ["one", "three"]);
+    agent.stop().assert_code(0).assert_stderr_contains("cannot write to topic WARN");
+}
+
+#[test]
+fn topic_refused_by_the_transaction_coordinator_is_named() {
+    let (dir, cluster) = (test_dir(), MockCluster::new(1).unwrap());
+    cluster.create_topic("INFO", 1, 1).unwrap();
+    let errors = [RDKafkaRespErr::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED];
+    cluster.request_errors(RDKafkaApiKey::AddPartitionsToTxn, &errors);
+    let brokers = cluster.bootstrap_servers();
+    write_file(dir.path(), "app.log", "INFO one\n");
+    let agent =
+        run(dir.path(), &to_kafka(dir.path(), &brokers, "'{level}'", ", transactional_id: a")).start();
+    assert_eq!(messages(&kafka::read(&brokers, "INFO", 1)), ["one"]);
+    agent.stop().assert_code(0).assert_stderr_contains("cannot write to topic INFO");
+}
+
+#[test]
 fn run_starts_without_a_reachable_broker() {
     let (home, dir, topic) = (test_dir(), test_dir(), unique("mcpp-late"));
     let (mut broker, scraper) = (Broker::start(home.path()), Scraper::start());

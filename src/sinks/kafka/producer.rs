@@ -16,6 +16,7 @@ use rdkafka::ClientContext;
 use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::producer::{DeliveryFuture, FutureProducer, FutureRecord, Producer as _};
+use rustc_hash::FxHashSet;
 
 use crate::event::EventId;
 use crate::output::network_sink::RequestError;
@@ -139,6 +140,8 @@ pub enum MessageResult {
     Busy(String),
     /// Fails until settings or permissions change.
     Denied(String),
+    /// The topic is missing or may not be written. Other topics are unaffected.
+    TopicDenied(String),
     /// The producer must be replaced.
     Fatal(String),
 }
@@ -232,13 +235,15 @@ impl ProducerSession {
         self.overtaken.lock().unwrap_or_else(|e| e.into_inner())
     }
 
-    /// Records, from a request's results, which messages will be stored after later ones.
-    pub fn track_overtaken(&self, ids: &[EventId], results: &[MessageResult]) {
+    /// Records, from a request's results, which messages will be stored after later ones of their topic.
+    pub fn track_overtaken(&self, ids: &[EventId], topics: &[&[u8]], results: &[MessageResult]) {
         let in_batches =
             results.iter().filter(|result| matches!(result, MessageResult::BatchRejected { .. })).count();
-        let (mut overtaken, mut later_stored) = (self.overtaken(), false);
-        for (id, result) in ids.iter().zip(results).rev() {
-            later_stored |= *result == MessageResult::Stored;
+        let (mut overtaken, mut later_stored) = (self.overtaken(), FxHashSet::default());
+        for ((id, topic), result) in ids.iter().zip(topics).zip(results).rev() {
+            if *result == MessageResult::Stored {
+                later_stored.insert(topic);
+            }
             let is_final = match result {
                 MessageResult::Stored | MessageResult::Rejected(_) => true,
                 MessageResult::BatchRejected { .. } => in_batches == 1,
@@ -246,13 +251,13 @@ impl ProducerSession {
             };
             if is_final {
                 overtaken.remove(id);
-            } else if later_stored {
+            } else if later_stored.contains(topic) {
                 overtaken.insert(*id);
             }
         }
     }
 
-    /// Whether any later message is already stored.
+    /// Whether any later message of its topic is already stored.
     pub fn is_overtaken(&self, id: EventId) -> bool {
         self.overtaken().contains(&id)
     }
@@ -374,8 +379,8 @@ pub fn classify_error(error: &KafkaError) -> MessageResult {
         | Code::UnknownTopic
         | Code::UnknownPartition
         | Code::InvalidTopic
-        | Code::TopicAuthorizationFailed
-        | Code::GroupAuthorizationFailed
+        | Code::TopicAuthorizationFailed => MessageResult::TopicDenied(code.to_string()),
+        Code::GroupAuthorizationFailed
         | Code::ClusterAuthorizationFailed
         | Code::TransactionalIdAuthorizationFailed
         | Code::Authentication
@@ -395,8 +400,9 @@ mod tests {
     fn errors_are_classified_by_recovery_action() {
         let of = |code| classify_error(&KafkaError::MessageProduction(code));
         assert!(matches!(of(RDKafkaErrorCode::MessageSizeTooLarge), MessageResult::Rejected(_)));
-        assert!(matches!(of(RDKafkaErrorCode::TopicAuthorizationFailed), MessageResult::Denied(_)));
-        assert!(matches!(of(RDKafkaErrorCode::UnknownTopic), MessageResult::Denied(_)));
+        assert!(matches!(of(RDKafkaErrorCode::TopicAuthorizationFailed), MessageResult::TopicDenied(_)));
+        assert!(matches!(of(RDKafkaErrorCode::UnknownTopic), MessageResult::TopicDenied(_)));
+        assert!(matches!(of(RDKafkaErrorCode::ClusterAuthorizationFailed), MessageResult::Denied(_)));
         assert!(matches!(of(RDKafkaErrorCode::NotLeaderForPartition), MessageResult::Busy(_)));
         assert!(matches!(of(RDKafkaErrorCode::PurgeQueue), MessageResult::Fatal(_)));
         assert!(matches!(of(RDKafkaErrorCode::QueueFull), MessageResult::Busy(_)));
@@ -422,25 +428,34 @@ mod tests {
         let mut config = ClientConfig::new();
         let session = ProducerSession::new(config.set("bootstrap.servers", "127.0.0.1:1")).unwrap();
         let ids = [1, 2, 3, 4].map(EventId);
+        let topics = [&b"t"[..]; 4];
         let refused = || MessageResult::BatchRejected {
             rejection: Rejection::from_reason("too large".to_owned()),
             too_large: true,
         };
         let overtaken = |session: &ProducerSession| ids.map(|id| session.is_overtaken(id));
-        session.track_overtaken(&ids, &[MessageResult::Stored, refused(), MessageResult::Stored, refused()]);
+        session.track_overtaken(
+            &ids,
+            &topics,
+            &[MessageResult::Stored, refused(), MessageResult::Stored, refused()],
+        );
         assert_eq!(overtaken(&session), [false, true, false, false]);
         // It stays overtaken when retried alone.
-        session.track_overtaken(&ids[1..2], &[MessageResult::Busy("no leader".to_owned())]);
+        session.track_overtaken(&ids[1..2], &topics, &[MessageResult::Busy("no leader".to_owned())]);
         let next = ProducerSession::new(&config).unwrap();
         next.inherit(&session);
         assert_eq!(overtaken(&next), [false, true, false, false]);
-        next.track_overtaken(&ids[1..2], &[MessageResult::Stored]);
+        next.track_overtaken(&ids[1..2], &topics, &[MessageResult::Stored]);
         assert_eq!(overtaken(&next), [false; 4]);
         // A message that becomes a dead letter is forgotten.
-        next.track_overtaken(&ids, &[refused(), refused(), MessageResult::Stored, MessageResult::Stored]);
+        next.track_overtaken(
+            &ids,
+            &topics,
+            &[refused(), refused(), MessageResult::Stored, MessageResult::Stored],
+        );
         assert_eq!(overtaken(&next), [true, true, false, false]);
         for id in &ids[..2] {
-            next.track_overtaken(&[*id], &[refused()]);
+            next.track_overtaken(&[*id], &topics, &[refused()]);
         }
         assert_eq!(overtaken(&next), [false; 4]);
     }

@@ -8,6 +8,9 @@ use crate::event::EventKey;
 /// Kafka's length limit for a topic name.
 const MAX_TOPIC_BYTES: usize = 249;
 
+/// The topic follows the flag, origin and epoch.
+const TOPIC_OFFSET: usize = 1 + 16 + 8;
+
 /// Flag: send the sequence number.
 const HAS_SEQUENCE: u8 = 1;
 
@@ -80,6 +83,12 @@ impl<'o> HeaderWriter<'o> {
         let length = (self.out.len() - start) as u32;
         self.out[self.length_at..start].copy_from_slice(&length.to_le_bytes());
     }
+}
+
+/// The topic of a frame header, without decoding the rest. Empty if the header is corrupt.
+pub fn topic(bytes: &[u8]) -> &[u8] {
+    let field = bytes.get(TOPIC_OFFSET..).and_then(<[u8]>::split_first_chunk);
+    field.and_then(|(length, rest)| rest.get(..u32::from_le_bytes(*length) as usize)).unwrap_or_default()
 }
 
 /// Decodes a frame header.
@@ -159,6 +168,7 @@ mod tests {
             let _ = read(&bytes[..cut]);
         }
         assert_eq!(read(&[]), None);
+        assert_eq!((topic(&bytes), topic(&bytes[..30])), (&b"mcp-a"[..], &b""[..]));
     }
 
     #[test]

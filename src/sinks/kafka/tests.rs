@@ -97,12 +97,30 @@ fn rejected_batch_is_split_until_one_record_remains() {
         rejection: Rejection::from_reason("too large".to_owned()),
         too_large: true,
     };
-    let answer = |fates: &[MessageResult]| KafkaSink::combine_results(&session, &request, fates);
+    let answer = |fates: &[MessageResult]| KafkaSink::combine_results(&session, &request, fates, false);
     assert!(matches!(answer(&[refused(), refused()]), Err(RequestError::Rejected { .. })));
     let Ok(SinkResponse::Each { results: verdicts, .. }) = answer(&[refused(), MessageResult::Stored]) else {
         panic!("one was alone")
     };
     assert!(matches!(verdicts[..], [FrameResult::Rejected(_), FrameResult::Stored]), "{verdicts:?}");
+}
+
+#[test]
+fn denied_topic_fails_alone_and_keeps_its_sequence_numbers() {
+    let reason = "cannot write to topic WARN: no";
+    let each = |first| Ok(SinkResponse::Each { results: vec![first, FrameResult::Stored], after: None });
+    for (topic, has_groups, response, is_overtaken) in [
+        ("{level}", true, each(FrameResult::Retry(Rejection::from_reason(reason))), false),
+        ("WARN", true, each(FrameResult::Busy), true),
+        ("WARN", false, Err(RequestError::Denied { reason: reason.to_owned() }), true),
+    ] {
+        let sink = built(&format!("{{brokers: ['b:1'], topic: '{topic}'}}")).unwrap();
+        let request = Request::from_chunk(chunk(sink.as_ref(), 5, None));
+        let session = ProducerSession::new(&ClientConfig::new()).unwrap();
+        let results = [MessageResult::TopicDenied("no".to_owned()), MessageResult::Stored];
+        assert_eq!(KafkaSink::combine_results(&session, &request, &results, has_groups), response);
+        assert_eq!(session.is_overtaken(message_id(&request.iter_frames().next().unwrap())), is_overtaken);
+    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Sends a request as a transaction: all of its records become visible together, or none do.
 //!
-//! * One transaction runs at a time. Any failure aborts it, and the whole request is retried.
+//! * One transaction runs at a time. Any failure aborts it, and all of its records are retried.
 //! * An abandoned request leaves its transaction open; the next request aborts it first.
 //! * librdkafka continues a timed-out call in the background and accepts no other until that call is repeated and
 //!   completes. A started commit is therefore repeated to completion, even for an abandoned request, and its records
@@ -91,7 +91,7 @@ pub async fn send<'r>(
 pub fn root_cause(results: &[MessageResult]) -> Option<&MessageResult> {
     let failed = results.iter().filter(|result| **result != MessageResult::Stored);
     failed.min_by_key(|result| match result {
-        MessageResult::Denied(_) => 0,
+        MessageResult::Denied(_) | MessageResult::TopicDenied(_) => 0,
         MessageResult::Rejected(_) | MessageResult::BatchRejected { .. } => 1,
         _ => 2,
     })
@@ -100,7 +100,7 @@ pub fn root_cause(results: &[MessageResult]) -> Option<&MessageResult> {
 /// The error of a request whose transaction failed for this root cause.
 pub fn request_error(cause: &MessageResult) -> RequestError {
     match cause.clone() {
-        MessageResult::Denied(reason) => RequestError::Denied { reason },
+        MessageResult::Denied(reason) | MessageResult::TopicDenied(reason) => RequestError::Denied { reason },
         // Splitting the request finds the bad record.
         MessageResult::Rejected(rejection) | MessageResult::BatchRejected { rejection, .. } => {
             RequestError::Rejected { status: rejection.status, reason: rejection.reason }
@@ -157,7 +157,9 @@ impl TransactionState {
                 self.call = None;
             }
             return Err(outage.unwrap_or_else(|| match classify_error(&error) {
-                MessageResult::Denied(reason) => RequestError::Denied { reason },
+                MessageResult::Denied(reason) | MessageResult::TopicDenied(reason) => {
+                    RequestError::Denied { reason }
+                }
                 _ => RequestError::Retryable { reason: error.to_string(), after: None },
             }));
         }
