@@ -210,6 +210,22 @@ fn oversized_batch_is_resent_in_smaller_ones() {
     }
 }
 
+#[test]
+fn failed_transaction_does_not_wait_for_its_unsent_records() {
+    let (broker, dir, topic) = (kafka::shared(), test_dir(), unique("mcpp-unsent"));
+    create_with(&broker, &topic, 3, &[("max.message.bytes", "20000")]);
+    let large = lines(&"x".repeat(30_000), 0..1);
+    write_file(dir.path(), "app.log", lines("line", 0..20) + &large + &lines("line", 20..200));
+    // Many batches are in flight or queued when the broker rejects one.
+    let more = format!(
+        ", key: '{{message}}', compression: none, transactional_id: {topic}, librdkafka: {{ batch.num.messages: 2 }}"
+    );
+    let pipeline = to_kafka(dir.path(), &broker, &topic, &more);
+    let done = run(dir.path(), &pipeline).args(["--once"]).output().assert_code(0);
+    assert!(!done.stderr.contains("no response"), "{}", done.stderr);
+    assert_exactly_once(&messages(&kafka::read(&broker, &topic, 200)), &wanted("line", 0..200));
+}
+
 /// Creates a topic with custom settings.
 fn create_with(broker: &str, topic: &str, partitions: i32, settings: &[(&str, &str)]) {
     let admin: AdminClient<DefaultClientContext> =

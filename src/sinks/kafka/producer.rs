@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use rdkafka::ClientContext;
 use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
@@ -120,6 +121,7 @@ pub struct ProducerSession {
     enqueue_lock: tokio::sync::Mutex<()>,
     /// `batch.num.messages` is 1, so each record is its own batch.
     has_single_batches: bool,
+    is_transactional: bool,
 }
 
 /// The delivery result of one message.
@@ -183,6 +185,7 @@ impl ProducerSession {
             overtaken: Mutex::default(),
             enqueue_lock: tokio::sync::Mutex::default(),
             has_single_batches: config.get("batch.num.messages") == Some("1"),
+            is_transactional: config.get("transactional.id").is_some(),
         })
     }
 
@@ -229,6 +232,18 @@ impl ProducerSession {
             DeliveryState::InFlight(_) => unreachable!("every delivery was awaited"),
         });
         Ok(results.collect())
+    }
+
+    /// Converts a delivery report to a result. A success ends an outage.
+    fn handle_report(&self, report: <DeliveryFuture as Future>::Output) -> MessageResult {
+        match report {
+            Ok(Ok(_)) => {
+                self.callbacks.clear_outage();
+                MessageResult::Stored
+            }
+            Ok(Err((error, _))) => MessageResult::from_delivery_error(&error, self.has_single_batches),
+            Err(_) => MessageResult::Fatal("the producer has shut down".to_owned()),
+        }
     }
 
     fn overtaken(&self) -> MutexGuard<'_, HashSet<EventId>> {
@@ -306,24 +321,34 @@ impl PendingMessages<'_> {
     async fn wait(&mut self, at: usize) -> Result<(), RequestError> {
         loop {
             let DeliveryState::InFlight(future) = &mut self.all[at].1 else { return Ok(()) };
-            let Ok(report) = tokio::time::timeout(OUTAGE_POLL_INTERVAL, BorrowedDelivery(future)).await
-            else {
-                match self.session.callbacks.outage_error() {
-                    Some(error) => return Err(error),
-                    None => continue,
-                }
-            };
-            let result = match report {
-                Ok(Ok(_)) => {
-                    self.session.callbacks.clear_outage();
-                    MessageResult::Stored
-                }
-                Ok(Err((error, _))) => {
-                    MessageResult::from_delivery_error(&error, self.session.has_single_batches)
-                }
-                Err(_) => MessageResult::Fatal("the producer has shut down".to_owned()),
-            };
-            self.all[at].1 = DeliveryState::Done(result);
+            if let Ok(report) = tokio::time::timeout(OUTAGE_POLL_INTERVAL, BorrowedDelivery(future)).await {
+                self.all[at].1 = DeliveryState::Done(self.session.handle_report(report));
+            } else if let Some(error) = self.session.callbacks.outage_error() {
+                return Err(error);
+            } else if self.session.is_transactional {
+                self.abandon_failed_transaction();
+            }
+        }
+    }
+
+    /// Stops waiting if any message has failed: librdkafka then holds the unsent ones until the transaction is aborted.
+    fn abandon_failed_transaction(&mut self) {
+        let mut has_failed = false;
+        for (_, state) in &mut self.all {
+            if let DeliveryState::InFlight(future) = state
+                && let Some(report) = future.now_or_never()
+            {
+                *state = DeliveryState::Done(self.session.handle_report(report));
+            }
+            has_failed |= matches!(state, DeliveryState::Done(result) if *result != MessageResult::Stored);
+        }
+        if !has_failed {
+            return;
+        }
+        for (_, state) in &mut self.all {
+            if matches!(state, DeliveryState::InFlight(_)) {
+                *state = DeliveryState::Done(MessageResult::Busy("the transaction has failed".to_owned()));
+            }
         }
     }
 }

@@ -93,7 +93,8 @@ pub fn root_cause(results: &[MessageResult]) -> Option<&MessageResult> {
     failed.min_by_key(|result| match result {
         MessageResult::Denied(_) | MessageResult::TopicDenied(_) => 0,
         MessageResult::Rejected(_) | MessageResult::BatchRejected { .. } => 1,
-        _ => 2,
+        MessageResult::Fatal(_) => 2,
+        _ => 3,
     })
 }
 
