@@ -41,6 +41,7 @@ mod batcher;
 mod canary;
 mod dead_letter_buffer;
 mod group_queues;
+mod lookahead;
 mod outage_log;
 mod poison_events;
 mod spill;
@@ -52,6 +53,7 @@ use batcher::Batcher;
 use canary::CanaryState;
 use dead_letter_buffer::PendingLetters;
 use group_queues::{DeliveryQueues, FailedGroup, GroupQueue};
+use lookahead::Lookahead;
 use outage_log::OutageLog;
 use poison_events::SuspectEvents;
 use spool::{AppendResult, Spool};
@@ -236,6 +238,7 @@ struct DeliveryQueue<'a> {
     /// Detects a poison event if there are no concurrent requests to compare with.
     poison_search: PoisonSearch,
     canary: CanaryState,
+    lookahead: Lookahead,
     /// Request groups that have failed since the last success.
     failed_groups: Vec<FailedGroup>,
     /// The last two groups whose requests succeeded, and when.
@@ -305,6 +308,7 @@ impl<'a> DeliveryQueue<'a> {
             resume_at: now,
             poison_search: PoisonSearch::Idle,
             canary: CanaryState::default(),
+            lookahead: Lookahead::default(),
             failed_groups: Vec::new(),
             succeeded_groups: Vec::new(),
             routes: HashMap::new(),
@@ -458,6 +462,9 @@ impl<'a> DeliveryQueue<'a> {
         if let Some(canary) = self.take_canary(now) {
             return Some(canary);
         }
+        if let Some(request) = self.look_ahead(now) {
+            return Some(request);
+        }
         if now < self.resume_at {
             // One group's backoff does not delay groups that have not failed.
             let failed: Vec<&str> = self.failed_groups.iter().map(|failed| failed.group.as_str()).collect();
@@ -492,6 +499,9 @@ impl<'a> DeliveryQueue<'a> {
         self.in_flight -= 1;
         self.suspects.finish_attempt(&request);
         self.context.health.requests.add(1);
+        if let Some(event) = self.lookahead.in_flight.take() {
+            return self.handle_lookahead_result(event, &request, &result);
+        }
         let sent = request.body().len();
         match result {
             Ok(response) => {
@@ -583,7 +593,10 @@ impl<'a> DeliveryQueue<'a> {
         }
         self.resume_at = now + wait;
         let has_response = rejection.status.is_some() || retry_after.is_some() || !min_delay.is_zero();
-        self.record_failed_group(&request, &reason, has_response);
+        self.record_failed_group(&request, &reason);
+        self.lookahead.is_due = self.may_separate()
+            && !request.group().is_empty()
+            && (has_response || self.failures >= lookahead::UNANSWERED_FAILURES);
         self.canary.is_due = may_be_poison && self.needs_canary(&request, now);
         let is_comparing = self.retry_queue.front().is_some_and(|first| first.is_deferred);
         let is_searching = self.poison_search == PoisonSearch::Searching && !is_comparing;
@@ -591,7 +604,12 @@ impl<'a> DeliveryQueue<'a> {
             // No later request can show whether this one is at fault, so narrow it down to one event.
             if request.len() > 1 { self.halve(request) } else { self.defer(request, now) }
         } else {
+            let group = request.group().to_owned();
             self.requeue(request);
+            if !may_be_poison {
+                // Groups take turns, because an outage may end for only some of them.
+                self.retry_queue.make_contiguous().sort_by_key(|request| request.group() == group);
+            }
         }
         if self.group.is_none() || self.closing {
             self.spill();
@@ -720,7 +738,8 @@ impl<'a> DeliveryQueue<'a> {
                 let wait = self.retry_delay(after, Duration::ZERO, 1);
                 return self.separate(request, now + wait, &rejection.reason);
             }
-            return self.handle_failure(request, rejection, after, Duration::ZERO, has_event_errors);
+            let may_be_poison = has_event_errors && self.sink.may_have_poison_events();
+            return self.handle_failure(request, rejection, after, Duration::ZERO, may_be_poison);
         }
         self.write_dead_letters(now);
         self.record_success(request.group());

@@ -102,6 +102,11 @@ pub trait NetworkSink: Send + Sync {
         true
     }
 
+    /// Whether consumers may discard an event that a later one of its group has overtaken.
+    fn needs_strict_order(&self) -> bool {
+        false
+    }
+
     /// Key of the events within a request group that fail together, such as the documents of one index. They are
     /// retried separately from the rest of the request.
     fn retry_group<'a>(&self, _frame: &RequestFrame<'a>) -> &'a [u8] {

@@ -358,9 +358,7 @@ impl KafkaSink {
         request: &Request,
     ) -> Result<(Vec<MessageResult>, RequestResult), RequestError> {
         let producer = &session.producer;
-        // Delivery retries a suspect out of order.
-        let is_overtaken = |id| request.suspicion.is_some() || producer.is_overtaken(id);
-        let records = records(request.iter_frames(), is_overtaken)?;
+        let records = records(request.iter_frames(), |id| producer.is_overtaken(id))?;
         if !self.transactional {
             let results = producer.send(records).await?;
             let response = KafkaSink::combine_results(producer, request, &results, self.has_groups());
@@ -565,6 +563,10 @@ fn record<'p>(frame: &RequestFrame<'p>, is_overtaken: bool) -> Option<FutureReco
 
 impl NetworkSink for KafkaSink {
     /// librdkafka reports a result for each record.
+    fn needs_strict_order(&self) -> bool {
+        true
+    }
+
     fn may_have_poison_events(&self) -> bool {
         false
     }

@@ -127,6 +127,11 @@ impl Batcher {
         None
     }
 
+    /// The groups of the buffered frames, with repetitions.
+    pub fn groups(&self) -> impl Iterator<Item = &str> {
+        self.full.iter().map(Request::group).chain(self.building.keys().map(String::as_str))
+    }
+
     /// Whether no frames are buffered.
     pub fn is_empty(&self) -> bool {
         self.full.is_empty() && self.building.is_empty()

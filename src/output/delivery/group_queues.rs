@@ -7,8 +7,6 @@
 //! * The group's events use its queue until the queue is empty, which preserves their order.
 //! * Group queues may use half of the sink's spool size. Beyond that, the oldest events of the largest queue become
 //!   dead letters.
-//! * A refused group whose backlog hides all other events also gets a queue. The failure may be an outage, so it is
-//!   *unconfirmed* and evicts nothing until another group succeeds.
 //! * A group's spool directory is named after the group key, so it is found after a restart. If more than
 //!   [`MAX_QUEUES`] groups fail at once, they share queues.
 //!
@@ -18,15 +16,14 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use futures_util::stream::FuturesUnordered;
 
 use super::spool::Spool;
 use super::{
-    Attempt, Delivered, DeliveryQueue, DeliveryStorage, PendingBatch, Request, RequestError, SPILL_TIMEOUT,
-    SinkResponse, SpoolSettings, WhenFull,
+    Attempt, Delivered, DeliveryQueue, DeliveryStorage, PendingBatch, Request, RequestError, SinkResponse,
+    SpoolSettings, WhenFull,
 };
 use crate::config::Size;
 use crate::output::network_sink::in_flight::{InFlightBatch, PendingAck};
@@ -45,18 +42,10 @@ const MIN_CONCURRENCY: usize = 4;
 /// Memory limit of each group queue.
 const MAX_BUFFERED_BYTES: usize = 1 << 20;
 
-/// The file that marks the spool of an unconfirmed group.
-const UNCONFIRMED_FILE: &str = "unconfirmed";
-
-/// Consecutive failures that confirm a group's fault, if another group has succeeded.
-const FAILURES_TO_CONFIRM: u32 = 3;
-
 /// A request group that failed, before it is known whether the group or the destination is at fault.
 #[derive(Debug)]
 pub(super) struct FailedGroup {
     pub(super) group: String,
-    /// Since when the destination has answered with errors, as opposed to being unreachable.
-    refused_since: Option<Instant>,
     reason: String,
     resume_at: Instant,
 }
@@ -67,7 +56,6 @@ pub(super) struct GroupToSeparate {
     number: u64,
     key: u64,
     name: String,
-    is_confirmed: bool,
     reason: String,
     resume_at: Instant,
 }
@@ -86,8 +74,6 @@ pub(super) struct GroupQueue {
     settings: SpoolSettings,
     /// An append failed because the spool was full.
     pub(super) is_full: bool,
-    /// The group is known to fail while the destination works.
-    is_confirmed: bool,
 }
 
 /// All queues of a sink.
@@ -96,14 +82,12 @@ pub(super) struct DeliveryQueues<'a> {
     groups: BTreeMap<u64, DeliveryQueue<'a>>,
     /// Round-robin position: the number of the queue that sends first.
     turn: u64,
-    /// The queue that succeeded last, and when.
-    last_success: Option<(u64, Instant)>,
 }
 
 impl<'a> DeliveryQueues<'a> {
     /// Wraps the main queue and restores a queue for each group spool left by an earlier process.
     pub(super) fn open(main: DeliveryQueue<'a>) -> DeliveryQueues<'a> {
-        let mut queues = DeliveryQueues { main, groups: BTreeMap::new(), turn: 0, last_success: None };
+        let mut queues = DeliveryQueues { main, groups: BTreeMap::new(), turn: 0 };
         let Some(directory) = queues.main.spool.as_ref().map(|spool| spool.dir().join("groups")) else {
             return queues;
         };
@@ -115,8 +99,7 @@ impl<'a> DeliveryQueues<'a> {
             let number = queues.main.next_queue;
             queues.main.next_queue += 1;
             let name = format!("{} (a group that failed before the restart)", queues.main.context.name);
-            let mut queue =
-                queues.main.new_group_queue(key, name, !entry.path().join(UNCONFIRMED_FILE).exists());
+            let mut queue = queues.main.new_group_queue(key, name);
             queue.open_spool();
             // If the spool cannot be opened yet, new events must still queue after the spooled ones.
             queue.spooling |= queue.spool.is_none();
@@ -142,7 +125,7 @@ impl<'a> DeliveryQueues<'a> {
     /// Transfers batches and acks between queues, and removes the queues of recovered groups.
     fn exchange(&mut self) {
         for separated in std::mem::take(&mut self.main.separated) {
-            let mut queue = self.main.new_group_queue(separated.key, separated.name, separated.is_confirmed);
+            let mut queue = self.main.new_group_queue(separated.key, separated.name);
             (queue.failures, queue.resume_at) = (1, separated.resume_at);
             queue.report_failure(&separated.reason);
             self.groups.insert(separated.number, queue);
@@ -194,11 +177,9 @@ impl<'a> DeliveryQueues<'a> {
             queue.group.as_mut().is_some_and(|group| std::mem::take(&mut group.is_full))
         };
         if self.groups.values_mut().map(full).fold(false, |any, full| any | full)
-            && let Some(largest) = self
-                .groups
-                .values_mut()
-                .filter(|queue| queue.group.as_ref().is_some_and(|group| group.is_confirmed))
-                .max_by_key(|queue| bytes(queue))
+// During an outage, no group is at fault.
+&& self.main.failures == 0
+            && let Some(largest) = self.groups.values_mut().max_by_key(|queue| bytes(queue))
         {
             let before = bytes(largest);
             largest.evict_oldest();
@@ -216,9 +197,6 @@ impl<'a> DeliveryQueues<'a> {
     /// Starts requests of all queues.
     pub(super) fn start_requests(&mut self, attempts: &mut FuturesUnordered<Attempt<'a>>, now: Instant) {
         self.main.start_requests(0, attempts, now, usize::MAX);
-        if self.main.separate_backlog(now) {
-            self.main.start_requests(0, attempts, now, usize::MAX);
-        }
         self.exchange();
         let mut capacity = self.request_capacity();
         let turn = self.turn;
@@ -242,24 +220,8 @@ impl<'a> DeliveryQueues<'a> {
         result: Result<SinkResponse, RequestError>,
     ) {
         let queue = if number == 0 { Some(&mut self.main) } else { self.groups.get_mut(&number) };
-        let Some(queue) = queue else { return };
-        let (successes, sent_at) = (queue.successes, request.sent_at);
-        queue.handle_result(request, result);
-        if queue.successes > successes {
-            self.last_success = Some((number, Instant::now()));
-            // The main queue has handed its failing events over, and may have no others to send.
-            if number != 0 && self.main.failures == 0 && self.main.current_error().is_some() {
-                self.main.mark_healthy();
-            }
-        } else if let Some(group) = queue.group.as_mut().filter(|group| !group.is_confirmed)
-            && queue.failures >= FAILURES_TO_CONFIRM
-            && self
-                .last_success
-                .is_some_and(|(other, at)| other != number && at > group.since && sent_at > Some(at))
-        {
-            group.is_confirmed = true;
-            // If the file remains, the next run confirms the group again.
-            let _ = group.dir.as_ref().map(|dir| fs::remove_file(dir.join(UNCONFIRMED_FILE)));
+        if let Some(queue) = queue {
+            queue.handle_result(request, result);
         }
     }
 
@@ -312,7 +274,7 @@ impl<'a> DeliveryQueues<'a> {
 }
 
 /// Hashes a frame's request group and retry group into a group key.
-fn group_key(
+pub(super) fn group_key(
     group: &str,
     frame: &RequestFrame<'_>,
     sink: &dyn crate::output::network_sink::NetworkSink,
@@ -323,7 +285,7 @@ fn group_key(
 
 impl<'a> DeliveryQueue<'a> {
     /// Creates the queue for one group.
-    fn new_group_queue(&self, key: u64, name: String, is_confirmed: bool) -> DeliveryQueue<'a> {
+    fn new_group_queue(&self, key: u64, name: String) -> DeliveryQueue<'a> {
         let spool = self.spool.as_ref();
         let context = super::DeliveryContext { pool: Arc::default(), ..self.context.clone() };
         let mut queue = DeliveryQueue::new(self.sink, self.options, context, DeliveryStorage::default());
@@ -340,7 +302,6 @@ impl<'a> DeliveryQueue<'a> {
                 when_full: WhenFull::Block,
             },
             is_full: false,
-            is_confirmed,
         });
         queue
     }
@@ -353,18 +314,12 @@ impl<'a> DeliveryQueue<'a> {
 
     /// Opens a group queue's spool. Does nothing for the main queue, whose spool is opened at startup.
     pub(super) fn open_spool(&mut self) {
-        let Some(GroupQueue { dir: Some(directory), settings, is_confirmed, .. }) = &self.group else {
-            return;
-        };
+        let Some(GroupQueue { dir: Some(directory), settings, .. }) = &self.group else { return };
         if self.spool.is_some() {
             return;
         }
         match Spool::open(directory, settings.clone()) {
             Ok(spool) => {
-                if !is_confirmed {
-                    // Without the file, the next run may dead-letter events instead of waiting.
-                    let _ = fs::write(directory.join(UNCONFIRMED_FILE), "");
-                }
                 let recovered = spool.events();
                 let moving = self.context.counters.update_guard();
                 self.context.counters.recovered.add(recovered);
@@ -435,43 +390,12 @@ impl<'a> DeliveryQueue<'a> {
     }
 
     /// Records that the request's group failed.
-    pub(super) fn record_failed_group(&mut self, request: &Request, reason: &str, has_response: bool) {
-        // Without a request group, a failure of the whole request is that of the destination.
-        let refused_since = (has_response && !request.group().is_empty()).then(Instant::now);
-        if let Some(known) = self.failed_groups.iter_mut().find(|failed| failed.group == request.group()) {
-            known.refused_since = known.refused_since.or(refused_since);
-        } else if self.may_separate() && self.failed_groups.len() < MAX_QUEUES {
+    pub(super) fn record_failed_group(&mut self, request: &Request, reason: &str) {
+        let is_known = self.failed_groups.iter().any(|failed| failed.group == request.group());
+        if self.may_separate() && !is_known && self.failed_groups.len() < MAX_QUEUES {
             let (group, reason) = (request.group().to_owned(), reason.to_owned());
-            self.failed_groups.push(FailedGroup { group, refused_since, reason, resume_at: self.resume_at });
+            self.failed_groups.push(FailedGroup { group, reason, resume_at: self.resume_at });
         }
-    }
-
-    /// Separates refused groups that keep the rest of the spool from being read. Returns whether it did.
-    fn separate_backlog(&mut self, now: Instant) -> bool {
-        let is_refused = |failed: &FailedGroup| {
-            failed.refused_since.is_some_and(|since| self.closing || now >= since + SPILL_TIMEOUT)
-        };
-        let is_due = self.in_flight == 0
-            && self.failures > 0
-            && self.failed_groups.iter().any(is_refused)
-            && self.spool.as_ref().is_some_and(|spool| !spool.is_read() && !spool.is_drain_only())
-            && !(self.closing && self.context.stopping.load(Ordering::Relaxed));
-        if !is_due {
-            return false;
-        }
-        let known = self.separated.len();
-        for failed in std::mem::take(&mut self.failed_groups) {
-            if let Some(at) = self.retry_queue.iter().position(|request| request.group() == failed.group)
-                && let Some(request) = self.retry_queue.remove(at)
-            {
-                self.separate(request, self.resume_at, &failed.reason);
-            }
-        }
-        self.separated[known..].iter_mut().for_each(|group| group.is_confirmed = false);
-        if self.retry_queue.is_empty() {
-            (self.failures, self.resume_at) = (0, now);
-        }
-        true
     }
 
     /// Records a full or partial success. It shows that the destination works, so other groups that failed earlier get
@@ -521,6 +445,10 @@ impl<'a> DeliveryQueue<'a> {
         }
         let queues: HashSet<u64> = self.routes.values().copied().collect();
         if queues.len() >= MAX_QUEUES {
+            // A restart restores one route per queue, so new events of its other groups could overtake spooled ones.
+            if self.sink.needs_strict_order() {
+                return;
+            }
             let shared = queues.iter().nth(key as usize % queues.len()).copied();
             self.routes.extend(shared.map(|shared| (key, shared)));
             return;
@@ -532,14 +460,7 @@ impl<'a> DeliveryQueue<'a> {
             Some(name) => format!("{} ({name})", self.context.name),
             None => format!("{} (one group of its events)", self.context.name),
         };
-        self.separated.push(GroupToSeparate {
-            number,
-            key,
-            name,
-            is_confirmed: true,
-            reason: reason.to_owned(),
-            resume_at,
-        });
+        self.separated.push(GroupToSeparate { number, key, name, reason: reason.to_owned(), resume_at });
     }
 
     /// Moves the events of separated groups to their queues. Returns the rest of the request.
@@ -547,15 +468,7 @@ impl<'a> DeliveryQueue<'a> {
         if self.routes.is_empty() {
             return Some(request);
         }
-        let mut remaining = Vec::new();
-        for part in &request.parts {
-            let ranges = self.delegate(&part.batch, part.from, part.to);
-            remaining.extend(ranges.into_iter().map(|(from, to)| FrameRange {
-                batch: part.batch.clone(),
-                from,
-                to,
-            }));
-        }
+        let remaining = self.delegate_parts(&request.parts);
         match remaining.iter().map(FrameRange::len).sum::<usize>() {
             0 => None,
             all if all == request.len() => Some(request),
@@ -563,11 +476,26 @@ impl<'a> DeliveryQueue<'a> {
         }
     }
 
+    /// Delegates the parts of each batch together, so that interleaved groups do not get one spool entry per event.
+    fn delegate_parts(&mut self, parts: &[FrameRange]) -> Vec<FrameRange> {
+        let mut remaining = Vec::new();
+        for parts in parts.chunk_by(|a, b| Arc::ptr_eq(&a.batch, &b.batch)) {
+            let batch = &parts[0].batch;
+            let ranges = self.delegate(batch, parts.iter().flat_map(|part| part.from..part.to));
+            remaining.extend(ranges.into_iter().map(|(from, to)| FrameRange {
+                batch: batch.clone(),
+                from,
+                to,
+            }));
+        }
+        remaining
+    }
+
     /// Delegates the frames of separated groups to their queues. Returns the remaining ranges.
-    fn delegate(&mut self, batch: &Arc<InFlightBatch>, from: u32, to: u32) -> Vec<(u32, u32)> {
+    fn delegate(&mut self, batch: &Arc<InFlightBatch>, frames: impl Iterator<Item = u32>) -> Vec<(u32, u32)> {
         let mut remaining: Vec<(u32, u32)> = Vec::new();
         let mut routed: HashMap<u64, Vec<(u32, u32)>> = HashMap::new();
-        for at in from..to {
+        for at in frames {
             let key = group_key(batch.group_of(at), &batch.frame(at), self.sink);
             let ranges = match self.routes.get(&key) {
                 Some(number) => routed.entry(*number).or_default(),
@@ -599,7 +527,7 @@ impl<'a> DeliveryQueue<'a> {
         if self.routes.is_empty() {
             return self.batcher.add(batch, from, to, now);
         }
-        for (from, to) in self.delegate(batch, from, to) {
+        for (from, to) in self.delegate(batch, from..to) {
             self.batcher.add(batch, from, to, now);
         }
     }
@@ -610,8 +538,9 @@ impl<'a> DeliveryQueue<'a> {
             let rest = self.reroute(request);
             self.retry_queue.extend(rest);
         }
-        for part in self.batcher.take_all() {
-            self.enqueue(&part.batch, part.from, part.to, now);
+        let parts = self.batcher.take_all();
+        for part in self.delegate_parts(&parts) {
+            self.batcher.add(&part.batch, part.from, part.to, now);
         }
     }
 
@@ -653,7 +582,7 @@ impl<'a> DeliveryQueue<'a> {
         }
         let mut remaining = Vec::new();
         for (part, rejection) in busy {
-            for (from, to) in self.delegate(&part.batch, part.from, part.to) {
+            for (from, to) in self.delegate(&part.batch, part.from..part.to) {
                 remaining.push((FrameRange { batch: part.batch.clone(), from, to }, rejection.clone()));
             }
         }

@@ -133,7 +133,10 @@ impl DeliveryQueue<'_> {
     ) -> Vec<FrameRange> {
         let mut others = Vec::new();
         for (part, rejection) in busy {
-            if rejection.is_none() || request.attempts < ATTEMPTS_BEFORE_SPLIT {
+            if rejection.is_none()
+                || !self.sink.may_have_poison_events()
+                || request.attempts < ATTEMPTS_BEFORE_SPLIT
+            {
                 others.push(part);
                 continue;
             }

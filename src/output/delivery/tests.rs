@@ -1325,7 +1325,13 @@ fn import_refusing(refused: &'static str, dir: &Path, all: &[Vec<String>], secon
     let spool =
         Spool::open(dir, SpoolSettings { max_size: Size(4 << 20), when_full: WhenFull::Block }).unwrap();
     let timing = Timing { import: true, stop: Some(Duration::from_secs(seconds)), ..Timing::default() };
-    let options = DeliveryOptions { in_flight: 1, events: 2, ..fast_options() };
+    let options = DeliveryOptions {
+        in_flight: 1,
+        events: 2,
+        max_backoff: Duration::from_secs(1),
+        initial_backoff: Duration::from_millis(200),
+        ..fast_options()
+    };
     let outcome =
         deliver_timed(&remote, &options, storage_with(Some(spool)), all, timing, |_| Ok(()), || Ok(()));
     (remote.stored().iter().map(|(_, count)| count).sum(), outcome)
@@ -1334,7 +1340,7 @@ fn import_refusing(refused: &'static str, dir: &Path, all: &[Vec<String>], secon
 #[test]
 fn backlog_of_a_refused_group_does_not_hide_other_groups() {
     let dir = tempfile::tempdir().unwrap();
-    let (stored, outcome) = import_refusing("red", dir.path(), &red_backlog(55), 25);
+    let (stored, outcome) = import_refusing("red", dir.path(), &red_backlog(55), 10);
     outcome.assert_accounted(56);
     assert_eq!((stored, outcome.ended), (1, Delivered::Spooled(55)));
 }
@@ -1385,4 +1391,19 @@ fn throttling_does_not_count_against_a_suspect() {
     });
     let options = DeliveryOptions { events: 1, give_up_after: Duration::ZERO, ..fast_options() };
     assert_eq!(deliver(&remote, &options, None, &batches(200, 5), None).letters, []);
+}
+
+#[test]
+fn either_group_is_delivered_when_an_outage_ends_only_for_it() {
+    for working in ["red", "blue"] {
+        let mut remote =
+            ScriptedSink::new(move |attempt, bodies| match attempt > 10 && bodies[0].starts_with(working) {
+                true => Ok(SinkResponse::AllStored),
+                false => Err(throttled()),
+            });
+        remote.groups = Grouping::Requests;
+        let options = DeliveryOptions { in_flight: 1, ..fast_options() };
+        deliver(&remote, &options, None, &mixed(1, 5), Some(Duration::from_secs(3)));
+        assert_eq!(count_in_group(&remote.stored(), working), 5);
+    }
 }

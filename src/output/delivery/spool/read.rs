@@ -1,7 +1,8 @@
 //! Reads pending spool entries in order.
 
 use std::fs::File;
-use std::io::{Seek as _, SeekFrom};
+use std::io::{self, Seek as _, SeekFrom};
+use std::ops::ControlFlow;
 use std::path::Path;
 
 use crate::output::Chunk;
@@ -71,6 +72,38 @@ impl Spool {
                 }
             }
         }
+    }
+
+    /// Visits the intact unread entries from number `from` on. They stay unread.
+    pub fn peek(&self, from: u64, mut visit: impl FnMut(u64, Chunk) -> ControlFlow<()>) -> io::Result<()> {
+        let from = from.max(self.next);
+        for segment in self.segments.iter().filter(|segment| segment.end() > from) {
+            let mut file = File::open(&segment.path)?;
+            file.seek(SeekFrom::Start(MAGIC.len() as u64))?;
+            for number in segment.first..segment.end() {
+                if number < from || self.is_acked(number) {
+                    skip_entry(&mut file, segment.bytes)?;
+                } else if let EntryScan::Entry(payload) = read_entry(&mut file, segment.bytes)?
+                    && entry::read(&payload).is_some_and(|chunk| visit(number, chunk).is_break())
+                {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Acknowledges one event of an unread entry. Returns `false` if the entry has been dropped.
+    pub fn ack_unread(&mut self, number: u64, index: u32) -> bool {
+        if self.is_acked(number) {
+            return false;
+        }
+        if let Some(segment) = self.segments.iter_mut().find(|segment| segment.end() > number) {
+            segment.events = segment.events.saturating_sub(1);
+        }
+        self.count_acked(1);
+        self.ack_partial(number, &[(index, index + 1)]);
+        true
     }
 
     /// Whether [`Spool::read`] would return this entry next.
