@@ -11,6 +11,8 @@ use super::field::{Field, root_name};
 pub struct FieldDemand {
     /// The [`root_name`] of each field that is read by name.
     roots: HashSet<String>,
+    /// The full names that were passed to [`FieldDemand::read`].
+    names: HashSet<String>,
     /// Set if whole events are used: the fields that are removed before that.
     all_except: Option<HashSet<Field>>,
 }
@@ -18,23 +20,24 @@ pub struct FieldDemand {
 impl FieldDemand {
     /// The demand of a component that may use any field.
     pub fn all() -> FieldDemand {
-        FieldDemand { roots: HashSet::new(), all_except: Some(HashSet::new()) }
+        FieldDemand { all_except: Some(HashSet::new()), ..FieldDemand::default() }
     }
 
     /// The demand of a component that uses only these fields.
     pub fn only(fields: impl IntoIterator<Item = Field>) -> FieldDemand {
         let roots = fields.into_iter().map(|field| root_name(field.name()).to_owned()).collect();
-        FieldDemand { roots, all_except: None }
+        FieldDemand { roots, ..FieldDemand::default() }
     }
 
     /// Adds a field that is read.
     pub fn read(&mut self, name: &str) {
+        self.names.insert(name.to_owned());
         self.roots.insert(root_name(name).to_owned());
     }
 
-    /// Whether the field, or another of the same object, is read by name.
+    /// Whether the field was added with [`FieldDemand::read`].
     pub fn reads(&self, field: Field) -> bool {
-        self.roots.contains(root_name(field.name()))
+        self.names.contains(field.name())
     }
 
     /// Notes that a stage removes the field.
@@ -46,6 +49,7 @@ impl FieldDemand {
 
     /// Adds the demand of another path.
     pub fn merge(&mut self, other: FieldDemand) {
+        self.names.extend(other.names);
         self.roots.extend(other.roots);
         self.all_except = match (self.all_except.take(), other.all_except) {
             (Some(a), Some(b)) => Some(&a & &b),
@@ -57,7 +61,7 @@ impl FieldDemand {
     pub fn needs(&self, field: Field) -> bool {
         field.known().is_some()
             || field.alias_target().is_some()
-            || self.reads(field)
+            || self.roots.contains(root_name(field.name()))
             || self.all_except.as_ref().is_some_and(|removed| !removed.contains(&field))
     }
 }

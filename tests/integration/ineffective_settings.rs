@@ -43,7 +43,7 @@ fn check_warns_about_stages() {
         (
             "undoes the earlier `set`",
             "set: { user: sha256(user) }; parse: json",
-            "set: { n: 1 }; parse: json",
+            "set: { a.x: 1, a.y: a.x + 1 }; parse: json",
         ),
         ("cannot be dropped", "drop: msg", "drop: record.msg"),
         ("one key, not a path", "redact: { names: [user.email] }", "redact: { names: [email] }"),
