@@ -126,6 +126,8 @@ fn compressed_rotations_within_the_pattern_are_read_once() {
         logs.shell(
             "mv app.log app.1.log; : > app.log; (sleep 0.3; gzip) < app.1.log > app.1.log.gz; rm app.1.log",
         );
+        // The reader stays on the old file until the new one has text.
+        pause(2);
         logs.write("app.log");
         logs.wait();
         pause(3);
@@ -189,5 +191,6 @@ fn every_rotation_between_runs_is_read_if_the_date_precedes_the_extension() {
         logs.shell(&format!("mv app.log app-2026-01-0{day}.log; gzip app-*.log"));
         logs.write("app.log");
     }
+    logs.shell("echo 'another log' | gzip > app-1-2-3.log.gz");
     logs.stop(logs.start());
 }

@@ -55,6 +55,9 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of renamed files kept open alongside their successors.
 const MAX_RENAMED_FILES: usize = 64;
 
+/// With more files, empty ones get no position unless the backlog is skipped, because each slows the start.
+const MAX_EMPTY_POSITIONS: usize = 1024;
+
 /// Consecutive steps a partition gets when descriptors are scarce: enough to open, read and close a file.
 const BURST_STEPS: usize = 8;
 
@@ -132,13 +135,14 @@ pub(crate) fn run(
         discovery: Discovery::default(),
     };
     server.start(&cx, mode.from_now);
+    let saves_empty = !cx.once && (mode.from_now || server.tails.len() <= MAX_EMPTY_POSITIONS);
     let mut empty = Vec::new();
     for (at, slot) in server.tails.iter_mut().enumerate() {
         if *shutdown.borrow() {
             break;
         }
         slot.tail.prepare(&cx);
-        if !cx.once {
+        if saves_empty {
             empty.extend(slot.tail.save_start_position(&cx));
         }
         slot.tail.count_backlog();

@@ -228,7 +228,7 @@ pub(super) fn locate(position: &FilePosition, path: &Path, known_paths: &KnownPa
 /// The files to read if a log that was empty at `position` has been written, copied and truncated since.
 fn copies_of_empty_log(position: &FilePosition, path: &Path) -> Option<VecDeque<PendingFile>> {
     let was_empty = position.offset == 0 && position.fingerprint.is_empty() && position.at > 0;
-    if !was_empty || !position.is_same_file(&fs::metadata(path).ok()?) {
+    if !was_empty || !is_written_after(position, path) || !position.is_same_file(&fs::metadata(path).ok()?) {
         return None;
     }
     let mut files = stable_listing(path);
@@ -245,7 +245,10 @@ pub(super) fn insert_unmatched_rotations(
 ) {
     let scheme = |file: &Path| {
         let plain = rotated_files::uncompressed_path(file).unwrap_or_else(|| file.to_owned());
-        plain.to_string_lossy().replace(|c: char| c.is_ascii_digit(), "")
+        let name = plain.file_name().unwrap_or_default().to_string_lossy();
+        let rest = name.replace(|c: char| c.is_ascii_digit(), "");
+        let is_dated = name.len() - rest.len() >= "20260127".len();
+        (rest, is_dated)
     };
     let Some(PendingFile { path: first, start: StartAt::Position(position), .. }) = files.front() else {
         return;

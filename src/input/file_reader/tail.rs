@@ -753,6 +753,9 @@ impl Tail {
                 (self.open, self.target.preopened) = (Some(Box::new(open)), None);
                 if is_read {
                     // Save the position even if no more data arrives.
+                    if let (Some(sender), Some(position)) = (&mut self.sender, &self.position) {
+                        sender.send_marker(unix_now(), position.to_lazy(), FlushReason::Idle);
+                    }
                     self.ensure_sender(cx);
                 }
             }
