@@ -11,6 +11,9 @@ const MAX_IDLE_FILES: usize = 1024;
 /// Bounds on the descriptors reserved for the rest of the program, normally a quarter of the limit.
 const RESERVED: (usize, usize) = (32, 1024);
 
+/// How many of the reserved descriptors a typical run has open when its readers start.
+const USED_AT_START: usize = 20;
+
 static OPEN: AtomicUsize = AtomicUsize::new(0);
 
 /// RAII guard that counts one open file.
@@ -39,10 +42,12 @@ pub(super) struct DescriptorLimits {
 }
 
 impl DescriptorLimits {
-    /// Derives the limits from the current `RLIMIT_NOFILE`.
+    /// Derives the limits from the current `RLIMIT_NOFILE`, less any inherited descriptors or those of many sinks.
     pub(super) fn from_rlimit() -> DescriptorLimits {
         let limit = rlimit::getrlimit(rlimit::Resource::NOFILE).map_or(1024, |(soft, _)| soft);
-        DescriptorLimits::new(usize::try_from(limit).unwrap_or(usize::MAX))
+        let used = std::fs::read_dir("/dev/fd").map_or(0, Iterator::count);
+        let taken = used.saturating_sub(OPEN.load(Ordering::Relaxed) + USED_AT_START);
+        DescriptorLimits::new(usize::try_from(limit).unwrap_or(usize::MAX).saturating_sub(taken))
     }
 
     fn new(limit: usize) -> DescriptorLimits {

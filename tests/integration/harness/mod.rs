@@ -98,13 +98,12 @@ impl Mcpp {
         self
     }
 
-    /// Limits the number of file descriptors.
+    /// Passes on 40 open descriptors, besides those that Kafka clients of other tests leak, and allows `limit` more.
     pub fn max_open_files(self, limit: u32) -> Mcpp {
-        let mut command = Command::new("prlimit");
-        command
-            .arg(format!("--nofile={limit}"))
-            .arg(self.command.get_program())
-            .args(self.command.get_args());
+        let inherit = "for _ in {1..40}; do exec {fd}</dev/null; done";
+        let script = format!(r#"{inherit}; ulimit -n $(({limit} + $(ls /dev/fd | wc -l))); exec "$0" "$@""#);
+        let mut command = Command::new("bash");
+        command.args(["-c", &script]).arg(self.command.get_program()).args(self.command.get_args());
         command.env_clear().envs(self.command.get_envs().filter_map(|(key, value)| Some((key, value?))));
         command.current_dir(self.command.get_current_dir().unwrap_or(Path::new(".")));
         Mcpp { command, ..self }
