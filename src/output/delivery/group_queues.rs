@@ -176,9 +176,9 @@ impl<'a> DeliveryQueues<'a> {
         let full = |queue: &mut DeliveryQueue<'_>| {
             queue.group.as_mut().is_some_and(|group| std::mem::take(&mut group.is_full))
         };
+        // While the main queue fails too, no group is at fault.
         if self.groups.values_mut().map(full).fold(false, |any, full| any | full)
-// During an outage, no group is at fault.
-&& self.main.failures == 0
+            && self.main.failures == 0
             && let Some(largest) = self.groups.values_mut().max_by_key(|queue| bytes(queue))
         {
             let before = bytes(largest);
