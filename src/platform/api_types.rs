@@ -60,6 +60,9 @@ pub(super) struct ContainerSummary {
     pub(super) names: Vec<String>,
     #[serde(deserialize_with = "lenient::text")]
     pub(super) image: Option<String>,
+    /// Podman omits the entry point.
+    #[serde(deserialize_with = "lenient::text")]
+    pub(super) command: Option<String>,
     /// Seconds since the epoch; Podman's native API returns a string.
     #[serde(deserialize_with = "lenient::number")]
     pub(super) created: Option<i64>,
@@ -173,6 +176,10 @@ pub(super) struct ContainerConfig {
     pub(super) labels: Vec<(String, String)>,
     #[serde(deserialize_with = "lenient::texts")]
     pub(super) env: Vec<String>,
+    #[serde(deserialize_with = "lenient::list")]
+    pub(super) entrypoint: Vec<String>,
+    #[serde(deserialize_with = "lenient::list")]
+    pub(super) cmd: Vec<String>,
 }
 
 /// `HostConfig` of [`ContainerDetails`].

@@ -20,18 +20,25 @@ const MAX_LIST_BYTES: usize = 256 << 20;
 const MAX_INSPECT_BYTES: usize = 8 << 20;
 
 /// Allowlist for [`Details::variables`].
-const ALLOWED_VARIABLES: [&str; 10] = [
+const ALLOWED_VARIABLES: [&str; 11] = [
     "COLUMNS",
     "GOLANG_VERSION",
     "JAVA_HOME",
     "JAVA_VERSION",
     "LOGGING_LEVEL_IO_MODELCONTEXTPROTOCOL",
+    AS_VARIABLE,
     "NODE_VERSION",
     "PYTHONUNBUFFERED",
     "PYTHON_VERSION",
     "RUST_LOG",
     "RUST_VERSION",
 ];
+
+/// The variable of the flag `--as` of `mcpp wrap` and `mcpp proxy`.
+const AS_VARIABLE: &str = "MCPP_AS";
+
+/// Label that sets [`Deployment::proxy_for`].
+const AS_LABEL: &str = "mcpp.as";
 
 /// Label that holds the template.
 pub const TEMPLATE: &str = "template";
@@ -49,6 +56,11 @@ pub struct Deployment {
     pub template: Option<String>,
     /// The image the container was created from.
     pub image: Option<String>,
+    /// The command line in the container list, split at white space. [`Details`] has the exact words.
+    pub command: CommandLine,
+    /// The other deployment whose tool calls this container reports: the `--as NAME` of its `mcpp proxy` or
+    /// `mcpp wrap` (or `MCPP_AS`, once it is inspected), or else its label `mcpp.as`.
+    pub proxy_for: Option<String>,
     /// Labels in the engine's order.
     pub labels: Vec<(String, String)>,
     /// Compose project.
@@ -111,13 +123,32 @@ pub struct Details {
     /// Environment variables that describe logging and the language runtime. Others are omitted because they may hold
     /// secrets.
     pub variables: Vec<(String, String)>,
+    /// The entry point; empty if the container has none.
+    pub entry_point: CommandLine,
+    /// The words after the entry point (`CMD`).
+    pub arguments: CommandLine,
     /// Attached networks.
     pub networks: Vec<String>,
     /// Output of recent health checks, oldest first.
     pub checks: Vec<String>,
 }
 
+/// The words of a command. They may hold secrets, so `Debug` omits them.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct CommandLine(pub Vec<String>);
+
+impl fmt::Debug for CommandLine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "CommandLine({} words)", self.0.len())
+    }
+}
+
 impl Details {
+    /// The entry point, followed by its arguments.
+    pub fn command(&self) -> impl Iterator<Item = &str> {
+        self.entry_point.0.iter().chain(&self.arguments.0).map(String::as_str)
+    }
+
     /// The midpoint between the previous run and the latest one, if the container was restarted. The engine timestamps
     /// a run's first lines before its start time and its last lines after its finish time.
     pub fn last_run_boundary(&self) -> Option<Nanos> {
@@ -317,6 +348,9 @@ impl Deployment {
             // Legacy links give a container additional names, such as `/other/alias`.
             name: primary_name(&summary.names, &id),
             image: summary.image,
+            command: CommandLine(
+                summary.command.iter().flat_map(|line| line.split_whitespace()).map(str::to_owned).collect(),
+            ),
             state: ContainerState::parse(summary.state.as_deref().unwrap_or_default()),
             health: status.as_deref().and_then(HealthCheck::from_status),
             exit_code: status.as_deref().and_then(parse_exit_code),
@@ -369,6 +403,40 @@ impl Deployment {
         let project = first_label(&["com.docker.compose.project", "io.podman.compose.project"]);
         let service = first_label(&["com.docker.compose.service", "io.podman.compose.service"]);
         (self.template, self.project, self.service) = (template, project, service);
+        self.proxy_for = self.find_proxy_for();
+    }
+
+    /// Whether the container's command is `mcpp wrap` or `mcpp proxy`.
+    pub fn runs_relay(&self) -> bool {
+        self.relay_flags().is_some()
+    }
+
+    /// The flags of the `mcpp wrap` or `mcpp proxy` in the container's command, also inside a shell's `-c`.
+    fn relay_flags(&self) -> Option<Vec<&str>> {
+        let mut words: Vec<&str> = self.details.iter().flat_map(|details| details.command()).collect();
+        if words.is_empty() {
+            words.extend(self.command.0.iter().map(String::as_str));
+        }
+        let words = words.into_iter().flat_map(str::split_whitespace);
+        let words: Vec<&str> = words.map(|word| word.trim_matches(['\'', '"'])).collect();
+        let at = words.iter().position(|word| matches!(*word, "wrap" | "proxy"))?;
+        let is_mcpp = |word: &&str| word.rsplit('/').next().is_some_and(|file| file.starts_with("mcpp"));
+        // Podman's list omits the entry point.
+        let is_relay = words[..at].iter().any(is_mcpp) || at == 0 && self.details.is_none();
+        is_relay.then(|| words[at + 1..].iter().copied().take_while(|word| *word != "--").collect())
+    }
+
+    fn find_proxy_for(&self) -> Option<String> {
+        let from_relay = self.relay_flags().and_then(|flags| {
+            let from_flag = flags.iter().enumerate().find_map(|(at, word)| match *word {
+                "--as" => flags.get(at + 1).copied(),
+                _ => word.strip_prefix("--as="),
+            });
+            let mut variables = self.details.iter().flat_map(|details| &details.variables);
+            from_flag.or_else(|| variables.find(|(key, _)| key == AS_VARIABLE).map(|(_, name)| name.as_str()))
+        });
+        let name = from_relay.or_else(|| self.label(AS_LABEL))?;
+        (!name.is_empty() && name != self.name).then(|| name.to_owned())
     }
 
     /// Merges an inspect response; missing fields keep their values.
@@ -422,8 +490,11 @@ impl Deployment {
             transport: transport.map(str::to_owned),
             networks: inspected.network_settings.networks.into_iter().map(|(name, _)| name).collect(),
             variables: variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+            entry_point: CommandLine(inspected.config.entrypoint),
+            arguments: CommandLine(inspected.config.cmd),
             checks: inspected.state.health.log.into_iter().filter_map(|run| run.output).collect(),
         }));
+        self.proxy_for = self.find_proxy_for();
     }
 }
 

@@ -73,6 +73,40 @@ fn inspecting_adds_the_details() {
 }
 
 #[test]
+fn relay_command_or_label_names_the_proxied_deployment() {
+    for (command, labels, expected) in [
+        ("/mcpp proxy --as shop --listen 0.0.0.0:1", "{}", Some("shop")),
+        ("/usr/bin/mcpp -v wrap --as=shop -- node a.js", "{}", Some("shop")),
+        ("sh -c 'exec mcpp proxy --as shop'", "{}", Some("shop")),
+        ("proxy --as shop", "{}", Some("shop")),
+        ("/mcpp proxy --as side", "{}", None),
+        ("/mcpp wrap -- kubectl --as shop", "{}", None),
+        ("kubectl proxy --as shop", "{}", None),
+        ("/mcpp proxy --as", "{}", None),
+        ("/start", r#"{"mcpp.as":"shop"}"#, Some("shop")),
+    ] {
+        let one =
+            listed(&format!(r#"{{"Id":"a","Names":["/side"],"Command":"{command}","Labels":{labels}}}"#));
+        assert_eq!(one.proxy_for.as_deref(), expected, "{command}");
+    }
+}
+
+#[test]
+fn inspecting_adds_the_exact_command_and_hides_it_from_debug() {
+    let mut one = listed(r#"{"Id":"a","Names":["/side"],"Command":"/mcpp proxy -- serve --token hunter2"}"#);
+    assert_eq!((one.runs_relay(), one.proxy_for.as_deref()), (true, None));
+    let seen =
+        r#"{"Config":{"Entrypoint":["/mcpp","proxy"],"Cmd":["--","","hunter2"],"Env":["MCPP_AS=shop"]}}"#;
+    one.merge_details(serde_json::from_str(seen).unwrap());
+    let words: Vec<&str> = one.details.as_ref().unwrap().command().collect();
+    assert_eq!(words, ["/mcpp", "proxy", "--", "", "hunter2"]);
+    assert_eq!(one.proxy_for.as_deref(), Some("shop"));
+    assert!(!format!("{one:?}").contains("hunter2"));
+    one.rename("shop");
+    assert_eq!(one.proxy_for, None);
+}
+
+#[test]
 fn counts_cpus_in_a_cpuset() {
     for (set, count) in [("0-3,7", Some(5)), ("1", Some(1)), ("", None), ("3-1", None), ("x", None)] {
         assert_eq!(count_cpus(set), count, "{set}");
