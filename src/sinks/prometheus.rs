@@ -18,7 +18,9 @@ use crate::config::{Diags, Settings};
 use crate::event::BoxFuture;
 use crate::metrics::{ExpositionFormat, MetricsSnapshot};
 
-use crate::net::http_server::{Handler, HttpServer, ServerRequest, ServerResponse, get_only, text_response};
+use crate::net::http_server::{
+    Handler, HttpServer, ServerRequest, ServerResponse, full, get_only, text_response,
+};
 use crate::output::http_client::compression::Compression;
 use crate::output::metric_sink::MetricSink;
 use crate::output::{AnySink, SendError, SinkKind, settings};
@@ -145,7 +147,7 @@ impl ScrapePage {
             false => ("identity", Ok(body.into())),
         };
         let response = match packed {
-            Ok(body) => response.header(CONTENT_ENCODING, encoding).body(body.into()),
+            Ok(body) => response.header(CONTENT_ENCODING, encoding).body(full(body)),
             Err(reason) => return text_response(StatusCode::INTERNAL_SERVER_ERROR, reason),
         };
         response.expect("constant headers are valid")

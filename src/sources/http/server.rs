@@ -7,8 +7,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use http_body_util::{BodyExt as _, Full};
-use hyper::body::{Body as _, Bytes, Incoming};
+use http_body_util::BodyExt as _;
+use hyper::body::{Body as _, Incoming};
 use hyper::header::{
     ALLOW, AUTHORIZATION, CONNECTION, CONTENT_ENCODING, CONTENT_TYPE, HeaderValue, RETRY_AFTER,
     WWW_AUTHENTICATE,
@@ -22,7 +22,7 @@ use super::body::{BodyError, BodyLines, ContentEncoding, ContentType, to_lines};
 use super::{RequestResult, ServerState};
 use crate::event::BoxFuture;
 use crate::input::Shutdown;
-use crate::net::http_server::{Handler, HttpServer, ServerRequest, ServerResponse};
+use crate::net::http_server::{Handler, HttpServer, ServerRequest, ServerResponse, full};
 use crate::telemetry::receive_counters::RECEIVE;
 
 /// Further connections wait in the listen backlog.
@@ -274,7 +274,7 @@ fn error_response(status: StatusCode, why: &str) -> ServerResponse {
 }
 
 fn with_body(status: StatusCode, text: &serde_json::Value) -> ServerResponse {
-    let mut response = Response::new(Full::new(Bytes::from(format!("{text}\n"))));
+    let mut response = Response::new(full(format!("{text}\n")));
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
