@@ -2,3 +2,4 @@
 
 pub mod backoff;
 pub mod http_server;
+pub mod sse;

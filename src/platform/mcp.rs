@@ -6,8 +6,6 @@
 //! * If a server refuses the `Host` header, the client retries with `localhost`.
 //! * An MCP session opened by the server is always closed, even after an error.
 
-mod sse;
-
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
@@ -21,12 +19,11 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::config::http_defaults;
+use crate::net::sse::{EventParser, EventPart};
 
 use super::address::TlsFiles;
 use super::client::{describe_io_error, tls_config};
 use super::lenient;
-
-use sse::EventParser;
 
 /// The newest protocol version that begins with a handshake.
 const PROTOCOL: &str = "2025-11-25";
@@ -420,12 +417,19 @@ impl McpSession<'_> {
             let nothing = || invalid_response("neither a result nor an error");
             return Some(message).filter(RpcResponse::is_response).ok_or_else(nothing);
         }
-        let mut events = EventParser::default();
+        let (mut events, mut data, mut answer) = (EventParser::default(), Vec::new(), None);
         while let Some(piece) = response.chunk().await.map_err(connection_error)? {
             self.consume_budget(piece.len())?;
-            let mut messages =
-                events.push(&piece).into_iter().filter_map(|data| serde_json::from_slice(&data).ok());
-            if let Some(answer) = messages.find(RpcResponse::is_response) {
+            events.push(&piece, |part| match part {
+                EventPart::Data(more) => data.extend_from_slice(more),
+                EventPart::End { .. } if answer.is_some() => {}
+                EventPart::End { .. } => {
+                    answer = serde_json::from_slice(&std::mem::take(&mut data))
+                        .ok()
+                        .filter(RpcResponse::is_response);
+                }
+            });
+            if let Some(answer) = answer {
                 return Ok(answer);
             }
         }
