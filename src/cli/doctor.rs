@@ -2,22 +2,26 @@
 
 use chrono::DateTime;
 use clap::Args;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::deployments::output_value::{OutputObject, OutputValue};
 use super::deployments::table::Colour;
 use super::deployments::{self, DeploymentFormat, humanize};
 use super::engine_flags::{self, EngineFlags};
 use super::terminal::{ColorFlag, has_colour};
-use super::{fail, print};
+use super::{FAILED, USAGE, fail, print};
 use crate::config::units;
 use crate::event::{Nanos, SECOND, time, unix_now};
 use crate::platform::Deployment;
+use crate::platform::address::Address;
 use diagnosis::{Diagnosis, SIGNALS, SignalCoverage};
 use evidence::Evidence;
+use relay_advice::Installation;
 
 mod diagnosis;
 mod evidence;
+mod quoting;
+mod relay_advice;
 mod rules;
 
 /// Default lookback periods. The second applies to deployments that logged nothing in the first.
@@ -27,6 +31,7 @@ const EXAMPLES: &str = "\
 Examples:
   mcpp doctor
   mcpp doctor filesystem-prod --since 24h
+  mcpp doctor --file server.log
   mcpp doctor --format json | jq -r '.deployments[] | select(.durations.shown | not) | .deployment'
 
 A signal missing from a log is unknown and never counted as zero. A deployment that received no calls in the period
@@ -36,11 +41,14 @@ also shows no signals. Logs are never modified.";
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct DoctorArgs {
-    /// Deployment names, ids, their prefixes, or templates. Default: all MCP deployments.
+    /// Deployment names, ids, their prefixes, or templates; `-` reads standard input. Default: all MCP deployments.
     #[arg(value_name = "DEPLOYMENT")]
     pub names: Vec<String>,
+    /// Read these files instead of deployments, in the formats of `mcpp logs`. Quote globs.
+    #[arg(long, value_name = "PATH", num_args = 1..)]
+    pub file: Vec<String>,
     /// Read logs since this time: 5m, 24h, 2026-01-27, 2026-01-27T16:47Z. Default: 6h, or 7d for deployments that
-    /// logged nothing in 6h.
+    /// logged nothing in 6h; all of a file.
     #[arg(long, value_name = "TIME", value_parser = parse_since)]
     pub since: Option<Nanos>,
     /// Output format.
@@ -63,15 +71,19 @@ pub fn run(args: &DoctorArgs) -> u8 {
 }
 
 async fn show(args: &DoctorArgs) -> Result<u8, u8> {
-    let client = args.engine.connect().await?;
-    let mut chosen = deployments::select(&client, &args.names).await?;
-    for one in &mut chosen {
-        // Not fatal: a container that was just removed may still have logged something.
-        if let Err(error) = client.inspect_into(one, false).await {
-            tracing::info!(container = %one.name, %error, "cannot inspect container");
+    let reads_stdin = args.names.iter().any(|name| name == "-");
+    let reports = match (args.names.len(), args.file.is_empty()) {
+        (1, true) if reads_stdin => diagnose_text(json!({ "stdin": {} }), "stdin", args).await?,
+        (0, false) => {
+            let source = json!({ "file": { "paths": args.file, "follow": false } });
+            diagnose_text(source, &args.file.join(", "), args).await?
         }
-    }
-    let reports = collect_reports(args, chosen).await?;
+        (_, true) if !reads_stdin => diagnose_deployments(args).await?,
+        _ => {
+            fail("deployments, `-` and --file cannot be read together; name only one kind");
+            return Err(USAGE);
+        }
+    };
     Ok(print(&match args.format {
         DeploymentFormat::Json => to_output(&reports).to_json(),
         DeploymentFormat::Table => {
@@ -82,54 +94,86 @@ async fn show(args: &DoctorArgs) -> Result<u8, u8> {
     }))
 }
 
-/// Reads the logs of the deployments.
-async fn collect_reports(args: &DoctorArgs, chosen: Vec<Deployment>) -> Result<Vec<DoctorReport>, u8> {
+/// Reads files or standard input. Each file, or each deployment that its lines name, gets a report. Input without
+/// records gets one under `name`.
+async fn diagnose_text(source: Value, name: &str, args: &DoctorArgs) -> Result<Vec<DoctorReport>, u8> {
+    let mut found = Vec::from_iter(evidence::read_in_background(source, args.since).await.ok_or(FAILED)?);
+    if found.is_empty() {
+        found.push((name.into(), Evidence::default()));
+    }
+    found.sort_by(|a, b| a.0.cmp(&b.0));
+    let installation = Installation::detect(false);
+    let report = |(name, evidence): (Box<str>, Evidence)| {
+        let deployment = Deployment { name: name.into(), ..Deployment::default() };
+        DoctorReport::new(deployment, args.since, &evidence, &installation)
+    };
+    Ok(found.into_iter().map(report).collect())
+}
+
+/// Inspects the selected deployments and reads their logs.
+async fn diagnose_deployments(args: &DoctorArgs) -> Result<Vec<DoctorReport>, u8> {
+    let client = args.engine.connect().await?;
+    let mut chosen = deployments::select(&client, &args.names).await?;
+    for one in &mut chosen {
+        // Not fatal: a container that was just removed may still have logged something.
+        if let Err(error) = client.inspect_into(one, false).await {
+            tracing::info!(container = %one.name, %error, "cannot inspect container");
+        }
+    }
     let now = unix_now();
     let starts = args.since.map_or_else(|| LOOKBACKS.map(|time| now - time).to_vec(), |since| vec![since]);
-    let mut all: Vec<DoctorReport> = chosen.into_iter().map(|one| DoctorReport::new(one, now)).collect();
+    let mut all: Vec<_> = chosen.into_iter().map(|one| (one, now, Evidence::default())).collect();
     for since in starts {
-        let silent = || all.iter().filter(|report| report.evidence.is_empty());
-        let ids: Vec<&str> = silent().map(|report| report.deployment.id.as_str()).collect();
-        if ids.is_empty() {
+        let silent: Vec<_> = all.iter_mut().filter(|(_, _, evidence)| evidence.is_empty()).collect();
+        if silent.is_empty() {
             break;
         }
         let mut source = args.engine.to_settings();
-        source.insert("targets".to_owned(), json!(ids));
+        source.insert("targets".to_owned(), silent.iter().map(|(one, ..)| one.id.as_str()).collect());
         source.insert("since".to_owned(), json!(time::to_rfc3339(since)));
-        let Some(found) = evidence::read_in_background(json!({ "docker": source })).await else {
-            return Err(fail("the logs cannot be read"));
-        };
-        for report in all.iter_mut().filter(|report| report.evidence.is_empty()) {
-            report.evidence = found.get(report.deployment.id.as_str()).copied().unwrap_or_default();
-            report.since = since;
+        let found = evidence::read_in_background(json!({ "docker": source }), None).await.ok_or(FAILED)?;
+        for (one, start, evidence) in silent {
+            (*start, *evidence) = (since, found.get(one.id.as_str()).copied().unwrap_or_default());
         }
     }
-    Ok(all)
+    let containers = client.containers(false).await.map_err(|error| fail(&error.to_string()))?;
+    let installation = Installation::detect(!matches!(client.address(), Address::Unix(_)));
+    let report = |(one, since, mut evidence): (Deployment, Nanos, Evidence)| {
+        let mut proxies = containers.iter().filter(|proxy| proxy.state.is_active());
+        evidence.relay |= proxies.any(|proxy| proxy.proxy_for.as_ref() == Some(&one.name));
+        DoctorReport::new(one, Some(since), &evidence, &installation)
+    };
+    Ok(all.into_iter().map(report).collect())
 }
 
-/// The evidence collected for one deployment.
+/// The result for one deployment or file.
 struct DoctorReport {
     deployment: Deployment,
-    since: Nanos,
-    evidence: Evidence,
+    since: Option<Nanos>,
+    records: u64,
+    diagnosis: Diagnosis,
 }
 
 impl DoctorReport {
-    fn new(deployment: Deployment, since: Nanos) -> DoctorReport {
-        DoctorReport { deployment, since, evidence: Evidence::default() }
-    }
-
-    fn diagnose(&self) -> Diagnosis {
-        diagnosis::diagnose(&self.deployment, &self.evidence)
+    fn new(
+        deployment: Deployment,
+        since: Option<Nanos>,
+        evidence: &Evidence,
+        installation: &Installation,
+    ) -> DoctorReport {
+        let diagnosis = diagnosis::diagnose(&deployment, evidence, installation);
+        DoctorReport { deployment, since, records: evidence.records, diagnosis }
     }
 
     fn to_text(&self, colours: bool) -> String {
-        let Diagnosis { server, signals, fixes } = self.diagnose();
-        let since = DateTime::from_timestamp_nanos(self.since).format("%Y-%m-%d %H:%M UTC");
+        let Diagnosis { server, signals, fixes } = &self.diagnosis;
+        let format =
+            |since| DateTime::from_timestamp_nanos(since).format(" since %Y-%m-%d %H:%M UTC").to_string();
+        let since = self.since.map(format).unwrap_or_default();
         let server = server.map(|server| format!("{}, ", server.name)).unwrap_or_default();
         let name = humanize::clean(&self.deployment.name);
-        let mut text = format!("{name}: {server}{} records since {since}\n", self.evidence.records);
-        for (name, signal) in SIGNALS.iter().zip(&signals) {
+        let mut text = format!("{name}: {server}{} records{since}\n", self.records);
+        for (name, signal) in SIGNALS.iter().zip(signals) {
             let (icon, colour, description) = match signal {
                 SignalCoverage::Missing(why) => ("❌", Colour::Red, why.clone()),
                 SignalCoverage::Shown { count, example, caveat: partly, .. } => {
@@ -143,26 +187,30 @@ impl DoctorReport {
             text +=
                 &format!("  {icon} {name:9}  {}\n", colour.paint(&humanize::clean(&description), colours));
         }
-        for fix in fixes {
-            // Some fixes add no signal but are still useful.
-            let word = if fix.enables == [false; 3] { "Also" } else { "To do" };
-            text += &format!("  {word}, {}: {}\n", fix.target.as_phrase(), fix.description);
+        for (at, fix) in fixes.iter().enumerate() {
+            let word = match at {
+                // Some fixes add no signal but are still useful.
+                _ if fix.enables == [false; 3] => "Also",
+                0 => "To do",
+                _ => "Or",
+            };
+            text += &format!("  {word}, {}: {}\n", fix.target.as_phrase(), humanize::clean(&fix.description));
             text.extend(fix.snippet.lines().map(|line| format!("      {line}\n")));
         }
         text
     }
 
     fn to_object(&self) -> OutputObject {
-        let Diagnosis { server, signals, fixes } = self.diagnose();
+        let Diagnosis { server, signals, fixes } = &self.diagnosis;
         let mut object = OutputObject::default()
             .add("deployment", self.deployment.name.as_str())
             .maybe("template", self.deployment.template.as_deref())
             .maybe("server", server.map(|server| server.name.to_lowercase()))
-            .add("since", time::to_rfc3339(self.since))
-            .add("records", self.evidence.records);
+            .maybe("since", self.since.map(time::to_rfc3339))
+            .add("records", self.records);
         for (name, signal) in SIGNALS.iter().zip(signals) {
             let entry = OutputObject::default();
-            let entry = match signal {
+            let entry = match signal.clone() {
                 SignalCoverage::Missing(why) => entry.add("shown", false).add("why", why),
                 SignalCoverage::Shown { count, format: notation, caveat: partly, .. } => entry
                     .add("shown", true)
@@ -172,7 +220,7 @@ impl DoctorReport {
             };
             object = object.add(name, entry);
         }
-        let fixes = fixes.into_iter().map(|fix| {
+        let fixes = fixes.iter().cloned().map(|fix| {
             let object = OutputObject::default().add("id", fix.id).add("where", fix.target.as_str());
             object.add("what", fix.description).add("paste", fix.snippet).into()
         });

@@ -180,6 +180,9 @@ pub(super) struct ContainerConfig {
     pub(super) entrypoint: Vec<String>,
     #[serde(deserialize_with = "lenient::list")]
     pub(super) cmd: Vec<String>,
+    /// Keys such as `8000/tcp`, with empty objects.
+    #[serde(deserialize_with = "lenient::pairs")]
+    pub(super) exposed_ports: Vec<(String, PortBinding)>,
 }
 
 /// `HostConfig` of [`ContainerDetails`].
@@ -202,6 +205,18 @@ pub(super) struct HostConfig {
     pub(super) auto_remove: Option<bool>,
     #[serde(deserialize_with = "lenient::value")]
     pub(super) restart_policy: RestartPolicy,
+    #[serde(deserialize_with = "lenient::pairs")]
+    pub(super) port_bindings: Vec<(String, Vec<PortBinding>)>,
+}
+
+/// The host's side of a published port.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct PortBinding {
+    #[serde(deserialize_with = "lenient::text")]
+    pub(super) host_ip: Option<String>,
+    #[serde(deserialize_with = "lenient::text")]
+    pub(super) host_port: Option<String>,
 }
 
 /// `RestartPolicy` of [`HostConfig`].

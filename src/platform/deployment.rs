@@ -9,7 +9,7 @@ use std::net::IpAddr;
 
 use crate::event::{Nanos, Origin, SECOND, template_of, time};
 
-use super::api_types::{ContainerDetails, ContainerSummary, PortSummary};
+use super::api_types::{ContainerDetails, ContainerSummary, PortBinding, PortSummary};
 use super::client::{Client, ClientError, percent_encode};
 use super::events::ContainerEvent;
 
@@ -127,6 +127,8 @@ pub struct Details {
     pub entry_point: CommandLine,
     /// The words after the entry point (`CMD`).
     pub arguments: CommandLine,
+    /// The published and exposed ports in its configuration, which a stopped container has too.
+    pub ports: Vec<Port>,
     /// Attached networks.
     pub networks: Vec<String>,
     /// Output of recent health checks, oldest first.
@@ -285,6 +287,17 @@ pub struct Port {
 }
 
 impl Port {
+    /// Converts a key such as `8000/tcp` and its binding.
+    fn from_binding(key: &str, binding: &PortBinding) -> Option<Port> {
+        let (port, protocol) = key.split_once('/').unwrap_or((key, "tcp"));
+        let public = binding.host_port.as_deref().and_then(|port| port.parse().ok()).filter(|port| *port > 0);
+        Some(Port {
+            container_port: port.parse().ok()?,
+            protocol: protocol.to_owned(),
+            published: public.map(|port| (binding.host_ip.clone().unwrap_or_default(), port)),
+        })
+    }
+
     fn from_summary(port: &PortSummary) -> Option<Port> {
         let number = |n: Option<i64>| n.and_then(|n| u16::try_from(n).ok()).filter(|n| *n > 0);
         Some(Port {
@@ -468,7 +481,11 @@ impl Deployment {
         let transport = inspected.config.env.iter().find_map(|line| line.strip_prefix("MCP_TRANSPORT="));
         let variables = inspected.config.env.iter().filter_map(|line| line.split_once('='));
         let variables = variables.filter(|(name, _)| ALLOWED_VARIABLES.contains(name));
+        let published =
+            host.port_bindings.iter().flat_map(|(key, all)| all.iter().map(move |one| (key, one)));
+        let ports = published.chain(inspected.config.exposed_ports.iter().map(|(key, none)| (key, none)));
         self.details = Some(Box::new(Details {
+            ports: ports.filter_map(|(key, binding)| Port::from_binding(key, binding)).collect(),
             restarts: inspected.restart_count.and_then(|n| u64::try_from(n).ok()),
             out_of_memory: inspected.state.oom_killed.unwrap_or(false),
             error: inspected.state.error,

@@ -215,7 +215,8 @@ fn check_doctor(setting: &Setting, container: &Container, failures: &mut Vec<Str
         }
     }
     let lacks = signals.iter().any(|(_, shown)| matches!(shown, Nothing)) || !matches!(setting.calls, All);
-    if lacks && one["fixes"][0]["id"] != "fastmcp_detailed_timing" {
+    let ids: Vec<&Value> = one["fixes"].as_array().unwrap().iter().map(|fix| &fix["id"]).collect();
+    if lacks && (one["fixes"][0]["id"] != "relay_run" || !ids.contains(&&"fastmcp_detailed_timing".into())) {
         failures.push(format!("{}: mcpp doctor has no advice: {one}", setting.name()));
     }
 }

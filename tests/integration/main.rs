@@ -14,6 +14,7 @@ mod delivery_kill;
 mod docker;
 mod docker_hostile;
 mod docker_kill;
+mod doctor;
 mod elasticsearch;
 mod event_accounting;
 mod exporter;

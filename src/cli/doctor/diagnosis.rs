@@ -3,9 +3,10 @@
 use crate::platform::deployment::{ContainerState, Deployment};
 
 use super::evidence::Evidence;
+use super::relay_advice::{self, Installation};
 use super::rules::{
-    COLUMNS, DRIVER, FORMATS, FormatCoverage, LINE, READABLE_DRIVERS, SERVERS, STDIO_REASONS, ServerKind,
-    SuggestedFix, UNBUFFERED, UNKNOWN_SERVER_REASONS,
+    COLUMNS, DRIVER, FORMATS, FormatCoverage, LINE, PasteTarget, READABLE_DRIVERS, RELAY_REASON, SERVERS,
+    STDIO_REASONS, ServerKind, SuggestedFix, UNBUFFERED, UNKNOWN_SERVER_REASONS,
 };
 
 /// Signal names, in the order used by all per-signal arrays.
@@ -36,12 +37,44 @@ pub(super) struct Diagnosis {
     pub(super) server: Option<&'static ServerKind>,
     /// Coverage of each signal.
     pub(super) signals: [SignalCoverage; 3],
-    /// Suggested fixes.
-    pub(super) fixes: Vec<&'static SuggestedFix>,
+    /// Suggested fixes, the most direct one first.
+    pub(super) fixes: Vec<Advice>,
 }
 
-/// Applies the rules.
-pub(super) fn diagnose(deployment: &Deployment, evidence: &Evidence) -> Diagnosis {
+/// A fix as it is reported.
+#[derive(Clone, Debug)]
+pub(super) struct Advice {
+    /// Its name in JSON.
+    pub(super) id: String,
+    /// Where to paste the snippet.
+    pub(super) target: PasteTarget,
+    /// Instructions for the user.
+    pub(super) description: String,
+    /// The snippet to paste.
+    pub(super) snippet: String,
+    /// The signals that the fix enables.
+    pub(super) enables: [bool; 3],
+}
+
+impl From<&SuggestedFix> for Advice {
+    fn from(fix: &SuggestedFix) -> Advice {
+        Advice {
+            id: fix.id.to_owned(),
+            target: fix.target,
+            description: fix.description.to_owned(),
+            snippet: fix.snippet.to_owned(),
+            enables: fix.enables,
+        }
+    }
+}
+
+/// Applies the rules. A deployment without details stands for a file.
+pub(super) fn diagnose(
+    deployment: &Deployment,
+    evidence: &Evidence,
+    installation: &Installation,
+) -> Diagnosis {
+    let has_relay = evidence.relay || deployment.runs_relay();
     let details = deployment.details.as_deref();
     let variables = details.map_or(&[][..], |details| &details.variables);
     let is_set = |name: &str| variables.iter().any(|(key, value)| key == name && !value.is_empty());
@@ -57,6 +90,8 @@ pub(super) fn diagnose(deployment: &Deployment, evidence: &Evidence) -> Diagnosi
         let never = deployment.state == ContainerState::Created;
         let why = if never { "it has never run" } else { "it logged nothing in this period" };
         [0; 3].map(|_| SignalCoverage::Missing(why.to_owned()))
+    } else if has_relay {
+        [0, 1, 2].map(|signal| signal_coverage(signal, evidence, &[RELAY_REASON; 3]))
     } else {
         let uses_stdio = details.and_then(|details| details.transport.as_deref()) == Some("stdio");
         let over_stdin = evidence.counts[0] == 0 && (evidence.protocol || uses_stdio);
@@ -65,7 +100,10 @@ pub(super) fn diagnose(deployment: &Deployment, evidence: &Evidence) -> Diagnosi
             .map(|signal| signal_coverage(signal, evidence, if over_stdin { &STDIO_REASONS } else { usual }))
     };
     if driver.is_some() {
-        return Diagnosis { server, signals, fixes: vec![&DRIVER] };
+        return Diagnosis { server, signals, fixes: vec![Advice::from(&DRIVER)] };
+    }
+    if has_relay {
+        return Diagnosis { server, signals, fixes: Vec::new() };
     }
 
     let is_done =
@@ -84,7 +122,21 @@ pub(super) fn diagnose(deployment: &Deployment, evidence: &Evidence) -> Diagnosi
     if evidence.wrapped && !is_set("COLUMNS") {
         fixes.push(&COLUMNS);
     }
-    Diagnosis { server, signals, fixes }
+    let relays = match details {
+        _ if missing_signals(&signals) == [false; 3] => Vec::new(),
+        Some(details) => relay_advice::for_container(deployment, details, evidence, installation),
+        None => vec![relay_advice::for_file(&deployment.name, evidence, installation)],
+    };
+    Diagnosis {
+        server,
+        signals,
+        fixes: relays.into_iter().chain(fixes.into_iter().map(Advice::from)).collect(),
+    }
+}
+
+/// The signals that the log lacks in whole or in part.
+fn missing_signals(signals: &[SignalCoverage; 3]) -> [bool; 3] {
+    signals.each_ref().map(|signal| !matches!(signal, SignalCoverage::Shown { caveat: None, .. }))
 }
 
 /// Detects the kind of server from its log, falling back to its image's environment variables.
@@ -120,8 +172,7 @@ fn select_fixes(
     signals: &[SignalCoverage; 3],
     is_done: impl Fn(&SuggestedFix) -> bool,
 ) -> Vec<&'static SuggestedFix> {
-    let mut missing =
-        [0, 1, 2].map(|at: usize| !matches!(signals[at], SignalCoverage::Shown { caveat: None, .. }));
+    let mut missing = missing_signals(signals);
     let mut chosen = Vec::new();
     for fix in all {
         let helps = missing.iter().zip(fix.enables).any(|(missing, shows)| *missing && shows);

@@ -1,9 +1,10 @@
 //! Collects evidence from deployment logs with an internal pipeline.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
 use aho_corasick::AhoCorasick;
+use regex::bytes::Regex;
 use serde_json::{Value as Json, json};
 use tokio::sync::{oneshot, watch};
 
@@ -11,9 +12,10 @@ use crate::config::flag_sources::FlagSources;
 use crate::config::{Diags, Settings};
 use crate::engine::{self, EngineOptions};
 use crate::event::reducer::{AnyAggregate, OWN_STATE, Reducer};
-use crate::event::{Batch, Field, RowFlags, Schema, Value};
+use crate::event::{Batch, Field, Nanos, RowFlags, Schema, Value, time};
 use crate::output::{AnySink, SendError, SummarySink};
 use crate::plan::{self, Plan};
+use crate::telemetry::error_chain;
 
 use super::rules::SERVERS;
 
@@ -34,6 +36,10 @@ pub(super) struct Evidence {
     pub(super) wrapped: bool,
     /// Whether the log contains JSON-RPC messages.
     pub(super) protocol: bool,
+    /// Whether the log contains lines of `mcpp wrap` or `mcpp proxy`.
+    pub(super) relay: bool,
+    /// The lowest port on which the server reports listening.
+    pub(super) port: Option<u16>,
 }
 
 impl Default for Evidence {
@@ -46,6 +52,8 @@ impl Default for Evidence {
             servers: 0,
             wrapped: false,
             protocol: false,
+            relay: false,
+            port: None,
         }
     }
 }
@@ -66,44 +74,76 @@ impl Evidence {
         self.servers |= other.servers;
         self.wrapped |= other.wrapped;
         self.protocol |= other.protocol;
+        self.relay |= other.relay;
+        self.port = self.port.into_iter().chain(other.port).min();
     }
 }
 
-/// Evidence by container id, or by partition name for records without a container.
+/// Evidence by container id. Records without a container count for their deployment, or else for their partition.
 pub(super) type EvidenceByContainer = HashMap<Box<str>, Evidence>;
 
-/// Start of a Rich continuation line, which is indented to the message column.
-const WRAPPED: &str = "\n                             ";
+/// The meaning of a text in a record.
+#[derive(Clone, Copy, Debug)]
+enum Marker {
+    /// The server is the one with this index in [`SERVERS`].
+    Server(usize),
+    /// A Rich continuation line, which is indented to the message column.
+    Wrapped,
+    /// A JSON-RPC message.
+    Protocol,
+    /// A line of `mcpp wrap` or `mcpp proxy`.
+    Relay,
+    /// The record may name the server's port.
+    Listening,
+}
 
-/// Marker of a JSON-RPC message.
-const PROTOCOL: &str = r#""jsonrpc":"2.0""#;
+const MARKERS: [(&str, Marker); 6] = [
+    ("\n                             ", Marker::Wrapped),
+    (r#""jsonrpc":"2.0""#, Marker::Protocol),
+    (r#""logger":"mcpp.wrap""#, Marker::Relay),
+    (r#""logger":"mcpp.proxy""#, Marker::Relay),
+    ("unning ", Marker::Listening),
+    ("istening ", Marker::Listening),
+];
+
+/// Returns the port in a line such as `running on http://0.0.0.0:8000` or `listening on port 8000`.
+fn listening_port(text: &[u8]) -> Option<u16> {
+    static PORT: LazyLock<Regex> = LazyLock::new(|| {
+        let pattern = r"(?i-u)(?:running|listening) (?:on|at)\b.{0,40}?(?:port |(?:\.0\.[01]|localhost|\]| ):)(\d{2,5})\b";
+        Regex::new(pattern).expect("the pattern is valid")
+    });
+    std::str::from_utf8(&PORT.captures(text)?[1]).ok()?.parse().ok()
+}
 
 /// Sink that collects evidence.
 struct EvidenceSink {
-    /// Matches the server markers, then [`WRAPPED`] and [`PROTOCOL`].
     search: AhoCorasick,
-    /// The server index of each marker.
-    servers: Vec<usize>,
+    /// The meaning of each pattern of `search`.
+    markers: Vec<Marker>,
     found: Arc<Mutex<EvidenceByContainer>>,
 }
 
 impl EvidenceSink {
     fn new(found: Arc<Mutex<EvidenceByContainer>>) -> EvidenceSink {
-        let markers =
-            SERVERS.iter().enumerate().flat_map(|(at, server)| server.markers.iter().map(move |s| (at, *s)));
-        let (servers, mut texts): (Vec<usize>, Vec<&str>) = markers.unzip();
-        texts.extend([WRAPPED, PROTOCOL]);
+        let servers = SERVERS.iter().enumerate();
+        let servers = servers
+            .flat_map(|(at, server)| server.markers.iter().map(move |text| (*text, Marker::Server(at))));
+        let (texts, markers): (Vec<&str>, Vec<Marker>) = servers.chain(MARKERS).unzip();
         let search = AhoCorasick::new(texts).expect("a few short patterns always compile");
-        EvidenceSink { search, servers, found }
+        EvidenceSink { search, markers, found }
     }
 
     fn scan(&self, text: &[u8], evidence: &mut Evidence) {
-        for sign in self.search.find_iter(text) {
-            let sign = sign.pattern().as_usize();
-            match self.servers.get(sign) {
-                Some(server) => evidence.servers |= 1 << server,
-                None if sign == self.servers.len() => evidence.wrapped = true,
-                None => evidence.protocol = true,
+        for found in self.search.find_overlapping_iter(text) {
+            match self.markers[found.pattern().as_usize()] {
+                Marker::Server(server) => evidence.servers |= 1 << server,
+                Marker::Wrapped => evidence.wrapped = true,
+                Marker::Protocol => evidence.protocol = true,
+                Marker::Relay => evidence.relay = true,
+                Marker::Listening => {
+                    let near = &text[found.start().saturating_sub(1)..text.len().min(found.end() + 80)];
+                    evidence.port = evidence.port.into_iter().chain(listening_port(near)).min();
+                }
             }
         }
     }
@@ -136,7 +176,8 @@ impl Reducer for EvidenceSink {
         }
         for (origin, seen) in batch.origins.iter().zip(&all) {
             if *seen != Evidence::default() {
-                let key = origin.origin.container.as_deref().unwrap_or(&batch.partition.name);
+                let key = origin.origin.container.as_deref().or(origin.origin.deployment.as_deref());
+                let key = key.unwrap_or(&batch.partition.name);
                 scratch.entry(key.into()).or_default().merge(seen);
             }
         }
@@ -159,30 +200,43 @@ impl SummarySink for EvidenceSink {
     }
 }
 
-/// Reads a source to its current end. Returns `None` on failure.
-pub(super) fn read(source: &Json) -> Option<EvidenceByContainer> {
+/// Reads a source to its current end, ignoring records before `since`. Prints the reason and returns `None` on failure.
+pub(super) fn read(source: &Json, since: Option<Nanos>) -> Option<EvidenceByContainer> {
+    let mut stages = vec![json!({ "parse": "auto" }), json!({ "extract": "tools" })];
+    stages.extend(since.map(|since| json!({ "period": { "since": time::to_rfc3339(since) } })));
     let pipeline = json!({
         "name": "doctor",
         "sources": { "input": source },
-        "stages": [{ "parse": "auto" }, { "extract": "tools" }],
+        "stages": stages,
         "sinks": { "evidence": { "blackhole": {} } },
     });
-    let mut plan =
-        Plan::from_flags("doctor", &pipeline, FlagSources::default(), &plan::CheckOptions::default()).plan?;
+    let checked =
+        Plan::from_flags("doctor", &pipeline, FlagSources::default(), &plan::CheckOptions::default());
+    let Some(mut plan) = checked.plan else {
+        crate::cli::check::print_report(&checked.report);
+        return None;
+    };
     let found = Arc::new(Mutex::default());
     for branch in &mut plan.branches {
         branch.sink = AnySink::Summary(Box::new(EvidenceSink::new(found.clone())));
     }
     let (stop, _) = watch::channel(false);
-    engine::run(plan, EngineOptions { once: true, fail_fast: true, ..EngineOptions::default() }, &stop)
-        .ok()?;
+    let outcome =
+        engine::run(plan, EngineOptions { once: true, fail_fast: true, ..EngineOptions::default() }, &stop)
+            .inspect_err(|error| crate::cli::print_notice(&error_chain(error)))
+            .ok()?;
+    // The diagnosis explains a container's unreadable log.
+    if source.get("docker").is_none() && !outcome.failed.is_empty() {
+        outcome.failed.iter().for_each(|message| crate::cli::print_notice(message));
+        return None;
+    }
     let found = std::mem::take(&mut *found.lock().unwrap_or_else(PoisonError::into_inner));
     Some(found)
 }
 
 /// Runs `read` on a background thread that does not delay process exit.
-pub(super) async fn read_in_background(source: Json) -> Option<EvidenceByContainer> {
+pub(super) async fn read_in_background(source: Json, since: Option<Nanos>) -> Option<EvidenceByContainer> {
     let (done, result) = oneshot::channel();
-    crate::cli::in_background(move || drop(done.send(read(&source))));
+    crate::cli::in_background(move || drop(done.send(read(&source, since))));
     result.await.ok().flatten()
 }

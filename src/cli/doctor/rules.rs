@@ -105,6 +105,14 @@ pub(super) enum PasteTarget {
     Output,
     /// The command that creates the container.
     Run,
+    /// The compose file that defines the container.
+    Compose,
+    /// The Dockerfile of the container's image.
+    Dockerfile,
+    /// The configuration of the client that starts the server.
+    Client,
+    /// A shell.
+    Shell,
 }
 
 impl PasteTarget {
@@ -115,6 +123,10 @@ impl PasteTarget {
             PasteTarget::Code => "code",
             PasteTarget::Output => "output",
             PasteTarget::Run => "run",
+            PasteTarget::Compose => "compose",
+            PasteTarget::Dockerfile => "dockerfile",
+            PasteTarget::Client => "client",
+            PasteTarget::Shell => "shell",
         }
     }
 
@@ -125,6 +137,10 @@ impl PasteTarget {
             PasteTarget::Code => "in its code",
             PasteTarget::Output => "in its output",
             PasteTarget::Run => "with `docker run`",
+            PasteTarget::Compose => "in its compose file",
+            PasteTarget::Dockerfile => "in its Dockerfile",
+            PasteTarget::Client => "in the client's configuration",
+            PasteTarget::Shell => "in a shell",
         }
     }
 }
@@ -377,6 +393,9 @@ pub(super) const UNKNOWN_SERVER_REASONS: [&str; 3] = [
     "none of its lines reports a call's outcome",
     "none of its lines reports a call's duration",
 ];
+
+/// The reason for missing signals behind `mcpp wrap` or `mcpp proxy`.
+pub(super) const RELAY_REASON: &str = "mcpp watches its traffic, and logged no call here in this period";
 
 /// Reasons for missing signals of a server that uses the stdio transport.
 pub(super) const STDIO_REASONS: [&str; 3] = [

@@ -2,19 +2,22 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value as Json, json};
 
-use super::diagnosis::diagnose;
 use super::evidence::{EvidenceByContainer, read};
 use super::rules::{FORMATS, FormatCoverage, LINE, SERVERS, SuggestedFix};
 use super::*;
-use crate::platform::deployment::{ContainerState, Details};
+use crate::platform::deployment::{CommandLine, ContainerState, Details};
 use crate::stages::extract::observation::CallFormat;
+
+fn diagnose(deployment: &Deployment, evidence: &Evidence) -> Diagnosis {
+    diagnosis::diagnose(deployment, evidence, &Installation::default())
+}
 
 fn samples() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/samples")
 }
 
 fn read_files(paths: &[PathBuf]) -> EvidenceByContainer {
-    read(&json!({ "file": { "paths": paths, "follow": false } })).expect("files can be read")
+    read(&json!({ "file": { "paths": paths, "follow": false } }), None).expect("files can be read")
 }
 
 /// Returns the evidence found in one file.
@@ -204,7 +207,44 @@ fn container_details_complement_the_log() {
         let found = diagnose(&deployment(details), &seen);
         let SignalCoverage::Missing(why) = &found.signals[0] else { panic!("{found:?}") };
         assert!(why.contains(expected), "{expected}: {why}");
-        assert_eq!(found.fixes.iter().map(|fix| fix.id).collect::<Vec<_>>(), fixes, "{expected}");
+        let ids: Vec<&str> = found.fixes.iter().map(|fix| fix.id.as_str()).collect();
+        assert_eq!(ids[0] == "relay_run", fixes != ["log_driver"], "{ids:?}");
+        assert_eq!(
+            Vec::from_iter(ids.into_iter().filter(|id| !id.starts_with("relay_"))),
+            fixes,
+            "{expected}"
+        );
+    }
+}
+
+#[test]
+fn watched_server_gets_no_advice() {
+    let printed = Evidence { records: 9, ..Evidence::default() };
+    let entry_point = CommandLine(["/mcpp", "wrap", "--", "node"].map(str::to_owned).to_vec());
+    for (details, seen) in [
+        (Details { entry_point, ..Details::default() }, printed),
+        (Details::default(), Evidence { relay: true, ..printed }),
+    ] {
+        let found = diagnose(&deployment(details), &seen);
+        assert!(found.fixes.is_empty(), "{found:?}");
+        assert!(matches!(&found.signals[0], SignalCoverage::Missing(why) if why.contains("mcpp watches")));
+    }
+}
+
+#[test]
+fn log_reveals_the_port() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("server.log");
+    for (line, port) in [
+        ("INFO:     Uvicorn running on http://0.0.0.0:8000 (Press CTRL+C to quit)", Some(8000)),
+        ("MCP Streamable HTTP Server listening on port 3001", Some(3001)),
+        ("HTTP server listening on :8080/mcp", Some(8080)),
+        ("Server running on HTTP at http://localhost:3000/mcp", Some(3000)),
+        ("Secure MCP Filesystem Server running on stdio since 10:30", None),
+        ("listening on port 99999", None),
+    ] {
+        std::fs::write(&path, format!("{line}\n")).unwrap();
+        assert_eq!(evidence_for(&read_files(std::slice::from_ref(&path)), &path).port, port, "{line}");
     }
 }
 
@@ -218,8 +258,10 @@ fn report_renders_as_text_and_json() {
         servers: 1,
         ..Evidence::default()
     };
-    let deployment = deployment(with_variables(&[("PYTHONUNBUFFERED", "1")]));
-    let report = DoctorReport { deployment, since: 0, evidence: seen };
+    let arguments = CommandLine(vec!["serve".to_owned()]);
+    let details = Details { arguments, open_stdin: true, ..with_variables(&[("PYTHONUNBUFFERED", "1")]) };
+    let installation = Installation { static_program: "/bin/mcpp".to_owned(), ..Installation::default() };
+    let report = DoctorReport::new(deployment(details), Some(0), &seen, &installation);
     assert_eq!(
         report.to_text(false),
         "\
@@ -227,7 +269,13 @@ mcp [31m-a : FastMCP, 40 records since 1970-01-01 00:00 UTC
   ❌ calls      FastMCP logs successful calls only at DEBUG
   ⚠️ errors     3, as in `Error calling tool 'NAME'`; wrong arguments and unknown tools may be missing
   ❌ durations  FastMCP measures calls only with a middleware
-  To do, in its code: add this middleware (FastMCP 2, 3 and 4) before the server starts (without code changes, \
+  To do, with `docker run`: recreate the container with this in place of the image and all that follows it
+      -v /bin/mcpp:/mcpp:ro --entrypoint /mcpp IMAGE wrap -- serve
+  Or, in its Dockerfile: append these lines, with a copy of /bin/mcpp as `mcpp` beside it
+      COPY mcpp /mcpp
+      ENTRYPOINT [\"/mcpp\", \"wrap\", \"--\"]
+      CMD [\"serve\"]
+  Or, in its code: add this middleware (FastMCP 2, 3 and 4) before the server starts (without code changes, \
 FASTMCP_LOG_LEVEL=DEBUG shows calls, but no durations)
       from fastmcp.server.middleware.timing import DetailedTimingMiddleware
       mcp.add_middleware(DetailedTimingMiddleware())
@@ -239,6 +287,6 @@ FASTMCP_LOG_LEVEL=DEBUG shows calls, but no durations)
     assert_eq!(one["errors"]["notation"], "error");
     assert_eq!((&one["errors"]["shown"], &one["errors"]["count"]), (&true.into(), &3.into()));
     assert_eq!(one["calls"].as_object().unwrap().keys().collect::<Vec<_>>(), ["shown", "why"]);
-    assert_eq!(one["fixes"][0]["id"], "fastmcp_detailed_timing");
+    assert_eq!(one["fixes"][2]["id"], "fastmcp_detailed_timing");
     assert!(one.get("template").is_none(), "{one}");
 }

@@ -107,6 +107,17 @@ fn inspecting_adds_the_exact_command_and_hides_it_from_debug() {
 }
 
 #[test]
+fn stopped_container_has_its_configured_ports() {
+    let mut one = listed(r#"{"Id":"a","State":"exited"}"#);
+    let seen = r#"{"Config":{"ExposedPorts":{"53/udp":{},"x":{}}},
+        "HostConfig":{"PortBindings":{"80/tcp":[{"HostIp":"::1","HostPort":"8"},{"HostPort":""}],"9/tcp":null}}}"#;
+    one.merge_details(serde_json::from_str(seen).unwrap());
+    let ports: Vec<_> =
+        one.details.unwrap().ports.into_iter().map(|p| (p.container_port, p.published)).collect();
+    assert_eq!(ports, [(80, Some(("::1".to_owned(), 8))), (80, None), (53, None)]);
+}
+
+#[test]
 fn counts_cpus_in_a_cpuset() {
     for (set, count) in [("0-3,7", Some(5)), ("1", Some(1)), ("", None), ("3-1", None), ("x", None)] {
         assert_eq!(count_cpus(set), count, "{set}");

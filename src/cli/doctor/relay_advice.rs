@@ -1,0 +1,398 @@
+//! Builds the changes that put `mcpp wrap` or `mcpp proxy` in front of one particular server.
+//!
+//! * Each change is complete: it works without any other advice.
+//! * Secrets in the server's command are masked. Environment values are never used.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use crate::platform::deployment::{Deployment, Details, Port};
+use crate::platform::probe;
+use crate::stages::redact::mask_text;
+
+use super::diagnosis::Advice;
+use super::evidence::Evidence;
+use super::quoting::{compose_list, json_list, json_string, shell_line};
+use super::rules::PasteTarget;
+
+/// Path of the static binary in the server's container.
+const MOUNT: &str = "/mcpp";
+
+/// The port that is assumed for an HTTP server that reveals none.
+const USUAL_PORT: u16 = 8000;
+
+/// Networks in which containers cannot reach each other by name.
+const UNNAMED_NETWORKS: [&str; 4] = ["bridge", "host", "none", "podman"];
+
+/// Stands for a command that mcpp cannot know.
+const UNKNOWN_COMMAND: [&str; 2] = ["COMMAND", "ARGS…"];
+
+/// The paths that snippets refer to.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Installation {
+    /// The running program.
+    pub(super) program: String,
+    /// A statically linked mcpp, which runs in any image.
+    pub(super) static_program: String,
+    /// Whether the user must build `static_program` first.
+    pub(super) needs_build: bool,
+    /// Whether the container engine mounts the files of another machine.
+    pub(super) is_remote: bool,
+    /// The file for call lines of servers without a container log.
+    pub(super) call_log: String,
+}
+
+impl Installation {
+    /// Describes the running program.
+    pub(super) fn detect(is_remote: bool) -> Installation {
+        let text = |path: &Path| path.to_string_lossy().into_owned();
+        let home = std::env::var_os("HOME").map_or_else(std::env::temp_dir, PathBuf::from);
+        let program = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("mcpp"));
+        let static_program = if cfg!(target_feature = "crt-static") {
+            program.clone()
+        } else {
+            home.join(".local/bin/mcpp-static")
+        };
+        Installation {
+            program: text(&program),
+            needs_build: !static_program.is_file(),
+            static_program: text(&static_program),
+            is_remote,
+            call_log: text(&home.join("mcpp-calls.log")),
+        }
+    }
+
+    fn volume(&self) -> String {
+        format!("{}:{MOUNT}:ro", self.static_program)
+    }
+
+    /// The steps that provide the static binary, each with a leading separator.
+    fn preparation(&self) -> String {
+        let mut steps = String::new();
+        if self.needs_build {
+            let path = shell_line([self.static_program.as_str()]);
+            steps += &format!(
+                "; first run `install -D \"$(packaging/build-static)\" {path}` in mcpp's source tree, because only a \
+                 static mcpp runs in any image"
+            );
+        }
+        if self.is_remote {
+            steps += &format!("; copy {} to the same path on the engine's host", self.static_program);
+        }
+        steps
+    }
+}
+
+/// The ports of `mcpp proxy` inside an HTTP server's container.
+#[derive(Clone, Copy, Debug)]
+struct ProxyPorts {
+    server: u16,
+    listen: u16,
+    /// Whether `server` is only [`USUAL_PORT`].
+    is_assumed: bool,
+}
+
+/// The change to one container.
+struct ContainerChange<'a> {
+    deployment: &'a Deployment,
+    details: &'a Details,
+    installation: &'a Installation,
+    /// The container's ports, each once.
+    ports: Vec<Port>,
+    /// `None` for a stdio server.
+    proxy: Option<ProxyPorts>,
+    /// The entry point and its arguments, with secrets masked.
+    command: Vec<String>,
+}
+
+/// Returns the changes for a container, the most direct one first.
+pub(super) fn for_container(
+    deployment: &Deployment,
+    details: &Details,
+    evidence: &Evidence,
+    installation: &Installation,
+) -> Vec<Advice> {
+    let ports = distinct_ports(deployment, details);
+    let proxy = proxy_ports(deployment, details, evidence, &ports);
+    let mut command = masked(details.command());
+    if command.is_empty() {
+        command.extend(UNKNOWN_COMMAND.map(str::to_owned));
+    }
+    let change = ContainerChange { deployment, details, installation, ports, proxy, command };
+    let mut all = vec![match &deployment.service {
+        Some(service) => change.compose(service),
+        None => change.docker_run(),
+    }];
+    all.push(change.dockerfile());
+    all.extend(change.sidecar());
+    // A desktop client starts such a container with `docker run -i --rm`, or a server in it with `docker exec`.
+    if proxy.map_or(details.auto_remove, |ports| ports.is_assumed) {
+        all.push(client(&deployment.name, installation));
+    }
+    all
+}
+
+/// Returns the change for a server that is known only by its log.
+pub(super) fn for_file(name: &str, evidence: &Evidence, installation: &Installation) -> Advice {
+    let name = Path::new(name).file_stem().map_or(name.into(), |stem| stem.to_string_lossy());
+    let Some(port) = evidence.port else { return client(&name, installation) };
+    let listen = format!("127.0.0.1:{}", unused_port(port, &[]));
+    let (program, log) = (installation.program.as_str(), installation.call_log.as_str());
+    let upstream = format!("http://127.0.0.1:{port}");
+    let words = [program, "proxy", "--as", &name, "--log", log, "--listen", &listen, "--upstream", &upstream];
+    let description = format!(
+        "run this beside the server and point its clients to {listen}; {}",
+        how_to_read(installation)
+    );
+    advice("relay_shell", PasteTarget::Shell, description, shell_line(words))
+}
+
+fn client(name: &str, installation: &Installation) -> Advice {
+    let words = ["wrap", "--as", name, "--log", &installation.call_log, "--"];
+    let snippet = format!(
+        "\"command\": {},\n\"args\": {}",
+        json_string(&installation.program),
+        json_list(words.into_iter().chain(UNKNOWN_COMMAND))
+    );
+    let description = format!(
+        "if a client starts the server, replace these members of its entry, with their old values for COMMAND and \
+         ARGS; {}",
+        how_to_read(installation)
+    );
+    advice("relay_client", PasteTarget::Client, description, snippet)
+}
+
+fn how_to_read(installation: &Installation) -> String {
+    format!(
+        "`mcpp logs --tools --file {}` then shows the calls",
+        shell_line([installation.call_log.as_str()])
+    )
+}
+
+fn advice(id: &str, target: PasteTarget, description: String, snippet: String) -> Advice {
+    Advice { id: id.to_owned(), target, description, snippet, enables: [true; 3] }
+}
+
+impl ContainerChange<'_> {
+    /// The arguments of mcpp, up to the server's command.
+    fn relay(&self) -> Vec<String> {
+        let line = match self.proxy {
+            None => "wrap --".to_owned(),
+            Some(ProxyPorts { server, listen, .. }) => {
+                let address = self.listen_address();
+                format!("proxy --listen {address}:{listen} --upstream http://127.0.0.1:{server} --")
+            }
+        };
+        line.split(' ').map(str::to_owned).collect()
+    }
+
+    /// On the host's network, a proxy on all interfaces could expose a server that is bound to the loopback address.
+    fn listen_address(&self) -> &'static str {
+        if self.details.networks.iter().any(|network| network == "host") { "127.0.0.1" } else { "0.0.0.0" }
+    }
+
+    fn is_proxied(&self, port: &Port) -> bool {
+        port.protocol == "tcp" && self.proxy.is_some_and(|proxy| proxy.server == port.container_port)
+    }
+
+    /// The published ports in the syntax of `-p`, after the change.
+    fn mappings(&self, is_wanted: impl Fn(&Port) -> bool) -> Vec<String> {
+        let mapping = |port: &Port| {
+            let (address, public) = port.published.as_ref()?;
+            let address = match address.as_str() {
+                "" => String::new(),
+                ip if ip.contains(':') => format!("[{ip}]:"),
+                ip => format!("{ip}:"),
+            };
+            let proxy = self.proxy.filter(|_| self.is_proxied(port));
+            let private = proxy.map_or(port.container_port, |proxy| proxy.listen);
+            let protocol = if port.protocol == "tcp" { String::new() } else { format!("/{}", port.protocol) };
+            Some(format!("{address}{public}:{private}{protocol}"))
+        };
+        self.ports.iter().filter(|port| is_wanted(port)).filter_map(mapping).collect()
+    }
+
+    fn moved_mappings(&self) -> Vec<String> {
+        self.mappings(|port| self.is_proxied(port))
+    }
+
+    fn has_secrets(&self) -> bool {
+        self.details.command().zip(&self.command).any(|(word, masked)| word != masked)
+    }
+
+    /// The remaining steps of a change inside the container, each with a leading separator.
+    fn remarks(&self) -> String {
+        let mut remarks = String::new();
+        if self.has_secrets() {
+            remarks += "; put back the secrets that are masked with `*`";
+        }
+        if let Some(ProxyPorts { server, listen, is_assumed }) = self.proxy {
+            if is_assumed {
+                remarks += &format!("; replace {server} if the server listens on another port");
+            }
+            if self.listen_address() != "0.0.0.0" {
+                remarks += &format!("; point clients to {}:{listen}", self.listen_address());
+            } else if self.moved_mappings().is_empty() {
+                remarks += &format!("; point clients to port {listen} instead of {server}");
+            } else if self.named_network().is_some() {
+                remarks +=
+                    &format!("; point clients in other containers to port {listen} instead of {server}");
+            }
+        }
+        remarks + &self.installation.preparation()
+    }
+
+    fn named_network(&self) -> Option<&str> {
+        self.details.networks.iter().map(String::as_str).find(|network| !UNNAMED_NETWORKS.contains(network))
+    }
+
+    fn image(&self) -> &str {
+        self.deployment.image.as_deref().unwrap_or("IMAGE")
+    }
+
+    fn compose(&self, service: &str) -> Advice {
+        let is_plain = service.starts_with(|c: char| c.is_ascii_alphabetic())
+            && service.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
+        let service = if is_plain { service.to_owned() } else { json_string(service) };
+        let mut snippet = format!(
+            "services:\n  {service}:\n    entrypoint: {}\n    command: {}\n    volumes: {}",
+            compose_list(&[vec![MOUNT.to_owned()], self.relay()].concat()),
+            compose_list(&self.command),
+            compose_list(&[self.installation.volume()]),
+        );
+        if !self.moved_mappings().is_empty() {
+            snippet += &format!("\n    ports: {}", compose_list(&self.mappings(|_| true)));
+        }
+        let description = format!(
+            "replace these keys of the service, but keep its other volumes, and run `docker compose up -d`{}",
+            self.remarks()
+        );
+        advice("relay_compose", PasteTarget::Compose, description, snippet)
+    }
+
+    fn docker_run(&self) -> Advice {
+        let (volume, moved, relay) = (self.installation.volume(), self.moved_mappings(), self.relay());
+        let mut words = vec!["-v", &volume];
+        words.extend(moved.iter().flat_map(|mapping| ["-p", mapping]));
+        // `--entrypoint` drops the image's CMD, so the whole command follows.
+        words.extend(["--entrypoint", MOUNT, self.image()]);
+        words.extend(relay.iter().chain(&self.command).map(String::as_str));
+        let old_mapping = match self.proxy.filter(|_| !moved.is_empty()) {
+            Some(proxy) => format!(", and without its `-p` for port {}", proxy.server),
+            None => String::new(),
+        };
+        let description = format!(
+            "recreate the container with this in place of the image and all that follows it{old_mapping}{}",
+            self.remarks()
+        );
+        advice("relay_run", PasteTarget::Run, description, shell_line(words))
+    }
+
+    fn dockerfile(&self) -> Advice {
+        let relay = self.relay();
+        let (entry_point, arguments) = self.command.split_at(self.details.entry_point.0.len());
+        let words = [MOUNT].into_iter().chain(relay.iter().chain(entry_point).map(String::as_str));
+        let mut snippet = format!("COPY mcpp {MOUNT}\nENTRYPOINT {}", json_list(words));
+        // ENTRYPOINT drops an inherited CMD. Arguments with secrets belong to the container, not to its image.
+        let is_secret = arguments != self.details.arguments.0.as_slice();
+        if !arguments.is_empty() && !is_secret {
+            snippet += &format!("\nCMD {}", json_list(arguments.iter().map(String::as_str)));
+        }
+        let mut description = format!(
+            "append these lines, with a copy of {} as `mcpp` beside it",
+            self.installation.static_program
+        );
+        let moved = self.moved_mappings();
+        if !moved.is_empty() {
+            description += &format!(", and publish {} instead", moved.join(" and "));
+        }
+        advice("relay_dockerfile", PasteTarget::Dockerfile, description + &self.remarks(), snippet)
+    }
+
+    /// Clients of an unpublished port need a new URL in any case, so the server's container can stay as it is.
+    fn sidecar(&self) -> Option<Advice> {
+        let port = self.proxy.filter(|proxy| !proxy.is_assumed && self.moved_mappings().is_empty())?.server;
+        let server = self.deployment.name.as_str();
+        let (name, volume) = (format!("{server}-proxy"), self.installation.volume());
+        let (listen, upstream) = (format!("0.0.0.0:{port}"), format!("http://{server}:{port}"));
+        let docker =
+            ["docker", "run", "-d", "--name", &name, "--network", self.named_network()?, "-v", &volume];
+        let image = ["--entrypoint", MOUNT, self.image()];
+        let proxy = ["proxy", "--as", server, "--listen", &listen, "--upstream", &upstream];
+        let description = format!(
+            "leave the server as it is, start a proxy container, and point clients to {name}:{port}{}",
+            self.installation.preparation()
+        );
+        let snippet = shell_line(docker.into_iter().chain(image).chain(proxy));
+        Some(advice("relay_sidecar", PasteTarget::Shell, description, snippet))
+    }
+}
+
+/// The ports in use, or for a stopped container the configured ones. The engine lists a port for IPv4 and for IPv6.
+fn distinct_ports(deployment: &Deployment, details: &Details) -> Vec<Port> {
+    let mut ports = Vec::new();
+    for port in if deployment.ports.is_empty() { &details.ports } else { &deployment.ports } {
+        let mut port = port.clone();
+        if let Some((address, _)) = &mut port.published
+            && matches!(address.as_str(), "0.0.0.0" | "::")
+        {
+            address.clear();
+        }
+        if !ports.contains(&port) {
+            ports.push(port);
+        }
+    }
+    ports.sort_by_key(|port| (port.published.is_none(), port.container_port));
+    ports
+}
+
+/// Finds the server's port. Returns `None` for a stdio server.
+fn proxy_ports(
+    deployment: &Deployment,
+    details: &Details,
+    evidence: &Evidence,
+    ports: &[Port],
+) -> Option<ProxyPorts> {
+    let tcp = || ports.iter().filter(|port| port.protocol == "tcp");
+    let published: BTreeSet<u16> =
+        tcp().filter(|port| port.published.is_some()).map(|port| port.container_port).collect();
+    // Images for both transports expose their port in either case.
+    let serves_http = !published.is_empty() || evidence.port.is_some();
+    let answers_on_stdout = evidence.protocol && !details.tty;
+    if details.transport.as_deref() == Some("stdio")
+        || details.open_stdin && (!serves_http || answers_on_stdout)
+    {
+        return None;
+    }
+    let labelled = deployment.label(probe::LABEL).and_then(|url| url.strip_prefix(':')?.split('/').next());
+    let words: Vec<&str> = details.command().flat_map(|word| word.split([' ', '='])).collect();
+    let from_flag = words.windows(2).find(|pair| pair[0] == "--port").and_then(|pair| pair[1].parse().ok());
+    let is_plausible = |port: &u16| published.is_empty() || published.contains(port);
+    let known = labelled
+        .and_then(|port| port.parse().ok())
+        .or_else(|| [evidence.port, from_flag].into_iter().flatten().find(is_plausible))
+        .or_else(|| tcp().next().map(|port| port.container_port));
+    let server = known.unwrap_or(USUAL_PORT);
+    Some(ProxyPorts { server, listen: unused_port(server, ports), is_assumed: known.is_none() })
+}
+
+/// A port that resembles `server`, such as 18000 for 8000. Neighbouring ports often belong to the same program.
+fn unused_port(server: u16, used: &[Port]) -> u16 {
+    let is_free = |port: &u16| *port != server && used.iter().all(|used| used.container_port != *port);
+    (10_000 + server % 10_000..=u16::MAX).find(is_free).unwrap_or(u16::MAX)
+}
+
+/// Masks the secrets in a command, including those in the word after a flag such as `--token`.
+fn masked<'a>(command: impl Iterator<Item = &'a str>) -> Vec<String> {
+    let mut words = Vec::new();
+    let mut flag = "";
+    for word in command {
+        let both = mask_text(&format!("{flag} {word}"));
+        words.push(both.split_once(' ').map_or("", |(_, word)| word).to_owned());
+        flag = if word.starts_with('-') && !word.contains(['=', ' ']) { word } else { "" };
+    }
+    words
+}
+
+#[cfg(test)]
+mod tests;
