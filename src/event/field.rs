@@ -245,7 +245,7 @@ known! {
     STREAM "stream" Text "stream" "stream" "log.iostream" "source" "`stdout` or `stderr`.";
     TOOL_NAME "tool.name" Text "tool" "mcp.tool.name" "gen_ai.tool.name" "extract" "The tool that the event is about.";
     TOOL_CALL "tool.call" Bool "tool_call" "mcp.tool.call" "mcp.tool.call" "extract" "true on exactly one event per tool call.";
-    TOOL_ERROR "tool.error" Text "tool_error" "mcp.tool.error" "error.type" "extract" "Error kind, set on one event per failed call: tool, protocol, invalid_params, unknown_tool, timeout or lost.";
+    TOOL_ERROR "tool.error" Text "tool_error" "mcp.tool.error" "error.type" "extract" "Error kind, set on one event per failed call: tool, protocol, invalid_params, unknown_tool, timeout, lost or cancelled.";
     TOOL_DURATION "tool.duration" Duration "tool_duration_ms" "event.duration" "mcp.tool.duration" "extract" "Duration of the call, set on one event per measured call.";
     TOOL_END "tool.end" Text "" "" "" "extract" "Outcome of the call that this event ends: ok, or a `tool.error` value.";
     EVENT_KIND "event.kind" Text "event.kind" "event.kind" "event.kind" "extract" "Kind of a synthetic event (one without a log line), such as `tool_call`.";

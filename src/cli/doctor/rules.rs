@@ -27,6 +27,11 @@ const fn coverage(format: CallFormat, key: &'static str, examples: [&'static str
 #[rustfmt::skip]
 pub(super) const FORMATS: [FormatCoverage; CallFormat::ALL.len()] = [
     coverage(CallFormat::Rule, "rule", ["a pipeline rule"; 3]),
+    coverage(CallFormat::CallLine, "call_line", [
+        r#"{"logger":"mcpp.wrap","message":"tool call finished","gen_ai.tool.name":"NAME"}"#,
+        r#"{"logger":"mcpp.wrap","message":"tool call failed","error.type":"tool"}"#,
+        r#"{"logger":"mcpp.wrap","message":"tool call finished","duration_ms":12.3}"#,
+    ]),
     coverage(CallFormat::Rpc, "json_rpc", [
         r#"{"method":"tools/call","params":{"name":"NAME"}}"#,
         r#"{"id":1,"result":{"isError":true}}"#,

@@ -6,6 +6,8 @@
 //!   precedence for all tools.
 //! * A start line alone is *provisional* until a more complete format claims it, the call ends, or it times out; see
 //!   [`ContainerCalls::flush_due`].
+//! * Once call lines report a container's calls, the server's own lines count nothing; see
+//!   [`ContainerCalls::ignores_own_lines`].
 //! * This module reads neither text nor clocks.
 
 use std::collections::VecDeque;
@@ -93,6 +95,8 @@ pub struct ContainerCalls {
     pub explicit_starts: bool,
     /// Whether a call has already waited for its name.
     pub waited_for_name: bool,
+    /// Whether the output has call lines, for this origin or for one that they name.
+    pub has_call_lines: bool,
     /// The author's own sentences about calls.
     pub sentences: SentenceHistory,
     /// Unfinished calls, oldest first.
@@ -124,6 +128,7 @@ impl ContainerCalls {
             duration_formats: 0,
             explicit_starts: false,
             waited_for_name: false,
+            has_call_lines: false,
             sentences: SentenceHistory::default(),
             open: VecDeque::new(),
             done: VecDeque::new(),
@@ -133,6 +138,9 @@ impl ContainerCalls {
     /// Applies a record's observation and returns its contribution to the counts.
     pub fn observe(&mut self, seen: &Observation, name: u32, record: &RecordRef) -> RecordOutcome {
         self.last_used = record.key.seq;
+        if seen.format == CallFormat::CallLine {
+            self.prefer_call_lines();
+        }
         let outcome = match seen.phase {
             CallPhase::Call => self.on_call(seen, name, record),
             CallPhase::Start => self.on_start(seen, name, record),
@@ -140,6 +148,9 @@ impl ContainerCalls {
             CallPhase::End => self.on_end(seen, name, record),
             CallPhase::Error => self.on_error(seen, name, record),
             CallPhase::Duration => self.on_duration(seen, name, record),
+            CallPhase::Watching => RecordOutcome::uncounted(NAMELESS),
+            CallPhase::Running => self.on_running(seen, name, record),
+            CallPhase::Withdrawn => self.on_withdrawn(seen),
         };
         self.formats_seen |= seen.format.bit();
         outcome
@@ -623,6 +634,9 @@ impl ContainerCalls {
                 continue;
             }
             let same_id = own && seen.id != 0 && seen.id == call.id;
+            if same_id && call.is_watched() {
+                return Some(CallSlot::Open(at));
+            }
             if needs_id_match(seen) && !same_id {
                 continue;
             }
@@ -706,7 +720,13 @@ impl ContainerCalls {
             if name == NAMELESS && !seen.inherits_name {
                 continue;
             }
-            if call.ends != 0 && seen.has_outcome && call.class.is_some() != seen.error.is_some() {
+            // A server may log a success and still return an error result.
+            let may_differ = seen.format == CallFormat::CallLine;
+            if call.ends != 0
+                && seen.has_outcome
+                && call.class.is_some() != seen.error.is_some()
+                && !may_differ
+            {
                 continue;
             }
             let near = if call.ends != 0 { call.is_near(record, MAX_LINE_GAP) } else { call.name == name };
@@ -715,6 +735,63 @@ impl ContainerCalls {
             }
         }
         None
+    }
+}
+
+/// Calls that `mcpp wrap` or `mcpp proxy` reports.
+impl ContainerCalls {
+    /// Whether the server's own lines count nothing, because its calls are observed directly.
+    #[inline(always)]
+    pub fn ignores_own_lines(&self) -> bool {
+        self.has_call_lines
+    }
+
+    /// Gives call lines the precedence for all signals of all tools.
+    fn prefer_call_lines(&mut self) {
+        if self.formats_seen & CallFormat::CallLine.bit() != 0 {
+            return;
+        }
+        self.ignore_own_lines();
+        self.end_formats |= CallFormat::CallLine.bit();
+        for signal in [CallSignal::Calls, CallSignal::Errors, CallSignal::Durations] {
+            // A rule for one tool must not keep the call lines from the others.
+            let at = signal as usize;
+            self.nameless[at] = self.nameless[at].min(CallFormat::CallLine.rank());
+            self.best_rank[at] = self.best_rank[at].min(CallFormat::CallLine.rank());
+        }
+    }
+
+    /// Stops counting the server's own lines. Their open calls are not lost, although no end will be read.
+    pub fn ignore_own_lines(&mut self) {
+        self.has_call_lines = true;
+        self.end_formats &= CallFormat::Rule.bit() | CallFormat::CallLine.bit();
+        self.sentences = SentenceHistory::default();
+    }
+
+    fn on_running(&mut self, seen: &Observation, name: u32, record: &RecordRef) -> RecordOutcome {
+        // The key is late, because the call may stay open for any time.
+        let mut start = RecordRef { key: record.key.to_late(), ..*record };
+        if record.event_time() != NO_TIME {
+            start.timestamp = record.event_time().saturating_sub(seen.duration.unwrap_or(0));
+        }
+        let mut call = ToolCall { id: seen.id, starts: seen.format.bit(), ..ToolCall::new(start, name) };
+        let is_same = |logged: &ToolCall| {
+            let is_open = !logged.stub && logged.ends == 0 && !logged.is_watched();
+            is_open && logged.matches_name(name) && logged.is_near(&start, MAX_LINE_GAP)
+        };
+        let take = |calls: &mut VecDeque<ToolCall>| calls.remove(calls.iter().rposition(is_same)?);
+        if let Some(logged) = take(&mut self.open).or_else(|| take(&mut self.done)) {
+            (call.counted, call.failed, call.over) = (logged.counted, logged.failed, logged.over);
+        }
+        self.open.push_back(call);
+        RecordOutcome::uncounted(name)
+    }
+
+    fn on_withdrawn(&mut self, seen: &Observation) -> RecordOutcome {
+        if let Some(at) = self.open.iter().position(|call| call.is_watched() && call.id == seen.id) {
+            self.open.remove(at);
+        }
+        RecordOutcome::uncounted(NAMELESS)
     }
 }
 
@@ -772,7 +849,11 @@ impl ContainerCalls {
                 continue;
             }
             if !due(&call) {
-                break;
+                if !call.is_watched() {
+                    break;
+                }
+                at += 1;
+                continue;
             }
             let class = (lost && self.lacks_end(&call)).then_some(ErrorClass::Lost);
             let counts =
@@ -832,9 +913,9 @@ impl ContainerCalls {
         }
     }
 
-    /// The oldest open call that is not counted yet.
+    /// The oldest open call that is counted on timeout.
     pub fn first_pending(&self) -> Option<&ToolCall> {
-        self.open.iter().find(|call| !call.counted)
+        self.open.iter().find(|call| !call.counted && !call.is_watched())
     }
 
     /// Resets the state after a container run, because the next run may log differently.

@@ -8,6 +8,7 @@
 //! * A record without any of [`LITERALS`] yields nothing and changes no state.
 //! * Records exported by mcpp already contain the results and are left unchanged.
 
+mod call_line;
 pub mod correlation;
 pub mod custom_rule;
 pub mod duration;
@@ -31,14 +32,18 @@ pub mod synthetic_events;
 pub mod tool_call;
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use super::prefilter::{PushdownHint, RequiredLiterals};
 use super::{Scan, StageKind};
 use crate::config::{Diags, Settings};
-use crate::event::{Batch, Field, FlushReason, Level, NO_TIME, Nanos, Presence, Row, RowFlags, Schema};
+use crate::event::{
+    Batch, Field, FlushReason, Level, NO_TIME, Nanos, Presence, Row, RowFlags, Schema, SharedOrigin,
+};
 use crate::lexer::ansi;
+use correlation::RecordOutcome;
 use custom_rule::ExtractRule;
-use observation::{CallPhase, NameEvidence, Observation, Observations, RecognizerScratch};
+use observation::{CallFormat, CallPhase, NameEvidence, Observation, Observations, RecognizerScratch};
 pub use prefilter::LITERALS;
 use prefilter::{FamilySearch, FormatFamilies};
 use record::RecordView;
@@ -112,19 +117,35 @@ impl Extract {
             && document_head(stored, &mut Observations { names: &mut scratch.names, seen: &mut scratch.seen })
     }
 
-    /// Runs the recognisers on a record and stores the observations in `scratch`.
-    fn recognise(&self, batch: &Batch, at: usize, scratch: &mut RecognizerScratch) {
+    /// Runs the recognisers on a record and stores the observations in `scratch`. Returns the origin that a call line
+    /// names.
+    fn recognise(
+        &self,
+        batch: &Batch,
+        at: usize,
+        scratch: &mut RecognizerScratch,
+    ) -> Option<Arc<SharedOrigin>> {
         let row = &batch.rows[at];
         let RecognizerScratch { text, unescaped: more, names, seen } = scratch;
         let mut found = Observations { names, seen };
         text.clear();
         let plain = batch.text.plain(row.message, more);
         ansi::strip_into(plain, text);
-        if self.try_rules(batch, row, text, more, &mut found) || !self.tools {
-            return;
-        }
-        let logger = record::plain(batch.value(at, Field::LOGGER), more);
+        let mut logger = Vec::new();
+        let logger = record::plain(batch.value(at, Field::LOGGER), &mut logger);
         let record = RecordView { batch, row, text, logger };
+        if self.tools && call_line::recognise(&record, &mut found) {
+            return call_line::named_origin(&record);
+        }
+        if !self.try_rules(batch, row, text, more, &mut found) && self.tools {
+            self.recognise_own_line(record, &mut found);
+        }
+        None
+    }
+
+    /// Runs the built-in recognisers on a line of the server.
+    fn recognise_own_line(&self, record: RecordView<'_>, found: &mut Observations<'_>) {
+        let RecordView { batch, row, text, .. } = record;
         let families = self.search.families(batch, row);
         if families.intersects(FormatFamilies::RELAYED)
             && let Some(messages) = relayed::messages(text)
@@ -132,15 +153,11 @@ impl Extract {
             // The level and the fields are the gateway's.
             let row = &Row { level: None, fields_len: 0, ..*row };
             for text in &messages {
-                recognise_families(
-                    &RecordView { row, text, ..record },
-                    self.search.families_in(text),
-                    &mut found,
-                );
+                recognise_families(&RecordView { row, text, ..record }, self.search.families_in(text), found);
             }
             return;
         }
-        recognise_families(&record, families, &mut found);
+        recognise_families(&record, families, found);
     }
 
     fn try_rules(
@@ -180,6 +197,14 @@ impl Extract {
                 Some(range) => ToolNames::intern(&mut state.names, &walk.scratch.names[range.clone()]),
                 None => NAMELESS,
             };
+            if state.containers[container].ignores_own_lines() && seen.format.is_servers_own() {
+                // A single sentence is too little evidence for a name or a level.
+                if seen.evidence == NameEvidence::Format {
+                    mark_failure(&mut batch.rows[at], seen);
+                    walk.writer.write(batch, at, &RecordOutcome::uncounted(name), &state.names);
+                }
+                return;
+            }
             if seen.evidence != NameEvidence::Format {
                 let sentence = Candidate::new(seen, name, &record);
                 let Some(admitted) = admit_sentence(state, container, sentence, at, &mut walk.synthetic)
@@ -202,9 +227,7 @@ impl Extract {
             if let Some(call) = pending {
                 state.schedule_timeout(&call);
             }
-            if seen.error.is_some() && row.level.is_none() && !seen.deferred {
-                batch.rows[at].level = Some(Level::Error);
-            }
+            mark_failure(&mut batch.rows[at], seen);
             let counts = outcome.call || outcome.error.is_some() || outcome.duration.is_some();
             if !used {
                 walk.writer.write(batch, at, &outcome, &state.names);
@@ -217,6 +240,46 @@ impl Extract {
         }
         while state.open > MAX_OPEN_CALLS {
             self.evict(state, batch, at, walk);
+        }
+    }
+
+    /// Ends the counting of the server's own lines at the first call line, and moves the row to the origin it names.
+    #[inline(never)]
+    fn prepare_call_line(
+        &self,
+        state: &mut ExtractState,
+        batch: &mut Batch,
+        at: usize,
+        named: Option<Arc<SharedOrigin>>,
+        walk: &mut BatchWalk,
+    ) {
+        let row = batch.rows[at];
+        let Some(host) = self.container(state, batch, &row, at, walk) else { return };
+        let mut logged = None;
+        if !state.containers[host].has_call_lines {
+            // No call line repeats a call from before the start line.
+            let is_start = walk.scratch.seen[0].phase == CallPhase::Watching;
+            if is_start {
+                self.flush_container(state, host, false, |_| true, at, &mut walk.synthetic);
+            }
+            let calls = &mut state.containers[host];
+            calls.ignore_own_lines();
+            let taken = (std::mem::take(&mut calls.open), std::mem::take(&mut calls.done));
+            logged = (!is_start).then_some(taken);
+            if is_start {
+                state.refresh();
+            }
+        }
+        if let Some(origin) = named {
+            let index = synthetic_events::origin_index(batch, &origin);
+            batch.rows[at].origin = u16::try_from(index).unwrap_or(row.origin);
+        }
+        let row = batch.rows[at];
+        if let Some((open, done)) = logged
+            && let Some(target) = self.container(state, batch, &row, at, walk)
+        {
+            state.containers[target].open.extend(open);
+            state.containers[target].done = done;
         }
     }
 
@@ -294,6 +357,14 @@ impl Extract {
         }
         synthetic[first..].sort_by_key(|made| made.record.key);
         state.refresh();
+    }
+}
+
+/// Gives a failure without a level the level ERROR.
+#[inline(always)]
+fn mark_failure(row: &mut Row, seen: &Observation) {
+    if seen.error.is_some() && row.level.is_none() && !seen.deferred {
+        row.level = Some(Level::Error);
     }
 }
 
@@ -444,11 +515,12 @@ impl Scan for Extract {
                 continue;
             }
             walk.scratch.clear();
+            let mut named = None;
             if !self.recognise_document(batch, &row, &mut walk.scratch) {
                 if !hits.any(batch, &row) {
                     continue;
                 }
-                self.recognise(batch, at, &mut walk.scratch);
+                named = self.recognise(batch, at, &mut walk.scratch);
                 let RecognizerScratch { names, seen, .. } = &mut walk.scratch;
                 let is_known =
                     |name: Range<usize>| state.knows_tool(&batch.origin(&row).origin, &names[name]);
@@ -460,6 +532,9 @@ impl Scan for Extract {
                 || state.exported && own_export::mark_if_exported(batch, at, state.rewritten)
             {
                 continue;
+            }
+            if walk.scratch.seen[0].format == CallFormat::CallLine {
+                self.prepare_call_line(state, batch, at, named, &mut walk);
             }
             self.correlate(state, batch, at, &mut walk);
         }

@@ -5,9 +5,11 @@ use std::sync::OnceLock;
 
 use aho_corasick::{AhoCorasick, AhoCorasickKind};
 
-/// The log formats that report tool calls, most complete first. A signal is counted from the first format that reports
-/// it in a container's output; the others only fill in missing details.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
+/// The log formats that report tool calls. A signal is counted from the most complete format that reports it in a
+/// container's output; the others only fill in missing details.
+///
+/// Checkpoints store a format's number, so a new format is added last. [`CallFormat::ALL`] defines the precedence.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 #[repr(u8)]
 pub enum CallFormat {
     /// A custom rule.
@@ -38,12 +40,26 @@ pub enum CallFormat {
     Error,
     /// `Processing request of type CallToolRequest`: a call, and nothing else.
     Bare,
+    /// The lines of `mcpp wrap` and `mcpp proxy`.
+    CallLine,
 }
+
+/// The rank of each format, by its number.
+const RANKS: [u8; CallFormat::ALL.len()] = {
+    let mut ranks = [0; CallFormat::ALL.len()];
+    let mut rank = 0;
+    while rank < ranks.len() {
+        ranks[CallFormat::ALL[rank] as usize] = rank as u8;
+        rank += 1;
+    }
+    ranks
+};
 
 impl CallFormat {
     /// All formats, most complete first.
-    pub const ALL: [CallFormat; 14] = [
+    pub const ALL: [CallFormat; 15] = [
         CallFormat::Rule,
+        CallFormat::CallLine,
         CallFormat::Rpc,
         CallFormat::Timing,
         CallFormat::Structured,
@@ -61,7 +77,32 @@ impl CallFormat {
 
     /// The precedence; lower is more complete.
     pub fn rank(self) -> u8 {
-        self as u8
+        RANKS[self as usize]
+    }
+
+    /// The format with this rank, if any.
+    pub fn from_rank(rank: u8) -> Option<CallFormat> {
+        CallFormat::ALL.get(usize::from(rank)).copied()
+    }
+
+    /// The rank of the format with this number; 255 if there is none.
+    pub fn rank_of_number(number: u8) -> u8 {
+        RANKS.get(usize::from(number)).copied().unwrap_or(u8::MAX)
+    }
+
+    /// The best rank in a bit set of formats; 255 if it is empty.
+    pub fn best_rank_in(mut formats: u16) -> u8 {
+        let mut best = u8::MAX;
+        while formats != 0 {
+            best = best.min(CallFormat::rank_of_number(formats.trailing_zeros() as u8));
+            formats &= formats - 1;
+        }
+        best
+    }
+
+    /// Whether this is a built-in format of the server's own lines, as opposed to a rule or a call line.
+    pub fn is_servers_own(self) -> bool {
+        !matches!(self, CallFormat::Rule | CallFormat::CallLine)
     }
 
     /// The format's bit in a bit set.
@@ -101,17 +142,20 @@ pub enum ErrorClass {
     Timeout,
     /// The container ended before the call did.
     Lost,
+    /// The client cancelled the call, usually because its timeout expired.
+    Cancelled,
 }
 
 impl ErrorClass {
     /// Every class.
-    pub const ALL: [ErrorClass; 6] = [
+    pub const ALL: [ErrorClass; 7] = [
         ErrorClass::Tool,
         ErrorClass::Protocol,
         ErrorClass::InvalidParams,
         ErrorClass::UnknownTool,
         ErrorClass::Timeout,
         ErrorClass::Lost,
+        ErrorClass::Cancelled,
     ];
 
     /// The value of `tool.error`.
@@ -123,6 +167,7 @@ impl ErrorClass {
             ErrorClass::UnknownTool => "unknown_tool",
             ErrorClass::Timeout => "timeout",
             ErrorClass::Lost => "lost",
+            ErrorClass::Cancelled => "cancelled",
         }
     }
 
@@ -246,6 +291,12 @@ pub enum CallPhase {
     Error,
     /// A duration.
     Duration,
+    /// Call lines report every call from here on.
+    Watching,
+    /// A call that is still open after the observation's duration. It counts at its end.
+    Running,
+    /// A running call that is no call after all.
+    Withdrawn,
 }
 
 /// Why a word is taken for a tool name.

@@ -131,7 +131,8 @@ impl ContainerCalls {
     /// The unfinished calls, if the output reports both starts and ends.
     pub fn in_flight(&self) -> Option<impl Iterator<Item = &ToolCall>> {
         let shows = |call: &&ToolCall| self.expects_end(call) && call.unnamed.is_none();
-        let known = self.open.iter().chain(&self.done).any(|call| shows(&call));
+        let known = self.formats_seen & CallFormat::CallLine.bit() != 0
+            || self.open.iter().chain(&self.done).any(|call| shows(&call));
         known.then(|| self.open.iter().filter(shows).filter(|call| !call.failed))
     }
 }
@@ -246,6 +247,15 @@ impl ExtractState {
     }
 }
 
+/// Converts ranks to the numbers of their formats, which stay the same when a format is added.
+fn saved_ranks(ranks: [u8; 3]) -> [u8; 3] {
+    ranks.map(|rank| CallFormat::from_rank(rank).map_or(u8::MAX, |format| format as u8))
+}
+
+fn restored_ranks(numbers: [u8; 3]) -> [u8; 3] {
+    numbers.map(CallFormat::rank_of_number)
+}
+
 impl StageState for ExtractState {
     fn pending_keys(&self) -> Vec<EventKey> {
         let mut keys = Vec::new();
@@ -268,13 +278,15 @@ impl StageState for ExtractState {
             .iter()
             .map(|c| {
                 let origin = &c.origin.origin;
+                let tools: FxHashMap<_, _> = c.tools.iter().map(|(name, ranks)| (name, saved_ranks(*ranks))).collect();
                 json!({
                     "key": &*c.key,
                     "origin": {
                         "deployment": origin.deployment, "template": origin.template,
                         "container": origin.container, "image": origin.image, "labels": origin.labels,
                     },
-                    "used": c.last_used, "authority": c.best_rank, "nameless": c.nameless, "tools": &*c.tools,
+                    "used": c.last_used, "authority": saved_ranks(c.best_rank), "nameless": saved_ranks(c.nameless),
+                    "tools": tools, "call_lines": c.has_call_lines,
                     "changes": c.changes, "told": c.formats_seen, "sentences": c.sentences,
                     "ended": c.end_formats, "timed": c.duration_formats, "worded": c.explicit_starts, "unnamed": c.waited_for_name, "open": c.open, "done": c.done,
                 })
@@ -315,6 +327,8 @@ impl StageState for ExtractState {
             #[serde(default)]
             unnamed: bool,
             #[serde(default)]
+            call_lines: bool,
+            #[serde(default)]
             sentences: SentenceHistory,
             open: std::collections::VecDeque<ToolCall>,
             done: std::collections::VecDeque<ToolCall>,
@@ -345,15 +359,18 @@ impl StageState for ExtractState {
                 key: c.key.into(),
                 origin,
                 last_used: c.used,
-                best_rank: c.authority,
-                nameless: c.nameless.unwrap_or(c.authority),
-                tools: Arc::new(c.tools),
+                best_rank: restored_ranks(c.authority),
+                nameless: restored_ranks(c.nameless.unwrap_or(c.authority)),
+                tools: Arc::new(
+                    c.tools.into_iter().map(|(name, saved)| (name, restored_ranks(saved))).collect(),
+                ),
                 changes: c.changes,
                 formats_seen: c.told,
                 end_formats: c.ended,
                 duration_formats: c.timed,
                 explicit_starts: c.worded,
                 waited_for_name: c.unnamed,
+                has_call_lines: c.call_lines,
                 sentences: c.sentences,
                 open: c.open,
                 done: c.done,

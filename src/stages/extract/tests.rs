@@ -873,3 +873,164 @@ fn audit_sentence_has_its_outcome_after_the_caller() {
     assert_eq!(counts.iter().filter(|count| count.contains("call")).count(), 3, "{counts:?}");
     assert_eq!(counts.iter().filter(|count| count.ends_with("tool ship")).count(), 1, "{counts:?}");
 }
+
+/// A line of `mcpp wrap` about call `id` of `tool`, with further members.
+fn call_line(message: &str, id: u32, tool: &str, more: &str) -> String {
+    format!(
+        r#"{{"time":"t","level":"info","logger":"mcpp.wrap","message":"tool call {message}","mcpp.call":"p-{id}","gen_ai.tool.name":"{tool}"{more}}}"#
+    )
+}
+
+const START_LINE: &str =
+    r#"{"time":"t","level":"info","logger":"mcpp.proxy","message":"watching tool calls"}"#;
+
+/// What servers log for a failing call of `a`, before and after it runs.
+const OWN_LINES: [[&str; 2]; 5] = [
+    ["tool_call: a", "tool_error: a no stock"],
+    ["Processing request of type CallToolRequest", "Error calling tool 'a'"],
+    ["noise", r#"{"msg":"tool call failed","tool":"a","duration_ms":1,"error":"no stock"}"#],
+    [
+        r#"received {"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"a"}}"#,
+        r#"sent {"jsonrpc":"2.0","id":1,"result":{"isError":true}}"#,
+    ],
+    ["Calling tool: a", "Error in tool a: no stock"],
+];
+
+#[test]
+fn own_lines_count_nothing_after_the_start_line() {
+    for [begin, end] in OWN_LINES {
+        let failed = |id| call_line("failed", id, "a", r#","duration_ms":2.5,"error.type":"cancelled""#);
+        let text = [START_LINE, begin, end, &failed(1), begin, &failed(2), end, begin, end].join("\n");
+        let found = run_until(&Extract::tools(), &Lines::untimed(&text), &[1, 5], FlushReason::ContainerExit);
+        assert_eq!(found, ["4 call cancelled 2500us a", "6 call cancelled 2500us a"], "{begin}");
+    }
+}
+
+#[test]
+fn first_call_counts_once_without_the_start_line() {
+    for [begin, end] in OWN_LINES {
+        for service in ["", r#","service.name":"shop""#] {
+            let failed = |id| call_line("failed", id, "a", &format!(r#","duration_ms":2{service}"#));
+            let running = call_line("running", 1, "a", service);
+            for first in [[begin, end, &failed(1)], [begin, &failed(1), end], [begin, &running, &failed(1)]] {
+                let lines = Lines::untimed(&[first, [begin, end, &failed(2)]].concat().join("\n"));
+                let (stage, mut batch) = (Extract::tools(), lines.batch(0, 6));
+                batch.origins[0] = SharedOrigin::new(Origin::default());
+                let mut state = stage.new_state();
+                stage.apply(&mut state, &mut batch, 0);
+                stage.flush(&mut state, &mut batch, 0, FlushReason::ContainerExit);
+                let found = summarize(&batch).join(" ");
+                assert_eq!(
+                    ["call", "tool", "us", "lost"].map(|word| found.matches(word).count()),
+                    [2, 2, 2, 0],
+                    "{first:?}: {found}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn start_line_counts_earlier_calls_and_covers_all_signals() {
+    let text =
+        ["Handler called: call_tool a with {}", START_LINE, &call_line("finished", 1, "a", "")].join("\n");
+    assert_eq!(run(&Lines::untimed(&text)), ["1+1 call a", "3 call a"]);
+    let mut batch = Lines::untimed(START_LINE).batch(0, 1);
+    Extract::tools().apply(&mut ExtractState::default(), &mut batch, 0);
+    assert_eq!((batch.calls[0].shows, batch.calls[0].running.as_ref().map(Vec::len)), ([true; 3], Some(0)));
+}
+
+#[test]
+fn text_in_a_call_line_counts_nothing() {
+    let quoted = r#","gen_ai.tool.call.result":"tool_error: b x Tool 'c' completed in 1ms","tool":"d""#;
+    let text = [
+        call_line("finished", 1, "a", quoted),
+        call_line("finished", 2, r"x\ntool_call: forged", ""),
+        call_line("refused", 3, "a", quoted),
+    ];
+    assert_eq!(run(&Lines::untimed(&text.join("\n"))), ["1 call a", "2 call"]);
+}
+
+#[test]
+fn running_call_counts_at_its_end_unless_withdrawn() {
+    let running =
+        |id, tool| format!("10000 {}\n", call_line("running", id, tool, r#","mcpp.elapsed_ms":10000"#));
+    let text = [running(1, "a"), running(2, "b"), running(3, "c")].concat()
+        + &format!("90000 {}\n", call_line("withdrawn", 2, "", ""))
+        + &format!("95000 {}\n", call_line("finished", 1, "a", r#","duration_ms":95000"#));
+    let lines = Lines::clocked(&text);
+    assert_eq!(run(&lines), ["5 call 95000000us a", "3+late 1 call c"]);
+    assert_eq!(
+        run_until(&Extract::tools(), &lines, &[4], FlushReason::ContainerExit),
+        ["5 call 95000000us a", "3+late 1 call lost c"]
+    );
+    let (mut state, mut batch) = (ExtractState::default(), lines.batch(0, 5));
+    Extract::tools().apply(&mut state, &mut batch, 0);
+    let [call] = &batch.calls[0].running.as_ref().unwrap()[..] else { panic!("{:?}", batch.calls) };
+    assert_eq!((call.tool.as_deref(), call.since), (Some("c"), batch.rows[0].timestamp - 10 * SECOND));
+    assert!(
+        state.pending_keys().iter().all(|key| key.is_late()),
+        "a hung call must not hold back the checkpoint"
+    );
+}
+
+#[test]
+fn rule_takes_precedence_over_call_lines() {
+    let rule = custom_rule::RuleSettings { regex: r"(?<tool>\w+) finished".into(), kind: None };
+    let stage = Extract::new(true, vec![ExtractRule::new(&rule).unwrap()]);
+    let text =
+        [START_LINE, "a finished", &call_line("finished", 1, "a", ""), &call_line("finished", 2, "b", "")];
+    assert_eq!(run_with(&stage, &Lines::untimed(&text.join("\n")), &[]), ["2 call a", "4 call b"]);
+}
+
+#[test]
+fn service_name_applies_only_without_a_known_deployment() {
+    let lines = Lines::untimed(&call_line("finished", 1, "a", r#","service.name":"shop""#));
+    let file = "mcp-demo-0101-120000-0123abcd";
+    for (deployment, container, expected) in [
+        (None, None, Some("shop")),
+        (Some(file), None, Some("shop")),
+        (Some("given"), None, Some("given")),
+        (None, Some("c0ffee"), None),
+    ] {
+        let mut batch = lines.batch(0, 1);
+        let (deployment, container) = (deployment.map(str::to_owned), container.map(str::to_owned));
+        let origin = SharedOrigin::new(Origin { deployment, container, ..Origin::default() });
+        batch.origins[0] = origin.clone();
+        batch.partition = Arc::new(PartitionId {
+            key: "t/p".into(),
+            name: format!("/logs/{file}.log"),
+            identity: Identity::File,
+            origin,
+        });
+        Extract::tools().apply(&mut ExtractState::default(), &mut batch, 0);
+        assert_eq!(batch.origin(&batch.rows[0]).origin.deployment.as_deref(), expected);
+        assert!(batch.calls.iter().all(|calls| calls.shows[0] == (calls.origin == batch.rows[0].origin)));
+    }
+}
+
+#[test]
+fn saved_formats_keep_their_meaning() {
+    // As a release saved it: `a` is counted from timing lines, and its handler line has opened a call.
+    let place = serde_json::json!({
+        "key": { "seq": 0, "index": 1 }, "engine_time": NO_TIME, "timestamp": NO_TIME, "place": 0, "records": 1,
+        "seed": "0", "stream": crate::event::OutputStream::None,
+    });
+    let saved = serde_json::json!({ "version": 1, "names": ["a"], "containers": [{
+        "key": "demo", "origin": { "deployment": "demo", "labels": [] }, "used": 0, "changes": 0,
+        "authority": [2, 2, 2], "nameless": [255, 255, 255], "tools": { "0": [2, 2, 2] },
+        "told": 516, "ended": 4, "worded": false, "done": [],
+        "open": [{
+            "place": place, "last": NO_TIME, "last_seq": 0, "name": 0, "id": 0, "parent": 0, "starts": 512, "ends": 0,
+            "errors": 0, "durations": 0, "views": [9, 0], "counted": false, "failed": false, "measured": false,
+            "stub": false,
+        }],
+    }]});
+    let mut state = ExtractState::restore(&saved).unwrap();
+    assert_eq!(state.containers[0].best_rank, [CallFormat::Timing.rank(); 3]);
+    assert_eq!(state.containers[0].open[0].best_rank(), CallFormat::Handler.rank());
+    let mut batch = Lines::untimed("tool_error: a x\nTool 'a' failed after 5ms: x").batch(0, 2);
+    Extract::tools().apply(&mut state, &mut batch, 0);
+    assert_eq!(summarize(&batch), ["2 call tool 5000us a"]);
+    assert_eq!(state.save()["containers"][0]["tools"], saved["containers"][0]["tools"]);
+}

@@ -182,10 +182,16 @@ impl ToolCall {
     /// When the call stops waiting for more lines and is counted; [`NO_TIME`] if the lines have no times.
     pub fn due(&self) -> Nanos {
         match (self.unnamed, self.place.clock()) {
+            _ if self.is_watched() => Nanos::MAX,
             (Some(NO_TIME), _) | (None, NO_TIME) => NO_TIME,
             (Some(at), _) => at.saturating_add(NAME_TIMEOUT),
             (None, at) => at.saturating_add(START_TIMEOUT),
         }
+    }
+
+    /// Whether a call line has reported the call as running. It never times out, because another line will end it.
+    pub fn is_watched(&self) -> bool {
+        self.starts & CallFormat::CallLine.bit() != 0
     }
 
     /// Marks the call as finished and returns its outcome; `None` if it was already finished.
@@ -196,7 +202,7 @@ impl ToolCall {
 
     /// Rank of the most complete format that reported its start or end.
     pub fn best_rank(&self) -> u8 {
-        (self.starts | self.ends).trailing_zeros() as u8
+        CallFormat::best_rank_in(self.starts | self.ends)
     }
 
     /// Whether this format has reported anything about the call.

@@ -1,0 +1,81 @@
+//! Reads the call lines that `mcpp wrap` and `mcpp proxy` write, one JSON object each.
+//!
+//! * The logger identifies a call line. No other recogniser sees it, because its members may quote any text.
+//! * `mcpp.call` identifies the call, also among several wrappers that write to one file.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use crate::event::{Batch, Identity, Origin, Row, SharedOrigin, Value, json, template_of};
+
+use super::duration::{self, DurationUnit};
+use super::observation::{CallFormat, CallPhase, ErrorClass, Observation, Observations, hash};
+use super::record::{RecordView, first_line, plain};
+
+/// Returns a top-level member of the line, whether or not `parse` has read it.
+fn member<'a>(record: &RecordView<'a>, name: &[u8]) -> Value<'a> {
+    let mut found = Value::Missing;
+    if record.logger.is_empty() {
+        json::members(record.text, |member| {
+            if &record.text[member.key.0..member.key.1] == name {
+                found = json::as_value(record.text, member);
+            }
+        });
+        return found;
+    }
+    match name {
+        b"logger" => Value::Text(record.logger),
+        b"message" => Value::Text(first_line(record.text)),
+        _ => record.field(&[name]),
+    }
+}
+
+/// Returns whether the record is a line of `mcpp wrap` or `mcpp proxy`. A notice yields no observation.
+pub fn recognise(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
+    let mut scratch = Vec::new();
+    let may_be_line = !record.logger.is_empty() || record.text.starts_with(b"{\"time\":");
+    if !may_be_line || !matches!(plain(member(record, b"logger"), &mut scratch), b"mcpp.wrap" | b"mcpp.proxy")
+    {
+        return false;
+    }
+    let line = |phase| Observation::new(CallFormat::CallLine, phase);
+    let millis = |name: &[u8]| duration::from_value(member(record, name), Some(DurationUnit::Ms));
+    let mut seen = match plain(member(record, b"message"), &mut scratch) {
+        b"watching tool calls" => line(CallPhase::Watching),
+        b"tool call running" => line(CallPhase::Running).with_duration(millis(b"mcpp.elapsed_ms")),
+        b"tool call withdrawn" => line(CallPhase::Withdrawn),
+        b"tool call finished" => {
+            line(CallPhase::End).with_outcome(None).with_duration(millis(b"duration_ms"))
+        }
+        b"tool call failed" => {
+            let class = ErrorClass::parse(plain(member(record, b"error.type"), &mut Vec::new()));
+            line(CallPhase::End)
+                .with_outcome(class.or(Some(ErrorClass::Tool)))
+                .with_duration(millis(b"duration_ms"))
+        }
+        _ => return true,
+    };
+    seen.id = hash(plain(member(record, b"mcpp.call"), &mut scratch));
+    found.add(seen, plain(member(record, b"gen_ai.tool.name"), &mut scratch));
+    true
+}
+
+/// Returns the origin that a call line names with `service.name`, unless its source knows the deployment.
+pub fn named_origin(record: &RecordView<'_>) -> Option<Arc<SharedOrigin>> {
+    let origin = &record.batch.origin(record.row).origin;
+    if origin.container.is_some()
+        || origin.deployment.is_some() && !is_named_after_file(record.batch, record.row)
+    {
+        return None;
+    }
+    let name = String::from_utf8_lossy(plain(member(record, b"service.name"), &mut Vec::new())).into_owned();
+    let template = template_of(&name).map(str::to_owned);
+    (!name.is_empty())
+        .then(|| SharedOrigin::new(Origin { deployment: Some(name), template, ..origin.clone() }))
+}
+
+fn is_named_after_file(batch: &Batch, row: &Row) -> bool {
+    let stem = Path::new(&batch.partition.name).file_stem().and_then(|stem| stem.to_str());
+    batch.partition.identity == Identity::File
+        && batch.origin(row).origin.deployment.as_deref() == stem.filter(|stem| template_of(stem).is_some())
+}
