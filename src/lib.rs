@@ -8,7 +8,8 @@
 //! 3. [`sinks`] encode them; [`output`] batches, retries and spools the requests.
 //! 4. [`checkpoint`] tracks acknowledgements and saves the positions to resume from.
 //!
-//! [`alerts`] evaluates rules over those events and the containers, and sends notifications.
+//! [`alerts`] evaluates rules over those events and the containers, and sends notifications. [`relay`] runs
+//! between a client and its server, and logs the calls of a server that does not.
 //!
 //! The modules are public only for the project's tests and benchmarks. They are not a library interface and may change
 //! in any release.
@@ -27,6 +28,7 @@ pub mod net;
 pub mod output;
 pub mod plan;
 pub mod platform;
+pub mod relay;
 pub mod sinks;
 pub mod sources;
 pub mod stages;

@@ -10,7 +10,7 @@ const LAYERS: &[&[&str]] = &[
     &["cli"],
     &["engine"],
     &["plan"],
-    &["alerts"],
+    &["alerts", "relay"],
     &["sources", "stages", "sinks"],
     &["input", "output"],
     &["checkpoint", "metrics", "platform", "net"],

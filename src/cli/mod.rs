@@ -20,6 +20,7 @@ pub mod metrics;
 pub mod monitor;
 pub mod overview;
 mod progress;
+pub mod relay;
 pub mod run;
 mod run_report;
 mod signals;
@@ -37,6 +38,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 
+use crate::relay::child;
 use crate::telemetry::follow_status::clear_status_line;
 
 /// Success, even if nothing matched.
@@ -112,6 +114,10 @@ enum CliCommand {
     Metrics(Box<metrics::MetricsArgs>),
     /// Check whether deployments log tool calls, errors and durations, and suggest fixes.
     Doctor(doctor::DoctorArgs),
+    /// Run a stdio server and log each of its tool calls.
+    Wrap(relay::WrapArgs),
+    /// Forward HTTP to a server and log each of its tool calls.
+    Proxy(Box<relay::ProxyArgs>),
     /// Evaluate alert rules, send notifications and restart failed deployments.
     Monitor(Box<monitor::MonitorArgs>),
     /// Show the current alerts, or check, test and export rules.
@@ -140,6 +146,8 @@ impl CliCommand {
             }
             // Log entries would overwrite the screen.
             CliCommand::Dashboard(_) => "off",
+            // Log entries would block on a stalled stderr, and split the server's lines.
+            CliCommand::Wrap(_) | CliCommand::Proxy(_) => "off",
             // `logs` reports unmatched targets itself.
             CliCommand::Logs(_) => "warn,mcpp::sources::docker::unmatched=off",
             CliCommand::Run(_) => "warn,mcpp::status=info",
@@ -151,6 +159,9 @@ impl CliCommand {
 /// Runs a command line; returns the exit code.
 pub fn main(args: impl IntoIterator<Item = OsString>) -> u8 {
     let args: Vec<OsString> = args.into_iter().collect();
+    if args.get(1).is_some_and(|first| first == child::EXEC_ARGUMENT) {
+        return relay::report(&child::exec_server(&args[2..]));
+    }
     let matches = match command().try_get_matches_from(&args) {
         Ok(matches) => matches,
         Err(error) => {
@@ -176,8 +187,11 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> u8 {
             .as_deref()
             .unwrap_or(cli.command.as_ref().map_or(DEFAULT_LOG_FILTER, CliCommand::default_log_filter)),
     );
-    // The reader keeps one file open per container, and soft limits are sized for programs that use select().
-    if let Err(cause) = rlimit::increase_nofile_limit(u64::MAX) {
+    // The reader keeps one file open per container, and soft limits are sized for programs that use select(). A
+    // relay's server must inherit the original limit.
+    if !matches!(cli.command, Some(CliCommand::Wrap(_) | CliCommand::Proxy(_)))
+        && let Err(cause) = rlimit::increase_nofile_limit(u64::MAX)
+    {
         tracing::debug!(%cause, "cannot raise the open file limit");
     }
     match cli.command {
@@ -196,6 +210,8 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> u8 {
         Some(CliCommand::Tools(args)) => tools::run(&args),
         Some(CliCommand::Metrics(args)) => metrics::run(&args),
         Some(CliCommand::Doctor(args)) => doctor::run(&args),
+        Some(CliCommand::Wrap(args)) => relay::wrap(&args),
+        Some(CliCommand::Proxy(args)) => relay::proxy(&args),
         Some(CliCommand::Monitor(args)) => monitor::run(&args),
         Some(CliCommand::Alerts(args)) => alerts::run(&args),
         Some(CliCommand::Dlq(args)) => dlq::run(&args),

@@ -1,6 +1,7 @@
 //! Integration test harness: runs the binary as a user would, writes growing and rotating files, and waits for
 //! conditions without depending on timing.
 
+pub mod calls;
 pub mod containers;
 pub mod export;
 #[cfg(feature = "kafka")]

@@ -1,0 +1,567 @@
+//! Matches tool calls with their answers.
+//!
+//! * A call is a client's `tools/call` request. It is reported as ended exactly once, or withdrawn if the client must
+//!   repeat it.
+//! * An id identifies a call only within its [`Scope`], and only until it is answered.
+//! * The number and the age of open calls are bounded. A call beyond either limit is lost.
+//!
+//! The table has no clock and performs no I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hyper::StatusCode;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use super::scanner::{Answer, Message, RequestId};
+use crate::stages::extract::observation::{ErrorClass, NAME_MAX};
+use crate::stages::redact::mask_text;
+
+/// Age at which an open call is reported as running.
+const RUNNING_AFTER: Duration = Duration::from_secs(10);
+
+/// Maximum number of open calls.
+const MAX_OPEN_CALLS: usize = 16_384;
+
+/// Maximum age of an open call.
+const MAX_AGE: Duration = Duration::from_secs(24 * 3600);
+
+/// How long a call waits for its stream to be resumed.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// How long a call waits for a cancellation after its client has closed the connection.
+const CANCELLATION_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Maximum number of sessions whose client is remembered.
+const MAX_PEERS: usize = 4096;
+
+/// Bytes kept of an id, a client's name and a revision.
+const MAX_LABEL: usize = 64;
+
+/// Bytes kept of masked arguments, results and error texts.
+pub const MAX_TEXT: usize = 800;
+
+/// The first revision in which closing the connection cancels a call.
+const CANCELS_BY_CLOSING: &str = "2026-07-28";
+
+/// The range in which a request id is unique.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Scope {
+    /// A stdio server.
+    #[default]
+    Process,
+    /// The hash of an `Mcp-Session-Id`, or of the endpoint of the old SSE transport.
+    Session(u64),
+    /// An HTTP exchange without a session.
+    Exchange(u64),
+}
+
+/// The connection that carries a message.
+#[derive(Clone, Debug, Default)]
+pub struct Channel {
+    /// The scope of its ids.
+    pub scope: Scope,
+    /// The number of the HTTP exchange, from 1.
+    pub exchange: u64,
+    /// The client's address.
+    pub address: Option<IpAddr>,
+    /// The header `MCP-Protocol-Version`.
+    pub version: Option<Arc<str>>,
+    /// The trace id in the header `traceparent`.
+    pub trace_id: Option<u128>,
+    /// The response's status, once it is known.
+    pub status: Option<StatusCode>,
+}
+
+/// What is known about a session's client.
+#[derive(Clone, Debug, Default)]
+pub struct Peer {
+    /// Its name.
+    pub client: Option<Arc<str>>,
+    /// The protocol revision.
+    pub version: Option<Arc<str>>,
+}
+
+/// An open call.
+#[derive(Debug)]
+pub struct Call {
+    /// Identifies the call within this process.
+    pub serial: u64,
+    /// The tool; empty if the request names none.
+    pub tool: Box<str>,
+    /// The start of the JSON-RPC id.
+    pub id: Box<str>,
+    /// The scope of the id.
+    pub scope: Scope,
+    /// The client.
+    pub peer: Peer,
+    /// The client's address.
+    pub address: Option<IpAddr>,
+    /// The trace that the call is part of.
+    pub trace_id: Option<u128>,
+    /// Length of the request in bytes.
+    pub request_size: u64,
+    /// The start of the masked arguments, if they are logged.
+    pub arguments: Box<str>,
+    /// Whether the call has been reported as running.
+    pub is_announced: bool,
+    started: Instant,
+    deadline: Instant,
+    /// The request whose answer ends the call: its own, or `tasks/result`.
+    request: Option<Link>,
+    /// The exchange or task that the call depends on, or the stream that it waits to be resumed on.
+    carrier: Option<Link>,
+}
+
+impl Call {
+    fn is_task(&self) -> bool {
+        matches!(self.carrier, Some(Link::Task(..)))
+    }
+}
+
+/// How a call ended.
+#[derive(Debug, Default)]
+pub struct CallEnd<'a> {
+    /// `None` for a success, or if the outcome is unknown.
+    pub error: Option<ErrorClass>,
+    /// `None` if the time of the end is unknown.
+    pub duration: Option<Duration>,
+    /// The JSON-RPC error code.
+    pub code: Option<i64>,
+    /// The HTTP status.
+    pub status: Option<StatusCode>,
+    /// The server's text, unmasked.
+    pub text: &'a [u8],
+    /// The message that ended the call.
+    pub response: Option<&'a Message>,
+}
+
+/// A change of a call.
+#[derive(Debug)]
+pub enum CallEvent<'a> {
+    /// The call has been open for this long.
+    Running(Duration),
+    /// The call has ended.
+    Ended(CallEnd<'a>),
+    /// A call that was reported as running does not count, because the client repeats it.
+    Withdrawn,
+}
+
+/// Receives the changes of calls.
+pub trait Reporter {
+    /// Returns whether the change was recorded.
+    fn report(&mut self, call: &Call, event: CallEvent<'_>) -> bool;
+}
+
+/// How an HTTP exchange ended.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ExchangeEnd {
+    /// The client closed the connection.
+    #[default]
+    ClientLeft,
+    /// The server was unreachable, or its connection broke.
+    Broken,
+    /// The server ended an event stream.
+    StreamClosed,
+    /// The server ended any other body.
+    Complete,
+    /// The server ended a body that cannot be scanned, because it is compressed.
+    Opaque,
+}
+
+/// A key under which a call is found. Ids are hashes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Link {
+    /// Scope, request id and exchange.
+    Request(Scope, u64, u64),
+    /// Scope and task id.
+    Task(Scope, u64),
+    /// An open exchange.
+    Exchange(u64),
+    /// A closed stream: its scope and its last event id.
+    Stream(Scope, u64),
+}
+
+/// The open calls.
+#[derive(Debug)]
+pub struct CallTable<R> {
+    /// Receives the changes.
+    pub reporter: R,
+    /// By serial number, so oldest first.
+    calls: BTreeMap<u64, Call>,
+    links: BTreeSet<(Link, u64)>,
+    peers: BTreeMap<Scope, Peer>,
+    last_serial: u64,
+}
+
+impl<R: Reporter> CallTable<R> {
+    /// Creates an empty table.
+    pub fn new(reporter: R) -> CallTable<R> {
+        CallTable {
+            reporter,
+            calls: BTreeMap::new(),
+            links: BTreeSet::new(),
+            peers: BTreeMap::new(),
+            last_serial: 0,
+        }
+    }
+
+    /// Applies a message of the client.
+    pub fn on_client_message(&mut self, channel: &Channel, message: &Message, now: Instant) {
+        match (&message.method[..], &message.id) {
+            (b"tools/call", Some(id)) => self.open(channel, id, message, now),
+            (b"initialize", Some(_)) => {
+                self.remember(channel.scope, Peer { client: label(&message.client), version: None });
+            }
+            (b"tasks/result", Some(id)) => {
+                if let Some(serial) = self.find_task(channel, message) {
+                    self.relink(serial, |call| call.request = Some(request_link(channel, id)));
+                }
+            }
+            (b"notifications/cancelled", None) => {
+                let found = message.cancelled_id.as_ref().and_then(|id| self.find_request(channel, id));
+                // Cancelling the request for a task's result does not cancel the task.
+                if let Some(serial) = found.filter(|serial| !self.calls[serial].is_task()) {
+                    self.fail(serial, ErrorClass::Cancelled, None, now);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Applies a message of the server.
+    pub fn on_server_message(&mut self, channel: &Channel, message: &Message, now: Instant) {
+        if !message.is_json_rpc {
+            return;
+        }
+        // The server's own requests have ids that collide with the client's.
+        let response = message.answer.as_ref().filter(|_| message.method.is_empty());
+        if let Some(answer) = response
+            && let Some(serial) = message.id.as_ref().and_then(|id| self.find_request(channel, id))
+        {
+            let is_handle = message.task.is_handle || message.result_type == b"task";
+            if message.result_type == b"input_required" && !self.calls[&serial].is_task() {
+                return self.withdraw(serial);
+            }
+            if !is_handle || message.task.id.is_empty() {
+                let end = CallEnd { status: channel.status, response: Some(message), ..outcome(answer) };
+                return self.end(serial, end, Some(now));
+            }
+            let ttl = message.task.ttl_ms.map_or(MAX_AGE, Duration::from_millis).min(MAX_AGE);
+            self.relink(serial, |call| {
+                (call.request, call.carrier, call.deadline) =
+                    (None, Some(task_link(channel, message)), now + ttl);
+            });
+        }
+        if response.is_some()
+            && let Some(version) = label(&message.version)
+            && let Some(peer) = self.peers.get_mut(&channel.scope)
+        {
+            peer.version = Some(version);
+        }
+        if response.is_some() || message.method.starts_with(b"notifications/tasks") {
+            self.on_task_state(channel, message, now);
+        }
+    }
+
+    fn on_task_state(&mut self, channel: &Channel, message: &Message, now: Instant) {
+        let Some(serial) = self.find_task(channel, message) else { return };
+        let task = &message.task;
+        let mut end = task.answer.as_ref().map(outcome).unwrap_or_default();
+        match &task.status[..] {
+            b"completed" => {}
+            b"failed" if end.error.is_some() => {}
+            b"failed" => {
+                (end.error, end.text) =
+                    (Some(ErrorClass::from_text(&task.status_message)), &task.status_message)
+            }
+            b"cancelled" => end.error = Some(ErrorClass::Cancelled),
+            _ => return,
+        }
+        self.end(serial, CallEnd { status: channel.status, response: Some(message), ..end }, Some(now));
+    }
+
+    /// Assigns the client of an `initialize` exchange to the session that the server has opened for it.
+    pub fn on_session_start(&mut self, exchange: Scope, session: Scope) {
+        if let Some(peer) = self.peers.remove(&exchange) {
+            self.remember(session, peer);
+        }
+    }
+
+    /// Ends the calls and tasks of a session.
+    pub fn on_session_end(&mut self, scope: Scope, now: Instant) {
+        self.peers.remove(&scope);
+        let mut serials = self.find_all(Link::Request(scope, 0, 0), Link::Request(scope, u64::MAX, u64::MAX));
+        serials.extend(self.find_all(Link::Task(scope, 0), Link::Task(scope, u64::MAX)));
+        for serial in serials {
+            self.abandon(serial, now);
+        }
+    }
+
+    /// Ends the calls that wait for a stream of this session to be resumed. Other calls have their own connection.
+    pub fn on_session_expired(&mut self, scope: Scope, now: Instant) {
+        for serial in self.find_all(Link::Stream(scope, 0), Link::Stream(scope, u64::MAX)) {
+            self.abandon(serial, now);
+        }
+    }
+
+    /// Moves the calls of closed streams to the exchange that resumes them, and returns the scope of that exchange.
+    pub fn on_resume(&mut self, channel: &Channel, last_event: u64) -> Scope {
+        // A client may have missed the last event, so the session is the better key.
+        let (first, last) = match channel.scope {
+            Scope::Session(_) => (0, u64::MAX),
+            _ => (last_event, last_event),
+        };
+        let mut scope = channel.scope;
+        for serial in self.find_all(Link::Stream(durable(scope), first), Link::Stream(durable(scope), last)) {
+            self.relink(serial, |call| {
+                (call.carrier, call.deadline) =
+                    (Some(Link::Exchange(channel.exchange)), call.started + MAX_AGE);
+                scope = call.scope;
+            });
+        }
+        scope
+    }
+
+    /// Settles the unanswered calls of an exchange. `last_event` is the hash of the stream's last event id.
+    pub fn on_exchange_end(
+        &mut self,
+        channel: &Channel,
+        end: ExchangeEnd,
+        last_event: Option<u64>,
+        now: Instant,
+    ) {
+        let has_session = matches!(channel.scope, Scope::Session(_));
+        if !has_session {
+            self.peers.remove(&channel.scope);
+        }
+        let status = channel.status;
+        let exchange = Link::Exchange(channel.exchange);
+        for serial in self.find_all(exchange, exchange) {
+            let version = self.calls[&serial].peer.version.as_deref();
+            let cancels_by_closing = version.is_some_and(|version| version >= CANCELS_BY_CLOSING);
+            match (status.map_or(200, |status| status.as_u16()), end, last_event) {
+                (429 | 500.., ..) => self.fail(serial, ErrorClass::Protocol, status, now),
+                // The client repeats these, and a stranger must not create tool labels.
+                (300..500, ..) => self.withdraw(serial),
+                // The answer comes on another stream of the session.
+                (202, ..) if has_session => self.relink(serial, |call| call.carrier = None),
+                (202, ..) => self.end(serial, CallEnd { status, ..CallEnd::default() }, None),
+                (_, ExchangeEnd::Opaque, _) => {
+                    self.end(serial, CallEnd { status, ..CallEnd::default() }, Some(now))
+                }
+                (_, ExchangeEnd::Complete, _) => self.fail(serial, ErrorClass::Protocol, status, now),
+                (_, ExchangeEnd::ClientLeft, _) if cancels_by_closing => {
+                    self.fail(serial, ErrorClass::Cancelled, status, now);
+                }
+                (_, _, Some(event)) if !cancels_by_closing => self.relink(serial, |call| {
+                    call.carrier = Some(Link::Stream(durable(call.scope), event));
+                    call.deadline = now + RESUME_TIMEOUT;
+                }),
+                (_, ExchangeEnd::ClientLeft, _) if has_session => self.relink(serial, |call| {
+                    (call.carrier, call.deadline) = (None, now + CANCELLATION_TIMEOUT);
+                }),
+                _ => self.fail(serial, ErrorClass::Lost, status, now),
+            }
+        }
+    }
+
+    /// Reports calls that have been open for long, and ends those past their deadline.
+    pub fn tick(&mut self, now: Instant) {
+        let mut expired = Vec::new();
+        for call in self.calls.values_mut() {
+            let age = now.saturating_duration_since(call.started);
+            if now >= call.deadline {
+                expired.push(call.serial);
+            // A task that the client does not ask about would look like a hung call.
+            } else if age >= RUNNING_AFTER && !call.is_announced && !call.is_task() {
+                call.is_announced = self.reporter.report(call, CallEvent::Running(age));
+            }
+        }
+        for serial in expired {
+            self.abandon(serial, now);
+        }
+    }
+
+    /// Ends all calls, because the server or the relay exits.
+    pub fn abandon_all(&mut self, now: Instant) {
+        while let Some((&serial, _)) = self.calls.first_key_value() {
+            self.abandon(serial, now);
+        }
+    }
+
+    /// Whether a client is waiting for an answer on an open connection.
+    pub fn has_waiting_client(&self) -> bool {
+        self.calls.values().any(|call| matches!(call.carrier, None | Some(Link::Exchange(_))))
+    }
+
+    fn open(&mut self, channel: &Channel, id: &RequestId, message: &Message, now: Instant) {
+        if self.calls.len() >= MAX_OPEN_CALLS
+            && let Some((&oldest, _)) = self.calls.first_key_value()
+        {
+            self.abandon(oldest, now);
+        }
+        let known = self.peers.get(&channel.scope);
+        let peer = Peer {
+            client: label(&message.client).or_else(|| known?.client.clone()),
+            version: label(&message.version)
+                .or_else(|| channel.version.clone())
+                .or_else(|| known?.version.clone()),
+        };
+        self.last_serial += 1;
+        let call = Call {
+            serial: self.last_serial,
+            tool: truncated(&message.name, NAME_MAX),
+            id: truncated(&id.text, MAX_LABEL),
+            scope: channel.scope,
+            peer,
+            address: channel.address,
+            trace_id: trace_id(&message.traceparent).or(channel.trace_id),
+            request_size: message.size,
+            arguments: masked(&message.excerpt),
+            is_announced: false,
+            started: now,
+            deadline: now + MAX_AGE,
+            request: Some(request_link(channel, id)),
+            carrier: (channel.scope != Scope::Process).then_some(Link::Exchange(channel.exchange)),
+        };
+        self.insert(call);
+    }
+
+    fn remember(&mut self, scope: Scope, peer: Peer) {
+        // Most sessions are never closed. Their order is that of a hash, so this forgets a random one.
+        if self.peers.len() >= MAX_PEERS {
+            self.peers.pop_first();
+        }
+        self.peers.insert(scope, peer);
+    }
+
+    /// Finds the oldest call with this id, preferring one of the same exchange.
+    fn find_request(&self, channel: &Channel, id: &RequestId) -> Option<u64> {
+        let own = request_link(channel, id);
+        let (scope, id) = (channel.scope, hash_id(id));
+        let any = || self.find(Link::Request(scope, id, 0), Link::Request(scope, id, u64::MAX)).next();
+        self.find(own, own).next().or_else(any)
+    }
+
+    fn find_task(&self, channel: &Channel, message: &Message) -> Option<u64> {
+        let link = (!message.task.id.is_empty()).then(|| task_link(channel, message))?;
+        self.find(link, link).next()
+    }
+
+    fn find(&self, first: Link, last: Link) -> impl Iterator<Item = u64> {
+        self.links.range((first, 0)..=(last, u64::MAX)).map(|(_, serial)| *serial)
+    }
+
+    fn find_all(&self, first: Link, last: Link) -> Vec<u64> {
+        self.find(first, last).collect()
+    }
+
+    fn insert(&mut self, call: Call) {
+        self.links.extend(call.request.iter().chain(&call.carrier).map(|link| (*link, call.serial)));
+        self.calls.insert(call.serial, call);
+    }
+
+    fn remove(&mut self, serial: u64) -> Option<Call> {
+        let call = self.calls.remove(&serial)?;
+        for link in call.request.iter().chain(&call.carrier) {
+            self.links.remove(&(*link, serial));
+        }
+        Some(call)
+    }
+
+    /// Changes a call, and the links under which it is found.
+    fn relink(&mut self, serial: u64, change: impl FnOnce(&mut Call)) {
+        let Some(mut call) = self.remove(serial) else { return };
+        change(&mut call);
+        self.insert(call);
+    }
+
+    fn end(&mut self, serial: u64, end: CallEnd<'_>, time: Option<Instant>) {
+        let Some(call) = self.remove(serial) else { return };
+        let duration = time.map(|time| time.saturating_duration_since(call.started));
+        self.reporter.report(&call, CallEvent::Ended(CallEnd { duration, ..end }));
+    }
+
+    fn fail(&mut self, serial: u64, error: ErrorClass, status: Option<StatusCode>, now: Instant) {
+        self.end(serial, CallEnd { error: Some(error), status, ..CallEnd::default() }, Some(now));
+    }
+
+    /// Ends a call whose answer will not be seen. A task may well have succeeded, so its outcome is unknown.
+    fn abandon(&mut self, serial: u64, now: Instant) {
+        match self.calls.get(&serial) {
+            Some(call) if call.is_task() => self.end(serial, CallEnd::default(), None),
+            // The time that a call spent without a connection is not the tool's.
+            Some(Call { carrier: Some(Link::Stream(..)), .. }) => {
+                self.end(serial, CallEnd { error: Some(ErrorClass::Lost), ..CallEnd::default() }, None);
+            }
+            _ => self.fail(serial, ErrorClass::Lost, None, now),
+        }
+    }
+
+    fn withdraw(&mut self, serial: u64) {
+        if let Some(call) = self.remove(serial).filter(|call| call.is_announced) {
+            self.reporter.report(&call, CallEvent::Withdrawn);
+        }
+    }
+}
+
+fn outcome(answer: &Answer) -> CallEnd<'_> {
+    let error = match answer {
+        Answer { is_rpc_error: true, code, text, .. } => Some(ErrorClass::from_code(code.unwrap_or(0), text)),
+        Answer { is_tool_error: true, text, .. } => Some(ErrorClass::from_text(text)),
+        _ => None,
+    };
+    CallEnd { error, code: answer.code, text: &answer.text, ..CallEnd::default() }
+}
+
+fn hash_id(id: &RequestId) -> u64 {
+    xxh3_64_with_seed(&id.text, u64::from(id.is_string))
+}
+
+fn request_link(channel: &Channel, id: &RequestId) -> Link {
+    Link::Request(channel.scope, hash_id(id), channel.exchange)
+}
+
+fn task_link(channel: &Channel, message: &Message) -> Link {
+    Link::Task(durable(channel.scope), xxh3_64(&message.task.id))
+}
+
+/// The scope of ids that outlive an exchange: those of tasks and events.
+fn durable(scope: Scope) -> Scope {
+    match scope {
+        Scope::Exchange(_) => Scope::Process,
+        other => other,
+    }
+}
+
+fn truncated(text: &[u8], limit: usize) -> Box<str> {
+    let text = String::from_utf8_lossy(text);
+    text[..text.floor_char_boundary(limit)].into()
+}
+
+/// A short text that many calls share; `None` if it is empty.
+pub fn label(text: &[u8]) -> Option<Arc<str>> {
+    (!text.is_empty()).then(|| truncated(text, MAX_LABEL).into())
+}
+
+/// The start of a text, with its secrets masked.
+pub fn masked(text: &[u8]) -> Box<str> {
+    // The patterns are compiled on first use, which the default options never cause.
+    if text.is_empty() {
+        return Box::default();
+    }
+    truncated(mask_text(&String::from_utf8_lossy(text)).as_bytes(), MAX_TEXT)
+}
+
+/// The trace id of a W3C `traceparent`: `VERSION-TRACE-PARENT-FLAGS`.
+pub fn trace_id(traceparent: &[u8]) -> Option<u128> {
+    let digits = traceparent.split(|byte| *byte == b'-').nth(1)?;
+    let is_hex = digits.len() == 32 && digits.iter().all(u8::is_ascii_hexdigit);
+    u128::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok().filter(|id| is_hex && *id != 0)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,211 @@
+//! The server's process: its start, signals, stderr and exit.
+//!
+//! * The server gets the relay's environment and directory, without a shell.
+//! * The relay forwards signals, and the server decides what they mean. On Linux the server is killed with the relay.
+//! * The relay ends when the server does, with its exit code. It reaps orphans, so it can be PID 1.
+
+use std::ffi::OsString;
+use std::io::{self, PipeWriter};
+use std::os::fd::OwnedFd;
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::{ChildStdin, Command, Stdio};
+use std::task::Poll;
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait};
+use tokio::signal::unix::{self, SignalKind};
+use tokio::sync::mpsc;
+
+use super::RelayError;
+use super::descriptors::{READ_SIZE, ServerOutput, ServerRead};
+use super::log_queue::LogQueue;
+use super::watcher::Watcher;
+
+/// The first argument with which the relay runs itself to start the server; see [`exec_server`].
+pub const EXEC_ARGUMENT: &str = "__exec";
+
+const OWN_PROGRAM: &str = "/proc/self/exe";
+
+const FORWARDED: [Signal; 6] =
+    [Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT, Signal::USR1, Signal::USR2];
+
+/// How long an unfinished line of the server's stderr waits for its end, so that no call line splits it.
+const LINE_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// After a signal, how long the server's last output waits for a client that does not read.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A running server.
+#[derive(Debug)]
+pub(super) struct Server {
+    pid: Pid,
+    /// Its stdin and stdout, if they are piped.
+    pub stdio: Option<(ChildStdin, OwnedFd)>,
+    signals: Vec<(Signal, unix::Signal)>,
+    child_exits: unix::Signal,
+    /// Closed at the exit, which ends each [`ServerOutput`].
+    exit_pipes: Vec<PipeWriter>,
+    /// Each copying thread holds a sender until it ends.
+    copying: (mpsc::Sender<()>, mpsc::Receiver<()>),
+    log: LogQueue,
+}
+
+impl Server {
+    /// Starts the server, with pipes for stdin and stdout if `is_piped`. Call it on the main thread: Linux kills the
+    /// server when the thread that started it ends.
+    pub fn start(command: &[OsString], is_piped: bool, watcher: &Watcher) -> Result<Server, RelayError> {
+        let (program, arguments) =
+            command.split_first().ok_or_else(|| io::Error::other("the command is empty"))?;
+        let mut process = Command::new(program);
+        if cfg!(target_os = "linux") && Path::new(OWN_PROGRAM).exists() {
+            process = Command::new(OWN_PROGRAM);
+            process.arg(EXEC_ARGUMENT).arg(std::process::id().to_string()).arg(program);
+        }
+        let stdio = |is_piped| if is_piped { Stdio::piped() } else { Stdio::inherit() };
+        process.args(arguments).stdin(stdio(is_piped)).stdout(stdio(is_piped));
+        process.stderr(stdio(watcher.options.file.is_none()));
+        let mut child = process.spawn().map_err(|cause| program_error(program, cause))?;
+        // The handlers come second, so that the server inherits ignored signals.
+        let listen = |signal: Signal| unix::signal(SignalKind::from_raw(signal.as_raw()));
+        let mut server = Server {
+            pid: Pid::from_child(&child),
+            stdio: child.stdin.take().zip(child.stdout.take().map(OwnedFd::from)),
+            signals: FORWARDED
+                .into_iter()
+                .map(|signal| Ok((signal, listen(signal)?)))
+                .collect::<io::Result<_>>()?,
+            child_exits: listen(Signal::CHILD)?,
+            exit_pipes: Vec::new(),
+            copying: mpsc::channel(1),
+            log: watcher.queue.clone(),
+        };
+        if let Some(stderr) = child.stderr.take() {
+            let log = server.log.clone();
+            server.copy_output("stderr", stderr.into(), move |output| copy_stderr(output, &log))?;
+        }
+        Ok(server)
+    }
+
+    /// Runs `copy` on a thread of its own. [`Server::wait`] waits for it.
+    pub fn copy_output(
+        &mut self,
+        name: &str,
+        pipe: OwnedFd,
+        copy: impl FnOnce(ServerOutput) + Send + 'static,
+    ) -> io::Result<()> {
+        let (exited, exit_pipe) = io::pipe()?;
+        self.exit_pipes.push(exit_pipe);
+        let running = self.copying.0.clone();
+        std::thread::Builder::new().name(name.to_owned()).spawn(move || {
+            copy(ServerOutput::new(pipe, exited));
+            drop(running);
+        })?;
+        Ok(())
+    }
+
+    /// Forwards signals until the server has exited and its output is copied. Returns its exit code, or 128 plus the
+    /// signal that killed it.
+    pub async fn wait(mut self) -> u8 {
+        let mut is_signalled = false;
+        let code = loop {
+            if let Some(code) = self.reap() {
+                break code;
+            }
+            tokio::select! {
+                _ = self.child_exits.recv() => {}
+                signal = next_signal(&mut self.signals) => {
+                    is_signalled = true;
+                    // The server may just have exited.
+                    _ = kill_process(self.pid, signal);
+                }
+            }
+        };
+        self.exit_pipes.clear();
+        self.log.lift_limits();
+        let (running, mut copying) = self.copying;
+        drop(running);
+        let given_up = async {
+            if !is_signalled {
+                next_signal(&mut self.signals).await;
+            }
+            tokio::time::sleep(DRAIN_TIMEOUT).await;
+        };
+        tokio::select! {
+            _ = copying.recv() => {}
+            () = given_up => {}
+        }
+        code
+    }
+
+    /// Collects all exited children, which as PID 1 include orphans. Returns the server's exit code if it is one.
+    fn reap(&self) -> Option<u8> {
+        let mut code = None;
+        while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
+            if pid == self.pid {
+                code = status.exit_status().or(status.terminating_signal().map(|signal| 128 + signal));
+            }
+        }
+        code.map(|code| code as u8)
+    }
+}
+
+async fn next_signal(signals: &mut [(Signal, unix::Signal)]) -> Signal {
+    std::future::poll_fn(|context| {
+        let mut received = signals
+            .iter_mut()
+            .filter_map(|(signal, stream)| stream.poll_recv(context).is_ready().then_some(*signal));
+        received.next().map_or(Poll::Pending, Poll::Ready)
+    })
+    .await
+}
+
+/// Passes the server's stderr to the log, in whole lines where the server ends them promptly.
+fn copy_stderr(mut output: ServerOutput, log: &LogQueue) {
+    let mut buffer = vec![0; READ_SIZE];
+    let (mut filled, mut deadline) = (0, None::<Instant>);
+    loop {
+        let timeout = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+        let read = output.read(&mut buffer[filled..], timeout);
+        let mut ready = filled;
+        if let ServerRead::Bytes(length) = read {
+            filled += length;
+            let is_due = filled == buffer.len() || timeout == Some(Duration::ZERO);
+            ready = memchr::memrchr(b'\n', &buffer[..filled])
+                .map_or(if is_due { filled } else { 0 }, |end| end + 1);
+        }
+        if ready > 0 {
+            log.push_from_server(&buffer[..ready]);
+            buffer.copy_within(ready..filled, 0);
+            (filled, deadline) = (filled - ready, None);
+        }
+        if matches!(read, ServerRead::End) {
+            return;
+        }
+        if filled > 0 {
+            deadline.get_or_insert_with(|| Instant::now() + LINE_TIMEOUT);
+        }
+    }
+}
+
+/// Replaces this process with the server, which Linux then kills when the relay ends. `arguments` are the relay's
+/// process id and the server's command. Returns only on failure.
+///
+/// Clients end a server with SIGKILL, which the relay cannot forward. Only the child can ask for a parent-death signal,
+/// and code between `fork` and `exec` is `unsafe`, so the relay runs its own program as the child first.
+pub fn exec_server(arguments: &[OsString]) -> RelayError {
+    let [relay, program, arguments @ ..] = arguments else {
+        return io::Error::other("the command is empty").into();
+    };
+    // A sandbox may forbid this. The server then still sees the end of its input.
+    #[cfg(target_os = "linux")]
+    let _ = rustix::process::set_parent_process_death_signal(Some(Signal::KILL));
+    if relay.to_str() != Some(&std::os::unix::process::parent_id().to_string()) {
+        return io::Error::other("the relay has exited").into();
+    }
+    program_error(program, Command::new(program).args(arguments).exec())
+}
+
+fn program_error(program: &OsString, cause: io::Error) -> RelayError {
+    RelayError::Program { program: program.to_string_lossy().escape_debug().to_string(), cause }
+}

@@ -1,0 +1,112 @@
+//! The server behind the proxy: its address and the connection pool.
+
+use std::fmt;
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::Uri;
+use hyper::http::uri::{Authority, PathAndQuery, Scheme};
+use hyper_rustls::HttpsConnector;
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+use rustls::{ClientConfig, RootCertStore};
+
+use super::bodies::RequestBody;
+use crate::config::http_defaults::crypto_provider;
+use crate::net::http_server::KEEP_ALIVE;
+use crate::relay::RelayError;
+
+/// Shorter than any common server keeps an idle connection. A request on one that the server is closing would fail,
+/// and must not be repeated.
+const POOL_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The time after which a host that does not answer counts as down.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The pool of connections to the upstream.
+pub(super) type UpstreamClient = Client<HttpsConnector<HttpConnector>, RequestBody>;
+
+/// The scheme, host and port of the server.
+#[derive(Clone, Debug)]
+pub struct Upstream {
+    scheme: Scheme,
+    authority: Authority,
+}
+
+impl FromStr for Upstream {
+    type Err = String;
+
+    /// Parses the server's URL. Its path is ignored, because clients send their own.
+    fn from_str(text: &str) -> Result<Upstream, String> {
+        let expected = || "expected a URL such as http://127.0.0.1:8000".to_owned();
+        let url = url::Url::parse(text)
+            .ok()
+            .filter(|url| matches!(url.scheme(), "http" | "https"))
+            .ok_or_else(expected)?;
+        if url.query().is_some() || !url.username().is_empty() || url.password().is_some() {
+            return Err(
+                "the proxy adds no credentials or query; put them in the client's configuration".to_owned()
+            );
+        }
+        let scheme = if url.scheme() == "https" { Scheme::HTTPS } else { Scheme::HTTP };
+        Ok(Upstream { scheme, authority: url.authority().parse().map_err(|_| expected())? })
+    }
+}
+
+impl fmt::Display for Upstream {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}://{}", self.scheme, self.authority)
+    }
+}
+
+impl Upstream {
+    /// The host, and the port unless it is the scheme's default.
+    pub fn authority(&self) -> &Authority {
+        &self.authority
+    }
+
+    /// The port, also if it is the scheme's default.
+    pub fn port(&self) -> u16 {
+        self.authority.port_u16().unwrap_or(if self.scheme == Scheme::HTTPS { 443 } else { 80 })
+    }
+
+    /// `HOST:PORT`.
+    pub(super) fn socket_address(&self) -> String {
+        format!("{}:{}", self.authority.host(), self.port())
+    }
+
+    /// The URI of a request's target on this server.
+    pub(super) fn uri(&self, target: PathAndQuery) -> Uri {
+        let uri = Uri::builder()
+            .scheme(self.scheme.clone())
+            .authority(self.authority.clone())
+            .path_and_query(target);
+        uri.build().expect("a scheme, an authority and a path make a URI")
+    }
+
+    /// Creates the pool.
+    pub(super) fn client(&self) -> Result<UpstreamClient, RelayError> {
+        let mut roots = RootCertStore::empty();
+        // Loading them takes longer than the rest of the start.
+        if self.scheme == Scheme::HTTPS {
+            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+            if roots.is_empty() {
+                return Err(RelayError::NoRootCertificates);
+            }
+        }
+        let tls = ClientConfig::builder_with_provider(Arc::new(crypto_provider()))
+            .with_safe_default_protocol_versions()
+            .map_err(std::io::Error::other)?
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        let mut tcp = HttpConnector::new();
+        tcp.enforce_http(false);
+        tcp.set_nodelay(true);
+        tcp.set_keepalive(Some(KEEP_ALIVE));
+        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+        let mut pool = Client::builder(TokioExecutor::new());
+        Ok(pool.pool_timer(TokioTimer::new()).pool_idle_timeout(POOL_TIMEOUT).build((tcp, tls).into()))
+    }
+}

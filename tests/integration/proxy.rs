@@ -1,0 +1,294 @@
+//! `mcpp proxy`: traffic passes or fails as it would without mcpp, and each call is logged once.
+//!
+//! A test plays both the client and the server on raw sockets, because it must control each chunk and each close.
+
+use std::io::{Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+
+use crate::harness::calls::{call, counted_calls, result};
+use crate::harness::scrape::port as free_port;
+use crate::harness::{Process, WAIT_TIMEOUT, mcpp, wait_for};
+
+const SESSION: &str = "Mcp-Session-Id: HUSH-session\r\n";
+const STATELESS: &str = "MCP-Protocol-Version: 2026-07-28\r\n";
+
+struct Proxied {
+    process: Process,
+    port: u16,
+    upstream: Option<TcpListener>,
+    upstream_port: u16,
+}
+
+/// Both ends of a forwarded request.
+struct Exchange {
+    client: TcpStream,
+    server: TcpStream,
+    /// The request as the server got it, in lower case.
+    request: String,
+}
+
+/// Reads until the text ends with `end`.
+fn read_until(stream: &mut TcpStream, end: &str) -> String {
+    let (mut text, mut byte) = (Vec::new(), [0]);
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
+    while !text.ends_with(end.as_bytes()) {
+        assert_eq!(stream.read(&mut byte).unwrap(), 1, "no {end:?} in {}", String::from_utf8_lossy(&text));
+        text.push(byte[0]);
+    }
+    String::from_utf8(text).unwrap()
+}
+
+fn read_to_close(stream: &mut TcpStream) -> String {
+    let mut text = String::new();
+    stream.read_to_string(&mut text).unwrap();
+    text
+}
+
+impl Proxied {
+    fn start(more: &[&str]) -> Proxied {
+        let (upstream, port) = (TcpListener::bind("127.0.0.1:0").unwrap(), free_port());
+        let upstream_port = upstream.local_addr().unwrap().port();
+        let (listen, url) = (format!("127.0.0.1:{port}"), format!("http://127.0.0.1:{upstream_port}/mcp"));
+        let process = mcpp(["proxy", "--listen", &listen, "--upstream", &url]).args(more).start_open(true);
+        Proxied { process, port, upstream: Some(upstream), upstream_port }
+    }
+
+    fn connect(&self, target: &str, headers: &str, body: &str) -> TcpStream {
+        let mut client = wait_for("the proxy listens", || TcpStream::connect(("127.0.0.1", self.port)).ok());
+        let host = if headers.contains("Host:") { "" } else { "Host: shop:9000\r\n" };
+        write!(client, "{target} HTTP/1.1\r\n{host}Content-Length: {}\r\n{headers}\r\n{body}", body.len())
+            .unwrap();
+        client
+    }
+
+    fn send(&self, target: &str, headers: &str, body: &str) -> Exchange {
+        let client = self.connect(target, headers, body);
+        let mut server = self.upstream.as_ref().unwrap().accept().unwrap().0;
+        let request = read_until(&mut server, &format!("\r\n\r\n{body}")).to_lowercase();
+        Exchange { client, server, request }
+    }
+
+    /// Stops the proxy and returns its log.
+    fn finish(self) -> String {
+        let log = self.process.stop().assert_code(0).stderr;
+        assert!(!log.contains("HUSH"), "{log}");
+        log
+    }
+}
+
+impl Exchange {
+    /// The server answers with one body. Returns the response as the client got it, in lower case.
+    fn reply(mut self, status: &str, headers: &str, body: &str) -> String {
+        let length = body.len();
+        write!(
+            self.server,
+            "HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: {length}\r\n{headers}\r\n{body}"
+        )
+        .unwrap();
+        read_until(&mut self.client, &format!("\r\n\r\n{body}")).to_lowercase()
+    }
+
+    /// The server starts an event stream, whose head must arrive before any event is sent.
+    fn stream(mut self) -> Exchange {
+        let headers = "Connection: close\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked";
+        write!(self.server, "HTTP/1.1 200 OK\r\n{headers}\r\n\r\n").unwrap();
+        read_until(&mut self.client, "\r\n\r\n");
+        self
+    }
+
+    fn push(&mut self, text: &str) {
+        self.server.write_all(format!("{:x}\r\n{text}\r\n", text.len()).as_bytes()).unwrap();
+    }
+
+    /// The server sends a chunk, which must arrive while the stream stays open.
+    fn chunk(mut self, text: &str) -> Exchange {
+        self.push(text);
+        read_until(&mut self.client, &format!("{text}\r\n"));
+        self
+    }
+
+    fn close(mut self) {
+        self.server.write_all(b"0\r\n\r\n").unwrap();
+        assert_eq!(read_until(&mut self.client, "\r\n\r\n"), "0\r\n\r\n");
+    }
+
+    /// The client leaves, and the server must notice.
+    fn hang_up(mut self) {
+        drop(self.client);
+        assert_eq!(read_to_close(&mut self.server), "");
+    }
+}
+
+fn event(data: &str) -> String {
+    format!("event: message\r\ndata: {data}\r\n\r\n")
+}
+
+#[test]
+fn requests_pass_unchanged_and_a_repeated_call_counts_once() {
+    let proxy = Proxied::start(&[]);
+    let headers = "Origin: https://app.example\r\nAuthorization: Bearer HUSH\r\n";
+    let first = proxy.send("POST /a%20b?key=HUSH&&x", headers, &call(1, "add"));
+    assert!(first.request.starts_with("post /a%20b?key=hush&&x http/1.1\r\n"), "{}", first.request);
+    for header in ["host: shop:9000", "origin: https://app.example", "authorization: bearer hush"] {
+        assert!(first.request.contains(header), "{}", first.request);
+    }
+    let response =
+        first.reply("307 Temporary Redirect", "Location: /mcp/\r\nSet-Cookie: a\r\nSet-Cookie: b\r\n", "");
+    assert!(
+        response.starts_with("http/1.1 307") && response.contains("set-cookie: a\r\nset-cookie: b\r\n"),
+        "{response}"
+    );
+    proxy.send("POST /mcp/", "", &call(1, "stranger")).reply("401 Unauthorized", "", "{}");
+    proxy.send("POST /mcp/", "", &call(1, "stranger")).reply("421 Misdirected Request", "", "");
+    proxy.send("POST /mcp/", "", &call(1, "add")).reply("200 OK", "", &result(1, "HUSH", false));
+    proxy.send("POST /mcp/", "", &call(2, "add")).reply("500 Internal Server Error", "", "HUSH");
+    let log = proxy.finish();
+    assert_eq!(counted_calls(&log), ["add", "add protocol"]);
+    assert!(log.contains("with 401 Unauthorized") && log.contains("add --host-header 127.0.0.1:"), "{log}");
+}
+
+#[test]
+fn closed_stream_is_resumed_and_a_leaving_client_cancels() {
+    let proxy = Proxied::start(&[]);
+    proxy.send("POST /mcp", SESSION, &call(1, "resumed")).stream().chunk("id: e1\ndata:\n\n").close();
+    let answer = event(&result(1, "no stock", true));
+    let resumed = proxy.send("GET /mcp", &format!("{SESSION}Last-Event-ID: e1\r\n"), "").stream();
+    resumed.chunk(&answer[..30]).chunk(&answer[30..]).chunk(&answer).hang_up();
+
+    proxy.send("POST /mcp", SESSION, &call(2, "deleted")).stream().chunk("id: e2\ndata:\n\n").close();
+    proxy.send("DELETE /mcp", SESSION, "").reply("200 OK", "", "");
+    proxy.send("POST /mcp", STATELESS, &call(1, "early")).hang_up();
+    proxy.send("POST /mcp", STATELESS, &call(1, "late")).stream().hang_up();
+    assert_eq!(
+        counted_calls(&proxy.finish()),
+        ["resumed tool", "deleted lost", "early cancelled", "late cancelled"]
+    );
+}
+
+#[test]
+fn old_transport_answers_on_the_stream_that_named_the_endpoint() {
+    let proxy = Proxied::start(&[]);
+    let first = proxy.send("GET /sse", "", "").stream().chunk("event: endpoint\ndata: /m?s=HUSH-1\n\n");
+    let mut second = proxy.send("GET /sse", "", "").stream();
+    second.push(&format!("event: endpoint\ndata: http://127.0.0.1:{}/m?s=2\n\n", proxy.upstream_port));
+    assert!(read_until(&mut second.client, "\n\n\r\n").contains("data: /m?s=2\n"));
+
+    proxy.send("POST /prefix/m?s=HUSH-1", "", &call(1, "unanswered")).reply("202 Accepted", "", "");
+    let post = proxy.send("POST /m?s=2", "", &call(1, "quick"));
+    second.chunk(&event(&result(1, "3", false))).close();
+    post.reply("202 Accepted", "", "");
+    first.hang_up();
+    assert_eq!(counted_calls(&proxy.finish()), ["quick", "unanswered lost"]);
+}
+
+#[test]
+fn broken_server_breaks_the_response_and_loses_its_calls() {
+    let mut proxy = Proxied::start(&[]);
+    let mut streaming = proxy.send("POST /mcp", "", &call(1, "streaming")).stream();
+    streaming.push(": last words\n");
+    drop(streaming.server);
+    assert!(read_to_close(&mut streaming.client).ends_with(": last words\n\r\n"));
+
+    let mut waiting = proxy.send("POST /mcp", "", &call(2, "waiting"));
+    drop(waiting.server);
+    assert!(read_until(&mut waiting.client, "answer\n").starts_with("HTTP/1.1 502"));
+    proxy.upstream = None;
+    let mut refused = proxy.connect("POST /mcp", "", &call(3, "refused"));
+    assert!(read_until(&mut refused, "answer\n").starts_with("HTTP/1.1 502"));
+    let log = proxy.finish();
+    assert_eq!(counted_calls(&log), ["streaming lost", "waiting lost", "refused lost"]);
+    assert_eq!(log.matches("clients get 502").count(), 1, "{log}");
+}
+
+#[test]
+fn replaced_host_is_checked_and_redirects_stay_on_the_proxy() {
+    let proxy = Proxied::start(&["--host-header", "localhost:8000"]);
+    let mut rebound = proxy.connect("POST /mcp", "Host: evil.example\r\n", &call(1, "stranger"));
+    assert!(read_until(&mut rebound, "--allow-host\n").starts_with("HTTP/1.1 421"));
+    let own = proxy.send("POST /mcp", "", &call(1, "add"));
+    assert!(own.request.contains("host: localhost:8000\r\n"), "{}", own.request);
+    let response = own.reply("307 Temporary Redirect", "Location: http://localhost:8000/mcp/\r\n", "");
+    assert!(response.contains("location: /mcp/\r\n"), "{response}");
+    assert_eq!(counted_calls(&proxy.finish()), [""; 0]);
+}
+
+#[test]
+fn websocket_is_tunnelled() {
+    let proxy = Proxied::start(&[]);
+    let upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\n";
+    let Exchange { mut client, mut server, .. } = proxy.send("GET /ws", upgrade, "");
+    write!(server, "HTTP/1.1 101 Switching Protocols\r\n{upgrade}\r\nhello").unwrap();
+    assert!(read_until(&mut client, "hello").starts_with("HTTP/1.1 101"));
+    client.write_all(b"bye").unwrap();
+    drop(client);
+    assert_eq!(read_to_close(&mut server), "bye");
+}
+
+#[test]
+fn http2_client_reaches_an_http1_server() {
+    let proxy = Proxied::start(&[]);
+    wait_for("the proxy listens", || TcpStream::connect(("127.0.0.1", proxy.port)).ok());
+    let (upstream, port) = (proxy.upstream.as_ref().unwrap(), proxy.port);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let mut server = upstream.accept().unwrap().0;
+            let request = read_until(&mut server, &call(1, "add"));
+            assert!(
+                request.contains("host: shop:9000\r\n") && request.contains("cookie: a=1; b=2\r\n"),
+                "{request}"
+            );
+            write!(server, "HTTP/1.0 200 OK\r\n\r\n{}", result(1, "3", false)).unwrap();
+        });
+        tokio::runtime::Runtime::new().unwrap().block_on(async {
+            use http_body_util::BodyExt as _;
+            use hyper_util::rt::{TokioExecutor, TokioIo};
+            let stream = TokioIo::new(tokio::net::TcpStream::connect(("127.0.0.1", port)).await.unwrap());
+            let (mut sender, connection) =
+                hyper::client::conn::http2::handshake(TokioExecutor::new(), stream).await.unwrap();
+            tokio::spawn(connection);
+            let request =
+                hyper::Request::post("http://shop:9000/mcp").header("cookie", "a=1").header("cookie", "b=2");
+            let response = sender.send_request(request.body(call(1, "add")).unwrap()).await.unwrap();
+            assert_eq!(response.collect().await.unwrap().to_bytes(), result(1, "3", false));
+        });
+    });
+    assert_eq!(counted_calls(&proxy.finish()), ["add"]);
+}
+
+#[test]
+fn stopping_proxy_lets_a_call_finish() {
+    let proxy = Proxied::start(&[]);
+    let open = proxy.send("POST /mcp", "", &call(1, "slow"));
+    proxy.process.signal("TERM");
+    wait_for("the proxy stops listening", || TcpStream::connect(("127.0.0.1", proxy.port)).err());
+    open.reply("200 OK", "", &result(1, "done", false));
+    assert_eq!(counted_calls(&proxy.process.wait().assert_code(0).stderr), ["slow"]);
+}
+
+#[test]
+fn proxy_ends_with_its_server() {
+    let mut proxy = Proxied::start(&["--", "sh", "-c", "echo out; printf err >&2; read line; exit 9"]);
+    // The proxy's test for a started server.
+    drop(proxy.upstream.as_ref().unwrap().accept().unwrap());
+    let _open = proxy.send("POST /mcp", "", &call(1, "export"));
+    proxy.process.close_stdin();
+    let output = proxy.process.wait().assert_code(9).assert_stderr_contains("\nerr\n");
+    assert_eq!(output.text(), "out\n");
+    assert_eq!(counted_calls(&output.stderr), ["export lost"]);
+}
+
+#[test]
+fn unusable_addresses_are_explained() {
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = taken.local_addr().unwrap().to_string();
+    for (upstream, code, message) in [
+        ("http://127.0.0.1:1", 1, "name a free address with --listen"),
+        ("shop:8000", 2, "expected a URL such as"),
+        ("http://shop/mcp?key=1", 2, "put them in the client's configuration"),
+    ] {
+        mcpp(["proxy", "--listen", &address, "--upstream", upstream])
+            .output()
+            .assert_code(code)
+            .assert_stderr_contains(message);
+    }
+}
