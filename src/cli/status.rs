@@ -301,8 +301,8 @@ impl<'a> StatusView<'a> {
 
     /// Renders the hint for deployments whose logs show no tool calls, if there are any.
     fn visibility_hint(&self, statuses: &[DeploymentStatus]) -> String {
-        let invisible =
-            statuses.iter().map(|one| &one.deployment).filter(|one| self.invisible.contains(&one.id));
+        let servers = statuses.iter().map(|one| &one.deployment).filter(|one| one.proxy_for.is_none());
+        let invisible = servers.filter(|one| self.invisible.contains(&one.id));
         let subject = match invisible.collect::<Vec<_>>()[..] {
             [] => return String::new(),
             [one] => humanize::clean(&one.name),

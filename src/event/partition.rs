@@ -3,6 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use super::escape::escape_into;
+use super::observed::ObservedElsewhere;
 
 /// Extracts the template from a container name of the form `mcp-TEMPLATE-MMDD-HHMMSS-HASH`.
 pub fn template_of(name: &str) -> Option<&str> {
@@ -52,6 +53,8 @@ pub struct SharedOrigin {
     pub origin: Origin,
     /// [`Origin::to_json_members`].
     pub json: Vec<u8>,
+    /// When the log must not count tool calls. Set only on [`PartitionId::origin`], and never saved.
+    pub observed: ObservedElsewhere,
 }
 
 impl SharedOrigin {
@@ -62,8 +65,13 @@ impl SharedOrigin {
         if origin == EMPTY.origin {
             return EMPTY.clone();
         }
+        SharedOrigin::with_observed(origin, ObservedElsewhere::default())
+    }
+
+    /// Renders the origin of a log whose tool calls may be observed elsewhere.
+    pub fn with_observed(origin: Origin, observed: ObservedElsewhere) -> Arc<SharedOrigin> {
         let json = origin.to_json_members();
-        Arc::new(SharedOrigin { origin, json })
+        Arc::new(SharedOrigin { origin, json, observed })
     }
 }
 

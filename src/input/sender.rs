@@ -20,7 +20,7 @@ use tokio::sync::{Semaphore, watch};
 
 use crate::checkpoint::AckNotifier;
 use crate::checkpoint::snapshot::SavedPartition;
-use crate::event::{Buffer, FlushReason, NO_TIME, Nanos, Origin, PartitionId, SharedOrigin};
+use crate::event::{Buffer, FlushReason, NO_TIME, Nanos, PartitionId, SharedOrigin};
 
 use super::DynDecoder;
 use super::backlog_limit::BacklogLimit;
@@ -293,8 +293,8 @@ impl SourceSender {
 
     /// Changes a partition's name and origin for later batches. Positions and ids are unaffected. `key` excludes the
     /// source prefix.
-    pub fn rename(&self, key: &str, name: &str, origin: &Origin) {
-        let entry = (name.to_owned(), SharedOrigin::new(origin.clone()));
+    pub fn rename(&self, key: &str, name: &str, origin: Arc<SharedOrigin>) {
+        let entry = (name.to_owned(), origin);
         let mut renamed = self.shared.renamed.lock().unwrap_or_else(|e| e.into_inner());
         renamed.insert(format!("{}{key}", self.prefix), entry);
         self.shared.renames.fetch_add(1, Ordering::Release);

@@ -18,6 +18,7 @@ mod liveness;
 pub mod mcp;
 pub mod mcp_detection;
 pub mod probe;
+pub mod proxies;
 pub mod resource_usage;
 pub mod select;
 pub mod self_container;

@@ -73,6 +73,17 @@ pub fn is_mcp(deployment: &Deployment) -> bool {
         || deployment.label("mcpp.collect") == Some("true")
 }
 
+/// The containers behind a proxy: the Compose service in its project that it names, or else the container of that name.
+pub fn proxied_by<'a>(
+    proxy: &Deployment,
+    all: impl Iterator<Item = &'a Deployment> + Clone,
+) -> Vec<&'a Deployment> {
+    let Some(name) = &proxy.proxy_for else { return Vec::new() };
+    let is_replica = |one: &&Deployment| one.project == proxy.project && one.service.as_ref() == Some(name);
+    let replicas: Vec<&Deployment> = all.clone().filter(is_replica).collect();
+    if replicas.is_empty() { all.filter(|one| one.name == *name).collect() } else { replicas }
+}
+
 /// A parsed target.
 #[derive(Clone, Debug)]
 enum Target {
@@ -157,11 +168,14 @@ impl ResolvedSelection {
         self.targets.iter().map(Target::to_string).collect()
     }
 
+    /// Whether a deployment is excluded, or is this process's own container.
+    pub fn excludes(&self, deployment: &Deployment) -> bool {
+        self_container::is_own(&deployment.id) || self.exclude.iter().any(|target| target.matches(deployment))
+    }
+
     /// Whether a deployment is selected. Also valid for deployments that appear later.
     pub fn matches(&self, deployment: &Deployment) -> bool {
-        if self_container::is_own(&deployment.id)
-            || self.exclude.iter().any(|target| target.matches(deployment))
-        {
+        if self.excludes(deployment) {
             return false;
         }
         let narrowed = !self.labels.is_empty() || !self.projects.is_empty();
@@ -277,6 +291,11 @@ fn look_up(text: &str, all: &[Deployment]) -> Result<Target, UnmatchedTarget> {
     }
     if let Some(pattern) = to_glob(text).filter(|pattern| all.iter().any(|d| pattern.matches(&d.name))) {
         return Ok(Target::Glob(pattern));
+    }
+    if let Some(proxy) = all.iter().find(|deployment| deployment.proxy_for.as_deref() == Some(text)) {
+        // No container has this name: it is a Compose service or a remote server.
+        let first = proxied_by(proxy, all.iter()).into_iter().min_by_key(|target| &target.name);
+        return Ok(Target::Name(first.unwrap_or(proxy).name.clone()));
     }
     let lower = text.to_ascii_lowercase();
     if is_hex(&lower) {

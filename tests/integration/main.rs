@@ -65,6 +65,7 @@ mod secrets;
 mod seek;
 mod services;
 mod shaping;
+mod sidecar;
 mod status;
 mod tap;
 mod terminal;

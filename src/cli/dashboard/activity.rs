@@ -259,9 +259,12 @@ impl LogStore for EngineActivity {
     fn extract(batch: &Batch) -> ActivityUpdate {
         let events = || batch.alive().map(|index| Event { batch, index });
         let origin = &batch.partition.origin.origin;
-        let last = events().filter(|event| !event.row().flags.has(RowFlags::EMITTED)).last();
+        let id = origin.container.clone().unwrap_or_default();
+        // A proxy's line must not replace the server's last one, which may explain its exit.
+        let is_own_log = batch.partition.key.contains(&id);
+        let last = events().filter(|event| is_own_log && !event.row().flags.has(RowFlags::EMITTED)).last();
         ActivityUpdate {
-            id: origin.container.clone().unwrap_or_default(),
+            id,
             service: origin.template.clone().or_else(|| origin.deployment.clone()).unwrap_or_default(),
             calls: events().filter_map(|event| CallRecord::from_event(&event)).collect(),
             problems: events().filter_map(|event| to_problem(&event)).collect(),

@@ -29,6 +29,8 @@ pub(super) type LineKey = (Nanos, u64);
 /// A bounded part of a log, in time order.
 #[derive(Default)]
 pub(super) struct LogExcerpt {
+    /// Id of the container.
+    id: String,
     pub(super) trouble: Option<Nanos>,
     /// The lines that have left `latest` and precede the trouble.
     before: VecDeque<(LineKey, LogLine)>,
@@ -65,9 +67,10 @@ impl LogExcerpt {
 }
 
 impl LogStore for LogExcerpt {
-    type Update = Vec<LogLine>;
+    /// A container's id and lines.
+    type Update = (String, Vec<LogLine>);
 
-    fn extract(batch: &Batch) -> Vec<LogLine> {
+    fn extract(batch: &Batch) -> (String, Vec<LogLine>) {
         let mut all = Vec::new();
         for event in batch.alive().map(|index| Event { batch, index }) {
             let text = text_of(&event);
@@ -75,10 +78,12 @@ impl LogStore for LogExcerpt {
             all.extend(lines.next());
             all.extend(lines.map(|line| LogLine { kind: LineKind::Continuation, ..line }));
         }
-        all
+        (batch.partition.origin.origin.container.clone().unwrap_or_default(), all)
     }
 
-    fn add(&mut self, lines: Vec<LogLine>) {
+    fn add(&mut self, (id, mut lines): (String, Vec<LogLine>)) {
+        // Lines have no container name, so the exit of a proxy would look like the server's.
+        lines.retain(|line| line.kind != LineKind::Lifecycle || id == self.id);
         for line in lines {
             self.received += 1;
             let key = (line.time, self.received);
@@ -100,7 +105,8 @@ pub(super) struct ExcerptReader {
 
 impl ExcerptReader {
     pub(super) fn start(engine: &EngineFlags, range: ExcerptRange) -> Option<ExcerptReader> {
-        let (store, targets) = (LogExcerpt::new(range.trouble), [format!("id:{}", range.id)]);
+        let store = LogExcerpt { id: range.id.clone(), ..LogExcerpt::new(range.trouble) };
+        let targets = [format!("id:{}", range.id)];
         let follower = LogFollower::start(store, engine, &targets, &[], range.since).ok()?;
         Some(ExcerptReader { range, follower })
     }

@@ -72,7 +72,7 @@ fn record(minutes_ago: i64, [calls, failures, rejected]: [u64; 3]) -> CallRecord
 fn excerpt(lines: i64, trouble: Nanos, text: &str) -> LogExcerpt {
     let line = |time| LogLine { time, level: None, kind: LineKind::Record, text: format!("{text} {time}.") };
     let mut log = LogExcerpt::new(Some(trouble));
-    log.add((0..lines).map(line).collect());
+    log.add((String::new(), (0..lines).map(line).collect()));
     log
 }
 

@@ -26,8 +26,11 @@ pub(super) struct MetricsView<'a> {
 }
 
 impl MetricsView<'_> {
+    /// A proxy's row has the calls of its target, unless that has a row of its own.
     fn tools_for(&self, status: &DeploymentStatus) -> Option<&DeploymentToolMetrics<'_>> {
-        self.tools.get(&status.deployment.name)
+        let has_no_row = |name: &&String| self.statuses.iter().all(|other| other.deployment.name != **name);
+        let target = status.deployment.proxy_for.as_ref().filter(has_no_row);
+        self.tools.get(&status.deployment.name).or_else(|| self.tools.get(target?))
     }
 
     /// Renders one JSON object, omitting unknown values.

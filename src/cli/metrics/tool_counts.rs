@@ -67,9 +67,14 @@ pub(super) async fn count(
         all.recent = CallPipeline::read(&args.engine, &covered, window).finish().await;
     }
     if !uncovered.is_empty() {
-        let read = count_in_logs(args, since, &uncovered, window, !covered.is_empty()).await?;
+        let mut read = count_in_logs(args, since, &uncovered, window, !covered.is_empty()).await?;
+        // A proxy's log counts for its target, which a pipeline may cover.
+        let is_covered = |name: &str| running.pipeline_by_deployment.contains_key(name);
+        for family in &mut read.counted.families {
+            family.series.retain(|one| !one.label("deployment").is_some_and(is_covered));
+        }
         all.counted.merge(read.counted);
-        all.recent = all.recent.zip(read.recent).map(|(kept, read)| kept.into_iter().chain(read).collect());
+        all.recent = all.recent.zip(read.recent).map(|(kept, read)| read.into_iter().chain(kept).collect());
         all.code = read.code;
     }
     Ok(all)

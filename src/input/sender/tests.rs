@@ -1,7 +1,7 @@
 use std::sync::mpsc::channel;
 
 use super::*;
-use crate::event::Identity;
+use crate::event::{Identity, Origin};
 use crate::input::decode::{DEFAULT_LINE_LIMIT, JsonFile};
 
 struct NoopObserver;

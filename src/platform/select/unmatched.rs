@@ -29,8 +29,13 @@ impl Selection {
             let targets = vec![(*target).clone()];
             Selection { all: false, targets, ..self.clone() }.to_matcher()
         };
-        let targets: Vec<String> =
-            self.targets.iter().filter(|target| !matches(&alone(target))).cloned().collect();
+        let is_proxied = |target: &String| all.iter().any(|one| one.proxy_for.as_ref() == Some(target));
+        let targets: Vec<String> = self
+            .targets
+            .iter()
+            .filter(|target| !matches(&alone(target)) && !is_proxied(target))
+            .cloned()
+            .collect();
         if targets.is_empty() && (!self.targets.is_empty() || matches(&choice)) {
             return None;
         }

@@ -5,6 +5,8 @@
 //! * It retries an unreachable engine, except with `once`, where that is an error.
 //! * A new container's log file is opened as soon as it appears, even before the container is inspected.
 //! * A container that ran but was removed before its log could be opened is reported as a gap.
+//! * A proxy is read with the container behind it. Both partitions get their origins from [`ProxyLinks`] before their
+//!   first batch, and again whenever a link changes.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fs::File;
@@ -12,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 
+use futures_util::future::join_all;
 use serde_json::Value;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc, watch};
@@ -36,6 +39,7 @@ use crate::net::backoff::Backoff;
 use crate::platform::deployment::ContainerState;
 use crate::platform::discovery::{Environment, find};
 use crate::platform::events::{ContainerAction, ContainerEvent};
+use crate::platform::proxies::ProxyLinks;
 use crate::platform::select::ResolvedSelection;
 use crate::platform::{Client, ClientError, Deployment, EngineProduct};
 use crate::telemetry::failpoint;
@@ -97,6 +101,7 @@ pub(super) async fn run(
         early_files: EarlyFiles::new(!mode.once && source.read != ReadMethod::Api),
         log_dir: None,
         selection: source.selection.to_matcher(),
+        proxies: ProxyLinks::new(source.selection.to_matcher()),
         files: LogFiles::new(source.since, Some(gaps)),
         known: HashMap::new(),
         readers: JoinSet::new(),
@@ -210,6 +215,7 @@ struct RemovedContainer {
 struct Supervisor {
     source: Docker,
     selection: ResolvedSelection,
+    proxies: ProxyLinks,
     shared: Arc<ReaderContext>,
     mode: RunMode,
     files: LogFiles,
@@ -395,7 +401,12 @@ impl Supervisor {
     /// Lists containers and starts readers for new ones. With `at_start`, they are not announced as new.
     async fn sync_containers(&mut self, at_start: bool) -> Result<(), ClientError> {
         let client = self.shared.client();
-        let all = client.containers(false).await?;
+        let mut all = client.containers(false).await?;
+        inspect_relays(&client, &mut all).await?;
+        self.proxies.on_listed(&all, unix_now());
+        for id in self.proxies.relink() {
+            self.update_origins(&id);
+        }
         if at_start && let Some(unmatched) = self.source.selection.unmatched(&all) {
             // A separate tracing target, so that commands that resolve targets themselves can filter it out.
             tracing::warn!(target: "mcpp::sources::docker::unmatched", "{unmatched}");
@@ -414,7 +425,7 @@ impl Supervisor {
         for one in all {
             self.on_renamed(&one.id, &one.name);
             // A selected container stays selected after a rename.
-            if !self.known.contains_key(&one.id) && !self.selection.matches(&one) {
+            if !self.known.contains_key(&one.id) && !self.is_selected(&one) {
                 continue;
             }
             match self.known.get_mut(&one.id) {
@@ -461,6 +472,34 @@ impl Supervisor {
         Ok(())
     }
 
+    fn is_selected(&self, container: &Deployment) -> bool {
+        self.selection.matches(container) || self.proxies.origin_of(&container.id).is_some()
+    }
+
+    /// Applies the changed links to the partitions, and inspects the proxies that they newly select.
+    fn relink(&mut self) {
+        for id in self.proxies.relink() {
+            self.update_origins(&id);
+            if self.proxies.origin_of(&id).is_some() && !self.known.contains_key(&id) {
+                self.unselected.remove(&id);
+                self.spawn_inspect(&id);
+            }
+        }
+    }
+
+    /// Sets the name and origins for a selected container's later batches.
+    fn update_origins(&self, id: &str) {
+        let Some(known) = self.known.get(id) else { return };
+        let (name, own) = (&known.deployment.name, known.deployment.to_origin());
+        let origin = |origin| SharedOrigin::with_observed(origin, self.proxies.observed(id));
+        if known.attached {
+            self.shared.sender.rename(id, name, origin(self.proxies.origin_of(id).unwrap_or(&own).clone()));
+        }
+        if self.lifecycle.is_some() {
+            self.shared.sender.rename(&lifecycle_key(id), name, origin(own));
+        }
+    }
+
     /// Registers an inspected, selected container and starts reading if it has a log.
     fn add(&mut self, container: Deployment, at_start: bool) {
         let id = container.id.clone();
@@ -496,6 +535,9 @@ impl Supervisor {
             FOLLOW.push_notice(FollowNotice::Joined(known.deployment.name.clone()));
         }
         self.chosen += 1;
+        if self.proxies.origin_of(id).is_some() || !self.proxies.observed(id).periods.is_empty() {
+            self.update_origins(id);
+        }
         self.attach(id, at_start);
     }
 
@@ -585,6 +627,9 @@ impl Supervisor {
     fn on_event(&mut self, event: ContainerEvent) {
         self.last_event_time = event.time.or(self.last_event_time);
         let id = &event.id;
+        if self.proxies.on_event(&event, run_end_time(&event)) {
+            self.relink();
+        }
         match &event.action {
             ContainerAction::Create => {
                 self.register(&event);
@@ -631,14 +676,11 @@ impl Supervisor {
         };
         let old = known.deployment.name.clone();
         known.deployment.rename(name);
-        let (new, origin) = (known.deployment.name.clone(), known.deployment.to_origin());
         self.files.rename(&known.deployment);
-        for key in [id.to_owned(), lifecycle_key(id)] {
-            self.shared.sender.rename(&key, &new, &origin);
-        }
         if known.attached {
-            FOLLOW.push_notice(FollowNotice::Renamed(old, new));
+            FOLLOW.push_notice(FollowNotice::Renamed(old, known.deployment.name.clone()));
         }
+        self.update_origins(id);
     }
 
     /// Registers a newly seen container and opens its log as soon as it appears.
@@ -681,8 +723,12 @@ impl Supervisor {
     }
 
     fn on_inspected(&mut self, id: &str, result: Result<Deployment, ClientError>) -> Result<(), ClientError> {
+        if let Ok(container) = &result {
+            self.proxies.on_inspected(container);
+            self.relink();
+        }
         match result {
-            Ok(container) if self.selection.matches(&container) => self.add(container, false),
+            Ok(container) if self.is_selected(&container) => self.add(container, false),
             Ok(container) => {
                 self.take_early_file(id);
                 self.known.remove(id);
@@ -832,6 +878,20 @@ impl Supervisor {
         );
         report_gap(GapCause::Removal, self.lifecycle.as_ref(), id, &name, Some(origin), text);
     }
+}
+
+/// Inspects the listed containers that may be proxies, because the list lacks their variables and exact times.
+async fn inspect_relays(client: &Client, all: &mut [Deployment]) -> Result<(), ClientError> {
+    let mut relays: Vec<&mut Deployment> =
+        all.iter_mut().filter(|one| one.proxy_for.is_some() || one.runs_relay()).collect();
+    for group in relays.chunks_mut(MAX_CONCURRENT_INSPECTS) {
+        let results = join_all(group.iter_mut().map(|one| client.inspect_into(one, false))).await;
+        // The inspection of selected containers reports the other errors.
+        if let Some(error) = results.into_iter().filter_map(Result::err).find(ClientError::is_transient) {
+            return Err(error);
+        }
+    }
+    Ok(())
 }
 
 /// The latest possible record time for an exit event. Podman reports whole seconds.

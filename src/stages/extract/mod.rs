@@ -197,7 +197,9 @@ impl Extract {
                 Some(range) => ToolNames::intern(&mut state.names, &walk.scratch.names[range.clone()]),
                 None => NAMELESS,
             };
-            if state.containers[container].ignores_own_lines() && seen.format.is_servers_own() {
+            if batch.partition.origin.observed.contains(row.engine_time)
+                || state.containers[container].ignores_own_lines() && seen.format.is_servers_own()
+            {
                 // A single sentence is too little evidence for a name or a level.
                 if seen.evidence == NameEvidence::Format {
                     mark_failure(&mut batch.rows[at], seen);
@@ -400,6 +402,13 @@ fn admit_sentence(
     Some(seen)
 }
 
+/// Withdraws the coverage of a log whose calls another partition observes, so that the two do not alternate.
+fn leave_coverage_to_observer(batch: &mut Batch) {
+    if batch.partition.origin.observed.has_observer {
+        batch.calls.clear();
+    }
+}
+
 /// Runs the built-in recognisers of the given families until one accepts the record.
 fn recognise_families(record: &RecordView<'_>, families: FormatFamilies, found: &mut Observations<'_>) {
     let (text, before) = (record.text, found.seen.len());
@@ -543,6 +552,7 @@ impl Scan for Extract {
                 batch.calls.push(synthetic_events::call_coverage(origin, container, &state.names));
             }
         }
+        leave_coverage_to_observer(batch);
         synthetic_events::insert(batch, walk.synthetic, &mut walk.writer, &state.names);
     }
 
@@ -583,6 +593,7 @@ impl Scan for Extract {
         {
             return;
         }
+        leave_coverage_to_observer(batch);
         synthetic.sort_by_key(|made| made.record.key);
         state.refresh();
         synthetic_events::insert(batch, synthetic, &mut OutcomeWriter::default(), &state.names);

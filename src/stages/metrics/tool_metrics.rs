@@ -124,6 +124,8 @@ pub fn for_each_deployment(
         found.container = sole_container(batch, origin);
         found.labels = labels.values(&batch.origins[origin].origin);
     }
+    // A proxy or spans report every signal, also for a container that is newer than their last call.
+    found[0].covered = [batch.partition.origin.observed.has_observer; 3];
     let mut has_coverage = vec![false; batch.origins.len()];
     for calls in &batch.calls {
         let Some(found) = found.get_mut(usize::from(calls.origin)) else { continue };

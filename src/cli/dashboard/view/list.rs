@@ -100,7 +100,9 @@ fn usage_text(server: &ServerSummary) -> Span<'static> {
 
 fn fold_line(fleet: &Fleet, is_unfolded: bool, width: usize) -> Line<'static> {
     let healthy = || fleet.servers().filter(|(entry, _)| entry.severity() == Severity::Ok);
-    let remark = match healthy().filter(|(_, server)| !server.shows_calls).count() {
+    let hides_calls =
+        |server: &ServerSummary| !server.shows_calls && server.container.deployment.proxy_for.is_none();
+    let remark = match healthy().filter(|(_, server)| hides_calls(server)).count() {
         0 => String::new(),
         1 => "; 1 does not show tool calls".to_owned(),
         several => format!("; {several} of them do not show tool calls"),
