@@ -20,6 +20,7 @@ mod dir_stamp;
 pub(crate) mod file_reader;
 pub(crate) mod idle_timer;
 pub(crate) mod path_patterns;
+pub(crate) mod receiver;
 pub mod sender;
 
 pub use sender::{InlineLane, PartitionSender, PartitionStart, Shutdown, SourceBatch, SourceSender};

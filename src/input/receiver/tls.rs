@@ -5,10 +5,21 @@ use std::sync::Arc;
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use schemars::JsonSchema;
+use serde::Deserialize;
 use tokio_rustls::TlsAcceptor;
 
-use super::ServerTlsSettings;
 use crate::config::{Diags, Settings};
+
+/// The server's certificate and key.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ServerTlsSettings {
+    /// PEM file with the certificate chain.
+    pub certificate: String,
+    /// PEM file with the private key.
+    pub key: String,
+}
 
 /// Loads the certificate and key. Errors point to their location in the pipeline file.
 pub(super) fn load(tls: &ServerTlsSettings, given: &Settings<'_>, diags: &mut Diags) -> Option<TlsAcceptor> {
