@@ -2,4 +2,5 @@
 
 pub mod backoff;
 pub mod http_server;
+pub mod otlp;
 pub mod sse;

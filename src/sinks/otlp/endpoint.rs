@@ -40,14 +40,14 @@ impl ReceiverEndpoint {
     pub(super) fn resolve(configured: Url, signal: OtlpSignal, client: &HttpClient) -> ReceiverEndpoint {
         let target = |url: Url| EndpointUrl { display_url: client.display_url(&url), url };
         let path = configured.path().trim_end_matches('/').to_owned();
-        if path.ends_with(signal.path()) {
+        if path.ends_with(signal.to_signal().path()) {
             return ReceiverEndpoint::single(target(configured));
         }
         // Another signal's URL has the same base.
         let others = ["/v1/logs", "/v1/traces", "/v1/metrics"];
         let base = others.iter().find_map(|other| path.strip_suffix(other)).unwrap_or(&path);
         let mut appended = configured.clone();
-        appended.set_path(&format!("{base}{}", signal.path()));
+        appended.set_path(&format!("{base}{}", signal.to_signal().path()));
         let fallback = (!path.is_empty()).then(|| target(configured));
         ReceiverEndpoint { fallback, ..ReceiverEndpoint::single(target(appended)) }
     }

@@ -15,6 +15,7 @@ use crate::config::diagnostic::Severity;
 use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Field, Schema};
+use crate::net::otlp::Signal;
 
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::{
@@ -53,19 +54,11 @@ pub enum OtlpSignal {
 }
 
 impl OtlpSignal {
-    /// The HTTP path.
-    fn path(self) -> &'static str {
+    /// The signal in the protocol.
+    fn to_signal(self) -> Signal {
         match self {
-            OtlpSignal::Logs => "/v1/logs",
-            OtlpSignal::Traces => "/v1/traces",
-        }
-    }
-
-    /// The gRPC method path.
-    fn grpc_path(self) -> &'static str {
-        match self {
-            OtlpSignal::Logs => "/opentelemetry.proto.collector.logs.v1.LogsService/Export",
-            OtlpSignal::Traces => "/opentelemetry.proto.collector.trace.v1.TraceService/Export",
+            OtlpSignal::Logs => Signal::Logs,
+            OtlpSignal::Traces => Signal::Traces,
         }
     }
 
@@ -215,7 +208,11 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let endpoint = if is_grpc {
         let display_url = client.display_url(&endpoint.url);
         // A configured path is a prefix for the gRPC method path.
-        let path = format!("{}{}", endpoint.url.path().trim_end_matches('/'), settings.signal.grpc_path());
+        let path = format!(
+            "{}{}",
+            endpoint.url.path().trim_end_matches('/'),
+            settings.signal.to_signal().grpc_path()
+        );
         endpoint.url.set_path(&path);
         ReceiverEndpoint::single(EndpointUrl { url: endpoint.url, display_url })
     } else {

@@ -13,7 +13,8 @@ use opentelemetry_proto::tonic::common::v1::{
 use opentelemetry_proto::tonic::logs::v1::LogRecord;
 use opentelemetry_proto::tonic::resource::v1::Resource;
 
-use crate::event::{EventId, Field, Level, NO_TIME, Nanos, RowFlags, Value, time};
+use crate::event::{EventId, Field, NO_TIME, Nanos, RowFlags, Value, time};
+use crate::net::otlp::{self, otlp_name, severity};
 use crate::output::template::{Template, write_value};
 use crate::output::{Event, event_fields};
 
@@ -36,17 +37,6 @@ pub const TRACE_ID: [&str; 5] = ["trace_id", "traceId", "trace.id", "otelTraceID
 pub const SPAN_ID: [&str; 5] = ["span_id", "spanId", "span.id", "otelSpanID", "spanid"];
 const TRACE_FLAGS: [&str; 2] = ["trace_flags", "traceFlags"];
 
-/// The severity number of a level: the first of its range.
-pub const fn severity(level: Level) -> i32 {
-    level as i32 * 4 - 3
-}
-
-/// The level of a severity number.
-pub fn level(severity: i32) -> Option<Level> {
-    let at = usize::try_from(severity.checked_sub(1)?).ok()? / 4;
-    Level::ALL.get(at).copied()
-}
-
 /// Creates a string value.
 pub fn text(text: impl Into<String>) -> AnyValue {
     AnyValue { value: Some(Any::StringValue(text.into())) }
@@ -55,11 +45,6 @@ pub fn text(text: impl Into<String>) -> AnyValue {
 /// Creates an attribute.
 pub fn attribute(key: impl Into<String>, value: AnyValue) -> KeyValue {
     KeyValue { key: key.into(), value: Some(value), ..KeyValue::default() }
-}
-
-/// The OTLP name of a built-in field.
-pub fn otlp_name(field: Field) -> &'static str {
-    field.known().map_or("", |known| known.otlp)
 }
 
 /// A built-in field as text; empty if it is missing.
@@ -200,12 +185,7 @@ fn set_trace_context(key: &str, value: Value<'_>, record: &mut LogRecord) -> boo
 
 /// Parses exactly `count` bytes from hex digits. All zeros is invalid unless `count` is 1.
 pub fn parse_hex(digits: &[u8], count: usize) -> Option<Vec<u8>> {
-    if digits.len() != count * 2 {
-        return None;
-    }
-    let digit = |byte: u8| char::from(byte).to_digit(16);
-    let bytes: Option<Vec<u8>> =
-        digits.chunks(2).map(|two| Some((digit(two[0])? * 16 + digit(two[1])?) as u8)).collect();
+    let bytes = otlp::parse_hex(digits).filter(|bytes| bytes.len() == count);
     bytes.filter(|bytes| count == 1 || bytes.iter().any(|byte| *byte != 0))
 }
 

@@ -15,10 +15,11 @@ use serde_json::{Map, Value as Json};
 
 use crate::event::field::KNOWN;
 use crate::event::{Field, time};
+use crate::net::otlp::{self, to_hex};
 use crate::output::network_sink::{Request, RequestFrame};
 
 use super::record;
-use super::trace_span::{TraceSpan, to_hex};
+use super::trace_span::TraceSpan;
 
 /// Appends a frame header.
 pub fn write_header(resource: &Resource, scope: Option<&InstrumentationScope>, out: &mut Vec<u8>) {
@@ -147,7 +148,7 @@ pub fn log_dead_letter_json<'a>(piece: &RequestFrame<'a>) -> Cow<'a, [u8]> {
     if let Ok(at @ 1..) = i64::try_from(record.time_unix_nano) {
         set("time_unix_nano", time::to_rfc3339(at).into());
     }
-    if let Some(level) = record::level(record.severity_number) {
+    if let Some(level) = otlp::level(record.severity_number) {
         set("severity_number", level.as_str().into());
     }
     set("body", record.body.as_ref().map_or_else(|| "".into(), record::to_json));

@@ -15,46 +15,12 @@ use opentelemetry_proto::tonic::collector::logs::v1::ExportLogsServiceResponse;
 use prost::Message as _;
 use reqwest::header::{CONTENT_TYPE, HeaderMap};
 
+use crate::net::otlp::{RetryInfo, RpcStatus};
 use crate::output::http_client::HttpResponse;
 use crate::output::http_client::endpoint::unescape;
 use crate::output::network_sink::{RequestError, SinkResponse};
 use crate::output::{FrameResult, Rejection};
 use crate::sinks::loki::DISALLOWED;
-
-/// `google.rpc.Status`, the body of error responses.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct RpcStatus {
-    #[prost(int32, tag = "1")]
-    pub(super) code: i32,
-    #[prost(string, tag = "2")]
-    pub(super) message: String,
-    #[prost(message, repeated, tag = "3")]
-    pub(super) details: Vec<StatusDetail>,
-}
-
-/// `google.protobuf.Any`.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct StatusDetail {
-    #[prost(string, tag = "1")]
-    pub(super) type_url: String,
-    #[prost(bytes = "vec", tag = "2")]
-    pub(super) value: Vec<u8>,
-}
-
-/// `google.rpc.RetryInfo`: its delay is a `google.protobuf.Duration`.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct RetryInfo {
-    #[prost(message, optional, tag = "1")]
-    pub(super) delay: Option<RetryDelay>,
-}
-
-#[derive(Clone, Copy, PartialEq, prost::Message)]
-pub(super) struct RetryDelay {
-    #[prost(int64, tag = "1")]
-    pub(super) seconds: i64,
-    #[prost(int32, tag = "2")]
-    pub(super) nanos: i32,
-}
 
 /// Cap on the retry delay that a collector can request.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(3600);
@@ -235,6 +201,7 @@ fn code_name(code: u16) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::net::otlp::{RetryDelay, StatusDetail};
     use reqwest::StatusCode;
     use reqwest::header::{HeaderName, HeaderValue};
 

@@ -8,6 +8,7 @@ use serde_json::{Value as Json, json};
 use super::*;
 use crate::config::document;
 use crate::event::{Cell, Field, Level};
+use crate::net::otlp;
 use crate::output::test_batch::{TIME, TestBatch};
 
 fn read(text: &str) -> Result<Box<dyn NetworkSink>, Vec<String>> {
@@ -107,11 +108,11 @@ fn every_field_is_mapped_with_its_type() {
 fn levels_are_the_first_of_their_range() {
     for (level, number) in Level::ALL.into_iter().zip([1, 5, 9, 13, 17, 21]) {
         assert_eq!(
-            (record::severity(level), record::level(number), record::level(number + 3)),
+            (otlp::severity(level), otlp::level(number), otlp::level(number + 3)),
             (number, Some(level), Some(level))
         );
     }
-    assert_eq!((record::level(0), record::level(25), record::level(-5)), (None, None, None));
+    assert_eq!((otlp::level(0), otlp::level(25), otlp::level(-5)), (None, None, None));
 }
 
 #[test]

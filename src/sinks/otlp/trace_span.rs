@@ -10,10 +10,11 @@ use serde::{Serialize, Serializer};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use crate::event::{Field, NO_TIME, Nanos, RowFlags, Value};
+use crate::net::otlp::{otlp_name, to_hex};
 use crate::output::template::write_value;
 use crate::output::{Event, event_fields};
 
-use super::record::{SPAN_ID, TRACE_ID, attribute, otlp_name, parse_hex, text, text_of};
+use super::record::{SPAN_ID, TRACE_ID, attribute, parse_hex, text, text_of};
 
 /// Record fields that hold a call's MCP session id.
 const SESSION: [&str; 7] = [
@@ -125,11 +126,6 @@ fn digits<S: Serializer>(bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
 
 fn decimal<S: Serializer>(number: &u64, to: S) -> Result<S::Ok, S::Error> {
     to.serialize_str(&number.to_string())
-}
-
-/// Bytes as hexadecimal digits.
-pub fn to_hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// The instrumentation scope of all spans: mcpp itself.
